@@ -1,0 +1,114 @@
+//! The lease of a table. Its holder renews it, and the masters end it if the holder dies.
+
+use crate::error::Result;
+use crate::limits::RETRY_PAUSE_MAX;
+use bytes::Bytes;
+use ebla_client::{Client, Reason, WriteOptions, v1};
+use ebla_kernel::constraint::entries_of;
+use ebla_kernel::definition::{CONSTRAINTS, Definition, GROUPS, LEASE, TABLE};
+use ebla_kernel::limits::TABLE_LEASE_RENEW_MS;
+use ebla_kernel::meta::{draft_name, draft_of};
+use ebla_proto::definition::{definitions, to_wire};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// Dropping it before its commit releases the table, or drops a private one.
+#[derive(Debug)]
+pub(super) struct Lease {
+    pub(super) definition: v1::Definition,
+    /// The constraints whose entries were written under it; none once it is committed.
+    pub(super) built: watch::Sender<Option<Vec<u64>>>,
+}
+
+fn new_definition() -> v1::Definition {
+    to_wire(&Definition::new(TABLE, LEASE, uuid::Uuid::now_v7().to_string()))
+}
+
+impl Lease {
+    /// Creates a private table. It has no schema yet, so it takes rows of any version.
+    pub(super) async fn of_new(
+        client: &Client,
+        model: &v1::Table,
+        split_keys: Vec<Bytes>,
+    ) -> Result<(v1::Table, Arc<Self>)> {
+        let (definition, groups) = (new_definition(), definitions(model).get(TABLE, GROUPS).map(to_wire));
+        let request = v1::CreateDefinedTableRequest {
+            table: Some(v1::CreateTableRequest {
+                name: draft_name(&model.name, rand::random()),
+                spec: model.spec,
+                split_keys,
+            }),
+            leader_zone: model.leader_zone.clone(),
+            definitions: [definition.clone(), to_wire(&Definition::new(TABLE, CONSTRAINTS, ""))]
+                .into_iter()
+                .chain(groups)
+                .collect(),
+        };
+        let table = client.admin().create_defined_table(request).await?;
+        Ok((table.clone(), Self::hold(client, table, definition)))
+    }
+
+    /// Returns when no write of the table is left.
+    pub(super) async fn of_existing(client: &Client, name: &str) -> Result<(v1::Table, Arc<Self>)> {
+        let definition = new_definition();
+        let request =
+            v1::DefineRequest { table: name.to_owned(), definition: Some(definition.clone()), remove: false };
+        let table = loop {
+            match client.admin().define(request.clone()).await {
+                Err(error) if error.reason() == Reason::ConditionFailed => {
+                    tokio::time::sleep(RETRY_PAUSE_MAX).await
+                }
+                defined => break defined?,
+            }
+        };
+        let lease = Self::hold(client, table.clone(), definition);
+        client.confirm_definition(name, definitions(&table).lease().map_or(0, |it| it.version)).await?;
+        Ok((table, lease))
+    }
+
+    fn hold(client: &Client, table: v1::Table, definition: v1::Definition) -> Arc<Self> {
+        // With a version, a renewal cannot bring back a lease that has ended.
+        let (definition, built) =
+            (v1::Definition { version: 1, ..definition }, watch::Sender::new(Some(Vec::new())));
+        tokio::spawn(keep(client.clone(), table, definition.clone(), built.subscribe()));
+        Arc::new(Self { definition, built })
+    }
+}
+
+/// Its calls may fail: the commit notices a lost lease, and the masters end an abandoned one.
+async fn keep(
+    client: Client,
+    table: v1::Table,
+    definition: v1::Definition,
+    mut built: watch::Receiver<Option<Vec<u64>>>,
+) {
+    let (v1::Table { name, id: table_id, .. }, pause) = (table, Duration::from_millis(TABLE_LEASE_RENEW_MS));
+    while tokio::time::timeout(pause, built.wait_for(Option::is_none)).await.is_err() {
+        _ = client
+            .admin()
+            .define(v1::DefineRequest {
+                table: name.clone(),
+                definition: Some(definition.clone()),
+                remove: false,
+            })
+            .await;
+    }
+    let Some(built) = built.borrow().clone() else { return };
+    let stays = draft_of(&name).is_none();
+    let new_name = if stays { name.clone() } else { String::new() };
+    let release =
+        v1::TableEdit { name: name.clone(), table_id, new_name, set: Vec::new(), remove: vec![definition] };
+    // Only now is it certain that no commit in flight will need the entries.
+    if client.admin().edit_tables(vec![release]).await.is_ok() && stays {
+        delete_entries(&client, &name, built).await;
+    }
+}
+
+/// Deletes the entries of constraints that are gone. Those that stay take only space.
+pub(super) async fn delete_entries(client: &Client, table: &str, ids: Vec<u64>) {
+    for range in ids.into_iter().map(entries_of) {
+        let (from, to) = (range.start().clone(), range.end().cloned().unwrap_or_default());
+        _ = client.delete_range(table, from, to, WriteOptions::default()).await;
+    }
+}

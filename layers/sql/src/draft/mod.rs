@@ -1,0 +1,244 @@
+//! The tables that a transaction has created, altered or dropped. Only it sees them, until one command commits them all.
+//!
+//! A new or rewritten table is *private*: it is stored under a hidden name. Its stored rows do not change while a
+//! savepoint needs them, so that is only a copy of the draft. The stored rows of all tables always keep the
+//! drafted constraints, and the transaction's buffered writes lie on top of them.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `lease.rs` | keeps writers out of a table, and cleans up after a rollback |
+//! | `loader.rs` | writes rows and entries outside of the commit |
+//! | `publish.rs` | the command for the masters |
+
+mod lease;
+pub(crate) mod loader;
+mod publish;
+
+use crate::error::{Result, failure};
+use crate::read::Reading;
+use crate::rules::Rules;
+use crate::run::{Run, no_relation};
+use crate::settings::LOCK_TIMEOUT;
+use crate::table::Table;
+use crate::write::changes::Changes;
+use bytes::Bytes;
+use ebla_client::{Reason, v1};
+use ebla_kernel::definition::{HOLD, LEASE, REWRITTEN, TABLE};
+use ebla_kernel::meta::draft_of;
+use lease::Lease;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// By the id of each table.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Draft(BTreeMap<u32, Drafted>);
+
+#[derive(Clone, Debug)]
+struct Drafted {
+    /// As the masters have it.
+    stored: Arc<v1::Table>,
+    /// As the transaction sees it; none once it is dropped.
+    wanted: Option<Arc<v1::Table>>,
+    /// Whether a private table has taken its place.
+    is_replaced: bool,
+    lease: Option<Arc<Lease>>,
+}
+
+/// Sets or removes the definition of a kind and a name.
+pub(crate) fn set_definition(table: &mut v1::Table, (kind, name): (&str, &str), content: Option<Bytes>) {
+    let version = table
+        .definitions
+        .extract_if(.., |it| it.kind == kind && it.name == name)
+        .last()
+        .map_or(0, |it| it.version);
+    table.definitions.extend(content.map(|content| v1::Definition {
+        kind: kind.to_owned(),
+        name: name.to_owned(),
+        version,
+        content,
+    }));
+}
+
+impl Draft {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    fn named(&self, name: &str) -> Option<(&Drafted, &Arc<v1::Table>)> {
+        self.0.values().find_map(|it| Some((it, it.wanted.as_ref().filter(|wanted| wanted.name == name)?)))
+    }
+
+    /// Whether it has changed the table that is stored under this name.
+    pub(crate) fn has(&self, stored: &str) -> bool {
+        self.0.values().any(|it| it.stored.name == stored)
+    }
+
+    /// The name under which a table is stored.
+    pub(crate) fn stored_name<'a>(&'a self, name: &'a str) -> &'a str {
+        self.named(name).map_or(name, |(drafted, _)| &drafted.stored.name)
+    }
+
+    /// Whether the transaction has made a table.
+    pub(crate) fn is_private(&self, name: &str) -> bool {
+        draft_of(self.stored_name(name)).is_some()
+    }
+
+    /// The stored name of each table, and what becomes of it.
+    pub(crate) fn outcomes(&self) -> impl Iterator<Item = (&str, Option<&Arc<v1::Table>>)> {
+        self.0.values().map(|it| (&*it.stored.name, it.wanted.as_ref()))
+    }
+
+    /// Puts its tables into a master's list.
+    pub(crate) fn show_in(&self, listed: &mut Vec<v1::TableSummary>) {
+        for (id, Drafted { wanted, .. }) in &self.0 {
+            let old =
+                listed.extract_if(.., |it| it.table.as_ref().is_some_and(|table| table.id == *id)).last();
+            listed.extend(
+                wanted
+                    .as_deref()
+                    .map(|table| v1::TableSummary { table: Some(table.clone()), ..old.unwrap_or_default() }),
+            );
+        }
+    }
+
+    /// `table` is as the transaction sees it.
+    fn entry(&mut self, table: &v1::Table) -> &mut Drafted {
+        self.0.entry(table.id).or_insert_with(|| {
+            let stored = Arc::new(table.clone());
+            Drafted { wanted: Some(Arc::clone(&stored)), stored, is_replaced: false, lease: None }
+        })
+    }
+}
+
+impl Reading {
+    /// A table as the transaction sees it.
+    pub(crate) async fn stored(&self, name: &str) -> Result<Arc<v1::Table>> {
+        let draft = &self.uncommitted.draft;
+        match draft.named(name) {
+            Some((_, wanted)) => Ok(Arc::clone(wanted)),
+            None if draft.has(name) || draft_of(name).is_some() => {
+                Err(failure(Reason::TableNotFound, "42P01", no_relation(name).0.message()))
+            }
+            None => Ok(self.client.current_table(name).await?),
+        }
+    }
+
+    pub(crate) fn decode(&self, stored: Arc<v1::Table>) -> Result<Arc<Table>> {
+        let name = self.uncommitted.draft.stored_name(&stored.name).to_owned();
+        Ok(Arc::new(Table { name, ..Table::of(stored)? }))
+    }
+}
+
+impl Run {
+    pub(crate) async fn table(&self, name: &str) -> Result<Arc<Table>> {
+        self.reading.decode(self.reading.stored(name).await?)
+    }
+
+    /// The same, unless it was dropped outside of SQL.
+    pub(crate) async fn table_if_any(&self, name: &str) -> Result<Option<Arc<Table>>> {
+        self.table(name)
+            .await
+            .map(Some)
+            .or_else(|failure| if failure.is("42P01") { Ok(None) } else { Err(failure) })
+    }
+
+    /// Changes the transaction. Later queries of the run see that, and the newest rows.
+    pub(crate) fn change(&mut self, change: impl FnOnce(&mut Changes)) {
+        let (old, mut changes) = (&self.reading, Changes::clone(&self.reading.uncommitted));
+        change(&mut changes);
+        self.listed.iter_mut().for_each(|listed| changes.draft.show_in(listed));
+        let reading = Reading {
+            uncommitted: Arc::new(changes),
+            ..Reading::new(old.client.clone(), &old.feeds, old.settings.clone())
+        };
+        reading.summary().notes.clone_from(&old.summary().notes);
+        (self.reading, self.snapshot, self.catalog) =
+            (Arc::new(reading), None, crate::catalog::load::catalog(None));
+        self.relations.clear();
+        self.drafts = true;
+    }
+
+    /// Changes the name or the definitions of a table.
+    pub(crate) fn edit(&mut self, table: &v1::Table, edit: impl FnOnce(&mut v1::Table)) {
+        self.change(|changes| {
+            if let Some(wanted) = &mut Arc::make_mut(&mut changes.draft).entry(table).wanted {
+                edit(Arc::make_mut(wanted));
+            }
+        });
+    }
+
+    /// Changes the rules of a table, if it exists.
+    pub(crate) async fn edit_rules(&mut self, name: &str, edit: impl FnOnce(&mut Rules)) -> Result<()> {
+        let Some(table) = self.table_if_any(name).await? else { return Ok(()) };
+        let mut rules = Rules::clone(&table.rules);
+        edit(&mut rules);
+        if rules != *table.rules {
+            self.edit(table.record(), |table| rules.store(table));
+        }
+        Ok(())
+    }
+
+    /// Sets or removes a definition: in the draft, or else at once.
+    pub(crate) async fn define(&mut self, request: v1::DefineRequest) -> Result<()> {
+        if !self.drafts {
+            return Ok(self.reading.client.admin().define(request).await.map(drop)?);
+        }
+        let v1::Definition { kind, name, content, .. } = request.definition.unwrap_or_default();
+        let table = self.reading.stored(&request.table).await?;
+        self.edit(&table, |table| {
+            set_definition(table, (&kind, &name), (!request.remove).then_some(content))
+        });
+        Ok(())
+    }
+
+    /// Drops a table, with the transaction's writes to it.
+    pub(crate) fn discard(&mut self, table: &v1::Table, is_replaced: bool) {
+        self.change(|changes| {
+            let drafted = Arc::make_mut(&mut changes.draft).entry(table);
+            (drafted.wanted, drafted.is_replaced) = (None, is_replaced);
+            let name = drafted.stored.name.clone();
+            changes.forget(&name);
+        });
+    }
+
+    /// Makes an empty private table with the name, the settings and the definitions of `model`.
+    pub(crate) async fn stage(&mut self, mut model: v1::Table, split_keys: Vec<Bytes>) -> Result<Arc<Table>> {
+        for name in [LEASE, HOLD, REWRITTEN] {
+            set_definition(&mut model, (TABLE, name), None);
+        }
+        let (stored, lease) = Lease::of_new(&self.reading.client, &model, split_keys).await?;
+        let wanted =
+            Arc::new(v1::Table { name: model.name, definitions: model.definitions, ..stored.clone() });
+        self.change(|changes| {
+            let drafted = Arc::make_mut(&mut changes.draft).entry(&stored);
+            (drafted.wanted, drafted.lease) = (Some(Arc::clone(&wanted)), Some(lease));
+        });
+        self.reading.decode(wanted)
+    }
+
+    /// Waits for the transactions that write a table, and keeps later ones out.
+    pub(crate) async fn lock_table(&mut self, name: &str) -> Result<()> {
+        let Reading { client, settings, uncommitted, .. } = &*self.reading;
+        if let Some(locker) = self.locker.as_ref().filter(|_| !uncommitted.draft.is_private(name)) {
+            locker
+                .lock_table(client, settings.duration(LOCK_TIMEOUT), uncommitted.draft.stored_name(name))
+                .await?;
+            self.listed = None;
+        }
+        self.change(|_| ());
+        Ok(())
+    }
+
+    /// Locks a table and takes its lease. Unlike the lock, that cannot be lost unnoticed, and no write breaks it.
+    pub(crate) async fn freeze(&mut self, name: &str) -> Result<()> {
+        if self.reading.uncommitted.draft.named(name).is_some_and(|(drafted, _)| drafted.lease.is_some()) {
+            return Ok(());
+        }
+        self.lock_table(name).await?;
+        let (stored, lease) =
+            Lease::of_existing(&self.reading.client, self.reading.uncommitted.draft.stored_name(name))
+                .await?;
+        self.change(|changes| Arc::make_mut(&mut changes.draft).entry(&stored).lease = Some(lease));
+        Ok(())
+    }
+}

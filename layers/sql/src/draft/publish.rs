@@ -1,0 +1,143 @@
+//! Commits a draft: one command renames, defines and drops all of its tables.
+
+use super::lease::delete_entries;
+use super::loader::{set_rewritten, write};
+use super::{Draft, Drafted};
+use crate::error::{CONFLICT, Result, failure};
+use crate::limits::VIEW_BUILD_PATIENCE;
+use crate::locks::Held;
+use crate::read::Reading;
+use crate::rules::Rules;
+use crate::write::changes::Changes;
+use ebla_client::{Client, Reason, v1};
+use ebla_feed::{Feed, Kind, control};
+use ebla_kernel::definition::{CONSTRAINTS, Definition, FEED, LEASE, PROTECTED, TABLE};
+use ebla_kernel::meta::draft_of;
+use ebla_proto::definition::{definitions, to_wire};
+use ebla_proto::hooks::SCHEMA;
+use ebla_schema::RULES;
+use std::sync::Arc;
+
+impl Changes {
+    /// Writes the buffered rows of private tables, which then appear with their tables. A foreign key from or to another
+    /// table needs the checks of a commit, so its rows stay.
+    pub(crate) async fn flush(&mut self, client: &Client, held: &mut Held) -> Result<()> {
+        let (draft, mut private) = (Arc::clone(&self.draft), Vec::new());
+        for (name, wanted) in
+            draft.outcomes().filter(|(name, _)| draft_of(name).is_some() && self.has_rows_of(name))
+        {
+            private.extend(
+                wanted
+                    .map(|wanted| Rules::of(wanted).map(|rules| (name, wanted, rules.links())))
+                    .transpose()?,
+            );
+        }
+        let mut links = private.iter().flat_map(|(.., links)| links);
+        let are_closed = links.all(|(child, parent)| draft.is_private(child) && draft.is_private(parent));
+        private.retain(|(.., links)| are_closed || links.is_empty());
+        for (name, wanted, _) in private {
+            // A plain write would wait for the locks.
+            held.unlock_table(name).await;
+            let ops = self.forget(name).unconditional(client, name).await?;
+            write(client, (name, wanted), ops).await.map_err(|(error, _)| error)?;
+            let now = client.now(name).await?;
+            Arc::make_mut(&mut self.draft)
+                .entry(wanted)
+                .wanted
+                .iter_mut()
+                .for_each(|it| set_rewritten(Arc::make_mut(it), now));
+        }
+        Ok(())
+    }
+}
+
+impl Draft {
+    pub(crate) async fn publish(&self, client: &Client) -> Result<()> {
+        let mut edits = Vec::new();
+        for drafted in self.0.values() {
+            edits.push(drafted.edit(client).await?);
+        }
+        client.admin().edit_tables(edits).await.map_err(|error| match error.reason() {
+            Reason::ConditionFailed if error.is_definite() => {
+                let hint = "another transaction has changed one of the tables, and nothing was written: run this one again";
+                failure(Reason::ConditionFailed, CONFLICT, hint)
+            }
+            _ => error.into(),
+        })
+    }
+
+    /// What follows its commit. None of it can fail the transaction.
+    pub(crate) async fn complete(&self, Reading { client, feeds, .. }: &Reading) {
+        let (mut views, mut have_feeds_changed) = (Vec::new(), false);
+        for Drafted { stored, wanted, lease, .. } in self.0.values() {
+            let mut ids = lease.as_ref().and_then(|lease| lease.built.send_replace(None)).unwrap_or_default();
+            let is_feed = |it: &&v1::Definition| it.kind == FEED;
+            have_feeds_changed |= stored
+                .definitions
+                .iter()
+                .filter(is_feed)
+                .ne(wanted.iter().flat_map(|it| &it.definitions).filter(is_feed));
+            let Some(wanted) = wanted else { continue };
+            ids.extend(definitions(stored).constraints());
+            ids.retain(|id| definitions(wanted).constraints().all(|kept| kept != *id));
+            delete_entries(client, &wanted.name, ids).await;
+            let is_new = |feed: &Feed| Feed::all(stored).all(|old| old.spec.id != feed.spec.id);
+            views.extend(
+                Feed::all(wanted)
+                    .filter(|feed| feed.spec.sink == Kind::View && is_new(feed))
+                    .map(|feed| feed.name()),
+            );
+        }
+        if have_feeds_changed {
+            control::tell_workers(client).await;
+        }
+        futures::future::join_all(views.iter().map(|view| feeds.wait(client, view, VIEW_BUILD_PATIENCE)))
+            .await;
+    }
+}
+
+impl Drafted {
+    async fn edit(&self, client: &Client) -> Result<v1::TableEdit> {
+        let (name, mut stored) = (self.stored.name.clone(), definitions(&self.stored));
+        let remove = self.lease.iter().map(|lease| lease.definition.clone()).collect();
+        let mut edit = v1::TableEdit { name, table_id: self.stored.id, remove, ..Default::default() };
+        let mut wanted = self.wanted.as_deref().map(definitions).unwrap_or_default();
+        for all in [&mut stored, &mut wanted] {
+            all.remove(TABLE, LEASE);
+        }
+        // These three change together. So concurrent changes conflict, and whoever has cached the schema notices.
+        let guards = [(SCHEMA, SCHEMA), (RULES, RULES), (TABLE, CONSTRAINTS)];
+        let differs = |(kind, name): (&str, &str)| {
+            stored.get(kind, name).map(|it| &it.bytes) != wanted.get(kind, name).map(|it| &it.bytes)
+        };
+        let mut changed = if guards.into_iter().any(differs) { guards.to_vec() } else { Vec::new() };
+        if let Some(table) = &self.wanted {
+            edit.new_name.clone_from(&table.name);
+            changed.extend(
+                stored.iter().chain(wanted.iter()).map(|it| (&*it.kind, &*it.name)).filter(|it| differs(*it)),
+            );
+        }
+        changed.extend(self.is_replaced.then_some((TABLE, PROTECTED)));
+        changed.sort_unstable();
+        changed.dedup();
+        for (kind, name) in changed {
+            let mut version = stored.get(kind, name).map(|it| it.version);
+            if (kind, name) == (TABLE, CONSTRAINTS) && version.is_none() {
+                // A build may have set it since, and its entries must stay hidden.
+                if wanted.get(kind, name).is_none() {
+                    continue;
+                }
+                version = definitions(&client.admin().table(&edit.name).await?)
+                    .get(kind, name)
+                    .map(|it| it.version);
+            }
+            let content = wanted.get(kind, name).map(|it| it.bytes.clone());
+            let list = if content.is_some() { &mut edit.set } else { &mut edit.remove };
+            list.push(to_wire(&Definition {
+                version: version.unwrap_or(0),
+                ..Definition::new(kind, name, content.unwrap_or_default())
+            }));
+        }
+        Ok(edit)
+    }
+}
