@@ -1,150 +1,232 @@
-//! `ALTER TABLE`. It changes the schema, and rewrites no row.
+//! `CREATE TABLE` and `ALTER TABLE`. Their steps change a description of the table, which is then carried out at once.
 
-use super::drop::{Dependents, needs};
-use super::tables::{adapt, column, schema};
-use super::views::reads_column;
-use super::{Object, check_distinct, invalid, no_column, object};
+use super::drop::Dependents;
+use super::tables::{adapt, key_pattern, row_groups, schema};
+use super::{check_name, exists, is_taken, require_finalized};
 use crate::error::{Result, SQLSTATE, bad_query, refuse_if, unsupported};
-use crate::run::{Relation, Run, no_relation};
-use crate::syntax::{folded, table_name};
+use crate::rules::Rules;
+use crate::run::Run;
+use crate::syntax::definitions::{ColumnChange, NewConstraint, NewRule, Step};
 use crate::table::Table;
-use crate::view::View;
-use datafusion::sql::sqlparser::ast::{AlterColumnOperation, AlterTable, AlterTableOperation, DropBehavior};
-use ebla_feed::{Feed, Kind};
-use ebla_schema::{Column, Schema, SetOptions, set_schema};
-use std::collections::BTreeSet;
+use datafusion::sql::sqlparser::ast::{Expr, SqlOption};
+use ebla_client::{Reason, v1};
+use ebla_kernel::definition::GROUPS;
+use ebla_proto::definition::definitions;
+use ebla_schema::{Column, Misfit, Schema, SetOptions, set_schema};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-/// A table while the operations of a statement are applied.
-struct Alteration<'a> {
-    table: &'a Table,
-    old: &'a Schema,
-    columns: Vec<Column>,
+/// A table while the steps of a statement are applied.
+#[derive(Default)]
+pub(super) struct Alteration {
+    pub(super) name: String,
+    /// None for a new table.
+    pub(super) old: Option<Arc<Table>>,
+    pub(super) columns: Vec<Column>,
+    /// The columns of its primary key.
+    pub(super) key: Vec<String>,
+    pub(super) rules: Rules,
+    /// Where the values of a column come from, unless it keeps them.
+    pub(super) sources: BTreeMap<String, Source>,
     /// Each with whether it has `CASCADE`.
-    dropped: Vec<(Column, bool)>,
+    pub(super) dropped: Vec<(Column, bool)>,
+    /// Whether its stored rows need other keys or values.
+    pub(super) rewrites: bool,
+    /// Whether they may not fit its schema.
+    pub(super) rechecks: bool,
 }
 
-pub(super) async fn table(run: &mut Run, mut alter: AlterTable) -> Result<()> {
-    let name = table_name(&alter.name)?;
-    // PostgreSQL drops first, and then adds.
-    alter.operations.sort_by_key(|operation| match operation {
-        AlterTableOperation::DropColumn { .. } => 0,
-        AlterTableOperation::AddColumn { .. } => 1,
-        _ => 2,
-    });
-    match (object(run, &name).await?, alter.operations.first()) {
-        (None, _) => return if alter.if_exists { Ok(()) } else { Err(no_relation(name)) },
-        (
-            Some(kind),
-            Some(AlterTableOperation::DropColumn { .. } | AlterTableOperation::AddColumn { .. }),
-        ) if kind != Object::Table => {
-            return Err(bad_query(
-                "42809",
-                format!("{name:?} is no table: create it again with other columns"),
-            ));
-        }
-        (kind, _) => refuse_if(kind != Some(Object::Table), "ALTER of a view or an index")?,
-    }
-    let Relation::Table(table) = run.relation(&name).await? else { return Err(no_relation(name)) };
-    let old = table.schema.as_ref().filter(|old| old.message().is_none());
-    let old = old.ok_or_else(|| unsupported("ALTER TABLE without a JSON schema"))?;
-    let mut alteration =
-        Alteration { table: &table, old, columns: old.fields().to_vec(), dropped: Vec::new() };
-    alter.operations.iter().try_for_each(|operation| alteration.apply(operation))?;
-    refuse_if(alteration.columns.is_empty(), "a table without columns")?;
-    let dependents = alteration.dependents(run).await?;
-    if !dependents.views.is_empty() || !dependents.feeds.is_empty() {
-        // Nothing is dropped if the rest of the statement fails.
-        let mut all = alteration.columns.clone();
-        all.extend(alteration.dropped.iter().map(|(column, _)| column.clone()));
-        alteration.set(run, all, true).await?;
-        dependents.remove(&run.reading.client).await?;
-    }
-    alteration.set(run, alteration.columns.clone(), false).await?;
-    // Prepared reads by key use the cached schema. The change holds even if this refresh fails.
-    run.reading.client.current_table(&name).await.ok();
-    Ok(())
+pub(super) enum Source {
+    /// An expression over the old row.
+    Computed(Box<Expr>),
+    /// A new column, with its default.
+    Added(Option<String>),
 }
 
-impl Alteration<'_> {
-    fn place(&self, name: &str) -> Option<usize> {
-        self.columns.iter().position(|column| column.name == name)
+/// As in PostgreSQL, a statement drops first, and adds foreign keys last.
+fn pass(step: &Step) -> u8 {
+    match step {
+        Step::Drop { .. }
+        | Step::Column(_, ColumnChange::Default(None) | ColumnChange::DropIdentity { .. }) => 0,
+        Step::Column(_, ColumnChange::Type(..)) => 1,
+        Step::AddColumn(_) => 2,
+        Step::Column(..) => 3,
+        Step::AddConstraint(NewConstraint { rule: NewRule::PrimaryKey, .. }) => 4,
+        Step::AddConstraint(NewConstraint { rule: NewRule::Index(_) | NewRule::Check(_), .. }) => 5,
+        Step::AddConstraint(_) | Step::Validate(_) | Step::Defer(..) => 6,
+        Step::RenameConstraint(..) | Step::Rename(_) | Step::Sequence(_) => 7,
+    }
+}
+
+/// Whether `ebla schema set` can do it too, while the table takes writes.
+fn is_online(step: &Step) -> bool {
+    let is_plain = |change: &ColumnChange| matches!(change, ColumnChange::NotNull(_));
+    matches!(step, Step::Drop { is_constraint: false, .. })
+        || matches!(step, Step::Column(_, change) if is_plain(change))
+        || matches!(step, Step::AddColumn(new) if new.constraints.is_empty() && new.changes.iter().all(is_plain))
+}
+
+pub(super) fn misfit(key: &[u8], misfit: &Misfit) -> crate::error::Failure {
+    misfit.refusal(Some(key)).with_fact(SQLSTATE, if misfit.is_missing() { "23502" } else { "23514" }).into()
+}
+
+pub(super) async fn create(
+    run: &mut Run,
+    name: String,
+    steps: Vec<Step>,
+    options: &[SqlOption],
+    if_not_exists: bool,
+) -> Result<()> {
+    check_name(&name)?;
+    if is_taken(run, &name).await? {
+        return if if_not_exists { Ok(()) } else { Err(exists(&name)) };
+    }
+    if let Some(child) = Rules::children(run.listed().await?, &name).next() {
+        return Err(bad_query(
+            "2BP01",
+            format!("table {child:?} still refers to a dropped table {name:?}: drop that foreign key first"),
+        ));
+    }
+    let mut table = Alteration { rules: Rules::new(&name), name, ..Alteration::default() };
+    table.apply(run, steps).await?;
+    let (groups, mut schema) = (row_groups(options, table.key.len())?, table.schema(run).await?);
+    // Release 0.3.0 ignored the name of a primary key.
+    let needs_rules = !Rules { key_name: None, ..table.rules.clone() }.is_empty();
+    if run.drafts || needs_rules || table.rules.key_name.is_some() && super::is_finalized(run).await? {
+        return table.create(run, schema, groups).await.map(drop);
+    }
+    adapt(run, &mut schema, None).await?;
+    let request = v1::CreateDefinedTableRequest {
+        table: Some(v1::CreateTableRequest { name: table.name, ..Default::default() }),
+        definitions: [schema.definition()].into_iter().chain(groups).collect(),
+        ..Default::default()
+    };
+    match run.reading.client.admin().create_defined_table(request).await {
+        Err(error) if !if_not_exists || error.reason() != Reason::TableExists => Err(error.into()),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+pub(super) async fn table(run: &mut Run, name: &str, steps: Vec<Step>) -> Result<()> {
+    let old = run.table(name).await?;
+    if run.drafts || !old.rules.is_empty() || !steps.iter().all(is_online) {
+        require_finalized(run).await?;
+        run.lock_table(name).await?;
+    }
+    let mut table = Alteration::of(run.table(name).await?)?;
+    table.apply(run, steps).await?;
+    let dependents = table.dependents(run).await?;
+    if !run.drafts && !table.rewrites {
+        return table.change_online(run, dependents).await;
+    }
+    require_finalized(run).await?;
+    run.drafts = true;
+    dependents.remove(run).await?;
+    table.change(run).await
+}
+
+impl Alteration {
+    pub(super) fn of(table: Arc<Table>) -> Result<Self> {
+        let schema = table.schema.as_ref().filter(|schema| schema.message().is_none());
+        let schema = schema.ok_or_else(|| unsupported("ALTER TABLE without a JSON schema"))?;
+        Ok(Self {
+            name: table.title().to_owned(),
+            columns: schema.fields().to_vec(),
+            key: table.key_columns().into_iter().map(str::to_owned).collect(),
+            rules: Rules::clone(&table.rules).for_name(table.title()),
+            old: Some(table),
+            ..Self::default()
+        })
     }
 
-    fn apply(&mut self, operation: &AlterTableOperation) -> Result<()> {
-        use AlterColumnOperation::{DropNotNull, SetNotNull};
-        let key = self.table.key_columns();
-        match operation {
-            AlterTableOperation::AddColumn { column_def, if_not_exists, .. } => {
-                if *if_not_exists && self.place(&folded(&column_def.name)).is_some() {
-                    return Ok(());
-                }
-                let ((column, is_key), old) = (column(column_def)?, self.old.fields());
-                let is_reused = old.is_removed(&column.name) || old.place(&column.name).is_some();
-                self.columns.push(column);
-                check_distinct(&self.columns)?;
-                refuse_if(is_key, "a change of the primary key")?;
-                // Rows still have the values of the dropped column under this name.
-                refuse_if(is_reused, "a new column with the name of a dropped one")?;
+    pub(super) fn old_schema(&self) -> Option<&Schema> {
+        self.old.as_ref()?.schema.as_deref()
+    }
+
+    async fn apply(&mut self, run: &mut Run, steps: Vec<Step>) -> Result<()> {
+        let mut all = Vec::new();
+        for mut step in steps {
+            if let Step::AddColumn(new) = &mut step
+                && !(new.if_not_exists && self.place(&new.name).is_ok())
+            {
+                all.extend(new.constraints.drain(..).map(Step::AddConstraint));
             }
-            AlterTableOperation::DropColumn { column_names, if_exists, drop_behavior, .. } => {
-                for name in column_names.iter().map(folded) {
-                    refuse_if(key.contains(&&*name), "a change of the primary key")?;
-                    match self.place(&name).map(|place| self.columns.remove(place)) {
-                        Some(column) => {
-                            self.dropped.push((column, *drop_behavior == Some(DropBehavior::Cascade)))
-                        }
-                        None if *if_exists => {}
-                        None => return Err(no_column(&name)),
+            all.push(step);
+        }
+        all.sort_by_key(pass);
+        for step in all {
+            match step {
+                Step::AddColumn(column) => self.add_column(run, column).await?,
+                Step::Column(name, change) => self.change_column(run, &name, change).await?,
+                Step::AddConstraint(constraint) => self.add_constraint(run, constraint).await?,
+                Step::Drop { is_constraint: false, if_exists: true, name, .. }
+                    if self.place(&name).is_err() => {}
+                Step::Drop { is_constraint: false, name, cascades, .. } => {
+                    self.drop_column(run, &name, cascades).await?
+                }
+                Step::Drop { if_exists, name, cascades, .. } => {
+                    match self.drop_constraint(run, &name, cascades).await {
+                        Err(failure) if if_exists && failure.is("42704") => {}
+                        dropped => dropped?,
                     }
                 }
+                Step::Validate(name) => self.validate(&name)?,
+                Step::Defer(name, deferral) => self.defer(&name, deferral)?,
+                Step::RenameConstraint(old, new) => self.rename_constraint(run, &old, new).await?,
+                Step::Rename(_) | Step::Sequence(_) => return Err(unsupported("this form of ALTER TABLE")),
             }
-            AlterTableOperation::AlterColumn { column_name, op: op @ (SetNotNull | DropNotNull) } => {
-                let name = folded(column_name);
-                if *op == DropNotNull && key.contains(&&*name) {
-                    return Err(invalid(format!("column {name:?} is in the primary key: keep it NOT NULL")));
-                }
-                let place = self.place(&name).ok_or_else(|| no_column(&name))?;
-                self.columns[place].not_null = *op == SetNotNull;
-            }
-            other => return Err(unsupported(other)),
         }
         Ok(())
     }
 
-    /// What goes with the dropped columns.
-    async fn dependents(&self, run: &mut Run) -> Result<Dependents> {
-        let (mut all, own) = (Dependents::default(), BTreeSet::from([self.table.name.clone()]));
-        let mut feeds: Vec<_> = self.table.stored.iter().flat_map(Feed::all).collect();
-        for (Column { name, .. }, cascade) in &self.dropped {
-            let mut known: BTreeSet<_> = all.views.iter().map(|view| view.name.clone()).collect();
-            let views: Vec<_> = View::all(run.listed().await?)
-                .filter(|view| !known.contains(&view.name) && needs(view, &own))
-                .collect();
-            known.extend(all.feeds.iter().map(Feed::name));
-            for view in views {
-                if reads_column(run, &view, self.table, name).await? {
-                    all.views.push(view);
-                }
+    /// Its keys keep their pattern, unless their columns change.
+    pub(super) async fn schema(&self, run: &Run) -> Result<Schema> {
+        let mut pattern = None;
+        if let Some(old) = &self.old {
+            let names: Vec<_> = old.key_columns().into_iter().map(str::to_owned).collect();
+            pattern = old.key_pattern().map(|key| key.text.clone());
+            if names != self.key || names.iter().any(|name| self.sources.contains_key(name)) {
+                let has_groups = definitions(old.record()).iter().any(|it| it.name == GROUPS)
+                    && names.len() != self.key.len();
+                let is_custom = pattern.take() != key_pattern(run, &names, &old.columns).await?;
+                refuse_if(
+                    has_groups || is_custom,
+                    "`ebla schema migrate` makes any keys, but in SQL a change of this primary key",
+                )?;
             }
-            all.feeds.extend(feeds.extract_if(.., |feed| feed.spec.fields.contains(name)));
-            all.complete(run, &known, *cascade).await?;
         }
-        // A search index or a migration makes the change of the schema fail.
-        let are_of_sql = all.feeds.iter().all(|feed| matches!(feed.spec.sink, Kind::Index | Kind::View));
-        Ok(if are_of_sql { all } else { Dependents::default() })
+        if pattern.is_none() {
+            pattern = key_pattern(run, &self.key, &self.columns).await?;
+        }
+        schema(self.columns.clone(), pattern.as_deref())
+    }
+
+    /// Changes only the schema, without a draft.
+    async fn change_online(&self, run: &mut Run, dependents: Dependents) -> Result<()> {
+        refuse_if(self.columns.is_empty(), "a table without columns")?;
+        if !dependents.views.is_empty() || !dependents.feeds.is_empty() {
+            // Nothing is dropped if the rest of the statement fails.
+            let all = self.columns.iter().chain(self.dropped.iter().map(|(column, _)| column));
+            self.set(run, all.cloned().collect(), true).await?;
+            dependents.remove(run).await?;
+        }
+        self.set(run, self.columns.clone(), false).await?;
+        // Prepared reads by key use the cached schema. The change holds even if this refresh fails.
+        run.reading.client.current_table(&self.name).await.ok();
+        Ok(())
     }
 
     async fn set(&self, run: &Run, columns: Vec<Column>, is_dry_run: bool) -> Result<()> {
-        let (mut new, mut options) =
-            (schema(columns, self.old.key().map(|key| key.text.as_str()))?, SetOptions::default());
-        options.is_finalized = adapt(run, &mut new, Some(self.old)).await?;
+        let (old, mut options) = (self.old_schema(), SetOptions::default());
+        let mut new = schema(columns, old.and_then(Schema::key).map(|key| key.text.as_str()))?;
+        options.is_finalized = adapt(run, &mut new, old).await?;
         (new.is_open, options.replaces, options.is_dry_run) =
-            (self.old.is_open, Some(self.old.revision()), is_dry_run);
-        let report = set_schema(&run.reading.client, &self.table.name, new, options).await?;
-        let Some((key, misfit)) = report.examples.first().filter(|_| !report.is_set) else { return Ok(()) };
-        Err(misfit
-            .refusal(Some(key))
-            .with_fact(SQLSTATE, if misfit.is_missing() { "23502" } else { "23514" })
-            .into())
+            (old.is_some_and(|old| old.is_open), old.map(Schema::revision), is_dry_run);
+        let report = set_schema(&run.reading.client, &self.name, new, options).await?;
+        report
+            .examples
+            .first()
+            .filter(|_| !report.is_set)
+            .map_or(Ok(()), |(key, first)| Err(misfit(key, first)))
     }
 }

@@ -1,12 +1,14 @@
 //! `DROP`, and the views that depend on what is dropped.
 
-use super::{Object, object};
+use super::alter::Alteration;
+use super::constraints::link;
+use super::{Object, alter, index_table, object, sequences};
 use crate::error::{Result, bad_query};
 use crate::run::{Run, no_relation, references};
 use crate::settings::LENIENT;
+use crate::syntax::definitions::Step;
 use crate::view::View;
 use datafusion::sql::sqlparser::ast::DropBehavior;
-use ebla_client::Client;
 use ebla_feed::{Feed, Kind, control};
 use std::collections::BTreeSet;
 
@@ -55,12 +57,16 @@ impl Dependents {
         ))
     }
 
-    pub(super) async fn remove(self, client: &Client) -> Result<()> {
+    pub(super) async fn remove(self, run: &mut Run) -> Result<()> {
         for view in self.views.iter().rev() {
-            view.remove(client).await?;
+            run.define(view.request(true)).await?;
         }
         for feed in &self.feeds {
-            control::remove(client, &feed.name()).await?;
+            if run.drafts {
+                run.define(feed.request(true)).await?
+            } else {
+                control::remove(&run.reading.client, &feed.name()).await?
+            }
         }
         Ok(())
     }
@@ -73,7 +79,7 @@ pub(super) async fn all(
     if_exists: bool,
     behavior: Option<DropBehavior>,
 ) -> Result<()> {
-    let mut named = BTreeSet::new();
+    let (mut named, cascades) = (BTreeSet::new(), behavior == Some(DropBehavior::Cascade));
     for name in names {
         let found = match object(run, &name).await {
             // The rights to a feed are those to its table.
@@ -84,9 +90,7 @@ pub(super) async fn all(
         };
         match found {
             Some(found) if found == kind => _ = named.insert(name),
-            Some(Object::PrimaryKey) if kind == Object::Index => {
-                return Err(bad_query("2BP01", format!("{name:?} is a primary key: drop its table")));
-            }
+            Some(Object::Key) if kind == Object::Index => index(run, name, cascades).await?,
             Some(found) => {
                 return Err(bad_query(
                     "42809",
@@ -115,15 +119,55 @@ pub(super) async fn all(
     let takes_views = kind != Object::Table || (behavior.is_none() && run.reading.settings.is_on(LENIENT));
     let implied = dependents.names().filter(|_| takes_views);
     let allowed = implied.chain(named.iter().cloned()).collect();
-    dependents.complete(run, &allowed, behavior == Some(DropBehavior::Cascade)).await?;
+    dependents.complete(run, &allowed, cascades).await?;
     // Tables go first, so that a protected one keeps its views. Each takes along what is stored with it.
-    if kind == Object::Table {
-        for name in &named {
-            run.reading.client.admin().drop_table(name).await?;
-        }
+    if matches!(kind, Object::Table | Object::Sequence) {
+        tables(run, &named, cascades).await?;
         dependents.names().for_each(|name| run.reading.note(format!("the view {name} is dropped too")));
         dependents.views.retain(|view| !named.contains(&view.table));
         dependents.feeds.clear();
     }
-    dependents.remove(&run.reading.client).await
+    dependents.remove(run).await
+}
+
+/// Drops an index that is no feed.
+async fn index(run: &mut Run, name: String, cascades: bool) -> Result<()> {
+    let table = index_table(run, &name).await?.unwrap_or_default();
+    if run.table(&table).await?.rules.constraints.iter().all(|it| it.name != name || it.is_declared()) {
+        return Err(bad_query(
+            "2BP01",
+            format!("{name:?} belongs to a constraint: use ALTER TABLE {table} DROP CONSTRAINT"),
+        ));
+    }
+    alter::table(run, &table, vec![Step::Drop { is_constraint: true, if_exists: false, name, cascades }])
+        .await
+}
+
+/// Drops tables or sequences. Those that others depend on need a draft.
+async fn tables(run: &mut Run, names: &BTreeSet<String>, cascades: bool) -> Result<()> {
+    let (mut tables, mut owned) = (Vec::new(), Vec::new());
+    for name in names {
+        owned.extend(sequences::owned(run, name, None).await?);
+        let table = tables.push_mut(run.table(name).await?);
+        run.drafts |= !table.rules.is_empty() || !owned.is_empty();
+    }
+    for table in &tables {
+        match table.rules.sequence {
+            Some(_) => owned.push(table.title().to_owned()),
+            None if run.drafts => run.discard(table.record(), false),
+            None => run.reading.client.admin().drop_table(table.title()).await?,
+        }
+    }
+    tables.retain(|table| table.rules.are_enforced());
+    for table in tables {
+        let mut table = Alteration::of(table)?;
+        table.drop_references(run, |referrer| !names.contains(&referrer.child), cascades).await?;
+        for pair in &table.rules.links() {
+            link(run, pair).await?;
+        }
+    }
+    for sequence in owned {
+        sequences::remove(run, &sequence, None, cascades).await?;
+    }
+    Ok(())
 }

@@ -1,40 +1,147 @@
-//! `CREATE`, `ALTER` and `DROP`. A clause that would have no effect is refused.
+//! `CREATE`, `ALTER` and `DROP`.
+//!
+//! They change the [draft](crate::draft). Outside of `BEGIN`, what release 0.3.0 could do goes to the masters at once.
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `tables.rs`, `alter.rs` | `CREATE TABLE`; `ALTER TABLE` |
+//! | `alter.rs`, `tables.rs` | `CREATE TABLE` and `ALTER TABLE`; the schema of a table |
+//! | `columns.rs`, `constraints.rs` | their steps |
+//! | `build.rs`, `create_as.rs` | checks or rewrites the rows; `CREATE TABLE AS` |
+//! | `indexes.rs`, `sequences.rs`, `rename.rs` | `CREATE INDEX`; sequences; `RENAME TO` |
 //! | `views.rs` | `CREATE VIEW`, and the columns that a view reads |
 //! | `drop.rs` | `DROP`, with `RESTRICT` or `CASCADE` |
 
 mod alter;
+pub(super) mod build;
+mod columns;
+mod constraints;
+mod create_as;
 mod drop;
+mod indexes;
+mod rename;
+pub(super) mod sequences;
 mod tables;
 mod views;
 
+pub(crate) use create_as::create_as;
+pub use rename::rename_table;
 pub(crate) use tables::is_finalized;
 pub(crate) use views::rename_columns;
 
 use crate::answer::Answer;
 use crate::derived::statements;
-use crate::error::{Failure, Result, bad_query, failure, unsupported};
-use crate::run::{Relation, Run};
+use crate::error::{Failure, Result, bad_query, failure, refuse_if, unsupported};
+use crate::rules::{Deferral, Rules};
+use crate::run::{Relation, Run, no_relation};
+use crate::syntax::definitions::{Ddl, Step, Subject};
 use crate::syntax::table_name;
+use crate::table::{Table, key_name};
+use crate::view::View;
 use datafusion::sql::sqlparser::ast::{DropBehavior, ObjectType, Statement};
 use ebla_client::Reason;
 use ebla_feed::{Feed, Kind};
-use ebla_schema::Column;
+use ebla_kernel::meta::check_table_name;
+use ebla_pgtypes::objects::names::truncated;
+use ebla_schema::{Column, Type};
 use futures::future::BoxFuture;
 use std::collections::HashSet;
 
-/// Runs the statement.
+/// Runs a statement about tables, sequences or comments.
+pub(crate) fn run_ddl(run: &mut Run, statement: Ddl) -> BoxFuture<'_, Result<Answer>> {
+    Box::pin(async move {
+        let command = match statement {
+            Ddl::CreateTable { name, if_not_exists, steps, options } => {
+                alter::create(run, name, steps, &options, if_not_exists).await.map(|()| "CREATE TABLE")
+            }
+            Ddl::CreateSequence { name, if_not_exists, options } => {
+                if !(if_not_exists && is_taken(run, &name).await?) {
+                    sequences::check_owner(run, &options).await?;
+                    sequences::create(run, &name, Type::Bigint, &options).await?;
+                }
+                Ok("CREATE SEQUENCE")
+            }
+            Ddl::Alter { tag, name, if_exists, steps } => match object(run, &name).await? {
+                Some(kind) => alter_relation(run, kind, name, steps).await.map(|()| tag),
+                None if if_exists => Ok(tag),
+                None => Err(no_relation(name)),
+            },
+            Ddl::Comment { table, subject, text } => {
+                comment(run, &table, subject, text).await.map(|()| "COMMENT")
+            }
+            Ddl::SetConstraints { names, is_deferred } => {
+                set_constraints(run, names, is_deferred).await.map(|()| "SET CONSTRAINTS")
+            }
+        };
+        Ok(Answer::done(command?).with_statistics(&run.reading))
+    })
+}
+
+async fn alter_relation(run: &mut Run, kind: Object, name: String, steps: Vec<Step>) -> Result<()> {
+    match (kind, &steps[..]) {
+        (_, []) => Ok(()),
+        (_, [Step::Rename(new)]) => {
+            require_finalized(run).await?;
+            rename::relation(run, kind, name, new.clone()).await
+        }
+        (_, [Step::Sequence(options)]) => {
+            sequences::check_owner(run, options).await?;
+            sequences::alter(run, &name, options).await
+        }
+        (Object::Table, _) => alter::table(run, &name, steps).await,
+        (_, [Step::Column(..), ..]) => Err(unsupported("ALTER of a view or an index")),
+        _ => Err(bad_query("42809", format!("{name:?} is no table: create it again with other columns"))),
+    }
+}
+
+async fn comment(run: &mut Run, table: &str, subject: Subject, text: String) -> Result<()> {
+    require_finalized(run).await?;
+    let Relation::Table(found) = run.relation(table).await? else {
+        return Err(unsupported("a comment on a view"));
+    };
+    refuse_if(found.schema.is_none(), "a comment on a table without a schema")?;
+    let mut rules = Rules::clone(&found.rules);
+    let comment = match subject {
+        Subject::Table => rules.comments.entry(String::new()).or_default(),
+        Subject::Column(name) if found.column(&name).is_none() => return Err(no_column(&name)),
+        Subject::Column(name) => rules.comments.entry(name).or_default(),
+        Subject::Constraint(name) => {
+            match rules.constraints.iter_mut().find(|it| it.name == name && it.is_declared()) {
+                Some(constraint) => &mut constraint.comment,
+                None if found.key_pattern().is_some() && found.key_name() == name => &mut rules.key_comment,
+                None => return Err(constraints::no_constraint(&name)),
+            }
+        }
+    };
+    *comment = text;
+    rules.comments.retain(|_, text| !text.is_empty());
+    run.edit(found.record(), |table| rules.store(table));
+    Ok(())
+}
+
+async fn set_constraints(run: &mut Run, names: Vec<String>, is_deferred: bool) -> Result<()> {
+    for name in &names {
+        let all = Rules::mentioning(run.listed().await?, name);
+        let found = all.iter().flat_map(|(_, rules)| &rules.constraints).find(|it| it.name == *name);
+        let key = found.ok_or_else(|| constraints::no_constraint(name))?.foreign_key();
+        if is_deferred && key.is_none_or(|key| key.actions.deferral == Deferral::Never) {
+            return Err(bad_query(
+                "42809",
+                format!("constraint {name:?} is not deferrable: declare it DEFERRABLE"),
+            ));
+        }
+    }
+    run.change(|changes| match names.is_empty() {
+        true => changes.deferred.modes = [(String::new(), is_deferred)].into(),
+        false => changes.deferred.modes.extend(names.into_iter().map(|name| (name, is_deferred))),
+    });
+    run.check_deferred(false).await
+}
+
+/// Runs any other statement.
 pub(crate) fn run(run: &mut Run, statement: Statement) -> BoxFuture<'_, Result<Answer>> {
     Box::pin(async move {
         let command = match statement {
-            Statement::CreateTable(create) => tables::create(run, create).await.map(|()| "CREATE TABLE"),
-            Statement::AlterTable(alter) => alter::table(run, alter).await.map(|()| "ALTER TABLE"),
-            Statement::CreateIndex(create) => {
-                statements::create_index(run, create).await.map(|()| "CREATE INDEX")
-            }
+            Statement::CreateIndex(create) => indexes::create(run, create).await.map(|()| "CREATE INDEX"),
             Statement::CreateView(create) if create.materialized => {
                 statements::create_view(run, create).await.map(|()| "CREATE MATERIALIZED VIEW")
             }
@@ -55,7 +162,10 @@ pub(crate) fn run(run: &mut Run, statement: Statement) -> BoxFuture<'_, Result<A
                     ObjectType::View => Object::View,
                     ObjectType::MaterializedView => Object::Materialized,
                     ObjectType::Index => Object::Index,
-                    _ => return Err(unsupported("DROP of anything but tables, views and indexes")),
+                    ObjectType::Sequence => Object::Sequence,
+                    _ => {
+                        return Err(unsupported("DROP of anything but tables, views, indexes and sequences"));
+                    }
                 };
                 let names = names
                     .iter()
@@ -78,8 +188,11 @@ enum Object {
     Table,
     View,
     Materialized,
+    Sequence,
+    /// One that a feed maintains.
     Index,
-    PrimaryKey,
+    /// A primary key, or an index among the rules of its table.
+    Key,
 }
 
 impl Object {
@@ -88,7 +201,8 @@ impl Object {
             Self::Table => "DROP TABLE",
             Self::View => "DROP VIEW",
             Self::Materialized => "DROP MATERIALIZED VIEW",
-            Self::Index | Self::PrimaryKey => "DROP INDEX",
+            Self::Sequence => "DROP SEQUENCE",
+            Self::Index | Self::Key => "DROP INDEX",
         }
     }
 }
@@ -105,23 +219,82 @@ async fn object(run: &mut Run, name: &str) -> Result<Option<Object>> {
         _ => {}
     }
     Ok(match run.relation(name).await {
+        Ok(Relation::Table(table)) if table.rules.sequence.is_some() => Some(Object::Sequence),
         Ok(Relation::Table(_)) => Some(Object::Table),
         Ok(Relation::View(_)) => Some(Object::View),
         Ok(Relation::Materialized(_)) => Some(Object::Materialized),
         Err(failure) if !failure.is("42P01") => return Err(failure),
-        Err(_) => {
-            let Some(table) = name.strip_suffix("_pkey") else { return Ok(None) };
-            matches!(run.relation(table).await, Ok(Relation::Table(table)) if table.key_pattern().is_some())
-                .then_some(Object::PrimaryKey)
-        }
+        Err(_) => index_table(run, name).await?.map(|_| Object::Key),
     })
+}
+
+/// The table of an [`Object::Key`].
+async fn index_table(run: &mut Run, name: &str) -> Result<Option<String>> {
+    let listed = run.listed().await?;
+    let usual = listed
+        .iter()
+        .flat_map(|summary| &summary.table)
+        .filter(|table| key_name(&table.name, &Rules::default()) == name);
+    let named = Rules::mentioning(listed, name)
+        .into_iter()
+        .filter(|(table, rules)| table.name == rules.table)
+        .map(|(table, _)| table);
+    let mut tables = usual.cloned().chain(named).filter_map(|table| Table::of(table.into()).ok());
+    Ok(tables.find(|table| table.has_index(name)).map(|table| table.name))
+}
+
+/// Whether a relation that the caller may know has this name. The masters check all others.
+pub(crate) async fn is_taken(run: &mut Run, name: &str) -> Result<bool> {
+    let listed = run.listed().await?;
+    Ok(listed.iter().flat_map(|summary| &summary.table).any(|table| table.name == name)
+        || View::all(listed).any(|view| view.name == name)
+        || Feed::listed(listed).iter().any(|feed| feed.spec.sink != Kind::Search && feed.name() == name)
+        || index_table(run, name).await?.is_some())
+}
+
+/// `table_columns_label`. As in PostgreSQL, the longer part is shortened until that fits an identifier.
+fn joined_name(table: &str, columns: &str, label: &str) -> String {
+    let mut parts = [table, columns, label].map(str::to_owned);
+    loop {
+        let name = parts.iter().filter(|part| !part.is_empty()).cloned().collect::<Vec<_>>().join("_");
+        if truncated(&name) == name {
+            return name;
+        }
+        parts[usize::from(parts[0].len() <= parts[1].len())].pop();
+    }
+}
+
+/// The same, with a number if it is taken.
+async fn free_name(
+    run: &mut Run,
+    table: &str,
+    columns: &str,
+    label: &str,
+    is_used: impl Fn(&str) -> bool,
+) -> Result<String> {
+    let (mut name, mut number) = (joined_name(table, columns, label), 0);
+    while is_used(&name) || is_taken(run, &name).await? {
+        number += 1;
+        name = joined_name(table, columns, &format!("{label}{number}"));
+    }
+    Ok(name)
+}
+
+fn check_name(name: &str) -> Result<()> {
+    check_table_name(name).map_err(|bad| unsupported(format!("the name {name:?} ({bad})")))
+}
+
+/// Servers of release 0.3.0 know neither drafts nor constraints.
+pub(crate) async fn require_finalized(run: &Run) -> Result<()> {
+    let hint = "this definition, or any within BEGIN, needs cluster version 4: run `ebla upgrade finalize`";
+    if is_finalized(run).await? { Ok(()) } else { Err(failure(Reason::NotFinalized, "0A000", hint)) }
 }
 
 fn exists(name: &str) -> Failure {
     failure(Reason::TableExists, "42P07", format!("a table or view {name:?} exists: choose another name"))
 }
 
-fn invalid(why: impl std::fmt::Display) -> Failure {
+pub(crate) fn invalid(why: impl std::fmt::Display) -> Failure {
     bad_query("42P16", why)
 }
 

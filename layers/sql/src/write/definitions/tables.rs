@@ -1,87 +1,47 @@
-//! `CREATE TABLE`: columns, the primary key and row groups.
+//! The schema of a table: its columns, its primary key and its row groups.
 
-use super::{check_distinct, exists, invalid, no_column};
+use super::alter::Alteration;
+use super::{check_distinct, check_name, exists, invalid, is_taken, no_column};
+use crate::engine::Engine;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::rules::Rules;
 use crate::run::Run;
-use crate::syntax::{folded, table_name, type_of, unqualified};
-use datafusion::sql::sqlparser::ast::helpers::stmt_create_table::CreateTableBuilder;
-use datafusion::sql::sqlparser::ast::{
-    ArrayElemTypeDef, ColumnDef, ColumnOption, CreateTable, CreateTableOptions, DataType, DeferrableInitial,
-    Expr, PrimaryKeyConstraint, SqlOption, TableConstraint, Value,
-};
-use ebla_client::{Reason, v1};
-use ebla_kernel::meta::check_table_name;
+use crate::syntax::{folded, type_of};
+use crate::table::Table;
+use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, SqlOption, Value};
+use ebla_client::v1;
 use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_pgtypes::containers::dimension_count;
-use ebla_pgtypes::types::{array_of, sql_name};
+use ebla_pgtypes::types::{array_of, base, sql_name};
 use ebla_proto::definition::to_wire;
 use ebla_schema::{Column, Fields, Schema, Type, has_exact_types};
+use std::sync::Arc;
 
 /// A column has the dimensions that it declares.
-fn column_type(data_type: &DataType) -> Result<(Type, Option<i32>)> {
+pub(super) fn column_type(data_type: &DataType) -> Result<(Type, Option<i32>)> {
     let DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) = data_type else {
         return type_of(data_type);
     };
     column_type(element).map(|(kind, modifier)| (array_of(kind), modifier))
 }
 
-/// A column, and whether it is the primary key.
-pub(super) fn column(definition: &ColumnDef) -> Result<(Column, bool)> {
-    let (kind, modifier) = column_type(&definition.data_type)?;
-    refuse_if(matches!(kind.element(), Type::Int2vector | Type::Oidvector), "a column of this type")?;
-    if *kind.element() == Type::Unknown {
-        return Err(invalid("a column cannot have the type unknown: use text"));
+pub(super) fn stored_column(name: String, kind: Type, modifier: Option<i32>) -> Result<Column> {
+    refuse_if(
+        matches!(kind.element(), Type::Int2vector | Type::Oidvector | Type::Map(..)),
+        "a column of this type",
+    )?;
+    if matches!(kind.element(), Type::Unknown | Type::Record(_)) {
+        return Err(invalid(format!("a column cannot have the type {}: use text", sql_name(&kind))));
     }
-    let (mut column, mut is_key, mut is_nullable) =
-        (Column::new(folded(&definition.name), kind), false, false);
+    let mut column = Column::new(name, kind);
     column.modifier = modifier;
     column.is_verbatim = *column.kind.element() == Type::Json;
     column.is_rectangular = dimension_count(&column.kind) > 1;
-    for option in &definition.options {
-        match &option.option {
-            ColumnOption::Null => is_nullable = true,
-            ColumnOption::NotNull => column.not_null = true,
-            ColumnOption::PrimaryKey(_) if is_key => return Err(invalid(SEVERAL_KEYS)),
-            ColumnOption::PrimaryKey(key) => is_key = key_columns(key).map(|_| true)?,
-            ColumnOption::Collation(name)
-                if column.kind.element().is_string() && unqualified(name) == "default" => {}
-            other => return Err(unsupported(other)),
-        }
-    }
-    if is_nullable && column.not_null {
-        return Err(bad_query(
-            "42601",
-            format!("column {:?} is both NULL and NOT NULL: remove one", column.name),
-        ));
-    }
-    Ok((column, is_key))
+    Ok(column)
 }
 
-const SEVERAL_KEYS: &str = "a table has one primary key: write PRIMARY KEY (a, b)";
-
-fn key_columns(key: &PrimaryKeyConstraint) -> Result<Vec<String>> {
-    let is_lax = key.characteristics.is_some_and(|it| {
-        it.deferrable == Some(true)
-            || it.initially == Some(DeferrableInitial::Deferred)
-            || it.enforced.is_some()
-    });
-    let has_index = key.index_name.is_some() || key.index_type.is_some() || !key.index_options.is_empty();
-    refuse_if(is_lax || has_index, "this form of primary key")?;
-    let names = key.columns.iter().map(|part| match &part.column.expr {
-        Expr::Identifier(name)
-            if part.column.options == Default::default() && part.operator_class.is_none() =>
-        {
-            Ok(folded(name))
-        }
-        _ => Err(bad_query(
-            "42601",
-            format!("syntax error at {part}: a primary key lists only names of columns"),
-        )),
-    });
-    names.collect()
-}
-
-async fn key_pattern(run: &Run, names: &[String], columns: &[Column]) -> Result<String> {
+/// None without a primary key.
+pub(super) async fn key_pattern(run: &Run, names: &[String], columns: &[Column]) -> Result<Option<String>> {
     let find = |name: &String| {
         columns.iter().find(|column| column.name == *name).cloned().ok_or_else(|| no_column(name))
     };
@@ -106,7 +66,7 @@ async fn key_pattern(run: &Run, names: &[String], columns: &[Column]) -> Result<
         };
         parts.push(format!("{{{name}{form}}}"));
     }
-    Ok(parts.join("/"))
+    Ok((!parts.is_empty()).then(|| parts.join("/")))
 }
 
 pub(super) fn schema(columns: Vec<Column>, key: Option<&str>) -> Result<Schema> {
@@ -120,7 +80,11 @@ pub(super) fn schema(columns: Vec<Column>, key: Option<&str>) -> Result<Schema> 
 
 /// The worker asks, because its caller may lack the right.
 pub(crate) async fn is_finalized(run: &Run) -> Result<bool> {
-    Ok(has_exact_types(run.engine.feeds.client().await?).await?)
+    let Engine { finalized, feeds, .. } = &*run.engine;
+    if finalized.get().is_none() && has_exact_types(feeds.client().await?).await? {
+        finalized.get_or_init(|| ());
+    }
+    Ok(finalized.get().is_some())
 }
 
 /// Gives new columns the types that the cluster can store. Tells whether it has found an upgrade to be finalized.
@@ -130,17 +94,22 @@ pub(super) async fn adapt(run: &Run, schema: &mut Schema, old: Option<&Schema>) 
     Ok(is_finalized)
 }
 
+/// Whether an option concerns PostgreSQL's storage. It cannot change an answer.
+fn only_tunes(option: &SqlOption) -> bool {
+    let SqlOption::KeyValue { key, .. } = option else { return false };
+    folded(key) == "fillfactor" || folded(key).starts_with("autovacuum_")
+}
+
 /// `WITH (together = N)`: rows that agree in the first N columns of the primary key stay in one tablet.
-fn row_groups(options: &CreateTableOptions, key_columns: usize) -> Result<Option<v1::Definition>> {
-    let CreateTableOptions::With(list) = options else {
-        return refuse_if(*options != CreateTableOptions::None, "this form of CREATE TABLE").map(|()| None);
-    };
-    let count = match &list[..] {
+pub(super) fn row_groups(list: &[SqlOption], key_columns: usize) -> Result<Option<v1::Definition>> {
+    let list: Vec<_> = list.iter().filter(|option| !only_tunes(option)).collect();
+    let count = match list[..] {
+        [] => return Ok(None),
         [SqlOption::KeyValue { key, value }] if folded(key) == "together" => match value {
             Expr::Value(given) if let Value::Number(digits, _) = &given.value => digits.parse().ok(),
             _ => None,
         },
-        _ => return Err(unsupported(options)),
+        [.., last] => return Err(unsupported(format!("the option {last}"))),
     };
     let count = count.filter(|count| usize::from(*count) < key_columns.max(1)).ok_or_else(|| {
         invalid(
@@ -150,57 +119,25 @@ fn row_groups(options: &CreateTableOptions, key_columns: usize) -> Result<Option
     Ok(Some(to_wire(&RowGroups::by_slashes(count).definition())))
 }
 
-/// Refuses every clause that [`create`] does not read. `UNLOGGED` only permits a loss.
-fn check_clauses(create: &CreateTable) -> Result<()> {
-    refuse_if(create.query.is_some() || create.like.is_some(), "CREATE TABLE with AS or LIKE")?;
-    let known = CreateTableBuilder::new(create.name.clone())
-        .if_not_exists(create.if_not_exists)
-        .unlogged(create.unlogged)
-        .columns(create.columns.clone())
-        .constraints(create.constraints.clone())
-        .table_options(create.table_options.clone());
-    refuse_if(known.build() != *create, "this form of CREATE TABLE")
-}
-
-pub(super) async fn create(run: &mut Run, create: CreateTable) -> Result<()> {
-    check_clauses(&create)?;
-    let (name, mut columns, mut keys) = (table_name(&create.name)?, Vec::new(), Vec::new());
-    check_table_name(&name).map_err(|bad| unsupported(format!("the name {name:?} ({bad})")))?;
-    for definition in &create.columns {
-        let (column, is_key) = column(definition)?;
-        keys.extend(is_key.then(|| vec![column.name.clone()]));
-        columns.push(column);
+/// Creates an empty table for the result of a query. None if it exists and may.
+pub(crate) async fn create_for(
+    run: &mut Run,
+    name: String,
+    result: Vec<Column>,
+    if_not_exists: bool,
+) -> Result<Option<Arc<Table>>> {
+    check_name(&name)?;
+    if is_taken(run, &name).await? {
+        return if if_not_exists { Ok(None) } else { Err(exists(&name)) };
     }
-    for constraint in &create.constraints {
-        let TableConstraint::PrimaryKey(key) = constraint else { return Err(unsupported(constraint)) };
-        keys.push(key_columns(key)?);
-    }
-    let pattern = match &keys[..] {
-        [] => None,
-        [key] => Some(key_pattern(run, key, &columns).await?),
-        _ => return Err(invalid(SEVERAL_KEYS)),
+    let column = |Column { name, kind, modifier, .. }| match kind.element() {
+        // Without a modifier, its digits are only a bound.
+        Type::Decimal(..) => stored_column(name, if modifier.is_some() { kind } else { base(&kind) }, None),
+        _ => stored_column(name, kind, modifier),
     };
-    let mut schema = schema(columns, pattern.as_deref())?;
-    adapt(run, &mut schema, None).await?;
-    let mut definitions = vec![schema.definition()];
-    definitions.extend(row_groups(&create.table_options, keys.iter().flatten().count())?);
-    let table = Some(v1::CreateTableRequest { name: name.clone(), ..Default::default() });
-    let created = match run.is_taken(&name).await? {
-        true => Err(exists(&name).0),
-        false => {
-            run.reading
-                .client
-                .admin()
-                .create_defined_table(v1::CreateDefinedTableRequest {
-                    table,
-                    definitions,
-                    ..Default::default()
-                })
-                .await
-        }
-    };
-    match created {
-        Err(error) if !create.if_not_exists || error.reason() != Reason::TableExists => Err(error.into()),
-        Ok(_) | Err(_) => Ok(()),
-    }
+    let columns = result.into_iter().map(column).collect::<Result<_>>()?;
+    Alteration { rules: Rules::new(&name), name, ..Alteration::default() }
+        .create(run, schema(columns, None)?, None)
+        .await
+        .map(Some)
 }

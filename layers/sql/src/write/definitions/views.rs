@@ -1,6 +1,6 @@
 //! `CREATE VIEW`, and the columns that a view reads.
 
-use super::{check_distinct, exists, invalid, is_finalized};
+use super::{check_distinct, exists, invalid, is_finalized, is_taken};
 use crate::binder::Purpose;
 use crate::derived::materialized::Materialized;
 use crate::derived::settings;
@@ -32,7 +32,7 @@ pub(crate) fn rename_columns(columns: &mut [Column], names: &[ViewColumnDef]) ->
 async fn describe(run: &Run, view: &View, table: Option<Table>) -> Result<Option<Vec<Column>>> {
     let mut own = Run::of(&run.engine, Arc::clone(&run.reading));
     own.listed.clone_from(&run.listed);
-    own.relations.extend(table.map(|table| (table.name.clone(), Ok(Relation::Table(Arc::new(table))))));
+    own.relations.extend(table.map(|table| (table.title().to_owned(), Ok(Relation::Table(Arc::new(table))))));
     let all = View { sql: format!("SELECT * FROM {}", quote_ident(&view.name)), ..View::default() };
     match own.describe(&*all.query()?, Purpose::Result).await {
         Err(failure) if failure.0.is_retryable() || failure.is("42501") => Err(failure),
@@ -66,7 +66,7 @@ async fn check_replacement(run: &Run, old: &View, new: &[Column]) -> Result<()> 
 fn inputs(run: &Run) -> Inputs {
     let name_of = |column: &Column| column.name.clone();
     let input = |relation: &Relation| match relation {
-        Relation::Table(table) => Some((table.name.clone(), table.visible().map(name_of).collect())),
+        Relation::Table(table) => Some((table.title().to_owned(), table.visible().map(name_of).collect())),
         Relation::View(view) => Some((view.name.clone(), view.columns.iter().map(name_of).collect())),
         Relation::Materialized(feed) => {
             let view: Materialized = settings(&feed.spec.settings).ok()?;
@@ -98,7 +98,7 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
     )?;
     let is_table =
         run.listed().await?.iter().flat_map(|summary| &summary.table).any(|table| table.name == name);
-    if is_table || if old.is_some() { !create.or_replace } else { run.is_taken(&name).await? } {
+    if is_table || if old.is_some() { !create.or_replace } else { is_taken(run, &name).await? } {
         if create.or_replace {
             return Err(bad_query("42809", format!("{name:?} is no view: choose another name")));
         }
@@ -122,7 +122,7 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
     }
     let first = run
         .tables()
-        .map(|table| &table.name)
+        .map(|table| &table.record().name)
         .chain(run.views().into_iter().map(|view| &view.table.name))
         .next()
         .ok_or_else(|| unsupported("a view that reads no table"))?;
@@ -130,17 +130,17 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
     (view.table, view.version) = kept.map_or((first.clone(), 0), |old| (old.table.clone(), old.version));
     let client = run.reading.client.clone();
     view.replaces = old.as_ref().map(|old| old.table.clone());
-    match view.store(&client).await {
+    match run.define(view.request(false)).await {
         Err(failure) if create.if_not_exists && failure.is("42P07") => return Ok(()),
         stored => stored?,
     }
     let Some(old) = old.as_ref().filter(|_| kept.is_none()) else { return Ok(()) };
-    let removed = old.remove(&client).await;
+    let removed = run.define(old.request(true)).await;
     if removed.as_ref().is_err_and(|failure| failure.0.is_definite()) {
         // The caller may not replace the old view, so the new one goes again.
         let stored = View::all(&client.admin().list_tables().await?)
             .find(|it| it.name == name && it.table == view.table);
-        stored.unwrap_or(view).remove(&client).await?;
+        run.define(stored.unwrap_or(view).request(true)).await?;
     }
     removed
 }

@@ -1,0 +1,330 @@
+//! Carries out an alteration in the draft. It changes only definitions if it can, else it checks the rows and adds their
+//! entries, and else it copies them into a private table.
+
+use super::alter::{Alteration, Source, misfit};
+use super::columns::reference;
+use super::constraints::link;
+use super::require_finalized;
+use crate::binder::Purpose;
+use crate::draft::loader::Loader;
+use crate::draft::set_definition;
+use crate::error::{CONFLICT, Result, failure, refuse_if};
+use crate::fragment::layout::KEY_BYTES;
+use crate::limits::{BATCH_BYTES, BATCH_ROWS, GETS_AT_ONCE, KNOWN_PARENTS_MAX};
+use crate::read::wire_row;
+use crate::rules::Constraint;
+use crate::rules::enforcer::{Enforcer, plan};
+use crate::run::{Relation, Run};
+use crate::syntax::{select, table_factor};
+use crate::table::Table;
+use crate::write::target::Target;
+use crate::write::{batches, defaults};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, Value};
+use ebla_client::{Reason, Scan, ScanStream, Shape, v1};
+use ebla_feed::{Feed, Kind};
+use ebla_kernel::constraint::Claim;
+use ebla_kernel::limits::PRE_SPLIT_TABLETS_MAX;
+use ebla_kernel::range::KeyRange;
+use ebla_proto::definition::definitions;
+use ebla_proto::hooks::SCHEMA;
+use ebla_schema::{Column, Schema, State, Type};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+
+/// The child and the parent of some foreign keys.
+type Links = BTreeSet<(String, String)>;
+
+/// Refuses a table that has no transactions across tablets. Entries would show the values of an encrypted one.
+pub(super) fn check_kind(table: &Table, has_entries: bool) -> Result<()> {
+    let spec = table.record().spec.unwrap_or_default();
+    let is_ordinary = ebla_proto::shape::shape(&spec) == Shape::Rows && spec.kind() != v1::TableKind::Memory;
+    refuse_if(!is_ordinary, "this change of anything but a table of rows on disk")?;
+    refuse_if(has_entries && spec.encrypted, "a unique constraint or a foreign key with an encrypted table")
+}
+
+pub(super) fn check_no_migration(table: &Arc<v1::Table>) -> Result<()> {
+    let is_source = Feed::all(table).any(|feed| feed.spec.sink == Kind::Migration && feed.is_original());
+    refuse_if(is_source, "before `ebla schema migrate --finish`, this change of the table")
+}
+
+/// The next rows of a scan; none at its end.
+async fn next_rows(scan: &mut ScanStream) -> Result<Option<Vec<v1::Row>>> {
+    let (mut rows, mut bytes) = (Vec::new(), 0);
+    while rows.len() < BATCH_ROWS
+        && bytes < BATCH_BYTES
+        && let Some(row) = scan.try_next().await?
+    {
+        bytes += rows.push_mut(wire_row(row.key, row.value, row.ts, row.expires_ms)).value.len();
+    }
+    Ok(Some(rows).filter(|rows| !rows.is_empty()))
+}
+
+/// Whether the transaction has no row in a table.
+pub(crate) async fn is_empty(run: &Run, table: &Table) -> Result<bool> {
+    let (changes, first) = (&run.reading.uncommitted, Scan { limit: Some(1), ..Scan::all() });
+    Ok(changes.rows_in(&table.name, &KeyRange::all()).is_empty()
+        && (changes.is_truncated(&table.name)
+            || run.reading.client.count(&table.name, first).await?.count == 0))
+}
+
+impl Alteration {
+    fn describe(&self, schema: &Schema, table: &mut v1::Table) {
+        set_definition(table, (SCHEMA, SCHEMA), Some(schema.definition().content));
+        self.rules.store(table);
+    }
+
+    fn is_new(&self, constraint: &Constraint) -> bool {
+        self.old.as_ref().is_none_or(|old| old.rules.constraint(constraint.id).is_none())
+    }
+
+    /// Links its foreign keys, and checks that its constraints compile.
+    async fn linked(&self, run: &mut Run) -> Result<Arc<Table>> {
+        let mut links = self.rules.links();
+        links.extend(
+            self.old.iter().filter(|old| old.rules.table == self.name).flat_map(|old| old.rules.links()),
+        );
+        for pair in &links {
+            link(run, pair).await?;
+        }
+        let table = run.table(&self.name).await?;
+        for constraint in
+            table.rules.constraints.iter().filter(|it| it.index().is_some_and(|index| !index.is_unique))
+        {
+            plan(&table, constraint)?;
+        }
+        table.enforcer()?;
+        Ok(table)
+    }
+
+    pub(super) async fn create(
+        self,
+        run: &mut Run,
+        schema: Schema,
+        groups: Option<v1::Definition>,
+    ) -> Result<Arc<Table>> {
+        require_finalized(run).await?;
+        let mut model =
+            v1::Table { name: self.name.clone(), definitions: Vec::from_iter(groups), ..Default::default() };
+        self.describe(&schema, &mut model);
+        run.stage(model, Vec::new()).await?;
+        self.linked(run).await
+    }
+
+    pub(super) async fn change(self, run: &mut Run) -> Result<()> {
+        let links = self.change_table(run).await?;
+        validate(run, links).await
+    }
+
+    /// Gives the foreign keys that remain to be validated.
+    async fn change_table(&self, run: &mut Run) -> Result<Links> {
+        let (mut schema, added) =
+            (self.schema(run).await?, self.rules.constraints.iter().filter(|it| self.is_new(it)));
+        let parents = added.clone().filter_map(Constraint::foreign_key);
+        let mut links: Links = parents.map(|key| (self.name.clone(), key.parent.clone())).collect();
+        let reads_rows = self.rewrites
+            || self.rechecks
+            || added.clone().any(|it| it.index().is_none_or(|index| index.is_unique));
+        let old = self.current(run, reads_rows).await?;
+        let has_writes = run.reading.uncommitted.has_rows_of(&old.name);
+        let rewrites = self.rewrites || reads_rows && has_writes;
+        old.schema.iter().for_each(|old| schema.succeed(old, rewrites));
+        if rewrites {
+            self.rewrite(run, &old, &schema).await?;
+            if has_writes || self.sources.values().any(|source| matches!(source, Source::Computed(_))) {
+                links = self.rules.links();
+            }
+            return Ok(links);
+        }
+        run.edit(old.record(), |table| self.describe(&schema, table));
+        let table = self.linked(run).await?;
+        if reads_rows && !is_empty(run, &table).await? {
+            self.check_rows(run, &table, &schema).await?;
+        }
+        Ok(links)
+    }
+
+    /// The table as the other steps have left it, frozen if its rows matter.
+    async fn current(&self, run: &mut Run, reads_rows: bool) -> Result<Arc<Table>> {
+        if reads_rows {
+            check_kind(
+                &*run.table(&self.name).await?,
+                self.rules.constraints.iter().any(Constraint::has_entries),
+            )?;
+            run.freeze(&self.name).await?;
+        }
+        let table = run.table(&self.name).await?;
+        if self.old.as_ref().is_some_and(|old| old.schema_version() != table.schema_version()) {
+            return Err(failure(
+                Reason::ConditionFailed,
+                CONFLICT,
+                "the table was changed meanwhile: run the statement again",
+            ));
+        }
+        check_no_migration(table.record())?;
+        refuse_if(definitions(table.record()).read_only().is_some(), "a change of a read-only table")?;
+        let mut read = Feed::all(table.record()).flat_map(|feed| feed.spec.fields);
+        refuse_if(
+            read.any(|name| self.dropped.iter().any(|(it, _)| it.name == name)),
+            "before `ebla search drop`, a drop of a searched column",
+        )?;
+        drop(read);
+        Ok(table)
+    }
+
+    /// Checks the stored rows, and writes the entries of its new constraints.
+    async fn check_rows(&self, run: &mut Run, table: &Arc<Table>, schema: &Schema) -> Result<()> {
+        let mut loader =
+            Loader::of_entries(run, table, |it| self.is_new(it) && (it.is_valid || it.has_entries())).await?;
+        let mut scan = run.reading.client.scan(&table.name, Scan::all())?;
+        while let Some(rows) = next_rows(&mut scan).await? {
+            for row in rows.iter().filter(|_| self.rechecks) {
+                schema.check(Some(&row.key), &row.value).map_err(|first| misfit(&row.key, &first))?;
+            }
+            loader.push(rows).await?;
+        }
+        let now = loader.finish(run).await?;
+        run.edit_rules(&self.name, |rules| {
+            rules.constraints.iter_mut().filter(|it| self.is_new(it)).for_each(|it| it.built_at = now.0)
+        })
+        .await
+    }
+
+    /// The columns of a new row, and the expressions that compute them from an old one.
+    fn conversion(&self, old: &Table) -> (Vec<Column>, Vec<SelectItem>) {
+        let value = |column: &Column| match self.sources.get(&column.name) {
+            Some(Source::Computed(expr)) => expr.clone(),
+            Some(Source::Added(_)) => Box::new(Expr::value(Value::Null)),
+            None => reference(&column.name),
+        };
+        let keeps_keys = self.key.is_empty() && old.key_pattern().is_none();
+        let key = keeps_keys.then(|| (Column::new("_key", Type::Bytea), reference(KEY_BYTES)));
+        let columns =
+            self.columns.iter().chain(old.column("_expires")).map(|column| (column.clone(), value(column)));
+        columns.chain(key).map(|(column, expr)| (column, SelectItem::UnnamedExpr(*expr))).unzip()
+    }
+
+    /// Copies the rows that the transaction sees into a private table.
+    async fn rewrite(&self, run: &mut Run, old: &Arc<Table>, schema: &Schema) -> Result<()> {
+        let is_lossy = schema.is_open || schema.state != State::Valid;
+        refuse_if(
+            is_lossy,
+            "`ebla schema migrate` converts any rows, but a rewrite with an open schema or misfits",
+        )?;
+        let (columns, items) = self.conversion(old);
+        let query = select(
+            items,
+            vec![table_factor(vec![Ident::new("public"), Ident::with_quote('"', &self.name)].into(), None)],
+            None,
+        );
+        run.change(|_| ());
+        run.relations.insert(self.name.clone(), Ok(Relation::Table(Arc::clone(old))));
+        let plan = run.plan(&query, Purpose::Insert(&columns)).await?.plan;
+        let mut rows =
+            if is_empty(run, old).await? { stream::empty().boxed() } else { batches(run, plan).await? };
+        let target = Target(self.replace(run, old, schema).await?);
+        let mut loader = Loader::of_rows(run, &target.0, |it| it.is_valid || it.has_entries())?;
+        while let Some(mut rows) = rows.try_next().await? {
+            for (place, column) in columns.iter().enumerate() {
+                if let Some(Source::Added(Some(default))) = self.sources.get(&column.name) {
+                    defaults::fill(run, &target.0, (place, column, default), &mut rows).await?;
+                }
+            }
+            let rows = rows.into_iter().map(|row| Ok(target.inserted(&columns, row)?.change.row));
+            loader.push(rows.collect::<Result<_>>()?).await?;
+        }
+        loader.finish(run).await.map(drop)
+    }
+
+    /// Puts an empty private table in the place of a frozen one.
+    pub(super) async fn replace(&self, run: &mut Run, old: &Table, schema: &Schema) -> Result<Arc<Table>> {
+        let mut model = v1::Table::clone(old.record());
+        self.describe(schema, &mut model);
+        let keeps_keys = old.key_pattern().map(|key| &key.text) == schema.key().map(|key| &key.text);
+        let tablets = run.reading.client.tablet_ranges(&old.name, &KeyRange::all()).await?;
+        let split_keys = tablets
+            .iter()
+            .filter_map(KeyRange::end)
+            .filter(|_| keeps_keys)
+            .take(PRE_SPLIT_TABLETS_MAX - 1)
+            .cloned()
+            .collect();
+        run.discard(old.record(), true);
+        run.stage(model, split_keys).await?;
+        self.linked(run).await
+    }
+}
+
+/// Replaces a table without rows by a private one, which takes any number. None if that is not possible.
+pub(crate) async fn replace_empty(run: &mut Run, table: &Arc<Table>) -> Result<Option<Arc<Table>>> {
+    let (Ok(alteration), Some(schema)) = (Alteration::of(Arc::clone(table)), &table.schema) else {
+        return Ok(None);
+    };
+    if check_kind(table, false).is_err() || !super::is_finalized(run).await? || !is_empty(run, table).await? {
+        return Ok(None);
+    }
+    let frozen = alteration.current(run, true).await?;
+    if is_empty(run, &frozen).await? {
+        alteration.replace(run, &frozen, schema).await.map(Some)
+    } else {
+        Ok(None)
+    }
+}
+
+/// Checks foreign keys on the stored rows. A table with buffered writes is rewritten first, so those count.
+pub(crate) async fn validate(run: &mut Run, mut open: Links) -> Result<()> {
+    let mut all = Links::new();
+    while let Some(pair @ (child, parent)) = &open.pop_first() {
+        let (Some(table), Some(_)) = (run.table_if_any(child).await?, run.table_if_any(parent).await?) else {
+            continue;
+        };
+        run.freeze(child).await?;
+        if !run.reading.uncommitted.has_rows_of(&table.name) && is_empty(run, &table).await?
+            || !all.insert(pair.clone())
+        {
+            continue;
+        }
+        for name in [child, parent] {
+            run.freeze(name).await?;
+            let table = run.table(name).await?;
+            if run.reading.uncommitted.has_rows_of(&table.name) {
+                open.extend(Alteration { rewrites: true, ..Alteration::of(table)? }.change_table(run).await?);
+            }
+        }
+    }
+    for (child, parent) in all {
+        check_parents(run, &*run.table(&child).await?, &*run.table(&parent).await?).await?;
+    }
+    Ok(())
+}
+
+async fn check_parents(run: &Run, child: &Table, parent: &Table) -> Result<()> {
+    let enforcer = &Enforcer::new(child, |it| {
+        it.is_valid && it.foreign_key().is_some_and(|key| key.parent == parent.title())
+    })?;
+    let (client, mut known) = (&run.reading.client, HashSet::new());
+    let mut scan = client.scan(&child.name, Scan::all())?;
+    while let Some(rows) = next_rows(&mut scan).await? {
+        if known.len() > KNOWN_PARENTS_MAX {
+            known.clear();
+        }
+        let (claims, mut checks) = (enforcer.claims_of(&rows.iter().collect::<Vec<_>>(), true)?, Vec::new());
+        for (row, claim) in
+            rows.iter().zip(&claims).flat_map(|(row, claims)| std::iter::repeat(row).zip(claims))
+        {
+            if let Claim::Refers { parent: Some((_, key)), .. } = claim
+                && known.insert(key.clone())
+            {
+                checks.push(async move {
+                    client
+                        .get(&parent.name, key.clone())
+                        .await?
+                        .map(drop)
+                        .ok_or_else(|| enforcer.failure(claim, Some(row)))
+                });
+            }
+        }
+        stream::iter(checks).buffered(GETS_AT_ONCE).try_collect::<()>().await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,331 @@
+//! The steps that add, change and drop columns.
+
+use super::alter::{Alteration, Source};
+use super::drop::{Dependents, needs};
+use super::tables::{column_type, stored_column};
+use super::views::reads_column;
+use super::{check_distinct, free_name, invalid, no_column, sequences};
+use crate::binder::Purpose;
+use crate::derived::index::Index;
+use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::rules::expressions::{self, Printer, next_value, sequence_of};
+use crate::rules::{Rule, Rules};
+use crate::run::Run;
+use crate::syntax::definitions::{ColumnChange, NewColumn, SequenceOption};
+use crate::syntax::{bare, string_of};
+use crate::view::View;
+use crate::write::defaults;
+use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident, Value};
+use ebla_feed::{Feed, Kind};
+use ebla_pgtypes::strings::quote_literal;
+use ebla_pgtypes::types::{base, sql_name};
+use ebla_schema::{Column, Datum, Type};
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) fn reference(column: &str) -> Box<Expr> {
+    Box::new(Expr::Identifier(Ident::with_quote('"', column)))
+}
+
+fn declared(name: String, data_type: &DataType) -> Result<Column> {
+    let (kind, modifier) = column_type(data_type)?;
+    stored_column(name, kind, modifier)
+}
+
+/// Whether each stored value of a column is also one of the new type.
+fn widens(old: &Column, new: &Column) -> bool {
+    let is_text = |column: &Column| matches!(column.kind, Type::Text | Type::Varchar);
+    old == new
+        || is_text(old)
+            && is_text(new)
+            && old.modifier.unwrap_or(i32::MAX) <= new.modifier.unwrap_or(i32::MAX)
+}
+
+fn rename_key<T>(map: &mut BTreeMap<String, T>, old: &str, new: &str) {
+    let value = map.remove(old);
+    map.extend(value.map(|value| (new.to_owned(), value)));
+}
+
+/// The stored text of a default; none for NULL. As in PostgreSQL, a literal is read now.
+async fn default_text(run: &mut Run, expr: &Expr, column: &Column) -> Result<Option<String>> {
+    let text = Printer::new("", &[]).print(expr)?;
+    if string_of(bare(expr)).is_some() {
+        let kind = base(&column.kind);
+        let value =
+            defaults::computed(run, &text, &Column::new(&column.name, kind.clone()), 1).await?.remove(0);
+        return Ok(Some(match (&value, &kind) {
+            (Datum::Integer(0..), Type::Integer) | (Datum::Boolean(_), _) => value.text(&kind).into_owned(),
+            (_, Type::Char) => format!("{text}::bpchar"),
+            _ => format!("{}::{}", quote_literal(&crate::text::output(&value, &kind)?), sql_name(&kind)),
+        }));
+    }
+    match run.describe(&defaults::values(&text)?, Purpose::Insert(std::slice::from_ref(column))).await {
+        Err(failure) if failure.is("42703") => Err(unsupported("a column in a default")),
+        described => described.map(|_| (*bare(expr) != Expr::value(Value::Null)).then_some(text)),
+    }
+}
+
+impl Alteration {
+    pub(super) fn place(&self, name: &str) -> Result<usize> {
+        self.columns.iter().position(|column| column.name == name).ok_or_else(|| no_column(name))
+    }
+
+    pub(super) async fn add_column(&mut self, run: &mut Run, new: NewColumn) -> Result<()> {
+        let NewColumn { name, data_type, changes, if_not_exists, .. } = new;
+        if if_not_exists && self.place(&name).is_ok() {
+            return Ok(());
+        }
+        self.columns.push(declared(name.clone(), &data_type)?);
+        check_distinct(&self.columns)?;
+        for change in changes {
+            self.change_column(run, &name, change).await?;
+        }
+        let (default, old) = (self.rules.defaults.get(&name).cloned(), self.old_schema());
+        // Rows still have the values of a dropped column under its name.
+        let is_reused =
+            old.is_some_and(|old| old.fields().is_removed(&name) || old.fields().place(&name).is_some());
+        self.rechecks |= old.is_some_and(|old| old.is_open);
+        self.rewrites |= is_reused || default.is_some();
+        self.sources.insert(name, Source::Added(default));
+        Ok(())
+    }
+
+    pub(super) async fn change_column(
+        &mut self,
+        run: &mut Run,
+        name: &str,
+        change: ColumnChange,
+    ) -> Result<()> {
+        let (place, is_identity) = (self.place(name)?, self.rules.identities.contains_key(name));
+        match change {
+            ColumnChange::NotNull(false) | ColumnChange::Default(_) if is_identity => {
+                return Err(bad_query(
+                    "42601",
+                    format!("column {name:?} is an identity column: use DROP IDENTITY first"),
+                ));
+            }
+            ColumnChange::NotNull(false) if self.key.iter().any(|part| part == name) => {
+                return Err(invalid(format!("column {name:?} is in the primary key: keep it NOT NULL")));
+            }
+            ColumnChange::NotNull(not_null) => {
+                self.rechecks |= !std::mem::replace(&mut self.columns[place].not_null, not_null) && not_null
+            }
+            ColumnChange::Default(expr) => {
+                self.rules.defaults.remove(name);
+                if let Some(expr) = expr {
+                    let text = default_text(run, &expr, &self.columns[place]).await?;
+                    self.rules.defaults.extend(text.map(|text| (name.to_owned(), text)));
+                }
+            }
+            ColumnChange::Type(data_type, using) => self.retype(run, place, data_type, using).await?,
+            ColumnChange::Generate(is_always, options) => {
+                self.generate(run, place, is_always, options).await?
+            }
+            ColumnChange::AlterIdentity(is_always, options) => {
+                sequences::alter(run, self.identity(name)?, &options).await?;
+                self.rules.identities.extend(is_always.map(|is_always| (name.to_owned(), is_always)));
+            }
+            ColumnChange::DropIdentity { if_exists: true } if !is_identity => {}
+            ColumnChange::DropIdentity { .. } => {
+                let sequence = run.reading.stored(self.identity(name)?).await?;
+                run.discard(&sequence, false);
+                self.rules.identities.remove(name);
+                self.rules.defaults.remove(name);
+            }
+            ColumnChange::Rename(new) => self.rename_column(run, place, &new).await?,
+        }
+        Ok(())
+    }
+
+    /// The sequence of an identity column.
+    fn identity(&self, name: &str) -> Result<&str> {
+        let default = self.rules.defaults.get(name).filter(|_| self.rules.identities.contains_key(name));
+        let missing =
+            || bad_query("55000", format!("column {name:?} is no identity column: use ADD GENERATED"));
+        default.and_then(|default| sequence_of(default)).ok_or_else(missing)
+    }
+
+    async fn generate(
+        &mut self,
+        run: &mut Run,
+        place: usize,
+        is_always: Option<bool>,
+        mut options: Vec<SequenceOption>,
+    ) -> Result<()> {
+        let Column { name, kind, not_null, .. } = &self.columns[place];
+        if !not_null || self.rules.defaults.contains_key(name) {
+            return Err(bad_query(
+                "55000",
+                format!("column {name:?} cannot become an identity: make it NOT NULL, without a default"),
+            ));
+        }
+        let sequence = match options.iter().find(|option| matches!(option, SequenceOption::Name(_))) {
+            Some(SequenceOption::Name(given)) => given.clone(),
+            _ => {
+                free_name(
+                    run,
+                    &self.name,
+                    &name.replace(|c: char| !c.is_ascii_alphanumeric(), "_"),
+                    "seq",
+                    |_| false,
+                )
+                .await?
+            }
+        };
+        options.push(SequenceOption::Owner(Some((self.name.clone(), name.clone()))));
+        sequences::create(run, &sequence, kind.clone(), &options).await?;
+        self.rules.defaults.insert(name.clone(), next_value(&sequence));
+        self.rules.identities.extend(is_always.map(|is_always| (name.clone(), is_always)));
+        Ok(())
+    }
+
+    async fn retype(
+        &mut self,
+        run: &mut Run,
+        place: usize,
+        data_type: DataType,
+        using: Option<Box<Expr>>,
+    ) -> Result<()> {
+        let (name, old) = (self.columns[place].name.clone(), &self.columns[place]);
+        let mut new = declared(name.clone(), &data_type)?;
+        new.not_null = old.not_null;
+        self.check_unused(run, &name).await?;
+        refuse_if(self.sources.contains_key(&name), "a second type for one column")?;
+        if using.is_some() || !widens(old, &new) {
+            let expr = using.unwrap_or_else(|| reference(&name));
+            Printer::new(&self.name, &self.columns).print(&expr)?;
+            self.sources.insert(name.clone(), Source::Computed(expr));
+            self.rewrites = true;
+        }
+        if let Ok(sequence) = self.identity(&name) {
+            sequences::alter(run, sequence, &[SequenceOption::As(data_type)]).await?;
+        } else if let Some(default) = self.rules.defaults.get(&name) {
+            default_text(run, &expressions::parse(default)?, &new).await?;
+        }
+        self.columns[place] = new;
+        Ok(())
+    }
+
+    /// Views and feeds store names and types. Only an index follows a change.
+    async fn check_unused(&self, run: &mut Run, name: &String) -> Result<()> {
+        let Some(table) = &self.old else { return Ok(()) };
+        let mut feeds = table.stored.iter().flat_map(Feed::all);
+        let feed = feeds
+            .find(|feed| feed.spec.sink != Kind::Index && feed.spec.fields.contains(name))
+            .map(|feed| feed.name());
+        let user = feed.or(self.views_of(run, name).await?.pop().map(|view| view.name));
+        user.map_or(Ok(()), |user| {
+            Err(unsupported(format!("unless {user:?} is dropped first, a change of a column that it reads")))
+        })
+    }
+
+    async fn views_of(&self, run: &mut Run, column: &str) -> Result<Vec<View>> {
+        let (own, mut readers) = (BTreeSet::from([self.name.clone()]), Vec::new());
+        let views: Vec<_> = View::all(run.listed().await?).filter(|view| needs(view, &own)).collect();
+        for view in views {
+            if let Some(table) = &self.old
+                && reads_column(run, &view, table, column).await?
+            {
+                readers.push(view);
+            }
+        }
+        Ok(readers)
+    }
+
+    async fn rename_column(&mut self, run: &mut Run, place: usize, new: &str) -> Result<()> {
+        let (old, table) = (&self.columns[place].name.clone(), self.name.clone());
+        self.check_unused(run, old).await?;
+        check_distinct(&[&self.columns[..], &[Column::new(new, Type::Text)]].concat())?;
+        let rename = |names: &mut [String]| {
+            names.iter_mut().filter(|name| *name == old).for_each(|name| new.clone_into(name))
+        };
+        let mut printer = Printer { renamed: Some((old, new)), ..Printer::new(&table, &self.columns) };
+        for constraint in &mut self.rules.constraints {
+            rename(&mut constraint.columns);
+            let texts = match &mut constraint.rule {
+                Rule::Check(condition) => vec![condition],
+                Rule::Index(index) => index.expressions.iter_mut().chain(&mut index.predicate).collect(),
+                Rule::Foreign(_) => Vec::new(),
+            };
+            for text in texts {
+                *text = printer.print(&expressions::parse(text)?)?;
+            }
+        }
+        rename(&mut self.key);
+        self.rules.referrers.iter_mut().for_each(|referrer| rename(&mut referrer.columns));
+        rename_key(&mut self.rules.defaults, old, new);
+        rename_key(&mut self.rules.identities, old, new);
+        rename_key(&mut self.rules.comments, old, new);
+        self.edit_children(run, |rules| {
+            rules.references(&table).for_each(|key| rename(&mut key.parent_columns))
+        })
+        .await?;
+        for sequence in sequences::owned(run, &table, Some(old)).await? {
+            let owner = Some((table.clone(), new.to_owned()));
+            run.edit_rules(&sequence, |rules| {
+                rules.sequence.iter_mut().for_each(|it| it.owner.clone_from(&owner))
+            })
+            .await?;
+        }
+        let indexes: Vec<_> = self.old.iter().flat_map(|table| Index::all(table)).collect();
+        for (mut feed, mut index) in indexes {
+            rename(&mut index.columns);
+            rename(&mut feed.spec.fields);
+            feed.spec.settings = serde_json::json!(index).to_string();
+            run.define(feed.request(false)).await?;
+        }
+        self.sources.insert(new.to_owned(), Source::Computed(reference(old)));
+        (self.columns[place].name, self.rewrites) = (new.to_owned(), true);
+        Ok(())
+    }
+
+    /// Changes its own rules, and those of the tables that refer to it.
+    pub(super) async fn edit_children(&mut self, run: &mut Run, edit: impl Fn(&mut Rules)) -> Result<()> {
+        for (child, _) in self.rules.links() {
+            if child != self.name {
+                run.edit_rules(&child, &edit).await?;
+            }
+        }
+        edit(&mut self.rules);
+        Ok(())
+    }
+
+    pub(super) async fn drop_column(&mut self, run: &mut Run, name: &String, cascades: bool) -> Result<()> {
+        let column = self.columns.remove(self.place(name)?);
+        self.dropped.push((column, cascades));
+        self.rules.constraints.retain(|constraint| !constraint.columns.contains(name));
+        self.drop_references(run, |referrer| referrer.columns.contains(name), cascades).await?;
+        if self.key.contains(name) {
+            self.drop_key();
+        }
+        self.rules.defaults.remove(name);
+        self.rules.identities.remove(name);
+        self.rules.comments.remove(name);
+        for sequence in sequences::owned(run, &self.name, Some(name)).await? {
+            sequences::release(&mut self.rules, &sequence, cascades)?;
+            sequences::remove(run, &sequence, Some(&self.name), cascades).await?;
+        }
+        Ok(())
+    }
+
+    /// What goes with the dropped columns.
+    pub(super) async fn dependents(&self, run: &mut Run) -> Result<Dependents> {
+        let mut all = Dependents::default();
+        let mut feeds: Vec<_> = self.old.iter().flat_map(|table| &table.stored).flat_map(Feed::all).collect();
+        for (Column { name, .. }, cascade) in &self.dropped {
+            let known: BTreeSet<_> = all
+                .views
+                .iter()
+                .map(|view| view.name.clone())
+                .chain(all.feeds.iter().map(Feed::name))
+                .collect();
+            all.views.extend(
+                self.views_of(run, name).await?.into_iter().filter(|view| !known.contains(&view.name)),
+            );
+            all.feeds.extend(feeds.extract_if(.., |feed| feed.spec.fields.contains(name)));
+            all.complete(run, &known, *cascade).await?;
+        }
+        // A search index or a migration makes the change of the schema fail.
+        let are_of_sql = all.feeds.iter().all(|feed| matches!(feed.spec.sink, Kind::Index | Kind::View));
+        Ok(if are_of_sql { all } else { Dependents::default() })
+    }
+}

@@ -1,0 +1,318 @@
+//! The steps that add, change and drop constraints, and the two sides of a foreign key.
+
+use super::alter::Alteration;
+use super::{Object, check_distinct, exists, free_name, invalid, no_column, object, require_finalized};
+use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
+use crate::limits::{CONSTRAINTS_MAX, INDEX_COLUMNS_MAX};
+use crate::rules::expressions::Printer;
+use crate::rules::{Constraint, Deferral, ForeignKey, Referrer, Rule, Rules, Target};
+use crate::run::{Run, no_relation};
+use crate::settings::StoredStyle;
+use crate::syntax::definitions::{NewConstraint, NewRule};
+use crate::table::{Table, key_name};
+use ebla_pgtypes::types::{category, sql_name};
+use ebla_schema::{Column, Type};
+
+pub(super) fn no_constraint(name: &str) -> Failure {
+    bad_query("42704", format!("there is no constraint {name:?}: see pg_constraint"))
+}
+
+pub(super) fn needed_by(what: &str, table: &str) -> Failure {
+    bad_query(
+        "2BP01",
+        format!("{what} of table {table:?} depends on what would be dropped: drop it first, or add CASCADE"),
+    )
+}
+
+impl Alteration {
+    fn is_key(&self, name: &str) -> bool {
+        !self.key.is_empty() && key_name(&self.name, &self.rules) == name
+    }
+
+    fn has_constraint(&self, name: &str) -> bool {
+        self.is_key(name) || self.rules.constraints.iter().any(|constraint| constraint.name == name)
+    }
+
+    fn constraint(&mut self, name: &str) -> Result<&mut Constraint> {
+        self.rules
+            .constraints
+            .iter_mut()
+            .find(|constraint| constraint.name == name)
+            .ok_or_else(|| no_constraint(name))
+    }
+
+    /// An index shares the namespace of tables. The statement may have dropped an earlier one of that name.
+    async fn check_free(&self, run: &mut Run, name: &str, is_index: bool) -> Result<()> {
+        if !is_index {
+            let taken =
+                || bad_query("42710", format!("the table has a constraint {name:?}: choose another name"));
+            return if self.has_constraint(name) { Err(taken()) } else { Ok(()) };
+        }
+        let is_own = self.old.as_ref().is_some_and(|old| old.has_index(name));
+        if self.has_constraint(name) || name == self.name || !is_own && super::is_taken(run, name).await? {
+            Err(exists(name))
+        } else {
+            Ok(())
+        }
+    }
+
+    async fn name_for(
+        &self,
+        run: &mut Run,
+        given: Option<String>,
+        columns: &[String],
+        label: &str,
+    ) -> Result<String> {
+        let is_index = matches!(label, "pkey" | "key" | "idx");
+        let usual = super::joined_name(&self.name, &columns.join("_"), label);
+        match given {
+            Some(name) => self.check_free(run, &name, is_index).await.map(|()| name),
+            None if self.check_free(run, &usual, is_index).await.is_ok() => Ok(usual),
+            None => {
+                free_name(run, &self.name, &columns.join("_"), label, |name| self.has_constraint(name)).await
+            }
+        }
+    }
+
+    fn name_key(&mut self, name: String) {
+        self.rules.key_name = Some(name).filter(|name| *name != key_name(&self.name, &Rules::default()));
+    }
+
+    pub(super) async fn add_constraint(&mut self, run: &mut Run, new: NewConstraint) -> Result<()> {
+        let NewConstraint { name, mut columns, rule, is_valid } = new;
+        let places = columns.iter().map(|name| self.place(name)).collect::<Result<Vec<_>>>()?;
+        if !matches!(rule, NewRule::Foreign { .. }) {
+            check_distinct(&places.iter().map(|place| self.columns[*place].clone()).collect::<Vec<_>>())?;
+        }
+        let (rule, label) = match rule {
+            NewRule::PrimaryKey if !self.key.is_empty() => {
+                return Err(invalid("a table has one primary key: write PRIMARY KEY (a, b)"));
+            }
+            NewRule::PrimaryKey => {
+                let name = self.name_for(run, name, &[], "pkey").await?;
+                places.into_iter().for_each(|place| self.columns[place].not_null = true);
+                (self.key, self.rewrites) = (columns, true);
+                self.name_key(name);
+                return Ok(());
+            }
+            // As in PostgreSQL, a new table gets one index for equal keys.
+            NewRule::Index(_) if self.old.is_none() && name.is_none() && self.is_unique(&columns) => {
+                return Ok(());
+            }
+            NewRule::Index(index) => {
+                (Rule::Index(index.clone()), if index.is_constraint { "key" } else { "idx" })
+            }
+            NewRule::Check(condition) => {
+                let mut printer = Printer::new(&self.name, &self.columns);
+                let condition = printer.print(&condition)?;
+                columns = printer.used;
+                (Rule::Check(condition), "check")
+            }
+            NewRule::Foreign { parent, columns: given, is_full, actions } => {
+                let parent_columns = self.parent_columns(run, &parent, given).await?;
+                (Rule::Foreign(ForeignKey { parent, parent_columns, is_full, actions, target: None }), "fkey")
+            }
+        };
+        refuse_if(
+            label != "check" && columns.len() > INDEX_COLUMNS_MAX,
+            &format!("a key of more than {INDEX_COLUMNS_MAX} columns"),
+        )?;
+        refuse_if(
+            self.rules.constraints.len() >= CONSTRAINTS_MAX,
+            &format!("a table with more than {CONSTRAINTS_MAX} constraints"),
+        )?;
+        let name = self
+            .name_for(run, name, if label == "check" && columns.len() > 1 { &[] } else { &columns }, label)
+            .await?;
+        let (style, is_valid) = (StoredStyle::of(&run.reading.settings), is_valid || self.old.is_none());
+        self.rules.constraints.push(Constraint {
+            id: rand::random(),
+            name,
+            columns,
+            rule,
+            is_valid,
+            built_at: 0,
+            comment: String::new(),
+            style,
+        });
+        Ok(())
+    }
+
+    fn is_unique(&self, columns: &[String]) -> bool {
+        self.key == columns || self.rules.uniques().any(|(unique, _)| unique.columns == columns)
+    }
+
+    /// Freezes the parent of a new foreign key, and gives the columns that it refers to.
+    async fn parent_columns(&self, run: &mut Run, parent: &str, given: Vec<String>) -> Result<Vec<String>> {
+        let mut key = self.key.clone();
+        if parent != self.name {
+            if object(run, parent).await?.ok_or_else(|| no_relation(parent))? != Object::Table {
+                return Err(bad_query("42809", format!("{parent:?} is no table: refer to one")));
+            }
+            require_finalized(run).await?;
+            super::build::check_kind(&*run.table(parent).await?, true)?;
+            run.freeze(parent).await?;
+            key = Self::of(run.table(parent).await?)?.key;
+        }
+        let columns = [given, key].into_iter().find(|columns| !columns.is_empty());
+        columns.ok_or_else(|| {
+            bad_query("42704", format!("table {parent:?} has no primary key: name its unique columns"))
+        })
+    }
+
+    pub(super) fn drop_key(&mut self) {
+        (self.key, self.rules.key_name, self.rewrites) = (Vec::new(), None, true);
+        self.rules.key_comment.clear();
+    }
+
+    pub(super) async fn drop_constraint(&mut self, run: &mut Run, name: &str, cascades: bool) -> Result<()> {
+        let id = if self.is_key(name) { None } else { Some(self.constraint(name)?.id) };
+        self.rules.constraints.retain(|constraint| Some(constraint.id) != id);
+        if id.is_none() {
+            self.drop_key();
+        }
+        self.drop_references(run, |referrer| referrer.unique == id, cascades).await
+    }
+
+    /// Drops some of the foreign keys that refer to it.
+    pub(super) async fn drop_references(
+        &mut self,
+        run: &mut Run,
+        is_lost: impl Fn(&Referrer) -> bool,
+        cascades: bool,
+    ) -> Result<()> {
+        let lost: Vec<_> = self.rules.referrers.extract_if(.., |referrer| is_lost(referrer)).collect();
+        for Referrer { child, id, name, .. } in lost {
+            let mut count = 0;
+            let mut remove =
+                |rules: &mut Rules| count = rules.constraints.extract_if(.., |it| it.id == id).count();
+            if child == self.name {
+                remove(&mut self.rules)
+            } else {
+                run.edit_rules(&child, remove).await?
+            }
+            if count > 0 && !cascades {
+                return Err(needed_by(&format!("constraint {name:?}"), &child));
+            }
+        }
+        Ok(())
+    }
+
+    /// With a new id, the constraint is built and checked again.
+    pub(super) fn validate(&mut self, name: &str) -> Result<()> {
+        let constraint = self.constraint(name)?;
+        (constraint.id, constraint.is_valid) = (rand::random(), true);
+        Ok(())
+    }
+
+    pub(super) fn defer(&mut self, name: &str, deferral: Deferral) -> Result<()> {
+        let Rule::Foreign(key) = &mut self.constraint(name)?.rule else {
+            return Err(bad_query("42809", format!("{name:?} is no foreign key: name one")));
+        };
+        key.actions.deferral = deferral;
+        Ok(())
+    }
+
+    pub(super) async fn rename_constraint(&mut self, run: &mut Run, old: &str, new: String) -> Result<()> {
+        let is_index = self.is_key(old) || self.constraint(old)?.index().is_some();
+        self.check_free(run, &new, is_index).await?;
+        if self.is_key(old) {
+            self.name_key(new)
+        } else {
+            self.constraint(old)?.name = new
+        }
+        Ok(())
+    }
+}
+
+/// Lets a child know the present keys of its parent, and the parent the child's foreign keys.
+pub(super) async fn link(run: &mut Run, (child, parent): &(String, String)) -> Result<()> {
+    let (Some(referred), mut referrers) = (run.table_if_any(parent).await?, Vec::new()) else {
+        return Ok(());
+    };
+    if let Some(table) = run.table_if_any(child).await?.filter(|table| table.rules.table == *child) {
+        let mut rules = Rules::clone(&table.rules);
+        for Constraint { id, name, columns, rule, .. } in &mut rules.constraints {
+            if let Rule::Foreign(key) = rule
+                && key.parent == *parent
+            {
+                let target = key.target.insert(target((&table, columns), (&referred, &key.parent_columns))?);
+                let unique = if let Target::Unique(id, _) = target { Some(*id) } else { None };
+                let (name, columns) = (name.clone(), key.parent_columns.clone());
+                referrers.push(Referrer {
+                    child: child.clone(),
+                    id: *id,
+                    name,
+                    columns,
+                    unique,
+                    actions: key.actions,
+                });
+            }
+        }
+        if rules != *table.rules {
+            run.freeze(child).await?;
+            run.edit_rules(child, |old| old.constraints = rules.constraints).await?;
+        }
+    }
+    if referrers
+        .iter()
+        .any(|new| referred.rules.referrers.iter().all(|old| (old.id, &old.child) != (new.id, child)))
+    {
+        run.freeze(parent).await?;
+    }
+    let update = |rules: &mut Rules| {
+        *rules = std::mem::take(rules).for_name(parent);
+        rules.referrers.retain(|referrer| referrer.child != *child);
+        rules.referrers.extend(referrers);
+        rules.referrers.sort_by(|a, b| a.child.cmp(&b.child));
+    };
+    run.edit_rules(parent, update).await
+}
+
+/// Types of one class have the same encoding for equal values.
+fn class(kind: &Type) -> &Type {
+    match kind {
+        Type::Smallint | Type::Integer => &Type::Bigint,
+        Type::Varchar => &Type::Text,
+        other => other,
+    }
+}
+
+fn target(child: (&Table, &[String]), (parent, names): (&Table, &[String])) -> Result<Target> {
+    let columns = |(table, names): (&Table, &[String])| -> Result<Vec<Column>> {
+        names
+            .iter()
+            .map(|name| table.visible().find(|it| it.name == *name).cloned().ok_or_else(|| no_column(name)))
+            .collect()
+    };
+    let (own, referred) = (columns(child)?, columns((parent, names))?);
+    let order = |key: Vec<&str>| {
+        let places = key.iter().map(|part| names.iter().position(|name| name == part));
+        places
+            .collect::<Option<Vec<_>>>()
+            .filter(|places| places.len() == names.len() && places.len() == own.len())
+    };
+    let mut uniques = parent.rules.uniques().filter(|(_, index)| index.expressions.is_empty());
+    let target = match parent.key_pattern().zip(order(parent.key_columns())) {
+        Some((pattern, _)) => Some(Target::PrimaryKey(pattern.text.clone(), referred.clone())),
+        None => uniques.find_map(|(it, _)| {
+            Some(Target::Unique(it.id, order(it.columns.iter().map(String::as_str).collect())?))
+        }),
+    };
+    let target = target.ok_or_else(|| {
+        bad_query(
+            "42830",
+            format!("no key of table {:?} matches the foreign key: add UNIQUE", parent.title()),
+        )
+    })?;
+    let Some((from, to)) = own.iter().zip(&referred).find(|(from, to)| class(&from.kind) != class(&to.kind))
+    else {
+        return Ok(target);
+    };
+    let what = format!("a foreign key from {} to {}", sql_name(&from.kind), sql_name(&to.kind));
+    Err(if category(&from.kind) == category(&to.kind) {
+        unsupported(what)
+    } else {
+        bad_query("42804", format!("{what} is impossible: use one type"))
+    })
+}

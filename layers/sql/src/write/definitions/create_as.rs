@@ -1,0 +1,46 @@
+//! `CREATE TABLE AS` fills a private table, so it is atomic for any number of rows.
+
+use super::tables::create_for;
+use crate::answer::Answer;
+use crate::binder::{Planned, Purpose};
+use crate::draft::loader::Loader;
+use crate::error::{Result, bad_query, unsupported};
+use crate::run::Run;
+use crate::syntax::{table_name, unqualified};
+use crate::write::batches;
+use crate::write::target::Target;
+use datafusion::sql::sqlparser::ast::{self, TableObject};
+use futures::TryStreamExt as _;
+
+/// The query is planned before the table exists.
+pub(crate) async fn create_as(
+    run: &mut Run,
+    insert: &ast::Insert,
+    if_not_exists: bool,
+    with_data: bool,
+) -> Result<Answer> {
+    let (TableObject::TableName(name), Some(query)) = (&insert.table, &insert.source) else {
+        return Err(unsupported("this form of CREATE TABLE"));
+    };
+    if name.0.len() == 1 && !run.reading.settings.searches_public() {
+        return Err(bad_query("3F000", format!("public is not in search_path: write public.{name}")));
+    }
+    let Planned { plan, mut columns, .. } = run.plan(query, Purpose::Result).await?;
+    if insert.columns.len() > columns.len() {
+        return Err(bad_query("42601", "the table has more columns than its query: remove some names"));
+    }
+    columns.iter_mut().zip(&insert.columns).for_each(|(column, name)| column.name = unqualified(name));
+    let (mut rows, mut answer) = (batches(run, plan).await?, Answer::done("CREATE TABLE AS"));
+    if let Some(table) =
+        create_for(run, table_name(name)?, columns.clone(), if_not_exists).await?.filter(|_| with_data)
+    {
+        let (mut loader, target) = (Loader::of_rows(run, &table, |_| true)?, Target(table));
+        while let Some(rows) = rows.try_next().await? {
+            let rows = rows.into_iter().map(|row| Ok(target.inserted(&columns, row)?.change.row));
+            loader.push(rows.collect::<Result<_>>()?).await?;
+        }
+        loader.finish(run).await?;
+        answer.changed = Some(loader.rows as u64);
+    }
+    Ok(answer)
+}

@@ -1,0 +1,89 @@
+//! `CREATE INDEX`. A unique index is a constraint, and one on plain columns is a feed. Any other has no effect.
+
+use super::{alter, free_name, is_taken};
+use crate::derived::statements;
+use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::rules::Index;
+use crate::rules::expressions::Printer;
+use crate::run::{Relation, Run};
+use crate::syntax::definitions::{NewConstraint, NewRule, Step};
+use crate::syntax::{bare, folded, table_name, unqualified};
+use datafusion::sql::sqlparser::ast::{CreateIndex, Expr, IndexColumn, IndexType};
+
+/// What follows a key, as PostgreSQL prints it.
+fn options(IndexColumn { column, operator_class }: &IndexColumn) -> String {
+    let order = column.options.to_string();
+    let order = match (order.contains("DESC"), column.options.nulls_first) {
+        (true, Some(false)) => " DESC NULLS LAST",
+        (true, _) => " DESC",
+        (false, Some(true)) => " NULLS FIRST",
+        (false, _) => "",
+    };
+    operator_class.iter().map(|class| format!(" {}", unqualified(class))).chain([order.to_owned()]).collect()
+}
+
+/// What a key adds to the name of its index.
+fn label(key: &IndexColumn) -> String {
+    match bare(&key.column.expr) {
+        Expr::Identifier(name) => folded(name),
+        Expr::Function(call) => unqualified(&call.name),
+        _ => "expr".to_owned(),
+    }
+}
+
+pub(super) async fn create(run: &mut Run, create: CreateIndex) -> Result<()> {
+    refuse_if(!create.include.is_empty(), "an index with INCLUDE")?;
+    refuse_if(
+        create.r#async || !create.index_options.is_empty() || !create.alter_options.is_empty(),
+        "this form of CREATE INDEX",
+    )?;
+    let is_ordinary = matches!(create.using, None | Some(IndexType::BTree | IndexType::Hash));
+    refuse_if(!is_ordinary, "this kind of index (for text, see `ebla search set`)")?;
+    let table = match run.relation(&table_name(&create.table_name)?).await? {
+        Relation::Table(table) if table.rules.sequence.is_none() => table,
+        Relation::Table(_) | Relation::View(_) => {
+            return Err(bad_query("42809", "only a table has indexes: name one"));
+        }
+        Relation::Materialized(_) => return Err(unsupported("an index on a materialized view")),
+    };
+    let (options, labels): (_, Vec<_>) = create.columns.iter().map(|key| (options(key), label(key))).unzip();
+    let is_plain = create.predicate.is_none()
+        && create.columns.iter().all(|key| matches!(bare(&key.column.expr), Expr::Identifier(_)));
+    if is_plain && !create.unique {
+        return statements::create_index(
+            run,
+            &table,
+            crate::derived::index::Index { columns: labels, options },
+            create,
+        )
+        .await;
+    }
+    let name = match &create.name {
+        Some(name) if create.if_not_exists && is_taken(run, &table_name(name)?).await? => return Ok(()),
+        Some(name) => table_name(name)?,
+        None => free_name(run, table.title(), &labels.join("_"), "idx", |_| false).await?,
+    };
+    let visible: Vec<_> = table.visible().cloned().collect();
+    let mut printer = Printer::new(table.title(), &visible);
+    let index = Index {
+        is_unique: create.unique,
+        is_constraint: false,
+        nulls_are_equal: create.nulls_distinct == Some(false),
+        expressions: create
+            .columns
+            .iter()
+            .filter(|_| !is_plain)
+            .map(|key| printer.print(&key.column.expr))
+            .collect::<Result<_>>()?,
+        predicate: create.predicate.map(|predicate| printer.print(&predicate)).transpose()?,
+        options,
+    };
+    if !create.unique {
+        run.reading.note(format!(
+            "the index {name} speeds up no query, because it has an expression or a predicate"
+        ));
+    }
+    let columns = if is_plain { labels } else { printer.used };
+    let constraint = NewConstraint { name: Some(name), columns, rule: NewRule::Index(index), is_valid: true };
+    alter::table(run, table.title(), vec![Step::AddConstraint(constraint)]).await
+}

@@ -1,0 +1,124 @@
+//! Renames tables, sequences and indexes. Whatever names a table follows it, except for the text of a view.
+
+use super::build::{check_no_migration, validate};
+use super::constraints::link;
+use super::drop::needs;
+use super::{Object, alter, check_name, exists, index_table, is_taken};
+use crate::engine::Engine;
+use crate::error::{Result, refuse_if, unsupported};
+use crate::rules::Rules;
+use crate::rules::expressions::next_value;
+use crate::run::Run;
+use crate::syntax::definitions::Step;
+use crate::table::Table;
+use crate::view::View;
+use ebla_client::{Client, Error};
+use ebla_feed::Feed;
+use ebla_kernel::meta::check_table_name;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Gives a table another name. It needs no worker.
+///
+/// # Errors
+/// `TABLE_NOT_FOUND`, `TABLE_EXISTS`, or `SQL_UNSUPPORTED` while a view reads the table or a migration runs.
+pub async fn rename_table(client: &Client, old: &str, new: &str) -> Result<(), Error> {
+    check_table_name(new).map_err(ebla_proto::error::ApiError::from)?;
+    let mut run = Run::new(&Engine::for_planning(), client.clone(), Default::default());
+    Box::pin(table(&mut run, old, new, false)).await?;
+    run.reading.uncommitted.draft.publish(client).await?;
+    run.reading.uncommitted.draft.complete(&run.reading).await;
+    Ok(())
+}
+
+pub(super) async fn relation(run: &mut Run, kind: Object, old: String, new: String) -> Result<()> {
+    if is_taken(run, &new).await? {
+        return Err(exists(&new));
+    }
+    run.drafts = true;
+    match kind {
+        Object::Table | Object::Sequence => {
+            check_name(&new)?;
+            run.lock_table(&old).await?;
+            table(run, &old, &new, true).await
+        }
+        Object::Key => {
+            let table = index_table(run, &old).await?.unwrap_or_default();
+            alter::table(run, &table, vec![Step::RenameConstraint(old, new)]).await
+        }
+        Object::Index => {
+            check_name(&new)?;
+            let Some(feed) = Feed::listed(run.listed().await?).into_iter().find(|feed| feed.is_called(&old))
+            else {
+                return Ok(());
+            };
+            run.define(feed.request(true)).await?;
+            let mut request = feed.request(false);
+            request.definition.iter_mut().for_each(|definition| definition.name.clone_from(&new));
+            run.define(request).await
+        }
+        Object::View | Object::Materialized => Err(unsupported("a new name for a view")),
+    }
+}
+
+/// With `keeps_key`, the primary key keeps its name, as in PostgreSQL.
+async fn table(run: &mut Run, old: &str, new: &str, keeps_key: bool) -> Result<()> {
+    let (stored, listed) = (run.reading.stored(old).await?, run.listed().await?);
+    if listed.iter().flat_map(|summary| &summary.table).any(|table| table.name == new) {
+        return Err(exists(new));
+    }
+    check_no_migration(&stored)?;
+    let mut links: BTreeSet<_> = Rules::children(listed, new).map(|child| (child, new.to_owned())).collect();
+    let is_filled = Feed::listed(listed).iter().any(|feed| crate::migration::fills(feed, old));
+    refuse_if(is_filled, "before `ebla schema migrate --finish`, a new name for its target")?;
+    if let Some(view) = View::all(listed).find(|view| needs(view, &[old.to_owned()].into())) {
+        return Err(unsupported(format!(
+            "unless {:?} is dropped first, a new name for a table that it reads",
+            view.name
+        )));
+    }
+    for (other, mut rules) in Rules::mentioning(listed, old) {
+        let before = rules.clone();
+        // A restored copy waits for the name that it had.
+        if rules.table == other.name {
+            follow(&mut rules, old, new);
+        }
+        if rules != before {
+            run.edit(&other, |table| rules.store(table));
+        }
+    }
+    let (mut rules, returns) =
+        (Rules::of(&*run.reading.stored(old).await?)?, Rules::of(&stored)?.table == new);
+    follow(&mut rules, old, new);
+    if let Ok(decoded) = Table::of(Arc::clone(&stored))
+        && keeps_key
+        && decoded.key_pattern().is_some()
+        && !returns
+    {
+        rules.key_name = Some(decoded.key_name());
+    }
+    run.edit(&stored, |table| {
+        rules.store(table);
+        ebla_feed::rename_table(table, new);
+    });
+    // The foreign keys of a copy count again, and so do those to a dropped table of this name.
+    if returns {
+        links.extend(rules.links());
+    }
+    for pair in &links {
+        link(run, pair).await?;
+    }
+    validate(run, links).await
+}
+
+fn follow(rules: &mut Rules, old: &str, new: &str) {
+    rules.references(old).for_each(|key| new.clone_into(&mut key.parent));
+    rules
+        .defaults
+        .values_mut()
+        .for_each(|default| *default = default.replace(&next_value(old), &next_value(new)));
+    let owner = rules.sequence.iter_mut().flat_map(|sequence| &mut sequence.owner).map(|(table, _)| table);
+    let names =
+        rules.referrers.iter_mut().map(|referrer| &mut referrer.child).chain(owner).chain([&mut rules.table]);
+    names.filter(|name| *name == old).for_each(|name| new.clone_into(name));
+}
