@@ -1,13 +1,20 @@
 //! Changes of rows, each on the condition that its row still has the version that was read.
 
+use super::references::Deferred;
+use crate::draft::Draft;
 use crate::error::{Failure, Result, SQLSTATE, changed, failure};
+use crate::limits::CHANGE_BYTES;
 use bytes::Bytes;
 use ebla_client::{Action, Batch, Cause, Client, Condition, Error, Hlc, Reason, v1};
-use ebla_kernel::limits::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
+use ebla_kernel::key::is_entry;
+use ebla_kernel::limits::BATCH_BYTES_MAX;
 use ebla_kernel::op::Op;
 use ebla_kernel::range::KeyRange;
+use ebla_kernel::transaction::limits::TRANSACTION_OPS_MAX;
 use ebla_schema::is_seeded;
+use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 pub(super) const PERMIT_PARTS: &str =
     "or permit several batches with --partial or SET ebla.partial = on, outside of a transaction";
@@ -41,14 +48,14 @@ impl Change {
     }
 }
 
-pub(super) fn duplicate(key: &[u8]) -> Failure {
+pub(crate) fn duplicate(key: &[u8]) -> Failure {
     let hint =
         format!("duplicate key {:?}: give another key, or use ON CONFLICT", String::from_utf8_lossy(key));
     failure(Reason::ConditionFailed, "23505", hint)
 }
 
 /// Servers count a time to live from the cluster's time, which may differ from the clock of this machine.
-pub(super) async fn operations(client: &Client, table: &str, changes: Vec<&Change>) -> Result<Vec<Op>> {
+pub(crate) async fn operations(client: &Client, table: &str, changes: Vec<&Change>) -> Result<Vec<Op>> {
     let expires = changes.iter().any(|change| !change.deletes && change.row.expires_ms > 0);
     let now_ms = if expires { client.now(table).await?.ms() } else { 0 };
     let operation = |Change { expected, row, deletes }: &Change| {
@@ -69,12 +76,12 @@ pub(super) async fn operations(client: &Client, table: &str, changes: Vec<&Chang
     Ok(changes.into_iter().map(operation).collect())
 }
 
-pub(super) fn batch(operations: Vec<Op>) -> Batch {
+pub(crate) fn batch(operations: Vec<Op>) -> Batch {
     operations.into_iter().fold(Batch::new(), |batch, op| batch.op(op.condition, op.action))
 }
 
 /// The operation whose condition has failed.
-pub(super) fn failed_operation(error: &Error) -> Option<usize> {
+pub(crate) fn failed_operation(error: &Error) -> Option<usize> {
     error
         .fact("op")
         .filter(|_| error.reason() == Reason::ConditionFailed && error.is_definite())?
@@ -82,14 +89,54 @@ pub(super) fn failed_operation(error: &Error) -> Option<usize> {
         .ok()
 }
 
-/// The changes of a statement or a transaction. They fit one commit.
+/// The changes of a statement or a transaction. They fit one commit. A clone shares their rows.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Changes {
-    pub(super) tables: BTreeMap<String, BTreeMap<Bytes, Change>>,
+    pub(super) tables: BTreeMap<String, TableChanges>,
     /// The id that each table had at its first change.
     pub(super) table_ids: BTreeMap<String, u32>,
+    pub(crate) draft: Arc<Draft>,
+    pub(crate) deferred: Deferred,
+    /// A truncation counts as one, and so does each entry of a constraint.
     pub(crate) rows: usize,
     bytes: usize,
+    /// The memory of the changes that later ones have replaced. Savepoints may still hold them.
+    pub(crate) replaced_bytes: usize,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TableChanges {
+    /// Whether all stored rows are deleted first.
+    pub(super) is_truncated: bool,
+    rows: RedBlackTreeMapSync<Bytes, Change>,
+}
+
+impl TableChanges {
+    /// For a commit, whose coordinator derives the entries itself.
+    pub(super) async fn operations(&self, client: &Client, table: &str) -> Result<Vec<Op>> {
+        let all = operations(client, table, self.by_operation().flatten().collect()).await?;
+        Ok(if self.is_truncated { self.without_conditions(all) } else { all })
+    }
+
+    /// For a private table, with the entries.
+    pub(crate) async fn unconditional(&self, client: &Client, table: &str) -> Result<Vec<Op>> {
+        Ok(self.without_conditions(operations(client, table, self.rows.values().collect()).await?))
+    }
+
+    fn without_conditions(&self, ops: Vec<Op>) -> Vec<Op> {
+        let truncation = self.is_truncated.then_some(Action::DeleteRange { from: Bytes::new(), to: None });
+        truncation
+            .into_iter()
+            .chain(ops.into_iter().map(|op| op.action))
+            .map(|action| Op { condition: None, action })
+            .collect()
+    }
+
+    /// The change behind each of its operations.
+    pub(super) fn by_operation(&self) -> impl Iterator<Item = Option<&Change>> {
+        let rows = self.rows.values().filter(|change| !is_entry(&change.row.key));
+        self.is_truncated.then_some(None).into_iter().chain(rows.map(Some))
+    }
 }
 
 impl Changes {
@@ -97,60 +144,116 @@ impl Changes {
         self.rows == 0
     }
 
+    /// Whether the leaders of a table lack some of its rows, or its definitions.
     pub(crate) fn touch(&self, table: &str) -> bool {
+        self.has_rows_of(table) || self.draft.has(table)
+    }
+
+    /// Whether so many more fit their commit.
+    pub(super) fn check_room(&self, rows: usize, bytes: usize) -> Result<()> {
+        check_size(self.rows + rows, self.bytes + bytes)
+    }
+
+    /// Whether they fill a quarter of a commit, and may have rows that private tables can take.
+    pub(crate) fn need_flush(&self) -> bool {
+        !self.draft.is_empty()
+            && self.deferred.is_empty()
+            && check_size(4 * self.rows, 4 * self.bytes).is_err()
+    }
+
+    pub(crate) fn has_rows_of(&self, table: &str) -> bool {
         self.tables.contains_key(table)
     }
 
+    /// Whether they hide all stored rows of a table.
+    pub(crate) fn is_truncated(&self, table: &str) -> bool {
+        self.tables.get(table).is_some_and(|changes| changes.is_truncated)
+    }
+
     pub(crate) fn get(&self, table: &str, key: &[u8]) -> Option<&Change> {
-        self.tables.get(table)?.get(key)
+        self.tables.get(table)?.rows.get(key)
     }
 
-    /// The rows that they write to a table.
-    pub(crate) fn rows_of(&self, table: &str) -> Vec<v1::Row> {
-        self.rows_in(table, &KeyRange::all())
-    }
-
-    /// The same within a range.
+    /// The rows that they write to a range of a table.
     pub(crate) fn rows_in(&self, table: &str, range: &KeyRange) -> Vec<v1::Row> {
-        let later = self.tables.get(table).into_iter().flat_map(|rows| rows.range(range.start().clone()..));
+        self.written_in(table, range).filter(|row| !is_entry(&row.key)).cloned().collect()
+    }
+
+    /// The same with the entries.
+    pub(super) fn written_in(&self, table: &str, range: &KeyRange) -> impl Iterator<Item = &v1::Row> {
+        let later = self.tables.get(table).into_iter().flat_map(|it| it.rows.range(range.start().clone()..));
         let changes = later.map_while(|(key, change)| range.contains(key).then_some(change));
-        changes.filter(|change| !change.deletes).map(|change| change.row.clone()).collect()
+        changes.filter(|change| !change.deletes).map(|change| &change.row)
     }
 
     /// A later change of a row keeps the condition of the first one.
     pub(super) fn add(&mut self, table: &str, mut change: Change) -> Result<()> {
-        let rows = self.tables.entry(table.to_owned()).or_default();
+        let rows = &mut self.tables.entry(table.to_owned()).or_default().rows;
         if let Some(earlier) = rows.get(&change.row.key) {
             if change.expected == Expected::Unique && !earlier.deletes {
                 return Err(change.conflict());
             }
             change.expected = earlier.expected;
-            self.bytes -= earlier.bytes();
+            (self.rows, self.bytes) = (self.rows - 1, self.bytes - earlier.bytes());
+            self.replaced_bytes += CHANGE_BYTES + earlier.bytes();
         }
-        self.bytes += change.bytes();
-        self.rows += usize::from(rows.insert(change.row.key.clone(), change).is_none());
-        if self.rows > BATCH_OPS_MAX || self.bytes > BATCH_BYTES_MAX {
-            return Err(too_large());
+        (self.rows, self.bytes) = (self.rows + 1, self.bytes + change.bytes());
+        rows.insert_mut(change.row.key.clone(), change);
+        check_size(self.rows, self.bytes)
+    }
+
+    /// Takes the changes of a table out.
+    pub(crate) fn forget(&mut self, table: &str) -> TableChanges {
+        let earlier = self.tables.remove(table).unwrap_or_default();
+        let rows = earlier.rows.size() + usize::from(earlier.is_truncated);
+        let bytes: usize = earlier.rows.values().map(Change::bytes).sum();
+        (self.rows, self.bytes) = (self.rows - rows, self.bytes - bytes);
+        self.replaced_bytes += rows * CHANGE_BYTES + bytes;
+        earlier
+    }
+
+    pub(super) fn truncate(&mut self, table: &str) {
+        self.forget(table);
+        self.tables.insert(table.to_owned(), TableChanges { is_truncated: true, ..TableChanges::default() });
+        self.rows += 1;
+    }
+
+    /// Gives their tables the names that they have once the draft is committed.
+    pub(super) fn follow_draft(&mut self) {
+        let draft = std::mem::take(&mut self.draft);
+        let moved: Vec<_> =
+            draft.outcomes().filter_map(|(old, table)| self.tables.remove(old).zip(table)).collect();
+        for (rows, table) in moved {
+            self.tables.insert(table.name.clone(), rows);
+            self.table_ids.insert(table.name.clone(), table.id);
         }
-        Ok(())
     }
 
     pub(crate) fn append(&mut self, later: Self) -> Result<()> {
+        self.deferred.append(&later.deferred);
         for (table, id) in later.table_ids {
             self.table_ids.entry(table).or_insert(id);
         }
-        for (table, rows) in later.tables {
-            rows.into_values().try_for_each(|change| self.add(&table, change))?;
+        for (table, changes) in later.tables {
+            if changes.is_truncated {
+                self.truncate(&table);
+            }
+            changes.rows.values().try_for_each(|change| self.add(&table, change.clone()))?;
         }
         Ok(())
     }
 }
 
-pub(super) fn too_large() -> Failure {
+/// Refuses changes that do not fit one commit.
+pub(super) fn check_size(rows: usize, bytes: usize) -> Result<()> {
+    if rows <= TRANSACTION_OPS_MAX && bytes <= BATCH_BYTES_MAX {
+        return Ok(());
+    }
     let hint = format!(
-        "an atomic write has at most {BATCH_OPS_MAX} rows and {BATCH_BYTES_MAX} bytes, and nothing was written: change fewer rows, {PERMIT_PARTS}"
+        "an atomic write has at most {TRANSACTION_OPS_MAX} rows and {BATCH_BYTES_MAX} bytes, and nothing was written: \
+         change fewer rows, {PERMIT_PARTS}"
     );
-    failure(Reason::LimitReached, "54000", hint)
+    Err(failure(Reason::LimitReached, "54000", hint))
 }
 
 /// What a statement has done so far. It outlives a statement that is cancelled.
@@ -159,6 +262,8 @@ pub(crate) struct Progress {
     pub(super) changed: usize,
     /// Rows that were sent, and whose outcome is not known.
     pub(super) unknown: usize,
+    /// Whether its draft may be committed.
+    pub(crate) may_have_defined: bool,
 }
 
 impl Progress {
@@ -173,7 +278,13 @@ impl Progress {
 
     /// Adds it to the error of a statement that may have had an effect.
     pub(crate) fn explain(self, failure: Failure) -> Failure {
-        let Self { changed, unknown } = self;
+        let Self { changed, unknown, may_have_defined } = self;
+        if may_have_defined {
+            let error = failure
+                .0
+                .context("the definitions may be committed, with or without the rows: look at the tables");
+            return Failure(error.with_fact(SQLSTATE, "40003").indefinite());
+        }
         if changed + unknown == 0 {
             return failure;
         }

@@ -1,11 +1,13 @@
 //! Writes all changes of a statement or a transaction, or none.
 
-use super::changes::{Changes, Expected, PERMIT_PARTS, Progress, batch, failed_operation, operations};
+use super::changes::{Changes, Expected, PERMIT_PARTS, Progress, TableChanges, batch, failed_operation};
 use crate::error::{CONFLICT, Failure, Result, SQLSTATE, changed, failure};
-use crate::limits::RETRY_PAUSE_MAX;
+use crate::limits::{LARGE_COMMIT_TIMEOUT, RETRY_PAUSE_MAX};
 use crate::locks::{Held, Locker, lacks_transactions};
 use crate::read::Reading;
 use ebla_client::{Client, Error, Outcome, ReadSet, Reason, WriteOptions, v1};
+use ebla_kernel::limits::BATCH_OPS_MAX;
+use ebla_kernel::meta::draft_of;
 use ebla_proto::convert::op_to_wire;
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -32,22 +34,61 @@ impl<'a> Commit<'a> {
     pub(crate) fn run(self, progress: &'a mut Progress) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let mut held = self.locker.locks.take().await;
+            if !self.changes.draft.is_empty() {
+                return Box::pin(self.run_with_draft(held, progress)).await;
+            }
             if self.changes.is_empty() && held.tables().is_empty() {
                 return Ok(());
             }
             let request = self.request(&mut held).await?;
-            if request.parts.is_empty() {
-                if let Some(owner) = held.owner {
-                    owner.release().await;
-                }
-                return Ok(());
-            }
-            progress.unknown = self.changes.rows;
-            let committed = self.send(request, held).await.and_then(Outcome::committed);
-            progress.settle(self.changes.rows, committed.as_ref().err());
-            self.locker.clock.observe(committed.map_err(|error| self.failure(error))?.ts);
-            Ok(())
+            self.write(request, held, progress).await
         })
+    }
+
+    async fn write(&self, request: v1::CommitRequest, held: Held, progress: &mut Progress) -> Result<()> {
+        if request.parts.is_empty() {
+            if let Some(owner) = held.owner {
+                owner.release().await;
+            }
+            return Ok(());
+        }
+        progress.unknown = self.changes.rows;
+        let committed = self.send(request, held).await.and_then(Outcome::committed);
+        progress.settle(self.changes.rows, committed.as_ref().err());
+        self.locker.clock.observe(committed.map_err(|error| self.failure(error))?.ts);
+        Ok(())
+    }
+
+    /// Validates the transaction, commits its definitions, and then the rows that are left. Locks cover the time between.
+    async fn run_with_draft(&self, mut held: Held, progress: &mut Progress) -> Result<()> {
+        let (client, draft, mut rest) = (&self.reading.client, &self.changes.draft, self.changes.clone());
+        rest.flush(client, &mut held).await?;
+        let mut validation = Commit { changes: &Changes::default(), ..*self }.request(&mut held).await?;
+        validation.parts.retain(|part| draft_of(&part.table).is_none());
+        if !validation.parts.is_empty() {
+            client.commit(validation.clone()).await?;
+        }
+        // Locks are released by the name of their table.
+        for (name, table) in draft.outcomes() {
+            if table.is_some_and(|table| table.name != name) {
+                held.unlock_table(name).await;
+            }
+        }
+        progress.may_have_defined = true;
+        draft
+            .publish(client)
+            .await
+            .inspect_err(|failure| progress.may_have_defined = !failure.0.is_definite())?;
+        rest.follow_draft();
+        held.forget_rows();
+        let rows = Commit { changes: &rest, ..*self };
+        let mut request = rows.request(&mut held).await?;
+        request
+            .parts
+            .extend(validation.parts.into_iter().filter(|part| !rest.is_empty() && !draft.has(&part.table)));
+        let written = rows.write(request, held, progress).await;
+        draft.complete(self.reading).await;
+        written
     }
 
     /// A table of the changes. Locks do not keep it from being dropped, so the servers compare its id again.
@@ -82,7 +123,7 @@ impl<'a> Commit<'a> {
             v1::CommitRequest { nowait: self.scope == Scope::OptimisticStatement, ..Default::default() };
         for (table, rows) in &self.changes.tables {
             let v1::Table { id: table_id, spec, .. } = *self.table(table).await?;
-            let ops = operations(client, table, rows.values().collect()).await?.into_iter().map(op_to_wire);
+            let ops = rows.operations(client, table).await?.into_iter().map(op_to_wire);
             request.parts.push(v1::CommitPart {
                 table: table.clone(),
                 table_id,
@@ -116,12 +157,26 @@ impl<'a> Commit<'a> {
         let (client, tables) = (&self.reading.client, &self.changes.tables);
         let only_writes = request.parts.len() == tables.len()
             && request.parts.iter().all(|part| part.schema_version.is_none());
-        let outcome = match held.owner.unwrap_or_else(|| client.row_locks()).commit(request).await {
+        let mut owner = held.owner.unwrap_or_else(|| client.row_locks());
+        if self.changes.rows > BATCH_OPS_MAX {
+            owner.set_timeout(LARGE_COMMIT_TIMEOUT);
+        }
+        let outcome = match owner.commit(request).await {
             Err(error) if only_writes && lacks_transactions(&error) => {
                 let (Some((table, rows)), 1) = (tables.first_key_value(), tables.len()) else {
                     return Err(Error::new(Reason::BatchSpansTablets, error.message()));
                 };
-                let batch = batch(operations(client, table, rows.values().collect()).await?);
+                // A plain range delete would end with its first tablet.
+                if rows.is_truncated {
+                    return Err(error.context("TRUNCATE"));
+                }
+                if self.changes.rows > BATCH_OPS_MAX {
+                    let hint = format!(
+                        "this table takes {BATCH_OPS_MAX} rows at once: change fewer rows, {PERMIT_PARTS}"
+                    );
+                    return Err(Error::new(Reason::LimitReached, hint));
+                }
+                let batch = batch(rows.operations(client, table).await?);
                 client.write(table, batch, WriteOptions::default()).await.map_err(with_hint)?
             }
             outcome => outcome?,
@@ -130,8 +185,8 @@ impl<'a> Commit<'a> {
     }
 
     fn failure(&self, error: Error) -> Failure {
-        let mut changes = self.changes.tables.values().flat_map(|rows| rows.values());
-        match failed_operation(&error).and_then(|place| changes.nth(place)) {
+        let mut changes = self.changes.tables.values().flat_map(TableChanges::by_operation);
+        match failed_operation(&error).and_then(|place| changes.nth(place)?) {
             // Only the run with locks can tell whether a duplicate key is newer than the snapshot.
             Some(_) if self.scope == Scope::OptimisticStatement && self.reading.read_set.is_some() => {
                 changed()
@@ -142,7 +197,12 @@ impl<'a> Commit<'a> {
                 change.conflict()
             }
             None if !error.is_definite() => error.with_fact(SQLSTATE, "40003").into(),
-            None if error.reason() == Reason::Locked && self.scope == Scope::OptimisticStatement => changed(),
+            // The run with locks describes a violation in full.
+            None if matches!(error.reason(), Reason::Locked | Reason::ConstraintViolated)
+                && self.scope == Scope::OptimisticStatement =>
+            {
+                changed()
+            }
             None if error.reason() == Reason::Conflict => {
                 error.context("a row has changed or expired").into()
             }

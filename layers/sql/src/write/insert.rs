@@ -1,20 +1,25 @@
 //! The rows of an `INSERT`, and what happens to those whose keys exist.
 
+use super::arbiters::Arbiters;
 use super::changes::{Expected, duplicate};
 use super::statement::{Assignments, Kind, Write};
 use super::target::Edit;
-use super::{assigned, batches};
+use super::{assigned, batches, defaults};
 use crate::arrays::Row;
 use crate::binder::{Planned, Purpose, miscounted};
-use crate::error::{Failure, Result, changed, failed};
+use crate::error::{Failure, Result, changed, failed, refuse_if};
 use crate::locks::Granted;
+use crate::rules::expressions;
 use crate::run::Run;
+use crate::syntax::is_default;
+use crate::table::Table;
 use bytes::Bytes;
-use datafusion::sql::sqlparser::ast::Query;
+use datafusion::sql::sqlparser::ast::{Query, SetExpr};
 use ebla_client::v1::{self, LockMode};
 use ebla_schema::Column;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
+use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
 pub(super) struct Insert {
@@ -23,6 +28,11 @@ pub(super) struct Insert {
     pub(super) names_columns: bool,
     pub(super) source: Box<Query>,
     pub(super) on_conflict: OnConflict,
+    pub(super) arbiters: Arbiters,
+    /// The columns for which every row says `DEFAULT`.
+    pub(super) defaulted: Vec<String>,
+    /// `OVERRIDING SYSTEM VALUE`.
+    pub(super) overrides: bool,
 }
 
 pub(super) enum OnConflict {
@@ -32,6 +42,55 @@ pub(super) enum OnConflict {
 }
 
 impl Insert {
+    /// Replaces `DEFAULT` by its expression, in the columns for which other rows have values.
+    pub(super) fn expand_defaults(&mut self, table: &Table) -> Result<()> {
+        let mut body = &mut *self.source.body;
+        while let SetExpr::Query(inner) = body {
+            body = &mut inner.body;
+        }
+        let SetExpr::Values(values) = body else { return Ok(()) };
+        for (place, Column { name, .. }) in self.columns.iter().enumerate() {
+            let (Some(default), count) = (table.rules.defaults.get(name), values.rows.len()) else {
+                continue;
+            };
+            let cells: Vec<_> = values
+                .rows
+                .iter_mut()
+                .filter_map(|row| row.content.get_mut(place))
+                .filter(|cell| is_default(cell))
+                .collect();
+            if cells.len() == count {
+                self.defaulted.push(name.clone());
+            } else if !cells.is_empty() {
+                let expr = expressions::parse_default(default)?;
+                cells.into_iter().for_each(|cell| cell.clone_from(&expr));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the defaults to rows with values for the `given` columns. Gives the columns that they have then.
+    pub(super) async fn add_defaults<'a>(
+        &self,
+        run: &mut Run,
+        table: &Table,
+        given: &'a [Column],
+        rows: &mut [Row],
+    ) -> Result<Cow<'a, [Column]>> {
+        let mut columns = Cow::Borrowed(given);
+        for column in &table.columns {
+            let Some(default) = table.rules.defaults.get(&column.name) else { continue };
+            let place = given.iter().position(|it| it.name == column.name).unwrap_or(columns.len());
+            if place == columns.len() {
+                columns.to_mut().push(column.clone());
+            } else if !self.defaulted.contains(&column.name) {
+                continue;
+            }
+            Box::pin(defaults::fill(run, table, (place, column, default), rows)).await?;
+        }
+        Ok(columns)
+    }
+
     /// The rows, and the columns that they fill.
     pub(super) async fn rows(
         &self,
@@ -57,7 +116,7 @@ impl Insert {
 }
 
 /// Whether a row is newer than the one snapshot of its transaction.
-fn is_unseen(run: &Run, row: &v1::Row) -> bool {
+pub(super) fn is_unseen(run: &Run, row: &v1::Row) -> bool {
     run.reading.settings.is_repeatable() && (1..row.ts).contains(&run.reading.at().0)
 }
 
@@ -68,6 +127,10 @@ pub(super) fn key_taken(run: &Run, row: &v1::Row) -> Failure {
     } else {
         duplicate(&row.key)
     }
+}
+
+pub(super) fn updates_twice() -> Failure {
+    failed("21000", "ON CONFLICT cannot update a row twice: give each key once")
 }
 
 impl Write {
@@ -86,22 +149,29 @@ impl Write {
         seen: &mut HashSet<Bytes>,
         locks: bool,
     ) -> Result<Vec<Edit>> {
-        let Kind::Insert(Insert { on_conflict: OnConflict::Update(_), .. }) = &self.kind else {
-            return self.resolve_together(run, edits, seen, locks).await;
+        let Kind::Insert(insert @ Insert { on_conflict, .. }) = &self.kind else {
+            return Ok(edits.into_iter().filter(|edit| seen.insert(edit.key().clone())).collect());
         };
+        if !insert.arbiters.uniques.is_empty() {
+            refuse_if(!locks, "ON CONFLICT with a unique constraint in a partial write")?;
+            return Box::pin(self.arbitrate(run, insert, edits, seen)).await;
+        }
+        if !matches!(on_conflict, OnConflict::Update(_)) {
+            return self.resolve_together(run, edits, on_conflict, seen, locks).await;
+        }
         // A key may repeat until its row has changed, so a repetition waits for the outcome of the rows before it.
         let (mut edits, mut resolved) = (edits.into_iter().peekable(), Vec::new());
         while edits.peek().is_some() {
             let mut keys = HashSet::new();
             let distinct =
                 std::iter::from_fn(|| edits.next_if(|edit| keys.insert(edit.key().clone()))).collect();
-            resolved.extend(self.resolve_together(run, distinct, seen, locks).await?);
+            resolved.extend(self.resolve_together(run, distinct, on_conflict, seen, locks).await?);
         }
         Ok(resolved)
     }
 
     /// Waits for the transactions that write these keys. A transaction's snapshot precedes that wait.
-    async fn lock_keys(&self, run: &Run, keys: Vec<Bytes>) -> Result<Vec<Granted>> {
+    pub(super) async fn lock_keys(&self, run: &Run, keys: Vec<Bytes>) -> Result<Vec<Granted>> {
         if run.reading.settings.is_repeatable() {
             run.choose_time().await?;
         }
@@ -109,7 +179,12 @@ impl Write {
     }
 
     /// The rows that have these keys. Only `DO UPDATE` keeps the locks that it has `taken` on them.
-    async fn existing(&self, run: &Run, keys: Vec<Bytes>, taken: &[Granted]) -> Result<Vec<Option<v1::Row>>> {
+    pub(super) async fn existing(
+        &self,
+        run: &Run,
+        keys: Vec<Bytes>,
+        taken: &[Granted],
+    ) -> Result<Vec<Option<v1::Row>>> {
         let table = &self.target.0.name;
         let is_free = |lock: &Granted| {
             lock.version.is_none() && run.reading.uncommitted.get(table, &lock.key).is_none()
@@ -127,10 +202,11 @@ impl Write {
     }
 
     /// `seen` has the keys of the rows that the statement has changed.
-    async fn resolve_together(
+    pub(super) async fn resolve_together(
         &self,
         run: &mut Run,
         mut edits: Vec<Edit>,
+        on_conflict: &OnConflict,
         seen: &mut HashSet<Bytes>,
         locks: bool,
     ) -> Result<Vec<Edit>> {
@@ -141,13 +217,10 @@ impl Write {
             repeated = repeated.take().or_else(|| (!is_new).then(|| key.clone()));
             is_new
         });
-        let Kind::Insert(Insert { on_conflict, .. }) = &self.kind else {
-            return Ok(edits);
-        };
         match (on_conflict, repeated) {
             (OnConflict::Fail, Some(key)) => return Err(duplicate(&key)),
             (OnConflict::Update(_), Some(_)) => {
-                return Err(failed("21000", "ON CONFLICT cannot update a row twice: give each key once"));
+                return Err(updates_twice());
             }
             (OnConflict::Fail, None) if !locks => return Ok(edits),
             (OnConflict::Fail | OnConflict::Skip | OnConflict::Update(_), _) => {}

@@ -1,17 +1,30 @@
 //! The row locks of statements that write.
 
+use super::changes::Changes;
 use super::insert::key_taken;
 use super::statement::{Kind, Write};
 use super::target::Edit;
 use crate::binder::Purpose;
 use crate::error::Result;
+use crate::limits::SCHEMA_PROBE_TIMEOUT;
 use crate::locks::{Granted, Request, Wait};
 use crate::run::Run;
 use bytes::Bytes;
 use ebla_client::v1::LockMode;
+use ebla_kernel::key::successor;
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 impl Write {
+    /// Whether the leader of one of its rows has a later schema.
+    pub(crate) async fn is_altered(&self, run: &Run, changes: Option<&Changes>) -> bool {
+        let (table, client) = (&self.target.0, &run.reading.client);
+        let first = changes.and_then(|changes| changes.tables.get(&table.name)?.by_operation().next()?);
+        let key = successor(first.map_or(&[][..], |change| &change.row.key));
+        let probe = tokio::time::timeout(SCHEMA_PROBE_TIMEOUT, client.get_with_metadata(&table.name, &key));
+        !run.reading.uncommitted.draft.has(&table.name)
+            && matches!(probe.await, Ok(Ok(row)) if row.schema_version > table.schema_version())
+    }
+
     /// Where there are no row locks, the conditions of the changes alone protect the rows.
     pub(super) async fn lock(&self, run: &Run, keys: Vec<Bytes>, mode: LockMode) -> Result<Vec<Granted>> {
         let (table, limit) = (&self.target.0.name, keys.len());

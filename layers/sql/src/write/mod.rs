@@ -7,21 +7,33 @@
 //! |---|---|
 //! | `statement.rs` | `INSERT`, `UPDATE` and `DELETE` as queries |
 //! | `target.rs` | the rows of those queries as keys and values |
-//! | `insert.rs` | `VALUES` and `ON CONFLICT` |
+//! | `insert.rs`, `arbiters.rs` | `VALUES` and `ON CONFLICT`; the same with unique constraints |
+//! | `with.rs` | writes within `WITH` |
+//! | `defaults.rs` | the values of defaults |
+//! | `enforce.rs`, `references.rs` | checks constraints and runs their actions; the checks of foreign keys |
+//! | `copy.rs`, `truncate.rs` | `COPY FROM`; `TRUNCATE` |
 //! | `locking.rs` | their row locks |
 //! | `changes.rs`, `commit.rs` | conditional changes; their commit |
 //! | `definitions/` | `CREATE`, `ALTER` and `DROP` |
 
+mod arbiters;
 pub(crate) mod changes;
 pub(crate) mod commit;
+pub(crate) mod copy;
+mod defaults;
 pub(crate) mod definitions;
+mod enforce;
 mod insert;
 mod locking;
+mod references;
 mod statement;
 mod target;
+pub(crate) mod truncate;
+mod with;
 
-pub(crate) use statement::{Write, is_write};
+pub(crate) use statement::{Write, is_write, written_table};
 pub(crate) use target::STORED;
+pub(crate) use with::Parts;
 
 use crate::answer::Answer;
 use crate::arrays::{Row, rows};
@@ -32,16 +44,18 @@ use crate::limits::BATCH_ROWS;
 use crate::read::Reading;
 use crate::run::Run;
 use bytes::Bytes;
-use changes::{Change, Changes, Expected, Progress, batch, failed_operation, operations, too_large};
+use changes::{Change, Changes, Expected, Progress, batch, check_size, failed_operation, operations};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Query;
 use ebla_client::{Outcome, WriteOptions};
-use ebla_kernel::limits::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
+use ebla_kernel::limits::BATCH_BYTES_MAX;
+use ebla_kernel::transaction::limits::TRANSACTION_OPS_MAX;
 use ebla_schema::Column;
 use futures::future::{BoxFuture, ready};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use statement::Kind;
+use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
 use target::Edit;
@@ -73,23 +87,58 @@ fn size(edits: &[Edit]) -> usize {
     edits.iter().map(|edit| edit.change.row.value.len() + sizes::of_values(&edit.returned)).sum()
 }
 
+/// The edits of a statement, chunk by chunk.
+struct Edits<'a> {
+    write: &'a Write,
+    /// Those for which its rows have values.
+    columns: &'a [Column],
+    chunks: BoxStream<'static, Result<Vec<Row>>>,
+}
+
+impl Edits<'_> {
+    async fn next(&mut self, run: &mut Run) -> Result<Option<Vec<Edit>>> {
+        let Some(mut rows) = self.chunks.try_next().await? else { return Ok(None) };
+        let columns = self.write.with_defaults(run, self.columns, &mut rows).await?;
+        rows.into_iter().map(|row| self.write.edit(&columns, row)).collect::<Result<_>>().map(Some)
+    }
+}
+
 impl Write {
+    /// Adds the defaults to the rows of an `INSERT`. Gives the columns that they have then.
+    async fn with_defaults<'a>(
+        &self,
+        run: &mut Run,
+        given: &'a [Column],
+        rows: &mut [Row],
+    ) -> Result<Cow<'a, [Column]>> {
+        let Kind::Insert(insert) = &self.kind else { return Ok(given.into()) };
+        insert.add_defaults(run, &self.target.0, given, rows).await
+    }
+
     /// The edits that the statement proposes, or those of some `keys`.
-    async fn edits(&self, run: &mut Run, keys: Option<&[Bytes]>) -> Result<BoxStream<'_, Result<Vec<Edit>>>> {
+    async fn edits(&self, run: &mut Run, keys: Option<&[Bytes]>) -> Result<Edits<'_>> {
         let (rows, columns) = match &self.kind {
             Kind::Insert(insert) => {
                 // The fast path has one row, and binds the action once it knows whether that row exists.
                 if run.reading.fast_path.is_none() {
                     self.check_conflict_action(run).await?;
                 }
-                insert.rows(run).await?
+                let (rows, columns) = insert.rows(run).await?;
+                let mut given = columns
+                    .iter()
+                    .filter(|column| !insert.overrides && !insert.defaulted.contains(&column.name));
+                given.try_for_each(|column| self.check_not_generated(&column.name))?;
+                (rows, columns)
             }
             Kind::Update(set) => (assigned(run, self.matching(keys), &set.columns).await?, &set.columns[..]),
             Kind::Delete => (assigned(run, self.matching(keys), &[]).await?, &[][..]),
         };
-        let edits =
-            rows.map_ok(move |rows| stream::iter(rows).map(move |row| self.edit(columns, row))).try_flatten();
-        Ok(edits.try_ready_chunks(BATCH_ROWS).map_err(|error| error.1).boxed())
+        let rows = rows.map_ok(|rows| stream::iter(rows).map(Ok)).try_flatten();
+        Ok(Edits {
+            write: self,
+            columns,
+            chunks: rows.try_ready_chunks(BATCH_ROWS).map_err(|error| error.1).fuse().boxed(),
+        })
     }
 
     /// The edit for a row of its query, which has new values for `columns`.
@@ -104,14 +153,14 @@ impl Write {
     /// The edits that remain after [`Self::resolve`], if they fit one commit.
     async fn resolved_edits(&self, run: &mut Run, locks: bool) -> Result<Vec<Edit>> {
         let (mut all, mut seen, mut bytes) = (Vec::new(), HashSet::new(), 0);
-        let mut chunks = self.edits(run, None).await?.fuse();
-        while let Some(mut proposed) = chunks.try_next().await? {
+        let mut chunks = self.edits(run, None).await?;
+        while let Some(mut proposed) = chunks.next(run).await? {
             // Chunks arrive in any order. One call for all keys locks in key order, which avoids deadlocks.
             let mut proposed_bytes = size(&proposed);
             while locks
-                && proposed.len() < BATCH_OPS_MAX
+                && proposed.len() < TRANSACTION_OPS_MAX
                 && proposed_bytes < BATCH_BYTES_MAX
-                && let Some(more) = chunks.try_next().await?
+                && let Some(more) = chunks.next(run).await?
             {
                 proposed_bytes += size(&more);
                 proposed.extend(more);
@@ -124,18 +173,17 @@ impl Write {
             let edits = edits?;
             bytes += size(&edits);
             all.extend(edits);
-            if all.len() > BATCH_OPS_MAX || bytes > BATCH_BYTES_MAX {
-                return Err(too_large());
-            }
+            check_size(all.len(), bytes)?;
         }
         Ok(all)
     }
 
-    /// All changes of the statement, and its answer if they are committed.
+    /// All changes of the statement, after those of its `earlier` parts, and its answer if they are committed.
     pub(crate) fn at_once<'a>(
         &'a self,
         run: &'a mut Run,
         locks: bool,
+        earlier: Changes,
     ) -> BoxFuture<'a, Result<(Changes, Answer)>> {
         Box::pin(async move {
             run.rechecks = locks && !matches!(self.kind, Kind::Insert(_));
@@ -153,14 +201,7 @@ impl Write {
                     path.confirm(&run.reading.client).await?;
                 }
             }
-            let mut changes = Changes::default();
-            let written = self.target.0.stored.as_ref().filter(|_| !all.is_empty());
-            changes.table_ids.extend(written.map(|table| (table.name.clone(), table.id)));
-            // A row can take a key that another one leaves.
-            for change in all.iter().flat_map(|edit| &edit.leaves).chain(all.iter().map(|edit| &edit.change))
-            {
-                changes.add(&self.target.0.name, change.clone())?;
-            }
+            let changes = self.changes(run, &all, locks, earlier).await?;
             let (count, mut answer) = (all.len(), Answer::done(self.command()));
             if let Some(columns) = &self.joined_columns {
                 answer = Answer::of(
@@ -179,6 +220,27 @@ impl Write {
         })
     }
 
+    /// Without `locks`, only the commit checks constraints.
+    async fn changes(
+        &self,
+        run: &mut Run,
+        all: &[Edit],
+        locks: bool,
+        mut earlier: Changes,
+    ) -> Result<Changes> {
+        let mut changes = self.target.changes(all)?;
+        if !earlier.is_empty() {
+            let rows = earlier.rows + changes.rows;
+            earlier.append(changes)?;
+            refuse_if(earlier.rows < rows, with::INTERFERENCE)?;
+            changes = earlier;
+        }
+        if locks && self.target.0.rules.are_enforced() {
+            enforce::enforce(run, &self.target.0, all, &mut changes).await?;
+        }
+        Ok(changes)
+    }
+
     /// Writes batch after batch. The rows of a batch that has met another write are read and judged again.
     pub(crate) fn in_parts<'a>(
         &'a self,
@@ -187,13 +249,17 @@ impl Write {
     ) -> BoxFuture<'a, Result<Answer>> {
         Box::pin(async move {
             refuse_if(self.items.is_some(), "RETURNING in a partial write")?;
+            refuse_if(
+                self.needs_locks() && self.inserted().is_empty(),
+                "a partial write that changes references",
+            )?;
             // A row that joins twice would be changed twice.
             refuse_if(
                 matches!(self.kind, Kind::Update(_)) && self.from.len() > 1,
                 "UPDATE with FROM as a partial write",
             )?;
             let (first, mut chunks) = (Arc::clone(&run.reading), self.edits(run, None).await?);
-            while let Some(mut proposed) = chunks.try_next().await? {
+            while let Some(mut proposed) = chunks.next(run).await? {
                 loop {
                     let edits = self.resolve(run, proposed.clone(), &mut HashSet::new(), false).await?;
                     refuse_if(
@@ -211,7 +277,11 @@ impl Write {
                     match self.kind {
                         Kind::Insert(_) => proposed.retain(|edit| again.contains(&edit.change.row.key)),
                         Kind::Update(_) | Kind::Delete => {
-                            proposed = self.edits(run, Some(&again)).await?.try_concat().await?
+                            let mut newer = self.edits(run, Some(&again)).await?;
+                            proposed.clear();
+                            while let Some(edits) = newer.next(run).await? {
+                                proposed.extend(edits);
+                            }
                         }
                     }
                 }

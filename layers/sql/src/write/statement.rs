@@ -1,23 +1,28 @@
 //! `INSERT`, `UPDATE` and `DELETE` as the queries that they run.
 
+use super::arbiters::Arbiters;
 use super::insert::{Insert, OnConflict};
 use super::target::{STORED, Target};
+use super::with::{with_writes, write_of};
 use crate::binder::Purpose;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::fragment::layout::KEY_BYTES;
+use crate::rules::expressions;
 use crate::run::{Relation, Run};
-use crate::syntax::{folded, own, references, select, table_factor, table_name, unqualified};
+use crate::syntax::walk::visit_expressions;
+use crate::syntax::{folded, is_default, own, references, select, table_factor, table_name, unqualified};
 use crate::table::{Content, Table};
 use bytes::Bytes;
 use datafusion::sql::sqlparser::ast::{
-    self, Assignment, AssignmentTarget, BinaryOperator, ConflictTarget, Expr, FromTable, Ident, ObjectName,
-    OnConflictAction, OnInsert, Query, SelectItem, SetExpr, Statement, TableFactor, TableObject,
-    TableWithJoins, UpdateTableFromKind, Value, With,
+    self, Assignment, AssignmentTarget, BinaryOperator, Expr, FromTable, Ident, ObjectName, OnConflictAction,
+    OnInsert, Query, SelectItem, SetExpr, Statement, TableFactor, TableObject, TableWithJoins,
+    UpdateTableFromKind, Value, With,
 };
 use datafusion::sql::sqlparser::parser::Parser;
 use ebla_client::v1;
-use ebla_schema::Column;
+use ebla_schema::{Column, Schema};
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 pub(crate) struct Write {
@@ -49,11 +54,25 @@ pub(super) struct Assignments {
 /// Whether it is an `INSERT`, `UPDATE` or `DELETE`. The parser takes one that follows `WITH` for a query.
 pub(crate) fn is_write(statement: &Statement) -> bool {
     match statement {
-        Statement::Query(query) => {
-            matches!(*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_))
-        }
+        Statement::Query(query) => write_of(query).is_some() || with_writes(query).is_some(),
         _ => matches!(statement, Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_)),
     }
+}
+
+/// The table that such a statement writes.
+pub(crate) fn written_table(statement: &Statement) -> Option<String> {
+    let relation = match statement {
+        Statement::Query(query) => return written_table(write_of(query)?),
+        Statement::Insert(ast::Insert { table: TableObject::TableName(name), .. }) => {
+            return table_name(name).ok();
+        }
+        Statement::Update(update) => &update.table.relation,
+        Statement::Delete(ast::Delete { from: FromTable::WithFromKeyword(from), .. }) => {
+            &from.first()?.relation
+        }
+        _ => return None,
+    };
+    if let TableFactor::Table { name, .. } = relation { table_name(name).ok() } else { None }
 }
 
 fn binary(left: Expr, op: BinaryOperator, right: Expr) -> Expr {
@@ -94,7 +113,7 @@ impl Write {
             *insert.source = query;
         } else if let TableFactor::Table { name, .. } = &mut write.from[0].relation {
             // A common table does not hide the target.
-            *name = vec![Ident::new("public"), Ident::with_quote('"', &write.target.0.name)].into();
+            *name = vec![Ident::new("public"), Ident::with_quote('"', write.target.0.title())].into();
         }
         Ok(write)
     }
@@ -198,7 +217,10 @@ impl Write {
             return Err(unsupported("a write to a view"));
         };
         refuse_if(!table.has_rows(), "a write to a log, a series table or a wide table")?;
-        let alias = alias.unwrap_or_else(|| Ident::with_quote('"', &table.name));
+        if table.rules.sequence.is_some() {
+            return Err(bad_query("42809", format!("{name} is a sequence: use setval or ALTER SEQUENCE")));
+        }
+        let alias = alias.unwrap_or_else(|| Ident::with_quote('"', table.title()));
         Ok(Self {
             kind: Kind::Delete,
             target: Target(table),
@@ -221,7 +243,7 @@ impl Write {
             returning,
             or: None,
             ignore: false,
-            overwrite: false,
+            overwrite: overrides,
             replace_into: false,
             partitioned: None,
             output: None,
@@ -231,10 +253,11 @@ impl Write {
             return Err(unsupported("this form of INSERT"));
         };
         let mut write = Self::of_table(run, &name, table_alias.map(|alias| alias.alias)).await?;
+        let mut arbiters = Arbiters::default();
         let on_conflict = match on {
             None => OnConflict::Fail,
             Some(OnInsert::OnConflict(clause)) => {
-                write.check_conflict_target(clause.conflict_target)?;
+                arbiters = Arbiters::of(&write.target.0, clause.conflict_target)?;
                 match clause.action {
                     OnConflictAction::DoNothing => OnConflict::Skip,
                     OnConflictAction::DoUpdate(update) => {
@@ -251,42 +274,91 @@ impl Write {
         } else {
             write.target.all_columns()
         };
+        let is_copy = source.is_none() && overrides;
         let source = source.unwrap_or_else(|| own("VALUES (DEFAULT)", Parser::parse_query));
-        Ok(Self {
-            kind: Kind::Insert(Insert { columns, names_columns, source, on_conflict }),
-            items: returning,
-            ..write
-        })
+        let mut insert = Insert {
+            columns,
+            names_columns,
+            source,
+            on_conflict,
+            arbiters,
+            defaulted: Vec::new(),
+            overrides,
+        };
+        // `COPY` has no source either, and values for all of its columns.
+        if !is_copy {
+            insert.expand_defaults(&write.target.0)?;
+        }
+        Ok(Self { kind: Kind::Insert(insert), items: returning, ..write })
     }
 
-    fn check_conflict_target(&self, target: Option<ConflictTarget>) -> Result<()> {
-        let table = &self.target.0;
-        let is_key = match target {
-            None => true,
-            Some(ConflictTarget::OnConstraint(name)) if unqualified(&name) == table.key_name() => true,
-            Some(ConflictTarget::OnConstraint(name)) => {
-                return Err(bad_query(
-                    "42704",
-                    format!("there is no constraint {name}: use {}", table.key_name()),
-                ));
+    pub(crate) fn table(&self) -> &Arc<Table> {
+        &self.target.0
+    }
+
+    /// Whether it may change a reference, or must read entries. Only locks keep those from changing meanwhile.
+    pub(crate) fn needs_locks(&self) -> bool {
+        let rules = &self.target.0.rules;
+        let mut linked = rules
+            .foreign_keys()
+            .flat_map(|(it, _)| &it.columns)
+            .chain(rules.referrers.iter().flat_map(|it| &it.columns));
+        linked.any(|name| self.assigned().iter().any(|column| column.name == *name))
+            || match &self.kind {
+                Kind::Insert(insert) => {
+                    rules.foreign_keys().next().is_some() || !insert.arbiters.uniques.is_empty()
+                }
+                Kind::Update(_) => false,
+                Kind::Delete => !rules.referrers.is_empty(),
             }
-            Some(ConflictTarget::Columns(names)) => {
-                let names: BTreeSet<_> = names.iter().map(folded).collect();
-                self.target.columns(
-                    names.iter().filter(|name| table.columns.iter().all(|it| it.name != **name)).cloned(),
+    }
+
+    /// Refuses a value for a column that is `GENERATED ALWAYS`.
+    pub(super) fn check_not_generated(&self, column: &str) -> Result<()> {
+        if self.target.0.rules.identities.get(column) != Some(&true) {
+            return Ok(());
+        }
+        Err(bad_query(
+            "428C9",
+            format!(
+                "column {column:?} is GENERATED ALWAYS: give DEFAULT, or insert with OVERRIDING SYSTEM VALUE"
+            ),
+        ))
+    }
+
+    /// Replaces each `DEFAULT` of an assignment by its expression.
+    fn expand_defaults(&self, Assignment { target, value }: &mut Assignment) -> Result<()> {
+        let (names, mut values) = match (&*target, value) {
+            (AssignmentTarget::ColumnName(name), value) => (std::slice::from_ref(name), vec![value]),
+            (AssignmentTarget::Tuple(names), Expr::Tuple(values)) => {
+                (&names[..], values.iter_mut().collect())
+            }
+            (AssignmentTarget::Tuple(names), row) => {
+                let finds = |expr: &Expr| {
+                    if is_default(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                };
+                refuse_if(
+                    !self.target.0.rules.defaults.is_empty() && visit_expressions(row, finds).is_break(),
+                    "DEFAULT within ROW",
                 )?;
-                names == table.key_columns().into_iter().map(str::to_owned).collect()
-                    || names.iter().all(|name| table.is_key(name))
+                (&names[..], Vec::new())
             }
         };
-        if is_key {
-            Ok(())
-        } else {
-            Err(bad_query("42P10", "only the primary key is unique: name its columns in ON CONFLICT"))
+        for (place, name) in names.iter().map(unqualified).enumerate() {
+            match values
+                .get_mut(place)
+                .filter(|value| is_default(value))
+                .zip(self.target.0.rules.defaults.get(&name))
+            {
+                Some((value, default)) => **value = expressions::parse_default(default)?,
+                None => self.check_not_generated(&name)?,
+            }
         }
+        Ok(())
     }
 
-    fn assignments(&self, assignments: Vec<Assignment>) -> Result<Assignments> {
+    fn assignments(&self, mut assignments: Vec<Assignment>) -> Result<Assignments> {
+        assignments.iter_mut().try_for_each(|assignment| self.expand_defaults(assignment))?;
         let (mut names, mut values) = (Vec::new(), Vec::new());
         for Assignment { target, value } in assignments {
             let (targets, item) = match target {
@@ -330,7 +402,12 @@ impl Write {
 
     /// Selects the [`STORED`] columns, the new values, and a `RETURNING` that reads joined tables.
     fn select(&self, from: Vec<TableWithJoins>, also: Option<Expr>) -> Box<Query> {
-        let is_needed = |name| name != "_value" || self.set().is_some() || self.items.is_some();
+        let is_needed = |name| {
+            name != "_value"
+                || self.set().is_some()
+                || self.items.is_some()
+                || self.target.0.rules.are_enforced()
+        };
         let stored =
             STORED.map(|name| if is_needed(name) { self.column(name) } else { Expr::value(Value::Null) });
         let assigned = self.set().map_or(&[][..], |set| &set.values);
@@ -363,6 +440,14 @@ impl Write {
             self.given(run, "existing rows", existing, self.alias.clone()),
             self.given(run, "excluded rows", excluded, "excluded".into()),
         ];
+        // With a unique constraint, an excluded row comes under the key of the existing one. Its value has all columns.
+        if let (Kind::Insert(insert), Some(Ok(Relation::Table(table)))) =
+            (&self.kind, run.relations.get_mut("excluded rows"))
+            && let Some(schema) =
+                Arc::make_mut(table).schema.as_mut().filter(|_| !insert.arbiters.uniques.is_empty())
+        {
+            *schema = Arc::new(Schema::json(schema.fields().clone()));
+        }
         let other = Expr::CompoundIdentifier(vec!["excluded".into(), KEY_BYTES.into()]);
         self.select(from, Some(binary(self.column(KEY_BYTES), BinaryOperator::Eq, other)))
     }

@@ -1,8 +1,8 @@
 //! The table that a statement writes: the rows of its queries as keys and values.
 
-use super::changes::{Change, Expected};
+use super::changes::{Change, Changes, Expected};
 use crate::arrays::{Row, bytes};
-use crate::error::{Result, SQLSTATE, bad_query, failed, failure, unsupported};
+use crate::error::{Result, SQLSTATE, bad_query, failed, failure, refuse_if, unsupported};
 use crate::fragment::layout::KEY_BYTES;
 use crate::table::Table;
 use bytes::Bytes;
@@ -17,6 +17,8 @@ pub(crate) const STORED: [&str; 4] = [KEY_BYTES, "_value", "_ts", "_expires"];
 #[derive(Clone)]
 pub(super) struct Edit {
     pub(super) change: Change,
+    /// The row before an update or a delete.
+    pub(super) old: Option<v1::Row>,
     /// The deletion of its former key, if that changes.
     pub(super) leaves: Option<Change>,
     /// The values of a `RETURNING` that reads joined tables.
@@ -24,6 +26,10 @@ pub(super) struct Edit {
 }
 
 impl Edit {
+    pub(super) fn deleting(row: v1::Row) -> Self {
+        Self { change: deletion(row.clone()), old: Some(row), leaves: None, returned: Row::new() }
+    }
+
     /// The key that the row had, or that an `INSERT` proposes.
     pub(super) fn key(&self) -> &Bytes {
         &self.leaves.as_ref().unwrap_or(&self.change).row.key
@@ -62,7 +68,8 @@ fn deletion(row: v1::Row) -> Change {
 }
 
 pub(super) fn deleted(mut row: Row) -> Edit {
-    Edit { change: deletion(take_stored(&mut row)), leaves: None, returned: row }
+    let stored = take_stored(&mut row);
+    Edit { returned: row, ..Edit::deleting(stored) }
 }
 
 impl Target {
@@ -91,7 +98,7 @@ impl Target {
                     "42703",
                     format!(
                         "table {:?} has no writable column {name:?}: see `ebla schema show`",
-                        self.0.name
+                        self.0.title()
                     ),
                 )
             })?;
@@ -110,6 +117,7 @@ impl Target {
                 row: self.row(None, columns, values)?,
                 deletes: false,
             },
+            old: None,
             leaves: None,
             returned: Row::new(),
         })
@@ -117,18 +125,37 @@ impl Target {
 
     /// `row` has the [`STORED`] columns, the new values, and the returned ones.
     pub(super) fn updated(&self, columns: &[Column], mut row: Row) -> Result<Edit> {
-        let old = deletion(take_stored(&mut row));
+        let (old, returned) = (take_stored(&mut row), row.split_off(columns.len()));
+        Ok(Edit { returned, ..self.changing(old, columns, row)? })
+    }
+
+    pub(super) fn changes(&self, all: &[Edit]) -> Result<Changes> {
+        let mut changes = Changes::default();
+        changes.table_ids.extend(all.first().map(|_| (self.0.name.clone(), self.0.record().id)));
+        // A row can take a key that another one leaves.
+        for change in all.iter().flat_map(|edit| &edit.leaves).chain(all.iter().map(|edit| &edit.change)) {
+            changes.add(&self.0.name, change.clone())?;
+        }
+        Ok(changes)
+    }
+
+    pub(super) fn changing(&self, stored: v1::Row, columns: &[Column], row: Row) -> Result<Edit> {
+        let old = deletion(stored.clone());
         if old.row.counter {
             return Err(failed(
                 "42809",
                 "UPDATE cannot change a counter: use `ebla add`, or exclude it with `counter IS NULL`",
             ));
         }
-        let returned = row.split_off(columns.len());
         let row = self.row(Some(&old.row), columns, row)?;
         let (expected, leaves) =
             if row.key == old.row.key { (old.expected, None) } else { (Expected::Unique, Some(old)) };
-        Ok(Edit { change: Change { expected, row, deletes: false }, leaves, returned })
+        Ok(Edit {
+            change: Change { expected, row, deletes: false },
+            old: Some(stored),
+            leaves,
+            returned: Row::new(),
+        })
     }
 
     fn row(&self, old: Option<&v1::Row>, columns: &[Column], values: Row) -> Result<v1::Row> {
@@ -151,6 +178,11 @@ impl Target {
                 key.zip(value).ok_or_else(|| failed("23502", "key and value must not be null: give both"))?
             }
         };
+        refuse_if(
+            expires_ms > 0 && self.0.rules.are_enforced(),
+            "a time to live in a table with constraints",
+        )?;
+        refuse_if(ebla_kernel::key::is_entry(&key), "a key that is reserved for constraints")?;
         ebla_kernel::op::check_key(&key).map_err(|bad| failure(Reason::BadRequest, "54000", bad))?;
         Ok(v1::Row { key, value, expires_ms, ..v1::Row::default() })
     }

@@ -1,0 +1,238 @@
+//! `COPY FROM`: inserts rows that arrive as text. The gateway reads the formats.
+
+use super::changes::{Changes, Progress};
+use super::definitions::build;
+use super::statement::{Kind, Write};
+use super::target::Edit;
+use crate::answer::Answer;
+use crate::arrays::data_type;
+use crate::binder::constructs::RECTANGULAR;
+use crate::builder::array;
+use crate::catalog;
+use crate::draft::loader::Loader;
+use crate::error::{Failure, Result, failed};
+use crate::governor::{checkpoint, scratch};
+use crate::limits::{COPY_BATCHES_AT_ONCE, ENTRY_BYTES};
+use crate::run::Run;
+use crate::table::Table;
+use ebla_client::Error;
+use ebla_kernel::limits::BATCH_OPS_MAX;
+use ebla_kernel::transaction::limits::CHECKS_MAX;
+use ebla_pgtypes::time::interval_input;
+use ebla_pgtypes::{Call, Context, Value, cast, modify};
+use ebla_schema::{Column, Datum, Type};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use std::collections::HashSet;
+use std::sync::Arc;
+use tokio::sync::mpsc;
+
+/// The data of `COPY FROM`.
+pub struct CopyInput {
+    /// As [`crate::Session::copy_columns`] gave them.
+    pub columns: Vec<Column>,
+    /// Each fits a batch. Only an empty one ends the data, so a lost sender is an error.
+    pub chunks: mpsc::Receiver<Vec<CopyLine>>,
+}
+
+/// One row of it.
+pub struct CopyLine {
+    /// Counts from 1.
+    pub number: u64,
+    /// At most one for each column.
+    pub values: Result<Vec<Option<String>>, Error>,
+}
+
+/// The rows that it has read.
+pub(crate) struct Copied {
+    edits: Vec<Edit>,
+    /// Those that are in a private table already.
+    loaded: usize,
+}
+
+impl CopyInput {
+    async fn next(&mut self, run: &Run) -> Result<Vec<CopyLine>> {
+        let set_idle = |is_idle| run.locker.iter().for_each(|locker| _ = locker.idle.send_replace(is_idle));
+        set_idle(self.chunks.is_empty());
+        let chunk = self.chunks.recv().await;
+        set_idle(false);
+        chunk.ok_or_else(|| failed("57014", "the data of COPY has ended early: send it again"))
+    }
+}
+
+impl Write {
+    /// The columns of an `INSERT`.
+    pub(crate) fn inserted(&self) -> &[Column] {
+        if let Kind::Insert(insert) = &self.kind { &insert.columns } else { &[] }
+    }
+
+    /// Reads all rows. If they do not fit the commit, they go straight into a private table that replaces an empty one.
+    pub(crate) async fn read_all(&self, run: &mut Run, mut input: CopyInput) -> Result<Copied> {
+        let (context, rules, mut all, mut bytes) =
+            (self.context(run).await?, &self.target.0.rules, Vec::new(), 0);
+        let (entries, parents) =
+            (rules.constraints.iter().filter(|it| it.has_entries()).count(), rules.foreign_keys().count());
+        let mut may_load = true;
+        while let lines = input.next(run).await?
+            && !lines.is_empty()
+        {
+            let edits = self.edits_of(run, lines, &context).await?;
+            bytes += edits.iter().map(|edit| edit.change.bytes()).sum::<usize>();
+            all.extend(edits);
+            let (earlier, rows) = (Arc::clone(&run.reading.uncommitted), all.len() * (1 + entries));
+            let may_fit = earlier.check_room(rows, bytes + all.len() * entries * ENTRY_BYTES).is_ok()
+                && all.len() * parents <= CHECKS_MAX;
+            let is_faster = all.len() > BATCH_OPS_MAX && earlier.draft.is_private(self.target.0.title());
+            if (is_faster || !may_fit) && std::mem::take(&mut may_load) {
+                match build::replace_empty(run, &self.target.0).await {
+                    Ok(Some(table)) => return self.load(run, &table, all, (input, &context)).await,
+                    Err(failure) if !failure.is("42501") => return Err(failure),
+                    Ok(None) | Err(_) => {}
+                }
+            }
+            earlier.check_room(rows, bytes)?;
+        }
+        Ok(Copied { edits: all, loaded: 0 })
+    }
+
+    async fn load(
+        &self,
+        run: &mut Run,
+        table: &Arc<Table>,
+        mut edits: Vec<Edit>,
+        (mut input, context): (CopyInput, &Context),
+    ) -> Result<Copied> {
+        let mut loader = Loader::of_rows(run, table, |_| true)?;
+        while !edits.is_empty() {
+            loader.push(edits.into_iter().map(|edit| edit.change.row).collect()).await?;
+            let lines = input.next(run).await?;
+            edits = self.edits_of(run, lines, context).await?;
+        }
+        loader.finish(run).await?;
+        build::validate(run, table.rules.links()).await?;
+        Ok(Copied { edits, loaded: loader.rows })
+    }
+
+    /// All changes, and the answer if they are committed. If it `locks`, it finds duplicates before the commit.
+    pub(crate) async fn copy(
+        &self,
+        run: &mut Run,
+        Copied { edits: rows, loaded }: &Copied,
+        locks: bool,
+    ) -> Result<(Changes, Answer)> {
+        let all = self.resolve(run, rows.clone(), &mut HashSet::new(), locks).await?;
+        Ok((self.changes(run, &all, locks, Changes::default()).await?, answer(loaded + all.len())))
+    }
+
+    /// Writes each chunk as a batch. After an error, it waits for those in flight.
+    pub(crate) async fn copy_in_parts(
+        &self,
+        run: &mut Run,
+        mut input: CopyInput,
+        progress: &mut Progress,
+    ) -> Result<Answer> {
+        let (context, reading) = (self.context(run).await?, &Arc::clone(&run.reading));
+        let (mut sending, mut end) = (FuturesUnordered::new(), None);
+        let send = |changes: Vec<_>| async move {
+            let (rows, mut own) = (changes.len(), Progress::default());
+            (self.send(reading, changes, &mut own).await, rows, own)
+        };
+        loop {
+            tokio::select! {
+                biased;
+                Some((sent, rows, Progress { changed, unknown, .. })) = sending.next() => {
+                    progress.changed += changed;
+                    progress.unknown = progress.unknown + unknown - rows;
+                    if let (Err(failure), None | Some(Ok(()))) = (sent, &end) {
+                        end = Some(Err(failure));
+                    }
+                }
+                lines = input.next(run), if end.is_none() && sending.len() < COPY_BATCHES_AT_ONCE => {
+                    let edits = async { self.edits_of(run, lines?, &context).await }.await;
+                    match edits.map(|edits| edits.into_iter().map(|edit| edit.change).collect::<Vec<_>>()) {
+                        Ok(changes) if !changes.is_empty() => {
+                            progress.unknown += changes.len();
+                            sending.push(send(changes));
+                        }
+                        last => end = Some(last.map(drop)),
+                    }
+                }
+                else => return end.transpose().map(|_| answer(progress.changed)),
+            }
+        }
+    }
+
+    /// A value may be `now`, or the name of a relation.
+    async fn context(&self, run: &Run) -> Result<Arc<Context>> {
+        run.choose_time().await?;
+        let mut context = run.context();
+        if self.inserted().iter().any(|column| catalog::load::names_relations(&column.kind)) {
+            let tables = run.reading.client.admin().list_tables().await?;
+            Arc::make_mut(&mut context).catalog = catalog::load::catalog(Some(&tables));
+        }
+        Ok(context)
+    }
+
+    fn placed(&self, Failure(error): Failure, number: u64, column: Option<&Column>) -> Failure {
+        let column = column.map(|column| format!(", column {}", column.name)).unwrap_or_default();
+        Failure(error.context(format!("COPY {}, line {number}{column}", self.target.0.title())))
+    }
+
+    async fn edits_of(&self, run: &mut Run, lines: Vec<CopyLine>, context: &Context) -> Result<Vec<Edit>> {
+        let numbers: Vec<_> = lines.iter().map(|line| line.number).collect();
+        let mut rows =
+            lines.into_iter().map(|line| self.row_of(line, context)).collect::<Result<Vec<_>>>()?;
+        let columns = self.with_defaults(run, self.inserted(), &mut rows).await?;
+        let edit = |(row, number)| {
+            self.target.inserted(&columns, row).map_err(|failure| self.placed(failure, number, None))
+        };
+        rows.into_iter().zip(numbers).map(edit).collect()
+    }
+
+    fn row_of(&self, CopyLine { number, values }: CopyLine, context: &Context) -> Result<crate::Row> {
+        checkpoint()?;
+        let placed = |failure, column| self.placed(failure, number, column);
+        let mut values = values.map_err(|error| placed(error.into(), None))?.into_iter();
+        let row = self.inserted().iter().map(|column| {
+            let value = match values.next() {
+                Some(Some(text)) => value_of(text, column, context),
+                Some(None) => Ok(Datum::Null),
+                None => {
+                    Err(failed("22P04", "the value is missing: check the delimiter and the list of columns"))
+                }
+            };
+            value.map_err(|failure| placed(failure, Some(column)))
+        });
+        scratch::scope(|| row.collect())
+    }
+}
+
+fn answer(rows: usize) -> Answer {
+    let mut answer = Answer::done("COPY");
+    answer.changed = Some(rows as u64);
+    answer
+}
+
+/// As the assignment of a literal.
+fn value_of(
+    text: String,
+    Column { kind, modifier, is_rectangular, .. }: &Column,
+    context: &Context,
+) -> Result<Value> {
+    let mut value = match kind {
+        Type::Interval => interval_input(&text, *modifier, context)?,
+        _ => cast(&Datum::Text(text.into()), &Type::Unknown, kind, context)?,
+    };
+    if *is_rectangular {
+        let types = std::slice::from_ref(kind);
+        value = RECTANGULAR.value(&Call { arguments: &[value], types, result: kind, context })?;
+    }
+    if let Some(modifier) = modifier {
+        value = modify(&value, kind, *modifier, false, context)?;
+    }
+    // A query must be able to read it, and Arrow's intervals are shorter than PostgreSQL's.
+    if *kind.element() == Type::Interval {
+        array(vec![value.clone()], &data_type(kind))?;
+    }
+    Ok(value)
+}
