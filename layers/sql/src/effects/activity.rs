@@ -1,0 +1,84 @@
+//! The connections of a worker. A session sees and signals only those with its own token.
+
+use super::{Backend, lock};
+use crate::limits::SHOWN_QUERY_BYTES;
+use crate::settings::Shared;
+use crate::transaction::Status;
+use ebla_pgtypes::session::Session as _;
+use sha2::{Digest as _, Sha256};
+use std::sync::{Arc, Mutex, Weak};
+use tokio::sync::Notify;
+
+#[derive(Debug, Default)]
+pub(crate) struct Activities(Mutex<Vec<Weak<Activity>>>);
+
+#[derive(Debug)]
+pub(crate) struct Activity {
+    token_hash: [u8; 32],
+    pub(crate) settings: Arc<Shared>,
+    pub(crate) connected_us: i64,
+    pub(crate) report: Mutex<Report>,
+    cancel: Arc<Notify>,
+    pub(crate) terminate: Notify,
+}
+
+/// What a session does or has last done.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Report {
+    pub(crate) state: &'static str,
+    pub(crate) query: String,
+    pub(crate) transaction_us: Option<i64>,
+    pub(crate) query_us: Option<i64>,
+    pub(crate) changed_us: i64,
+}
+
+fn now_us() -> i64 {
+    ebla_proto::clock::wall_ms().cast_signed() * 1_000
+}
+
+impl Activities {
+    pub(crate) fn add(&self, token: &str, settings: Arc<Shared>, cancel: Arc<Notify>) -> Arc<Activity> {
+        let (token_hash, (report, terminate)) = (Sha256::digest(token).into(), Default::default());
+        let activity =
+            Arc::new(Activity { token_hash, settings, connected_us: now_us(), report, cancel, terminate });
+        let mut all = lock(&self.0);
+        all.retain(|activity| activity.strong_count() > 0);
+        all.push(Arc::downgrade(&activity));
+        activity
+    }
+
+    pub(crate) fn seen_by(&self, backend: &Backend) -> Vec<Arc<Activity>> {
+        let is_seen = |other: &Arc<Activity>| {
+            backend.activity.get().is_some_and(|own| own.token_hash == other.token_hash)
+        };
+        lock(&self.0).iter().filter_map(Weak::upgrade).filter(is_seen).collect()
+    }
+
+    /// False if there is no such session.
+    pub(super) fn signal(&self, sender: &Backend, id: i64, terminates: bool) -> bool {
+        let found = self.seen_by(sender).into_iter().find(|activity| i64::from(activity.settings.id()) == id);
+        found
+            .inspect(|it| if terminates { it.terminate.notify_one() } else { it.cancel.notify_waiters() })
+            .is_some()
+    }
+}
+
+impl Activity {
+    pub(crate) fn begin(&self, sql: &str) {
+        let (report, now) = (&mut *lock(&self.report), now_us());
+        sql[..sql.floor_char_boundary(SHOWN_QUERY_BYTES)].clone_into(&mut report.query);
+        (report.state, report.query_us, report.changed_us) = ("active", Some(now), now);
+        report.transaction_us.get_or_insert(now);
+    }
+
+    pub(crate) fn rest(&self, status: Status) {
+        let report = &mut *lock(&self.report);
+        report.state = match status {
+            Status::Idle => "idle",
+            Status::Open => "idle in transaction",
+            Status::Failed => "idle in transaction (aborted)",
+        };
+        (report.changed_us, report.transaction_us) =
+            (now_us(), report.transaction_us.filter(|_| status == Status::Open));
+    }
+}

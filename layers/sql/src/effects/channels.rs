@@ -1,0 +1,106 @@
+//! `LISTEN` and `NOTIFY`. A channel is the room of its name. Requests take effect after their transaction commits.
+
+use super::lock;
+use crate::error::{Result, bad_query, failure};
+use crate::limits::{NOTIFICATIONS_MAX, PAYLOAD_BYTES_MAX};
+use ebla_client::{Client, Reason, RoomEvent, RoomSubscriber};
+use ebla_pgtypes::objects::names::truncated;
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Mutex;
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum Request {
+    Listen(String),
+    /// None for all channels.
+    Unlisten(Option<String>),
+    /// With a payload.
+    Notify(String, String),
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Channels {
+    /// Those of the open transaction.
+    pub(crate) pending: Mutex<Vec<Request>>,
+    committed: Mutex<Vec<Request>>,
+    listener: tokio::sync::Mutex<Option<(RoomSubscriber, BTreeSet<String>)>>,
+}
+
+impl Channels {
+    pub(crate) fn request(&self, request: Request) -> Result<()> {
+        if let Request::Notify(channel, payload) = &request
+            && (channel.is_empty() || truncated(channel) != channel || payload.len() > PAYLOAD_BYTES_MAX)
+        {
+            let hint = format!(
+                "a channel has 1 to 63 bytes, and a payload at most {PAYLOAD_BYTES_MAX}: shorten them"
+            );
+            return Err(bad_query("22023", hint));
+        }
+        let mut pending = lock(&self.pending);
+        if pending.len() >= NOTIFICATIONS_MAX {
+            let hint = format!("a transaction has at most {NOTIFICATIONS_MAX} notifications: divide it");
+            return Err(failure(Reason::LimitReached, "54000", hint));
+        }
+        pending.push(request);
+        Ok(())
+    }
+
+    /// As in PostgreSQL, a transaction sends equal notifications once, and hears its own.
+    pub(crate) fn end(&self, commits: bool) {
+        let (mut requests, mut seen) = (std::mem::take(&mut *lock(&self.pending)), HashSet::new());
+        requests.retain(|request| {
+            commits && (!matches!(request, Request::Notify(..)) || seen.insert(request.clone()))
+        });
+        requests.sort_by_key(|request| matches!(request, Request::Notify(..)));
+        lock(&self.committed).extend(requests);
+    }
+
+    /// Carries out the committed requests.
+    pub(crate) async fn flush(&self, client: &Client) -> Result<()> {
+        let requests = std::mem::take(&mut *lock(&self.committed));
+        for request in requests {
+            Box::pin(self.run(client, request)).await?;
+        }
+        Ok(())
+    }
+
+    async fn run(&self, client: &Client, request: Request) -> Result<()> {
+        let mut listener = self.listener.lock().await;
+        if listener.is_none() && matches!(request, Request::Listen(_)) {
+            *listener = Some((client.subscriber().await?, BTreeSet::new()));
+        }
+        match (request, &mut *listener) {
+            (Request::Notify(channel, payload), _) => drop(client.publish(channel, payload).await?),
+            (Request::Listen(channel), Some((subscriber, channels))) => {
+                subscriber.join([channel.clone()]).await?;
+                channels.insert(channel);
+            }
+            (Request::Unlisten(Some(channel)), Some((subscriber, channels))) => {
+                subscriber.leave(channels.take(&channel)).await?
+            }
+            (Request::Listen(_) | Request::Unlisten(_), _) => *listener = None,
+        }
+        Ok(())
+    }
+
+    pub(crate) fn are_heard(&self) -> bool {
+        self.listener.try_lock().is_ok_and(|listener| listener.is_some())
+    }
+
+    /// The next channel and payload. It fails if it may have missed one.
+    pub(crate) async fn next(&self) -> Result<[String; 2]> {
+        let Some((subscriber, channels)) = &mut *self.listener.lock().await else {
+            return std::future::pending().await;
+        };
+        while let RoomEvent::Message(heard) = subscriber.next().await? {
+            let texts = [heard.room, heard.message].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+            if channels.contains(&texts[0]) {
+                return Ok(texts);
+            }
+        }
+        Err(failure(
+            Reason::Unavailable,
+            "57P01",
+            "notifications may have been lost with their server: connect and listen again",
+        ))
+    }
+}

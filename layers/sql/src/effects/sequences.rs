@@ -1,0 +1,210 @@
+//! Draws values from sequences. Each draw is a conditional write of the sequence's row, outside of the transaction.
+//!
+//! No value is cached, so values rise across workers, and `setval` takes effect at once. Concurrent inserts share a write.
+
+use super::{Actor, lock};
+use crate::error::{Result, bad_query, failed};
+use crate::limits::{FAST_TABLES_MAX, SEQUENCE_BLOCK};
+use crate::rules::sequence::{KEY, Position, Sequence};
+use crate::table::Table;
+use ebla_client::{Action, Batch, Client, Condition, Hlc, Outcome, Reason, WriteOptions};
+use ebla_kernel::op::AckLevel;
+use ebla_kernel::transaction::limits::TRANSACTION_OPS_MAX;
+use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+
+/// What a session has drawn, by the name of each sequence.
+#[derive(Debug, Default)]
+pub(crate) struct Drawn {
+    current: HashMap<String, i64>,
+    last: Option<i64>,
+    /// The values of its statement, and how many of them the present run has used. A run that is repeated gets the same.
+    of_statement: HashMap<String, (Vec<i64>, usize)>,
+}
+
+impl Drawn {
+    pub(crate) fn begin_statement(&mut self) {
+        self.of_statement.clear();
+    }
+
+    pub(crate) fn rewind(&mut self) {
+        self.of_statement.values_mut().for_each(|(_, used)| *used = 0);
+    }
+}
+
+/// The draws of a worker for defaults, by the version of each sequence.
+#[derive(Debug, Default)]
+pub(crate) struct Queues(Mutex<HashMap<(u32, u64), Arc<Queue>>>);
+
+#[derive(Debug, Default)]
+struct Queue {
+    /// The values that its callers wait for.
+    wanted: AtomicUsize,
+    state: tokio::sync::Mutex<Fetched>,
+}
+
+#[derive(Debug, Default)]
+struct Fetched {
+    values: VecDeque<i64>,
+    /// The row as it was last written, which saves a read.
+    row: Option<(Position, Hlc)>,
+}
+
+struct Waiting<'a>(&'a AtomicUsize, usize);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, Relaxed);
+    }
+}
+
+pub(crate) fn settings(table: &Table) -> Result<&Sequence> {
+    table
+        .rules
+        .sequence
+        .as_ref()
+        .ok_or_else(|| bad_query("42809", format!("{:?} is not a sequence: name one", table.title())))
+}
+
+/// The row of a sequence and its version. None if the table has changed.
+pub(crate) async fn position(client: &Client, table: &Table) -> Result<Option<(Position, Hlc)>> {
+    let row = client.get_with_metadata(&table.name, &KEY).await?;
+    if row.schema_version > table.schema_version() {
+        return Ok(None);
+    }
+    let lost = |_| failed("55000", format!("sequence {:?} has lost its row: call setval", table.title()));
+    Ok(Some((serde_json::from_slice(&row.value).map_err(lost)?, Hlc(row.ts))))
+}
+
+async fn store(
+    client: &Client,
+    table: &Table,
+    position: Position,
+    condition: Option<Condition>,
+) -> Result<Outcome, ebla_client::Error> {
+    let copies = table.record().spec.and_then(|spec| spec.min_in_sync.try_into().ok());
+    let batch = Batch::new().op(condition, Action::Set { key: KEY, value: position.encode(), ttl_ms: None });
+    client.write(&table.name, batch, WriteOptions { ack: copies.map(AckLevel::Copies) }).await
+}
+
+impl Queue {
+    /// At least one value, and at most `count`. No value if the table has changed.
+    async fn draw(&self, client: &Client, table: &Table, count: usize) -> Result<Vec<i64>> {
+        let (is_alone, waiting) = (self.wanted.fetch_add(count, Relaxed) == 0, Waiting(&self.wanted, count));
+        let state = &mut *self.state.lock().await;
+        // It stops waiting before the next caller counts. What a cancelled caller has left may precede a `setval`.
+        let _waiting = waiting;
+        state.values.retain(|_| !is_alone);
+        while state.values.is_empty() {
+            let known = state.row.take();
+            let Some((position, ts)) =
+                (if known.is_some() { known } else { position(client, table).await? })
+            else {
+                break;
+            };
+            let values: VecDeque<_> =
+                settings(table)?.values(position).take(self.wanted.load(Relaxed)).collect();
+            let position = match values.back() {
+                Some(last) => Position { last_value: *last, is_called: true },
+                None if known.is_some() => continue,
+                None => {
+                    return Err(failed(
+                        "2200H",
+                        format!("sequence {:?} has reached its end: widen or restart it", table.title()),
+                    ));
+                }
+            };
+            match store(client, table, position, Some(Condition::TsIs(ts))).await {
+                Ok(Outcome::Committed(committed)) => {
+                    *state = Fetched { values, row: Some((position, committed.ts)) }
+                }
+                Err(error) if error.reason() != Reason::ConditionFailed => return Err(error.into()),
+                // At worst, it has left a gap.
+                Ok(Outcome::Reverted | Outcome::Unknown(_)) | Err(_) => {}
+            }
+        }
+        Ok(state.values.drain(..count.min(state.values.len())).collect())
+    }
+}
+
+impl Actor {
+    /// From the routes of `client` if possible, so without a master.
+    async fn sequence(&self, client: &Client, name: &str) -> Result<Arc<Table>> {
+        let draft = &self.reading.uncommitted.draft;
+        if draft.has(draft.stored_name(name)) {
+            return self.reading.decode(self.reading.stored(name).await?);
+        }
+        match self.engine.tables.get(client, name) {
+            Some(table) => Ok(table),
+            None => Table::of(client.cached_table(name).await?).map(Arc::new),
+        }
+    }
+
+    /// Some of `count` values. The default of the table that owns the sequence needs no right to it.
+    async fn fetch(&self, name: &str, count: usize, inserted: Option<&Table>) -> Result<Vec<i64>> {
+        let (mut client, mut queue) = (&self.reading.client, Arc::default());
+        if let Some(inserted) = inserted {
+            let own = self.engine.feeds.client().await?;
+            let table = self.sequence(own, name).await?;
+            if settings(&table)?.owner.as_ref().is_some_and(|(owner, _)| owner == inserted.title()) {
+                let mut queues = lock(&self.engine.sequences.0);
+                if queues.len() >= FAST_TABLES_MAX {
+                    queues.clear();
+                }
+                (client, queue) =
+                    (own, Arc::clone(queues.entry((table.record().id, table.schema_version())).or_default()));
+            }
+        }
+        let table = self.sequence(client, name).await?;
+        settings(&table)?;
+        let values = Queue::draw(&queue, client, &table, count).await?;
+        if values.is_empty() {
+            client.current_table(&table.name).await?;
+        }
+        Ok(values)
+    }
+
+    /// The next values, for the defaults of the table that is `inserted` into, or else for a call.
+    pub(crate) async fn draw(&self, name: &str, count: usize, inserted: Option<&Table>) -> Result<Vec<i64>> {
+        self.reading.check_writable()?;
+        let drawn = &mut *self.backend.drawn.lock().await;
+        let (values, used) = drawn.of_statement.entry(name.to_owned()).or_default();
+        let ahead = if inserted.is_none() && *used >= SEQUENCE_BLOCK { SEQUENCE_BLOCK } else { 0 };
+        while values.len() < *used + count {
+            values.extend(self.fetch(name, ahead.max(*used + count - values.len()), inserted).await?);
+        }
+        let taken = values[*used..][..count].to_vec();
+        // A larger statement cannot run again.
+        if *used < TRANSACTION_OPS_MAX {
+            *used += count
+        } else {
+            drop(values.drain(*used..*used + count))
+        }
+        drawn.last = taken.last().copied().or(drawn.last);
+        drawn.current.extend(taken.last().map(|last| (name.to_owned(), *last)));
+        Ok(taken)
+    }
+
+    pub(super) async fn next_value(&self, name: &str) -> Result<i64> {
+        Ok(self.draw(name, 1, None).await?[0])
+    }
+
+    /// `currval`, or `lastval`.
+    pub(super) async fn current_value(&self, name: Option<&str>) -> Result<i64> {
+        let drawn = self.backend.drawn.lock().await;
+        let value = name.map_or(drawn.last, |name| drawn.current.get(name).copied());
+        value.ok_or_else(|| failed("55000", "this session has drawn no such value yet: call nextval first"))
+    }
+
+    pub(super) async fn set_value(&self, name: &str, last_value: i64, is_called: bool) -> Result<()> {
+        self.reading.check_writable()?;
+        let (table, mut drawn) =
+            (self.reading.decode(self.reading.stored(name).await?)?, self.backend.drawn.lock().await);
+        settings(&table)?.check_bounds(last_value, "22003")?;
+        store(&self.reading.client, &table, Position { last_value, is_called }, None).await?.committed()?;
+        drawn.of_statement.remove(name);
+        drawn.current.extend(is_called.then(|| (name.to_owned(), last_value)));
+        Ok(())
+    }
+}
