@@ -1,12 +1,14 @@
 //! The rows about objects that every cluster has.
 
 use super::facts::{Facts, Objects, facts};
-use crate::settings::Settings;
+use crate::effects::activity::Activity;
+use crate::effects::lock;
+use crate::run::Run;
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::routines::{self, Routine};
 use ebla_pgtypes::objects::types::{self, C_COLLATION, DEFAULT_COLLATION, TypeRow};
 use ebla_pgtypes::objects::{DATABASE, ROLE, TABLESPACE, UTF8};
-use ebla_pgtypes::session::NAME;
+use ebla_pgtypes::session::{NAME, Session as _};
 use ebla_pgtypes::types::{TYPES, is_preferred, type_of_oid};
 use ebla_pgtypes::{Body, Coercion, Volatility, declared_coercion};
 
@@ -17,7 +19,8 @@ const INTERNAL: u32 = 12;
 const FIRST_CAST: u32 = 10_000;
 
 /// A table that is not named here is empty, because Ebla has no such objects.
-pub(super) fn rows<'a>(table: &str, settings: &'a Settings) -> Objects<'a> {
+pub(super) fn rows<'a>(table: &str, run: &'a Run) -> Objects<'a> {
+    let settings = &run.reading.settings;
     let one = |facts: Facts| Box::new(std::iter::once(facts));
     let is_operator = |routine: &Routine| routine.function.signature.is_operator();
     match table {
@@ -41,13 +44,38 @@ pub(super) fn rows<'a>(table: &str, settings: &'a Settings) -> Objects<'a> {
         "pg_type" => Box::new(types::all().map(data_type)),
         "pg_proc" => Box::new(routines::all().iter().filter(move |it| !is_operator(it)).map(function)),
         "pg_operator" => Box::new(routines::all().iter().filter(move |it| is_operator(it)).map(operator)),
+        "pg_cursors" => Box::new(run.caller.iter().flat_map(|caller| caller.cursors.all()).map(|cursor| {
+            let declared = &cursor.declaration;
+            facts! {
+                name: declared.name, statement: cursor.sql, is_holdable: declared.is_holdable,
+                is_binary: declared.is_binary, creation_time: cursor.created_us,
+            }
+        })),
+        "pg_stat_activity" => Box::new(
+            run.caller
+                .iter()
+                .flat_map(|caller| run.engine.activities.seen_by(&caller.backend))
+                .map(|it| activity(&it)),
+        ),
         "pg_cast" => Box::new(casts()),
         _ => Box::new(std::iter::empty()),
     }
 }
 
+fn activity(Activity { settings, connected_us, report, .. }: &Activity) -> Facts {
+    let report = lock(report).clone();
+    facts! {
+        datid: DATABASE, datname: NAME, pid: settings.id(), usesysid: ROLE, usename: NAME, leader_pid: (), client_port: (),
+        application_name: settings.setting("application_name").ok(), backend_type: "client backend",
+        backend_start: connected_us, xact_start: report.transaction_us, query_start: report.query_us,
+        state_change: report.changed_us, state: report.state, query: report.query,
+    }
+}
+
 fn schema(Namespace { oid, name }: Namespace) -> Facts {
-    facts! { oid: oid, nspname: name, nspowner: ROLE, catalog_name: NAME, schema_name: name, schema_owner: NAME }
+    // With these rights, as in a new PostgreSQL database, `pg_dump` revokes none.
+    let rights = (oid == Namespace::PUBLIC.oid).then(|| [format!("{NAME}=UC/{NAME}"), format!("=U/{NAME}")]);
+    facts! { oid: oid, nspname: name, nspowner: ROLE, nspacl: rights, catalog_name: NAME, schema_name: name, schema_owner: NAME }
 }
 
 fn collations() -> impl Iterator<Item = Facts> {

@@ -3,7 +3,7 @@
 use super::facts::{Facts, facts};
 use ebla_pgtypes::containers::dimension_count;
 use ebla_pgtypes::objects::names::Namespace;
-use ebla_pgtypes::objects::relations::{Kind, Relation};
+use ebla_pgtypes::objects::relations::{Attribute, Kind, Relation, Relations};
 use ebla_pgtypes::objects::types::{self, MODIFIER_HEADER, TypeRow};
 use ebla_pgtypes::session::NAME;
 use ebla_pgtypes::types::column_oid;
@@ -34,13 +34,15 @@ fn is_table(relation: &Relation) -> bool {
 }
 
 /// The rows of `pg_attribute`.
-pub(super) fn attributes(relation: &Relation) -> impl Iterator<Item = Facts> {
+pub(super) fn attributes(relation: &Relation, all: &Relations) -> impl Iterator<Item = Facts> {
     typed(relation).map(|(number, column, kind)| {
+        let Attribute { default, is_always, .. } = all.attributes.get(&(relation.oid, number)).cloned().unwrap_or_default();
         facts! {
             attrelid: relation.oid, attname: column.name, attnum: number, atttypid: kind.oid,
             atttypmod: modifier(column), attnotnull: column.not_null && is_table(relation),
             attndims: if kind.category == 'A' && is_table(relation) { dimension_count(&column.kind) } else { 0 },
-            attcollation: kind.collation,
+            attcollation: kind.collation, atthasdef: default.is_some(),
+            attidentity: is_always.map_or("", |is_always| if is_always { "a" } else { "d" }),
             attlen: kind.physical.length, attbyval: kind.physical.is_by_value(), attalign: kind.physical.alignment,
             attstorage: kind.physical.storage, attstattarget: -1, attislocal: true,
         }
@@ -48,21 +50,24 @@ pub(super) fn attributes(relation: &Relation) -> impl Iterator<Item = Facts> {
 }
 
 /// The rows of `information_schema.columns`.
-pub(super) fn standard(relation: &Relation) -> impl Iterator<Item = Facts> {
+pub(super) fn standard(relation: &Relation, all: &Relations) -> impl Iterator<Item = Facts> {
     typed(relation).map(|(number, column, kind)| {
+        let Attribute { default, is_always, .. } = all.attributes.get(&(relation.oid, number)).cloned().unwrap_or_default();
         sizes(column).and(facts! {
             table_catalog: NAME, table_schema: relation.schema.name, table_name: relation.name,
             column_name: column.name, ordinal_position: number, dtd_identifier: number.to_string(),
             data_type: if kind.category == 'A' { "ARRAY" } else { &kind.sql_name },
             udt_catalog: NAME, udt_schema: Namespace::CATALOG.name, udt_name: kind.name,
             is_nullable: !(column.not_null && is_table(relation)), is_updatable: is_table(relation),
-            is_self_referencing: false, is_identity: false, identity_cycle: false, is_generated: "NEVER",
+            is_self_referencing: false, is_identity: is_always.is_some(), identity_cycle: false, is_generated: "NEVER",
+            identity_generation: is_always.map(|is_always| if is_always { "ALWAYS" } else { "BY DEFAULT" }),
+            column_default: default,
         })
     })
 }
 
 /// The length, precision and scale of a column's type.
-fn sizes(column: &Column) -> Facts {
+pub(super) fn sizes(column: &Column) -> Facts {
     let modifier = Some(modifier(column)).filter(|modifier| *modifier >= 0);
     let size = modifier.map(|modifier| modifier - i64::from(MODIFIER_HEADER));
     let binary = |bits: u32, scale: Option<u32>| {

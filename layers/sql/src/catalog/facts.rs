@@ -53,6 +53,7 @@ fn value(fact: &Json, kind: &Type) -> Value {
         (Json::Number(number), Type::Real) => {
             number.as_f64().map_or(Datum::Null, |it| Datum::Double((it as f32).into()))
         }
+        (Json::Number(us), Type::Timestamptz) => us.as_i64().map_or(Datum::Null, Datum::Timestamp),
         (Json::Number(number), _) => number.as_i64().map_or(Datum::Null, Datum::Integer),
         (Json::String(name), Type::Name) => text(truncated(name)),
         (Json::String(string), _) => text(string),

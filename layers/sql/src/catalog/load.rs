@@ -1,21 +1,25 @@
 //! Finds the queries that need the relations, and makes the relations from a master's list of tables.
 
+use super::constraints::{self, AllRules};
 use super::types::parse_type;
+use super::views::qualified_text;
 use crate::derived::index;
 use crate::derived::materialized::Materialized;
+use crate::rules::{self, Rules};
 use crate::syntax::{type_of, unqualified};
 use crate::table::Table;
-use crate::view::View;
+use crate::view::{Inputs, View};
 use datafusion::sql::sqlparser::ast::{Expr, Query, TypedString};
 use ebla_client::v1;
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Index, Kind, Relation, Relations, are_read_by};
 use ebla_pgtypes::objects::{Catalog, FIRST_USER_OID};
+use ebla_pgtypes::strings::quote_ident;
 use ebla_schema::{Column, Type};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// OIDs come in groups: a table, the index of its primary key, that key, and an object that has only a name.
+/// OIDs come in groups: a table, the index of its primary key, a spare one, and an object that has only a name.
 const GROUP: u32 = 4;
 /// Bits of a name's hash. Drivers read OIDs as signed integers.
 const HASH_BITS: u32 = 28;
@@ -42,49 +46,117 @@ pub(crate) fn is_implied(query: &Query) -> bool {
 
 /// The catalog of a statement. Without a list of tables it has no relations.
 pub(crate) fn catalog(tables: Option<&[v1::TableSummary]>) -> Arc<Catalog> {
-    Arc::new(Catalog { relations: tables.map(relations), parse_type: Some(parse_type) })
+    Arc::new(Catalog { relations: tables.map(|all| relations(all, false)), parse_type: Some(parse_type) })
 }
 
-fn relations(tables: &[v1::TableSummary]) -> Relations {
+/// The same for a session whose `search_path` lacks `public`.
+pub(crate) fn qualified_catalog(tables: &[v1::TableSummary]) -> Arc<Catalog> {
+    Arc::new(Catalog { relations: Some(relations(tables, true)), parse_type: Some(parse_type) })
+}
+
+fn relations(tables: &[v1::TableSummary], qualifies: bool) -> Relations {
     let mut all = Relations::default();
     super::TABLES.iter().for_each(|table| all.insert(table.clone()));
     tables.iter().for_each(|summary| add_table(&mut all, summary));
-    for view in View::all(tables) {
-        add(&mut all, None, view.name, view.columns, Kind::View(view.sql));
-    }
-    for view in Materialized::all(tables) {
-        add(&mut all, None, view.name, view.columns, Kind::Materialized(view.sql));
+    constraints::add(&mut all, &rules(tables), qualifies);
+    let (plain, materialized): (Vec<_>, Vec<_>) =
+        (View::all(tables).collect(), Materialized::all(tables).collect());
+    let stored =
+        all.all().filter(|it| matches!(it.kind, Kind::Table { .. })).map(|it| (&it.name, &it.columns));
+    let current: Inputs = (stored.chain(plain.iter().chain(&materialized).map(|it| (&it.name, &it.columns))))
+        .filter(|_| qualifies)
+        .map(|(name, columns)| (name.clone(), columns.iter().map(|column| column.name.clone()).collect()))
+        .collect();
+    for (views, kind) in [(plain, Kind::View as fn(_) -> _), (materialized, Kind::Materialized)] {
+        for view in views {
+            let qualified = qualifies.then(|| qualified_text(&view, &current).ok()).flatten();
+            add(&mut all, None, view.name, view.columns, kind(qualified.unwrap_or(view.sql)));
+        }
     }
     all
 }
 
+fn oid_of(table: &v1::Table) -> u32 {
+    FIRST_USER_OID.wrapping_add(GROUP.wrapping_mul(table.id))
+}
+
+pub(super) fn rules(tables: &[v1::TableSummary]) -> AllRules {
+    let tables = tables.iter().flat_map(|summary| &summary.table);
+    tables.filter_map(|table| Some((oid_of(table), Rules::of(table).ok()?.for_name(&table.name)))).collect()
+}
+
 /// An object without an OID of its own takes the first free one from the hash of its name on.
-fn add(all: &mut Relations, oid: Option<u32>, name: String, columns: Vec<Column>, kind: Kind) {
+pub(super) fn free_oid(name: &str, is_taken: impl Fn(u32) -> bool) -> u32 {
     let hash = (xxhash_rust::xxh3::xxh3_64(name.as_bytes()) >> (u64::BITS - HASH_BITS)) as u32;
-    let mut oid = oid.unwrap_or(FIRST_USER_OID + GROUP * hash + GROUP - 1);
-    while all.get(oid).is_some() {
+    let mut oid = FIRST_USER_OID + GROUP * hash + GROUP - 1;
+    while is_taken(oid) {
         oid = oid.wrapping_add(GROUP);
     }
+    oid
+}
+
+fn add(all: &mut Relations, oid: Option<u32>, name: String, columns: Vec<Column>, kind: Kind) {
+    let oid = oid
+        .filter(|oid| all.get(*oid).is_none())
+        .unwrap_or_else(|| free_oid(&name, |oid| all.get(oid).is_some()));
     all.insert(Relation { oid, schema: Namespace::PUBLIC, name, columns, kind });
 }
 
 /// Adds a table and its indexes, unless SQL cannot read it.
 fn add_table(all: &mut Relations, summary: &v1::TableSummary) {
     let Some(stored) = &summary.table else { return };
-    let Ok(table) = Table::of(Arc::new(stored.clone())) else { return };
-    let oid = FIRST_USER_OID.wrapping_add(GROUP.wrapping_mul(stored.id));
+    let (Ok(table), oid) = (Table::of(Arc::new(stored.clone())), oid_of(stored)) else { return };
     let key: Vec<_> = table.key_columns().into_iter().map(str::to_owned).collect();
-    let primary = (!key.is_empty()).then(|| (Some(oid + 1), table.key_name(), key));
-    let secondary = index::Index::all(&table).map(|(feed, index)| (None, feed.name(), index.columns));
-    let indexes: Vec<_> = primary.into_iter().chain(secondary).collect();
-    let kind =
-        Kind::Table { rows: summary.rows_estimate, bytes: summary.bytes, has_index: !indexes.is_empty() };
+    let primary = (!key.is_empty()).then(|| {
+        (Some(oid + 1), table.key_name(), key, rules::Index { is_unique: true, ..Default::default() })
+    });
+    let feeds = index::Index::all(&table).map(|(feed, it)| {
+        (None, feed.name(), it.columns, rules::Index { options: it.options, ..Default::default() })
+    });
+    let others = table
+        .rules
+        .constraints
+        .iter()
+        .filter_map(|it| Some((None, it.name.clone(), it.columns.clone(), it.index()?.clone())));
+    let indexes: Vec<_> = primary.into_iter().chain(feeds).chain(others).collect();
+    let kind = match table.rules.sequence {
+        Some(_) => Kind::Sequence,
+        None => Kind::Table {
+            rows: table.rules.rows_among(summary.rows_estimate),
+            bytes: summary.bytes,
+            has_index: !indexes.is_empty(),
+        },
+    };
     add(all, Some(oid), table.name.clone(), table.visible().cloned().collect(), kind);
-    for (key_oid, name, names) in indexes {
-        let numbered =
-            |name: &String| (1_usize..).zip(table.visible()).find(|(_, column)| column.name == *name);
-        let (key, columns) = names.iter().filter_map(numbered).map(|(n, column)| (n, column.clone())).unzip();
-        let index = Index { table: oid, table_name: table.name.clone(), key, is_primary: key_oid.is_some() };
-        add(all, key_oid, name, columns, Kind::Index(index));
+    for (key_oid, name, names, index) in indexes {
+        let (columns, index) = described(&table, &names, index);
+        add(
+            all,
+            key_oid,
+            name,
+            columns,
+            Kind::Index(Index { table: oid, is_primary: key_oid.is_some(), ..index }),
+        );
     }
+}
+
+/// The columns of an index, and the rest of its description.
+fn described(table: &Table, names: &[String], index: rules::Index) -> (Vec<Column>, Index) {
+    let rules::Index { is_unique, nulls_are_equal, mut expressions, predicate, mut options, .. } = index;
+    if expressions.is_empty() {
+        expressions = names.iter().map(|name| quote_ident(name).into_owned()).collect();
+    }
+    options.resize(expressions.len(), String::new());
+    let numbered = |text: &mut String| {
+        let found = (1_usize..).zip(table.visible()).find(|(_, column)| quote_ident(&column.name) == *text);
+        if found.is_none()
+            && !matches!(rules::expressions::parse(text), Ok(Expr::Function(_) | Expr::Identifier(_)))
+        {
+            *text = format!("({text})");
+        }
+        found.map_or((0, Column::new("expr", Type::Text)), |(number, column)| (number, column.clone()))
+    };
+    let (key, columns) = expressions.iter_mut().map(numbered).unzip();
+    let (table_name, items) = (table.name.clone(), expressions.into_iter().zip(options).collect());
+    (columns, Index { table_name, key, is_unique, nulls_are_equal, items, predicate, ..Index::default() })
 }

@@ -2,8 +2,10 @@
 
 use super::load::catalog;
 use crate::error::Result;
-use crate::syntax::{Statement, folded};
+use crate::syntax::commands::Command;
+use crate::syntax::{Statement, conflicts, folded};
 use datafusion::sql::sqlparser::ast::{Ident, VisitMut as _, VisitorMut};
+use datafusion::sql::sqlparser::tokenizer::Token;
 use ebla_client::Client;
 use ebla_pgtypes::objects::names::truncated;
 use ebla_pgtypes::objects::relations::Relations;
@@ -50,6 +52,14 @@ impl LongNames<'_> {
     fn visit_all(mut self, statements: &mut [Statement]) {
         for statement in statements {
             let ControlFlow::Continue(()) = Arc::make_mut(&mut statement.tree).visit(&mut self);
+            if let Some(Command::Define(definition)) = statement.command.as_mut().and_then(Arc::get_mut) {
+                for token in &mut definition.0 {
+                    let Token::Word(word) = &mut token.token else { continue };
+                    let mut name = word.to_ident(token.span);
+                    let ControlFlow::Continue(()) = self.pre_visit_ident(&mut name);
+                    word.value = name.value;
+                }
+            }
         }
     }
 }
@@ -58,7 +68,7 @@ impl VisitorMut for LongNames<'_> {
     type Break = Infallible;
 
     fn pre_visit_ident(&mut self, name: &mut Ident) -> ControlFlow<Infallible> {
-        if truncated(&name.value) != name.value {
+        if truncated(&name.value) != name.value && name.quote_style != Some(conflicts::QUOTE) {
             self.0(name);
         }
         ControlFlow::Continue(())

@@ -9,15 +9,19 @@
 //! | `facts.rs` | named values, from which a table takes its columns |
 //! | `built_in.rs` | rows about types, functions, schemas and the like |
 //! | `relations.rs`, `columns.rs` | rows about tables, views and indexes; about their columns |
+//! | `constraints.rs` | constraints, defaults, sequences and comments |
+//! | `views.rs` | the dependencies of views, and their text for `pg_dump` |
 //! | `types.rs` | the modifiers of types; reads their names |
 
 mod built_in;
 mod columns;
+mod constraints;
 mod facts;
 pub(crate) mod load;
 pub(crate) mod long_names;
 mod relations;
 pub(crate) mod types;
+mod views;
 
 use crate::run::Run;
 use crate::table::{Content, Table};
@@ -69,13 +73,14 @@ pub(crate) fn is_reserved(reference: &TableReference) -> bool {
 
 /// Whether the rows of a catalog table come from the masters.
 pub(crate) fn lists_relations(reference: &TableReference) -> bool {
-    relations::rows(reference.table(), &Relations::default()).is_some()
+    relations::rows(reference.table(), &Relations::default(), &Default::default()).is_some()
 }
 
 pub(crate) fn table(reference: &TableReference, run: &Run) -> Option<Table> {
     let table @ Relation { name, columns, .. } = declaration(reference)?;
-    let listed = run.catalog.relations.as_ref().and_then(|all| relations::rows(name, all));
-    let facts = listed.unwrap_or_else(|| built_in::rows(name, &run.reading.settings));
+    let rules = load::rules(run.listed.as_deref().filter(|_| lists_relations(reference)).unwrap_or_default());
+    let listed = run.catalog.relations.as_ref().and_then(|all| relations::rows(name, all, &rules));
+    let facts = listed.unwrap_or_else(|| built_in::rows(name, run));
     let rows: Vec<_> = facts
         .map(|facts| facts.values_of(table).chain([Datum::Integer(table.oid.into())]).collect())
         .collect();

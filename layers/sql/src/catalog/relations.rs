@@ -1,37 +1,38 @@
-//! The rows about tables, views, indexes and primary keys.
+//! The rows about tables, views and indexes.
 
 use super::built_in::BTREE;
-use super::columns;
+use super::constraints::{self, AllRules};
 use super::facts::{Facts, Objects, facts};
+use super::{columns, views};
+use crate::rules::{Rule, Rules};
 use ebla_pgtypes::objects::ROLE;
-use ebla_pgtypes::objects::relations::{CONSTRAINT_OFFSET, Index, Kind, Relation, Relations};
+use ebla_pgtypes::objects::relations::{Index, Kind, Relation, Relations};
 use ebla_pgtypes::session::NAME;
 
 /// PostgreSQL's built-in relations are views from this OID on.
 const FIRST_SYSTEM_VIEW: u32 = 12_000;
 
 /// None for a table about other objects. Only `pg_class` and `pg_attribute` describe the catalog itself.
-pub(super) fn rows<'a>(table: &str, relations: &'a Relations) -> Option<Objects<'a>> {
+pub(super) fn rows<'a>(table: &str, relations: &'a Relations, rules: &'a AllRules) -> Option<Objects<'a>> {
     let of_users = relations.all().filter(|relation| !matches!(relation.kind, Kind::System));
     let of_kinds = |kinds: &'static str| of_users.filter(move |relation| kinds.contains(relkind(relation)));
     let indexes = || relations.all().filter_map(|relation| Some((relation, relation.index()?)));
-    let keys = || indexes().filter(|(_, index)| index.is_primary);
     Some(match table {
-        "pg_class" => Box::new(relations.all().map(class)),
-        "pg_attribute" => Box::new(relations.all().flat_map(columns::attributes)),
+        "pg_class" => Box::new(relations.all().map(|relation| class(relation, rules.get(&relation.oid)))),
+        "pg_attribute" => Box::new(relations.all().flat_map(|it| columns::attributes(it, relations))),
         "pg_tables" => Box::new(of_kinds("r").map(summary)),
         "pg_views" | "views" => Box::new(of_kinds("v").map(summary)),
         "pg_matviews" => Box::new(of_kinds("m").map(summary)),
+        "pg_rewrite" => Box::new(of_kinds("vm").map(views::rule)),
+        "pg_depend" => Box::new(
+            of_kinds("vm")
+                .flat_map(|view| views::dependencies(view, relations))
+                .chain(constraints::dependencies(relations, rules)),
+        ),
         "tables" => Box::new(of_kinds("rv").map(summary)),
-        "columns" => Box::new(of_kinds("rv").flat_map(columns::standard)),
+        "columns" => Box::new(of_kinds("rv").flat_map(|it| columns::standard(it, relations))),
         "pg_index" | "pg_indexes" => Box::new(indexes().map(index)),
-        "pg_constraint" | "table_constraints" => Box::new(keys().map(constraint)),
-        "key_column_usage" | "constraint_column_usage" => Box::new(keys().flat_map(|key| {
-            key.0.columns.iter().zip(1..).map(move |(column, number)| {
-                constraint(key).and(facts! { column_name: column.name, ordinal_position: number })
-            })
-        })),
-        _ => return None,
+        _ => return constraints::rows(table, relations, rules),
     })
 }
 
@@ -42,10 +43,18 @@ fn relkind(relation: &Relation) -> char {
         Kind::System | Kind::View(_) => 'v',
         Kind::Materialized(_) => 'm',
         Kind::Index(_) => 'i',
+        Kind::Sequence => 'S',
     }
 }
 
-fn class(relation: &Relation) -> Facts {
+fn class(relation: &Relation, rules: Option<&Rules>) -> Facts {
+    let checks = rules
+        .iter()
+        .flat_map(|rules| &rules.constraints)
+        .filter(|it| matches!(it.rule, Rule::Check(_)))
+        .count();
+    // PostgreSQL's foreign keys are triggers, and its tools look for them only if this says so.
+    let has_triggers = rules.is_some_and(|rules| !rules.links().is_empty());
     let own = match relation.kind {
         Kind::Table { rows, has_index, .. } => {
             facts! { reltuples: rows, relhasindex: has_index, relreplident: 'd' }
@@ -53,11 +62,13 @@ fn class(relation: &Relation) -> Facts {
         Kind::Materialized(_) => facts! { reltuples: -1, relhasrules: true, relreplident: 'd' },
         Kind::View(_) => facts! { reltuples: -1, relhasrules: true, relreplident: 'n' },
         Kind::Index(_) => facts! { reltuples: 0, relam: BTREE, relreplident: 'n' },
+        Kind::Sequence => facts! { reltuples: 1, relreplident: 'n' },
         Kind::System => facts! { reltuples: -1, relreplident: 'n' },
     };
     own.and(facts! {
         oid: relation.oid, relname: relation.name, relnamespace: relation.schema.oid, relowner: ROLE,
         relkind: relkind(relation), relnatts: relation.columns.len(), relpersistence: 'p', relispopulated: true,
+        relchecks: checks, relhastriggers: has_triggers,
     })
 }
 
@@ -77,23 +88,26 @@ fn summary(relation: &Relation) -> Facts {
 
 fn index((relation, index): (&Relation, &Index)) -> Facts {
     let (width, zeros) = (index.key.len(), vec![0; index.key.len()]);
+    let order = |options: &str| {
+        [" DESC NULLS LAST", " NULLS FIRST", " DESC"].iter().position(|it| options.ends_with(it))
+    };
+    let orders: Vec<_> =
+        index.items.iter().map(|(_, options)| order(options).map_or(0, |place| place + 1)).collect();
+    let expressions: Vec<_> = index
+        .items
+        .iter()
+        .zip(&index.key)
+        .filter(|(_, number)| **number == 0)
+        .map(|((key, _), _)| &**key)
+        .collect();
     facts! {
         indexrelid: relation.oid, indrelid: index.table, indnatts: width, indnkeyatts: width,
-        indisunique: index.is_primary, indisprimary: index.is_primary, indimmediate: true, indisvalid: true,
-        indisready: true, indislive: true, indkey: index.key, indclass: zeros, indoption: zeros,
+        indisunique: index.is_unique, indisprimary: index.is_primary, indimmediate: true, indisvalid: true,
+        indisready: true, indislive: true, indkey: index.key, indclass: zeros, indoption: orders,
+        indnullsnotdistinct: index.nulls_are_equal, indpred: index.predicate,
+        indexprs: (!expressions.is_empty()).then(|| expressions.join(", ")),
         indcollation: columns::typed(relation).map(|(.., kind)| kind.collation).collect::<Vec<_>>(),
         schemaname: relation.schema.name, tablename: index.table_name, indexname: relation.name,
         indexdef: relation.index_definition(false),
-    }
-}
-
-fn constraint((Relation { oid, name, schema, .. }, index): (&Relation, &Index)) -> Facts {
-    facts! {
-        oid: oid + CONSTRAINT_OFFSET, conname: name, connamespace: schema.oid, contype: 'p',
-        conrelid: index.table, conindid: oid, conkey: index.key, convalidated: true, conislocal: true,
-        connoinherit: true, confupdtype: ' ', confdeltype: ' ', confmatchtype: ' ',
-        constraint_catalog: NAME, constraint_schema: schema.name, constraint_name: name,
-        table_catalog: NAME, table_schema: schema.name, table_name: index.table_name,
-        constraint_type: "PRIMARY KEY", is_deferrable: false, initially_deferred: false, enforced: true,
     }
 }

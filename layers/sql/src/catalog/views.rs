@@ -1,0 +1,99 @@
+//! What `pg_dump` needs of views: the relations that they read, and a text that depends on no `search_path`.
+
+use super::constraints::CLASSES;
+use super::facts::{Facts, facts};
+use crate::error::Result;
+use crate::syntax::{folded, references, select, table_factor, unqualified};
+use crate::view::{Inputs, View};
+use datafusion::sql::sqlparser::ast::{
+    Expr, Ident, ObjectName, Query, SelectItem, Spanned as _, TableAlias, TableFactor, VisitMut as _,
+    VisitorMut,
+};
+use ebla_pgtypes::objects::names::Namespace;
+use ebla_pgtypes::objects::relations::{Relation, Relations};
+use ebla_pgtypes::strings::quote_ident;
+use std::convert::Infallible;
+use std::ops::ControlFlow;
+
+/// The OID of `pg_rewrite`.
+const RULES: u32 = 2_618;
+
+/// The row of `pg_rewrite`. A rule has the OID of its view.
+pub(super) fn rule(view: &Relation) -> Facts {
+    facts! { oid: view.oid, rulename: "_RETURN", ev_class: view.oid, ev_type: '1', ev_enabled: 'O', is_instead: true }
+}
+
+/// The rows of `pg_depend` for that rule.
+pub(super) fn dependencies(view: &Relation, all: &Relations) -> Vec<Facts> {
+    let stored = View { sql: view.query().unwrap_or_default().to_owned(), ..View::default() };
+    // A view that does not parse reads nothing.
+    let read = stored.query().and_then(|query| references::tables(&query)).unwrap_or_default();
+    let read = read.iter().filter_map(|name| all.in_schema(Namespace::PUBLIC, name.table()));
+    let row = |(oid, kind)| facts! { classid: RULES, objid: view.oid, refclassid: CLASSES, refobjid: oid, deptype: kind };
+    read.map(|relation| (relation.oid, 'n')).chain([(view.oid, 'i')]).map(row).collect()
+}
+
+/// A query with the columns of the view. It names the schema of each relation, and hides columns that came later.
+pub(super) fn qualified_text(view: &View, current: &Inputs) -> Result<String> {
+    let mut query = view.query()?;
+    let mut qualifier = Qualifier { names: references::table_names(&query), created: &view.inputs, current };
+    let ControlFlow::Continue(()) = query.visit(&mut qualifier);
+    let names: Vec<_> = view.columns.iter().map(|column| column.name.clone()).collect();
+    let has_sources = !view.inputs.is_empty() && names == view.sources;
+    if has_sources || plain_names(&query).is_some_and(|own| own == names) {
+        return Ok(query.to_string());
+    }
+    let list = names.iter().map(|name| quote_ident(name)).collect::<Vec<_>>().join(", ");
+    Ok(format!("SELECT {list} FROM ({query}) AS renamed ({list})"))
+}
+
+/// The names of a result, where the syntax shows them.
+fn plain_names(query: &Query) -> Option<Vec<String>> {
+    let name = |item: &SelectItem| match item {
+        SelectItem::ExprWithAlias { alias: name, .. } | SelectItem::UnnamedExpr(Expr::Identifier(name)) => {
+            Some(folded(name))
+        }
+        SelectItem::UnnamedExpr(Expr::Function(call)) => Some(unqualified(&call.name)),
+        _ => None,
+    };
+    query.body.as_select()?.projection.iter().map(name).collect()
+}
+
+struct Qualifier<'a> {
+    /// Those that are no common table, with their places in the text.
+    names: Vec<ObjectName>,
+    created: &'a Inputs,
+    current: &'a Inputs,
+}
+
+impl VisitorMut for Qualifier<'_> {
+    type Break = Infallible;
+
+    fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Infallible> {
+        if let TableFactor::Table { name, alias, args: None, .. } = factor
+            && self.names.iter().any(|own| own.span() == name.span())
+            && let Some((table, columns)) = self.current.get_key_value(&unqualified(name))
+        {
+            let quoted = |name: &String| Ident::new(quote_ident(name));
+            if name.0.len() == 1 {
+                *name = vec![Ident::new("public"), quoted(table)].into();
+            }
+            if let Some(earlier) =
+                self.created.get(table).filter(|it| columns.iter().any(|name| !it.contains(name)))
+            {
+                let kept = earlier.iter().filter(|name| columns.contains(name));
+                let items =
+                    kept.map(|name| SelectItem::UnnamedExpr(Expr::Identifier(quoted(name)))).collect();
+                let own = TableAlias { explicit: true, name: quoted(table), columns: Vec::new(), at: None };
+                let subquery = select(items, vec![table_factor(name.clone(), None)], None);
+                *factor = TableFactor::Derived {
+                    lateral: false,
+                    subquery,
+                    alias: alias.take().or(Some(own)),
+                    sample: None,
+                };
+            }
+        }
+        ControlFlow::Continue(())
+    }
+}
