@@ -62,6 +62,11 @@ impl Answer {
         Self { rest: Rest::Planned(batches), ..Self::of("SELECT", columns, Vec::new()) }
     }
 
+    /// Those that are ready.
+    pub(crate) fn into_rows(self) -> Vec<Row> {
+        self.ready.collect()
+    }
+
     pub(crate) fn with_context(self, context: Arc<Context>) -> Self {
         Self { context, ..self }
     }
@@ -76,7 +81,8 @@ impl Answer {
 
     /// The last rows are printed after the statement has ended.
     pub(crate) fn detached(mut self) -> Self {
-        Arc::make_mut(&mut self.context).interrupt = Interrupt::default();
+        let context = Arc::make_mut(&mut self.context);
+        (context.interrupt, context.effects) = (Interrupt::default(), None);
         self
     }
 

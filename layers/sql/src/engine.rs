@@ -1,6 +1,8 @@
 //! What all statements of a worker share: DataFusion's settings, memory, temporary files, and the limit of concurrent statements.
 
 use crate::arrays::UTC;
+use crate::effects::activity::Activities;
+use crate::effects::sequences::Queues;
 use crate::error::Result;
 use crate::fast_path::plans::Plans;
 use crate::fast_path::tables::Tables;
@@ -38,6 +40,10 @@ pub struct Engine {
     pub(crate) slots: Slots,
     pub(crate) tables: Tables,
     pub(crate) plans: Plans,
+    pub(crate) sequences: Queues,
+    pub(crate) activities: Activities,
+    /// Set once the cluster is known to have version 4.
+    pub(crate) finalized: OnceLock<()>,
     pub(crate) pool: OnceLock<Handle>,
     /// For serial and for parallel plans. The first statement builds them.
     states: [OnceLock<SessionState>; 2],
@@ -63,6 +69,9 @@ impl Engine {
             slots,
             tables: Tables::default(),
             plans: Plans::default(),
+            sequences: Queues::default(),
+            activities: Activities::default(),
+            finalized: OnceLock::new(),
             pool: OnceLock::new(),
             states: Default::default(),
         })

@@ -56,6 +56,14 @@ pub(crate) fn changed() -> Failure {
     failure(Reason::ConditionFailed, CONFLICT, hint)
 }
 
+pub(crate) fn read_only() -> Failure {
+    failure(
+        Reason::BadRequest,
+        "25006",
+        "a read-only transaction or a read of the past cannot write or lock: send that separately",
+    )
+}
+
 pub(crate) fn panicked() -> Failure {
     failure(
         Reason::SqlUnsupported,

@@ -13,6 +13,9 @@
 //! | `engine.rs`, `memory.rs` | what all statements of a worker share; their memory |
 //! | `governor/` | stops, pauses and queues statements; measures their batches |
 //! | `session.rs`, `transaction.rs`, `settings/` | runs statements; `BEGIN` to `COMMIT`; `SET` and `SHOW` |
+//! | `cursor.rs` | cursors |
+//! | `rules/`, `draft/` | constraints, defaults and sequences; the tables that a transaction has changed |
+//! | `effects/` | `nextval`, advisory locks, notifications and `pg_stat_activity` |
 //! | `locks.rs` | the row locks of a transaction |
 //! | `prepared.rs`, `parameters.rs` | types before execution; parameters |
 //! | `fast_path/` | statements on a few rows, without the optimizer |
@@ -36,7 +39,10 @@ mod arrays;
 mod binder;
 mod builder;
 mod catalog;
+mod cursor;
 mod derived;
+mod draft;
+mod effects;
 mod engine;
 mod error;
 mod extensions;
@@ -54,6 +60,7 @@ mod parameters;
 mod prepared;
 mod pushdown;
 mod read;
+mod rules;
 mod run;
 mod session;
 mod sets;
@@ -69,12 +76,18 @@ mod write;
 
 pub use answer::Answer;
 pub use arrays::Row;
+pub use cursor::Cursor;
 pub use derived::{Sinks, migration};
 pub use engine::Engine;
 pub use error::{SQLSTATE, sqlstate};
 pub use fragment::FRAGMENTS;
 pub use governor::threads::blocking_if;
 pub use prepared::Prepared;
-pub use session::Session;
+pub use rules::enforcer::{CONSTRAINT, CONSTRAINTS};
+pub use session::{Grouping, Session};
+pub use syntax::commands::{Command, Declaration, Motion};
+pub use syntax::copy::{CopyFormat, CopyHeader, CopyOptions};
 pub use syntax::{Statement, parse, split};
 pub use transaction::Status;
+pub use write::copy::{CopyInput, CopyLine};
+pub use write::definitions::rename_table;

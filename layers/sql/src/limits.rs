@@ -247,8 +247,18 @@ pub(crate) const ESTIMATE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a query without tables waits for the snapshot of its transaction.
 pub(crate) const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Savepoints of a transaction. Each may hold a copy of its writes.
-pub(crate) const SAVEPOINTS_MAX: usize = 32;
+/// Savepoints of a transaction. Each planned statement copies their list.
+pub(crate) const SAVEPOINTS_MAX: usize = 10_000;
+
+/// The replaced changes that they may hold, and the memory of a change beside its key and value.
+pub(crate) const SAVEPOINT_BYTES_MAX: usize = 512 << 20;
+pub(crate) const CHANGE_BYTES: usize = 256;
+
+/// The timeout of a commit that has more rows than a batch.
+pub(crate) const LARGE_COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The batches of a partial `COPY` that are in flight.
+pub(crate) const COPY_BATCHES_AT_ONCE: usize = 4;
 
 /// Names and values of all settings of a session. Each savepoint can hold a copy.
 pub(crate) const SETTINGS_BYTES_MAX: usize = 64 << 10;
@@ -284,3 +294,39 @@ pub(crate) const LEFT_OUT_SAMPLE_ROWS: u64 = 100_000;
 
 /// Fields that a migration names as left out: twice those of a schema. The names of JSON members can be data.
 pub(crate) const LEFT_OUT_NAMES_MAX: usize = 2_000;
+
+/// Constraints and indexes without a feed, in one table. Each write evaluates them all.
+pub(crate) const CONSTRAINTS_MAX: usize = 200;
+
+/// Levels of the expression of a constraint. Tablet servers evaluate it recursively, on threads with small stacks.
+pub(crate) const CONSTRAINT_DEPTH_MAX: usize = 64;
+
+/// Parents that the validation of a foreign key remembers, to read each only once.
+pub(crate) const KNOWN_PARENTS_MAX: usize = 200_000;
+
+/// Parents whose children a statement reads at once.
+pub(crate) const CHILD_READS_AT_ONCE: usize = 16;
+
+/// After so many calls of `nextval`, a statement draws as many values with each write.
+pub(crate) const SEQUENCE_BLOCK: usize = 1_000;
+
+/// How long a commit waits for the materialized views that it has created or whose table it has rewritten.
+pub(crate) const VIEW_BUILD_PATIENCE: Duration = Duration::from_secs(10);
+
+/// A write that has taken so long may have waited for `ALTER TABLE`, so it asks a leader for the schema.
+pub(crate) const SCHEMA_RECHECK_AFTER: Duration = Duration::from_millis(10);
+
+/// Runs of a definition outside of `BEGIN`, if concurrent ones make its commit fail.
+pub(crate) const DEFINITION_TRIES: usize = 5;
+
+/// `LISTEN` and `NOTIFY` statements of one transaction. They wait in memory for its commit.
+pub(crate) const NOTIFICATIONS_MAX: usize = 10_000;
+
+/// The payload of one, as in PostgreSQL.
+pub(crate) const PAYLOAD_BYTES_MAX: usize = 7_999;
+
+/// The text of a statement in `pg_stat_activity`, as in PostgreSQL.
+pub(crate) const SHOWN_QUERY_BYTES: usize = 1_023;
+
+/// What `COPY` reckons for the entry of a constraint, before it has computed any.
+pub(crate) const ENTRY_BYTES: usize = 160;

@@ -5,13 +5,14 @@ use bytes::Bytes;
 use ebla_client::v1::span_check::Test;
 use ebla_client::v1::{self, LockMode};
 use ebla_client::{Client, Error, Hlc, LockWait, ReadSet, Reason, RowLocks};
+use ebla_kernel::key::is_entry;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::transaction::limits::{CHECKS_BYTES_MAX, CHECKS_MAX, SPAN_FRAMING_BYTES};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::Instant;
 
 /// The latest timestamp that a session has seen. No later snapshot is below it.
@@ -66,6 +67,8 @@ pub(crate) struct Locks(Mutex<Held>);
 pub(crate) struct Held {
     pub(crate) owner: Option<RowLocks>,
     rows: BTreeMap<(String, LockMode), BTreeMap<Bytes, Lock>>,
+    /// Each with the statement that locked it.
+    whole_tables: BTreeMap<String, u64>,
     /// No later statement has a lock.
     last_statement: u64,
 }
@@ -88,7 +91,7 @@ impl Locks {
         if statement == 0 {
             self.abandon().await;
         }
-        let Held { owner, rows, last_statement } = &mut *self.0.lock().await;
+        let Held { owner, rows, whole_tables, last_statement } = &mut *self.0.lock().await;
         if *last_statement <= statement {
             return;
         }
@@ -97,6 +100,12 @@ impl Locks {
             let spans = released.map(|(key, _)| KeyRange::only(&key)).collect();
             if let Some(owner) = owner {
                 owner.unlock(table, spans, *mode).await;
+            }
+        }
+        let released: Vec<_> = whole_tables.extract_if(.., |_, locked_by| *locked_by > statement).collect();
+        for (table, _) in released {
+            if let Some(owner) = owner {
+                owner.unlock(&table, vec![KeyRange::all()], LockMode::Update).await;
             }
         }
         *last_statement = statement;
@@ -109,6 +118,10 @@ impl Locks {
         }
     }
 
+    pub(crate) async fn held(&self) -> MutexGuard<'_, Held> {
+        self.0.lock().await
+    }
+
     pub(crate) async fn take(&self) -> Held {
         std::mem::take(&mut *self.0.lock().await)
     }
@@ -118,6 +131,19 @@ impl Held {
     /// The tables in which it has locks.
     pub(crate) fn tables(&self) -> BTreeSet<&String> {
         self.rows.iter().filter(|(_, locks)| !locks.is_empty()).map(|((table, _), _)| table).collect()
+    }
+
+    pub(crate) async fn unlock_table(&mut self, name: &str) {
+        self.rows.retain(|(table, _), _| table != name);
+        self.whole_tables.remove(name);
+        if let Some(owner) = &mut self.owner {
+            owner.unlock_table(name).await;
+        }
+    }
+
+    /// Leaves all rows out of the validation.
+    pub(crate) fn forget_rows(&mut self) {
+        self.rows.clear();
     }
 
     /// Leaves the rows that only writes have locked out of the validation.
@@ -135,7 +161,11 @@ impl Held {
         let (mut parts, mut validated) = (reads.clone().into_parts(client).await, Vec::new());
         for ((table, mode), locks) in &self.rows {
             let mut part = v1::CommitPart { table: table.clone(), ..Default::default() };
-            for (key, lock) in locks {
+            // The coordinator validates what constraints have locked.
+            for (key, lock) in locks
+                .iter()
+                .filter(|(key, lock)| lock.is_explicit || *mode != LockMode::KeyShare && !is_entry(key))
+            {
                 let Some(version) = lock.version.filter(|it| !is_expected(table, key, *it)) else { continue };
                 let test =
                     if *mode == LockMode::KeyShare { Test::Exists(true) } else { Test::IfTs(version.0) };
@@ -215,6 +245,28 @@ impl Locker {
             Some(Granted { place, key: key.clone(), version, is_new })
         });
         Ok(Some(granted.take(limit).collect()))
+    }
+
+    /// Locks all keys of a table. Its commit validates nothing of them.
+    pub(crate) async fn lock_table(
+        &self,
+        client: &Client,
+        timeout: Option<Duration>,
+        table: &str,
+    ) -> Result<()> {
+        let (mut held, wait) =
+            (self.locks.0.lock().await, LockWait::Until(timeout.map(|it| Instant::now() + it)));
+        let owner = held.owner.get_or_insert_with(|| client.row_locks());
+        self.idle.send_replace(true);
+        let locked = owner.lock(table, vec![KeyRange::all()], LockMode::Update, wait).await;
+        self.idle.send_replace(false);
+        match locked {
+            Err(error) if lacks_transactions(&error) => return Ok(()),
+            locked => self.clock.observe(locked?.ts),
+        };
+        held.last_statement = self.statement;
+        held.whole_tables.entry(table.to_owned()).or_insert(self.statement);
+        Ok(())
     }
 
     pub(crate) async fn unlock(&self, table: &str, mode: LockMode, keys: Vec<Bytes>) {

@@ -8,8 +8,9 @@ use crate::fast_path::lookup::Lookup;
 use crate::parameters::{self, Parameters};
 use crate::run::Run;
 use crate::settings::LENIENT;
+use crate::syntax::commands::Command;
 use crate::syntax::{Statement, folded};
-use crate::write::{Write, is_write};
+use crate::write::{Parts, Write, is_write};
 use datafusion::sql::sqlparser::ast::{self, Query};
 use ebla_client::Error;
 use ebla_pgtypes::Style;
@@ -24,7 +25,8 @@ pub struct Prepared {
     pub parameters: Vec<Type>,
     /// Empty if it returns no rows, or was not described.
     pub columns: Arc<[Column]>,
-    pub(crate) statement: Statement,
+    /// As it was parsed.
+    pub statement: Statement,
     pub(crate) lookup: Option<Lookup>,
     /// The settings with which it was described.
     pub(crate) style: Option<Style>,
@@ -37,7 +39,7 @@ impl Prepared {
     /// `BAD_QUERY` for a malformed parameter.
     pub fn direct(statement: Statement) -> Result<Self, Error> {
         Ok(Self {
-            parameters: vec![Type::Text; parameters::count(&statement.tree)?],
+            parameters: vec![Type::Text; parameter_count(&statement)?],
             columns: Arc::default(),
             statement,
             lookup: None,
@@ -49,7 +51,8 @@ impl Prepared {
     #[must_use]
     pub fn returns_rows(&self) -> bool {
         let tree = &*self.statement.tree;
-        !self.columns.is_empty() || matches!(tree, ast::Statement::Query(_)) && !is_write(tree)
+        self.statement.command.is_none()
+            && (!self.columns.is_empty() || matches!(tree, ast::Statement::Query(_)) && !is_write(tree))
     }
 
     /// Whether running it removes the prepared statement of this name.
@@ -69,13 +72,16 @@ impl Prepared {
         }
     }
 
-    /// A driver decodes rows by the types that it was told. Drivers know this message, and prepare again.
+    /// A driver decodes rows by the types that it was told. Drivers know this message or routine, and prepare again.
     pub(crate) fn check_columns(&self, answer: Answer) -> Result<Answer> {
         let oid = ebla_pgtypes::types::column_oid;
         if self.columns.is_empty() || self.columns.iter().map(oid).eq(answer.columns.iter().map(oid)) {
             return Ok(answer);
         }
-        Err(crate::error::failed("0A000", "cached plan must not change result type"))
+        Err(crate::error::failed("0A000", "cached plan must not change result type")
+            .0
+            .with_fact("routine", "RevalidateCachedQuery")
+            .into())
     }
 
     pub(crate) async fn new(
@@ -83,10 +89,19 @@ impl Prepared {
         statement: Statement,
         mut types: Vec<Option<Type>>,
     ) -> Result<Self> {
-        types.resize(types.len().max(parameters::count(&statement.tree)?), None);
+        types.resize(types.len().max(parameter_count(&statement)?), None);
         let types = types.iter().map(|kind| kind.as_ref().map_or(Type::Unknown, base)).collect();
         run.parameters = Parameters { types, ..Parameters::default() };
         let columns = match &*statement.tree {
+            ast::Statement::Insert(ast::Insert { source: Some(query), .. })
+                if matches!(statement.command(), Some(Command::CreateAs { .. })) =>
+            {
+                run.describe(query, Purpose::Result).await?.columns
+            }
+            _ if statement.command().is_some_and(|command| !matches!(command, Command::Declare(_))) => {
+                Vec::new()
+            }
+            tree if let Some(parts) = Parts::of(tree)? => Box::pin(parts.describe(&mut run)).await?,
             tree if is_write(tree) => Write::new(&mut run, tree.clone()).await?.describe(&mut run).await?,
             ast::Statement::Query(query) => run.describe(query, Purpose::Result).await?.columns,
             ast::Statement::ShowVariable { variable } => {
@@ -115,6 +130,15 @@ impl Prepared {
             statement,
             style: Some(run.reading.settings.style().clone()),
         })
+    }
+}
+
+/// The parameters within `PREPARE` are not its own.
+fn parameter_count(statement: &Statement) -> Result<usize> {
+    if let Some(Command::Prepare { .. }) = statement.command() {
+        Ok(0)
+    } else {
+        parameters::count(&statement.tree)
     }
 }
 

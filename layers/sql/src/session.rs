@@ -1,18 +1,31 @@
-//! Runs the statements of one caller. `fast.rs` tries them on the fast path first.
+//! Runs the statements of one caller.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `fast.rs` | tries them on the fast path first |
+//! | `queries.rs`, `writes.rs` | queries; writes, with their retries |
+//! | `bulk.rs` | `COPY FROM`, `TRUNCATE` and definitions |
+//! | `connection.rs` | implicit transactions, notifications and `pg_stat_activity` |
+//! | `commands.rs` | cursors, the arguments of `EXECUTE`, and statements without an effect |
 
+mod bulk;
+mod commands;
+mod connection;
 mod fast;
+mod queries;
+mod writes;
+
+pub use connection::Grouping;
 
 use crate::answer::Answer;
 use crate::binder::Purpose;
 use crate::catalog::long_names;
 use crate::engine::Engine;
-use crate::error::{
-    CONFLICT, DEADLOCK, Failure, Result, bad_query, failure, panicked, refuse_if, unsupported,
-};
-use crate::fast_path::{FastPath, gives_up};
+use crate::error::{DEADLOCK, Failure, Result, bad_query, panicked, refuse_if, unsupported};
+use crate::fast_path::FastPath;
 use crate::governor::scratch;
 use crate::governor::statement::{Idle, Terms, is_probe};
-use crate::limits::{IDLE_LOCKS_TIMEOUT, INLINE_TEXT_BYTES, RETRY_PAUSE_MAX};
+use crate::limits::{IDLE_LOCKS_TIMEOUT, INLINE_TEXT_BYTES};
 use crate::locks::{Locker, Locks};
 use crate::pages::Page;
 use crate::parameters::{Parameters, are_plainly_valid, from_json_forms, widened};
@@ -20,18 +33,20 @@ use crate::prepared::{Prepared, explained, plan_column};
 use crate::read::Reading;
 use crate::run::Run;
 use crate::settings::{
-    AT, BOUNDED, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT, LENIENT, PARTIAL, Settings, TIMEOUT,
+    AT, BOUNDED, FOREVER, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT, LENIENT, PARTIAL, Settings, TIMEOUT,
     search_path,
 };
+use crate::syntax::commands::Command;
 use crate::syntax::{Statement, parse, parse_lenient};
 use crate::transaction::{State, Status, Transaction};
 use crate::write::changes::Progress;
 use crate::write::commit::{Commit, Scope};
-use crate::write::{Write, definitions, is_write};
+use crate::write::copy::CopyInput;
+use crate::write::is_write;
 use bytes::Bytes;
 use datafusion::common::runtime::SpawnedTask;
-use datafusion::sql::sqlparser::ast::{self, Query};
-use ebla_client::{Client, Error, Reason, v1};
+use datafusion::sql::sqlparser::ast;
+use ebla_client::{Client, Error, v1};
 use ebla_pgtypes::Context;
 use ebla_pgtypes::session::Session as _;
 use ebla_schema::{Datum, Type};
@@ -53,6 +68,8 @@ pub struct Session {
     /// What the current statement has written.
     progress: Progress,
     page: Option<Page>,
+    /// That of the current statement, if it is `COPY FROM`.
+    input: Option<CopyInput>,
     ago_ms: u64,
     /// Those of the current statement.
     parameters: Parameters,
@@ -78,6 +95,7 @@ impl Session {
             progress,
             reported: None,
             page: None,
+            input: None,
             ago_ms: 0,
             parameters: Parameters::default(),
             lock_expiry: None,
@@ -104,6 +122,11 @@ impl Session {
         let is_control =
             State::default().control(&statement.tree)?.is_some_and(|answer| answer.columns.is_empty());
         refuse_if(is_control, "a transaction or setting outside of the Postgres port")?;
+        let needs_connection = !matches!(
+            statement.command(),
+            None | Some(Command::Define(_) | Command::CreateAs { .. } | Command::Maintain { .. })
+        );
+        refuse_if(needs_connection, "COPY, PREPARE or a cursor outside of the Postgres port")?;
         (self.page, self.ago_ms, self.reports_timestamp) = (Page::of(&request)?, request.ago_ms, true);
         let at = self.page.as_ref().map(|page| page.ts).filter(|ts| *ts > 0).unwrap_or(request.at_ts);
         for (name, value) in [
@@ -174,13 +197,6 @@ impl Session {
                 locks.abandon().await;
             })
         });
-    }
-
-    /// Ends the implicit transaction. The caller must do that after each message or pipeline.
-    pub fn sync(&mut self) {
-        if self.status() == Status::Idle {
-            self.state.end(true);
-        }
     }
 
     /// What `pg_backend_pid()` returns.
@@ -314,6 +330,7 @@ impl Session {
         let locks = self.locks();
         let answer = self.dispatch(prepared, values).await;
         self.settle(locks).await;
+        self.release_advisory_locks().await;
         Ok(answer?)
     }
 
@@ -322,7 +339,11 @@ impl Session {
             return Ok(answer);
         }
         metrics::counter!("ebla_sql_statements_total").increment(1);
+        if let Some(Command::Maintain { tag, tables }) = prepared.statement.command() {
+            return self.terms(true).wait_for(self.maintain(tag, tables)).boxed().await;
+        }
         self.state.note_query();
+        self.state.caller.backend.drawn.lock().await.begin_statement();
         // A cancel request counts from here on, also if the fast path gives up.
         let (began, cancelled) = (Instant::now(), self.canceller().notified_owned());
         if let Some(answer) = self.run_fast(prepared, values).await? {
@@ -334,7 +355,15 @@ impl Session {
         let skips_queue =
             is_probe(&prepared.statement.tree) || self.locks().is_some_and(|locks| locks.are_held());
         let terms = Terms { spent: began.elapsed(), cancelled, ..self.terms(skips_queue) };
-        self.until_interrupted(prepared, values, terms).await
+        match prepared.statement.command() {
+            // Each `FETCH` has a timeout and can be cancelled. In between, the query only waits.
+            Some(Command::Declare(_)) => {
+                let never = Arc::new(Notify::new()).notified_owned();
+                let lasting = Terms { timeout: FOREVER, cancelled: never, ..self.terms(skips_queue) };
+                terms.wait_for(self.until_interrupted(prepared, values, lasting)).await
+            }
+            _ => self.until_interrupted(prepared, values, terms).await,
+        }
     }
 
     fn terms(&self, skips_queue: bool) -> Terms {
@@ -352,6 +381,7 @@ impl Session {
             state,
             cancel: self.canceller(),
             page: self.page.take(),
+            input: self.input.take(),
             ago_ms: self.ago_ms,
             parameters,
             engine: Arc::clone(&self.engine),
@@ -479,12 +509,29 @@ impl Session {
             return Ok(Answer::of("EXPLAIN", [plan_column()], lines).with_statistics(&run.reading));
         }
         match statement {
+            _ if let Some(Command::CopyFrom(_)) = prepared.statement.command() => {
+                self.copy(statement, locker).boxed().await
+            }
+            _ if let Some(Command::Define(_) | Command::CreateAs { .. }) = prepared.statement.command() => {
+                self.define(&prepared.statement, locker).boxed().await
+            }
+            ast::Statement::Truncate(statement) => self.truncate(statement, locker).boxed().await,
             _ if is_write(statement) => self.write(prepared, locker).await,
-            ast::Statement::Query(query) => prepared.check_columns(self.select(query, locker).await?),
+            ast::Statement::Query(query) => prepared.check_columns(
+                self.select(query, locker, matches!(prepared.statement.command(), Some(Command::Declare(_))))
+                    .await?,
+            ),
             ast::Statement::Commit { chain, .. } => {
                 let reading = self.begin().reading;
                 // The transaction becomes an implicit one, so an error ends it.
                 self.state.transaction = None;
+                // The commit checks them anyway, but after the definitions.
+                if !reading.uncommitted.draft.is_empty() {
+                    Run { locker: Some(locker.clone()), ..Run::of(&self.engine, Arc::clone(&reading)) }
+                        .check_deferred(true)
+                        .boxed()
+                        .await?;
+                }
                 let commit = Commit {
                     changes: &reading.uncommitted,
                     reading: &reading,
@@ -494,19 +541,8 @@ impl Session {
                 commit.run(&mut self.progress).await?;
                 Ok(self.state.finish(true, *chain))
             }
-            ast::Statement::CreateTable(_)
-            | ast::Statement::AlterTable(_)
-            | ast::Statement::CreateView(_)
-            | ast::Statement::CreateIndex(_)
-            | ast::Statement::Drop { .. } => {
-                self.begin().check_writable()?;
-                if self.state.transaction.is_some() {
-                    let hint = "CREATE, ALTER and DROP cannot be rolled back, so they cannot run in a transaction: use autocommit";
-                    return Err(failure(Reason::SqlUnsupported, "25001", hint));
-                }
-                // A view stores its text, so it can have no parameters.
-                self.parameters = Parameters::default();
-                definitions::run(&mut self.begin(), statement.clone()).await
+            ast::Statement::CreateView(_) | ast::Statement::CreateIndex(_) | ast::Statement::Drop { .. } => {
+                self.define(&prepared.statement, locker).boxed().await
             }
             other => {
                 let text = other.to_string();
@@ -519,73 +555,6 @@ impl Session {
                 ))
             }
         }
-    }
-
-    async fn select(&mut self, query: &Query, locker: &Locker) -> Result<Answer> {
-        let mut run = Run { locker: Some(locker.clone()), ..self.begin() };
-        let planned = run.plan(query, Purpose::Result).await?;
-        run.ensure_snapshot().await?;
-        match self.page.take() {
-            Some(page) => page.read(&run, planned).await,
-            None if let Some(path) = &self.fast_path => {
-                let rows = run.collect(planned.plan).await?;
-                path.confirm(&self.client).await?;
-                Ok(Answer::of("SELECT", planned.columns, rows)
-                    .with_context(run.context())
-                    .with_statistics(&run.reading))
-            }
-            // Constants need no optimizer.
-            None if let Some(rows) = planned.constant_rows() => {
-                Ok(Answer::of("SELECT", planned.columns, rows)
-                    .with_context(run.context())
-                    .with_statistics(&run.reading))
-            }
-            None => Ok(Answer::streaming(planned.columns, run.stream(planned.plan).await?)
-                .with_context(run.context())
-                .with_statistics(&run.reading)),
-        }
-    }
-
-    /// Outside of `BEGIN`, it runs without locks first, and with them after a conflict.
-    async fn write(&mut self, prepared: &Prepared, locker: &Locker) -> Result<Answer> {
-        if self.state.transaction.is_some() {
-            return self.try_write(prepared, locker, Scope::Transaction).await;
-        }
-        let (mut scope, mut pause) = (Scope::OptimisticStatement, Duration::from_millis(2));
-        loop {
-            match self.try_write(prepared, locker, scope).await {
-                Err(failure) if failure.is(CONFLICT) && !self.state.settings().is_on(PARTIAL) => {}
-                ended => return ended,
-            }
-            if scope == Scope::LockingStatement {
-                // The cached table may be the cause.
-                if self.fast_path.is_some() {
-                    return Err(gives_up());
-                }
-                tokio::time::sleep(pause.mul_f64(rand::random())).await;
-            }
-            scratch::remove_constants(usize::MAX);
-            (scope, pause) = (Scope::LockingStatement, RETRY_PAUSE_MAX.min(2 * pause));
-        }
-    }
-
-    async fn try_write(&mut self, prepared: &Prepared, locker: &Locker, scope: Scope) -> Result<Answer> {
-        let mut run = Run { locker: Some(locker.clone()), ..self.begin() };
-        run.check_writable()?;
-        let write = Write::new(&mut run, (*prepared.statement.tree).clone()).await?;
-        if scope != Scope::Transaction && run.reading.settings.is_on(PARTIAL) {
-            return write.in_parts(&mut run, &mut self.progress).await;
-        }
-        let (changes, answer) = write.at_once(&mut run, scope != Scope::OptimisticStatement).await?;
-        let answer = prepared.check_columns(answer)?.with_context(run.context());
-        run.ensure_snapshot().await?;
-        if let Some(open) = &mut self.state.transaction {
-            // The transaction's writes are copied if the run still shares them.
-            drop(run);
-            return Arc::make_mut(&mut open.changes).append(changes).map(|()| answer);
-        }
-        Commit { changes: &changes, reading: &run.reading, locker, scope }.run(&mut self.progress).await?;
-        Ok(answer.with_statistics(&run.reading))
     }
 }
 

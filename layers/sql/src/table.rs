@@ -3,14 +3,16 @@
 use crate::arrays::Row;
 use crate::derived::materialized::Stamp;
 use crate::derived::totals::Total;
-use crate::error::Result;
+use crate::error::{Failure, Result};
 use crate::fragment::layout::{Family, HIDDEN, KEY_BYTES, Layout};
+use crate::rules::Rules;
+use crate::rules::enforcer::{CONSTRAINT, Enforcer};
 use crate::typed::lists::has_nested_array;
 use ebla_client::{Shape, v1};
 use ebla_feed::Feed;
 use ebla_schema::{Column, KeyPattern, Schema, Type};
 use ebla_wide::Families;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The column that `search()` adds.
 pub(crate) const SCORE: &str = "_score";
@@ -31,7 +33,10 @@ pub(crate) enum Content {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
+    /// The name under which it is stored. In a transaction, that may differ from its [title](Self::title).
     pub(crate) name: String,
+    pub(crate) rules: Arc<Rules>,
+    pub(crate) compiled: OnceLock<Arc<Enforcer>>,
     pub(crate) content: Content,
     pub(crate) layout: Layout,
     /// They include the hidden ones.
@@ -63,6 +68,8 @@ impl Table {
         };
         Ok(Self {
             name: stored.name.clone(),
+            rules: Arc::new(Rules::of(&stored)?),
+            compiled: OnceLock::new(),
             content: Content::Tablets,
             columns: layout.columns(schema.as_deref()).into_iter().map(|(column, _)| column).collect(),
             layout,
@@ -74,7 +81,18 @@ impl Table {
 
     /// A table whose rows no fragment decodes.
     pub(crate) fn computed(name: String, columns: Vec<Column>, content: Content) -> Self {
-        Self { name, content, layout: Layout::Rows, columns, schema: None, stored: None, rows_estimate: None }
+        let (rules, compiled) = Default::default();
+        Self {
+            name,
+            rules,
+            compiled,
+            content,
+            layout: Layout::Rows,
+            columns,
+            schema: None,
+            stored: None,
+            rows_estimate: None,
+        }
     }
 
     /// The hits of a search in this table.
@@ -129,9 +147,47 @@ impl Table {
         }
     }
 
-    /// The name of its primary key, within the length of an identifier.
+    /// The name that statements use.
+    pub(crate) fn title(&self) -> &str {
+        self.stored.as_ref().map_or(&self.name, |stored| &stored.name)
+    }
+
+    /// Its settings and definitions.
+    pub(crate) fn record(&self) -> &Arc<v1::Table> {
+        self.stored.as_ref().expect("statements write and alter only stored tables")
+    }
+
+    pub(crate) fn enforcer(&self) -> Result<&Enforcer> {
+        if let Some(enforcer) = self.compiled.get() {
+            return Ok(enforcer);
+        }
+        let enforcer = Enforcer::new(self, |_| true)?;
+        Ok(self.compiled.get_or_init(|| Arc::new(enforcer)))
+    }
+
     pub(crate) fn key_name(&self) -> String {
-        format!("{:.58}_pkey", self.name)
+        key_name(self.title(), &self.rules)
+    }
+
+    /// Whether its primary key, or an index among its rules, has this name.
+    pub(crate) fn has_index(&self, name: &str) -> bool {
+        self.key_pattern().is_some() && self.key_name() == name
+            || self.rules.constraints.iter().any(|it| it.index().is_some() && it.name == name)
+    }
+
+    /// Adds its name to the error of a write, and that of its primary key to a duplicate.
+    pub(crate) fn naming_key(&self, failure: Failure) -> Failure {
+        match failure.0.fact(CONSTRAINT) {
+            None if failure.is("23505") => {
+                let error = failure.0.context(format!(
+                    "duplicate key value violates unique constraint \"{}\"",
+                    self.key_name()
+                ));
+                Failure(error.with_fact(CONSTRAINT, self.key_name()).with_fact("table", self.title()))
+            }
+            None if failure.is("23502") => Failure(failure.0.with_fact("table", self.title())),
+            _ => failure,
+        }
     }
 
     /// Whether a column is the whole key of a row.
@@ -156,4 +212,9 @@ impl Table {
     pub(crate) fn is_encrypted(&self) -> bool {
         self.stored.as_ref().and_then(|stored| stored.spec.as_ref()).is_some_and(|spec| spec.encrypted)
     }
+}
+
+/// The name of a table's primary key, within the length of an identifier.
+pub(crate) fn key_name(table: &str, rules: &Rules) -> String {
+    rules.key_name.clone().filter(|_| rules.table == table).unwrap_or_else(|| format!("{table:.58}_pkey"))
 }

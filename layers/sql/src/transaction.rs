@@ -3,12 +3,15 @@
 //! A transaction collects its writes at the worker. Before `COMMIT` the tablets have only its row locks, so `ROLLBACK`
 //! and a lost connection have nothing to undo.
 //!
-//! Outside of `BEGIN`, the statements of one message or pipeline form an implicit transaction. Each commits its own
-//! writes, but they share `now()` and local settings, and an error undoes their settings.
+//! Outside of `BEGIN`, the statements of one message or pipeline share `now()` and local settings, and an error undoes
+//! their settings. The gateway begins a transaction at the first write that others follow.
 
 use crate::answer::Answer;
+use crate::cursor::Cursors;
+use crate::effects::channels::Request;
+use crate::effects::{Backend, lock};
 use crate::error::{Failure, Result, bad_query, failure, refuse_if};
-use crate::limits::SAVEPOINTS_MAX;
+use crate::limits::{SAVEPOINT_BYTES_MAX, SAVEPOINTS_MAX};
 use crate::locks::{Clock, Locks};
 use crate::read::read_set::Reads;
 use crate::settings::{Saved, Settings, Shared};
@@ -54,6 +57,7 @@ struct Savepoint {
     changes: Arc<Changes>,
     statements: u64,
     settings: Saved,
+    notifications: usize,
 }
 
 /// What a statement knows of its session and its transaction.
@@ -61,6 +65,8 @@ struct Savepoint {
 pub(crate) struct Caller {
     pub(crate) settings: Arc<Shared>,
     pub(crate) clock: Clock,
+    pub(crate) cursors: Cursors,
+    pub(crate) backend: Arc<Backend>,
     /// What `now()` returns: the time of `BEGIN`, or else of the first statement. It is derived from that statement's
     /// timestamp, because the worker's wall clock may be wrong.
     transaction_us: Arc<OnceLock<i64>>,
@@ -101,6 +107,9 @@ pub(crate) struct State {
     pub(crate) transaction: Option<Transaction>,
     /// When the transaction began, whether it is implicit or not.
     began: Option<Instant>,
+    /// Whether the advisory locks of a transaction are yet to be released, and whether all are.
+    pub(crate) has_ended: bool,
+    pub(crate) is_discarded: bool,
 }
 
 impl State {
@@ -141,6 +150,8 @@ impl State {
     /// Ends the transaction, whether it is implicit or not.
     pub(crate) fn end(&mut self, commits: bool) {
         self.caller.settings.end(commits);
+        self.caller.backend.channels.end(commits);
+        self.has_ended = true;
         (self.transaction, self.began, self.caller.transaction_us) = Default::default();
     }
 
@@ -172,7 +183,8 @@ impl State {
     /// Runs a statement that needs no server. None for all others.
     pub(crate) fn control(&mut self, statement: &Statement) -> Result<Option<Answer>> {
         self.admit(statement)?;
-        let (status, settings) = (self.status(), &self.caller.settings);
+        let (status, settings, channels) =
+            (self.status(), &self.caller.settings, &self.caller.backend.channels);
         let command = match statement {
             Statement::StartTransaction { modes, begin, .. } => {
                 settings.set_modes(modes, false)?;
@@ -199,19 +211,34 @@ impl State {
             Statement::Deallocate { name, .. } if folded(name) == "all" => "DEALLOCATE ALL",
             Statement::Deallocate { .. } => "DEALLOCATE",
             Statement::Close { cursor: CloseCursor::All } => "CLOSE CURSOR ALL",
-            Statement::UNLISTEN { .. } => "UNLISTEN",
+            Statement::LISTEN { channel } => {
+                channels.request(Request::Listen(folded(channel))).map(|()| "LISTEN")?
+            }
+            Statement::UNLISTEN { channel } => channels
+                .request(Request::Unlisten((channel.to_string() != "*").then(|| folded(channel))))
+                .map(|()| "UNLISTEN")?,
+            Statement::NOTIFY { channel, payload } => channels
+                .request(Request::Notify(folded(channel), payload.clone().unwrap_or_default()))
+                .map(|()| "NOTIFY")?,
             _ => return Ok(None),
         };
         Ok(Some(Answer::done(command)))
     }
 
-    /// A session keeps no plans, sequences or temporary tables.
-    fn discard(&self, object: DiscardObject) -> Result<&'static str> {
+    /// A session keeps no plans or temporary tables.
+    fn discard(&mut self, object: DiscardObject) -> Result<&'static str> {
+        if let (DiscardObject::ALL | DiscardObject::SEQUENCES, Ok(mut drawn)) =
+            (object, self.caller.backend.drawn.try_lock())
+        {
+            *drawn = Default::default();
+        }
         Ok(match object {
             DiscardObject::ALL if self.transaction.is_some() => return Err(in_transaction()),
             DiscardObject::ALL => {
                 self.caller.settings.reset_all();
                 self.caller.settings.end(true);
+                self.caller.backend.channels.request(Request::Unlisten(None))?;
+                self.is_discarded = true;
                 "DISCARD ALL"
             }
             DiscardObject::PLANS => "DISCARD PLANS",
@@ -226,12 +253,25 @@ impl State {
             open.savepoints.len() >= SAVEPOINTS_MAX,
             &format!("a transaction with more than {SAVEPOINTS_MAX} savepoints"),
         )?;
+        let replaced = open
+            .savepoints
+            .first()
+            .zip(open.savepoints.last())
+            .map(|(first, last)| last.changes.replaced_bytes - first.changes.replaced_bytes);
+        if replaced > Some(SAVEPOINT_BYTES_MAX) {
+            return Err(failure(
+                Reason::LimitReached,
+                "54000",
+                "the savepoints hold too many old rows: release some",
+            ));
+        }
         let (changes, settings) = (Arc::clone(&open.changes), self.caller.settings.save());
         open.savepoints.push(Savepoint {
             name: folded(name),
             changes,
             statements: open.statements,
             settings,
+            notifications: lock(&self.caller.backend.channels.pending).len(),
         });
         Ok(())
     }
@@ -247,6 +287,7 @@ impl State {
         let savepoint = open.unwind(name)?;
         self.caller.settings.restore(&savepoint.settings);
         (open.changes, open.has_failed) = (Arc::clone(&savepoint.changes), false);
+        lock(&self.caller.backend.channels.pending).truncate(savepoint.notifications);
         open.statements = savepoint.statements;
         open.savepoints.push(savepoint);
         Ok(())
@@ -268,10 +309,10 @@ impl Transaction {
     }
 }
 
-fn no_transaction() -> Failure {
+pub(crate) fn no_transaction() -> Failure {
     bad_query("25P01", "there is no transaction in progress: send BEGIN first")
 }
 
-fn in_transaction() -> Failure {
+pub(crate) fn in_transaction() -> Failure {
     bad_query("25001", "there is already a transaction in progress: end it first")
 }

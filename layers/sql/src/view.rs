@@ -4,7 +4,7 @@
 use crate::error::{Result, bad_query};
 use crate::settings::StoredStyle;
 use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, SelectItem, SetExpr, Statement};
-use ebla_client::{Client, v1};
+use ebla_client::v1;
 use ebla_pgtypes::Context;
 use ebla_schema::Column;
 use serde::{Deserialize, Serialize};
@@ -118,15 +118,8 @@ impl View {
         Ok(())
     }
 
-    pub(crate) async fn store(&self, client: &Client) -> Result<()> {
-        self.define(client, false).await
-    }
-
-    pub(crate) async fn remove(&self, client: &Client) -> Result<()> {
-        self.define(client, true).await
-    }
-
-    async fn define(&self, client: &Client, remove: bool) -> Result<()> {
+    /// What sets or removes its definition.
+    pub(crate) fn request(&self, remove: bool) -> v1::DefineRequest {
         let content = serde_json::json!(self).to_string().into();
         let definition = Some(v1::Definition {
             kind: VIEW.to_owned(),
@@ -134,8 +127,7 @@ impl View {
             version: self.version,
             content,
         });
-        client.admin().define(v1::DefineRequest { table: self.table.clone(), definition, remove }).await?;
-        Ok(())
+        v1::DefineRequest { table: self.table.clone(), definition, remove }
     }
 }
 

@@ -57,7 +57,7 @@ impl Binder<'_> {
         }
     }
 
-    /// No column has a default other than NULL.
+    /// The statement has replaced `DEFAULT` for the columns that have one.
     fn value_or_default(&mut self, expr: &ast::Expr) -> Result<Typed> {
         if is_default(expr) { Ok(nodes::null()) } else { self.expr(expr) }
     }

@@ -5,6 +5,7 @@ use crate::error::Result;
 use crate::typed::Typed;
 use crate::typed::routine::Action;
 use ebla_pgtypes::containers::dimension_count;
+use ebla_pgtypes::limits::NAME_BYTES_MAX;
 use ebla_pgtypes::types::rectangular_oid;
 use ebla_pgtypes::{Call, Error, Function, Value, cast, compare, overloads};
 use ebla_schema::{Datum, Type};
@@ -17,10 +18,12 @@ type Computed = ebla_pgtypes::Result<Value>;
 /// An array or a record of its arguments.
 pub(super) static LIST: Construct = LazyLock::new(|| lax("list_of", |call| Ok(list(call.arguments))));
 /// Checks that a list of lists is an array of several dimensions.
-pub(super) static RECTANGULAR: Construct = LazyLock::new(|| strict("rectangular", rectangular));
+pub(crate) static RECTANGULAR: Construct = LazyLock::new(|| strict("rectangular", rectangular));
 /// An element or a field, counted from 1.
 pub(super) static SUBSCRIPT: Construct = LazyLock::new(|| strict("subscript", subscript));
 pub(super) static SLICE: Construct = LazyLock::new(|| strict("slice", slice));
+/// A `name` is an array of bytes, counted from 0 and padded with zeros.
+pub(super) static NAME_BYTE: Construct = LazyLock::new(|| strict("name_byte", name_byte));
 /// Whether all fields of a record are NULL or, if the second argument is false, none is.
 pub(super) static FIELDS_ARE_NULL: Construct = LazyLock::new(|| lax("fields_are_null", fields_are_null));
 /// These three take two operands and the signature of an operator.
@@ -101,6 +104,12 @@ fn elements<'a>(array: &'a Datum<'a>, kind: &Type) -> Vec<&'a Datum<'a>> {
 fn subscript(call: &Call<'_>) -> Computed {
     let (items, index) = (call.list(0)?, usize::try_from(call.integer(1)? - 1).ok());
     Ok(index.and_then(|index| items.get(index)).cloned().unwrap_or_default().into_owned())
+}
+
+fn name_byte(call: &Call<'_>) -> Computed {
+    let Ok(index @ ..=NAME_BYTES_MAX) = usize::try_from(call.integer(1)?) else { return Ok(Datum::Null) };
+    let byte = call.text(0)?.as_bytes().get(index).map_or(0, |byte| byte.cast_signed());
+    cast(&Datum::Integer(byte.into()), &Type::Integer, &Type::Byte, call.context)
 }
 
 fn slice(call: &Call<'_>) -> Computed {

@@ -276,6 +276,10 @@ impl Binder<'_> {
                 Type::Struct(_) if let Some(Datum::Text(name)) = index.value() => self.field(value, &name)?,
                 // The array has fewer dimensions.
                 kind if is_array => Typed::constant(Datum::Null, kind)?,
+                Type::Name => {
+                    let index = self.typer.cast(index, &Type::Integer, Coercion::Assignment)?;
+                    self.construct(&constructs::NAME_BYTE, vec![value, index], Type::Byte)?
+                }
                 Type::Map(..) => self.entry(value, index)?,
                 // A `json` column may be a `jsonb` column of release 0.3.0.
                 Type::Json if value.expr.try_as_col().is_some() => self.json_element(value, index)?,

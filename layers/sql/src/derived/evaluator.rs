@@ -28,7 +28,7 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-pub(super) struct Evaluator {
+pub(crate) struct Evaluator {
     decoder: Decoder,
     /// Each sees only the rows that have passed those before it.
     filters: Vec<Arc<dyn PhysicalExpr>>,
@@ -38,8 +38,14 @@ pub(super) struct Evaluator {
     pub fields: Vec<String>,
 }
 
+impl std::fmt::Debug for Evaluator {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.computed.fmt(f)
+    }
+}
+
 impl Evaluator {
-    pub(super) fn new(run: &Run, table: &Table, filter: Option<Expr>, computed: Vec<Expr>) -> Result<Self> {
+    pub(crate) fn new(run: &Run, table: &Table, filter: Option<Expr>, computed: Vec<Expr>) -> Result<Self> {
         let names: BTreeSet<_> = filter
             .iter()
             .chain(&computed)
@@ -99,12 +105,20 @@ impl Evaluator {
         })
     }
 
+    /// The values of the rows that pass the filter. It fails if one of them does.
+    pub(crate) fn values(&self, stored: &[&v1::Row]) -> Result<Vec<Option<Row>>> {
+        self.within(&Activity::new(Until::Steps(FEED_STEPS_MAX), Account::standalone()), stored)
+    }
+
+    fn within(&self, activity: &Arc<Activity>, stored: &[&v1::Row]) -> Result<Vec<Option<Row>>> {
+        catch_unwind(AssertUnwindSafe(|| activity.enter(|| self.all(stored))))
+            .unwrap_or_else(|_| Err(panicked()))
+    }
+
     /// Finds the rows that fail by bisection.
     fn each(&self, stored: &[&v1::Row]) -> Vec<Result<Option<Row>, String>> {
         let activity = Activity::new(Until::Steps(FEED_STEPS_MAX), Account::standalone());
-        match catch_unwind(AssertUnwindSafe(|| activity.enter(|| self.all(stored))))
-            .unwrap_or_else(|_| Err(panicked()))
-        {
+        match self.within(&activity, stored) {
             Ok(values) => values.into_iter().map(Ok).collect(),
             Err(_) if stored.len() == 1 && activity.is_stopped() => {
                 vec![Err(format!("a row takes at most {FEED_STEPS_MAX} steps: simplify the expression"))]

@@ -13,6 +13,13 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Index {
     pub(crate) columns: Vec<String>,
+    /// What follows each, such as ` DESC`. Only the catalog reads it.
+    #[serde(default, skip_serializing_if = "are_plain")]
+    pub(crate) options: Vec<String>,
+}
+
+fn are_plain(options: &[String]) -> bool {
+    options.iter().all(String::is_empty)
 }
 
 impl Index {

@@ -11,8 +11,9 @@ use super::left_out::left_out;
 use super::rekey::Rekey;
 use crate::binder::Purpose;
 use crate::engine::Engine;
-use crate::error::{Result, bad_query, panicked, unsupported};
+use crate::error::{Result, bad_query, panicked, refuse_if, unsupported};
 use crate::limits::{LEFT_OUT_SAMPLE_ROWS, STACK_BYTES};
+use crate::rules::Rules;
 use crate::run::Run;
 use crate::table::Table;
 use crate::view::View;
@@ -79,6 +80,10 @@ pub async fn start(
 ) -> Result<Report, Error> {
     let stored = client.current_table(source).await?;
     control::check_table(&stored, Kind::Migration)?;
+    refuse_if(
+        Rules::of(&stored)?.are_enforced(),
+        "ALTER TABLE keeps constraints, but a migration of a table that has some",
+    )?;
     let (schema, notes) = adapted(client, Schema::of(&stored)?.unwrap_or_default(), schema).await?;
     let revision = revision_of_workers(client).await?;
     let migration =
@@ -227,10 +232,8 @@ pub async fn cancel(client: &Client, source: &str, target: Option<&str>) -> Resu
     let old = Guard::of(client, source).await?;
     let (feed, target) = match find(client, source, target).await {
         Err(error) if error.reason() == Reason::FeedNotFound && target.is_none() && old.hint.is_some() => {
-            let fills = |feed: &Feed| {
-                super::settings(&feed.spec.settings).is_ok_and(|it: Migration| it.target == source)
-            };
-            let is_target = Feed::listed(&client.admin().list_tables().await?).iter().any(fills);
+            let is_target =
+                Feed::listed(&client.admin().list_tables().await?).iter().any(|feed| fills(feed, source));
             return if is_target { Err(error) } else { old.set(None).await.map(|_| None) };
         }
         found => found?,
@@ -254,6 +257,11 @@ pub async fn cancel(client: &Client, source: &str, target: Option<&str>) -> Resu
         old.set(None).await?;
     }
     control::remove(client, &feed).await.map(|()| is_dropped.then_some(target))
+}
+
+/// Whether a feed is a migration to this table.
+pub(crate) fn fills(feed: &Feed, table: &str) -> bool {
+    super::settings(&feed.spec.settings).is_ok_and(|it: Migration| it.target == table)
 }
 
 fn not_the_target(target: &str) -> Error {

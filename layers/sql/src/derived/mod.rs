@@ -12,7 +12,7 @@
 
 mod conversion;
 pub(crate) mod deferred;
-mod evaluator;
+pub(crate) mod evaluator;
 pub(crate) mod index;
 mod left_out;
 mod lossless;

@@ -5,53 +5,38 @@ use super::materialized::Materialized;
 use crate::binder::Purpose;
 use crate::error::{Result, bad_query, failure, refuse_if, unsupported};
 use crate::limits::INDEX_COLUMNS_MAX;
-use crate::run::{Relation, Run};
+use crate::run::Run;
 use crate::settings::StoredStyle;
 use crate::syntax::{folded, table_name};
 use crate::table::Table;
-use crate::write::definitions::{is_finalized, no_column, rename_columns};
+use crate::write::definitions::{is_finalized, is_taken, no_column, rename_columns};
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, CreateIndex, CreateTableOptions, CreateView, Expr, Ident, IndexType, SqlOption, Value,
+    BinaryOperator, CreateIndex, CreateTableOptions, CreateView, Expr, Ident, SqlOption, Value,
 };
 use ebla_client::Reason;
 use ebla_feed::{Kind, Spec, control};
 use ebla_kernel::meta::check_table_name;
 use std::sync::Arc;
 
-pub(crate) async fn create_index(run: &mut Run, create: CreateIndex) -> Result<()> {
-    refuse_if(create.unique, "a unique index")?;
-    refuse_if(create.predicate.is_some() || !create.include.is_empty(), "an index with WHERE or INCLUDE")?;
-    refuse_if(
-        !matches!(create.using, None | Some(IndexType::BTree | IndexType::Hash)),
-        "this kind of index (for text, see `ebla search set`)",
-    )?;
+pub(crate) async fn create_index(
+    run: &mut Run,
+    table: &Table,
+    index: Index,
+    create: CreateIndex,
+) -> Result<()> {
     refuse_if(
         create.columns.len() > INDEX_COLUMNS_MAX,
         &format!("an index with more than {INDEX_COLUMNS_MAX} columns"),
     )?;
-    refuse_if(
-        create.r#async || !create.index_options.is_empty() || !create.alter_options.is_empty(),
-        "this form of CREATE INDEX",
-    )?;
-    let table = match run.relation(&table_name(&create.table_name)?).await? {
-        Relation::Table(table) => table,
-        Relation::View(_) => return Err(bad_query("42809", "a view has no indexes: name its table")),
-        Relation::Materialized(_) => return Err(unsupported("an index on a materialized view")),
-    };
     let options = create.with.iter().map(|option| match option {
         Expr::BinaryOp { left, op: BinaryOperator::Eq, right } if let Expr::Identifier(name) = &**left => {
             Some((name, &**right))
         }
         _ => None,
     });
-    check_source(&table, Kind::Index, reveals_equal(options)?)?;
-    let mut index = Index { columns: Vec::new() };
-    for column in &create.columns {
-        let Expr::Identifier(name) = &column.column.expr else {
-            return Err(unsupported("an index on an expression"));
-        };
-        let column = table.column(&folded(name));
-        let column = column.ok_or_else(|| no_column(&folded(name)))?;
+    check_source(table, Kind::Index, reveals_equal(options)?)?;
+    for name in &index.columns {
+        let column = table.column(name).ok_or_else(|| no_column(name))?;
         // Any other `json` may have been declared as `jsonb`.
         if column.is_verbatim && column.kind.is_json() {
             return Err(bad_query("42704", "json has no order, so it cannot be in an index: use jsonb"));
@@ -60,21 +45,20 @@ pub(crate) async fn create_index(run: &mut Run, create: CreateIndex) -> Result<(
             !column.kind.is_ordered(),
             &format!("an index on a column of type {}", column.kind.name()),
         )?;
-        index.columns.push(column.name.clone());
     }
     let name = match &create.name {
         Some(name) => table_name(name)?,
-        None => free_name(run, &format!("{}_{}_idx", table.name, index.columns.join("_"))).await?,
+        None => free_name(run, &format!("{}_{}_idx", table.title(), index.columns.join("_"))).await?,
     };
-    let spec = Spec::new(Kind::Index, &index, index.evaluator(run, &table)?.fields);
-    build(run, &table, &name, spec, create.if_not_exists).await
+    let spec = Spec::new(Kind::Index, &index, index.evaluator(run, table)?.fields);
+    build(run, table, &name, spec, create.if_not_exists).await
 }
 
 /// `stem` in the characters of table names, with a number if that is taken.
 async fn free_name(run: &mut Run, stem: &str) -> Result<String> {
     let stem = stem.replace(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '.'), "_");
     let (mut name, mut number) = (stem.clone(), 0);
-    while run.is_taken(&name).await? {
+    while is_taken(run, &name).await? {
         number += 1;
         name = format!("{stem}{number}");
     }
@@ -138,18 +122,22 @@ fn check_source(table: &Table, sink: Kind, reveals_equal: bool) -> Result<()> {
 
 /// Creates a feed, and waits until it is built. If the statement is cancelled, the build continues.
 async fn build(run: &mut Run, table: &Table, name: &str, spec: Spec, if_not_exists: bool) -> Result<()> {
-    check_table_name(name).map_err(|bad| {
-        bad_query("42602", format!("{name:?} must follow the rules for table names: {bad}"))
-    })?;
+    // Frameworks name an index after its columns. No right names an index, so it can have their characters.
+    let is_free = |c: char| spec.sink == Kind::Index && !matches!(c, '.' | '/') && !c.is_control();
+    check_table_name(&name.replace(|c: char| !c.is_ascii_alphanumeric() && is_free(c), "_")).map_err(
+        |bad| bad_query("42602", format!("{name:?} must follow the rules for table names: {bad}")),
+    )?;
     let (client, feeds) = (run.reading.client.clone(), Arc::clone(&run.engine.feeds));
-    let is_table =
-        run.listed().await?.iter().flat_map(|summary| &summary.table).any(|table| table.name == name);
-    if is_table || run.is_taken(name).await? {
+    if is_taken(run, name).await? {
         let hint = format!("a table, view or index {name:?} exists: choose another name");
         return if if_not_exists { Ok(()) } else { Err(failure(Reason::TableExists, "42P07", hint)) };
     }
     control::check_worker(&client, spec.sink).await?;
     let stored = table.stored.as_ref().ok_or_else(|| unsupported("a feed of this table"))?;
+    if run.drafts {
+        let feed = control::describe_new(run.listed().await?, stored, name, spec)?;
+        return run.define(feed.request(false)).await;
+    }
     match control::create(&client, stored, name, spec).await {
         Err(error) if if_not_exists && error.reason() == Reason::TableExists => Ok(()),
         Err(error) => Err(error.into()),

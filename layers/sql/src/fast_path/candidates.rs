@@ -14,7 +14,7 @@ use std::ops::ControlFlow;
 /// The only table of a short statement that has no subquery.
 pub(crate) fn table_of(statement: &Statement) -> Option<String> {
     let name = match &*statement.tree {
-        _ if statement.text_bytes > FAST_TEXT_BYTES => None,
+        _ if statement.text_bytes > FAST_TEXT_BYTES || statement.command.is_some() => None,
         ast::Statement::Query(query) => of_query(query),
         ast::Statement::Insert(insert) => of_insert(insert),
         ast::Statement::Update(Update { table, from: None, selection: Some(_), .. }) => {

@@ -31,6 +31,7 @@ impl Fetch<'_> {
             reading.note_scan(table, &self.ranges).await?;
         }
         let mut rows = match &self.ranges[..] {
+            _ if reading.uncommitted.is_truncated(&table.name) => Vec::new(),
             [key] if are_keys && self.may_get() => self.get(key).await?,
             [range] => self.scan(range, count).await?,
             _ => Box::pin(self.scan_keys()).await?,

@@ -127,13 +127,19 @@ impl Activity {
             self.interrupt.set_alert(false);
         }
         let steps = self.steps.fetch_add(1, Relaxed);
-        let has_stopped = |parent| CURRENT.sync_scope(parent, checkpoint).is_err();
+        // `CURRENT` is borrowed here, so the parent cannot be entered.
+        let has_stopped = |parent: &Self| {
+            if parent.interrupt.is_alert() {
+                parent.attend();
+            }
+            parent.is_stopped()
+        };
         let is_over = match self.until {
             Until::Deadline(_) => false,
             Until::Steps(most) => steps >= most,
             Until::EndOfTurn => lock(&self.turn_began).elapsed() > TURN,
         };
-        if is_over || self.parent.clone().is_some_and(has_stopped) {
+        if is_over || self.parent.as_deref().is_some_and(has_stopped) {
             self.interrupt.raise();
         }
     }

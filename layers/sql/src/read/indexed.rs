@@ -64,6 +64,7 @@ pub(super) fn choices(Scan { table, conditions, reading, top, .. }: &Scan) -> Ve
     if (conditions.is_empty() && top.is_none())
         || !matches!(table.content, Content::Tablets)
         || !reading.settings.is_on(INDEX_SCAN)
+        || reading.uncommitted.draft.has(&table.name)
         || Index::all(table).next().is_none()
     {
         return Vec::new();

@@ -7,6 +7,7 @@
 //! | `ranges.rs` | conditions as ranges of keys, and orders that keys have |
 //! | `seeks.rs` | conditions as ranges of an index |
 //! | `indexed.rs`, `ordered.rs` | the rows that an index names; the first rows in its order |
+//! | `unique.rs` | the rows that a unique constraint names |
 //! | `computed.rs` | materialized views and searches |
 //! | `joined.rs` | conditions from the other side of a join |
 //! | `shapes.rs` | the pieces of tablets that a scan reads |
@@ -28,15 +29,16 @@ mod rows;
 mod seeks;
 mod shapes;
 mod source;
+mod unique;
 
 pub(crate) use piece::wire_row;
 pub(crate) use source::{Source, guard_limits};
 
-use crate::error::Result;
+use crate::error::{CONFLICT, Result, failure, read_only};
 use crate::fast_path::FastPath;
 use crate::fragment::Fragment;
 use crate::limits::{FAST_KEYS_AT_ONCE, GETS_AT_ONCE};
-use crate::settings::{PUSHDOWN, Settings};
+use crate::settings::{BOUNDED, PUSHDOWN, READ_ONLY, Settings};
 use crate::table::Table;
 use crate::write::changes::Changes;
 use bytes::Bytes;
@@ -45,10 +47,12 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::logical_expr::{Expr, SortExpr};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::filter::batch_filter;
-use ebla_client::{Client, Hlc, v1};
+use ebla_client::{Client, Hlc, Reason, v1};
 use ebla_feed::Feeds;
-use ebla_kernel::key::successor;
+use ebla_kernel::key::{is_entry, successor};
+use ebla_kernel::meta::draft_of;
 use ebla_kernel::range::KeyRange;
+use ebla_proto::definition::definitions;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use read_set::Reads;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -86,6 +90,15 @@ impl Reading {
         }
     }
 
+    pub(crate) fn check_writable(&self) -> Result<()> {
+        let settings = &self.settings;
+        if settings.is_on(READ_ONLY) || settings.is_on(BOUNDED) || settings.at() > 0 {
+            Err(read_only())
+        } else {
+            Ok(())
+        }
+    }
+
     pub(crate) fn note(&self, note: String) {
         let notes = &mut self.summary().notes;
         notes.extend(Some(note).filter(|note| !notes.contains(note)));
@@ -116,6 +129,14 @@ impl Reading {
             return Ok((!change.deletes).then(|| change.row.clone()));
         }
         let row = match &self.fast_path {
+            _ if self.uncommitted.is_truncated(table) => None,
+            _ if is_entry(&key) => {
+                return Ok(self
+                    .client
+                    .get(table, key.clone())
+                    .await?
+                    .map(|cell| wire_row(key, cell.value, cell.ts, None)));
+            }
             Some(path) if path.gets_expiry() => path.get(&self.client, &key).await?,
             _ => {
                 let only = ebla_client::Scan::range(key.clone(), successor(&key));
@@ -132,7 +153,7 @@ impl Reading {
     /// Adds ranges to the read set of a serializable transaction, before they are read.
     pub(crate) async fn note_scan(&self, table: &Table, ranges: &[KeyRange]) -> Result<()> {
         let (Some(reads), Some(stored)) = (&self.read_set, &table.stored) else { return Ok(()) };
-        reads.note_table(stored).await;
+        reads.note_table(&table.name, stored.id).await;
         for range in ranges {
             Box::pin(reads.note_range(&self.client, &table.name, range.clone(), self.at())).await?;
         }
@@ -168,6 +189,27 @@ pub(crate) struct Scan {
     pub(crate) is_reverse: bool,
     pub(crate) top: Option<Top>,
     pub(crate) output: SchemaRef,
+}
+
+impl Scan {
+    /// The rows of a private table may be newer than the snapshot of its transaction.
+    fn at(&self) -> Hlc {
+        let private = self.table.stored.as_ref().filter(|_| draft_of(&self.table.name).is_some());
+        self.reading.at().max(private.map_or(Hlc::MIN, |table| definitions(table).rewritten_at()))
+    }
+
+    /// Fails if another table has taken the name. Its rows would be decoded with the wrong schema.
+    async fn check_identity(&self) -> Result<()> {
+        let name = &self.table.name;
+        if self.reading.client.current_table(name).await?.id == self.table.record().id {
+            return Ok(());
+        }
+        Err(failure(
+            Reason::Conflict,
+            CONFLICT,
+            format!("table {name:?} was replaced during the statement: run it again"),
+        ))
+    }
 }
 
 /// The plan above a scan keeps only the first rows of an order. An index or a search may leave out the others.

@@ -32,7 +32,7 @@ pub(super) fn sorted_column(expr: &Expr) -> Option<&str> {
         Some((Routine { action: Action::Key, types, .. }, [value]))
             if matches!(
                 types[..],
-                [Type::Real | Type::Double | Type::Numeric | Type::Char | Type::Interval]
+                [Type::Real | Type::Double | Type::Numeric | Type::Char | Type::Interval | Type::Inet]
             ) =>
         {
             value
@@ -68,7 +68,7 @@ pub(super) fn compared<'a>(
     };
     match (routine.action, arguments, &routine.types[..]) {
         // A materialized view may store them as text.
-        (_, [inner], [kind @ (Type::Numeric | Type::Char)])
+        (_, [inner], [kind @ (Type::Numeric | Type::Char | Type::Inet)])
             if column(inner).is_some_and(|it| it.kind != *kind) =>
         {
             None
@@ -90,7 +90,7 @@ pub(super) fn compared<'a>(
 fn of_key(key: Value, kind: &Type) -> Option<Value> {
     match (&key, kind) {
         (Datum::Double(_), _) => Some(key),
-        (Datum::Bytes(bytes), Type::Numeric | Type::Interval) => {
+        (Datum::Bytes(bytes), Type::Numeric | Type::Interval | Type::Inet) => {
             Some(Datum::from_ordered(&[&[1], &bytes[..]].concat(), kind)).filter(|value| !value.is_null())
         }
         (Datum::Bytes(bytes), Type::Char) => {

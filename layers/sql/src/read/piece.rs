@@ -11,6 +11,7 @@ use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::ipc::reader::StreamReader;
 use ebla_client::v1::run_request::Input;
 use ebla_client::{Hlc, Reason, ScanStream, Value, v1};
+use ebla_kernel::definition::{LEASE, TABLE};
 use ebla_kernel::range::KeyRange;
 use ebla_schema::is_seeded;
 use ebla_wide::{Filter, ReadRows, RowScan, WideClient as _};
@@ -75,13 +76,18 @@ pub(super) struct Job {
     scan: Arc<Scan>,
     program: Program,
     encoded: Bytes,
+    /// Whether another transaction was altering the table when the statement found it.
+    may_be_replaced: bool,
 }
 
 impl Job {
     pub(super) fn new(scan: &Arc<Scan>) -> Result<Arc<Self>> {
         let program = Program::new(&scan.fragment, scan.table.schema.clone())?;
         let encoded = serde_json::json!(scan.fragment).to_string().into();
-        Ok(Arc::new(Self { scan: Arc::clone(scan), program, encoded }))
+        let mut definitions = scan.table.stored.iter().flat_map(|table| &table.definitions);
+        let may_be_replaced = definitions.any(|it| it.kind == TABLE && it.name == LEASE)
+            && !scan.reading.uncommitted.draft.has(&scan.table.name);
+        Ok(Arc::new(Self { scan: Arc::clone(scan), program, encoded, may_be_replaced }))
     }
 
     /// One row is cheaper to fetch, and the leader does not know uncommitted writes.
@@ -129,12 +135,12 @@ impl Job {
     async fn row(&self, key: Bytes) -> Result<Option<v1::Row>> {
         let Scan { table, reading, .. } = &*self.scan;
         if self.program.decoder.output.column_with_name("_expires").is_none() {
-            let cell = reading.client.get_at(&table.name, key.clone(), reading.at()).await?;
+            let cell = reading.client.get_at(&table.name, key.clone(), self.scan.at()).await?;
             return Ok(cell.map(|cell| wire_row(key, cell.value, cell.ts, None)));
         }
         // A get does not tell when a row expires.
         let only = ebla_client::Scan {
-            at: Some(reading.at()),
+            at: Some(self.scan.at()),
             limit: Some(1),
             ..ebla_client::Scan::range(key.clone(), ebla_kernel::key::successor(&key))
         };
@@ -182,7 +188,7 @@ impl Job {
             }
             Ok(response) => response,
             Err(error) if matches!(error.reason(), Reason::ConditionFailed | Reason::WrongShape) => {
-                return Ok(None);
+                return self.scan.check_identity().await.map(|()| None);
             }
             Err(error) => return Err(Failure(error)),
         };
@@ -235,10 +241,10 @@ impl Job {
     }
 
     async fn fetch(&self, piece: &Piece) -> Result<(Output, State)> {
-        let (Scan { table, reading, is_reverse, .. }, client) = (&*self.scan, &self.scan.reading.client);
+        let (Scan { table, is_reverse, .. }, client) = (&*self.scan, &self.scan.reading.client);
         match &table.layout {
             Layout::Rows => {
-                let ((from, to), at) = (piece.bounds(), Some(reading.at()));
+                let ((from, to), at) = (piece.bounds(), Some(self.scan.at()));
                 let scan = ebla_client::Scan { from, to, reverse: *is_reverse, at, ..Default::default() };
                 self.next_rows(client.scan(&table.name, scan)?).await
             }
@@ -307,6 +313,9 @@ impl Job {
     async fn run_here(&self, records: Records<'_>) -> Result<Output> {
         let (Scan { table, reading, fragment, .. }, mut counts, mut reducer) =
             (&*self.scan, Counts::default(), Reducer::default());
+        if self.may_be_replaced {
+            self.scan.check_identity().await?;
+        }
         if records.len() > 0 {
             reducer.push(fragment, self.program.compute(records, &mut counts)?)?;
         }

@@ -28,8 +28,8 @@ impl Reads {
         Ok(self.spans.lock().await.note_range(client, table, range, at).await?)
     }
 
-    pub(super) async fn note_table(&self, table: &v1::Table) {
-        self.table_ids.lock().await.entry(table.name.clone()).or_insert(table.id);
+    pub(super) async fn note_table(&self, name: &str, id: u32) {
+        self.table_ids.lock().await.entry(name.to_owned()).or_insert(id);
     }
 
     /// Makes the commit conflict if a scanned table was dropped and created again.

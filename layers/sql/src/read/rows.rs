@@ -2,12 +2,12 @@
 
 use super::piece::{Job, Output, Outputs, Piece, count};
 use super::ranges::key_ranges;
-use super::{Scan, computed, indexed, shapes};
+use super::{Scan, computed, indexed, shapes, unique};
 use crate::arrays::{Row, batch};
 use crate::builder::array;
 use crate::error::Result;
 use crate::governor::{memory, sizes};
-use crate::limits::{FRAGMENT_HELD_BYTES, PIECES_AGGREGATING, PIECES_AHEAD};
+use crate::limits::{BATCH_ROWS, FRAGMENT_HELD_BYTES, PIECES_AGGREGATING, PIECES_AHEAD};
 use crate::memory::Charge;
 use crate::table::Content;
 use datafusion::arrow::array::RecordBatch;
@@ -55,7 +55,13 @@ async fn outputs(scan: Arc<Scan>, keeps_order: bool) -> Result<Outputs> {
         Content::Hits(search) => return Ok(of_rows(&scan, computed::hits(&scan, search))),
         Content::Tablets => Job::new(&scan)?,
     };
-    let uncommitted = stream::iter([job.run_on(&reading.uncommitted.rows_of(&table.name)).await]);
+    let uncommitted = uncommitted(&scan, &job);
+    if reading.uncommitted.is_truncated(&table.name) {
+        return Ok(uncommitted);
+    }
+    if let Some(keys) = Box::pin(unique::keys(&scan)).await {
+        return Ok(job.read_keys(keys).chain(uncommitted).boxed());
+    }
     if let Some(stored) = indexed::read(&scan, &job).await {
         return Ok(first_rows(stored, fragment.first_rows().unwrap_or(usize::MAX))
             .chain(uncommitted)
@@ -79,6 +85,16 @@ async fn outputs(scan: Arc<Scan>, keeps_order: bool) -> Result<Outputs> {
             .boxed(),
     };
     Ok(stored.chain(uncommitted).boxed())
+}
+
+/// The output for the rows that the transaction has written in the ranges of a scan.
+fn uncommitted(Scan { table, reading, conditions, .. }: &Scan, job: &Arc<Job>) -> Outputs {
+    let (changes, job) = (&reading.uncommitted, Arc::clone(job));
+    let ranges = if changes.touch(&table.name) { key_ranges(table, conditions) } else { Vec::new() };
+    let rows: Vec<_> = ranges.iter().flat_map(|range| changes.rows_in(&table.name, range)).collect();
+    // An aggregate has an output even without rows.
+    let batches = stream::iter(rows).chunks(BATCH_ROWS).chain(stream::iter([Vec::new()]));
+    batches.zip(stream::repeat(job)).then(|(rows, job)| async move { job.run_on(&rows).await }).boxed()
 }
 
 /// A scan reads ahead with at most a quarter of the worker's free memory.

@@ -193,11 +193,10 @@ fn estimate(Scan { table, conditions, fragment, .. }: &Scan) -> usize {
 impl DisplayAs for ScanExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Scan { table, conditions, fragment, is_reverse, .. } = &*self.scan;
-        write!(f, "TabletScan: table={}{}", table.name, if *is_reverse { ", reverse" } else { "" })?;
-        super::indexed::choices(&self.scan)
-            .iter()
-            .take(1)
-            .try_for_each(|index| write!(f, ", index={}", index.feed.name()))?;
+        write!(f, "TabletScan: table={}{}", table.title(), if *is_reverse { ", reverse" } else { "" })?;
+        let unique = super::unique::choice(&self.scan).map(|(constraint, _)| constraint.name.clone());
+        let index = unique.or_else(|| Some(super::indexed::choices(&self.scan).first()?.feed.name()));
+        index.iter().try_for_each(|index| write!(f, ", index={index}"))?;
         f.write_str(if self.joined.is_empty() { "" } else { ", narrowed by join" })?;
         let text = |term: &Term| term.expr().map(|expr| expr.human_display().to_string()).unwrap_or_default();
         let ranges = if table.has_keys() { key_ranges(table, conditions) } else { Vec::new() };

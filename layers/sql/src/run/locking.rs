@@ -43,6 +43,11 @@ impl Run {
     /// None if there are no row locks: before `upgrade finalize`, or in this kind of table.
     pub(crate) async fn lock(&self, request: Request<'_>) -> Result<Option<Vec<Granted>>> {
         let Some(locker) = &self.locker else { return Ok(None) };
+        // The transaction holds the whole table, and has written all of its rows.
+        if self.reading.uncommitted.is_truncated(request.table) {
+            let granted = |(place, key)| Granted { place, key, version: None, is_new: false };
+            return Ok(Some(request.keys.into_iter().enumerate().take(request.limit).map(granted).collect()));
+        }
         locker.lock(&self.reading.client, self.reading.settings.duration(LOCK_TIMEOUT), request).await
     }
 

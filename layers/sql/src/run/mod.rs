@@ -14,15 +14,17 @@ use crate::arrays::Row;
 use crate::binder::locking::Place;
 use crate::binder::{Planned, Purpose, bind};
 use crate::catalog;
+use crate::effects::Actor;
 use crate::engine::Engine;
-use crate::error::{Failure, Result, bad_query, failure, too_complex};
+use crate::error::{Failure, Result, bad_query, read_only, refuse_if, too_complex};
 use crate::fast_path::plans;
 use crate::limits::{ESTIMATE_TIMEOUT, RELATIONS_MAX};
 use crate::locks::Locker;
 use crate::parameters::Parameters;
 use crate::read::Reading;
-use crate::settings::{BOUNDED, READ_ONLY, Settings};
+use crate::settings::Settings;
 use crate::syntax::references;
+use crate::table::Content;
 use crate::table::Table;
 use crate::transaction::Caller;
 use crate::view::View;
@@ -64,6 +66,8 @@ pub(crate) struct Run {
     pub(crate) locked: BTreeMap<Place, Vec<Row>>,
     /// Whether it is an `UPDATE` or `DELETE` that evaluates changed rows again.
     pub(crate) rechecks: bool,
+    /// Whether its definitions go into a draft, and not to the masters at once.
+    pub(crate) drafts: bool,
     /// That of its transaction, if all reads of that have one timestamp.
     pub(crate) snapshot: Option<Arc<OnceLock<Hlc>>>,
 }
@@ -92,6 +96,7 @@ impl Run {
             locker: None,
             locked: BTreeMap::new(),
             rechecks: false,
+            drafts: false,
             snapshot: None,
         }
     }
@@ -109,19 +114,28 @@ impl Run {
     async fn feed(&self, name: &str) -> Result<Option<Feed>> {
         match self.engine.feeds.named(name).await {
             Err(error) if error.reason() == Reason::FeedNotFound => Ok(None),
+            // The transaction may have dropped it.
+            Ok(feed) if self.reading.uncommitted.draft.has(&feed.table.name) => {
+                let mut kept = self
+                    .reading
+                    .uncommitted
+                    .draft
+                    .outcomes()
+                    .filter_map(|(_, table)| table)
+                    .flat_map(Feed::all);
+                Ok(kept.any(|kept| kept.spec.id == feed.spec.id && kept.is_called(name)).then_some(feed))
+            }
             feed => Ok(Some(feed?)),
         }
-    }
-
-    /// Whether a view or a feed has this name.
-    pub(crate) async fn is_taken(&mut self, name: &str) -> Result<bool> {
-        Ok(self.view(name).await?.is_some() || self.feed(name).await?.is_some())
     }
 
     /// A materialized view has rights of its own, under its name.
     async fn materialized(&self, name: &str) -> Result<Option<Relation>> {
         let Some(feed) = self.feed(name).await?.filter(|feed| feed.spec.sink == Kind::View) else {
-            return Ok(None);
+            let mut drafted =
+                self.reading.uncommitted.draft.outcomes().filter_map(|(_, table)| table).flat_map(Feed::all);
+            let is_unbuilt = drafted.any(|feed| feed.spec.sink == Kind::View && feed.is_called(name));
+            return refuse_if(is_unbuilt, "before COMMIT, a read of a new materialized view").map(|()| None);
         };
         self.reading.client.check_read(name, &KeyRange::all(), false).await?;
         Ok(Some(Relation::Materialized(Box::new(feed))))
@@ -140,7 +154,8 @@ impl Run {
 
     pub(crate) async fn listed(&mut self) -> Result<&[v1::TableSummary]> {
         if self.listed.is_none() {
-            self.listed = Some(self.reading.client.admin().list_tables().await?);
+            let listed = self.listed.insert(self.reading.client.admin().list_tables().await?);
+            self.reading.uncommitted.draft.show_in(listed);
         }
         Ok(self.listed.as_deref().unwrap_or_default())
     }
@@ -154,9 +169,9 @@ impl Run {
         if let Some(known) = self.relations.get(name) {
             return known.clone();
         }
-        let found = match self.reading.client.current_table(name).await {
-            Ok(table) => Table::of(table).map(|table| Relation::Table(Arc::new(table))),
-            Err(error)
+        let found = match self.reading.stored(name).await {
+            Ok(table) => self.reading.decode(table).map(Relation::Table),
+            Err(Failure(error))
                 if matches!(
                     error.reason(),
                     Reason::TableNotFound | Reason::BadRequest | Reason::PermissionDenied
@@ -182,7 +197,7 @@ impl Run {
                     view => view.map(Box::new).map(Relation::View).ok_or(missing),
                 }
             }
-            Err(error) => return Err(Failure(error)),
+            Err(failure) => return Err(failure),
         };
         self.relations.insert(name.to_owned(), found.clone());
         found
@@ -211,7 +226,10 @@ impl Run {
         needs_relations |=
             self.tables().flat_map(|table| &table.columns).any(|it| catalog::load::names_relations(&it.kind));
         if needs_relations && self.catalog.relations.is_none() {
-            self.catalog = catalog::load::catalog(Some(self.listed().await?));
+            self.catalog = match self.reading.settings.searches_public() {
+                true => catalog::load::catalog(Some(self.listed().await?)),
+                false => catalog::load::qualified_catalog(self.listed().await?),
+            };
         }
         Ok(())
     }
@@ -232,6 +250,7 @@ impl Run {
             .values()
             .flatten()
             .filter_map(|relation| if let Relation::Table(table) = relation { Some(table) } else { None })
+            .filter(|table| !matches!(table.content, Content::Listed(_)))
     }
 
     /// Sizes only improve the plan of a join, so a failure is no error.
@@ -241,8 +260,9 @@ impl Run {
         let estimates = self.relations.values_mut().flatten().map(|relation| async move {
             let Relation::Table(table) = relation else { return };
             let Ok(described) = admin.describe_table(&table.name).await else { return };
-            Arc::make_mut(table).rows_estimate =
-                described.table.and_then(|summary| summary.rows_estimate.try_into().ok());
+            Arc::make_mut(table).rows_estimate = described
+                .table
+                .and_then(|summary| table.rules.rows_among(summary.rows_estimate).try_into().ok());
         });
         futures::future::join_all(estimates.collect::<Vec<_>>()).await;
     }
@@ -291,13 +311,14 @@ impl Run {
     }
 
     pub(crate) fn check_writable(&self) -> Result<()> {
-        let settings = &self.reading.settings;
-        if settings.is_on(READ_ONLY) || settings.is_on(BOUNDED) || settings.at() > 0 || self.ago_ms > 0 {
-            let hint =
-                "a read-only transaction or a read of the past cannot write or lock: send that separately";
-            return Err(failure(Reason::BadRequest, "25006", hint));
-        }
-        Ok(())
+        if self.ago_ms > 0 { Err(read_only()) } else { self.reading.check_writable() }
+    }
+
+    /// What runs the effects of its functions.
+    pub(crate) fn actor(&self) -> Option<Actor> {
+        let (backend, idle) =
+            (Arc::clone(&self.caller.as_ref()?.backend), self.locker.as_ref().map(|it| it.idle.clone()));
+        Some(Actor { engine: Arc::clone(&self.engine), reading: Arc::clone(&self.reading), backend, idle })
     }
 
     /// What functions know of the session and the statement. The time is provisional until its tables have a timestamp.
@@ -316,7 +337,14 @@ impl Run {
                 ..Default::default()
             },
         };
-        Arc::new(ebla_pgtypes::Context { catalog: Arc::clone(&self.catalog), ..context })
+        let effects = self
+            .reading
+            .fast_path
+            .is_none()
+            .then(|| self.actor())
+            .flatten()
+            .map(|actor| Arc::new(actor) as _);
+        Arc::new(ebla_pgtypes::Context { effects, catalog: Arc::clone(&self.catalog), ..context })
     }
 }
 

@@ -27,7 +27,12 @@ impl Session {
     fn allows_fast_path(&self) -> bool {
         let settings = self.state.settings();
         let reads_present = settings.at() == 0 && self.ago_ms == 0 && !settings.is_on(BOUNDED);
-        settings.is_on(FAST_PATH) && reads_present && self.page.is_none() && settings.searches_public()
+        let has_draft = self.state.transaction.as_ref().is_some_and(|open| !open.changes.draft.is_empty());
+        settings.is_on(FAST_PATH)
+            && !has_draft
+            && reads_present
+            && self.page.is_none()
+            && settings.searches_public()
     }
 
     async fn fast_path_of(&self, statement: &Statement) -> Option<Arc<FastPath>> {

@@ -47,7 +47,7 @@ const FLOAT_DIGITS: &str = "extra_float_digits";
 const BYTEA_OUTPUT: &str = "bytea_output";
 
 /// The timeout that stands for none.
-const FOREVER: Duration = Duration::from_secs(365 * 86_400);
+pub(crate) const FOREVER: Duration = Duration::from_secs(365 * 86_400);
 
 /// The values of all settings at one moment. A clone is cheap.
 #[derive(Clone, Debug, Default)]

@@ -5,7 +5,7 @@ use crate::error::{Result, bad_query, refuse_if};
 use crate::run::Run;
 use datafusion::sql::parser::Statement as EngineStatement;
 use datafusion::sql::resolve::resolve_table_references;
-use datafusion::sql::sqlparser::ast::{CreateTable, CreateView, Statement};
+use datafusion::sql::sqlparser::ast::{CreateView, Statement};
 
 const PUBLIC: &str = "public";
 
@@ -47,9 +47,7 @@ pub(crate) async fn check_qualified(mut run: Run, statement: &Statement) -> Resu
     let error =
         |state, name: &str| bad_query(state, format!("public is not in search_path: write public.{name}"));
     match statement {
-        Statement::CreateTable(CreateTable { name, .. }) | Statement::CreateView(CreateView { name, .. })
-            if name.0.len() == 1 =>
-        {
+        Statement::CreateView(CreateView { name, .. }) if name.0.len() == 1 => {
             return Err(error("3F000", &name.to_string()));
         }
         Statement::Drop { names, .. } => {

@@ -25,9 +25,13 @@ impl Typer {
                 return Err(bad_query("42883", hint));
             }
             Type::Real | Type::Double => Type::Double,
-            Type::Numeric | Type::Char | Type::Byte | Type::Interval | Type::Json | Type::Jsonb => {
-                Type::Bytea
-            }
+            Type::Numeric
+            | Type::Char
+            | Type::Byte
+            | Type::Inet
+            | Type::Interval
+            | Type::Json
+            | Type::Jsonb => Type::Bytea,
             Type::Array(_) | Type::Record(_) | Type::Struct(_) | Type::Map(..) => Type::Bytea,
             _ => return Ok(value.expr),
         };

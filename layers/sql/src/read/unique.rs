@@ -1,0 +1,50 @@
+//! Narrows a scan to the rows that the entries of a unique constraint name. Entries commit with their rows, so they are exact.
+
+use super::Scan;
+use super::ranges::key_ranges;
+use super::seeks::{nulls, seeks};
+use crate::limits::GETS_AT_ONCE;
+use crate::rules::Constraint;
+use crate::rules::enforcer::unique_entry;
+use crate::settings::INDEX_SCAN;
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+
+/// A constraint all of whose columns the conditions fix, and the entries that they name.
+pub(super) fn choice(
+    scan @ Scan { table, conditions, reading, .. }: &Scan,
+) -> Option<(&Constraint, Vec<Bytes>)> {
+    let mut usable = table
+        .rules
+        .uniques()
+        .filter(|(it, index)| index.expressions.is_empty() && it.built_at <= scan.at().0);
+    let found = usable.find_map(|(unique, _)| {
+        let columns: Vec<_> = unique.columns.iter().map(|name| table.column(name)).collect::<Option<_>>()?;
+        let entries = seeks(&columns, conditions, false).into_iter().map(|seek| {
+            let is_whole =
+                seek.equal.len() == columns.len() && !seek.equal.iter().any(|value| nulls().contains(value));
+            is_whole.then(|| unique_entry(unique.id, &seek.equal))
+        });
+        Some((unique, entries.collect::<Option<_>>()?))
+    });
+    found.filter(|_| {
+        reading.settings.is_on(INDEX_SCAN)
+            && key_ranges(table, conditions).iter().any(|range| range.only_key().is_none())
+    })
+}
+
+/// The sorted keys of the stored rows. None if the scan has to read its ranges, as with rights to a prefix.
+pub(super) async fn keys(scan @ Scan { table, reading, .. }: &Scan) -> Option<Vec<Bytes>> {
+    let ((_, entries), client) = (choice(scan)?, &reading.client);
+    let first = entries.first()?.clone();
+    let reads = stream::iter(entries)
+        .map(|entry| client.get_at(&table.name, entry, scan.at()))
+        .buffered(GETS_AT_ONCE);
+    let (found, probe): (Vec<_>, _) =
+        tokio::try_join!(reads.try_collect(), client.get_with_metadata(&table.name, &first)).ok()?;
+    let mut keys: Vec<_> = found.into_iter().flatten().map(|cell| cell.value.into_bytes()).collect();
+    keys.sort_unstable();
+    keys.dedup();
+    // A later schema may have dropped the constraint.
+    (probe.schema_version <= table.schema_version()).then_some(keys)
+}

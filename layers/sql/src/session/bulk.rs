@@ -1,0 +1,131 @@
+//! `COPY FROM`, `TRUNCATE` and definitions.
+
+use super::Session;
+use crate::answer::Answer;
+use crate::error::{CONFLICT, Result, changed};
+use crate::limits::DEFINITION_TRIES;
+use crate::locks::Locker;
+use crate::parameters::Parameters;
+use crate::prepared::Prepared;
+use crate::run::Run;
+use crate::settings::PARTIAL;
+use crate::syntax::Statement;
+use crate::syntax::commands::Command;
+use crate::syntax::definitions::Ddl;
+use crate::write::changes::Changes;
+use crate::write::commit::Scope;
+use crate::write::copy::CopyInput;
+use crate::write::{Write, definitions, truncate};
+use datafusion::sql::sqlparser::ast;
+use ebla_client::Error;
+use ebla_schema::Column;
+use futures::FutureExt as _;
+
+impl Session {
+    /// The columns that a `COPY FROM` fills.
+    ///
+    /// # Errors
+    /// If it cannot write them.
+    pub async fn copy_columns(&self, prepared: &Prepared) -> Result<Vec<Column>, Error> {
+        let mut run = self.begin();
+        run.check_writable()?;
+        let write = Write::new(&mut run, (*prepared.statement.tree).clone()).boxed();
+        Ok(self.terms(true).wait_for(write).await?.inserted().to_vec())
+    }
+
+    /// Runs `COPY FROM`.
+    ///
+    /// # Errors
+    /// Those of its input, or as for `INSERT`.
+    pub async fn copy_from(&mut self, prepared: &Prepared, input: CopyInput) -> Result<Answer, Error> {
+        self.input = Some(input);
+        let answer = self.execute(prepared, &[]).await;
+        self.input = None;
+        answer
+    }
+
+    pub(super) fn scope(&self) -> Scope {
+        if self.state.transaction.is_some() { Scope::Transaction } else { Scope::LockingStatement }
+    }
+
+    pub(super) async fn copy(&mut self, insert: &ast::Statement, locker: &Locker) -> Result<Answer> {
+        let mut run = Run { locker: Some(locker.clone()), ..self.begin() };
+        let write = Write::new(&mut run, insert.clone()).await?;
+        self.copy_rows(run, &write, locker).await.map_err(|failure| write.table().naming_key(failure))
+    }
+
+    /// As any write outside of `BEGIN`, it tries without locks first.
+    async fn copy_rows(&mut self, mut run: Run, write: &Write, locker: &Locker) -> Result<Answer> {
+        let scope = self.scope();
+        let input =
+            self.input.take().filter(|input| input.columns == write.inserted()).ok_or_else(changed)?;
+        if scope != Scope::Transaction && run.reading.settings.is_on(PARTIAL) {
+            return write.copy_in_parts(&mut run, input, &mut self.progress).await;
+        }
+        let rows = write.read_all(&mut run, input).await?;
+        if scope != Scope::Transaction && !run.drafts {
+            let copied = write.copy(&mut run, &rows, false).await?;
+            match self.keep(self.begin(), copied, locker, Scope::OptimisticStatement).await {
+                Err(failure) if failure.is(CONFLICT) => {}
+                ended => return ended,
+            }
+        }
+        let copied = write.copy(&mut run, &rows, true).await?;
+        self.keep(run, copied, locker, scope).await
+    }
+
+    pub(super) async fn truncate(&mut self, statement: &ast::Truncate, locker: &Locker) -> Result<Answer> {
+        let mut run = Run { locker: Some(locker.clone()), ..self.begin() };
+        let changes = truncate::changes(&mut run, statement, locker).await?;
+        self.keep(run, (changes, Answer::done("TRUNCATE TABLE")), locker, self.scope()).await
+    }
+
+    /// Outside of `BEGIN`, a definition runs again if another one has come first.
+    pub(super) async fn define(&mut self, statement: &Statement, locker: &Locker) -> Result<Answer> {
+        let mut tries = 1..DEFINITION_TRIES;
+        loop {
+            let mut run = Run {
+                locker: Some(locker.clone()),
+                drafts: self.state.transaction.is_some(),
+                ..self.begin()
+            };
+            let answer = run_definition(&mut run, statement).await?;
+            match self.keep(run, (Changes::default(), answer), locker, self.scope()).await {
+                Err(failure)
+                    if (failure.is(CONFLICT) || failure.is("42P07"))
+                        && !self.progress.may_have_defined
+                        && tries.next().is_some() => {}
+                ended => return ended,
+            }
+        }
+    }
+}
+
+async fn run_definition(run: &mut Run, statement: &Statement) -> Result<Answer> {
+    let ddl = if let Some(Command::Define(it)) = statement.command() {
+        Some(it.parse(run.reading.settings.searches_public())?)
+    } else {
+        None
+    };
+    if !matches!(ddl, Some(Ddl::SetConstraints { .. })) {
+        run.check_writable()?;
+        if run.drafts {
+            definitions::require_finalized(run).await?;
+        }
+    }
+    // Deferred checks name tables and constraints, which these may change.
+    if matches!(ddl, Some(Ddl::Alter { .. })) || matches!(*statement.tree, ast::Statement::Drop { .. }) {
+        run.check_deferred(true).await?;
+    }
+    if let (Some(&Command::CreateAs { if_not_exists, with_data }), ast::Statement::Insert(insert)) =
+        (statement.command(), &*statement.tree)
+    {
+        return definitions::create_as(run, insert, if_not_exists, with_data).await;
+    }
+    // A definition stores its text, so it can have no parameters.
+    run.parameters = Parameters::default();
+    match ddl {
+        Some(ddl) => definitions::run_ddl(run, ddl).await,
+        None => definitions::run(run, (*statement.tree).clone()).await,
+    }
+}

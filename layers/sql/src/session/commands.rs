@@ -1,0 +1,103 @@
+//! Cursors, the arguments of `EXECUTE`, and the statements that have no effect.
+
+use super::Session;
+use crate::answer::Answer;
+use crate::binder::Purpose;
+use crate::cursor::{Cursor, Listing};
+use crate::error::{Failure, Result, bad_query, unsupported};
+use crate::prepared::Prepared;
+use crate::run::Run;
+use crate::syntax::commands::Declaration;
+use crate::syntax::table_name;
+use crate::text::DEFAULTS;
+use crate::transaction::{in_transaction, no_transaction};
+use datafusion::sql::sqlparser::ast::{self, ObjectName};
+use ebla_client::Error;
+use ebla_schema::{Column, Datum, Type};
+use futures::FutureExt as _;
+use std::convert::Infallible;
+
+impl Session {
+    /// Runs `DECLARE`, whose text is `sql`.
+    ///
+    /// # Errors
+    /// Those of its query, or 25P01 if it needs a transaction.
+    pub async fn declare(
+        &mut self,
+        (prepared, values): (&Prepared, &[Option<String>]),
+        declaration: &Declaration,
+        sql: &str,
+    ) -> Result<Cursor, Error> {
+        if self.state.transaction.is_none() && !declaration.is_holdable {
+            return Err(no_transaction().into());
+        }
+        let answer = self.execute(prepared, values).await?;
+        let created_us = answer.context.statement_us.unwrap_or_default();
+        let listing = Listing { declaration: declaration.clone(), sql: sql.to_owned(), created_us };
+        Ok(self.state.caller.cursors.add(answer, listing))
+    }
+
+    /// Notes that the transaction is not idle, so it keeps its row locks.
+    pub async fn keep_locks(&mut self) {
+        self.settle(self.locks()).await;
+    }
+
+    /// Ends at the timeout or the cancellation of a statement that begins now, such as `FETCH`.
+    pub fn interruption(&self) -> impl Future<Output = Error> + use<> {
+        self.terms(true).wait_for(std::future::pending::<Result<Infallible>>()).map(|Err(failure)| failure.0)
+    }
+
+    /// Evaluates the arguments of `EXECUTE`, and gives them as values of parameters with these types.
+    ///
+    /// # Errors
+    /// Those of the expressions and their casts.
+    pub async fn arguments(
+        &mut self,
+        (execute, values): (&Prepared, &[Option<String>]),
+        types: &[Type],
+    ) -> Result<Vec<Option<String>>, Error> {
+        let ast::Statement::Query(query) = (*execute.statement.tree).clone() else {
+            return Err(unsupported("this form of EXECUTE").into());
+        };
+        if types.is_empty() {
+            return Ok(Vec::new());
+        }
+        if query.body.as_select().is_none_or(|select| select.projection.len() != types.len()) {
+            let hint = format!("the statement has {} parameters: give one value for each", types.len());
+            return Err(bad_query("42601", hint).into());
+        }
+        self.state.note_query();
+        let columns: Vec<_> =
+            types.iter().zip(1..).map(|(kind, n)| Column::new(format!("${n}"), kind.clone())).collect();
+        let mut run = Run { parameters: execute.with_values(values), ..self.begin() };
+        let work = async move {
+            let planned = run.plan(&query, Purpose::Insert(&columns)).await?;
+            let rows = match planned.constant_rows() {
+                Some(rows) => rows,
+                None => run.collect(planned.plan).await?,
+            };
+            let [row] = &rows[..] else { return Err(unsupported("a set as an argument of EXECUTE")) };
+            // This text means the same under all settings.
+            let text = |(value, column): (&Datum<'_>, &Column)| {
+                let text = (!value.is_null()).then(|| ebla_pgtypes::output(value, &column.kind, &DEFAULTS));
+                Ok::<_, Failure>(text.transpose()?.map(String::from))
+            };
+            row.iter().zip(&columns).map(text).collect()
+        };
+        Ok(self.terms(true).start(|_| work.boxed()).end().await?)
+    }
+
+    /// Servers collect garbage and count rows by themselves, and a snapshot needs no lock.
+    pub(super) async fn maintain(&self, tag: &'static str, tables: &[ObjectName]) -> Result<Answer> {
+        match (tag, &self.state.transaction) {
+            ("VACUUM", Some(_)) => return Err(in_transaction()),
+            ("LOCK TABLE", None) => return Err(no_transaction()),
+            _ => {}
+        }
+        let mut run = self.begin();
+        for table in tables {
+            run.relation(&table_name(table)?).await?;
+        }
+        Ok(Answer::done(tag))
+    }
+}

@@ -1,0 +1,130 @@
+//! What only a session with a connection has: implicit transactions, notifications, and a row in `pg_stat_activity`.
+
+use super::Session;
+use crate::effects::activity::Activity;
+use crate::limits::SCHEMA_PROBE_TIMEOUT;
+use crate::prepared::Prepared;
+use crate::settings::PARTIAL;
+use crate::syntax::commands::Command;
+use crate::transaction::Status;
+use crate::write::{definitions, is_write, written_table};
+use datafusion::sql::sqlparser::ast::Statement;
+use ebla_client::{Error, Shape, v1};
+use std::sync::Arc;
+use tokio::time::timeout;
+
+/// How a statement outside of `BEGIN` relates to the others of its message or pipeline.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Grouping {
+    /// It writes, and forms a transaction with those that follow.
+    Begins,
+    /// It is a part of that transaction, if one has begun.
+    Joins,
+    /// It cannot be a part of one. What precedes it commits first.
+    Alone,
+}
+
+impl Session {
+    /// Lists it in `pg_stat_activity`, for sessions with the same token.
+    pub fn register(&self, token: &str) {
+        let caller = &self.state.caller;
+        caller.backend.activity.get_or_init(|| {
+            self.engine.activities.add(token, Arc::clone(&caller.settings), self.canceller())
+        });
+    }
+
+    fn activity(&self) -> Option<&Arc<Activity>> {
+        self.state.caller.backend.activity.get()
+    }
+
+    /// Notes the text of the statement that begins.
+    pub fn report(&self, sql: &str) {
+        self.activity().into_iter().for_each(|activity| activity.begin(sql));
+    }
+
+    /// Ends when `pg_terminate_backend` names it.
+    pub fn termination(&self) -> impl Future<Output = ()> + use<> {
+        let activity = self.activity().cloned();
+        async move {
+            let Some(activity) = activity else { return std::future::pending().await };
+            activity.terminate.notified().await;
+        }
+    }
+
+    /// Ends the implicit transaction. The caller must do that after each message or pipeline.
+    ///
+    /// # Errors
+    /// If a `LISTEN` or `NOTIFY` of a committed transaction fails.
+    pub async fn sync(&mut self) -> Result<(), Error> {
+        if self.status() == Status::Idle {
+            self.state.end(true);
+        }
+        self.activity().into_iter().for_each(|activity| activity.rest(self.status()));
+        self.release_advisory_locks().await;
+        Ok(self.state.caller.backend.channels.flush(&self.client).await?)
+    }
+
+    /// Releases those of a transaction that has ended, and all after `DISCARD ALL`.
+    pub(super) async fn release_advisory_locks(&mut self) {
+        for (is_due, of_transaction) in
+            [(&mut self.state.has_ended, true), (&mut self.state.is_discarded, false)]
+        {
+            if std::mem::take(is_due) {
+                self.state.caller.backend.advisory.lock().await.release(of_transaction).await;
+            }
+        }
+    }
+
+    /// Whether it listens on a channel.
+    #[must_use]
+    pub fn listens(&self) -> bool {
+        self.state.caller.backend.channels.are_heard()
+    }
+
+    /// The channel and the payload of the next notification.
+    ///
+    /// # Errors
+    /// If it may have missed one. The connection must end then.
+    pub async fn notification(&self) -> Result<[String; 2], Error> {
+        Ok(self.state.caller.backend.channels.next().await?)
+    }
+
+    /// For a statement that is not the only one of its message or pipeline.
+    pub async fn grouping(&self, prepared: &Prepared) -> Grouping {
+        let tree = &*prepared.statement.tree;
+        let is_possible = match (prepared.statement.command(), tree) {
+            // These wait for their builds.
+            (_, Statement::CreateIndex(create)) => create.unique,
+            (_, Statement::CreateView(create)) => !create.materialized,
+            (Some(Command::Maintain { tag: "VACUUM", .. }), _) => false,
+            (Some(Command::Define(_) | Command::CreateAs { .. }), _)
+            | (_, Statement::Drop { .. } | Statement::Truncate(_)) => true,
+            (None | Some(Command::CopyFrom(_)), _) if is_write(tree) => {
+                self.has_transactions(written_table(tree)).await
+            }
+            _ => return Grouping::Joins,
+        };
+        if !is_possible || self.state.settings().is_on(PARTIAL) {
+            return Grouping::Alone;
+        }
+        // If no master answers, the commit finds out.
+        let is_old = self.status() == Status::Idle
+            && matches!(
+                timeout(SCHEMA_PROBE_TIMEOUT, definitions::is_finalized(&self.begin())).await,
+                Ok(Ok(false))
+            );
+        if is_old { Grouping::Alone } else { Grouping::Begins }
+    }
+
+    async fn has_transactions(&self, table: Option<String>) -> bool {
+        let is_drafted = |name: &String| {
+            self.state.transaction.as_ref().is_some_and(|open| open.changes.draft.is_private(name))
+        };
+        let Some(name) = table.filter(|name| !is_drafted(name)) else { return true };
+        let spec = self.client.cached_table(&name).await.ok().and_then(|table| table.spec);
+        spec.is_none_or(|spec| {
+            ebla_proto::shape::shape(&spec) == Shape::Rows && spec.kind() != v1::TableKind::Memory
+        })
+    }
+}

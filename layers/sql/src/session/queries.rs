@@ -1,0 +1,56 @@
+//! Queries.
+
+use super::Session;
+use crate::answer::Answer;
+use crate::binder::Purpose;
+use crate::error::{CONFLICT, Result};
+use crate::limits::DEFINITION_TRIES;
+use crate::locks::Locker;
+use crate::run::Run;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::sql::sqlparser::ast::Query;
+use ebla_pgtypes::Volatility;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+
+impl Session {
+    /// A query that chooses its own timestamp starts again if a table is rewritten before its first row.
+    pub(super) async fn select(&mut self, query: &Query, locker: &Locker, is_cursor: bool) -> Result<Answer> {
+        let has_time = self.state.snapshot().is_some()
+            || self.state.settings().at().max(self.ago_ms) > 0
+            || self.page.is_some();
+        let mut retries =
+            if has_time || is_cursor || self.fast_path.is_some() { 0 } else { DEFINITION_TRIES };
+        loop {
+            match self.try_select(query, locker, retries > 0).await {
+                Err(failure) if retries > 0 && (failure.is(CONFLICT) || failure.is("72000")) => retries -= 1,
+                answer => return answer,
+            }
+        }
+    }
+
+    async fn try_select(&mut self, query: &Query, locker: &Locker, may_retry: bool) -> Result<Answer> {
+        let mut run = Run { locker: Some(locker.clone()), ..self.begin() };
+        let planned = run.plan(query, Purpose::Result).await?;
+        run.ensure_snapshot().await?;
+        let answer = match self.page.take() {
+            Some(page) => return page.read(&run, planned).await,
+            None if let Some(path) = &self.fast_path => {
+                let rows = run.collect(planned.plan).await?;
+                path.confirm(&self.client).await?;
+                Answer::of("SELECT", planned.columns, rows)
+            }
+            // Constants need no optimizer.
+            None if let Some(rows) = planned.constant_rows() => Answer::of("SELECT", planned.columns, rows),
+            None => {
+                let mut batches = run.stream(planned.plan).await?;
+                if may_retry && planned.volatility != Volatility::Volatile && run.tables().next().is_some() {
+                    let (schema, mut rest) = (batches.schema(), batches.fuse());
+                    let first = stream::iter(rest.try_next().await?.map(Ok));
+                    batches = Box::pin(RecordBatchStreamAdapter::new(schema, first.chain(rest)));
+                }
+                Answer::streaming(planned.columns, batches)
+            }
+        };
+        Ok(answer.with_context(run.context()).with_statistics(&run.reading))
+    }
+}
