@@ -10,6 +10,7 @@ use ebla_pgtypes::limits::{ARRAY_DIMENSIONS_MAX, NAME_BYTES_MAX};
 use ebla_pgtypes::time::{DAY, POSTGRES_EPOCH};
 use ebla_pgtypes::types::{column_oid, oid_of, type_of_oid};
 use ebla_pgtypes::{Context, Value};
+use ebla_schema::Inet;
 use ebla_schema::{Column, Datum, Type};
 use ebla_sql::text::{array, output, output_in};
 use uuid::Uuid;
@@ -80,6 +81,10 @@ fn put_binary(out: &mut Vec<u8>, value: &Datum<'_>, kind: &Type, context: &Conte
             if let Datum::Integer(code) = cast(value, kind, &Type::Integer)? {
                 out.put_int(code, 1);
             }
+        }
+        (Datum::Text(text), Type::Inet) if let Some(inet) = Inet::parse(text) => {
+            let octets = inet.octets();
+            out.extend([family(inet), inet.prefix, 0, octets.len() as u8].into_iter().chain(octets));
         }
         (Datum::Text(text), Type::Uuid) => {
             out.extend(
@@ -170,6 +175,11 @@ pub(crate) fn text_of(bytes: &[u8], oid: u32) -> Result<String, Error> {
     if body.0.is_empty() { Ok(text) } else { Err(invalid_binary()) }
 }
 
+/// PostgreSQL's number for IPv4 or IPv6.
+fn family(inet: Inet) -> u8 {
+    if inet.address.is_ipv4() { 2 } else { 3 }
+}
+
 fn no_binary(oid: u32) -> Error {
     refusal("0A000", format!("type {oid} has no binary format here: send it as text"))
 }
@@ -183,6 +193,12 @@ fn read_text(body: &mut Body<'_>, kind: &Type) -> Result<String, Error> {
             body.u32()?.to_string()
         }
         Type::Numeric => numeric::text(body)?,
+        Type::Inet => {
+            let ([given, prefix, _, length], octets) = (body.take()?, std::mem::take(&mut body.0));
+            let inet = Inet::new(octets, prefix)
+                .filter(|it| family(*it) == given && octets.len() == usize::from(length));
+            inet.ok_or_else(invalid_binary)?.to_string()
+        }
         Type::Uuid => Uuid::from_bytes(body.take()?).to_string(),
         Type::Interval => {
             let (us, days, months) =

@@ -1,15 +1,17 @@
-//! Simple and extended queries of one connection.
+//! Simple and extended queries of one connection. `commands.rs` has cursors, `COPY` and `PREPARE`.
 
-use crate::binary::{Room, put_column, size_of_type, text_of};
+mod commands;
+
+use crate::binary::{Room, text_of};
 use crate::limits::{BUFFER_BYTES, MESSAGE_BYTES_MAX, NAMED_MAX, TREE_BYTES_PER_BYTE};
+use crate::results::{Formats, describe_rows, send_rows};
 use crate::wire::{Body, Wire, malformed, put_text, refusal, utf8};
-use bytes::BufMut as _;
+use bytes::{BufMut as _, Bytes};
 use ebla_client::Error;
 use ebla_gateway::{Reservation, StopSignal};
-use ebla_pgtypes::objects::names::truncated;
-use ebla_pgtypes::types::{column_oid, oid_of, type_of_oid};
+use ebla_pgtypes::types::{oid_of, type_of_oid};
 use ebla_schema::Column;
-use ebla_sql::{Answer, Prepared, Session, Status, blocking_if, sqlstate};
+use ebla_sql::{Answer, Cursor, Grouping, Prepared, Session, Status, blocking_if, sqlstate};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -21,44 +23,40 @@ struct Parsed {
     prepared: Option<Prepared>,
     /// The types of its parameters.
     oids: Vec<u32>,
+    sql: String,
     _memory: Reservation,
 }
 
-impl Parsed {
-    /// None unless it returns rows.
-    fn columns(&self) -> Option<&[Column]> {
-        self.prepared.as_ref().filter(|prepared| prepared.returns_rows()).map(|prepared| &*prepared.columns)
-    }
-}
-
-/// A statement with its parameters.
+/// A statement with its parameters, or a cursor.
+#[derive(Default)]
 struct Portal {
-    parsed: Arc<Parsed>,
+    /// None for a declared cursor.
+    parsed: Option<Arc<Parsed>>,
     values: Vec<Option<String>>,
+    /// None unless it returns rows.
+    columns: Option<Arc<[Column]>>,
     formats: Formats,
     /// How many savepoints are older than it. A rollback to one of them closes it.
     depth: usize,
+    /// Whether it is `WITH HOLD`, and its transaction has committed.
+    is_held: bool,
     /// Once it has begun to run.
-    answer: Option<Answer>,
+    cursor: Option<Cursor>,
     _memory: Reservation,
 }
 
-/// Text or binary: none for text, one for all values, or one for each.
-#[derive(Default)]
-struct Formats(Vec<u16>);
-
-impl Formats {
-    fn read(body: &mut Body<'_>, values: usize) -> Result<Self, Error> {
-        let codes = body.list(Body::u16)?;
-        if codes.iter().any(|code| *code > 1) {
-            return Err(refusal("22023", "a format code is invalid: give 0 for text or 1 for binary"));
-        }
-        Some(codes).filter(|codes| codes.len() <= 1 || codes.len() == values).map(Self).ok_or_else(malformed)
-    }
-
-    fn is_binary(&self, place: usize) -> bool {
-        self.0.get(place).or(self.0.first()) == Some(&1)
-    }
+/// One execution of a statement.
+#[derive(Clone, Copy)]
+struct Call<'a> {
+    prepared: &'a Prepared,
+    values: &'a [Option<String>],
+    sql: &'a str,
+    /// None for a simple query, which describes its rows.
+    formats: Option<&'a Formats>,
+    /// Those that its portal has described.
+    columns: Option<&'a [Column]>,
+    /// 0 for all.
+    rows_max: u32,
 }
 
 struct Connection<'a> {
@@ -68,19 +66,27 @@ struct Connection<'a> {
     portals: HashMap<String, Portal>,
     /// Rows that statements have committed by themselves since it was last ready.
     committed: u64,
+    /// Whether it has begun the transaction itself, and must end it before it is ready.
+    is_implicit: bool,
 }
 
 /// Serves until the client leaves or the port stops.
 pub(crate) async fn serve(wire: &mut Wire, session: Session, mut stop: StopSignal) -> Result<(), Error> {
-    let mut connection =
-        Connection { wire, session, statements: HashMap::new(), portals: HashMap::new(), committed: 0 };
+    let mut connection = Connection {
+        wire,
+        session,
+        statements: HashMap::new(),
+        portals: HashMap::new(),
+        committed: 0,
+        is_implicit: false,
+    };
     let (mut stopped, mut awaits_sync) = (std::pin::pin!(stop.requested()), false);
-    connection.ready();
+    connection.ready().await;
     let mut is_ready = true;
     loop {
         let (tag, message) = tokio::select! {
             biased;
-            received = connection.wire.receive(MESSAGE_BYTES_MAX) => received?,
+            received = receive(connection.wire, &connection.session, is_ready) => received?,
             () = &mut stopped => return Err(refusal("57P01", "the worker is stopping: connect again")),
             error = idle(&connection.session), if is_ready => return Err(error),
         };
@@ -88,6 +94,8 @@ pub(crate) async fn serve(wire: &mut Wire, session: Session, mut stop: StopSigna
         let done = match tag {
             b'X' => return Ok(()),
             b'S' | b'H' => Ok(()),
+            // The rest of a `COPY` that has failed.
+            b'd' | b'c' | b'f' => continue,
             _ if awaits_sync => continue,
             b'Q' => connection.simple(body).await,
             b'P' => connection.parse(body).await,
@@ -97,21 +105,41 @@ pub(crate) async fn serve(wire: &mut Wire, session: Session, mut stop: StopSigna
             b'C' => connection.close(body),
             _ => return Err(malformed()),
         };
-        match done {
-            Err(error) if sqlstate(&error) == "08006" => return Err(error),
-            Err(error) => {
-                connection.wire.report("ERROR", &with_committed(error, connection.committed));
-                connection.session.fail().await;
-                awaits_sync = true;
-            }
-            Ok(()) => {}
+        if let Err(error) = done {
+            connection.fail(error).await?;
+            awaits_sync = true;
         }
         is_ready = matches!(tag, b'S' | b'Q');
         if is_ready {
+            // The commit of a failed transaction is a rollback.
+            if connection.is_implicit
+                && let Err(error) = connection.control("COMMIT").await
+            {
+                connection.fail(error).await?;
+            }
             awaits_sync = false;
-            connection.ready();
+            connection.ready().await;
         }
     }
+}
+
+/// The next message. Between transactions, it sends notifications meanwhile.
+async fn receive(wire: &mut Wire, session: &Session, is_ready: bool) -> Result<(u8, Bytes), Error> {
+    while is_ready && session.status() == Status::Idle && session.listens() {
+        wire.flush().await?;
+        tokio::select! {
+            heard = Box::pin(session.notification()) => {
+                let texts = heard?;
+                // A room does not tell the sender.
+                wire.send(b'A', |out| {
+                    out.put_u32(0);
+                    texts.iter().for_each(|text| put_text(out, text));
+                });
+            }
+            _ = wire.readable() => break,
+        }
+    }
+    wire.receive(MESSAGE_BYTES_MAX).await
 }
 
 /// Ends when the session has waited too long for a statement.
@@ -167,21 +195,26 @@ fn no_statement() -> Error {
 }
 
 fn no_portal() -> Error {
-    refusal("34000", "the portal does not exist: it ends with its transaction")
+    refusal("34000", "the cursor or portal does not exist: it ends with its transaction")
 }
 
 impl Connection<'_> {
-    fn ready(&mut self) {
+    async fn ready(&mut self) {
         let status = match self.session.status() {
             Status::Open => b'T',
             Status::Failed => b'E',
             _ => b'I',
         };
         if status == b'I' {
-            self.portals.clear();
+            self.hold_portals();
         }
-        self.committed = 0;
-        self.session.sync();
+        (self.committed, self.is_implicit) = (0, false);
+        if let Err(error) = self.session.sync().await {
+            self.wire.report(
+                "WARNING",
+                &error.context("the transaction is committed, but its LISTEN or NOTIFY has failed"),
+            );
+        }
         report_settings(self.wire, &mut self.session);
         self.wire.send(b'Z', |out| out.push(status));
     }
@@ -193,26 +226,110 @@ impl Connection<'_> {
         if statements.is_empty() {
             self.wire.send(b'I', |_| {});
         }
-        for statement in statements {
-            let mut answer =
-                self.run(&Prepared::direct(statement)?, &[]).await.map_err(|error| placed(error, sql))?;
-            if !answer.columns.is_empty() || answer.command == "SELECT" {
-                describe_rows(self.wire, Some(&answer.columns), &Formats::default());
-            }
-            send_rows(self.wire, &self.session, &mut answer, &Formats::default(), 0).await?;
+        for (statement, left) in statements.iter().cloned().zip((0..statements.len()).rev()) {
+            let call = Call {
+                prepared: &Prepared::direct(statement)?,
+                values: &[],
+                sql,
+                formats: None,
+                columns: None,
+                rows_max: 0,
+            };
+            self.respond(call, left == 0).await.map_err(|error| placed(error, sql))?;
         }
         Ok(())
     }
 
-    async fn run(&mut self, prepared: &Prepared, values: &[Option<String>]) -> Result<Answer, Error> {
-        let answer = self.wire.attend(self.session.execute(prepared, values)).await?;
+    /// Runs a statement and sends its result. Gives the rest of that, unless it is a command that has none.
+    async fn respond(&mut self, call: Call<'_>, is_last: bool) -> Result<Option<Cursor>, Error> {
+        self.session.report(call.sql);
+        if self.is_implicit || !is_last && self.session.status() == Status::Idle {
+            Box::pin(self.group(call.prepared)).await?;
+        }
+        let answer = match call.prepared.statement.command() {
+            None => Some(self.run(call.prepared, call.values).await?),
+            Some(command) => Box::pin(self.command(command, call)).await?,
+        };
+        let (Some(mut cursor), text) = (answer.map(Cursor::from), &Formats::default()) else {
+            return Ok(None);
+        };
+        let Answer { columns, command, .. } = &cursor.answer;
+        if call.formats.is_none() && (!columns.is_empty() || *command == "SELECT") {
+            describe_rows(self.wire, Some(columns), text);
+        }
+        let formats = call.formats.unwrap_or(text);
+        send_rows(self.wire, &self.session, &mut cursor, formats, call.rows_max).await?;
+        Ok(Some(cursor))
+    }
+
+    /// Makes one transaction of a message or pipeline.
+    async fn group(&mut self, prepared: &Prepared) -> Result<(), Error> {
+        match self.session.grouping(prepared).await {
+            Grouping::Begins if !self.is_implicit => {
+                self.control("BEGIN").await.map(|()| self.is_implicit = true)
+            }
+            Grouping::Alone if self.is_implicit => self.control("COMMIT").await,
+            _ => Ok(()),
+        }
+    }
+
+    /// Runs a statement that the client has not sent.
+    async fn control(&mut self, sql: &str) -> Result<(), Error> {
+        for statement in ebla_sql::parse(sql)? {
+            Box::pin(self.run(&Prepared::direct(statement)?, &[])).await?;
+        }
+        Ok(())
+    }
+
+    /// Reports an error, or returns it if the connection is lost.
+    async fn fail(&mut self, error: Error) -> Result<(), Error> {
+        if sqlstate(&error) == "08006" {
+            return Err(error);
+        }
+        self.wire.report("ERROR", &with_committed(error, self.committed));
+        self.session.fail().await;
+        if self.session.status() == Status::Idle {
+            self.portals.retain(|_, portal| portal.is_held);
+        }
+        Ok(())
+    }
+
+    fn check_not_failed(&self) -> Result<(), Error> {
+        match self.session.status() {
+            Status::Failed => Err(refusal("25P02", "the transaction has failed: end it with ROLLBACK")),
+            _ => Ok(()),
+        }
+    }
+
+    /// After a commit, only the cursors `WITH HOLD` stay.
+    fn hold_portals(&mut self) {
+        self.portals.retain(|_, portal| {
+            portal.is_held =
+                portal.cursor.as_ref().and_then(Cursor::declaration).is_some_and(|it| it.is_holdable);
+            portal.is_held
+        });
+    }
+
+    fn note_committed(&mut self, answer: &Answer) {
         if self.session.status() == Status::Idle {
             self.committed += answer.changed.unwrap_or(0);
         }
+    }
+
+    async fn run(&mut self, prepared: &Prepared, values: &[Option<String>]) -> Result<Answer, Error> {
+        let mut answer = self.wire.attend(self.session.execute(prepared, values)).await?;
+        if self.is_implicit
+            && (matches!(answer.command, "BEGIN" | "START TRANSACTION")
+                || self.session.status() == Status::Idle)
+        {
+            (self.is_implicit, answer.warning) = (false, None);
+        }
+        self.note_committed(&answer);
         let depth = self.session.savepoint_count();
         match answer.command {
-            "COMMIT" | "CLOSE CURSOR ALL" | "DISCARD ALL" => self.portals.clear(),
-            "ROLLBACK" => self.portals.retain(|_, portal| portal.depth < depth),
+            "COMMIT" => self.hold_portals(),
+            "CLOSE CURSOR ALL" | "DISCARD ALL" => self.portals.clear(),
+            "ROLLBACK" => self.portals.retain(|_, portal| portal.is_held || portal.depth < depth),
             "RELEASE" => self.portals.values_mut().for_each(|portal| portal.depth = portal.depth.min(depth)),
             _ => {}
         }
@@ -259,7 +376,8 @@ impl Connection<'_> {
                 .unwrap_or_else(|| oid_of(kind))
         };
         let oids = prepared.iter().flat_map(|prepared| &prepared.parameters).enumerate().map(oid).collect();
-        self.statements.insert(name.to_owned(), Arc::new(Parsed { prepared, oids, _memory }));
+        self.statements
+            .insert(name.to_owned(), Arc::new(Parsed { prepared, oids, sql: sql.to_owned(), _memory }));
         self.wire.send(b'1', |_| {});
         Ok(())
     }
@@ -268,7 +386,7 @@ impl Connection<'_> {
         let (length, name) = (body.0.len(), body.text()?);
         check_new(&self.portals, name, "42P03")?;
         let portal = blocking_if(length > BUFFER_BYTES, || self.read_portal(body, length))?;
-        if let Some(prepared) = &portal.parsed.prepared {
+        if let Some(Parsed { prepared: Some(prepared), .. }) = portal.parsed.as_deref() {
             self.wire.attend(self.session.bind(prepared, &portal.values)).await?;
         }
         self.portals.insert(name.to_owned(), portal);
@@ -304,47 +422,60 @@ impl Connection<'_> {
             .enumerate()
             .map(|(place, value)| value.map(|bytes| room.admit(text(place, bytes)?)).transpose())
             .collect::<Result<_, _>>()?;
-        let formats = Formats::read(body, parsed.columns().unwrap_or_default().len())?;
+        let columns = self.columns_of(&parsed);
+        let formats = Formats::read(body, columns.as_deref().unwrap_or_default().len())?;
         let _memory = self.wire.reserve(length + room.used)?;
-        Ok(Portal { parsed, values, formats, depth: self.session.savepoint_count(), answer: None, _memory })
+        Ok(Portal {
+            parsed: Some(parsed),
+            values,
+            columns,
+            formats,
+            depth: self.session.savepoint_count(),
+            _memory,
+            ..Portal::default()
+        })
     }
 
     fn describe(&mut self, body: &mut Body<'_>) -> Result<(), Error> {
-        let (parsed, formats) = match (body.take()?, body.text()?) {
+        let (columns, formats) = match (body.take()?, body.text()?) {
             ([b'S'], name) => {
                 let parsed = self.statements.get(name).ok_or_else(no_statement)?;
                 self.wire.send(b't', |out| {
                     out.put_u16(parsed.oids.len() as u16);
                     parsed.oids.iter().for_each(|oid| out.put_u32(*oid));
                 });
-                (parsed, &Formats::default())
+                (self.columns_of(parsed), &Formats::default())
             }
             (_, name) => self
                 .portals
                 .get(name)
-                .map(|portal| (&portal.parsed, &portal.formats))
+                .map(|portal| (portal.columns.clone(), &portal.formats))
                 .ok_or_else(no_portal)?,
         };
-        describe_rows(self.wire, parsed.columns(), formats);
+        describe_rows(self.wire, columns.as_deref(), formats);
         Ok(())
     }
 
     async fn execute(&mut self, body: &mut Body<'_>) -> Result<(), Error> {
         let ((name, mut portal), rows_max) =
             (self.portals.remove_entry(body.text()?).ok_or_else(no_portal)?, body.u32()?);
-        let mut answer = match (portal.answer.take(), &portal.parsed.prepared) {
-            (Some(_), _) if self.session.status() == Status::Failed => {
-                return Err(refusal("25P02", "the transaction has failed: end it with ROLLBACK"));
-            }
-            (Some(answer), _) => answer,
-            (None, Some(prepared)) => self.run(prepared, &portal.values).await?,
-            (None, None) => {
-                self.wire.send(b'I', |_| {});
-                return Ok(());
-            }
-        };
-        send_rows(self.wire, &self.session, &mut answer, &portal.formats, rows_max).await?;
-        self.portals.insert(name, Portal { answer: Some(answer), ..portal });
+        if let Some(cursor) = &mut portal.cursor {
+            self.check_not_failed()?;
+            send_rows(self.wire, &self.session, cursor, &portal.formats, rows_max).await?;
+        } else if let Some(Parsed { prepared: Some(prepared), sql, .. }) = portal.parsed.as_deref() {
+            let (formats, columns) = (Some(&portal.formats), portal.columns.as_deref());
+            portal.cursor = self
+                .respond(
+                    Call { prepared, values: &portal.values, sql, formats, columns, rows_max },
+                    self.wire.next_tag() == Some(b'S'),
+                )
+                .await?;
+        } else {
+            self.wire.send(b'I', |_| {});
+        }
+        if portal.cursor.is_some() {
+            self.portals.insert(name, portal);
+        }
         Ok(())
     }
 
@@ -356,65 +487,4 @@ impl Connection<'_> {
         self.wire.send(b'3', |_| {});
         Ok(())
     }
-}
-
-fn describe_rows(wire: &mut Wire, columns: Option<&[Column]>, formats: &Formats) {
-    let Some(columns) = columns else { return wire.send(b'n', |_| {}) };
-    wire.send(b'T', |out| {
-        out.put_u16(columns.len() as u16);
-        for (place, column) in columns.iter().enumerate() {
-            put_text(out, truncated(&column.name));
-            // No table and column of origin.
-            out.put_bytes(0, 6);
-            out.put_u32(column_oid(column));
-            out.put_i16(size_of_type(&column.kind));
-            out.put_i32(column.modifier.unwrap_or(-1));
-            out.put_u16(formats.is_binary(place).into());
-        }
-    });
-}
-
-/// Sends all rows, or suspends after `rows_max` unless that is 0.
-async fn send_rows(
-    wire: &mut Wire,
-    session: &Session,
-    answer: &mut Answer,
-    formats: &Formats,
-    rows_max: u32,
-) -> Result<(), Error> {
-    let (mut sent, columns) = (0, Arc::clone(&answer.columns));
-    while let Some(row) = wire.attend(answer.next_row()).await? {
-        let context = session.context_of(answer);
-        Answer::printing(&row, || {
-            wire.try_send(b'D', |out| {
-                out.put_u16(row.len() as u16);
-                for (place, (value, column)) in row.iter().zip(&*columns).enumerate() {
-                    put_column(out, value, column, formats.is_binary(place), context)?;
-                }
-                Ok(())
-            })
-        })?;
-        sent += 1;
-        if sent == u64::from(rows_max) {
-            wire.send(b's', |_| {});
-            return Ok(());
-        }
-        if wire.is_full() {
-            wire.flush().await?;
-        }
-    }
-    let notes = answer.summary().notes.into_iter().map(|note| refusal("01000", note));
-    for warning in notes.chain(answer.warning.take()) {
-        if session.setting("client_min_messages").as_deref() != Some("error") {
-            wire.report("WARNING", &warning);
-        }
-    }
-    let tag = match (answer.command, answer.changed) {
-        ("SELECT", _) => format!("SELECT {sent}"),
-        ("INSERT", Some(rows)) => format!("INSERT 0 {rows}"),
-        (command, Some(rows)) => format!("{command} {rows}"),
-        (command, None) => command.to_owned(),
-    };
-    wire.send(b'C', |out| put_text(out, &tag));
-    Ok(())
 }

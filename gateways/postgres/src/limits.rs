@@ -31,3 +31,10 @@ pub const NAMED_MAX: usize = 2_000;
 
 /// How long a statement keeps running after its client has closed the connection.
 pub const GRACE: Duration = Duration::from_millis(500);
+
+/// A line of `COPY`. It has room for the largest value as hexadecimal digits.
+pub const COPY_LINE_BYTES_MAX: usize = 32 << 20;
+
+/// The rows of `COPY FROM` that are converted together, and written as one batch if the statement is partial.
+pub const COPY_CHUNK_ROWS: usize = 2_000;
+pub const COPY_CHUNK_BYTES: usize = 1 << 20;

@@ -5,7 +5,7 @@ use crate::limits::{BUDGET_BYTES, PASSWORD_BYTES_MAX, STARTUP_BYTES_MAX, STARTUP
 use crate::options::configure;
 use crate::wire::{Body, Wire, lost, malformed, put_text, refusal};
 use bytes::BufMut as _;
-use ebla_client::{Client, Error, Reason};
+use ebla_client::{Error, Reason};
 use ebla_gateway::{Accounts, Budget, ConnectionLimit, Incoming, Port, TokenEnd};
 use ebla_sql::{Engine, Session};
 use ebla_tls::Transport;
@@ -65,6 +65,7 @@ impl Server {
                 let ended = tokio::select! {
                     biased;
                     why = token_end => Err(interrupted(&why)),
+                    () = session.termination() => Err(refusal("57P01", "another session has ended this one: connect again")),
                     ended = serve(&mut wire, session, stop) => ended,
                 };
                 self.cancellers().remove(&key);
@@ -130,8 +131,7 @@ impl Server {
                 extensions.iter().for_each(|(name, _)| put_text(out, name));
             });
         }
-        let (client, token_end) = self.authenticate(wire, is_local).await?;
-        let mut session = Session::new(Arc::clone(&self.engine), client);
+        let (mut session, token_end) = self.authenticate(wire, is_local).await?;
         configure(&mut session, &settings)?;
         wire.send(b'R', |out| out.put_u32(0));
         report_settings(wire, &mut session);
@@ -139,8 +139,8 @@ impl Server {
     }
 
     /// Asks for a password only if the cluster refuses callers without a token.
-    async fn authenticate(&self, wire: &mut Wire, is_local: bool) -> Result<(Client, TokenEnd), Error> {
-        let anonymous = self.client(None).await;
+    async fn authenticate(&self, wire: &mut Wire, is_local: bool) -> Result<(Session, TokenEnd), Error> {
+        let anonymous = self.session(None).await;
         let needs_token = anonymous.as_ref().is_err_and(|error| error.reason() == Reason::Unauthenticated);
         if (needs_token || self.tls.is_some()) && wire.socket.is_plain() && !is_local {
             return Err(refusal(
@@ -153,15 +153,17 @@ impl Server {
         }
         wire.send(b'R', |out| out.put_u32(3));
         let (b'p', password) = wire.receive(PASSWORD_BYTES_MAX).await? else { return Err(malformed()) };
-        self.client(Some(Body(&password).text()?.to_owned()))
+        self.session(Some(Body(&password).text()?.to_owned()))
             .await
             .map_err(|error| error.context("the password must be an access token"))
     }
 
-    async fn client(&self, token: Option<String>) -> Result<(Client, TokenEnd), Error> {
-        let account = self.accounts.of(token);
+    async fn session(&self, token: Option<String>) -> Result<(Session, TokenEnd), Error> {
+        let account = self.accounts.of(token.clone());
         let client = account.get().await?;
         client.authenticate().await?;
-        Ok((client, account.token_end().await?))
+        let session = Session::new(Arc::clone(&self.engine), client);
+        session.register(&token.unwrap_or_default());
+        Ok((session, account.token_end().await?))
     }
 }

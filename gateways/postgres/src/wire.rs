@@ -4,7 +4,7 @@ use crate::limits::{BUFFER_BYTES, GRACE};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use ebla_client::{Error, Reason};
 use ebla_gateway::{Budget, Connection, Reservation};
-use ebla_sql::{SQLSTATE, sqlstate};
+use ebla_sql::{CONSTRAINT, SQLSTATE, sqlstate};
 use std::io;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -127,6 +127,16 @@ impl Wire {
         Ok((self.input.get_u8(), self.receive_untagged(bytes_max).await?))
     }
 
+    /// That of the next message, if it has arrived.
+    pub(crate) fn next_tag(&self) -> Option<u8> {
+        self.input.first().copied()
+    }
+
+    /// Waits for the start of a message. Unlike [`Self::receive`], it can be cancelled.
+    pub(crate) async fn readable(&mut self) -> Result<(), Error> {
+        self.fill(1).await
+    }
+
     pub(crate) async fn receive_untagged(&mut self, bytes_max: usize) -> Result<Bytes, Error> {
         self.fill(4).await?;
         let length = (self.input.get_u32() as usize).checked_sub(4).filter(|length| *length <= bytes_max);
@@ -175,13 +185,16 @@ impl Wire {
     }
 
     pub(crate) fn report(&mut self, severity: &str, error: &Error) {
-        let detail = (severity != "WARNING").then(|| (b'D', error.reason().as_str()));
+        let detail =
+            (severity != "WARNING").then(|| (b'D', error.fact("detail").unwrap_or(error.reason().as_str())));
+        let facts =
+            [(b'P', "position"), (b'n', CONSTRAINT), (b't', "table"), (b'c', "field"), (b'R', "routine")];
         let fields = [(b'S', severity), (b'V', severity), (b'C', sqlstate(error)), (b'M', error.message())];
         self.send(if detail.is_some() { b'E' } else { b'N' }, |out| {
             for (code, text) in fields
                 .into_iter()
                 .chain(detail)
-                .chain(error.fact("position").map(|position| (b'P', position)))
+                .chain(facts.into_iter().filter_map(|(code, name)| Some((code, error.fact(name)?))))
             {
                 out.push(code);
                 put_text(out, text);
