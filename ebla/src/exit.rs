@@ -203,6 +203,8 @@ pub fn code_of(reason: Reason) -> u8 {
         | Reason::Deadlock
         | Reason::Locked
         | Reason::FileChanged
+        | Reason::ConstraintViolated
+        | Reason::NeedsTransaction
         | Reason::HashMismatch
         | Reason::PageTooOld
         | Reason::ReadOnly

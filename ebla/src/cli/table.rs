@@ -1,7 +1,7 @@
 //! Commands and flags of `ebla table`.
 
 use super::DestroyKey;
-use crate::operations::table::{DropTable, ListTables, TableName};
+use crate::operations::table::{DropTable, ListTables, RenameTable, TableName};
 use crate::operations::table_create::CreateTable;
 use crate::operations::table_set::SetTable;
 use clap::Subcommand;
@@ -24,6 +24,8 @@ pub enum Table {
     Protect(TableName),
     /// Allow a protected table to be dropped
     Unprotect(TableName),
+    /// Give a table another name; rights of tokens stay with the names
+    Rename(RenameTable),
     /// Drop a table and all its rows
     Drop(DropTable),
 }

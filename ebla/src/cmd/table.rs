@@ -44,6 +44,10 @@ pub async fn run(global: &Global, command: Table) -> anyhow::Result<ExitCode> {
         Table::DestroyKey(args) => destroy_key(global, args, &mut out).await?,
         Table::Protect(args) => protect(global, args, true, &mut out).await?,
         Table::Unprotect(args) => protect(global, args, false, &mut out).await?,
+        Table::Rename(args) => {
+            let described = table::rename(&context(global, args.wait).await?, &args).await?;
+            out.one(&described, || format!("renamed table {:?} to {:?}", args.name, args.to))?;
+        }
         Table::Drop(args) => drop_table(global, args, &mut out).await?,
     }
     Ok(ExitCode::SUCCESS)

@@ -144,6 +144,8 @@ fn status_of(reason: Reason) -> StatusCode {
         | Reason::Deadlock
         | Reason::Locked
         | Reason::FileChanged
+        | Reason::ConstraintViolated
+        | Reason::NeedsTransaction
         | Reason::ReadOnly
         | Reason::JobConflict
         | Reason::JobEnded

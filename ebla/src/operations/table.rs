@@ -1,4 +1,4 @@
-//! Tables: list, describe and drop them.
+//! Tables: list, describe, rename and drop them.
 
 use super::flags::Wait;
 use super::wire::{nonempty, nonzero};
@@ -20,6 +20,8 @@ pub fn routes() -> Vec<Route> {
             .about("tables", "List tables, as `ebla table list`"),
         Route::call("GET /v1/tables/{table}", "describeTable", describe)
             .about("tables", "Describe a table, as `ebla table describe`"),
+        Route::call("POST /v1/tables/{table}:rename", "renameTable", rename)
+            .about("operations", "Give a table another name, as `ebla table rename`"),
         Route::call("DELETE /v1/tables/{table}", "dropTable", drop)
             .about("operations", "Drop a table and all its rows, as `ebla table drop`"),
     ]
@@ -52,6 +54,22 @@ pub struct TableName {
 /// `ebla table describe`.
 pub async fn describe(context: &Context, args: &TableName) -> anyhow::Result<DescribedTable> {
     Ok(context.admin().describe_table(&args.name).await?.into())
+}
+
+#[derive(Args, Debug)]
+pub struct RenameTable {
+    /// Name of the table
+    pub name: String,
+    /// Its new name
+    pub to: String,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+/// `ebla table rename`.
+pub async fn rename(context: &Context, args: &RenameTable) -> anyhow::Result<DescribedTable> {
+    ebla_sql::rename_table(&context.client, &args.name, &args.to).await?;
+    Ok(context.admin().describe_table(&args.to).await?.into())
 }
 
 #[derive(Args, Debug)]

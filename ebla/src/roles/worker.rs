@@ -47,7 +47,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 pub fn hooks() -> Hooks {
     let mut hooks = Hooks::default();
     (hooks.check, hooks.function) = (Some(ebla_schema::CHECK), Some(ebla_sql::FRAGMENTS));
-    hooks.services = Some(ebla_files::SERVICE);
+    (hooks.constraints, hooks.services) = (Some(ebla_sql::CONSTRAINTS), Some(ebla_files::SERVICE));
     hooks
 }
 

@@ -87,7 +87,7 @@ fn refusal(error: &Error) -> Option<(String, &str)> {
         // The table's messages count operations of a batch that the replica does not know.
         Reason::NotACounter => "the row holds no counter",
         Reason::CounterOverflow => "the sum does not fit 64 bits",
-        Reason::SchemaMismatch | Reason::BadRequest => error.message(),
+        Reason::SchemaMismatch | Reason::ConstraintViolated | Reason::BadRequest => error.message(),
         _ => return None,
     };
     Some((error.reason().as_str().to_ascii_lowercase(), message))
