@@ -3,9 +3,11 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `statements.rs` | reads and writes by key |
+//! | `applications.rs` | `pgbench`, `COPY` and migrations |
 //! | `tpch.rs` | the tables and the queries |
 //! | `postgres.rs` | PostgreSQL's server, `psql` and `pgbench` |
 
+mod applications;
 pub(super) mod postgres;
 mod statements;
 mod tpch;
@@ -44,6 +46,12 @@ pub struct Args {
     /// Measure short statements by key instead of queries; scale 1 has a million rows
     #[arg(long)]
     statements: bool,
+    /// Measure pgbench, COPY and migrations instead, on three servers and beside a synchronous standby
+    #[arg(long, conflicts_with = "statements")]
+    applications: bool,
+    /// A Python with Django and psycopg, to measure a first `migrate` too
+    #[arg(long, requires = "applications")]
+    django: Option<PathBuf>,
     /// Store JSON with decimals, instead of protobuf with doubles
     #[arg(long)]
     json: bool,
@@ -70,11 +78,14 @@ pub async fn run(args: Args) -> Result<()> {
     let dev = Dev::start_with(
         &args.ebla,
         &place.path().join("cluster"),
-        &["--servers", "1", "--postgres", &address],
+        &["--servers", if args.applications { "3" } else { "1" }, "--postgres", &address],
     )
     .await?;
     let bench = Bench { args: &args, place: place.path(), dev, address, postgres: Postgres::start()? };
     println!("Scale {}, {}\n", args.scale, machine(place.path())?);
+    if args.applications {
+        return bench.applications().await;
+    }
     if args.statements {
         return bench.statements().await;
     }

@@ -3,7 +3,7 @@
 use crate::brokers::free_port;
 use anyhow::{Context as _, Result, ensure};
 use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use tempfile::TempDir;
 
@@ -32,6 +32,21 @@ pub struct Postgres {
 
 impl Postgres {
     pub fn start() -> Result<Self> {
+        Self::start_from("initdb", "-U postgres --locale=C -E UTF8")
+    }
+
+    /// A second server, for whose syncs all later commits wait.
+    pub fn standby(&self) -> Result<Self> {
+        let standby = Self::start_from(
+            "pg_basebackup",
+            &format!("-R -c fast -d postgresql://postgres@{}", self.address),
+        )?;
+        self.psql(&self.address, "ALTER SYSTEM SET synchronous_standby_names = '*'")?;
+        output(self.own("pg_ctl").arg("reload")).map(|_| standby)
+    }
+
+    /// The program makes its data directory.
+    fn start_from(program: &str, flags: &str) -> Result<Self> {
         let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
         let programs = versions
             .map(|version| version.path().join("bin"))
@@ -42,7 +57,7 @@ impl Postgres {
         if rustix::process::getuid().is_root() {
             std::os::unix::fs::chown(server.place.path(), Some(NOBODY), None)?;
         }
-        output(server.own("initdb").args(["-U", "postgres", "--locale=C", "-E", "UTF8", "--no-sync"]))?;
+        output(server.own(program).arg("--no-sync").args(flags.split(' ')))?;
         let settings = format!("-h 127.0.0.1 -p {port} -k . --shared_buffers=2GB --work_mem=128MB");
         output(server.own("pg_ctl").args(["start", "-l", "log", "-o", &settings]))?;
         Ok(server)
@@ -67,10 +82,18 @@ impl Postgres {
         ]))
     }
 
-    /// How often per second a script runs.
-    pub fn pgbench(&self, address: &str, script: &Path, Load { mode, clients }: Load) -> Result<f64> {
-        let flags = format!("-n -M {mode} -T 1 -c {clients} postgresql://postgres@{address} -f");
-        let report = output(Command::new(self.programs.join("pgbench")).args(flags.split(' ')).arg(script))?;
+    pub fn pgbench(&self, address: &str, flags: &[&str]) -> Result<String> {
+        output(
+            Command::new(self.programs.join("pgbench"))
+                .args(flags)
+                .arg(format!("postgresql://postgres@{address}")),
+        )
+    }
+
+    /// How often per second the script of `pgbench` runs.
+    pub fn rate(&self, address: &str, flags: &[&str]) -> Result<f64> {
+        let report = self.pgbench(address, &[&["-n"], flags].concat())?;
+        ensure!(report.contains("failed transactions: 0 "), "{report}");
         Ok(report
             .split("tps = ")
             .nth(1)

@@ -50,7 +50,7 @@ impl Bench<'_> {
         Ok(())
     }
 
-    fn accounts(&self) -> u64 {
+    pub(super) fn accounts(&self) -> u64 {
         ((1e6 * self.args.scale) as u64).clamp(TABLETS, i64::MAX.cast_unsigned() / STEP - 1)
     }
 
@@ -78,7 +78,19 @@ impl Bench<'_> {
         );
         let rate = |(address, table)| {
             std::fs::write(&script, format!("{variables}\n{};\n", sql.replace("{t}", table)))?;
-            self.postgres.pgbench(address, &script, load)
+            self.postgres.rate(
+                address,
+                &[
+                    "-T",
+                    "1",
+                    "-M",
+                    load.mode,
+                    "-c",
+                    &load.clients.to_string(),
+                    "-f",
+                    &script.to_string_lossy(),
+                ],
+            )
         };
         let pairs = (0..PAIRS).map(|_| Ok([rate(sides[0])?, rate(sides[1])?]));
         let [first, second] = median(pairs.collect::<Result<_>>()?);
