@@ -191,6 +191,16 @@ def test_a_bad_part_writes_nothing(db, reason, bad):
     assert not any(db.call("Get", table="t", key=key).found for key in keys)
 
 
+def test_a_commit_can_exceed_a_batch(db):
+    puts = [put(b"many/%05d" % n) for n in range(12_000)]
+    assert refusal(db.commit, part("u", *puts, add(b"many"))) == "BAD_REQUEST"
+    assert refusal(db.commit, part("u", *[put(b"many")] * 10_001)) == "LIMIT_REACHED"
+    whole = functools.partial(db.commit, part("u", add(b"many", 5), *puts), token=token(), timeout_ms=60_000)
+    first = whole().write
+    assert (len(first.results), first.results[0].counter, whole().write.ts) == (12_001, 5, first.ts)
+    assert {db.call("Get", table="u", key=key).ts for key in (b"many/00000", b"many/11999")} == {first.ts}
+
+
 def test_other_bad_requests(db):
     for call in [
         db.commit,

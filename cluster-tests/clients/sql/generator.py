@@ -14,7 +14,7 @@ RESULT_CHARACTERS_MAX = 400
 # Their results depend on the server or the moment.
 UNREPEATABLE = re.compile(
     r"now|version|(statement|transaction)_timestamp|(current|session|has|inet|obj|col|shobj|txid)_.*|to_reg.*|"
-    r"_?pg_(?!size).*|format_type"
+    r"_?pg_(?!size).*|format_type|acldefault"
 )
 # `T` stands for one type in each use.
 CONSTRUCTS = [

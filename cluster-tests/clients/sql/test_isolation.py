@@ -135,8 +135,10 @@ def test_a_commit_names_an_expired_row(ebla, db):
 
 
 def test_a_commit_notices_a_new_table_of_the_same_name(ebla, db):
-    db.execute("CREATE TABLE cup (id int PRIMARY KEY); BEGIN; INSERT INTO cup VALUES (1)")
-    owned(ebla.connect()).execute("DROP TABLE cup; CREATE TABLE cup (id int PRIMARY KEY)")
+    db.execute("CREATE TABLE cup (id int PRIMARY KEY)")
+    db.execute("BEGIN; INSERT INTO cup VALUES (1)")
+    ebla.ebla("sql", "DROP TABLE cup")
+    ebla.ebla("sql", "CREATE TABLE cup (id int PRIMARY KEY)")
     assert outcome(db, "COMMIT") == Failure("40001")
     assert ebla.rows("TABLE cup") == []
 

@@ -101,7 +101,7 @@ class Port(unittest.TestCase):
                 "COPY (SELECT 1) TO 'x'",
                 "BEGIN",
                 "SET datafusion.x = 1",
-                "CREATE TABLE u (a int UNIQUE)",
+                "CREATE TABLE u (a money)",
             ],
             "LIMIT_REACHED": [
                 "SELECT repeat('x', 2000000000)",

@@ -212,9 +212,9 @@ def test_rows_without_columns_are_described(both):
 
 
 def test_a_parameter_of_a_missing_type_is_refused(both):
-    inet = 869
-    assert outcome(both[0], "SELECT $1 = '1.2.3.4'", ["1.2.3.4/32"], [inet]) == Failure("0A000")
-    assert outcome(both[0], "SELECT $1 IS NULL", [None], [inet]).rows == [["t"]]
+    cidr = 650
+    assert outcome(both[0], "SELECT $1 = '1.2.3.4'", ["1.2.3.4/32"], [cidr]) == Failure("0A000")
+    assert outcome(both[0], "SELECT $1 IS NULL", [None], [cidr]).rows == [["t"]]
 
 
 @pytest.mark.parametrize("first", ["SELECT 1", "INSERT INTO snapshots VALUES (0)"])

@@ -72,8 +72,11 @@ class Writes(unittest.TestCase):
 
     def test_a_failed_batch_says_what_it_has_committed(self):
         self.db.execute("CREATE TABLE piped (id int PRIMARY KEY)")
-        with self.assertRaisesRegex(errors.UniqueViolation, "have committed 2 rows"):
-            self.db.cursor().executemany("INSERT INTO piped VALUES (%s)", [[1], [2], [1]])
+        batch = "INSERT INTO piped VALUES (%s)", [[1], [2], [1]]
+        self.assertRaisesRegex(errors.UniqueViolation, "^duplicate", self.db.cursor().executemany, *batch)
+        self.assertEqual(self.ebla.rows("TABLE piped"), [])
+        with self.ebla.connect(options="-c ebla.partial=on") as db:
+            self.assertRaisesRegex(errors.UniqueViolation, "have committed 2 rows", db.cursor().executemany, *batch)
         self.assertRaisesRegex(errors.UniqueViolation, "^duplicate", self.db.execute, "INSERT INTO piped VALUES (1)")
 
     def test_where_decides_the_type_of_a_parameter_before_set(self):
@@ -107,7 +110,6 @@ class Writes(unittest.TestCase):
         self.assertRaises(errors.SerializationFailure, self.db.execute, "UPDATE bank SET n = n + 1")
         self.assertEqual(self.db.execute("COMMIT").statusmessage, "ROLLBACK")
         self.assertEqual([self.ebla.rows("SELECT n FROM bank", *at) for at in [(), ("--at", before)]], [[[2]], [[1]]])
-        self.assertRaises(errors.ActiveSqlTransaction, self.db.execute, "BEGIN; DROP TABLE bank")
 
     def test_an_upsert_in_a_snapshot_loses_no_update(self):
         self.db.execute("CREATE TABLE upsert (id int PRIMARY KEY, n int)")

@@ -236,6 +236,10 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
             v1::CreateDefinedTableRequest { table: Some(table), ..Default::default() }.encode_to_vec()
         }
         "DefinitionService.Define" => v1::DefineRequest { table: name, ..Default::default() }.encode_to_vec(),
+        "DefinitionService.EditTables" => {
+            v1::EditTablesRequest { edits: vec![v1::TableEdit { name, ..Default::default() }] }
+                .encode_to_vec()
+        }
         "EditService.Edit" => {
             let request = v1::EditRequest { table: name, edits: vec![key], ..Default::default() }
                 .encode_to_vec()

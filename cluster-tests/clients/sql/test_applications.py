@@ -1,0 +1,198 @@
+"""Frameworks and PostgreSQL's tools, with their default settings. Each gives the same results on both servers."""
+
+import asyncio
+import glob
+import os
+import subprocess
+import sys
+from decimal import Decimal
+from pathlib import Path
+
+import asyncpg
+import psycopg
+import pytest
+import sqlalchemy as sa
+from alembic.autogenerate import compare_metadata
+from alembic.migration import MigrationContext
+from alembic.operations import Operations
+from psycopg.conninfo import conninfo_to_dict
+from sqlalchemy import orm
+from sqlalchemy.dialects import postgresql
+
+from harness import directory, postgres, wait
+
+from .test_sessions import compare
+
+
+@pytest.fixture
+def servers(dev):
+    return f"postgresql://postgres@{dev.postgres}/postgres", postgres().info.dsn + " dbname=postgres"
+
+
+def run(program, *arguments, **options):
+    program = max(glob.glob(f"/usr/lib/postgresql/*/bin/{program}"), default=program)
+    done = subprocess.run([program, *arguments], check=False, capture_output=True, text=True, **options)
+    assert done.returncode == 0, done.stderr[-3000:]
+    return done.stdout
+
+
+MODELS = """
+from django.db import models
+class Tag(models.Model):
+    slug = models.SlugField(unique=True)
+class Post(models.Model):
+    author = models.ForeignKey("auth.User", models.CASCADE)
+    likes = models.PositiveIntegerField(default=0)
+    title = models.CharField(max_length=20)
+    tags = models.ManyToManyField(Tag)
+    class Meta:
+        unique_together = [("author", "title")]
+"""
+WORK = """
+from django.contrib.auth.models import User
+from django.db import IntegrityError, transaction
+from django.db.models import Count, F
+from blog.models import Post, Tag
+user, _ = User.objects.get_or_create(username="first")
+posts = Post.objects.bulk_create([Post(author=user, title=f"{Post.objects.count()}/{n}") for n in range(5)])
+posts[0].tags.add(Tag.objects.update_or_create(slug="a")[0])
+for fields in {"title": posts[0].title}, {"likes": -1}, {"author_id": 9}:
+    try:
+        with transaction.atomic():
+            Post.objects.update(likes=F("likes") + 1)
+            Post.objects.create(**{"author_id": user.id, **fields})
+    except IntegrityError as error:
+        print(error.__cause__.diag.constraint_name)
+print(posts[1].delete(), [*Post.objects.annotate(n=Count("tags")).order_by("id").values_list().iterator()])
+"""
+
+
+def django(dsn):
+    place, where = Path(directory()), conninfo_to_dict(dsn)
+    database = {"ENGINE": "django.db.backends.postgresql", "NAME": where.pop("dbname"), "OPTIONS": where}
+    apps = ["django.contrib.auth", "django.contrib.contenttypes", "django.contrib.sessions", "blog"]
+    (place / "settings.py").write_text(f"DATABASES = { {'default': database} }\nINSTALLED_APPS = {apps}\n")
+    (place / "blog").mkdir()
+
+    def manage(*arguments):
+        env = os.environ | {"DJANGO_SETTINGS_MODULE": "settings"}
+        return run(sys.executable, "-m", "django", *arguments, cwd=place, env=env, input="y\n")
+
+    changed = MODELS.replace("=20)", "=40)\n    id = models.BigAutoField(primary_key=True)\n    data = models.JSONField(default=dict)")
+    for models in MODELS, changed:
+        (place / "blog/models.py").write_text(models)
+        manage("makemigrations", "blog")
+        manage("migrate")
+        yield manage("shell", "-c", WORK)
+    yield manage("inspectdb", "blog_post", "blog_post_tags")
+    yield manage("flush", "--noinput"), manage("migrate", "blog", "zero")
+
+
+def test_django(servers):
+    assert [*django(servers[0])] == [*django(servers[1])]
+
+
+class Base(orm.DeclarativeBase):
+    pass
+
+
+class Customer(Base):
+    __tablename__ = "customers"
+    id = sa.Column(sa.Integer, primary_key=True)
+    email = sa.Column(sa.String(50), unique=True, comment="the login")
+    since = sa.Column(sa.DateTime(True), server_default=sa.func.now())
+    orders = orm.relationship("Order", passive_deletes="all")
+
+
+class Order(Base):
+    __tablename__ = "orders"
+    id = sa.Column(sa.BigInteger, sa.Identity(), primary_key=True)
+    customer = sa.Column(sa.ForeignKey("customers.id", ondelete="CASCADE"), index=True)
+    total = sa.Column(sa.Numeric(8, 2), sa.CheckConstraint("total > 0"), nullable=False)
+
+
+def sqlalchemy(dsn):
+    engine = sa.create_engine("postgresql+psycopg://", creator=lambda: psycopg.connect(dsn), poolclass=sa.NullPool)
+    Base.metadata.create_all(engine)
+    with orm.Session(engine) as session, session.begin():
+        session.add_all(Customer(email=name, orders=[Order(total=Decimal(n)) for n in (1, 2)]) for name in "ab")
+        upsert = postgresql.insert(Customer).values(email="a").returning(Customer.id)
+        yield session.scalar(upsert.on_conflict_do_update(index_elements=["email"], set_={"email": "c"}))
+        session.delete(session.get(Customer, 2, with_for_update=True))
+    with engine.begin() as connection:
+        context = MigrationContext.configure(connection, opts={"compare_server_default": True})
+        assert compare_metadata(context, Base.metadata) == []
+        op = Operations(context)
+        op.add_column("orders", sa.Column("state", sa.String(9), nullable=False, server_default="new"))
+        op.alter_column("orders", "total", type_=sa.Numeric(12, 3), new_column_name="amount")
+        op.create_unique_constraint("once", "orders", ["customer", "amount"])
+        op.rename_table("orders", "sales")
+    with engine.begin() as connection:
+        yield connection.exec_driver_sql("TABLE sales ORDER BY id").all()
+        for part in "columns", "pk_constraint", "foreign_keys", "unique_constraints", "indexes":
+            yield repr(sorted(getattr(sa.inspect(connection), f"get_multi_{part}")().items()))
+
+
+def test_sqlalchemy_and_alembic(servers):
+    assert [*sqlalchemy(servers[0])] == [*sqlalchemy(servers[1])]
+
+
+async def use_asyncpg(dsn):
+    where = conninfo_to_dict(dsn)
+    async with asyncpg.create_pool(database=where.pop("dbname"), min_size=1, **where) as pool, pool.acquire() as db:
+        await db.execute("CREATE TABLE hosts (id serial PRIMARY KEY, address inet UNIQUE)")
+        await db.copy_records_to_table("hosts", records=[["192.0.2.1"], ["::1/64"]], columns=["address"])
+        with pytest.raises(asyncpg.UniqueViolationError):
+            await db.executemany("INSERT INTO hosts (address) VALUES ($1)", [["::2"], ["::2"]])
+        query = "SELECT * FROM hosts WHERE id = ANY($1) ORDER BY id", [1, 2, 3]
+        async with db.transaction():
+            cursor = await db.cursor(*query)
+            moved = await cursor.forward(1), await cursor.fetch(5)
+        await db.execute("ALTER TABLE hosts ADD up bool DEFAULT true")
+        return moved, await db.fetch(*query)
+
+
+def test_asyncpg(servers):
+    assert asyncio.run(use_asyncpg(servers[0])) == asyncio.run(use_asyncpg(servers[1]))
+
+
+SHOP = """CREATE TABLE people (id serial PRIMARY KEY, name varchar(9) NOT NULL UNIQUE, tags text[] DEFAULT '{}');
+    CREATE TABLE bills (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, who int REFERENCES people ON DELETE CASCADE,
+        total numeric(8,2) DEFAULT 0 CHECK (total >= 0), state varchar(5) CHECK (state IN ('open', 'paid')), at timestamptz DEFAULT now());
+    CREATE INDEX ON bills (who); CREATE UNIQUE INDEX ON people (lower(name)); COMMENT ON TABLE bills IS 'unpaid';
+    CREATE VIEW totals AS SELECT name, sum(total) FROM people p JOIN bills ON who = p.id GROUP BY name; CREATE SEQUENCE spare;
+    INSERT INTO people (name) VALUES ('a'), (E'b\\t'); INSERT INTO bills (who, total) SELECT n % 2 + 1, n FROM generate_series(1, 300) n"""
+
+
+def test_a_dump_moves_in_and_out(servers):
+    def dump(dsn):
+        return [line for line in run("pg_dump", "--no-owner", dsn).splitlines() if "restrict " not in line]
+
+    def restore(dsn, text):
+        run("psql", "-X", "-v", "ON_ERROR_STOP=1", dsn, input=text)
+
+    ours, theirs = servers
+    back, direct = theirs + " dbname=back", theirs + " dbname=direct"
+    restore(theirs, SHOP + "; CREATE DATABASE back; CREATE DATABASE direct")
+    for target in ours, direct:
+        restore(target, run("pg_dump", theirs))
+    restore(back, "\n".join(dump(ours)))
+    assert dump(back) == dump(direct)
+    archive = f"{directory()}/archive"
+    run("pg_dump", "--format=custom", "--file", archive, ours)
+    run("pg_restore", "--clean", "--single-transaction", "--dbname", ours, archive)
+    described = [run("psql", "-XA", "-c", r"\d people*", dsn) for dsn in servers]
+    # An expression keeps its wording, here that of the dump.
+    assert described[0].replace("(name)::", "name::") == described[1]
+    with psycopg.connect(ours, autocommit=True) as first, psycopg.connect(theirs, autocommit=True) as second:
+        inserts = [f"INSERT INTO people (name) VALUES ('{name}') RETURNING *" for name in "Ac"]
+        compare([first, second], [*inserts, "DELETE FROM people WHERE id = 1", "TABLE totals"])
+
+
+def test_pgbench(dev):
+    url = f"postgresql://{dev.postgres}"
+    run("pgbench", "--initialize", url)
+    wait(lambda: dev.ebla("tablet", "split", dev.ebla("tablet", "list", "pgbench_accounts")[0]["id"], "--parts", 2))
+    assert "processed: 80/80" in run("pgbench", "--client=4", "--transactions=20", url)
+    columns = {"accounts": "abalance", "tellers": "tbalance", "branches": "bbalance", "history": "delta"}
+    assert len(dev.rows(" UNION ".join(f"SELECT sum({c}) FROM pgbench_{t}" for t, c in columns.items()))) == 1

@@ -1,0 +1,132 @@
+"""Constraints hold for key-value writes, under concurrency and faults, and in backups."""
+
+import contextlib
+import json
+import random
+import time
+from collections import Counter
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from harness import Client, Cluster, Dev, directory, meanwhile, wait
+
+from .test_isolation import owned
+
+SCHEMA = """CREATE TABLE teams (id text PRIMARY KEY, code int UNIQUE CHECK (code >= 0));
+    CREATE TABLE users (id text PRIMARY KEY, team text REFERENCES teams ON DELETE CASCADE, n serial);
+    INSERT INTO teams VALUES ('a', 1); INSERT INTO users VALUES ('u', 'a')"""
+
+
+def assert_enforced(ebla):
+    for name, *command in [
+        ("teams_code_key", "set", "teams", "b", '{"code": 1}'),
+        ("teams_code_check", "set", "teams", "b", '{"code": -1}'),
+        ("users_team_fkey", "set", "users", "v", '{"team": "z", "n": 0}'),
+        ("users_team_fkey", "delete", "teams", "a"),
+    ]:
+        error = ebla.refusal(*command, "--timeout", "60s")
+        assert error["reason"] == "CONSTRAINT_VIOLATED" and name in error["message"]
+
+
+def test_key_value_writes_are_checked(dev):
+    db = owned(dev.connect())
+    db.execute(SCHEMA)
+    assert_enforced(dev)
+    dev.ebla("set", "teams", "b", '{"code": 2}')
+    dev.load("teams", {"b": {"code": 3}, "c": {"code": 4}})
+    db.execute("INSERT INTO teams VALUES ('d', 2)")
+    with pytest.raises(psycopg.errors.UniqueViolation):
+        db.execute("INSERT INTO teams VALUES ('e', 3)")
+    assert dev.refusal("load", "teams", "-", "--format", "jsonl", input=json.dumps({"id": "e", "code": 4}))
+    assert "constraint" in dev.refusal("delete-range", "teams", "a", "z", "--yes")["message"]
+    assert "constraint" in dev.refusal("set", "teams", "f", "{}", "--ttl", "1h")["message"]
+    assert b"entry" not in dev.output("range", "teams")
+
+
+def test_a_restore_and_a_rename_keep_constraints_and_sequences(dev):
+    owned(dev.connect()).execute(SCHEMA)
+    place, other = directory(), Dev()
+    dev.ebla("backup", "create", "--to", f"file://{place}", "--wait")
+    other.ebla("backup", "restore", "--from", f"file://{place}")
+    assert_enforced(other)
+    other.ebla("table", "rename", "teams", "groups")
+    assert other.rows("INSERT INTO users VALUES ('v', 'a') RETURNING n") == [[2]]
+    other.ebla("table", "rename", "groups", "teams")
+    assert_enforced(other)
+
+
+def test_a_restored_copy_takes_the_children_of_its_name(dev):
+    db, target = owned(dev.connect()), f"file://{directory()}"
+    db.execute(SCHEMA + "; ALTER TABLE users RENAME TO earlier")
+    dev.ebla("backup", "create", "--to", target, "--wait")
+    dev.ebla("backup", "restore", "--from", target, "--table", "teams", "--as", "copy")
+    dev.ebla("table", "rename", "earlier", "users")
+    dev.ebla("table", "drop", "teams", "--yes")
+    assert "foreign key" in dev.refusal("sql", "CREATE TABLE teams (id text)")["message"]
+    assert "status" not in dev.http("tables/copy:rename", {"to": "teams"})
+    assert_enforced(dev)
+
+
+def test_rights():
+    ebla = Dev("--secure")
+    for statement in SCHEMA.split(";"):
+        ebla.ebla("sql", statement)
+    token = Path(directory(), "token")
+    token.write_text(ebla.ebla("token", "create", "app", "--allow", "read,write users")["secret"])
+    app = Client(ebla.master, "--tls-ca", ebla.ca, "--token-file", token)
+    assert app.rows("INSERT INTO users VALUES ('v', 'a') RETURNING n") == [[2]]
+    assert "users_team_fkey" in app.refusal("sql", "INSERT INTO users VALUES ('w', 'z')")["message"]
+    for command in ("sql", "ALTER TABLE users DROP CONSTRAINT users_team_fkey"), ("table", "rename", "teams", "users2"):
+        assert app.refusal(*command)["reason"] == "PERMISSION_DENIED"
+
+
+def test_concurrent_writers_break_no_constraint_through_failovers_and_splits():
+    ebla, seen = Cluster(workers=1), Counter()
+    db = owned(ebla.connect())
+    db.execute(SCHEMA)
+    violations = """SELECT (SELECT count(code) - count(DISTINCT code) FROM teams), count(n) - count(DISTINCT n),
+        count(*) FILTER (WHERE t.id IS NULL) FROM users LEFT JOIN teams t ON t.id = team"""
+    statements = [
+        "INSERT INTO teams VALUES ('{}', {})",
+        "INSERT INTO teams VALUES ('{}', {}) ON CONFLICT (code) DO NOTHING",
+        "UPDATE teams SET code = {} WHERE id = '{}'",
+        "DELETE FROM teams WHERE code = {}",
+        "INSERT INTO users VALUES ('{}', '{}')",
+        "UPDATE users SET team = '{}' WHERE id = '{}'",
+    ]
+
+    def writer(seed):
+        own, rng = owned(ebla.connect()), random.Random(seed)
+
+        def write():
+            chosen = rng.choices(statements, k=rng.randint(1, 2))
+            try:
+                own.execute(";".join(sql.format(rng.randrange(6), rng.randrange(6)) for sql in chosen))
+                seen["done"] += 1
+            except (psycopg.IntegrityError, psycopg.OperationalError) as error:
+                seen[error.sqlstate] += 1
+
+        return write
+
+    def proceed():
+        goal = seen["done"] + 60
+        while seen["done"] < goal:
+            assert wait(lambda: db.execute(violations).fetchone()) == (0, 0, 0)
+            time.sleep(0.05)
+
+    with contextlib.ExitStack() as writers:
+        for seed in range(5):
+            writers.enter_context(meanwhile(writer(seed)))
+        for table, server in zip(["teams", "users"], ebla.servers, strict=False):
+            proceed()
+            wait(lambda table=table: ebla.ebla("tablet", "split", ebla.ebla("tablet", "list", table)[0]["id"], "--at", "3"))
+            ebla.kill(server)
+            proceed()
+            ebla.start_server(server)
+    assert seen["23505"] and seen["23503"]
+    # No entry outlives its row.
+    db.execute("DELETE FROM teams")
+    db.execute("INSERT INTO teams SELECT n::text, n FROM generate_series(0, 5) n")
+    db.execute("DELETE FROM teams")
