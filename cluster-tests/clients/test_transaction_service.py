@@ -162,7 +162,7 @@ BAD_PARTS = [
     ("BAD_REQUEST op 2", part("u", {})),
     ("BAD_REQUEST op 3", part("u", put(b"k"), put(b""))),
     ("BAD_REQUEST op 2", part("u", put(b"k\xffebla.large\xff"))),
-    ("BAD_REQUEST", part("u", *[put(b"k")] * 9_999)),
+    ("BAD_REQUEST", part("u", *[put(b"k")] * 199_999)),
     ("BAD_REQUEST", part("u", *[put(b"k", bytes(8 << 20))] * 2)),
     ("BAD_REQUEST", part("u", reads=[check(absent=True)] * 20_001)),
     ("BAD_REQUEST", part("u", checks=[check(if_value=bytes(5 << 20))])),
@@ -336,7 +336,7 @@ def test_only_servers_relay_calls_and_a_malformed_one_ends_its_stream(db, dev):
     channel = grpc.insecure_channel(routes.servers[0].address)
     greeting = {"greeting": {"cluster_id": routes.cluster_id, "to_server_id": routes.servers[0].id}}
     # A call for one lock, from the key `b` to another.
-    lock = bytes(41) + b"\5\1\0\0\0" + b"\1\0\0\0b" + b"\1\1\0\0\0%b" + b"\3"
+    lock = bytes(41) + b"\5\1\0\0\0" + b"\1\0\0\0b" + b"\1\1\0\0\0%b" + b"\3" + bytes(8)
     relay(channel, greeting, {"messages": [lock % b"c"]})
     for message in b"", b"\xff" * 99, lock % b"a":
         assert refusal(relay, channel, greeting, {"messages": [message]}) == "BAD_REQUEST"

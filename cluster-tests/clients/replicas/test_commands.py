@@ -185,7 +185,7 @@ class Tables(WithTable):
 
     def test_a_table_of_sql_has_replicas(self):
         self.table, create = "notes", "CREATE TABLE notes (who text, id text, PRIMARY KEY (who, id)) WITH "
-        for wrong in "(together = 2)", "(together = -1)", "(fillfactor = 1)":
+        for wrong in "(together = 2)", "(together = -1)", "(apart = 1)":
             self.assertNotEqual(self.db.run("sql", create + wrong).returncode, 0)
         self.db.ebla("sql", create + "(together = 1)")
         ann = self.synced('set ann/a {"who":"ann","id":"a"}')

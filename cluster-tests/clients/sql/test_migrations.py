@@ -153,6 +153,15 @@ def test_others_read_the_old_table_and_wait_to_write(both):
     assert outcome(second, "SELECT sum(n) FROM busy").rows == [["15"]]
 
 
+def test_a_rewrite_loses_no_concurrent_view(both):
+    first, second = both[0], owned(shared(Cluster).connect())
+    first.execute("CREATE TABLE raced (id int)")
+    first.execute("BEGIN; ALTER TABLE raced ADD PRIMARY KEY (id)")
+    second.execute("CREATE VIEW late AS TABLE raced")
+    assert outcome(first, "COMMIT") == Failure("40001")
+    assert outcome(second, "TABLE late").rows == []
+
+
 def test_a_killed_worker_leaves_the_old_table():
     ebla = Cluster(servers=1)
     db = owned(ebla.connect())

@@ -148,13 +148,18 @@ fn described(table: &Table, names: &[String], index: rules::Index) -> (Vec<Colum
     }
     options.resize(expressions.len(), String::new());
     let numbered = |text: &mut String| {
-        let found = (1_usize..).zip(table.visible()).find(|(_, column)| quote_ident(&column.name) == *text);
-        if found.is_none()
-            && !matches!(rules::expressions::parse(text), Ok(Expr::Function(_) | Expr::Identifier(_)))
+        if let Some((number, column)) =
+            (1_usize..).zip(table.visible()).find(|(_, column)| quote_ident(&column.name) == *text)
         {
-            *text = format!("({text})");
+            return (number, column.clone());
         }
-        found.map_or((0, Column::new("expr", Type::Text)), |(number, column)| (number, column.clone()))
+        let mut name = "expr".to_owned();
+        match rules::expressions::parse(text) {
+            Ok(Expr::Function(call)) => name = unqualified(&call.name),
+            Ok(Expr::Identifier(_)) => {}
+            _ => *text = format!("({text})"),
+        }
+        (0, Column::new(name, Type::Text))
     };
     let (key, columns) = expressions.iter_mut().map(numbered).unzip();
     let (table_name, items) = (table.name.clone(), expressions.into_iter().zip(options).collect());

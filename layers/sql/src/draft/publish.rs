@@ -3,7 +3,7 @@
 use super::lease::delete_entries;
 use super::loader::{set_rewritten, write};
 use super::{Draft, Drafted};
-use crate::error::{CONFLICT, Result, failure};
+use crate::error::{CONFLICT, Failure, Result, failure};
 use crate::limits::VIEW_BUILD_PATIENCE;
 use crate::locks::Held;
 use crate::read::Reading;
@@ -51,17 +51,21 @@ impl Changes {
     }
 }
 
+fn overtaken() -> Failure {
+    let hint =
+        "another transaction has changed one of the tables, and nothing was written: run this one again";
+    failure(Reason::ConditionFailed, CONFLICT, hint)
+}
+
 impl Draft {
     pub(crate) async fn publish(&self, client: &Client) -> Result<()> {
         let mut edits = Vec::new();
         for drafted in self.0.values() {
+            drafted.check_replaceable(client).await?;
             edits.push(drafted.edit(client).await?);
         }
         client.admin().edit_tables(edits).await.map_err(|error| match error.reason() {
-            Reason::ConditionFailed if error.is_definite() => {
-                let hint = "another transaction has changed one of the tables, and nothing was written: run this one again";
-                failure(Reason::ConditionFailed, CONFLICT, hint)
-            }
+            Reason::ConditionFailed if error.is_definite() => overtaken(),
             _ => error.into(),
         })
     }
@@ -97,6 +101,17 @@ impl Draft {
 }
 
 impl Drafted {
+    /// A lease does not keep others from adding a view or a feed, which would be dropped with the old table.
+    async fn check_replaceable(&self, client: &Client) -> Result<()> {
+        if !self.is_replaced || draft_of(&self.stored.name).is_some() {
+            return Ok(());
+        }
+        let current = client.admin().table(&self.stored.name).await?;
+        let [now, then] =
+            [&current, &*self.stored].map(|table| table.definitions.iter().filter(|it| it.kind != TABLE));
+        if now.eq(then) { Ok(()) } else { Err(overtaken()) }
+    }
+
     async fn edit(&self, client: &Client) -> Result<v1::TableEdit> {
         let (name, mut stored) = (self.stored.name.clone(), definitions(&self.stored));
         let remove = self.lease.iter().map(|lease| lease.definition.clone()).collect();

@@ -89,7 +89,14 @@ impl Session {
                 drafts: self.state.transaction.is_some(),
                 ..self.begin()
             };
-            let answer = run_definition(&mut run, statement).await?;
+            let answer = match run_definition(&mut run, statement).await {
+                Err(failure)
+                    if failure.is(CONFLICT) && self.state.transaction.is_none() && tries.next().is_some() =>
+                {
+                    continue;
+                }
+                answer => answer?,
+            };
             match self.keep(run, (Changes::default(), answer), locker, self.scope()).await {
                 Err(failure)
                     if (failure.is(CONFLICT) || failure.is("42P07"))

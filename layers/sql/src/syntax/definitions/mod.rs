@@ -29,7 +29,7 @@ impl Definition {
     pub(super) fn take(parser: &mut Parser<'_>) -> Result<Option<Self>> {
         let begins = |first, second| is_next(parser, 0, first) && is_next(parser, 1, second);
         let is_ours = begins("create", "table|unlogged|sequence") && !is_create_as(parser, 1)
-            || begins("alter", "table|index|sequence|view|materialized")
+            || begins("alter", "table|index|sequence|view|materialized|schema")
             || begins("comment", "on")
             || begins("set", "constraints");
         if !is_ours {
@@ -92,6 +92,8 @@ impl Syntax<'_> {
     fn statement(self, parser: &mut Parser<'_>) -> Result<Ddl> {
         if eat(parser, "create") {
             self.create(parser)
+        } else if eat(parser, "alter schema public owner to") {
+            name(parser).map(|_| Ddl::SchemaOwner)
         } else if eat(parser, "alter") {
             self.alter(parser)
         } else if eat(parser, "comment on") {

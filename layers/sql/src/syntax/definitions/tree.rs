@@ -27,6 +27,8 @@ pub(crate) enum Ddl {
         subject: Subject,
         text: String,
     },
+    /// It has no effect.
+    SchemaOwner,
     /// No names stand for all.
     SetConstraints {
         names: Vec<String>,

@@ -3,12 +3,14 @@
 use super::{alter, free_name, is_taken};
 use crate::derived::statements;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::limits::RETRY_PAUSE_MAX;
 use crate::rules::Index;
 use crate::rules::expressions::Printer;
 use crate::run::{Relation, Run};
 use crate::syntax::definitions::{NewConstraint, NewRule, Step};
 use crate::syntax::{bare, folded, table_name, unqualified};
 use datafusion::sql::sqlparser::ast::{CreateIndex, Expr, IndexColumn, IndexType};
+use ebla_proto::definition::definitions;
 
 /// What follows a key, as PostgreSQL prints it.
 fn options(IndexColumn { column, operator_class }: &IndexColumn) -> String {
@@ -39,7 +41,13 @@ pub(super) async fn create(run: &mut Run, create: CreateIndex) -> Result<()> {
     )?;
     let is_ordinary = matches!(create.using, None | Some(IndexType::BTree | IndexType::Hash));
     refuse_if(!is_ordinary, "this kind of index (for text, see `ebla search set`)")?;
-    let table = match run.relation(&table_name(&create.table_name)?).await? {
+    let indexed = table_name(&create.table_name)?;
+    // A new feed would make a rewrite fail.
+    while !run.drafts && run.reading.stored(&indexed).await.is_ok_and(|it| definitions(&it).lease().is_some())
+    {
+        tokio::time::sleep(RETRY_PAUSE_MAX).await;
+    }
+    let table = match run.relation(&indexed).await? {
         Relation::Table(table) if table.rules.sequence.is_none() => table,
         Relation::Table(_) | Relation::View(_) => {
             return Err(bad_query("42809", "only a table has indexes: name one"));

@@ -68,6 +68,7 @@ pub(crate) fn run_ddl(run: &mut Run, statement: Ddl) -> BoxFuture<'_, Result<Ans
             Ddl::Comment { table, subject, text } => {
                 comment(run, &table, subject, text).await.map(|()| "COMMENT")
             }
+            Ddl::SchemaOwner => Ok("ALTER SCHEMA"),
             Ddl::SetConstraints { names, is_deferred } => {
                 set_constraints(run, names, is_deferred).await.map(|()| "SET CONSTRAINTS")
             }
