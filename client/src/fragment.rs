@@ -36,8 +36,8 @@ impl Client {
         if self.shared.channels.users().is_none() {
             return self.recent_table(name).await;
         }
-        self.shared.fetch_routes(name, Shared::masters_first, Deadline::after(self.timeout)).await?;
-        self.fetched_table(name)
+        self.fetch_table(name, |deadline| self.shared.fetch_routes(name, Shared::masters_first, deadline))
+            .await
     }
 
     /// The same, but a user of a gateway asks a tablet server.
@@ -46,14 +46,24 @@ impl Client {
     /// As [`Self::route`].
     #[doc(hidden)]
     pub async fn recent_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
-        self.shared.refresh(name, Instant::now(), Deadline::after(self.timeout)).await?;
-        self.fetched_table(name)
+        self.fetch_table(name, |deadline| self.shared.refresh(name, Instant::now(), deadline)).await
     }
 
-    fn fetched_table(&self, name: &str) -> Result<Arc<v1::Table>, Error> {
-        let unknown =
-            || Error::new(crate::Reason::StaleRoute, format!("table {name:?} has just changed: try again"));
-        self.shared.routes.table(name).ok_or_else(unknown)
+    /// A caller that changes the table removes it from the cache, maybe just after the fetch.
+    async fn fetch_table<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        name: &str,
+        fetch: impl Fn(Deadline) -> F,
+    ) -> Result<Arc<v1::Table>, Error> {
+        const TRIES: usize = 3;
+        let deadline = Deadline::after(self.timeout);
+        for _ in 0..TRIES {
+            fetch(deadline).await?;
+            if let Some(table) = self.shared.routes.table(name) {
+                return Ok(table);
+            }
+        }
+        Err(Error::new(crate::Reason::StaleRoute, format!("table {name:?} has just changed: try again")))
     }
 
     /// A table without any call. None unless its routes are cached.
