@@ -1,10 +1,12 @@
 """Definitions change inside transactions, as in PostgreSQL."""
 
+import contextlib
 import os
 import random
 import re
 
 import pytest
+from psycopg import errors
 
 from harness import Cluster, meanwhile, shared, wait
 
@@ -120,8 +122,10 @@ def test_an_application_runs_through_migrations(both):
             assert grouped.execute("UPDATE live SET n = 1 WHERE id = %s", [written[0]]).rowcount == 1
 
     def read():
-        assert len(written) - 1 <= reader.execute("SELECT count(*) FROM live").fetchone()[0]
-        assert reader.execute("SELECT true FROM live WHERE id = 1").fetchall() == [(True,)]
+        # A query that overlaps the commit of a rewrite may conflict, but must not miss a row.
+        with contextlib.suppress(errors.SerializationFailure, errors.SnapshotTooOld):
+            assert len(written) - 1 <= reader.execute("SELECT count(*) FROM live").fetchone()[0]
+            assert reader.execute("SELECT true FROM live WHERE id = 1").fetchall() == [(True,)]
 
     insert(single)
     with meanwhile(lambda: insert(single)), meanwhile(transact), meanwhile(read):
