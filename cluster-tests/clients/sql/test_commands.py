@@ -9,7 +9,7 @@ from harness import Cluster, shared, wait
 
 from .oracle import Failure, outcome
 from .test_isolation import owned
-from .test_sessions import compare, connect_both
+from .test_sessions import compare
 
 NUMBERS = "SELECT n FROM generate_series(1, 20) n"
 CURSORS = "SELECT name, statement, is_holdable, is_binary FROM pg_cursors WHERE name <> ''"
@@ -59,11 +59,6 @@ SCRIPTS = {
         | VACUUM | ROLLBACK | SELECT ('aé'::name)[n] FROM generate_series(-1, 64) n
         | SELECT * FROM pg_options_to_table('{a=b=c,d}') | SELECT acldefault('d', 7)::text, acldefault('c', 7)::text""",
 }
-
-
-@pytest.fixture
-def both():
-    return [*map(owned, connect_both())]
 
 
 @pytest.mark.parametrize("name", SCRIPTS)

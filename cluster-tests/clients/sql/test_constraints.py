@@ -3,8 +3,7 @@
 import psycopg
 import pytest
 
-from .test_isolation import owned
-from .test_sessions import compare, connect_both
+from .test_sessions import compare
 
 SCRIPTS = {
     "unique": """CREATE TABLE u (id int PRIMARY KEY, a text UNIQUE, b int, c numeric, UNIQUE (b, c))
@@ -83,11 +82,6 @@ SCRIPTS = {
         | INSERT INTO i VALUES (2) | TABLE i | DROP SEQUENCE i_n_seq | TRUNCATE i RESTART IDENTITY
         | INSERT INTO i DEFAULT VALUES RETURNING * | DROP TABLE i | SELECT nextval('i_id_seq')""",
 }
-
-
-@pytest.fixture
-def both():
-    return [*map(owned, connect_both())]
 
 
 @pytest.mark.parametrize("name", SCRIPTS)

@@ -12,7 +12,7 @@ from harness import Cluster, postgres, shared, wait
 
 from .oracle import outcome
 from .test_isolation import owned
-from .test_sessions import VALUES, compare, connect_both
+from .test_sessions import VALUES, compare
 
 OPTIONS = [
     "",
@@ -24,11 +24,6 @@ OPTIONS = [
     r"(FORMAT 'csv', QUOTE 'a', DELIMITER E'\t')",
 ]
 PIECES = [*'aabN ,\t"\\\r\n.é', '""', '"a,\n"', r"\N", r"\.", r"\x4", r"\101", r"\377", r"\0", r"\t", r"\\"]
-
-
-@pytest.fixture
-def both():
-    return [*map(owned, connect_both())]
 
 
 def copy_in(db, sql, *messages):

@@ -12,7 +12,7 @@ from harness import Cluster, meanwhile, shared, wait
 
 from .oracle import Failure, outcome
 from .test_isolation import owned
-from .test_sessions import compare, connect_both
+from .test_sessions import compare
 
 SCRIPTS = {
     "rollback": """BEGIN | CREATE TABLE r (id serial PRIMARY KEY, a text UNIQUE) | INSERT INTO r (a) VALUES ('x') | TABLE r
@@ -54,11 +54,6 @@ SCRIPTS = {
         | SELECT column_name, column_default, is_nullable, is_identity FROM information_schema.columns WHERE table_name = 'seen'
         | SELECT constraint_name, column_name FROM information_schema.key_column_usage WHERE table_name = 'seen'""",
 }
-
-
-@pytest.fixture
-def both():
-    return [*map(owned, connect_both())]
 
 
 @pytest.mark.parametrize("name", SCRIPTS)
