@@ -8,9 +8,10 @@
 
 use crate::answer::Answer;
 use crate::cursor::Cursors;
+use crate::effects::Backend;
 use crate::effects::channels::Request;
-use crate::effects::{Backend, lock};
 use crate::error::{Failure, Result, bad_query, failure, refuse_if};
+use crate::governor::lock;
 use crate::limits::{SAVEPOINT_BYTES_MAX, SAVEPOINTS_MAX};
 use crate::locks::{Clock, Locks};
 use crate::read::read_set::Reads;

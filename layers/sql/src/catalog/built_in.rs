@@ -2,7 +2,7 @@
 
 use super::facts::{Facts, Objects, facts};
 use crate::effects::activity::Activity;
-use crate::effects::lock;
+use crate::governor::lock;
 use crate::run::Run;
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::routines::{self, Routine};

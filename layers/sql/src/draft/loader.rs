@@ -27,14 +27,19 @@ pub(crate) struct Loader {
     pub(crate) rows: usize,
 }
 
+/// The level `copies=D` of a table.
+pub(crate) fn surviving_failover(table: &v1::Table) -> WriteOptions {
+    let copies = table.spec.and_then(|spec| spec.min_in_sync.try_into().ok());
+    WriteOptions { ack: copies.map(AckLevel::Copies) }
+}
+
 /// Writes operations in batches that survive a failover. An error comes with the place of a failed condition.
 pub(super) async fn write(
     client: &Client,
     (name, table): (&str, &v1::Table),
     ops: Vec<Op>,
 ) -> Result<(), (Error, Option<usize>)> {
-    let copies = table.spec.and_then(|spec| spec.min_in_sync.try_into().ok());
-    let (options, mut start) = (WriteOptions { ack: copies.map(AckLevel::Copies) }, 0);
+    let (options, mut start) = (surviving_failover(table), 0);
     while start < ops.len() {
         let mut bytes = 0;
         let fits = |Op { action, .. }: &&Op| {

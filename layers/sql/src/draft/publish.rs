@@ -120,7 +120,7 @@ impl Drafted {
         for all in [&mut stored, &mut wanted] {
             all.remove(TABLE, LEASE);
         }
-        // These three change together. So concurrent changes conflict, and whoever has cached the schema notices.
+        // These three change together. So concurrent changes conflict, and a worker notices that its cached schema is stale.
         let guards = [(SCHEMA, SCHEMA), (RULES, RULES), (TABLE, CONSTRAINTS)];
         let differs = |(kind, name): (&str, &str)| {
             stored.get(kind, name).map(|it| &it.bytes) != wanted.get(kind, name).map(|it| &it.bytes)

@@ -1,6 +1,7 @@
 //! The connections of a worker. A session sees and signals only those with its own token.
 
-use super::{Backend, lock};
+use super::Backend;
+use crate::governor::lock;
 use crate::limits::SHOWN_QUERY_BYTES;
 use crate::settings::Shared;
 use crate::transaction::Status;

@@ -1,7 +1,7 @@
 //! `LISTEN` and `NOTIFY`. A channel is the room of its name. Requests take effect after their transaction commits.
 
-use super::lock;
 use crate::error::{Result, bad_query, failure};
+use crate::governor::lock;
 use crate::limits::{NOTIFICATIONS_MAX, PAYLOAD_BYTES_MAX};
 use ebla_client::{Client, Reason, RoomEvent, RoomSubscriber};
 use ebla_pgtypes::objects::names::truncated;

@@ -22,7 +22,7 @@ use ebla_pgtypes::effects::{Effect, Effects};
 use ebla_pgtypes::{Interrupt, Value};
 use ebla_schema::Datum;
 use std::sync::mpsc::{RecvTimeoutError, channel};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 /// The state of a session that no rollback restores.
 #[derive(Debug, Default)]
@@ -41,10 +41,6 @@ pub(crate) struct Actor {
     pub(crate) reading: Arc<Reading>,
     pub(crate) backend: Arc<Backend>,
     pub(crate) idle: Option<Idle>,
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Actor {

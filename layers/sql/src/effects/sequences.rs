@@ -2,13 +2,14 @@
 //!
 //! No value is cached, so values rise across workers, and `setval` takes effect at once. Concurrent inserts share a write.
 
-use super::{Actor, lock};
+use super::Actor;
+use crate::draft::loader::surviving_failover;
 use crate::error::{Result, bad_query, failed};
+use crate::governor::lock;
 use crate::limits::{FAST_TABLES_MAX, SEQUENCE_BLOCK};
 use crate::rules::sequence::{KEY, Position, Sequence};
 use crate::table::Table;
-use ebla_client::{Action, Batch, Client, Condition, Hlc, Outcome, Reason, WriteOptions};
-use ebla_kernel::op::AckLevel;
+use ebla_client::{Action, Batch, Client, Condition, Hlc, Outcome, Reason};
 use ebla_kernel::transaction::limits::TRANSACTION_OPS_MAX;
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -83,9 +84,8 @@ async fn store(
     position: Position,
     condition: Option<Condition>,
 ) -> Result<Outcome, ebla_client::Error> {
-    let copies = table.record().spec.and_then(|spec| spec.min_in_sync.try_into().ok());
     let batch = Batch::new().op(condition, Action::Set { key: KEY, value: position.encode(), ttl_ms: None });
-    client.write(&table.name, batch, WriteOptions { ack: copies.map(AckLevel::Copies) }).await
+    client.write(&table.name, batch, surviving_failover(table.record())).await
 }
 
 impl Queue {

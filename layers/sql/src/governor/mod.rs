@@ -174,6 +174,6 @@ pub(crate) fn memory() -> Arc<Account> {
     CURRENT.try_with(|activity| Arc::clone(&activity.memory)).unwrap_or_else(|_| Account::standalone())
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,4 +1,4 @@
-//! Renames tables, sequences and indexes. Whatever names a table follows it, except for the text of a view.
+//! Renames tables, sequences and indexes. It updates foreign keys, defaults and feeds, but not the text of a view.
 
 use super::build::{check_no_migration, validate};
 use super::constraints::link;
