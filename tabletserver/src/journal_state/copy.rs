@@ -328,6 +328,10 @@ impl CopyJournal {
         as_of: Seq,
     ) -> Option<BTreeMap<Bytes, Row>> {
         self.with(|open| {
+            // A fold may have taken every key of the range out of the journal.
+            if open.journal.applied() != as_of {
+                return None;
+            }
             for key in open.journal.keys_in(range) {
                 folded.entry(key.clone()).or_default();
             }
@@ -713,6 +717,7 @@ mod tests {
         after.follow(&[Arc::new(entry.into())]);
         assert_eq!((after.standing(), disk.bytes()), (Standing::default(), 0));
         assert_eq!(after.show(&key, Row::default(), Seq(0)), None, "rows of before the fold lack the write");
+        assert_eq!(after.show_all(&KeyRange::all(), BTreeMap::new(), Seq(0)), None, "so does an empty page");
     }
 
     #[test]
