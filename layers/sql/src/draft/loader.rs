@@ -9,6 +9,7 @@ use crate::rules::enforcer::Enforcer;
 use crate::run::Run;
 use crate::table::Table;
 use crate::write::changes::{Change, Expected, batch, duplicate, failed_operation, operations};
+use bytes::Bytes;
 use ebla_client::{Action, Client, Condition, Error, Hlc, Outcome, WriteOptions, v1};
 use ebla_kernel::constraint::Claim;
 use ebla_kernel::definition::{CONSTRAINTS, Definition, REWRITTEN, TABLE};
@@ -23,6 +24,8 @@ pub(crate) struct Loader {
     table: Arc<Table>,
     enforcer: Arc<Enforcer>,
     writes_rows: bool,
+    /// The last key, as long as all keys have ascended. Such rows cannot be duplicates.
+    ascending: Option<Bytes>,
     sending: JoinSet<Result<()>>,
     pub(crate) rows: usize,
 }
@@ -85,6 +88,7 @@ impl Loader {
             table: Arc::clone(table),
             enforcer,
             writes_rows: true,
+            ascending: Some(Bytes::new()),
             sending: JoinSet::new(),
             rows: 0,
         })
@@ -123,7 +127,7 @@ impl Loader {
             rows.into_iter().map(|row| Change { expected: Expected::Unique, row, deletes: false }).collect();
         let written = changes.iter().filter(|_| self.writes_rows).collect();
         let (mut ops, mut sources) = (operations(&self.client, &self.table.name, written).await?, Vec::new());
-        if self.table.key_pattern().is_none() {
+        if self.table.key_pattern().is_none() || self.still_ascend(&ops).await? {
             ops.iter_mut().for_each(|op| op.condition = None);
         }
         let first_entry = ops.len();
@@ -152,6 +156,18 @@ impl Loader {
             })
         });
         Ok(())
+    }
+
+    async fn still_ascend(&mut self, ops: &[Op]) -> Result<bool> {
+        let Some(last) = self.ascending.take() else { return Ok(false) };
+        let mut keys = std::iter::once(&last).chain(ops.iter().map(|op| op.action.route_key()));
+        if keys.clone().is_sorted_by(|a, b| a < b) {
+            self.ascending = keys.next_back().cloned();
+        } else {
+            // A write without a condition must not overtake its duplicate.
+            self.wait(0).await?;
+        }
+        Ok(self.ascending.is_some())
     }
 
     async fn wait(&mut self, in_flight_max: usize) -> Result<()> {
