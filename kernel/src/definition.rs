@@ -33,6 +33,10 @@ pub const CONSTRAINTS: &str = "constraints";
 /// A transaction is changing the table, and no other write runs. Its content names the holder, and stands for its version.
 pub const LEASE: &str = "lease";
 
+/// A committed transaction has yet to write the table, and no other write runs. Its content names the transaction's
+/// record in one of the [`REDO_TABLES`](crate::meta::REDO_TABLES), and stands for its version.
+pub const PENDING: &str = "pending";
+
 /// The timestamp from which the table has all rows of one that it has replaced, in 8 bytes.
 pub const REWRITTEN: &str = "rewritten";
 
@@ -150,6 +154,12 @@ impl Definitions {
     #[must_use]
     pub fn lease(&self) -> Option<&Definition> {
         self.get(TABLE, LEASE)
+    }
+
+    /// The mark of a committed transaction that has yet to write the table.
+    #[must_use]
+    pub fn pending(&self) -> Option<&Definition> {
+        self.get(TABLE, PENDING)
     }
 
     /// A read before this timestamp would miss rows.

@@ -320,3 +320,9 @@ pub const WORKER_SILENCE: Duration = Duration::from_secs(5);
 
 /// Workers of a cluster. Each statement of a client fetches their list.
 pub const WORKERS_MAX: usize = 256;
+
+/// How long an edit of a table waits for the writes of an earlier one. A worker recovers them within this time.
+pub const PENDING_PATIENCE: Duration = Duration::from_secs(6);
+
+/// How often it checks. Usually they take one commit.
+pub const PENDING_POLL: Duration = Duration::from_millis(10);

@@ -205,6 +205,12 @@ impl RowLocks {
         self.client = self.client.with_timeout(timeout);
     }
 
+    /// Makes its later calls with another client.
+    #[doc(hidden)]
+    pub fn set_client(&mut self, client: Client) {
+        self.client = client;
+    }
+
     /// Commits as the owner of the locks, and releases them whatever the result.
     ///
     /// # Errors

@@ -82,6 +82,17 @@ def test_rights():
         assert app.refusal(*command)["reason"] == "PERMISSION_DENIED"
 
 
+def test_a_migration_writes_with_its_own_rights():
+    ebla = Dev("--secure")
+    ebla.ebla("sql", "CREATE TABLE versions (id int PRIMARY KEY)")
+    for right, rows in ("read", []), ("read,write", [[1]]):
+        rights = "--allow", "read,write,operate made", "--allow", f"{right} versions"
+        secret = ebla.ebla("token", "create", right[-4:], *rights)["secret"]
+        with ebla.connect(password=secret) as db, contextlib.suppress(psycopg.errors.InsufficientPrivilege):
+            db.execute("CREATE TABLE made (id int); INSERT INTO versions VALUES (1)")
+        assert ebla.rows("TABLE versions") == rows
+
+
 def test_concurrent_writers_break_no_constraint_through_failovers_and_splits():
     ebla, seen = Cluster(workers=1), Counter()
     db = owned(ebla.connect())

@@ -171,3 +171,31 @@ def test_a_killed_worker_leaves_the_old_table():
     assert ebla.rows("TABLE t ORDER BY id") == [[1, 1], [2, 1]]
     wait(lambda: not any("draft" in table["name"] for table in ebla.ebla("table", "list")))
     assert ebla.rows("SELECT tablename FROM pg_tables WHERE schemaname = 'public'") == [["t"]]
+
+
+def test_another_worker_completes_the_writes_of_committed_definitions():
+    ebla = Cluster(servers=1)
+    db = owned(ebla.connect())
+    db.execute("CREATE TABLE versions (id int PRIMARY KEY, n int UNIQUE)")
+    # So many rows take long enough for the kill to meet their commit.
+    db.execute("BEGIN; CREATE TABLE made (id int); INSERT INTO versions SELECT n, n FROM generate_series(1, 15000) n")
+    db.pgconn.send_query(b"COMMIT")
+    wait(lambda: any(table["name"] == "made" for table in ebla.ebla("table", "list")))
+    ebla.kill(ebla.workers[0])
+    assert wait(lambda: ebla.rows("SELECT count(*) FROM versions")) == [[15000]]
+    assert "versions_n_key" in ebla.refusal("sql", "INSERT INTO versions VALUES (0, 1)")["message"]
+    assert ebla.rows("INSERT INTO versions VALUES (0, 0) RETURNING id") == [[0]]
+
+
+def test_concurrent_migrations_write_the_same_table(both):
+    db, done = both[0], []
+    db.execute("CREATE TABLE steps (id int PRIMARY KEY, n int); INSERT INTO steps VALUES (0, 0), (1, 0)")
+
+    def writer(row, definitions):
+        own = owned(shared(Cluster).connect())
+        return lambda: done.append(own.execute(f"{definitions}; UPDATE steps SET n = n + 1 WHERE id = {row}") and row)
+
+    first, second = (writer(row, f"DROP TABLE IF EXISTS step{row}; CREATE TABLE step{row} (id int)") for row in (0, 1))
+    with meanwhile(first), meanwhile(second), meanwhile(writer(0, "SELECT 1")):
+        wait(lambda: done.count(1) >= 8)
+    assert db.execute("SELECT n FROM steps ORDER BY id").fetchall() == [(done.count(0),), (done.count(1),)]

@@ -165,6 +165,13 @@ impl Worker {
             Work::Search => Some(Arc::clone(&search) as _),
         });
         let (stop, stopped) = oneshot::channel();
+        let recovering = Arc::clone(&feeds);
+        let stopped = async move {
+            tokio::select! {
+                _ = stopped => {}
+                never = ebla_sql::recover_commits(&recovering) => match never {},
+            }
+        };
         let following = (stop, background.handle().spawn(Arc::clone(&feeds).run(openers.collect(), stopped)));
         let services = Services {
             engine: plan.does.contains(&Work::Sql).then(|| Arc::clone(&engine)),

@@ -11,7 +11,7 @@ use super::revisions::{Alteration, Revision, Revisions};
 use super::spec::{TableSpec, is_system_name};
 use super::state::{State, Table};
 use super::tables::{change_keep, change_table, set_leader_zone};
-use crate::definition::{Definition, HOLD, LEASE, TABLE};
+use crate::definition::{Definition, HOLD, LEASE, PENDING, TABLE};
 use crate::hlc::Hlc;
 use crate::ids::TableId;
 use crate::shape::Shape;
@@ -35,7 +35,7 @@ impl Alteration {
             Self::Settings(_) | Self::Keep(_) | Self::LeaderZone(_) => None,
             // Workers move holds and leases often, and those say nothing about the rows.
             Self::Define { definition, .. }
-                if definition.kind == TABLE && [HOLD, LEASE].contains(&&*definition.name) =>
+                if definition.kind == TABLE && [HOLD, LEASE, PENDING].contains(&&*definition.name) =>
             {
                 return None;
             }

@@ -3,7 +3,7 @@
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
 use super::state::{State, Table};
-use crate::definition::{DIALECT, Definition, Definitions, GROUPS, LEASE, TABLE};
+use crate::definition::{DIALECT, Definition, Definitions, GROUPS, LEASE, PENDING, TABLE};
 use crate::ids::TableId;
 use crate::limits::{DEFINITION_BYTES_MAX, DEFINITION_NAME_BYTES_MAX, DEFINITIONS_BYTES_MAX};
 use crate::shape::Shape;
@@ -76,7 +76,9 @@ pub(super) fn check_change(table: &Table, wanted: &Definition) -> Result<(), Rej
     }
     let is_current = match table.definitions.get(&wanted.kind, &wanted.name) {
         // Its holder may not know the version of its last renewal.
-        Some(present) if wanted.kind == TABLE && wanted.name == LEASE => present.bytes == wanted.bytes,
+        Some(present) if wanted.kind == TABLE && [LEASE, PENDING].contains(&&*wanted.name) => {
+            present.bytes == wanted.bytes
+        }
         present => present.map_or(0, |present| present.version) == wanted.version,
     };
     if is_current { Ok(()) } else { Err(Rejection::StaleDefinition) }
@@ -221,6 +223,23 @@ mod tests {
         );
         assert_eq!(run(&mut state, set(TABLE, LEASE, 1)), Reply::Rejected(Rejection::StaleDefinition));
         assert_eq!(decode_snapshot(&encode_snapshot(&state)).unwrap(), state);
+    }
+
+    #[test]
+    fn a_pending_table_takes_only_the_edit_that_ends_its_mark() {
+        let mut state = cluster();
+        run(&mut state, Command::Finalize { version: ClusterVersion::FOURTH });
+        run(&mut state, set(TABLE, PENDING, 0));
+        let mut edit = |mark: Option<&'static str>| {
+            let definitions =
+                mark.map(|id| (Definition::new(TABLE, PENDING, id), true)).into_iter().collect();
+            let edits = vec![crate::meta::TableEdit { table: ID, name: Some("u".to_owned()), definitions }];
+            run(&mut state, Command::EditTables { edits, time_ms: 2 }) == Reply::Done
+        };
+        assert_eq!(
+            [edit(None), edit(Some("other")), edit(Some("x")), edit(None)],
+            [false, false, true, true]
+        );
     }
 
     #[test]

@@ -8,7 +8,7 @@ use super::revisions::{Alteration, TableEdit};
 use super::spec::{check_table_name, draft_of};
 use super::state::State;
 use super::tables::drop_table;
-use crate::definition::{PROTECTED, TABLE};
+use crate::definition::{PENDING, PROTECTED, TABLE};
 use std::collections::BTreeSet;
 
 pub(super) fn edit_tables(
@@ -42,9 +42,24 @@ pub(super) fn edit_tables(
     Ok(Reply::Done)
 }
 
+impl TableEdit {
+    /// Whether another transaction has yet to write its table.
+    #[must_use]
+    pub fn is_blocked(&self, state: &State) -> bool {
+        state.table(self.table).is_some_and(|table| table.definitions.pending().is_some())
+            && !self
+                .definitions
+                .iter()
+                .any(|(it, removes)| *removes && it.kind == TABLE && it.name == PENDING)
+    }
+}
+
 fn check(state: &State, edits: &[TableEdit]) -> Result<(), Rejection> {
     const TWICE: Rejection =
         Rejection::BadDefinition("a table, a name or a definition appears twice: give each once");
+    if edits.iter().any(|edit| edit.is_blocked(state)) {
+        return Err(Rejection::StaleDefinition);
+    }
     let (ids, mut names): (BTreeSet<_>, _) = (edits.iter().map(|edit| edit.table).collect(), BTreeSet::new());
     for TableEdit { table, name, definitions } in edits {
         let table = state.table(*table).ok_or(Rejection::NoTable(*table))?;

@@ -141,9 +141,9 @@ pub use snapshot::{
     SnapshotError, decode_snapshot, encode_snapshot, encode_snapshot_without_keys, state_hash,
 };
 pub use spec::{
-    AutoMerge, BadTable, Eviction, FEEDS_TABLE, LOCKS_TABLE, Policy, SECRETS_TABLE, SYSTEM_TABLES,
-    TableChange, TableKind, TableSpec, check_table_name, cut_ranges, draft_name, draft_of, is_feed_table,
-    is_kept_by_clients, is_system_name,
+    AutoMerge, BadTable, Eviction, FEEDS_TABLE, LOCKS_TABLE, Policy, REDO_TABLES, SECRETS_TABLE,
+    SYSTEM_TABLES, TableChange, TableKind, TableSpec, check_table_name, cut_ranges, draft_name, draft_of,
+    is_feed_table, is_kept_by_clients, is_of_version_4, is_system_name,
 };
 pub use split::{BadSplitPoint, check_split_keys, split_keys};
 pub use state::{

@@ -42,6 +42,9 @@ pub const SECRETS_TABLE: &str = "ebla.secrets";
 /// The system table whose row locks are the advisory locks of SQL.
 pub const LOCKS_TABLE: &str = "ebla.locks";
 
+/// The system tables with the writes that follow a commit of definitions. The second one is encrypted.
+pub const REDO_TABLES: [&str; 2] = ["ebla.redo", "ebla.redo.encrypted"];
+
 /// A *draft* is a table that a transaction fills before it gives it a user's name. It has the rights of that name.
 const DRAFT_PREFIX: &str = "ebla.draft.";
 
@@ -58,9 +61,10 @@ pub fn draft_of(name: &str) -> Option<&str> {
     [nonce, table].into_iter().all(|part| check_table_name(part).is_ok()).then_some(table)
 }
 
-/// Whether masters of release 0.3.0 would refuse this system table.
-pub(super) fn is_of_version_4(name: &str) -> bool {
-    name == LOCKS_TABLE || draft_of(name).is_some()
+/// Whether this is a system table with transactions. Masters of release 0.3.0 would refuse its name.
+#[must_use]
+pub fn is_of_version_4(name: &str) -> bool {
+    name == LOCKS_TABLE || REDO_TABLES.contains(&name) || draft_of(name).is_some()
 }
 
 /// Whether clients create, write and drop a system table of this name. All but drafts need the right `admin`.

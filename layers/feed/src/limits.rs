@@ -29,7 +29,22 @@ pub(crate) const RENEW_AFTER_MS: u64 = 1_200;
 /// timestamp, and those of a worker share one write.
 pub(crate) const HEARTBEAT_MS: u64 = 2_000;
 
-/// Its claim is renewed separately only if a heartbeat is late.
+/// An index *rests* when it has met no change for so long: its heartbeats become rarer the more parts its worker holds.
+/// Queries read the changes since its checkpoint, so its lag changes no answer.
+pub(crate) const REST_AFTER: Duration = Duration::from_secs(6);
+
+/// Resting parts together take about as many steps as so many idle ones ...
+pub(crate) const RESTING_PARTS: usize = 32;
+/// ... up to this interval, which is well within [`LOG_KEPT_MS`] and [`LAG_WARNED_MS`].
+pub(crate) const RESTING_MS_MAX: u64 = 32_000;
+
+/// How often a resting part polls the logs between two heartbeats.
+pub(crate) const RESTING_POLLS: u64 = 3;
+
+/// A query that reads so many changes wakes the part.
+pub(crate) const WAKING_CHANGES: usize = 100;
+
+/// The claim of an idle part is renewed separately only if a heartbeat is late.
 pub(crate) const IDLE_RENEW_AFTER_MS: u64 = HEARTBEAT_MS + 400;
 
 /// How long a heartbeat waits for the others. A reader that needs the next step waits too.
@@ -99,6 +114,9 @@ pub(crate) const SKIPPED_MAX: u64 = 100_000;
 
 /// How often a worker reads the parts of all feeds.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// With many parts it waits so long for each, up to a heartbeat.
+pub(crate) const LOOK_MS_PER_PART: u64 = 5;
 
 /// How often a worker asks whether an upgrade has been finalized. The masters compute a whole status for it.
 pub(crate) const VERSION_EVERY: Duration = Duration::from_secs(2);

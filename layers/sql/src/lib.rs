@@ -78,6 +78,7 @@ pub use answer::Answer;
 pub use arrays::Row;
 pub use cursor::Cursor;
 pub use derived::{Sinks, migration};
+pub use draft::redo::recover_commits;
 pub use engine::Engine;
 pub use error::{SQLSTATE, sqlstate};
 pub use fragment::FRAGMENTS;

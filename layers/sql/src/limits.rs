@@ -257,6 +257,22 @@ pub(crate) const CHANGE_BYTES: usize = 256;
 /// The timeout of a commit that has more rows than a batch.
 pub(crate) const LARGE_COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// A row of a redo record.
+pub(crate) const REDO_CHUNK_BYTES: usize = 4 << 20;
+
+/// The rows of the largest one, and their keys. Its commit needs room to delete them.
+pub(crate) const REDO_ROWS_MAX: usize = 8;
+pub(crate) const REDO_KEYS_BYTES_MAX: usize = 64 * REDO_ROWS_MAX;
+
+/// How long workers leave a pending table to the session that has marked it.
+pub(crate) const REDO_PATIENCE: Duration = Duration::from_secs(2);
+
+/// How long the record of a transaction stays that has not marked its tables.
+pub(crate) const REDO_KEPT: Duration = Duration::from_secs(24 * 3_600);
+
+/// How often a statement checks whether a table is still pending.
+pub(crate) const PENDING_POLL: Duration = Duration::from_millis(20);
+
 /// The batches of a partial `COPY` that are in flight.
 pub(crate) const COPY_BATCHES_AT_ONCE: usize = 4;
 
@@ -280,8 +296,11 @@ pub(crate) const INDEX_GETS_BYTES: usize = 16 << 20;
 /// Rows that were written after the checkpoint of an index. A query reads each of them.
 pub(crate) const INDEX_WRITTEN_MAX: usize = 100_000;
 
-/// An index that is further behind is not used. This outlasts the change of a holder.
-pub(crate) const INDEX_LAG_MS: u64 = 10_000;
+/// An index that is further behind is not used. This outlasts the rest of an idle one, and the change of a holder.
+pub(crate) const INDEX_LAG_MS: u64 = 45_000;
+
+/// The oldest checkpoint at which a bounded query reads.
+pub(crate) const BOUNDED_LAG_MS: u64 = 10_000;
 
 /// Ranges of keys beside an index. Each costs a check of rights.
 pub(crate) const INDEX_KEY_RANGES_MAX: usize = 16;

@@ -141,11 +141,6 @@ impl Held {
         }
     }
 
-    /// Leaves all rows out of the validation.
-    pub(crate) fn forget_rows(&mut self) {
-        self.rows.clear();
-    }
-
     /// Leaves the rows that only writes have locked out of the validation.
     pub(crate) fn retain_explicit(&mut self) {
         self.rows.values_mut().for_each(|locks| locks.retain(|_, lock| lock.is_explicit));

@@ -17,7 +17,7 @@ use ebla_failpoints::failpoint;
 use ebla_kernel::backup::import::{ImportOrder, RestoreRun};
 use ebla_kernel::backup::site::{Map, map_of};
 use ebla_kernel::backup::{Ended, Standing};
-use ebla_kernel::definition::{LEASE, READ_ONLY, TABLE};
+use ebla_kernel::definition::{LEASE, PENDING, READ_ONLY, TABLE};
 use ebla_kernel::ids::{JobId, ReplicaId, TableId};
 use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, PRE_SPLIT_TABLETS_MAX};
 use ebla_kernel::meta::{
@@ -201,6 +201,7 @@ async fn set_definitions(shared: &Shared, restore: &RestoreJob, newest: &Manifes
         let Some(entry) = newest.tables.iter().find(|entry| entry.id == source.0) else { continue };
         let mut definitions = entry.settings.definitions();
         definitions.remove(TABLE, LEASE);
+        definitions.remove(TABLE, PENDING);
         // Such a table is read-only only while it is being dropped, and nobody drops the restored one.
         if definitions.dialect().is_some() {
             definitions.remove(TABLE, READ_ONLY);

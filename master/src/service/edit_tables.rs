@@ -3,6 +3,7 @@
 use super::Shared;
 use super::drain_table::drain_table;
 use super::tables::refuse_system_table;
+use crate::limits::{PENDING_PATIENCE, PENDING_POLL};
 use crate::names::{Name, reserve};
 use ebla_kernel::ids::TableId;
 use ebla_kernel::limits::{TABLE_LEASE_MS, TABLE_LEASE_RENEW_MS};
@@ -24,8 +25,18 @@ pub(super) async fn edit(
     {
         drain_table(shared, TableId(dropped.table_id)).await;
     }
-    let _reserved =
-        reserve(shared, &names, |table, _| edits.iter().any(|edit| edit.table == table.id)).await?;
+    let began = Instant::now();
+    let _reserved = loop {
+        let reserved =
+            reserve(shared, &names, |table, _| edits.iter().any(|edit| edit.table == table.id)).await?;
+        if began.elapsed() > PENDING_PATIENCE
+            || !edits.iter().any(|edit| edit.is_blocked(&shared.raft.view().state()))
+        {
+            break reserved;
+        }
+        drop(reserved);
+        tokio::time::sleep(PENDING_POLL).await;
+    };
     // The caller's rights are those to the names, which cannot change from here on.
     resolve(&shared.raft.view().state(), &request)?;
     shared.propose(Command::EditTables { edits, time_ms: shared.now_ms() }).await?;

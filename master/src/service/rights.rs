@@ -5,7 +5,7 @@
 //! the cluster as a whole, so that an answer tells nothing about tablets that the caller may not know.
 
 use super::Shared;
-use ebla_kernel::definition::FEED;
+use ebla_kernel::definition::{FEED, PENDING, TABLE};
 use ebla_kernel::ids::{JobId, TabletId};
 use ebla_kernel::meta::{Job, State, draft_of};
 use ebla_proto::access::{Action, Caller, Keys, Object};
@@ -179,8 +179,12 @@ impl Named for v1::EditTablesRequest {
             let renames = !new_name.is_empty() && draft_of(name).unwrap_or(name) != new_name;
             let reads = renames || set.iter().any(|it| it.kind == FEED);
             let writes = name != new_name || set.iter().chain(remove).any(|it| it.kind != FEED);
+            // The mark stands for writes, which the worker makes with its own rights.
+            let only_marks = name == new_name
+                && remove.is_empty()
+                && matches!(&set[..], [it] if it.kind == TABLE && it.name == PENDING);
             let actions = [
-                Some(Action::Operate),
+                (!only_marks).then_some(Action::Operate),
                 (reads || !writes).then_some(Action::Read),
                 writes.then_some(Action::Write),
             ];

@@ -2,6 +2,7 @@
 
 use crate::routes::TableInfo;
 use ebla_kernel::constraint::{entries_of, id_of};
+use ebla_kernel::definition::Definition;
 use ebla_kernel::key::is_entry;
 use ebla_kernel::meta::draft_of;
 use ebla_kernel::op::{Action, Op};
@@ -21,7 +22,7 @@ pub(super) fn check_plain(table: &TableInfo, ops: &[Op]) -> Result<(), ApiError>
         return Ok(());
     }
     check_no_entries(ops)?;
-    check_not_leased(table)?;
+    check_not_leased(table, |_| false)?;
     if definitions.constraints().next().is_none() {
         return Ok(());
     }
@@ -42,9 +43,13 @@ pub fn check_no_entries(ops: &[Op]) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The rows of a table do not change while someone holds its lease.
-pub fn check_not_leased(table: &TableInfo) -> Result<(), ApiError> {
-    if table.definitions.lease().is_none() {
+/// The rows of a table do not change while someone holds its lease. A pending table takes only the commit that
+/// `completes` its mark.
+pub fn check_not_leased(
+    table: &TableInfo,
+    completes: impl FnOnce(&Definition) -> bool,
+) -> Result<(), ApiError> {
+    if table.definitions.lease().is_none() && table.definitions.pending().is_none_or(completes) {
         return Ok(());
     }
     let hint =

@@ -9,6 +9,7 @@ use crate::routes::Routes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, Lineage, Pos, TableId, TabletId, Tick};
 use ebla_kernel::limits::BATCH_OPS_MAX;
+use ebla_kernel::meta::REDO_TABLES;
 use ebla_kernel::op::{Committed, OpResult, Token};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::sequence::Reject;
@@ -140,6 +141,11 @@ impl Written {
 }
 
 impl Commit<'_> {
+    fn writes_redo_record(&self, parts: &BTreeMap<TableId, Part>, id: &[u8]) -> bool {
+        let redo = REDO_TABLES.iter().filter_map(|name| parts.get(&self.routes.table(name)?.id));
+        redo.flat_map(|part| &part.ops).any(|op| op.action.route_key().starts_with(id))
+    }
+
     /// Runs it with what the constraints of its tables need, and again if an old row has changed meanwhile.
     async fn run_constrained(
         &mut self,
@@ -150,7 +156,7 @@ impl Commit<'_> {
         let (transactions, mut tables) = (self.transactions, Vec::new());
         for (id, _) in parts.iter().filter(|(_, part)| !part.ops.is_empty()) {
             let table = self.routes.table_of(*id).ok_or_else(unread)?;
-            check_not_leased(table)
+            check_not_leased(table, |mark| self.writes_redo_record(&parts, &mark.bytes))
                 .map_err(|error| if nowait { ApiError { reason: Reason::Locked, ..error } } else { error })?;
             tables.extend(table.definitions.constraints().next().map(|_| &**table));
         }

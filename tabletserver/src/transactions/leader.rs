@@ -39,7 +39,8 @@ impl Transactions {
         check_shape(&table)?;
         check_kind(&table, tablet, &call.method)?;
         if call.method.part().is_some_and(|part| !part.ops.is_empty()) {
-            check_not_leased(&table)?;
+            // A coordinator that knows of the mark has checked it.
+            check_not_leased(&table, |mark| mark.version <= map_version)?;
             check_derived(&table, map_version)?;
         }
         if let Method::Prepare(_, part) = &call.method {

@@ -6,7 +6,7 @@ use crate::routes::TableInfo;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, TableId};
 use ebla_kernel::limits::BATCH_OPS_MAX;
-use ebla_kernel::meta::{ClusterVersion, LOCKS_TABLE, draft_of, is_system_name};
+use ebla_kernel::meta::{ClusterVersion, is_of_version_4, is_system_name};
 use ebla_kernel::op::{self, AckLevel, BadRequest, Condition, Op};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
@@ -44,7 +44,7 @@ pub(super) fn check_available(node: &Node) -> Result<(), ApiError> {
 
 /// The table of this name, if it has transactions.
 pub(super) fn table(node: &Node, name: &str) -> Result<Arc<TableInfo>, ApiError> {
-    if is_system_name(name) && name != LOCKS_TABLE && draft_of(name).is_none() {
+    if is_system_name(name) && !is_of_version_4(name) {
         return Err(bad_request(format!("table {name} belongs to the system: use a table of yours")));
     }
     let table = node.table(name)?;

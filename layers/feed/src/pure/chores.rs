@@ -8,7 +8,7 @@ use crate::limits::{HOLD_MARGIN_MS, PART_BYTES, PARTS_MAX, REPLACED_KEPT_MS};
 use ebla_client::v1;
 use ebla_kernel::definition::{FEED, Hold};
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::meta::{FEEDS_TABLE, SECRETS_TABLE, is_feed_table, is_system_name};
+use ebla_kernel::meta::{FEEDS_TABLE, REDO_TABLES, SECRETS_TABLE, is_feed_table, is_system_name};
 use std::collections::{BTreeMap, HashSet};
 
 type Tables<'a> = BTreeMap<&'a str, &'a v1::Table>;
@@ -94,7 +94,8 @@ fn setting_changes<'a>(tables: &Tables<'a>, feeds: &[Feed]) -> Vec<Chore<'a>> {
     let mut chores: Vec<_> = feeds.iter().filter_map(sink).flatten().collect();
     let mut specs: Vec<_> =
         tables.values().filter(|table| !is_system_name(&table.name)).filter_map(|table| table.spec).collect();
-    chores.extend(tables.get(FEEDS_TABLE).and_then(|progress| follow_all(progress, &specs)));
+    let shared = REDO_TABLES.into_iter().chain([FEEDS_TABLE]).filter_map(|name| tables.get(name));
+    chores.extend(shared.filter_map(|table| follow_all(table, &specs)));
     if let Some(secrets) = tables.get(SECRETS_TABLE) {
         // They cannot be rebuilt, so they never get fewer copies.
         let replicas = secrets.spec.unwrap_or_default().replicas;

@@ -3,7 +3,7 @@
 use crate::claim::Claim;
 use crate::cluster::Cluster as _;
 use crate::definition::Feed;
-use crate::limits::{CLAIM_MS, LOOK_EVERY};
+use crate::limits::{CLAIM_MS, HEARTBEAT_MS, LOOK_EVERY, LOOK_MS_PER_PART};
 use crate::pure::{Generation, Part, PartId, later, parts_of};
 use crate::remote::{Remote, read_parts};
 use crate::sink::Sink;
@@ -14,7 +14,7 @@ use ebla_keys::{Key, KeySource, Wrapped};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::{Notify, OnceCell};
 
 /// The feeds of a worker. It reads and writes with the worker's own rights.
@@ -127,6 +127,17 @@ impl Feeds {
         !self.catalog().is_finalized
             && !self.is_mixed()
             && lock(&self.deferred).get(&feed.spec.id) == Some(&true)
+    }
+
+    /// The pause of the loops that claim parts and do chores. Each round reads all parts.
+    pub(super) fn look_interval(&self) -> Duration {
+        let ms = lock(&self.parts).0.len() as u64 * LOOK_MS_PER_PART;
+        Duration::from_millis(ms.min(HEARTBEAT_MS)).max(LOOK_EVERY)
+    }
+
+    /// All tables, as they were a moment ago.
+    pub fn known_tables(&self) -> Arc<[v1::TableSummary]> {
+        Arc::clone(&lock(&self.catalog).tables)
     }
 
     /// All feeds, as they were a moment ago.

@@ -9,12 +9,15 @@
 //! | `lease.rs` | keeps writers out of a table, and cleans up after a rollback |
 //! | `loader.rs` | writes rows and entries outside of the commit |
 //! | `publish.rs` | the command for the masters |
+//! | `redo.rs` | the writes that follow that command, and their recovery |
 
 mod lease;
 pub(crate) mod loader;
-mod publish;
+pub(crate) mod publish;
+pub(crate) mod redo;
 
-use crate::error::{Result, failure};
+use crate::error::{Failure, Result, failure};
+use crate::limits::PENDING_POLL;
 use crate::read::Reading;
 use crate::rules::Rules;
 use crate::run::{Run, no_relation};
@@ -22,8 +25,8 @@ use crate::settings::LOCK_TIMEOUT;
 use crate::table::Table;
 use crate::write::changes::Changes;
 use bytes::Bytes;
-use ebla_client::{Reason, v1};
-use ebla_kernel::definition::{HOLD, LEASE, REWRITTEN, TABLE};
+use ebla_client::{Client, Reason, v1};
+use ebla_kernel::definition::{HOLD, LEASE, PENDING, REWRITTEN, TABLE};
 use ebla_kernel::meta::draft_of;
 use lease::Lease;
 use std::collections::BTreeMap;
@@ -59,6 +62,10 @@ pub(crate) fn set_definition(table: &mut v1::Table, (kind, name): (&str, &str), 
     }));
 }
 
+fn missing(name: &str) -> Failure {
+    failure(Reason::TableNotFound, "42P01", no_relation(name).0.message())
+}
+
 impl Draft {
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -88,16 +95,24 @@ impl Draft {
         self.0.values().map(|it| (&*it.stored.name, it.wanted.as_ref()))
     }
 
+    /// The table that is stored under this name, as it is once the draft is committed.
+    pub(crate) async fn outcome(&self, client: &Client, stored: &str) -> Result<Arc<v1::Table>> {
+        match self.outcomes().find(|(name, _)| *name == stored) {
+            Some((_, wanted)) => wanted.cloned().ok_or_else(|| missing(stored)),
+            None => Ok(client.current_table(stored).await?),
+        }
+    }
+
     /// Puts its tables into a master's list.
     pub(crate) fn show_in(&self, listed: &mut Vec<v1::TableSummary>) {
-        for (id, Drafted { wanted, .. }) in &self.0 {
-            let old =
-                listed.extract_if(.., |it| it.table.as_ref().is_some_and(|table| table.id == *id)).last();
-            listed.extend(
-                wanted
-                    .as_deref()
-                    .map(|table| v1::TableSummary { table: Some(table.clone()), ..old.unwrap_or_default() }),
-            );
+        let id_of = |it: &v1::TableSummary| it.table.as_ref().map_or(0, |table| table.id);
+        let drafted = listed.extract_if(.., |it| self.0.contains_key(&id_of(it)));
+        let mut old: BTreeMap<_, _> = drafted.map(|it| (id_of(&it), it)).collect();
+        for wanted in self.0.values().filter_map(|it| it.wanted.as_deref()) {
+            let summary = listed.push_mut(old.remove(&wanted.id).unwrap_or_default());
+            if summary.table.as_ref() != Some(wanted) {
+                summary.table = Some(wanted.clone());
+            }
         }
     }
 
@@ -111,15 +126,19 @@ impl Draft {
 }
 
 impl Reading {
-    /// A table as the transaction sees it.
+    /// A table as the transaction sees it. It waits for the writes that belong to its definitions.
     pub(crate) async fn stored(&self, name: &str) -> Result<Arc<v1::Table>> {
         let draft = &self.uncommitted.draft;
         match draft.named(name) {
             Some((_, wanted)) => Ok(Arc::clone(wanted)),
-            None if draft.has(name) || draft_of(name).is_some() => {
-                Err(failure(Reason::TableNotFound, "42P01", no_relation(name).0.message()))
-            }
-            None => Ok(self.client.current_table(name).await?),
+            None if draft.has(name) || draft_of(name).is_some() => Err(missing(name)),
+            None => loop {
+                let table = self.client.current_table(name).await?;
+                if redo::pending(&table).is_none() {
+                    break Ok(table);
+                }
+                tokio::time::sleep(PENDING_POLL).await;
+            },
         }
     }
 
@@ -203,7 +222,7 @@ impl Run {
 
     /// Makes an empty private table with the name, the settings and the definitions of `model`.
     pub(crate) async fn stage(&mut self, mut model: v1::Table, split_keys: Vec<Bytes>) -> Result<Arc<Table>> {
-        for name in [LEASE, HOLD, REWRITTEN] {
+        for name in [LEASE, PENDING, HOLD, REWRITTEN] {
             set_definition(&mut model, (TABLE, name), None);
         }
         let (stored, lease) = Lease::of_new(&self.reading.client, &model, split_keys).await?;

@@ -2,6 +2,7 @@
 
 use super::lease::delete_entries;
 use super::loader::{set_rewritten, write};
+use super::redo::Redo;
 use super::{Draft, Drafted};
 use crate::error::{CONFLICT, Failure, Result, failure};
 use crate::limits::VIEW_BUILD_PATIENCE;
@@ -51,18 +52,36 @@ impl Changes {
     }
 }
 
-fn overtaken() -> Failure {
+pub(crate) fn overtaken() -> Failure {
     let hint =
         "another transaction has changed one of the tables, and nothing was written: run this one again";
     failure(Reason::ConditionFailed, CONFLICT, hint)
 }
 
 impl Draft {
-    pub(crate) async fn publish(&self, client: &Client) -> Result<()> {
+    /// With a redo record, it marks the tables that must wait for it.
+    pub(crate) async fn publish(
+        &self,
+        client: &Client,
+        redo: Option<&Redo<'_>>,
+        pending: &[Arc<v1::Table>],
+    ) -> Result<()> {
         let mut edits = Vec::new();
         for drafted in self.0.values() {
             drafted.check_replaceable(client).await?;
             edits.push(drafted.edit(client).await?);
+        }
+        for table in pending {
+            let edit = match edits.iter_mut().find(|edit| edit.table_id == table.id) {
+                Some(edit) => edit,
+                None => edits.push_mut(v1::TableEdit {
+                    name: table.name.clone(),
+                    table_id: table.id,
+                    new_name: table.name.clone(),
+                    ..Default::default()
+                }),
+            };
+            edit.set.extend(redo.map(Redo::mark));
         }
         client.admin().edit_tables(edits).await.map_err(|error| match error.reason() {
             Reason::ConditionFailed if error.is_definite() => overtaken(),

@@ -3,8 +3,9 @@
 use super::Actor;
 use crate::error::{Result, failure};
 use crate::settings::LOCK_TIMEOUT;
-use ebla_client::v1::{self, LockMode};
-use ebla_client::{Client, LockWait, Reason, RowLocks};
+use crate::table::create_system_table;
+use ebla_client::v1::LockMode;
+use ebla_client::{LockWait, Reason, RowLocks};
 use ebla_kernel::meta::LOCKS_TABLE;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::transaction::limits::LOCKED_SPANS_MAX;
@@ -66,7 +67,7 @@ impl Actor {
             let hint = format!("a session has at most {LOCKED_SPANS_MAX} advisory locks: release some");
             return Err(failure(Reason::LimitReached, "54000", hint));
         }
-        create_table(client).await?;
+        create_system_table(client, LOCKS_TABLE, None).await?;
         let deadline = self.reading.settings.duration(LOCK_TIMEOUT).map(|timeout| Instant::now() + timeout);
         let ((spans, mode), wait) =
             (row_lock(&lock), if waits { LockWait::Until(deadline) } else { LockWait::Skip(1) });
@@ -77,15 +78,4 @@ impl Actor {
         }
         Ok(is_granted)
     }
-}
-
-async fn create_table(client: &Client) -> Result<()> {
-    let created = match client.cached_table(LOCKS_TABLE).await {
-        Err(error) if error.reason() == Reason::TableNotFound => {
-            let table = v1::CreateTableRequest { name: LOCKS_TABLE.to_owned(), ..Default::default() };
-            client.admin().create_table_together(table, 0, "").await.map(drop)
-        }
-        found => found.map(drop),
-    };
-    created.or_else(|error| if error.reason() == Reason::TableExists { Ok(()) } else { Err(error.into()) })
 }

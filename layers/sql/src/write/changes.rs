@@ -218,17 +218,6 @@ impl Changes {
         self.rows += 1;
     }
 
-    /// Gives their tables the names that they have once the draft is committed.
-    pub(super) fn follow_draft(&mut self) {
-        let draft = std::mem::take(&mut self.draft);
-        let moved: Vec<_> =
-            draft.outcomes().filter_map(|(old, table)| self.tables.remove(old).zip(table)).collect();
-        for (rows, table) in moved {
-            self.tables.insert(table.name.clone(), rows);
-            self.table_ids.insert(table.name.clone(), table.id);
-        }
-    }
-
     pub(crate) fn append(&mut self, later: Self) -> Result<()> {
         self.deferred.append(&later.deferred);
         for (table, id) in later.table_ids {
@@ -280,9 +269,7 @@ impl Progress {
     pub(crate) fn explain(self, failure: Failure) -> Failure {
         let Self { changed, unknown, may_have_defined } = self;
         if may_have_defined {
-            let error = failure
-                .0
-                .context("the definitions may be committed, with or without the rows: look at the tables");
+            let error = failure.0.context("the transaction may be committed: look at the tables");
             return Failure(error.with_fact(SQLSTATE, "40003").indefinite());
         }
         if changed + unknown == 0 {

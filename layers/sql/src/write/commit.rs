@@ -7,7 +7,7 @@ use crate::locks::{Held, Locker, lacks_transactions};
 use crate::read::Reading;
 use ebla_client::{Client, Error, Outcome, ReadSet, Reason, WriteOptions, v1};
 use ebla_kernel::limits::BATCH_OPS_MAX;
-use ebla_kernel::meta::draft_of;
+
 use ebla_proto::convert::op_to_wire;
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -59,38 +59,6 @@ impl<'a> Commit<'a> {
         Ok(())
     }
 
-    /// Validates the transaction, commits its definitions, and then the rows that are left. Locks cover the time between.
-    async fn run_with_draft(&self, mut held: Held, progress: &mut Progress) -> Result<()> {
-        let (client, draft, mut rest) = (&self.reading.client, &self.changes.draft, self.changes.clone());
-        rest.flush(client, &mut held).await?;
-        let mut validation = Commit { changes: &Changes::default(), ..*self }.request(&mut held).await?;
-        validation.parts.retain(|part| draft_of(&part.table).is_none());
-        if !validation.parts.is_empty() {
-            client.commit(validation.clone()).await?;
-        }
-        // Locks are released by the name of their table.
-        for (name, table) in draft.outcomes() {
-            if table.is_some_and(|table| table.name != name) {
-                held.unlock_table(name).await;
-            }
-        }
-        progress.may_have_defined = true;
-        draft
-            .publish(client)
-            .await
-            .inspect_err(|failure| progress.may_have_defined = !failure.0.is_definite())?;
-        rest.follow_draft();
-        held.forget_rows();
-        let rows = Commit { changes: &rest, ..*self };
-        let mut request = rows.request(&mut held).await?;
-        request
-            .parts
-            .extend(validation.parts.into_iter().filter(|part| !rest.is_empty() && !draft.has(&part.table)));
-        let written = rows.write(request, held, progress).await;
-        draft.complete(self.reading).await;
-        written
-    }
-
     /// A table of the changes. Locks do not keep it from being dropped, so the servers compare its id again.
     async fn table(&self, name: &str) -> Result<Arc<v1::Table>> {
         let (client, id) = (&self.reading.client, self.changes.table_ids.get(name));
@@ -117,7 +85,7 @@ impl<'a> Commit<'a> {
         Ok(false)
     }
 
-    async fn request(&self, held: &mut Held) -> Result<v1::CommitRequest> {
+    pub(super) async fn request(&self, held: &mut Held) -> Result<v1::CommitRequest> {
         let Reading { client, read_set, fast_path, .. } = self.reading;
         let mut request =
             v1::CommitRequest { nowait: self.scope == Scope::OptimisticStatement, ..Default::default() };
@@ -223,7 +191,7 @@ fn with_hint(error: Error) -> Error {
 }
 
 /// Asks for an unknown outcome until the statement is interrupted.
-async fn resolve(client: &Client, mut outcome: Outcome) -> Outcome {
+pub(super) async fn resolve(client: &Client, mut outcome: Outcome) -> Outcome {
     while let Outcome::Unknown(ticket) = &outcome {
         tokio::time::sleep(RETRY_PAUSE_MAX).await;
         match client.outcome(ticket).await {

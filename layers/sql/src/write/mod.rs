@@ -13,12 +13,13 @@
 //! | `enforce.rs`, `references.rs` | checks constraints and runs their actions; the checks of foreign keys |
 //! | `copy.rs`, `truncate.rs` | `COPY FROM`; `TRUNCATE` |
 //! | `locking.rs` | their row locks |
-//! | `changes.rs`, `commit.rs` | conditional changes; their commit |
+//! | `changes.rs`, `commit.rs`, `commit_draft.rs` | conditional changes; their commit; the same with definitions |
 //! | `definitions/` | `CREATE`, `ALTER` and `DROP` |
 
 mod arbiters;
 pub(crate) mod changes;
 pub(crate) mod commit;
+mod commit_draft;
 pub(crate) mod copy;
 mod defaults;
 pub(crate) mod definitions;

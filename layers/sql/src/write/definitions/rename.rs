@@ -26,7 +26,7 @@ pub async fn rename_table(client: &Client, old: &str, new: &str) -> Result<(), E
     check_table_name(new).map_err(ebla_proto::error::ApiError::from)?;
     let mut run = Run::new(&Engine::for_planning(), client.clone(), Default::default());
     Box::pin(table(&mut run, old, new, false)).await?;
-    run.reading.uncommitted.draft.publish(client).await?;
+    run.reading.uncommitted.draft.publish(client, None, &[]).await?;
     run.reading.uncommitted.draft.complete(&run.reading).await;
     Ok(())
 }

@@ -1,0 +1,108 @@
+//! Commits a transaction that has definitions. Its writes to existing tables follow from a [redo record](Redo).
+
+use super::changes::{Changes, Progress};
+use super::commit::{Commit, resolve};
+use crate::draft::publish::overtaken;
+use crate::draft::redo::Redo;
+use crate::error::{Result, refuse_if};
+use crate::limits::{LARGE_COMMIT_TIMEOUT, REDO_KEYS_BYTES_MAX, REDO_ROWS_MAX};
+use crate::locks::Held;
+use crate::rules::Rules;
+use ebla_client::{Shape, v1};
+use ebla_kernel::meta::draft_of;
+use ebla_proto::convert::op_to_wire;
+use ebla_proto::definition::definitions;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl Commit<'_> {
+    pub(super) async fn run_with_draft(&self, mut held: Held, progress: &mut Progress) -> Result<()> {
+        let (client, mut rest) = (&self.reading.client, self.changes.clone());
+        rest.flush(client, &mut held).await?;
+        let draft = Arc::clone(&rest.draft);
+        let (writes, pending) = self.writes(&rest).await?;
+        let is_encrypted = pending.iter().any(|table| table.spec.is_some_and(|spec| spec.encrypted));
+        let redo = match rest.is_empty() {
+            true => None,
+            false => Some(Redo::store(self.reading.feeds.client().await?, &writes, is_encrypted).await?),
+        };
+        self.validate(&mut held).await?;
+        // Locks are released by the name of their table.
+        for (name, table) in draft.outcomes() {
+            if table.is_some_and(|table| table.name != name) {
+                held.unlock_table(name).await;
+            }
+        }
+        progress.may_have_defined = true;
+        let published = draft.publish(client, redo.as_ref(), &pending).await;
+        published.inspect_err(|failure| progress.may_have_defined = !failure.0.is_definite())?;
+        let mut owner = held.owner.unwrap_or_else(|| client.row_locks());
+        if let Some(redo) = redo {
+            let own = self.reading.feeds.client().await?;
+            owner.set_client(own.with_timeout(LARGE_COMMIT_TIMEOUT));
+            let written =
+                async { resolve(own, owner.commit(redo.applying(writes.parts)).await?).await.committed() };
+            match written.await {
+                Ok(committed) => _ = self.locker.clock.observe(committed.ts),
+                Err(_) if redo.is_applied().await => {}
+                Err(error) => return Err(error.into()),
+            }
+            // Recovery removes a mark that stays.
+            _ = redo.unmark(&pending).await;
+        } else {
+            owner.release().await;
+        }
+        draft.complete(self.reading).await;
+        Ok(())
+    }
+
+    /// Validates the reads and the locked rows. The locks cover the time until the tables are marked.
+    async fn validate(&self, held: &mut Held) -> Result<()> {
+        let mut validation = Commit { changes: &Changes::default(), ..*self }.request(held).await?;
+        validation.parts.retain(|part| draft_of(&part.table).is_none());
+        if !validation.parts.is_empty() {
+            self.reading.client.commit(validation).await?.committed()?;
+        }
+        Ok(())
+    }
+
+    /// The writes under the new names of their tables, and all tables on which their success depends.
+    async fn writes(&self, rest: &Changes) -> Result<(v1::CommitRequest, Vec<Arc<v1::Table>>)> {
+        rest.check_room(REDO_ROWS_MAX, REDO_KEYS_BYTES_MAX)?;
+        let client = &self.reading.client;
+        let (mut request, mut tables, mut linked) =
+            (v1::CommitRequest::default(), Vec::new(), BTreeSet::new());
+        for (name, rows) in &rest.tables {
+            let table = rest.draft.outcome(client, name).await?;
+            if rest.table_ids.get(name) != Some(&table.id) {
+                return Err(overtaken());
+            }
+            let spec = table.spec.unwrap_or_default();
+            let is_ordinary =
+                ebla_proto::shape::shape(&spec) == Shape::Rows && spec.kind() != v1::TableKind::Memory;
+            refuse_if(
+                !is_ordinary || definitions(&table).read_only().is_some(),
+                "together with definitions, a write to anything but a writable table of rows on disk",
+            )?;
+            let ops = rows.operations(client, name).await?.into_iter().map(op_to_wire).collect();
+            request.parts.push(v1::CommitPart {
+                table: table.name.clone(),
+                table_id: table.id,
+                ops,
+                ..Default::default()
+            });
+            linked.extend(
+                Rules::of(&table)?.for_name(&table.name).links().into_iter().flat_map(<[_; 2]>::from),
+            );
+            tables.push(table);
+        }
+        linked.retain(|name| tables.iter().all(|table| table.name != *name));
+        for name in linked {
+            match rest.draft.outcome(client, rest.draft.stored_name(&name)).await {
+                Err(failure) if failure.0.reason() == ebla_client::Reason::TableNotFound => {}
+                table => tables.push(table?),
+            }
+        }
+        Ok((request, tables))
+    }
+}
