@@ -6,7 +6,9 @@
 use crate::bug::{Bug, is_seeded};
 use crate::cluster::{self, Cluster, key_of, value_bytes};
 use crate::definition::{Feed, Kind};
-use crate::limits::{BOUNDED_BYTES, BOUNDED_OPS, CLAIM_MS, IDLE_RENEW_AFTER_MS, RENEW_AFTER_MS};
+use crate::limits::{
+    BOUNDED_BYTES, BOUNDED_OPS, CLAIM_MS, HEARTBEAT_MS, IDLE_RENEW_AFTER_MS, RENEW_AFTER_MS,
+};
 use crate::pure::{Part, later};
 use crate::{Result, lock};
 use ebla_client::{Error, Hlc, Reason, v1};
@@ -35,6 +37,8 @@ struct State {
     is_in_doubt: bool,
     /// Its last step met no change, and no other has begun to apply one.
     is_idle: bool,
+    /// The time between its steps while it is idle.
+    heartbeat_ms: u64,
 }
 
 impl Claim {
@@ -50,7 +54,13 @@ impl Claim {
             cluster,
             feed,
             watermark_checked: OnceLock::new(),
-            state: Mutex::new(State { part, written, is_in_doubt: false, is_idle: false }),
+            state: Mutex::new(State {
+                part,
+                written,
+                is_in_doubt: false,
+                is_idle: false,
+                heartbeat_ms: HEARTBEAT_MS,
+            }),
             turn: Default::default(),
         };
         claim.update(|part| holder.clone_into(&mut part.holder)).await?;
@@ -98,6 +108,18 @@ impl Claim {
     /// While it is idle, its row is written less often, and together with others.
     pub(crate) fn set_idle(&self, is_idle: bool) {
         lock(&self.state).is_idle = is_idle;
+    }
+
+    /// Makes it idle. Its renewals then outlast a heartbeat of this interval.
+    pub(crate) fn rest(&self, heartbeat_ms: u64) {
+        let mut state = lock(&self.state);
+        (state.is_idle, state.heartbeat_ms) = (true, heartbeat_ms);
+    }
+
+    /// For so long no renewal is due.
+    pub(crate) fn spare_ms(&self) -> u64 {
+        let needed = later(self.cluster.now(), CLAIM_MS);
+        lock(&self.state).part.claim_ends.ms().saturating_sub(needed.ms())
     }
 
     /// Writes to a table of the sink. One such write runs at a time.
@@ -153,7 +175,8 @@ impl Claim {
     /// Changes the part, and extends the claim.
     pub(crate) async fn update(&self, change: impl FnOnce(&mut Part)) -> Result<()> {
         self.store(|part| {
-            part.claim_ends = part.claim_ends.max(later(self.cluster.now(), CLAIM_MS));
+            let rest_ms = if self.is_idle() { lock(&self.state).heartbeat_ms - HEARTBEAT_MS } else { 0 };
+            part.claim_ends = part.claim_ends.max(later(self.cluster.now(), CLAIM_MS + rest_ms));
             change(part);
         })
         .await

@@ -99,7 +99,10 @@ impl Walk<'_> {
             self.sink.clear(self.claim).await?;
         }
         let latest = self.claim.cluster.latest(&self.claim.feed.table.name).await?;
-        self.upto = self.progress.step_end(latest.min(self.upto));
+        self.upto = match self.upto {
+            Hlc::MAX => self.progress.step_end(latest),
+            heartbeat => heartbeat.min(latest).max(self.progress.checkpoint),
+        };
         Ok(Some(self.range.clone()))
     }
 

@@ -2,7 +2,7 @@
 
 use crate::bug::{Bug, is_seeded};
 use crate::definition::Feed;
-use crate::limits::{COPIES_MAX, HEARTBEAT_MS, LOG_KEPT_MS, SINK_CHECK_MS, STEP_MS};
+use crate::limits::{COPIES_MAX, LOG_KEPT_MS, SINK_CHECK_MS, STEP_MS};
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
@@ -183,8 +183,8 @@ impl Progress {
     }
 
     /// Where the next step of an idle part ends.
-    pub(crate) fn next_heartbeat(&self) -> Hlc {
-        Hlc::new((self.checkpoint.ms() + 1).next_multiple_of(HEARTBEAT_MS), 0)
+    pub(crate) fn next_heartbeat(&self, heartbeat_ms: u64) -> Hlc {
+        Hlc::new((self.checkpoint.ms() + 1).next_multiple_of(heartbeat_ms), 0)
     }
 
     /// The oldest timestamp at which it will read its table; none if it has not begun.

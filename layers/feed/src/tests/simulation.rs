@@ -134,8 +134,10 @@ impl Simulation {
                 let steps = async {
                     for step in (0..10).take_while(|_| !claim.part().is_broken) {
                         let progress = claim.part().progress;
-                        let heartbeat =
-                            (step % 3 == 2 && progress.is_live).then(|| progress.next_heartbeat());
+                        let heartbeat_ms = crate::limits::HEARTBEAT_MS << (step / 4);
+                        claim.rest(heartbeat_ms);
+                        let heartbeat = (step % 3 == 2 && progress.is_live)
+                            .then(|| progress.next_heartbeat(heartbeat_ms));
                         advance(&claim, &*sink, heartbeat).await?;
                     }
                     Ok(())

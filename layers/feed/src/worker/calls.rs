@@ -4,8 +4,8 @@ use super::feeds::{Feeds, Held};
 use crate::cluster::Cluster as _;
 use crate::control::{find, pick};
 use crate::definition::{Feed, Kind};
-use crate::limits::{CLAIM_MS, EXAMPLES_MAX, LOOK_EVERY, RETRY_AFTER, STEP_EVERY_MIN};
-use crate::pure::{Generation, Part, describe};
+use crate::limits::{CLAIM_MS, EXAMPLES_MAX, LOOK_EVERY, RETRY_AFTER, STEP_EVERY_MIN, WAKING_CHANGES};
+use crate::pure::{Generation, Part, describe, later};
 use crate::{Result, lock};
 use bytes::Bytes;
 use ebla_client::v1::feed_service_client::FeedServiceClient;
@@ -157,6 +157,18 @@ impl Feeds {
             }
         };
         Error::new(Reason::FeedBehind, format!("feed {name:?} {why}"))
+    }
+
+    /// Wakes a resting part, if a query has had to read many `changes` past its checkpoint.
+    ///
+    /// # Errors
+    /// As [`Self::client`].
+    pub async fn note_backlog(&self, caller: &Client, copy: &Part, changes: usize) -> Result<()> {
+        let now = self.now().await?;
+        if changes >= WAKING_CHANGES && copy.is_held(now) && later(copy.progress.checkpoint, CLAIM_MS) < now {
+            self.hurry_holder(caller, copy)?;
+        }
+        Ok(())
     }
 
     fn hurry_holder(&self, caller: &Client, copy: &Part) -> Result<()> {

@@ -4,11 +4,14 @@ use super::feeds::{Feeds, Held};
 use crate::claim::Claim;
 use crate::definition::{Feed, Kind};
 use crate::holder::advance;
-use crate::limits::{HEARTBEAT_MS, LOOK_EVERY, RETRY_AFTER, STEP_EVERY_MIN, STEP_MS, STEP_TIME_PER_TABLET};
+use crate::limits::{
+    HEARTBEAT_MS, LOOK_EVERY, REST_AFTER, RESTING_MS_MAX, RESTING_PARTS, RESTING_POLLS, RETRY_AFTER,
+    STEP_EVERY_MIN, STEP_MS, STEP_TIME_PER_TABLET,
+};
 use crate::pure::{Part, PartId, Placement, describe, is_wanted, later, parts_of};
 use crate::sink::{Opener, Opening};
 use crate::{Result, lock};
-use ebla_client::{Error, Hlc, Reason};
+use ebla_client::{Error, Hlc, Reason, v1};
 use ebla_kernel::meta::FEEDS_TABLE;
 use ebla_proto::clock::whole_ms;
 use futures::future::ready;
@@ -43,7 +46,7 @@ impl Feeds {
                 if let Err(error) = self.look(&openers, &mut claiming).await {
                     tracing::debug!(%error, "cannot read the parts of feeds");
                 }
-                timeout(LOOK_EVERY, news).await.ok();
+                timeout(self.look_interval(), news).await.ok();
             }
         };
         tokio::select! {
@@ -170,7 +173,7 @@ impl Feeds {
             Arc::new(Claim::take(Arc::clone(self.remote().await?) as _, feed, part, &self.address).await?);
         let renew = async {
             loop {
-                sleep(LOOK_EVERY).await;
+                sleep(LOOK_EVERY + Duration::from_millis(claim.spare_ms())).await;
                 claim.renew().await?;
             }
         };
@@ -184,6 +187,18 @@ impl Feeds {
         // Otherwise the claim expires.
         claim.release(ended.as_ref().err().filter(|error| error.reason() != Reason::ClaimEnded)).await.ok();
         ended
+    }
+
+    /// The time between the steps of an idle part, whose table has last `changed` then.
+    fn heartbeat_ms(&self, feed: &Feed, changed: Instant) -> u64 {
+        // Only a step finds that a degraded sink has lost writes. Workers of release 0.3.0 ignore an index that rests.
+        let rests = feed.spec.sink == Kind::Index
+            && changed.elapsed() >= REST_AFTER
+            && feed.table_spec().policy() != v1::Policy::Degraded
+            && self.catalog().is_finalized;
+        let factor =
+            if rests { lock(&self.held).len().div_ceil(RESTING_PARTS).next_power_of_two() } else { 1 };
+        (HEARTBEAT_MS * factor as u64).min(RESTING_MS_MAX)
     }
 
     async fn follow(&self, held: &Held, opener: &dyn Opener, claim: &Arc<Claim>) -> Result<()> {
@@ -201,7 +216,7 @@ impl Feeds {
             claim.update(|part| part.progress = progress).await?;
         }
         held.open.get_or_init(|| (Arc::clone(claim), Arc::clone(&sink)));
-        let mut heartbeat = None;
+        let (mut heartbeat, mut changed) = (None, Instant::now());
         loop {
             let due = heartbeat.take();
             let (began, before) = (Instant::now(), claim.part());
@@ -214,6 +229,9 @@ impl Feeds {
             }
             let (had_changes, part) = (advance(claim, &*sink, due).await?, claim.part());
             self.stepped.notify_waiters();
+            if had_changes {
+                changed = Instant::now();
+            }
             if !part.error.is_empty() {
                 sleep(RETRY_AFTER).await;
             } else if claim.cluster.now() < later(part.progress.checkpoint, STEP_MS) {
@@ -224,7 +242,7 @@ impl Feeds {
                 let interval = pace(feed.spec.sink, had_changes).max(STEP_TIME_PER_TABLET * tablets);
                 let is_idle = !had_changes && part.progress.is_live && whole_ms(interval) < HEARTBEAT_MS;
                 heartbeat = tokio::select! {
-                    heartbeat = idle(claim, interval), if is_idle => heartbeat,
+                    heartbeat = idle(claim, interval, self.heartbeat_ms(feed, changed)), if is_idle => heartbeat,
                     () = sleep_until(began + interval), if !is_idle => None,
                     () = held.hurry.notified() => None,
                 };
@@ -236,11 +254,12 @@ impl Feeds {
 
 /// Waits for the next heartbeat, and gives its timestamp. Meanwhile it polls the logs, which writes nothing, and returns
 /// early if they may have a change.
-async fn idle(claim: &Claim, interval: Duration) -> Option<Hlc> {
-    claim.set_idle(true);
+async fn idle(claim: &Claim, interval: Duration, heartbeat_ms: u64) -> Option<Hlc> {
+    claim.rest(heartbeat_ms);
+    let interval = interval.max(Duration::from_millis(heartbeat_ms / (RESTING_POLLS + 1)));
     let Part { progress, range, .. } = claim.part();
-    let due = progress.next_heartbeat();
-    let left_ms = due.ms().saturating_sub(claim.cluster.now().ms()).min(HEARTBEAT_MS);
+    let due = progress.next_heartbeat(heartbeat_ms);
+    let left_ms = due.ms().saturating_sub(claim.cluster.now().ms()).min(heartbeat_ms);
     let changed = async {
         loop {
             sleep(interval).await;

@@ -5,7 +5,7 @@ use super::feeds::{Catalog, Feeds};
 use crate::cluster::{self, Cluster as _};
 use crate::control::is_outdated;
 use crate::definition::{Feed, Kind};
-use crate::limits::{LOOK_EVERY, RETENTION_MS, VERSION_EVERY};
+use crate::limits::{RETENTION_MS, VERSION_EVERY};
 use crate::pure::{Chore, Part, PartId, chores, parts_wanted, sink_spec};
 use crate::{Result, lock};
 use bytes::Bytes;
@@ -32,7 +32,7 @@ impl Feeds {
                 tracing::warn!(%error, "the upkeep of feeds has failed; the worker retries");
             }
             last_error = error.map(|error| error.reason());
-            tokio::time::timeout(LOOK_EVERY, news).await.ok();
+            tokio::time::timeout(self.look_interval(), news).await.ok();
         }
     }
 
@@ -80,12 +80,17 @@ impl Feeds {
             (self.current_parts().await?, self.refresh(true).await?, Ok(()));
         let mut due = chores(&catalog.tables, &catalog.feeds, &parts, now);
         due.retain(is_due);
+        let creates = due.iter().any(|chore| matches!(chore, Chore::Create(_)));
         for chore in due {
             match self.do_chore(chore).await {
                 // Another worker was first.
                 Err(error) if matches!(error.reason(), Reason::ConditionFailed | Reason::TableNotFound) => {}
                 result => done = done.and(result),
             }
+        }
+        if creates && done.is_ok() {
+            self.refresh(false).await?;
+            self.news.notify_waiters();
         }
         done
     }
@@ -119,8 +124,8 @@ impl Feeds {
                 );
                 remote
                     .write(FEEDS_TABLE, parts.iter().map(cluster::store).collect(), (Hlc::MIN, Hlc::MAX))
-                    .await?;
-                self.refresh(false).await.map(|_| self.news.notify_waiters())
+                    .await
+                    .map(drop)
             }
             Chore::Rebuild(feed) | Chore::Upgrade(feed) => {
                 let mut feed = feed.clone();

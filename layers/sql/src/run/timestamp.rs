@@ -5,7 +5,7 @@ use crate::binder::Purpose;
 use crate::derived::index::Index;
 use crate::derived::materialized::Materialized;
 use crate::error::Result;
-use crate::limits::{GETS_AT_ONCE, INDEX_LAG_MS, SNAPSHOT_TIMEOUT};
+use crate::limits::{BOUNDED_LAG_MS, GETS_AT_ONCE, SNAPSHOT_TIMEOUT};
 use crate::read::Reading;
 use crate::settings::{BOUNDED, FRESH};
 use ebla_client::Hlc;
@@ -106,7 +106,7 @@ impl Run {
             .flat_map(|table| Index::all(table));
         let checkpoints =
             indexes.filter_map(|(feed, _)| Some(Generation::serving(&feed, &parts)?.checkpoint()));
-        checkpoints.filter(|checkpoint| now.ms() < checkpoint.ms() + INDEX_LAG_MS).min().unwrap_or(Hlc::MAX)
+        checkpoints.filter(|checkpoint| now.ms() < checkpoint.ms() + BOUNDED_LAG_MS).min().unwrap_or(Hlc::MAX)
     }
 
     /// The time of its timestamp, or of the wall clock while it has none.
