@@ -37,9 +37,7 @@ console() {
     tests=cluster-tests/tests/console
     # The files that have types.
     tsc --project "$tests"
-    biome lint --error-on-warnings ebla/console/feeds.js ebla/console/search.js ebla/console/sql.js \
-        ebla/console/files.js ebla/console/upload.js ebla/console/cell.js ebla/console/cells.js \
-        ebla/console/transactions.js
+    grep -l '^// @ts-check' ebla/console/*.js | xargs biome lint --error-on-warnings "$tests/data_steps.mjs"
     node "$tests/console_test.mjs" "$EBLA_BIN" "$browser"
 }
 

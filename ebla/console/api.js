@@ -8,6 +8,7 @@ export class Refused extends Error {
     super(sentence(told.message ?? `the server returned HTTP status ${status}`))
     this.status = status
     this.reason = told.reason ?? ''
+    this.isDefinite = told.definite === true
   }
 }
 

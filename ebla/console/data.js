@@ -5,22 +5,25 @@ import { openCells } from '/console/cells.js'
 import { attempt, choice, field, make, show } from '/console/dom.js'
 import { openFiles } from '/console/files.js'
 import { openLog } from '/console/log.js'
-import { openRows } from '/console/rows.js'
 import { openSeries } from '/console/series.js'
 import { noTable } from '/console/tables.js'
+import { openTable } from '/console/typed.js'
 
 export const title = 'Data'
 
 const PARTS = { files: openFiles, log: openLog, series: openSeries, wide: openCells }
 
 export function open(place, _, fields) {
-  const only = choice('table', [], '', () => turn(new URLSearchParams()))
+  const only = choice('table', [], '', () => {
+    history.pushState(null, '', `#/data?table=${encodeURIComponent(only.value)}`)
+    turn(new URLSearchParams())
+  })
   const [inside, chooser] = [make('div', { class: 'stack waits' }), field('Table', only)]
   let [tables, end, isClosed] = [[], null, false]
   const turn = fields => {
     end?.()
     const chosen = tables.find(({ name }) => name === only.value)
-    end = chosen ? (PARTS[chosen.shape] ?? openRows)(inside, chosen.name, fields, chooser) : show(inside, noTable())
+    end = chosen ? (PARTS[chosen.shape] ?? openTable)(inside, chosen.name, fields, chooser) : show(inside, noTable())
   }
   show(place, make('h1', {}, 'Data'), inside)
   attempt(inside, async () => {

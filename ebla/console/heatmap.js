@@ -17,6 +17,25 @@ export const MEASURES = {
 /** The colour follows this power of the rate, so that quiet ranges are visible next to busy ones. */
 const GAMMA = 0.4
 
+/** The names of system tables begin with this. */
+const SYSTEM_PREFIX = 'ebla.'
+
+/**
+ * Removes the ranges of system tables, and their requests from the totals.
+ * @param {Record<string, (number | null)[]> & { ranges: { table: string }[] }} history
+ */
+function dropSystemTables(history) {
+  const system = history.ranges.filter(range => range.table.startsWith(SYSTEM_PREFIX))
+  history.ranges = history.ranges.filter(range => !system.includes(range))
+  for (const name of ['reads_per_s', 'writes_per_s', 'bytes_per_s']) {
+    history[name] = history[name].map((total, at) => {
+      const rest = system.reduce((sum, range) => sum - range[name][at], total)
+      // Rates are rounded, so an idle cluster can have a small rest.
+      return total && (rest > 0.02 ? rest : 0)
+    })
+  }
+}
+
 /**
  * Fetches the load history without the slots before the first measurement, so that the data fills the time axis.
  * @param {{ by_minute: boolean, table?: string }} fields
@@ -24,6 +43,7 @@ const GAMMA = 0.4
  */
 export async function loadHistory(fields) {
   const history = await get(`heat/history${query(fields)}`)
+  dropSystemTables(history)
   const unused = Math.max(0, history.reads_per_s.findIndex(sum => sum !== null))
   const rates = [history, ...history.ranges].flatMap(each => [each.reads_per_s, each.writes_per_s, each.bytes_per_s])
   const latencies = [history.read_us, history.write_us].flatMap(Object.values)

@@ -3,6 +3,7 @@
 import { ask } from '/console/api.js'
 import { begin, follow, look, verdict } from '/console/cluster.js'
 import { field, make, note, show } from '/console/dom.js'
+import { forgetStatements } from '/console/history.js'
 import * as data from '/console/data.js'
 import * as keys from '/console/keys.js'
 import * as operations from '/console/operations.js'
@@ -60,6 +61,11 @@ async function endSession() {
   await ask('session', { method: 'DELETE' })
   noteSession(false)
   tabs.postMessage(null)
+  clearTab()
+}
+
+function clearTab() {
+  forgetStatements()
   location.reload()
 }
 
@@ -90,7 +96,7 @@ function askForToken() {
 
 signOut.hidden = !document.cookie.includes(SIGNED_IN)
 signOut.addEventListener('click', endSession)
-tabs.addEventListener('message', () => location.reload())
+tabs.addEventListener('message', clearTab)
 document.addEventListener('stranger', askForToken)
 addEventListener('hashchange', () => (go(), place.focus({ preventScroll: true })))
 // Its address is a place on the page, and no other page.

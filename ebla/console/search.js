@@ -5,7 +5,6 @@ import { ask, get, tablePath } from '/console/api.js'
 import { told } from '/console/bytes.js'
 import { attempt, field, input, make, panel, quiet, show, submit, table } from '/console/dom.js'
 import { preview } from '/console/page.js'
-import { exact } from '/console/sql.js'
 import { count, some } from '/console/words.js'
 
 /** The pause in typing after which a search begins. */
@@ -24,6 +23,12 @@ const VALUES = 10
  * @typedef {{ hits: Hit[], total: number, facets: Record<string, Facet>, next: string | null }} Result
  * @typedef {Map<string, string>} Chosen The value that each facet must have.
  */
+
+/**
+ * Keeps all digits of an integer that a JavaScript number would round.
+ * @param {string} _ @param {unknown} value @param {{ source?: string }} [context]
+ */
+const exact = (_, value, context) => Number.isInteger(value) && !Number.isSafeInteger(value) ? context?.source ?? value : value
 
 /** `escaped` applies to every text of a request, but only the prefix is typed that way. @param {string} name @param {unknown} value */
 const escaped = (name, value) => typeof value === 'string' && name !== 'prefix' ? value.replaceAll('\\', '\\x5c') : value

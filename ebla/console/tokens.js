@@ -12,7 +12,8 @@ export async function openTokens(place) {
   const all = await get('tokens')
   show(place, make('p', { class: 'buttons' }, make('button', { class: 'strong', onclick: () => create(again) }, 'New token')),
     panel('Access tokens', all.length === 0 ? quiet('No access tokens yet.') : table('Access tokens', [
-      ['Name', each => make('div', {}, make('b', {}, each.name), each.issuer !== null && quiet(`JWTs of ${each.issuer} for ${each.audience}`))],
+      ['Name', each => make('div', {}, make('b', {}, each.name), each.issuer !== null && quiet(`JWTs of ${each.issuer} for ${each.audience}`),
+        each.jwks_url && quiet('JWKS: ', make('code', {}, each.jwks_url)))],
       ['Rights', each => make('ul', { class: 'plain' }, each.rights.map(right => make('li', {}, make('code', {}, right))))],
       ['Limits', each => limitsOf(each), 'wide'],
       ['Expires', each => each.expires ?? 'never', 'wide'],

@@ -13,6 +13,7 @@ import { createServer, get as forward } from 'node:http'
 import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { dataSteps } from './data_steps.mjs'
 
 const [ebla, executablePath] = process.argv.slice(2)
 const { CONSOLE_PICTURES: pictures, NODE_PROJECT: project } = process.env
@@ -597,7 +598,7 @@ const steps = {
     await look(page, 'log')
   },
   async 'a list of typed rows keeps all digits'(page) {
-    await page.goto(`${web}/#/data?table=products&prefix=eu/`)
+    await page.goto(`${web}/#/data?table=products&prefix=eu/&view=raw`)
     await page.getByRole('table', { name: 'Rows' }).getByText('"lot": 9007199254740993').waitFor()
   },
   async 'a new bucket takes files, and replaces them only on request'(page) {
@@ -686,6 +687,7 @@ const steps = {
     await press(page, 'Next page')
     await page.getByRole('button', { name: 'k090' }).waitFor()
   },
+  ...dataSteps({ address: () => web, alter, call, look, press, refuse, until }),
 }
 
 async function theManual(browser, origin) {
@@ -719,10 +721,14 @@ async function sessions(browser, origin) {
   await until('the song loads', () => other.evaluate(() => document.querySelector('video').duration === 1))
   await other.goto(origin)
   deepStrictEqual(await other.evaluate(async url => (await fetch(url, { credentials: 'include' })).status, song), 401)
+  await page.goto(`${closed}/#/sql`)
+  await page.getByLabel('Statement').fill("SELECT 'private'")
+  await press(page, 'Run')
   await other.goto(closed)
   await press(other, 'Sign out')
   for (const tab of [page, other]) await tab.getByLabel('Access token').waitFor()
   deepStrictEqual(await context.cookies(), [])
+  deepStrictEqual(await page.evaluate(() => localStorage.length + sessionStorage.length), 0)
   await context.close()
 }
 
