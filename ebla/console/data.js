@@ -25,7 +25,7 @@ export function open(place, _, fields) {
     const chosen = tables.find(({ name }) => name === only.value)
     end = chosen ? (PARTS[chosen.shape] ?? openTable)(inside, chosen.name, fields, chooser) : show(inside, noTable())
   }
-  show(place, make('h1', {}, 'Data'), inside)
+  show(place, make('h1', { class: 'unseen' }, 'Data'), inside)
   attempt(inside, async () => {
     tables = await get('tables')
     only.append(...tables.map(({ name }) => make('option', { value: name, selected: name === fields.get('table') }, name)))

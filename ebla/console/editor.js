@@ -4,7 +4,7 @@
 import { Refused } from '/console/api.js'
 import { attempt, make, note, submit } from '/console/dom.js'
 import { valueInput } from '/console/inputs.js'
-import { execute } from '/console/query.js'
+import { execute, withoutPosition } from '/console/query.js'
 import { deleteRows, insertRow, selectValues, updateRow } from '/console/statements.js'
 import { some } from '/console/words.js'
 
@@ -27,6 +27,9 @@ function pin(dialog, anchor) {
   })
   observer.observe(dialog)
   dialog.addEventListener('close', () => observer.disconnect())
+  // A click elsewhere closes it, unless that would lose input.
+  dialog.setAttribute('closedby', 'any')
+  dialog.addEventListener('input', () => dialog.removeAttribute('closedby'))
 }
 
 /**
@@ -77,7 +80,7 @@ async function openDialog({ title, kind, anchor, body, verb, run }) {
 
 /** @param {Statement} statement */
 const write = statement => execute(statement).catch(error => {
-  if (error instanceof Refused && error.isDefinite) throw error
+  if (error instanceof Refused && error.isDefinite) throw new Error(withoutPosition(error))
   throw new Error(`${error.message}\nThe change may have been applied. Refresh the rows before you repeat it.`)
 })
 
@@ -130,7 +133,7 @@ export async function editRow(definition, key, { cell, signal }) {
 /** @param {Definition} definition @returns {Promise<Value | undefined>} The key of the new row. */
 export function newRow(definition) {
   const { table, key, columns } = definition
-  const form = rowForm(key || columns.some(({ name }) => name === FREE_KEY.name) ? columns : [...columns, FREE_KEY], [])
+  const form = rowForm(key ? columns : [...columns, FREE_KEY], [])
   const run = async () => {
     const { rows } = await write(insertRow(definition, form.changes([])))
     note('Row inserted.', 'good')

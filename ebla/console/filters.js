@@ -1,7 +1,7 @@
 // @ts-check
 // The filters and the order of the grid. They are kept in the address, so a reload or a link shows the same rows.
 
-import { choice, field, input, make, note, submit } from '/console/dom.js'
+import { choice, input, make, note, submit } from '/console/dom.js'
 import { OPERATORS } from '/console/statements.js'
 
 /** @import { Column } from '/console/catalog.js' */
@@ -34,7 +34,7 @@ const takesValue = operator => !operator.endsWith('NULL')
  */
 export function filterBar(columns, filters, changed) {
   const column = choice('filter-column', columns.map(({ name }) => name))
-  const value = input('filter-value')
+  const value = input('filter-value', { placeholder: 'Value' })
   const operator = choice('filter-operator', Object.keys(OPERATORS), '=', () => value.toggleAttribute('disabled', !takesValue(operator.value)))
   const list = make('div', { class: 'facet' })
 
@@ -61,7 +61,7 @@ export function filterBar(columns, filters, changed) {
   }
 
   list.append(...filters.map(chip))
-  const form = make('form', { class: 'row filter', onsubmit: submit(add) },
-    field('Column', column), field('Operator', operator), field('Value', value), make('button', {}, 'Add filter'))
+  for (const [label, control] of Object.entries({ Column: column, Operator: operator, Value: value })) control.ariaLabel = label
+  const form = make('form', { class: 'row filter', onsubmit: submit(add) }, column, operator, value, make('button', {}, 'Add filter'))
   return { form, list }
 }

@@ -38,10 +38,12 @@ let known = { status: null, error: null }
 /** The tab says how the cluster is, also when another one is open. */
 function tell() {
   const { mood, text } = verdict(known.status || known.error ? known : { error: { message: '' } })
-  const isWell = mood === 'good' || !(known.status || known.error)
+  // A token for data alone may not see the state of the cluster.
+  const isHidden = known.error?.status === 403
+  const isWell = mood === 'good' || isHidden || !(known.status || known.error)
   document.title = `${isWell ? '' : '! '}${page.title} – Ebla`
   document.getElementById('icon').setAttribute('href', isWell ? '/console/icon.svg' : '/console/alarm.svg')
-  show(document.getElementById('line'), page === overview ? '' : text)
+  show(document.getElementById('line'), page === overview || isHidden ? '' : text)
 }
 
 const signOut = document.getElementById('sign-out')

@@ -2,6 +2,7 @@
 // Runs SQL statements over HTTP.
 
 import { ask } from '/console/api.js'
+import { sentence } from '/console/words.js'
 
 /**
  * @typedef {string | null} Value A value in PostgreSQL's text format, or NULL.
@@ -16,7 +17,7 @@ import { ask } from '/console/api.js'
  * @property {string} command
  * @property {number | null} changed
  * @property {string[]} notes
- * @property {{ rows_read: number, rows_sent: number }} stats
+ * @property {{ rows_read: number, rows_sent: number, misfits: number }} stats
  */
 
 /** TypeScript does not declare it, and older browsers lack it. */
@@ -39,6 +40,9 @@ export async function execute(statement, signal) {
   const rows = JSON.parse(body, keepDigits).rows
   return { ...JSON.parse(body), rows: rows.map(row => row.map(asText)) }
 }
+
+/** The message for a generated statement, whose lines and parameters the user does not see. @param {Error} error */
+export const withoutPosition = ({ message }) => sentence(message.replace(/^(line \d+, column \d+: )?(parameter \$\d+: )?/i, ''))
 
 /** @param {string} type */
 export const isNumeric = type => /^(smallint|integer|bigint|real|double|decimal|numeric)[^[]*$/.test(type)

@@ -1,13 +1,13 @@
 // @ts-check
 // The rows of a table with a schema: loads pages into the grid, and connects it to the filters and editors.
 
-import { attempt, make, note, quiet, show } from '/console/dom.js'
+import { attempt, make, note, show } from '/console/dom.js'
 import { editRow, newRow, removeRows } from '/console/editor.js'
 import { addressOf, filterBar } from '/console/filters.js'
 import { Grid } from '/console/grid.js'
-import { execute } from '/console/query.js'
+import { execute, withoutPosition } from '/console/query.js'
 import { COUNTED_ROWS_MAX, countRows, rowOf, selectPage, selectRow } from '/console/statements.js'
-import { count, sentence, some } from '/console/words.js'
+import { count, some } from '/console/words.js'
 
 /** @import { Column, Definition } from '/console/catalog.js' */
 /** @import { Criteria, Row } from '/console/statements.js' */
@@ -48,8 +48,8 @@ export class Records {
       make('div', { class: 'toolbar' }, filters.form, make('div', { class: 'buttons' }, this.#delete,
         make('button', { onclick: () => this.load() }, 'Refresh'), make('button', { class: 'strong', onclick: () => this.#insert() }, 'New row'))),
       filters.list, this.#messages, this.#grid.element,
-      make('div', { class: 'toolbar pager' }, this.#range, make('small', { class: 'wide' }, 'Double-click a cell or press Enter to edit it.'),
-        make('div', { class: 'buttons' }, this.#previous, this.#next)))
+      make('div', { class: 'toolbar pager' }, make('div', { class: 'buttons' }, this.#previous, this.#next, this.#range),
+        make('small', { class: 'wide' }, 'Double-click a cell or press Enter to edit it.')))
   }
 
   close() {
@@ -68,7 +68,7 @@ export class Records {
       if (signal.aborted) return
       this.#showPage([])
       show(this.#range)
-      throw error.status === 403 ? new Error(`${error.message}. If the token is limited to a key prefix, enter it above.`) : error
+      throw new Error(error.status === 403 ? `${error.message}. If the token is limited to a key prefix, enter it above.` : withoutPosition(error))
     }))
     if (offset !== undefined) this.#grid.element.scrollTop = 0
   }
@@ -76,10 +76,10 @@ export class Records {
   /** @param {AbortSignal} signal @returns {Promise<void>} */
   async #fetch(signal) {
     const offset = this.#offset
-    const { rows, notes } = await execute(selectPage(this.#definition, this.#criteria, { offset, limit: this.#pageRows + 1 }), signal)
+    const { rows, stats } = await execute(selectPage(this.#definition, this.#criteria, { offset, limit: this.#pageRows + 1 }), signal)
     if (!rows.length && offset > 0) return this.load(Math.max(0, offset - this.#pageRows))
     this.#showPage(rows.map(rowOf))
-    show(this.#messages, notes.map(text => quiet(`${sentence(text)}.`)))
+    show(this.#messages, stats.misfits > 0 && make('p', { class: 'hint warn' }, 'Some stored values do not fit their columns, and are shown as NULL.'))
     const end = offset + this.#rows.length
     const range = `${count(offset + 1)}–${count(end)}`
     if (rows.length <= this.#pageRows) return show(this.#range, end ? `${range} of ${some(end, 'row')}` : 'No rows found.')

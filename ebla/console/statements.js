@@ -15,7 +15,10 @@ import { bytesOf } from '/console/bytes.js'
  * @typedef {(value: Value) => string} Bind Adds a parameter, and returns its placeholder.
  */
 
-export const KEY = '_key_bytes'
+const KEY = '_key_bytes'
+
+/** SQL gives these names to the metadata of a row. */
+export const RESERVED = [KEY, '_key', '_value', '_ts', '_expires']
 
 /** The grid shows this many characters of a value. The editor reads all of it. */
 export const PREVIEW_CHARACTERS = 200
@@ -29,13 +32,10 @@ const quoted = name => `"${name.replaceAll('"', '""')}"`
 /** Lists of lists and of structs are JSON: an array literal cannot express them all. @param {Column} column */
 const textOf = ({ name, type }) => /(\]|^struct.*)\[\]$/s.test(type) ? `to_json(t.${quoted(name)})::text` : `t.${quoted(name)}::text`
 
-/** A column of the table can hide `_ts`. @param {Definition} definition */
-const versionOf = ({ columns }) => columns.some(({ name }) => name === '_ts') ? 'md5(_value)' : '_ts::text'
-
 /** @typedef {(column: Column, parameter: () => string) => string} Condition */
 
-/** @param {string} operator @returns {Condition} */
-const comparison = operator => ({ name }, parameter) => `${quoted(name)} ${operator} ${parameter()}`
+/** A parameter cannot be compared with a struct. @param {string} operator @returns {Condition} */
+const comparison = operator => (column, parameter) => `${column.type.startsWith('struct') ? textOf(column) : quoted(column.name)} ${operator} ${parameter()}`
 
 /** @type {Record<string, Condition>} */
 export const OPERATORS = {
@@ -64,7 +64,7 @@ const bytea = bytes => `\\x${Array.from(bytes, byte => byte.toString(16).padStar
 /** @param {Definition} definition @param {Criteria} criteria @param {Bind} bind */
 function matching({ table, columns }, { prefix, filters }, bind) {
   const conditions = columns.flatMap(column =>
-    filters.filter(([name]) => name === column.name).map(([, operator, value]) => OPERATORS[operator](column, () => bind(value))))
+    filters.filter(([name]) => name === column.name).map(([, operator, value]) => `(${OPERATORS[operator](column, () => bind(value))})`))
   const start = bytesOf(prefix)
   const last = start.findLastIndex(byte => byte < 0xff)
   if (start.length) conditions.push(`${KEY} >= ${bind(bytea(start))}`)
@@ -74,7 +74,7 @@ function matching({ table, columns }, { prefix, filters }, bind) {
 
 /** @param {Definition} definition */
 const previews = definition =>
-  [`${KEY}::text`, versionOf(definition), ...definition.columns.map(column => `left(${textOf(column)}, ${PREVIEW_CHARACTERS + 1})`)].join(', ')
+  [`${KEY}::text`, '_ts::text', ...definition.columns.map(column => `left(${textOf(column)}, ${PREVIEW_CHARACTERS + 1})`)].join(', ')
 
 /** Decodes a row of `selectPage` or `selectRow`. @param {Value[]} row @returns {Row} */
 export const rowOf = ([key, version, ...values]) => ({ key: String(key), version: String(version), values })
@@ -113,4 +113,4 @@ export const insertRow = ({ table }, changes) => statement(bind => {
 /** Keeps the rows that have changed since they were read. @param {Definition} definition @param {Row[]} rows */
 export const deleteRows = (definition, rows) => statement(bind =>
   `DELETE FROM ${quoted(definition.table)} WHERE ${KEY} IN (${rows.map(({ key }) => bind(key)).join(', ')})
-    AND (${KEY}::text || '@' || ${versionOf(definition)}) IN (${rows.map(({ key, version }) => bind(`${key}@${version}`)).join(', ')})`)
+    AND (${KEY}::text || '@' || _ts::text) IN (${rows.map(({ key, version }) => bind(`${key}@${version}`)).join(', ')})`)

@@ -36,16 +36,15 @@ export async function structureOf(definition) {
   const searches = feeds.filter(feed => feed.table === definition.table && feed.sink === 'search').map(({ feed }) => [feed, 'full-text search'])
   /** @param {Value[]} index */
   const state = ([name]) => feeds.find(({ feed }) => feed === name)?.state ?? '–'
-  return make('div', { class: 'two structure' },
-    make('div', { class: 'stack' },
-      listing('Columns', COLUMNS, definition.columns),
-      listing('Constraints', DEFINITIONS, definition.constraints),
-      listing('Indexes', [...DEFINITIONS, ['Feed', state]], [...indexes, ...searches])),
-    panel('Schema', factList([
-      ['Format', definition.message ? ['protobuf ', code(definition.message)] : 'JSON'],
-      ['Key pattern', definition.key ? code(definition.key) : 'none'],
-      ['Other fields', definition.open ? 'allowed' : 'refused'],
-      ['Version', definition.version],
-      ['State', make('span', { class: `state ${definition.state === 'valid' ? 'good' : 'warn'}` }, definition.state)],
-    ])))
+  const schema = factList([
+    ['Format', definition.message ? ['protobuf ', code(definition.message)] : 'JSON'],
+    ['Key pattern', definition.key ? code(definition.key) : 'none'],
+    ['Other fields', definition.open ? 'allowed' : 'refused'],
+    ['Version', definition.version],
+    ['State', make('span', { class: `state ${definition.state === 'valid' ? 'good' : 'warn'}` }, definition.state)],
+  ])
+  return make('div', { class: 'two structure' }, listing('Columns', COLUMNS, definition.columns), make('div', { class: 'stack' },
+    listing('Constraints', DEFINITIONS, definition.constraints),
+    listing('Indexes', [...DEFINITIONS, ['Feed', state]], [...indexes, ...searches]),
+    panel('Schema', schema)))
 }

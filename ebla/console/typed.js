@@ -9,7 +9,7 @@ import { Records } from '/console/records.js'
 import { openRow } from '/console/row.js'
 import { openRows } from '/console/rows.js'
 import { searcher } from '/console/search.js'
-import { KEY } from '/console/statements.js'
+import { RESERVED } from '/console/statements.js'
 import { structureOf } from '/console/structure.js'
 
 /** @import { Definition, Schema } from '/console/catalog.js' */
@@ -75,7 +75,8 @@ async function prepare(place, name, fields, chooser) {
       const structure = await structureOf(definition)
       return () => void show(place, make('div', { class: 'row' }, chooser, tabs(name, 'structure')), structure)
     }
-    if (schema.columns.some(column => column.name === KEY)) throw new Error(`The column ${KEY} hides the keys from SQL: rename it.`)
+    const reserved = schema.columns.find(column => RESERVED.includes(column.name))
+    if (reserved) throw new Error(`SQL reserves the name ${reserved.name}: rename that column.`)
     return () => openGrid(place, definition, fields, [chooser, tabs(name, '')])
   } catch (error) {
     return () => {
