@@ -49,6 +49,9 @@ pub struct SetSearch {
     /// Language of the stemmer, such as english; default: none
     #[arg(long)]
     pub language: Option<String>,
+    /// Words or phrases that find each other, such as 'tv,television', or one way, as 'shoe=>boot'; may be repeated
+    #[arg(long, value_name = "WORDS")]
+    pub synonyms: Vec<String>,
     /// Cut the index into so many ranges of keys; default: one for each 8 GiB of the table
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..), value_name = "N")]
     pub parts: Option<u16>,
@@ -202,6 +205,7 @@ pub async fn set(context: &Context, args: &SetSearch) -> anyhow::Result<Feed> {
     (choice.texts, choice.facets, choice.filters) =
         (args.text.clone(), args.facet.clone(), args.filter.clone());
     (choice.language, choice.parts, choice.copies) = (args.language.clone(), args.parts, args.copies);
+    choice.synonyms.clone_from(&args.synonyms);
     control::check_worker(&context.client, Kind::Search).await?;
     let feed = ebla_search::set(&context.client, &args.table, &choice).await?;
     Ok(control::describe(&context.client, &feed.name()).await?.into())

@@ -88,6 +88,11 @@ pub trait Opener: Send + Sync {
         false
     }
 
+    /// The settings with which a feed of an earlier release is built again, once the upgrade is finalized.
+    fn upgraded(&self, _: &Feed) -> Option<String> {
+        None
+    }
+
     /// Opens the sink of a part.
     async fn open(&self, opening: Opening) -> Result<Arc<dyn Sink>>;
 

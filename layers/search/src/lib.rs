@@ -17,7 +17,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `settings.rs`, `model.rs` | the fields of an index; how they are found in rows and in tantivy |
-//! | `analyzer.rs` | text as words and stems |
+//! | `words.rs`, `analyzer.rs`, `synonyms.rs` | text as words; their stems; their synonyms |
 //! | `index/` | one part: its files, its sink, and both phases of a search |
 //! | `query/` | a request: its words, its filter, and its plan |
 //! | `service.rs`, `search.rs`, `page.rs` | the calls of a worker; one search over all parts; its page token |
@@ -32,8 +32,10 @@ mod query;
 mod search;
 mod service;
 mod settings;
+mod synonyms;
 #[cfg(test)]
 mod tests;
+mod words;
 
 pub use service::SearchService;
 pub use settings::{Choice, Settings, set};

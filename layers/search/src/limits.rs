@@ -8,6 +8,13 @@ pub(crate) const QUERY_BYTES_MAX: usize = 4 << 10;
 /// Words of a query. Each searches every dictionary.
 pub(crate) const WORDS_MAX: usize = 64;
 
+/// In a script without spaces, so many characters count as a word. They have no typos, which cost most.
+pub(crate) const UNSPACED_PER_WORD: usize = 8;
+
+/// The synonyms of a phrase, and the words of each. A query searches all of them.
+pub(crate) const SYNONYMS_MAX: usize = 32;
+pub(crate) const SYNONYM_WORDS_MAX: usize = 16;
+
 /// Levels of parentheses and `NOT` in a filter.
 pub(crate) const LEVELS_MAX: usize = 16;
 

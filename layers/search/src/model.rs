@@ -1,11 +1,14 @@
 //! The fields of an index: where rows have them, and where tantivy keeps them.
 //!
 //! A text has two **slots** in tantivy. One has its stems, with positions. The other has the words that differ from their
-//! stems, so that prefixes and typos find them. A filter is a column of ordered bytes, whatever its type.
+//! stems, so that prefixes and typos find them, and those with signs.
+//! A filter is a column of ordered bytes, whatever its type.
 
 use crate::analyzer::TOKENIZER;
 use crate::limits::{TEXT_BYTES, VALUE_BYTES};
 use crate::settings::{Leaf, Settings, columns, find, leaves, stemmer};
+use crate::synonyms::Synonyms;
+use crate::words::Revision;
 use crate::{Result, bad_request};
 use borsh::{BorshDeserialize, BorshSerialize};
 use ebla_client::v1;
@@ -53,6 +56,8 @@ pub(crate) struct Model {
     pub texts: Vec<TextField>,
     /// Facets and filters.
     pub filters: Vec<Leaf>,
+    pub revision: Revision,
+    pub synonyms: Synonyms,
     schema: Option<Schema>,
     columns: Vec<Column>,
     wanted: Vec<bool>,
@@ -90,7 +95,15 @@ impl Model {
             Ok(TextField { leaf: leaf(&text.field), weight: text.weight, language: stemmer(&text.language)? })
         });
         let (texts, filters) = (texts.collect::<Result<_>>()?, settings.filters().map(leaf).collect());
-        Ok(Self { texts, filters, schema, columns, wanted })
+        Ok(Self {
+            texts,
+            filters,
+            revision: settings.revision,
+            synonyms: settings.synonyms()?,
+            schema,
+            columns,
+            wanted,
+        })
     }
 
     pub(crate) fn tantivy_schema(&self) -> schema::Schema {

@@ -250,6 +250,10 @@ impl Opener for SearchService {
         Ok(index)
     }
 
+    fn upgraded(&self, feed: &Feed) -> Option<String> {
+        crate::Settings::upgraded(&feed.spec.settings)
+    }
+
     fn has_files(&self, id: PartId) -> bool {
         self.path(id).exists()
     }

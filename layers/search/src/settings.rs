@@ -1,6 +1,8 @@
 //! The settings of an index, and how a user's choice and the schema determine them.
 
 use crate::limits::TEXTS_MAX;
+use crate::synonyms::Synonyms;
+use crate::words::Revision;
 use crate::{Result, bad_request};
 use ebla_client::Client;
 use ebla_feed::{Feed, Kind, SEARCH, Spec, control};
@@ -27,6 +29,8 @@ pub struct Choice {
     pub parts: Option<u16>,
     /// Copies of each part; 2 by default.
     pub copies: Option<u8>,
+    /// Each is `A, B, C` for equals, or `A => B, C` for one direction.
+    pub synonyms: Vec<String>,
 }
 
 /// The fields of an index. The definition of its feed has them as JSON.
@@ -36,6 +40,10 @@ pub struct Settings {
     pub(crate) text: Vec<Text>,
     pub(crate) facet: Vec<String>,
     pub(crate) filter: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) synonyms: Vec<String>,
+    #[serde(default)]
+    pub(crate) revision: Revision,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -116,6 +124,8 @@ impl Settings {
             |name: &String| Ok(scalars[find("field that can filter", name.trim(), scalars.iter())?].clone());
         let mut settings = Self {
             text: Vec::new(),
+            synonyms: choice.synonyms.clone(),
+            revision: Revision::Second,
             facet: choice.facets.iter().map(scalar).collect::<Result<_>>()?,
             filter: choice.filters.iter().map(scalar).collect::<Result<_>>()?,
         };
@@ -143,7 +153,18 @@ impl Settings {
                 "an index has at most {TEXTS_MAX} text fields: name them with --text"
             )));
         }
-        Ok(settings)
+        settings.synonyms().map(|_| settings)
+    }
+
+    /// They match by the stems of the first text field.
+    pub(crate) fn synonyms(&self) -> Result<Synonyms> {
+        Synonyms::new(&self.synonyms, stemmer(self.text.first().map_or("none", |text| &text.language))?)
+    }
+
+    /// The settings of the next generation, if these have an older revision.
+    pub(crate) fn upgraded(settings: &str) -> Option<String> {
+        let old = serde_json::from_str(settings).ok().filter(|old: &Self| old.revision == Revision::First)?;
+        serde_json::to_string(&Self { revision: Revision::Second, ..old }).ok()
     }
 
     /// Its facets, and then its filters.
@@ -181,7 +202,11 @@ pub async fn set(client: &Client, table: &str, choice: &Choice) -> Result<Feed> 
     let table = client.current_table(table).await?;
     control::check_table(&table, Kind::Search)?;
     let schema = Schema::of(&table)?;
-    let (settings, columns) = (Settings::new(choice, schema.as_ref())?, columns(schema.as_ref()));
+    let (mut settings, columns) = (Settings::new(choice, schema.as_ref())?, columns(schema.as_ref()));
+    // A worker of release 0.3.0 would ignore the revision. Workers upgrade the index once that cannot happen.
+    if !ebla_schema::has_exact_types(client).await? {
+        settings.revision = Revision::First;
+    }
     let is_used = |leaf: &Leaf| {
         settings.filters().chain(settings.text.iter().map(|text| &text.field)).any(|name| *name == leaf.name)
     };

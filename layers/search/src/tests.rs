@@ -1,10 +1,10 @@
 //! Indexes in temporary directories, without a cluster.
 
-use crate::analyzer::words;
 use crate::index::{Files, Found, Place, Wanted, collect, survey};
 use crate::limits::VARIANTS_MAX;
 use crate::model::Model;
 use crate::query::{Matcher, Plan, Request, Statistics};
+use crate::words::Revision;
 use crate::{Choice, Settings};
 use ebla_client::{Hlc, v1};
 use ebla_feed::Progress;
@@ -25,6 +25,9 @@ fn model() -> Arc<Model> {
         texts: list("title^2:english tags"),
         facets: list("tags sold"),
         filters: list("price"),
+        synonyms: ["tv, television", "nyc, new york", "sofa => couch", "自動車, 車両"]
+            .map(str::to_owned)
+            .into(),
         ..Choice::default()
     };
     Arc::new(
@@ -71,7 +74,7 @@ fn some(random: &mut SmallRng, pieces: &str, most: usize) -> Vec<String> {
         .collect()
 }
 
-const WORDS: &str = "red|Shoes|shoe|running|runs|waterproof|café|東京|京都|w#|w#";
+const WORDS: &str = "red|Shoes|shoe|running|runs|waterproof|café|東京|京都|w#|w#|w-#|red-shoes|東、京|tv";
 
 fn random_row(random: &mut SmallRng) -> v1::Row {
     let price = random.random_bool(0.8).then(|| f64::from(random.random_range(-4..20)) / 2.0);
@@ -88,7 +91,7 @@ fn random_request(random: &mut SmallRng) -> v1::SearchRequest {
         filter: some(random, tests, 2).join(if random.random() { " AND " } else { " OR " }),
         sort: some(random, "price|price:desc|tags:desc", 1).concat(),
         facets: vec!["tags".to_owned(), "price:0,2.5".to_owned()],
-        ..request(&some(random, "red |shoes |runnimg |watrprof |CAFE |東京都 |\"|\"|-|OR |title:|tags:|x:|w* |run|*| |(|\0|\u{301}", 5).concat())
+        ..request(&some(random, "w-# |television |red |shoes |runnimg |watrprof |CAFE |東京都 |\"|\"|-|OR |title:|tags:|x:|w* |run|*| |(|\0|\u{301}", 5).concat())
     }
 }
 
@@ -96,7 +99,7 @@ fn random_request(random: &mut SmallRng) -> v1::SearchRequest {
 fn words_lose_case_and_accents_in_every_normal_form() {
     let all = |text: &str| {
         let mut all = Vec::new();
-        words(text, |word, _| all.push(word.to_owned()));
+        Revision::First.words(text, |word| all.push(word.text.to_owned()));
         all.join(" ")
     };
     assert_eq!(
@@ -163,6 +166,83 @@ fn queries_mean_what_the_manual_says() {
     assert_eq!(spans.iter().map(|span| span.start..span.end).collect::<Vec<_>>(), [2..12, 13..24]);
 }
 
+/// The places of the titles that a query finds, from the best.
+fn ranking(titles: &[&str], wire: v1::SearchRequest) -> Vec<u8> {
+    let dir = tempfile::tempdir().unwrap();
+    let mut files = [open(dir.path(), None)];
+    let rows: Vec<_> = titles
+        .iter()
+        .enumerate()
+        .map(|(key, title)| row(&key.to_string(), &json!({ "title": title })))
+        .collect();
+    write(&mut files[0], &rows);
+    let (found, _) = search(&files, &Request::new(wire, model()).unwrap(), None, 9);
+    found.hits.iter().map(|hit| hit.place.key[0] - b'0').collect()
+}
+
+#[test]
+fn the_exact_text_comes_first_however_long_its_row_is() {
+    for (other, exact) in [
+        ("block block", "black"),
+        ("C# developer", "C++ developer"),
+        ("net", ".NET"),
+        ("KX-10-25", "KX-25-10"),
+        ("3-14", "3.14"),
+        ("lee.kim@example.com", "kim.lee@example.com"),
+        ("chocolate milk", "milk chocolate"),
+        ("television", "tv"),
+        ("wifi", "wi-fi"),
+    ] {
+        let long = format!("{}{exact}", "word ".repeat(200));
+        assert_eq!(ranking(&[other, &long], request(exact)), [1, 0], "{exact}");
+    }
+    assert_eq!(
+        ranking(
+            &["block block block", "a long and black row"],
+            v1::SearchRequest { match_any: true, ..request("black") }
+        ),
+        [1, 0]
+    );
+}
+
+#[test]
+fn spellings_and_synonyms_find_each_other() {
+    let finds = |query: &str, title: &str| {
+        ranking(&[title], v1::SearchRequest { typos_off: true, ..request(query) }) == [0]
+    };
+    for (one, other) in [
+        ("Xi’an", "xian"),
+        ("Oʻahu", "oahu"),
+        ("Wi-Fi router", "wifi router"),
+        ("QZ-4410", "qz4410"),
+        ("555-0100", "5550100"),
+        ("1½", "1 1/2"),
+        ("👍🏽", "👍"),
+        ("\u{643}\u{64a}", "\u{6a9}\u{6cc}"),
+        ("۳۰۵", "305"),
+        ("ラーメン", "らーめん"),
+        ("TVs", "television"),
+        ("NYC pizza", "pizza New York"),
+        ("自動車", "車両"),
+    ] {
+        assert!(finds(one, other) && finds(other, one), "{one}");
+    }
+    assert!(
+        finds("sofa", "couch")
+            && finds("\"山东，京剧\"", "在山东，京剧好")
+            && finds(&"ร้าน".repeat(99), "ร้านร้าน")
+    );
+    for (query, title) in [
+        ("couch", "sofa"),
+        ("\"tv\"", "television"),
+        ("york", "nyc"),
+        ("12", "½ 1-2"),
+        ("东京", "山东，京剧"),
+    ] {
+        assert!(!finds(query, title), "{query}");
+    }
+}
+
 /// One index has old versions and several segments. The other has only the last rows, in a part for each prefix.
 #[test]
 fn answers_depend_only_on_the_searched_rows() {
@@ -208,7 +288,7 @@ fn answers_depend_only_on_the_searched_rows() {
 #[test]
 fn no_filter_panics_and_no_query_is_refused() {
     let (random, model) = (&mut SmallRng::seed_from_u64(2), model());
-    let pieces = "price|tags|sold| |(|)|'|\"|,|=|<|-|*|:|1e99|0.#|NULL| IN | NOT | IS | OR | ANY| BETWEEN | AND |é|\u{301}|ﷺ|ﾞ|東|\u{640}";
+    let pieces = "price|tags|sold| |(|)|'|\"|,|=|<|-|*|:|1e99|0.#|NULL| IN | NOT | IS | OR | ANY| BETWEEN | AND |é|\u{301}|ﷺ|½|🍕|ʻ|。|+|tv|ﾞ|東|\u{640}";
     for _ in 0..5_000 {
         let text = some(random, pieces, 8).concat();
         Request::new(v1::SearchRequest { as_you_type: true, ..request(&text) }, Arc::clone(&model)).unwrap();

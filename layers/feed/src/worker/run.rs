@@ -51,7 +51,7 @@ impl Feeds {
         };
         tokio::select! {
             () = claim_parts => {}
-            () = self.keep_up() => {}
+            () = self.keep_up(&openers) => {}
             _ = stop => {}
         }
         lock(&self.held).values().for_each(|held| held.stop.notify_one());

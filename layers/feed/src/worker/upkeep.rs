@@ -6,7 +6,8 @@ use crate::cluster::{self, Cluster as _};
 use crate::control::is_outdated;
 use crate::definition::{Feed, Kind};
 use crate::limits::{RETENTION_MS, VERSION_EVERY};
-use crate::pure::{Chore, Part, PartId, chores, parts_wanted, sink_spec};
+use crate::pure::{Chore, Generation, Part, PartId, chores, parts_wanted, sink_spec};
+use crate::sink::Opener;
 use crate::{Result, lock};
 use bytes::Bytes;
 use ebla_client::{Client, Hlc, Reason, Scan, v1};
@@ -21,11 +22,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 impl Feeds {
-    pub(super) async fn keep_up(&self) {
+    pub(super) async fn keep_up(&self, openers: &[Arc<dyn Opener>]) {
         let mut last_error = None;
         loop {
             let news = self.news.notified();
-            let error = self.do_chores().await.err();
+            let error = self.do_chores().await.and(self.upgrade(openers).await).err();
             if let Some(error) =
                 error.as_ref().filter(|error| !self.known().is_empty() && Some(error.reason()) != last_error)
             {
@@ -68,6 +69,25 @@ impl Feeds {
 
     pub(super) fn is_mixed(&self) -> bool {
         self.catalog().workers.iter().any(is_outdated)
+    }
+
+    /// Asks for a new generation of each outdated feed. The old one must be live, so that it answers meanwhile.
+    async fn upgrade(&self, openers: &[Arc<dyn Opener>]) -> Result<()> {
+        let (catalog, (parts, _)) = (self.catalog(), self.recent_parts());
+        let is_ready = |feed: &&Feed| {
+            catalog.is_finalized && Generation::newest(feed, &parts).is_some_and(Generation::is_live)
+        };
+        for feed in catalog.feeds.iter().filter(is_ready) {
+            let opener = openers.iter().find(|opener| opener.opens(feed.spec.sink));
+            let Some(settings) = opener.and_then(|opener| opener.upgraded(feed)) else { continue };
+            let mut feed = feed.clone();
+            feed.spec.settings = settings;
+            match self.do_chore(Chore::Upgrade(&feed)).await {
+                Err(error) if error.reason() != Reason::ConditionFailed => return Err(error),
+                Ok(()) | Err(_) => {}
+            }
+        }
+        Ok(())
     }
 
     async fn do_chores(&self) -> Result<()> {

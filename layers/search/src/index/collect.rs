@@ -4,7 +4,7 @@
 
 use super::snapshot::{Segment, Snapshot, Visible, ordinal, value_at};
 use crate::limits::FACET_VALUES_MAX;
-use crate::query::{Facet, Plan, Request, add_counts};
+use crate::query::{Exactness, Facet, Plan, Request, SCORE_STEPS, add_counts};
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -13,9 +13,6 @@ use std::ops::Range;
 use tantivy::DocId;
 use tantivy::columnar::BytesColumn;
 use tantivy::query::{EnableScoring, Query as _, Weight};
-
-/// Scores are rounded to so many steps per unit. Their last bits depend on the order in which a segment adds them.
-const SCORE_STEPS: f32 = 1_000.0;
 
 /// The rank of a row that lacks the field to sort by. It comes last in both directions.
 const UNRANKED: [u8; 1] = [0xff];
@@ -90,11 +87,12 @@ pub(crate) fn collect(
 ) -> tantivy::Result<Found> {
     let weight =
         plan.query().weight(EnableScoring::enabled_from_statistics_provider(plan, &snapshot.searcher))?;
+    let exactness = Exactness::new(request, plan, &snapshot.searcher)?;
     let mut found = Found { facets: vec![Default::default(); request.facets.len()], ..Found::default() };
     for segment in &snapshot.segments {
         if let Some(visible) = segment.within(&request.keys)? {
             let worst = found.hits.last().filter(|_| found.hits.len() == wanted.hits).map(|hit| &hit.place);
-            found.add(in_segment(&visible, &*weight, request, wanted, worst)?, wanted.hits);
+            found.add(in_segment(&visible, (&*weight, &exactness), request, wanted, worst)?, wanted.hits);
         }
     }
     Ok(found)
@@ -103,7 +101,7 @@ pub(crate) fn collect(
 /// Hits behind `worst` are not needed.
 fn in_segment(
     visible: &Visible<'_>,
-    weight: &dyn Weight,
+    (weight, exactness): (&dyn Weight, &Exactness<Box<dyn Weight>>),
     request: &Request,
     wanted: &Wanted,
     worst: Option<&Place>,
@@ -126,6 +124,7 @@ fn in_segment(
         request.facets.iter().map(|facet| Counter::new(segment, facet)).collect::<io::Result<Vec<_>>>()?;
     let (mut best, mut total, now_ms) =
         (BinaryHeap::new(), 0, if ebla_schema::is_seeded("ExpiredCounted") { 0 } else { wanted.now_ms });
+    let mut exactness = exactness.in_segment(&segment.reader)?;
     weight.for_each(&segment.reader, &mut |doc, score| {
         let finds = |test: usize| {
             tests[test]
@@ -139,11 +138,10 @@ fn in_segment(
         }
         total += 1;
         counters.iter_mut().for_each(|counter| counter.count(doc));
-        let steps = (score * SCORE_STEPS + 0.5) as u32;
-        let Some(rank) = Some(order.rank(doc, steps)).filter(|rank| (first.0..=rank_max).contains(rank))
-        else {
+        let Some(steps) = exactness.steps(doc, score, |steps| order.rank(doc, steps) <= rank_max) else {
             return;
         };
+        let Some(rank) = Some(order.rank(doc, steps)).filter(|rank| *rank >= first.0) else { return };
         let hit = ((rank, segment.keys.ords().first(doc).unwrap_or(0)), steps, doc);
         if hit.0 >= first && best.len() < wanted.hits {
             best.push(hit);

@@ -5,7 +5,7 @@
 
 use super::sealed::SealedDirectory;
 use super::snapshot::Snapshot;
-use crate::analyzer::{Spaces, Stems, TOKENIZER, words};
+use crate::analyzer::{Spaces, Stems, TOKENIZER};
 use crate::limits::IDLE_COMMIT_EVERY;
 use crate::model::{EXPIRES, KEY, Model, Slot, TS, WHY};
 use base64::Engine as _;
@@ -29,7 +29,7 @@ use tantivy::{
 };
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-/// Covers the analyzer, the fields and the payload of a commit.
+/// Covers the fields and the payload of a commit. The settings name the revision of the words.
 const FORMAT: u8 = 1;
 
 /// A segment is rewritten when this share of its rows is deleted.
@@ -177,15 +177,19 @@ impl Files {
         }
         for (text, stemmer) in self.stems.iter_mut().enumerate() {
             for string in record.texts(text) {
-                words(&string, |word, bytes| {
-                    let stem = stemmer.of(word);
-                    stems.extend([stem, " "]);
-                    if stem != word {
-                        forms.extend([word, " "]);
+                model.revision.words(&string, |word| {
+                    for (mark, form) in
+                        [("", word.text)].into_iter().chain(word.joined.map(|(joined, _)| ("=", joined)))
+                    {
+                        let stem = stemmer.of(form);
+                        stems.extend([mark, stem, " "]);
+                        if stem != form {
+                            forms.extend([form, " "]);
+                        }
                     }
-                    stems.extend(
-                        stemmer.accented(word, &string[bytes]).iter().flat_map(|stem| ["=", stem, " "]),
-                    );
+                    forms.extend(model.revision.signed(&string, &word).iter().flat_map(|term| [term, " "]));
+                    let accented = stemmer.accented(model.revision, word.text, &string[word.bytes]);
+                    stems.extend(accented.iter().flat_map(|stem| ["=", stem, " "]));
                 });
                 stems.push(' ');
             }

@@ -26,7 +26,7 @@ pub(crate) fn survey(snapshot: &Snapshot, request: &Request) -> tantivy::Result<
             (Stems::new(field.language), request.atoms().filter(|atom| atom.texts.contains(&text)));
         statistics.typed.extend(
             atoms
-                .flat_map(|atom| atom.readings(&mut stems))
+                .flat_map(|atom| atom.readings(model.revision, &mut stems))
                 .flatten()
                 .map(|stem| ((Slot::stems(text), stem), 0)),
         );

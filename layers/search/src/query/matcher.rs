@@ -2,7 +2,7 @@
 
 use super::plan::{Plan, Spelling};
 use super::request::Request;
-use crate::analyzer::{Stems, words};
+use crate::analyzer::Stems;
 use crate::model::Record;
 use ebla_client::v1;
 use std::ops::Range;
@@ -14,6 +14,8 @@ struct Word {
     form: String,
     stem: String,
     accented: Option<String>,
+    /// The compound that it ends.
+    joined: Option<Box<Self>>,
     /// In code points.
     span: Range<u32>,
 }
@@ -87,13 +89,23 @@ impl<'a> Matcher<'a> {
                 chars += string[std::mem::replace(&mut counted, byte)..byte].chars().count() as u32;
                 chars
             };
-            words(&string, |word, bytes| {
-                all.push(Word {
-                    form: word.to_owned(),
-                    stem: self.stems[text].of(word).to_owned(),
-                    accented: self.stems[text].accented(word, &string[bytes.clone()]),
-                    span: chars_upto(bytes.start)..chars_upto(bytes.end),
+            let (revision, stems) = (self.request.model.revision, &mut self.stems[text]);
+            revision.words(&string, |word| {
+                let span = chars_upto(word.bytes.start)..chars_upto(word.bytes.end);
+                let accented = stems.accented(revision, word.text, &string[word.bytes.clone()]);
+                let mut new = |form: &str, span| Word {
+                    form: form.to_owned(),
+                    stem: stems.of(form).to_owned(),
+                    span,
+                    ..Word::default()
+                };
+                let joined = word.joined.map(|(form, start)| {
+                    Box::new(new(
+                        form,
+                        span.end - string[start..word.bytes.end].chars().count() as u32..span.end,
+                    ))
                 });
+                all.push(Word { accented, joined, ..new(word.text, span) });
             });
             chars = chars_upto(string.len()) + 1;
             all.push(Word::default());
@@ -102,17 +114,24 @@ impl<'a> Matcher<'a> {
     }
 }
 
-fn places(spelling: &Spelling, words: &[Word]) -> impl Iterator<Item = v1::SearchSpan> {
-    let is = |(place, (word, wanted)): (usize, (&Word, &String))| {
-        let is_prefix = spelling.is_prefix && place + 1 == spelling.words.len();
-        let own = if spelling.slot.has_forms { &word.form } else { &word.stem };
-        [own]
+impl Word {
+    /// Itself or its compound, if that is a word of the spelling.
+    fn matching(&self, spelling: &Spelling, place: usize) -> Option<&Self> {
+        let (wanted, is_prefix) =
+            (&spelling.words[place], spelling.is_prefix && place + 1 == spelling.words.len());
+        let own = if spelling.slot.has_forms { &self.form } else { &self.stem };
+        let matches = [own]
             .into_iter()
-            .chain(&word.accented)
-            .any(|own| own == wanted || is_prefix && own.starts_with(wanted))
-    };
-    let runs = words
-        .windows(spelling.words.len())
-        .filter(move |run| run.iter().zip(&spelling.words).enumerate().all(is));
-    runs.map(|run| v1::SearchSpan { start: run[0].span.start, end: run[run.len() - 1].span.end })
+            .chain(&self.accented)
+            .any(|own| own == wanted || is_prefix && own.starts_with(wanted));
+        if matches { Some(self) } else { self.joined.as_ref()?.matching(spelling, place) }
+    }
+}
+
+fn places(spelling: &Spelling, words: &[Word]) -> impl Iterator<Item = v1::SearchSpan> {
+    words.windows(spelling.words.len()).filter_map(|run| {
+        let mut found = run.iter().enumerate().map(|(place, word)| word.matching(spelling, place));
+        let start = found.next()??.span.start;
+        found.all(|word| word.is_some()).then(|| v1::SearchSpan { start, end: run[run.len() - 1].span.end })
+    })
 }

@@ -8,6 +8,8 @@ use super::syntax::Atom;
 use super::union::Union;
 use crate::analyzer::Stems;
 use crate::model::Slot;
+use crate::words::Revision;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -25,13 +27,30 @@ const CONTINUED: f32 = 0.8;
 /// The score of the words of a prefix that are too rare to be among its variants.
 const UNSCORED: f32 = 0.01;
 
+/// The weight of a synonym. If any word is enough, also that of a typo in a word that some row has.
+const REPLACED: f32 = 0.8;
+const NEEDLESS_TYPO: f32 = 0.05;
+
+/// The highest score of BM25, relative to the inverse document frequency.
+const SATURATION: f32 = 2.2;
+
+/// Why a spelling matches, from the most exact.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Origin {
+    Typed,
+    Continued,
+    Synonym,
+    Typo,
+}
+
 /// Adjacent words of one slot.
 pub(crate) struct Spelling {
     pub slot: Slot,
     pub words: Vec<String>,
     /// The last word stands for all that begin with it.
     pub is_prefix: bool,
-    weight: f32,
+    pub(super) origin: Origin,
+    pub(super) weight: f32,
 }
 
 pub(crate) struct Plan {
@@ -66,9 +85,20 @@ impl Plan {
             let mut choices = Vec::new();
             for (atom, (number, variants)) in clause.atoms.iter().zip(&mut variants) {
                 let has_more = statistics.truncated.contains(&number);
-                choices.extend(
-                    atom.texts.clone().map(|text| plan.spellings(request, (atom, text), variants, has_more)),
-                );
+                let mut own: Vec<_> = atom
+                    .texts
+                    .clone()
+                    .map(|text| plan.spellings(request, (atom, text), variants, has_more))
+                    .collect();
+                if atom.replaces > 0 {
+                    for spelling in own.iter_mut().flatten() {
+                        (spelling.origin, spelling.weight) =
+                            (Origin::Synonym, spelling.weight * REPLACED / atom.replaces as f32);
+                    }
+                } else if request.wire.match_any && request.model.revision != Revision::First {
+                    plan.weaken_typos(&mut own);
+                }
+                choices.extend(own);
             }
             plan.clauses.push((if clause.is_excluded { Occur::MustNot } else { wanted }, choices));
         }
@@ -84,10 +114,16 @@ impl Plan {
     ) -> Vec<Spelling> {
         let (field, slot) = (&request.model.texts[text], Slot::stems(text));
         let mut stems = Stems::new(field.language);
-        let typed = atom.readings(&mut stems);
+        let typed = atom.readings(request.model.revision, &mut stems);
         let mut all: Vec<_> = typed
             .iter()
-            .map(|words| Spelling { slot, words: words.clone(), is_prefix: false, weight: field.weight })
+            .map(|words| Spelling {
+                slot,
+                words: words.clone(),
+                is_prefix: false,
+                origin: Origin::Typed,
+                weight: field.weight,
+            })
             .collect();
         let (before, rarity) =
             (&typed[0][..atom.words.len() - 1], self.idf(&term(slot, stems.of(atom.last()))));
@@ -103,7 +139,8 @@ impl Plan {
             let weight = field.weight
                 * CONTINUED.min(EDITED.powi(edits.into()))
                 * (rarity / self.idf(&term(slot, &stem))).min(1.0);
-            all.push(Spelling { slot, words: [before, &[stem]].concat(), is_prefix: false, weight });
+            let origin = if edits == 0 { Origin::Continued } else { Origin::Typo };
+            all.push(Spelling { slot, words: [before, &[stem]].concat(), is_prefix: false, origin, weight });
         }
         // Only stems have positions.
         let rest = request
@@ -114,9 +151,47 @@ impl Plan {
             slot,
             words: [before, &[atom.last().to_owned()]].concat(),
             is_prefix: true,
+            origin: Origin::Continued,
             weight: field.weight * UNSCORED,
         }));
         all
+    }
+
+    /// If some row has the typed word, a typo scores less in any field than that word does in its weakest.
+    fn weaken_typos(&self, choices: &mut [Vec<Spelling>]) {
+        let typed =
+            choices.iter().flatten().filter(|it| it.origin == Origin::Typed && self.rows_with(it) > 0);
+        let Some(least) = typed.map(|it| self.score(it)).reduce(f32::min) else { return };
+        for typo in choices.iter_mut().flatten().filter(|it| it.origin == Origin::Typo) {
+            typo.weight *= (NEEDLESS_TYPO * least / self.score(typo)).min(1.0);
+        }
+    }
+
+    /// An estimate, which is 0 only if no row has it.
+    pub(super) fn rows_with(&self, spelling: &Spelling) -> u64 {
+        let rows = spelling.words.iter().map(|word| self.frequency(&term(spelling.slot, word))).min();
+        rows.unwrap_or(0).max(spelling.is_prefix.into())
+    }
+
+    /// The spelling that most rows of the best hits will have.
+    pub(super) fn likeliest<'a>(&self, spellings: &'a [Spelling]) -> Option<&'a Spelling> {
+        let found = spellings
+            .iter()
+            .filter(|it| !it.is_prefix && it.origin != Origin::Synonym && self.rows_with(it) > 0);
+        found.min_by_key(|it| (it.origin, Reverse(self.rows_with(it))))
+    }
+
+    /// No row scores more for a clause.
+    pub(super) fn highest_score(&self, choices: &[Vec<Spelling>]) -> f32 {
+        let best = |spellings: &Vec<Spelling>| {
+            spellings.iter().filter(|it| self.rows_with(it) > 0).map(|it| self.score(it)).fold(0.0, f32::max)
+        };
+        choices.iter().map(best).sum()
+    }
+
+    fn score(&self, spelling: &Spelling) -> f32 {
+        let rarity = spelling.words.iter().map(|word| self.idf(&term(spelling.slot, word)));
+        spelling.weight * if spelling.is_prefix { 1.0 } else { SATURATION * rarity.sum::<f32>() }
     }
 
     fn frequency(&self, term: &Term) -> u64 {
@@ -142,7 +217,7 @@ impl Plan {
 }
 
 impl Spelling {
-    fn query(&self) -> Arc<dyn Query> {
+    pub(super) fn query(&self) -> Arc<dyn Query> {
         let query: Box<dyn Query> = match &self.words[..] {
             [prefix] if self.is_prefix => {
                 let [from, to] = [prefix, &format!("{prefix}{}", char::MAX)]
@@ -163,7 +238,7 @@ impl Spelling {
     }
 }
 
-fn term(slot: Slot, word: &str) -> Term {
+pub(super) fn term(slot: Slot, word: &str) -> Term {
     Term::from_field_text(slot.field(), word)
 }
 

@@ -2,8 +2,9 @@
 
 use super::filter::{Filter, equal};
 use super::syntax::{self, Atom, Clause};
-use crate::limits::{FACET_VALUES, LIST_MAX, PAGE_HITS_MAX, QUERY_BYTES_MAX, WORDS_MAX};
+use crate::limits::{FACET_VALUES, LIST_MAX, PAGE_HITS_MAX, QUERY_BYTES_MAX, UNSPACED_PER_WORD, WORDS_MAX};
 use crate::model::Model;
+use crate::words::is_unspaced;
 use crate::{Result, bad_request};
 use ebla_client::v1;
 use ebla_kernel::range::KeyRange;
@@ -35,13 +36,14 @@ impl Request {
         at_most(wire.query.len().max(wire.filter.len()), QUERY_BYTES_MAX, "bytes of query or filter")?;
         at_most(wire.facets.len().max(wire.highlights.len()), LIST_MAX, "facets or highlights")?;
         at_most(wire.page_size as usize, PAGE_HITS_MAX, "hits in a page")?;
-        let clauses = syntax::parse(&wire, &model);
-        // A pair of characters counts as one word.
-        let words = clauses
-            .iter()
-            .flat_map(|clause| &clause.atoms)
-            .map(|atom| atom.words.len().saturating_sub(1).max(1));
-        at_most(words.sum(), WORDS_MAX, "words")?;
+        let mut clauses = syntax::parse(&wire, &model);
+        let shares = |atom: &Atom| {
+            atom.words.len().saturating_sub(1).max(1)
+                * if atom.last().starts_with(is_unspaced) { 1 } else { UNSPACED_PER_WORD }
+        };
+        let typed = clauses.iter().flat_map(|clause| &clause.atoms).filter(|atom| atom.replaces == 0);
+        at_most(typed.map(shares).sum::<usize>().div_ceil(UNSPACED_PER_WORD), WORDS_MAX, "words")?;
+        syntax::add_synonyms(&mut clauses, &model);
         let mut counted = std::collections::HashSet::new();
         if let Some(twice) =
             wire.facets.iter().filter_map(|facet| facet.split(':').next()).find(|name| !counted.insert(*name))
