@@ -580,6 +580,9 @@ pub const GRANTS_PER_TOKEN_MAX: usize = 100;
 /// cluster fit into half of the longest message of a master.
 pub const GRANTS_BYTES_MAX: usize = 16 * 1024;
 
+/// A value of a claim that becomes part of a key, as `sub` in OpenID Connect.
+pub const CLAIM_BYTES_MAX: usize = 255;
+
 /// Keys of one identity provider. A JWT without a key id may cost one verification for each.
 pub const ISSUER_KEYS_MAX: usize = 32;
 

@@ -1,4 +1,4 @@
-//! Reads the public keys of an identity provider: a JWK Set (RFC 7517), one JWK, or PEM.
+//! Reads the public keys of an identity provider: a JWK Set (RFC 7517), one JWK, PEM, or a JSON map from key ids to PEM.
 //!
 //! Keys for other purposes or algorithms are skipped. No error repeats the text, which may hold a secret.
 
@@ -7,17 +7,17 @@ use bytes::Bytes;
 use ebla_kernel::meta::{IssuerKey, PublicKey};
 use ebla_proto::error::{ApiError, Reason};
 use serde_json::Value;
-use x509_parser::oid_registry::{OID_EC_P256, OID_PKCS1_RSAENCRYPTION, OID_SIG_ED25519};
+use x509_parser::oid_registry::{OID_EC_P256, OID_NIST_EC_P384, OID_PKCS1_RSAENCRYPTION, OID_SIG_ED25519};
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
 use x509_parser::public_key::RSAPublicKey;
 
 const PRIVATE: &str =
     "contain a private key: give only public keys, such as the output of `openssl pkey -pubout`";
-const SYMMETRIC: &str = "contain a symmetric key: give public keys for RS256, ES256 or EdDSA";
+const SYMMETRIC: &str = "contain a symmetric key: give public keys for RS256, ES256, ES384 or EdDSA";
 const BAD_JSON: &str = "are not valid JSON: give the whole JWKS";
 const BAD_PEM: &str = "contain a damaged PEM block: copy it again";
 const NONE: &str = "contain no usable public key: give a JWKS or PEM with a signing key for RS256 (2048 to 8192 \
-                    bits), ES256 (P-256) or EdDSA (Ed25519)";
+                    bits), ES256 (P-256), ES384 (P-384) or EdDSA (Ed25519)";
 
 /// At least one key.
 pub(crate) fn parse(text: &str) -> Result<Vec<IssuerKey>, ApiError> {
@@ -36,7 +36,15 @@ fn from_jwks(text: &str) -> Result<Vec<IssuerKey>, &'static str> {
     if keys.iter().any(|key| key["kty"] == "oct") {
         return Err(SYMMETRIC);
     }
-    Ok(keys.iter().filter_map(from_jwk).collect())
+    let mut keys: Vec<_> = keys.iter().filter_map(from_jwk).collect();
+    for (id, pem) in set.as_object().into_iter().flatten() {
+        keys.extend(
+            from_pem(pem.as_str().unwrap_or_default())?
+                .into_iter()
+                .map(|key| IssuerKey { id: Some(id.clone()), ..key }),
+        );
+    }
+    Ok(keys)
 }
 
 fn from_jwk(key: &Value) -> Option<IssuerKey> {
@@ -44,6 +52,7 @@ fn from_jwk(key: &Value) -> Option<IssuerKey> {
     let public = match (key["kty"].as_str()?, key["crv"].as_str()) {
         ("RSA", _) => rsa(&bytes("n")?, &bytes("e")?),
         ("EC", Some("P-256")) => p256(&[vec![4], bytes("x")?, bytes("y")?].concat()),
+        ("EC", Some("P-384")) => p384(&[vec![4], bytes("x")?, bytes("y")?].concat()),
         ("OKP", Some("Ed25519")) => ed25519(&bytes("x")?),
         _ => None,
     }?;
@@ -82,6 +91,8 @@ fn from_spki(info: &SubjectPublicKeyInfo<'_>) -> Option<PublicKey> {
         ed25519(key)
     } else if info.algorithm.parameters.as_ref()?.as_oid().ok()? == OID_EC_P256 {
         p256(key)
+    } else if info.algorithm.parameters.as_ref()?.as_oid().ok()? == OID_NIST_EC_P384 {
+        p384(key)
     } else {
         None
     }
@@ -103,6 +114,10 @@ fn rsa(modulus: &[u8], exponent: &[u8]) -> Option<PublicKey> {
 
 fn p256(point: &[u8]) -> Option<PublicKey> {
     (point.len() == 65 && point[0] == 4).then(|| PublicKey::P256(Bytes::copy_from_slice(point)))
+}
+
+fn p384(point: &[u8]) -> Option<PublicKey> {
+    (point.len() == 97 && point[0] == 4).then(|| PublicKey::P384(Bytes::copy_from_slice(point)))
 }
 
 fn ed25519(key: &[u8]) -> Option<PublicKey> {

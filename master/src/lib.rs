@@ -13,7 +13,7 @@
 //! | `roster.rs` | which masters there are, and where they are reached |
 //! | `raft/` | the Raft group, and the only place that names the Raft library |
 //! | `access.rs` | the access tokens: known to this master's gate, told to tablet servers |
-//! | `issuer_keys.rs` | reads the public keys of an identity provider |
+//! | `issuer_keys.rs`, `jwks.rs` | reads the public keys of an identity provider; downloads them |
 //! | `keys.rs` | keys of encrypted tables: told to tablet servers, wrapped |
 //! | `controller.rs` | the shell of `kernel::meta::Control`: inputs from sessions in, effects out |
 //! | `balancer.rs` | the shell of `kernel::plan`: automatic splits, merges and moves |
@@ -36,6 +36,7 @@ mod error;
 mod forming;
 mod identity;
 mod issuer_keys;
+mod jwks;
 mod keys;
 mod limits;
 mod liveness;

@@ -326,3 +326,17 @@ pub const PENDING_PATIENCE: Duration = Duration::from_secs(6);
 
 /// How often it checks. Usually they take one commit.
 pub const PENDING_POLL: Duration = Duration::from_millis(10);
+
+/// The size and the time of one download of an issuer's keys. A key with its certificates has a few KiB.
+pub const JWKS_BYTES_MAX: usize = 256 * 1024;
+/// See [`JWKS_BYTES_MAX`].
+pub const JWKS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How often they are fetched anyway. A key that the issuer has removed is accepted for so long.
+pub const JWKS_REFRESH_EVERY: Duration = Duration::from_secs(60);
+
+/// The pause after a fetch for an unknown key that has brought nothing new. Anybody can name such a key.
+pub const JWKS_COOLDOWN: Duration = Duration::from_secs(5);
+
+/// How often the leading master checks whether a fetch is due.
+pub const JWKS_POLL: Duration = Duration::from_millis(250);

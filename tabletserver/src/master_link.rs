@@ -549,6 +549,7 @@ impl Link {
             settled: settled.collect(),
             protection: Some(self.node.transport.protection(self.node.access.gate.mode())),
             access_version: self.node.access.version_stored(),
+            missing_jwt_keys: self.node.access.gate.missing_keys().take().iter().map(|id| id.0).collect(),
             master_keys: self.node.keys.master_keys(),
             keys_missing: self.node.keys.missing(),
             damage: first_damage(&self.node).unwrap_or_default(),

@@ -59,7 +59,8 @@ impl Admin {
     }
 
     /// Creates an access token for all users of an identity provider, who present JSON Web Tokens with this issuer
-    /// and audience. `keys` is the text of a JWKS or PEM file. In the rights, `{sub}` stands for the user.
+    /// and audience. `keys` is the text of a JWKS or PEM file, or the URL of a JWKS. In the rights, `{CLAIM}` stands for each
+    /// value of that claim.
     ///
     /// # Errors
     /// As [`Self::create_token`]; `BAD_REQUEST` also for unusable keys, and for `operate` or `admin`.

@@ -7,6 +7,7 @@ use crate::operations::token::{self, ChangedToken, CreateToken, SetKeys, TokenNa
 use crate::output::Output;
 use ebla_client::Client;
 use ebla_kernel::access::{Action, Grant};
+use ebla_kernel::meta::Issuer;
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
@@ -64,7 +65,7 @@ async fn create(global: &Global, mut args: CreateToken, out: &mut Output) -> any
 
 /// A command names a file, and an operation takes its text: a request must not read the server's files.
 fn read_keys(path: String) -> anyhow::Result<String> {
-    read_text("--jwt-keys", path.as_ref())
+    if Issuer::is_url(&path) { Ok(path) } else { read_text("--jwt-keys", path.as_ref()) }
 }
 
 /// Names an older token for the same JWTs.

@@ -27,7 +27,7 @@ pub fn routes() -> Vec<Route> {
             .about("operations", "Create an access token, as `ebla token create`")
             .field(
                 "jwt_keys",
-                json!({ "description": "Public keys that verify JWTs: the text of a JWKS or PEM file." }),
+                json!({ "description": "Public keys that verify JWTs: the text of a JWKS or PEM file, or the URL of a JWKS." }),
             )
             .secret(),
         Route::call("GET /v1/tokens/{name}", "describeToken", describe)
@@ -109,9 +109,9 @@ pub struct CreateToken {
     /// Make it usable at the S3 port, with its name as the access key; the cluster then keeps its secret
     #[arg(long, conflicts_with_all = ["admin", "certificate"])]
     pub s3: bool,
-    /// Create no secret: accept users' JSON Web Tokens signed by a key in this JWKS or PEM file; {sub} in a
-    /// permission stands for the user
-    #[arg(long, value_name = "FILE", requires_all = ["issuer", "audience"])]
+    /// Create no secret: accept users' JSON Web Tokens signed by a key in this JWKS or PEM file, or at this JWKS URL;
+    /// {sub} or {CLAIM} in a permission stands for that claim
+    #[arg(long, alias = "jwks-url", value_name = "FILE", requires_all = ["issuer", "audience"])]
     #[arg(conflicts_with_all = ["admin", "certificate", "s3"])]
     pub jwt_keys: Option<String>,
     /// Required `iss` claim of the JSON Web Tokens
@@ -214,7 +214,7 @@ fn number(limit: Limit) -> u64 {
 pub struct SetKeys {
     /// Name of the token
     pub name: String,
-    /// The new public keys: the text of a JWKS or PEM file
+    /// The new public keys: the text of a JWKS or PEM file, or the URL of a JWKS
     #[arg(long)]
     pub jwt_keys: String,
 }
@@ -282,6 +282,8 @@ pub struct Token {
     pub audience: Option<String>,
     /// The algorithm and id of each key that verifies them.
     pub jwt_keys: Vec<String>,
+    /// Where those keys are fetched.
+    jwks_url: Option<String>,
 }
 
 impl From<v1::AccessToken> for Token {
@@ -301,6 +303,7 @@ impl From<v1::AccessToken> for Token {
             issuer: Some(token.issuer).filter(|issuer| !issuer.is_empty()),
             audience: Some(token.audience).filter(|audience| !audience.is_empty()),
             jwt_keys: token.jwt_keys,
+            jwks_url: Some(token.jwks_url).filter(|url| !url.is_empty()),
         }
     }
 }

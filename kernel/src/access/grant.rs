@@ -9,6 +9,7 @@
 //! The changes of key K of table T are published in the room `T/K`, so that one place names both. A grant
 //! without a place holds everywhere.
 
+use super::template::Template;
 use crate::key::successor;
 use crate::limits::{KEY_BYTES_MAX, TABLE_NAME_BYTES_MAX};
 use crate::meta::{BadTable, check_table_name, is_system_name};
@@ -19,9 +20,6 @@ use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 use std::str::FromStr;
-
-/// Stands for the user in the rights of a token for JWTs.
-const SUBJECT: &[u8] = b"{sub}";
 
 /// A kind of work that a caller may do.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, BorshSerialize, BorshDeserialize)]
@@ -152,24 +150,22 @@ impl Grant {
         itself.into_iter().chain([KeyRange::prefix(below.into())]).collect()
     }
 
-    /// The grant of one user: `subject`, which has no `/`, replaces each `{sub}` byte for byte.
+    /// The grants of a user whose claims have these `values`; none if there are more than `most`.
     #[must_use]
-    pub fn of_user(&self, subject: &str) -> Self {
-        let fill = |segment: &[u8]| match segment.strip_suffix(SUBJECT) {
-            Some(start) => [start, subject.as_bytes()].concat(),
-            None => segment.to_vec(),
-        };
-        let segments: Vec<_> = self.place.split(|byte| *byte == b'/').map(fill).collect();
-        Self { actions: self.actions.clone(), place: segments.join(&b'/').into() }
+    pub fn of_user(&self, values: impl Fn(&str) -> Vec<String>, most: usize) -> Option<Vec<Self>> {
+        let places = Template::parse(&self.place)?.fill(values, most)?;
+        Some(
+            places
+                .into_iter()
+                .map(|place| Self { actions: self.actions.clone(), place: place.into() })
+                .collect(),
+        )
     }
 
-    /// Whether each `{` begins a `{sub}/` after the first `/`. Otherwise a user's name could select a table, or
-    /// `ann` could reach the keys of `anna`.
-    pub(crate) fn separates_users(&self) -> bool {
-        (0..self.place.len()).filter(|at| self.place[*at] == b'{').all(|at| {
-            let (before, rest) = self.place.split_at(at);
-            before.contains(&b'/') && rest.strip_prefix(SUBJECT).is_some_and(|after| after.starts_with(b"/"))
-        })
+    /// The claims of its placeholders; none if one of them would not keep users apart.
+    #[must_use]
+    pub fn claims(&self) -> Option<Vec<&str>> {
+        Some(Template::parse(&self.place)?.claims().collect())
     }
 
     fn check(self) -> Result<Self, BadGrant> {
@@ -228,19 +224,6 @@ mod tests {
 
     fn grant(text: &str) -> Grant {
         text.parse().unwrap_or_else(|error| panic!("{text}: {error}"))
-    }
-
-    #[test]
-    fn a_subject_is_literal_text_before_a_slash() {
-        let template = grant("read t/u-{sub}/{sub}/x");
-        assert!(template.separates_users() && grant("read t").separates_users());
-        for subject in ["ann", "*", " a,b ", "auth0|7", "ä", "\\x2f", "{sub}", ".."] {
-            assert_eq!(template.of_user(subject).place, format!("t/u-{subject}/{subject}/x"));
-        }
-        for right in ["read t/{sub}", "read t/{sub}:", "read t/{sub}{sub}/", "read t/{email}/", "room {sub}/"]
-        {
-            assert!(!grant(right).separates_users(), "{right}");
-        }
     }
 
     #[test]

@@ -15,6 +15,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `grant.rs` | a right as people write it |
+//! | `template.rs` | the placeholders in the rights of users |
 //! | `rights.rs` | all rights of a caller, sorted for the check |
 //! | `decide.rs` | the decision, and why a call is denied |
 //! | `bucket.rs` | how much passes in a second |
@@ -25,6 +26,7 @@ mod bucket;
 mod decide;
 mod grant;
 mod rights;
+mod template;
 
 pub use bucket::{Bucket, Nanos, Rate};
 pub use decide::{Denied, Holder, Identity, decide, decide_known};

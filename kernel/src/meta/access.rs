@@ -29,7 +29,7 @@ pub(super) fn create(
 ) -> Result<Reply, Rejection> {
     check(&new)?;
     if let Some(issuer) = &issuer {
-        issuer.check(&new.grants).map_err(Rejection::Issuer)?;
+        issuer.check(&new.grants, state.is_of_version_4()).map_err(Rejection::Issuer)?;
     }
     let access = &mut state.access;
     if access.named(&new.name).is_some() {
@@ -92,14 +92,14 @@ pub(super) fn limit(
 pub(super) fn set_keys(
     state: &mut State,
     name: &str,
-    keys: Vec<IssuerKey>,
+    (keys, url): (Vec<IssuerKey>, Option<String>),
     changes: &mut Changes,
 ) -> Result<Reply, Rejection> {
     let mut token = state.access.named(name).ok_or_else(|| no_token(name))?.clone();
     let issuer =
         token.issuer.as_mut().ok_or_else(|| Rejection::Issuer(BadIssuer::NoKeys(name.to_owned())))?;
-    issuer.keys = keys;
-    issuer.check(&token.grants).map_err(Rejection::Issuer)?;
+    (issuer.keys, issuer.jwks_url) = (keys, url);
+    issuer.check(&token.grants, state.is_of_version_4()).map_err(Rejection::Issuer)?;
     state.access.tokens.insert(token.id, token.clone());
     Ok(changed(state, token, changes))
 }

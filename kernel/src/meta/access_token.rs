@@ -90,6 +90,14 @@ pub struct AccessToken {
     pub issuer: Option<Issuer>,
 }
 
+impl AccessToken {
+    /// Where the keys of its issuer are fetched.
+    #[must_use]
+    pub fn jwks_url(&self) -> Option<&String> {
+        self.issuer.as_ref()?.jwks_url.as_ref()
+    }
+}
+
 /// All access tokens of a cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default, BorshSerialize, BorshDeserialize)]
 pub struct AccessTokens {

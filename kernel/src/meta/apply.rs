@@ -15,6 +15,7 @@ use super::duty::{forget_server, set_duty};
 use super::edit_tables::edit_tables;
 use super::history::begin_reign;
 use super::in_sync::alter;
+use super::issuer::Issuer;
 use super::job;
 use super::keys;
 use super::left_journals;
@@ -132,7 +133,18 @@ pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes
         Command::CreateJwtToken { token, issuer } => {
             access::create(state, *token, Some(issuer), &mut changes)
         }
-        Command::SetTokenKeys { name, keys } => access::set_keys(state, &name, keys, &mut changes),
+        Command::SetTokenKeys { name, keys } => access::set_keys(state, &name, (keys, None), &mut changes),
+        Command::CreateJwksToken { token, issuer, url } => {
+            access::create(state, *token, Some(Issuer { jwks_url: Some(url), ..issuer }), &mut changes)
+        }
+        Command::SetFetchedKeys { name, url, is_refresh: true, .. }
+            if state.access.named(&name).and_then(|token| token.jwks_url()) != Some(&url) =>
+        {
+            Ok(Reply::Done)
+        }
+        Command::SetFetchedKeys { name, url, keys, .. } => {
+            access::set_keys(state, &name, (keys, Some(url)), &mut changes)
+        }
         Command::RevokeAccessToken { name } => access::revoke(state, &name, &mut changes),
         Command::RotateAccessToken { name, secret, former_until_ms } => {
             access::rotate(state, &name, secret, former_until_ms, &mut changes)

@@ -420,6 +420,26 @@ pub enum Command {
         /// When, milliseconds since 1970.
         time_ms: u64,
     },
+    /// As `CreateJwtToken`, with keys that the leading master fetches. Since format 15.
+    CreateJwksToken {
+        /// The token.
+        token: Box<NewAccessToken>,
+        /// With its present keys.
+        issuer: Issuer,
+        /// Where they are.
+        url: String,
+    },
+    /// As `SetTokenKeys`, with keys that the leading master has fetched. Since format 15.
+    SetFetchedKeys {
+        /// The name of the token.
+        name: String,
+        /// Where they are.
+        url: String,
+        /// The new keys.
+        keys: Vec<IssuerKey>,
+        /// It has no effect unless the token still has this URL.
+        is_refresh: bool,
+    },
 }
 
 /// How a server process presents itself.
@@ -514,7 +534,10 @@ impl Command {
             Self::CreateDefinedTable { name, .. } if super::spec::is_of_version_4(name) => {
                 ClusterVersion::FOURTH
             }
-            Self::AlterTable { .. } | Self::EditTables { .. } => ClusterVersion::FOURTH,
+            Self::AlterTable { .. }
+            | Self::EditTables { .. }
+            | Self::CreateJwksToken { .. }
+            | Self::SetFetchedKeys { .. } => ClusterVersion::FOURTH,
             Self::DeclareDead { .. } | Self::ReportJournals(_) => ClusterVersion::THIRD,
             Self::CreateDefinedTable { .. }
             | Self::Define { .. }

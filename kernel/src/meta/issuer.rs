@@ -16,6 +16,9 @@ pub struct Issuer {
     pub audience: String,
     /// The keys that may have signed them.
     pub keys: Vec<IssuerKey>,
+    /// Where the leading master fetches them. It is stored apart from the released record.
+    #[borsh(skip)]
+    pub jwks_url: Option<String>,
 }
 
 /// A key of an issuer.
@@ -36,6 +39,8 @@ pub enum PublicKey {
     P256(Bytes),
     /// The 32 bytes of RFC 8032.
     Ed25519(Bytes),
+    /// An uncompressed point. Since cluster version 4.
+    P384(Bytes),
 }
 
 impl PublicKey {
@@ -45,6 +50,7 @@ impl PublicKey {
         match self {
             Self::Rsa(..) => "RS256",
             Self::P256(_) => "ES256",
+            Self::P384(_) => "ES384",
             Self::Ed25519(_) => "EdDSA",
         }
     }
@@ -60,21 +66,40 @@ impl Issuer {
     /// Its bytes for tablet servers.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        borsh::to_vec(self).expect("writing to a vector does not fail").into()
+        let mut bytes = borsh::to_vec(self).expect("writing to a vector does not fail");
+        bytes.extend(self.jwks_url.iter().flat_map(|url| url.bytes()));
+        bytes.into()
     }
 
     /// Reads what [`Self::encode`] wrote.
     #[must_use]
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
-        borsh::from_slice(bytes).ok()
+    pub fn decode(mut bytes: &[u8]) -> Option<Self> {
+        let issuer = Self::deserialize(&mut bytes).ok()?;
+        Some(Self {
+            jwks_url: Some(str::from_utf8(bytes).ok()?.to_owned()).filter(|url| !url.is_empty()),
+            ..issuer
+        })
+    }
+
+    /// Whether the keys of a request are given by their URL.
+    #[must_use]
+    pub fn is_url(keys: &str) -> bool {
+        keys.starts_with("https://") || keys.starts_with("http://")
     }
 
     /// Checks its bounds, and the rights of its users.
-    pub(super) fn check(&self, grants: &[Grant]) -> Result<(), BadIssuer> {
+    pub(super) fn check(&self, grants: &[Grant], takes_any_claim: bool) -> Result<(), BadIssuer> {
         let is_plain = |text: &String| {
             (1..=ISSUER_TEXT_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control)
         };
-        if !self.keys.iter().flat_map(|key| &key.id).chain([&self.name, &self.audience]).all(is_plain) {
+        if !self
+            .keys
+            .iter()
+            .flat_map(|key| &key.id)
+            .chain([&self.name, &self.audience])
+            .chain(&self.jwks_url)
+            .all(is_plain)
+        {
             return Err(BadIssuer::Text);
         }
         if !(1..=ISSUER_KEYS_MAX).contains(&self.keys.len()) {
@@ -87,8 +112,9 @@ impl Issuer {
             {
                 return Err(BadIssuer::Privileged);
             }
-            if !grant.separates_users() {
-                return Err(BadIssuer::Placeholder(grant.to_string()));
+            let claims = grant.claims().ok_or_else(|| BadIssuer::Placeholder(grant.to_string()))?;
+            if !takes_any_claim && claims.iter().any(|claim| *claim != "sub") {
+                return Err(BadIssuer::OnlySubject);
             }
         }
         Ok(())
@@ -104,8 +130,10 @@ pub enum BadIssuer {
     KeyCount,
     /// A right is not for users.
     Privileged,
-    /// This right has a misplaced or unknown placeholder.
+    /// This right has a misplaced placeholder.
     Placeholder(String),
+    /// Servers of release 0.3.0 know no other placeholder than `{sub}`.
+    OnlySubject,
     /// The token of this name has no issuer.
     NoKeys(String),
     /// The token of this name has an issuer.
@@ -117,7 +145,7 @@ impl fmt::Display for BadIssuer {
         match self {
             Self::Text => write!(
                 f,
-                "invalid issuer, audience or key id: give 1 to {ISSUER_TEXT_BYTES_MAX} bytes without control \
+                "invalid issuer, audience, URL or key id: give 1 to {ISSUER_TEXT_BYTES_MAX} bytes without control \
                  characters"
             ),
             Self::KeyCount => write!(f, "an issuer has 1 to {ISSUER_KEYS_MAX} keys: remove unused ones"),
@@ -127,9 +155,10 @@ impl fmt::Display for BadIssuer {
             ),
             Self::Placeholder(right) => write!(
                 f,
-                "the right `{right}` does not keep users apart: the only placeholder is {{sub}}; put it after \
+                "the right `{right}` does not keep users apart: put a placeholder after \
                  the first `/` and directly before another, as in 'read todos/{{sub}}/'"
             ),
+            Self::OnlySubject => f.write_str("other placeholders than {sub} need cluster version 4: run `ebla upgrade finalize` first"),
             Self::NoKeys(name) => write!(
                 f,
                 "access token {name} accepts no JWTs: create one that does with `ebla token create --jwt-keys`"

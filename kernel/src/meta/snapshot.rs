@@ -145,7 +145,13 @@ fn read(mut body: &[u8], format: u8) -> std::io::Result<State> {
         }
         if let Some(rest) = body.strip_prefix(&ISSUERS_MARK) {
             body = rest;
-            state.access.set_issuers(BTreeMap::deserialize(&mut body)?);
+            let mut issuers: BTreeMap<_, super::issuer::Issuer> = BTreeMap::deserialize(&mut body)?;
+            if format > FORMAT_0_3 {
+                for issuer in issuers.values_mut() {
+                    issuer.jwks_url = Option::deserialize(&mut body)?;
+                }
+            }
+            state.access.set_issuers(issuers);
         }
     }
     match body {
@@ -194,7 +200,10 @@ fn body(state: &State, keys: &Keyring) -> Vec<u8> {
         }
         let issuers = state.access.issuers();
         if !issuers.is_empty() {
-            put(&(ISSUERS_MARK, issuers), &mut body);
+            put(&(ISSUERS_MARK, &issuers), &mut body);
+        }
+        if state.is_of_version_4() {
+            issuers.values().for_each(|issuer| put(&issuer.jwks_url, &mut body));
         }
     }
     body
@@ -314,7 +323,7 @@ mod tests {
         let limits = TokenLimits::default();
         let token = NewAccessToken { name, grants, secret: None, expires_ms: None, time_ms: 5, limits };
         let keys = vec![IssuerKey { id: None, public: PublicKey::Ed25519(vec![7; 32].into()) }];
-        let issuer = Issuer { name: "id".to_owned(), audience: "ebla".to_owned(), keys };
+        let issuer = Issuer { name: "id".to_owned(), audience: "ebla".to_owned(), keys, jwks_url: None };
         let command = Command::CreateJwtToken { token: Box::new(token), issuer };
         assert!(command.encode_for(ClusterVersion::SECOND, &state).is_err());
         let _ = apply(&mut state, 1, command);

@@ -127,6 +127,8 @@ pub fn command_text(command: &Command) -> String {
         | Command::LimitAccessToken { .. }
         | Command::CreateJwtToken { .. }
         | Command::SetTokenKeys { .. }
+        | Command::CreateJwksToken { .. }
+        | Command::SetFetchedKeys { .. }
         | Command::CreateEncryptedTable { .. }
         | Command::ChangeKeys { .. }
         | Command::Finalize { .. }

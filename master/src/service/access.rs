@@ -3,11 +3,12 @@
 
 use super::Shared;
 use super::answers::{unexpected, within};
-use crate::issuer_keys;
 use crate::limits::{ADMIN_TIMEOUT, SETTLE_POLL, TOKENS_CONFIRMED_TIMEOUT};
+use crate::{issuer_keys, jwks};
 use ebla_kernel::ids::{AccessTokenId, ServerId};
 use ebla_kernel::meta::{
-    AccessToken, ClusterId, Command, Issuer, NewAccessToken, Rejection, Reply, SecretHash,
+    AccessToken, ClusterId, ClusterVersion, Command, Issuer, IssuerKey, NewAccessToken, PublicKey, Rejection,
+    Reply, SecretHash,
 };
 use ebla_proto::access::wire::{grants, limits, limits_change, token_to_wire};
 use ebla_proto::access::{Caller, Secret, random_secret};
@@ -51,12 +52,34 @@ impl Tokens {
                 "a token accepts JWTs or a certificate: choose one",
             ));
         }
-        let keys = issuer_keys::parse(&request.keys)?;
-        let issuer = Issuer { name: request.issuer, audience: request.audience, keys };
         let token = Box::new(self.prepare(token, None).await?);
-        let token = self.propose(Command::CreateJwtToken { token, issuer }).await?;
+        let (keys, url) = self.keys(request.keys).await?;
+        let issuer = Issuer { name: request.issuer, audience: request.audience, keys, jwks_url: None };
+        let command = match url {
+            Some(url) => Command::CreateJwksToken { token, issuer, url },
+            None => Command::CreateJwtToken { token, issuer },
+        };
+        let token = self.propose(command).await?;
         let unconfirmed_server_ids = self.unconfirmed().await;
         Ok(CreateJwtTokenResponse { token: Some(token_to_wire(&token)), unconfirmed_server_ids })
+    }
+
+    /// The keys of a request, and their URL if it has given that.
+    async fn keys(&self, given: String) -> Result<(Vec<IssuerKey>, Option<String>), ApiError> {
+        if Issuer::is_url(&given) {
+            return Ok((jwks::fetch(&given).await?, Some(given)));
+        }
+        let mut keys = issuer_keys::parse(&given)?;
+        if self.shared.raft.view().state().cluster_version() < ClusterVersion::FOURTH {
+            keys.retain(|key| !matches!(key.public, PublicKey::P384(_)));
+        }
+        if keys.is_empty() {
+            return Err(ApiError::new(
+                Reason::NotFinalized,
+                "ES384 needs cluster version 4: run `ebla upgrade finalize` first",
+            ));
+        }
+        Ok((keys, None))
     }
 
     async fn prepare(
@@ -73,9 +96,12 @@ impl Tokens {
     }
 
     async fn set_keys(&self, request: SetTokenKeysRequest) -> Result<SetTokenKeysResponse, ApiError> {
-        let keys = issuer_keys::parse(&request.keys)?;
         self.shared.confirm_leading().await?;
-        let token = self.propose(Command::SetTokenKeys { name: request.name, keys }).await?;
+        let command = match self.keys(request.keys).await? {
+            (keys, Some(url)) => Command::SetFetchedKeys { name: request.name, url, keys, is_refresh: false },
+            (keys, None) => Command::SetTokenKeys { name: request.name, keys },
+        };
+        let token = self.propose(command).await?;
         let unconfirmed_server_ids = self.unconfirmed().await;
         Ok(SetTokenKeysResponse { token: Some(token_to_wire(&token)), unconfirmed_server_ids })
     }

@@ -14,7 +14,7 @@
 //! | `unclean_recovery.rs` | tablets that continue without copies that are gone |
 //! | `dead_servers.rs` | forgets servers, or declares them dead; what only they may hold |
 //! | `backup.rs` | backups, restores and their schedules |
-//! | `access.rs` | `AccessService`: access tokens |
+//! | `access.rs`, `key_refresh.rs` | `AccessService`: access tokens; keeps the keys of their issuers current |
 //! | `keys.rs` | keys of encrypted tables: new, wrapped by another master key, destroyed |
 //! | `balancer.rs` | the state of the balancer, its pause, its reasons |
 //! | `summary.rs` | records with what the leading master knows of their health |
@@ -54,6 +54,7 @@ mod drain_table;
 pub(crate) mod edit_tables;
 mod job;
 mod journal;
+pub(crate) mod key_refresh;
 pub(crate) mod keys;
 mod leaving_servers;
 mod masters;

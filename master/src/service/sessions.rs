@@ -6,7 +6,7 @@ use super::{Answers, Shared, damaged_servers, dead_servers, journal, stopped};
 use crate::controller::{Event, Events, superseded};
 use crate::limits::{HEARTBEAT_MS, REGISTER_TIMEOUT, SESSION_QUEUE_MAX, SUSPECT_SILENCE};
 use crate::refused_servers::{Refused, Stranger, WAY_BACK};
-use ebla_kernel::ids::{DiskGeneration, Incarnation, ServerId, TabletId};
+use ebla_kernel::ids::{AccessTokenId, DiskGeneration, Incarnation, ServerId, TabletId};
 use ebla_kernel::limits::RUNS_KEPT_MAX;
 use ebla_kernel::meta::{
     ClusterId, ClusterVersion, Command, InSyncChange, RegisterServer, Registered, Rejection, Reply, Runs,
@@ -378,6 +378,11 @@ impl Session {
         self.note(heartbeat);
         self.tell_time(heartbeat.clock.as_ref());
         self.shared.access.confirm(self.server, heartbeat.access_version);
+        self.shared
+            .access
+            .gate
+            .missing_keys()
+            .extend(heartbeat.missing_jwt_keys.iter().copied().map(AccessTokenId));
         if !self.knows_tokens {
             self.tell_tokens();
         }

@@ -13,6 +13,7 @@ use super::jwt::{BadJwt, Jwt};
 use super::layer::GateLayer;
 use super::limits::{NEWS_PATIENCE, TOKEN_BYTES_MAX};
 use super::lobby::{Lobby, Visitor};
+use super::missing_keys::MissingKeys;
 use super::secret::{BadSecret, ClusterTag, Secret, hash, is_same};
 use super::stranger::Stranger;
 use super::usage::Usage;
@@ -100,6 +101,7 @@ struct Parts {
     known: ArcSwap<Known>,
     /// Tells of every new list of tokens.
     lists: watch::Sender<()>,
+    missing_keys: MissingKeys,
 }
 
 /// Everything by which callers are known.
@@ -171,7 +173,14 @@ impl Gate {
     pub fn new(settings: GateSettings) -> Self {
         let lobby = Lobby::new(settings.lobby_places);
         let (following, known, lists) = (AtomicU8::new(FIXED), ArcSwap::default(), watch::Sender::new(()));
-        Self(Arc::new(Parts { settings, following, lobby, known, lists }))
+        Self(Arc::new(Parts {
+            settings,
+            following,
+            lobby,
+            known,
+            lists,
+            missing_keys: MissingKeys::default(),
+        }))
     }
 
     /// Whether it asks for tokens.
@@ -216,6 +225,12 @@ impl Gate {
     #[must_use]
     pub fn lobby(&self) -> &Lobby {
         &self.0.lobby
+    }
+
+    /// The issuers whose keys the leading master should fetch.
+    #[must_use]
+    pub fn missing_keys(&self) -> &MissingKeys {
+        &self.0.missing_keys
     }
 
     /// The audit log of the server.
@@ -265,6 +280,7 @@ impl Gate {
             admin,
         };
         self.0.known.store(Arc::new(known));
+        self.0.missing_keys.allow_waits();
         self.0.lists.send_replace(());
     }
 
@@ -358,20 +374,35 @@ impl Gate {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(Stranger::TooLong);
         }
-        let is_early = |why: &Stranger| matches!(why, Stranger::NothingHeard | Stranger::NotKnown(_));
         let found = self.look_up(&token);
+        let until = match &found {
+            Err(Stranger::NothingHeard | Stranger::NotKnown(_)) => Some(Instant::now() + NEWS_PATIENCE),
+            Err(Stranger::Jwt(BadJwt::NoKey | BadJwt::Signature)) => self.ask_for_keys(&token),
+            Ok(_) | Err(_) => None,
+        };
         // A server that refuses nothing lets no call wait.
-        if !found.as_ref().is_err_and(is_early) || self.mode() != Mode::Required {
-            return found;
-        }
-        let (mut lists, until) = (self.watch_lists(), Instant::now() + NEWS_PATIENCE);
+        let Some(until) = until.filter(|_| self.mode() == Mode::Required) else { return found };
+        let (mut lists, is_new_key) = (self.watch_lists(), matches!(found, Err(Stranger::Jwt(_))));
         loop {
             let found = self.look_up(&token);
-            let may_wait = found.as_ref().is_err_and(is_early);
+            let may_wait = match &found {
+                Err(Stranger::Jwt(BadJwt::NoKey | BadJwt::Signature)) => is_new_key,
+                found => matches!(found, Err(Stranger::NothingHeard | Stranger::NotKnown(_))),
+            };
             if !may_wait || !matches!(timeout_at(until, lists.changed()).await, Ok(Ok(()))) {
                 return found;
             }
         }
+    }
+
+    /// Until when a JWT waits for the new keys of its issuer; none if they are not fetched.
+    fn ask_for_keys(&self, text: &str) -> Option<Instant> {
+        let (known, jwt) = (self.0.known.load(), Jwt::parse(text).ok()?);
+        let is_fetched =
+            |users: &Users| users.issuer.jwks_url.is_some() && jwt.is_for(&users.issuer.audience);
+        let ids =
+            known.issuers.get(&jwt.issuer)?.iter().filter(|id| known.users(**id).is_some_and(is_fetched));
+        ids.map(|id| self.0.missing_keys.note(*id)).max()
     }
 
     fn look_up(&self, text: &str) -> Result<(Arc<Identity>, Option<Pass>), Stranger> {
@@ -415,7 +446,7 @@ impl Gate {
         {
             match jwt
                 .verify(&users.issuer)
-                .map(|user| users.log_in(user).map_err(Stranger::Jwt).and_then(accept))
+                .map(|user| users.log_in(&jwt, user).map_err(Stranger::Jwt).and_then(accept))
             {
                 Ok(Ok(login)) => {
                     known.verified.insert(hash, login.clone());

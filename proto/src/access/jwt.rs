@@ -3,12 +3,13 @@
 //! The key decides the algorithm. The header only narrows the choice of keys: `jwk`, `jku`, `x5c` and `x5u` are
 //! ignored. No error repeats text whose signature was not verified.
 
-use super::limits::{NOT_BEFORE_LEEWAY_MS, SUBJECT_BYTES_MAX};
+use super::limits::{NOT_BEFORE_LEEWAY_MS, SUBJECT_BYTES_MAX, USER_GRANTS_MAX};
 use crate::convert::time_text;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use ebla_kernel::meta::{Issuer, PublicKey};
 use ring::signature::{
-    ECDSA_P256_SHA256_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
+    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256,
+    RsaPublicKeyComponents, UnparsedPublicKey,
 };
 use serde::de::{Deserializer as _, Error as _, MapAccess, Visitor};
 use serde_json::{Map, Value};
@@ -25,6 +26,7 @@ pub(super) struct Jwt<'a> {
     pub subject: String,
     not_before_ms: u64,
     pub expires_ms: u64,
+    claims: Fields,
 }
 
 /// What a verified JWT proves.
@@ -47,6 +49,7 @@ pub(super) enum BadJwt {
     Subject,
     /// The subject would become part of a key, where `%` begins an escape in some tables and not in others.
     Percent,
+    TooManyRights,
     Issuer,
     Audience,
     NoKey,
@@ -84,21 +87,36 @@ impl<'a> Jwt<'a> {
         if !(1..=SUBJECT_BYTES_MAX).contains(&subject.len()) || subject.contains(is_forbidden) {
             return Err(BadJwt::Subject);
         }
+        // The access tokens of Cognito and the session tokens of Clerk name only their client.
+        let audience = ["aud", "client_id", "azp"]
+            .into_iter()
+            .find(|name| claims.0.get(*name).is_some_and(|it| !it.is_null()));
         Ok(Self {
             signed,
             signature: decode(signature)?,
             algorithm,
             key_id: header.optional("kid", text)?,
             issuer: claims.required("iss", text)?,
-            audiences: claims.required("aud", texts)?,
+            audiences: claims.required(audience.unwrap_or("aud"), texts)?,
             subject,
             not_before_ms: claims.optional("nbf", time_ms)?.unwrap_or(0),
             expires_ms: claims.required("exp", time_ms)?,
+            claims,
         })
     }
 
     pub fn is_for(&self, audience: &String) -> bool {
         self.audiences.contains(audience)
+    }
+
+    /// The strings and integers in a claim. `a.b` is the field `b` of `a`, unless a claim has that name.
+    pub fn values(&self, name: &str) -> Vec<String> {
+        let mut path = name.split('.');
+        let nested = || path.next().and_then(|first| path.try_fold(self.claims.0.get(first)?, Value::get));
+        let text = |value: &Value| {
+            text(value).or_else(|| (value.is_i64() || value.is_u64()).then(|| value.to_string()))
+        };
+        self.claims.0.get(name).or_else(nested).into_iter().flat_map(items).filter_map(text).collect()
     }
 
     /// Verifies the signature.
@@ -122,6 +140,9 @@ impl<'a> Jwt<'a> {
             }
             PublicKey::P256(key) => {
                 UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, key).verify(signed, signature)
+            }
+            PublicKey::P384(key) => {
+                UnparsedPublicKey::new(&ECDSA_P384_SHA384_FIXED, key).verify(signed, signature)
             }
             PublicKey::Ed25519(key) => UnparsedPublicKey::new(&ED25519, key).verify(signed, signature),
         };
@@ -189,9 +210,13 @@ fn text(value: &Value) -> Option<String> {
     value.as_str().map(str::to_owned)
 }
 
-/// One string, or an array of them.
+/// One value, or an array of them.
+fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
+}
+
 fn texts(value: &Value) -> Option<Vec<String>> {
-    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice).iter().map(text).collect()
+    items(value).iter().map(text).collect()
 }
 
 /// Seconds may have a fraction. The cast saturates.
@@ -208,7 +233,7 @@ impl fmt::Display for BadJwt {
                 "the JWT is malformed: give three parts in base64url, the first two JSON objects without \
                  duplicate names",
             ),
-            Self::Unsigned => f.write_str("the JWT is unsigned: it needs a signature by RS256, ES256 or EdDSA"),
+            Self::Unsigned => f.write_str("the JWT is unsigned: it needs a signature by RS256, ES256, ES384 or EdDSA"),
             Self::Unsupported(name) => write!(f, "the JWT's `{name}` header is not supported: {CONFIGURE}"),
             Self::Field(name) => write!(f, "the JWT's `{name}` is missing or has the wrong type: {CONFIGURE}"),
             Self::Subject => write!(
@@ -217,6 +242,7 @@ impl fmt::Display for BadJwt {
                  {CONFIGURE}"
             ),
             Self::Percent => write!(f, "the JWT's `sub` has a `%`, which is ambiguous in a key: {CONFIGURE}"),
+            Self::TooManyRights => write!(f, "the JWT's claims give more than {USER_GRANTS_MAX} rights: {CONFIGURE}"),
             Self::Issuer => f.write_str(
                 "no access token has the JWT's issuer, or it was revoked: compare `iss` with `ebla token list`",
             ),

@@ -26,7 +26,16 @@ pub(super) const TOKEN_BYTES_MAX: usize = 12 * 1024;
 pub(super) const SUBJECT_BYTES_MAX: usize = 255;
 
 /// How long before its `nbf` a JWT is accepted: the clock of its issuer may be ahead.
-pub(super) const NOT_BEFORE_LEEWAY_MS: u64 = 2_000;
+pub(super) const NOT_BEFORE_LEEWAY_MS: u64 = 60_000;
+
+/// The rights of one user, once the values of claims are filled in. Providers list up to 200 groups.
+pub(super) const USER_GRANTS_MAX: usize = 1_000;
+
+/// How long a JWT with an unknown key waits for a fetch of its issuer's keys: a heartbeat, and the download.
+pub(super) const KEYS_PATIENCE: Duration = Duration::from_secs(4);
+
+/// After a wait without new keys, such JWTs are refused at once until this time is over.
+pub(super) const KEYS_WAIT_EVERY: Duration = Duration::from_secs(10);
 
 /// JWTs whose signatures need no second verification. Each takes about a kilobyte for each table in its rights.
 pub(super) const VERIFIED_JWTS_MAX: usize = 32 * 1024;

@@ -15,6 +15,7 @@
 //! | `layer.rs` | the gate before all services of a server |
 //! | `gate.rs`, `stranger.rs` | the known tokens; why a token is not accepted |
 //! | `jwt.rs`, `users.rs` | JSON Web Tokens; what the gate keeps for their users |
+//! | `missing_keys.rs` | the issuers whose keys should be fetched again |
 //! | `claimed.rs` | what a gateway reads from a token |
 //! | `recorded.rs` | the mode that a data directory remembers |
 //! | `caller.rs`, `messages.rs` | the caller as services see it; which rows a request is about |
@@ -47,6 +48,7 @@ mod line;
 mod lobby;
 mod messages;
 mod metered;
+mod missing_keys;
 mod page;
 mod recorded;
 mod rights_service;
@@ -70,6 +72,7 @@ pub use inner_calls::InnerCalls;
 pub use layer::{GateLayer, Gated};
 pub use limits::{LOBBY_PLACES_DEFAULT, OPEN_REQUEST_BYTES_MAX};
 pub use lobby::{Closed, Lobby, Newcomer, Visitor};
+pub use missing_keys::MissingKeys;
 pub use recorded::{STAYS_CLOSED, record_mode, recorded_mode, start_mode};
 pub use rights_service::RightsCheck;
 pub use secret::{Secret, random_secret};

@@ -1,8 +1,8 @@
 //! What a gate keeps for the users of identity providers: their usage, and the JWTs that it has verified.
 
 use super::caller::Pass;
-use super::jwt::{BadJwt, User};
-use super::limits::VERIFIED_JWTS_MAX;
+use super::jwt::{BadJwt, Jwt, User};
+use super::limits::{USER_GRANTS_MAX, VERIFIED_JWTS_MAX};
 use super::usage::{Usage, sweep};
 use ebla_kernel::access::{Grant, Holder, Identity, Rights};
 use ebla_kernel::meta::{AccessToken, Issuer, SecretHash, TokenLimits};
@@ -35,11 +35,20 @@ impl Users {
         Some(Self { token: token.clone(), issuer, usages })
     }
 
-    pub fn log_in(&self, user: User) -> Result<Login, BadJwt> {
+    pub fn log_in(&self, jwt: &Jwt<'_>, user: User) -> Result<Login, BadJwt> {
         let (id, subject) = (self.token.id, &user.subject);
-        let grants: Vec<Grant> = self.token.grants.iter().map(|grant| grant.of_user(subject)).collect();
-        if subject.contains('%') && grants != self.token.grants {
+        if subject.contains('%')
+            && self.token.grants.iter().filter_map(Grant::claims).any(|claims| claims.contains(&"sub"))
+        {
             return Err(BadJwt::Percent);
+        }
+        let mut grants = Vec::new();
+        for grant in &self.token.grants {
+            grants.extend(
+                grant
+                    .of_user(|claim| jwt.values(claim), USER_GRANTS_MAX - grants.len())
+                    .ok_or(BadJwt::TooManyRights)?,
+            );
         }
         let holder =
             Holder { id, name: format!("{} ({subject})", self.token.name), rights: Rights::new(&grants) };

@@ -38,6 +38,7 @@ pub fn token_to_wire(token: &AccessToken) -> v1::AccessToken {
         issuer: issuer.map(|issuer| issuer.name.clone()).unwrap_or_default(),
         audience: issuer.map(|issuer| issuer.audience.clone()).unwrap_or_default(),
         jwt_keys: issuer.iter().flat_map(|issuer| &issuer.keys).map(describe).collect(),
+        jwks_url: token.jwks_url().cloned().unwrap_or_default(),
     }
 }
 

@@ -23,7 +23,10 @@ const PLACES: &[(&str, &[&str])] = &[
     ("pprof", &["libs/inspect/src/profile.rs"]),
     ("raft", &["master/src/raft/", "master/src/error.rs"]),
     ("rusqlite", &["layers/replica/"]),
-    ("rustls", &["libs/tls/", "layers/replica/src/socket.rs", "libs/backup/src/target/s3/"]),
+    (
+        "rustls",
+        &["libs/tls/", "layers/replica/src/socket.rs", "master/src/jwks.rs", "libs/backup/src/target/s3/"],
+    ),
     ("tantivy", &["layers/search/", "bench/src/suites/search/"]),
     (
         "tonic",

@@ -16,7 +16,7 @@ fn pair(key: u8) -> Ed25519KeyPair {
 fn app(keys: &[u8]) -> AccessToken {
     let public = |key| PublicKey::Ed25519(Bytes::copy_from_slice(pair(key).public_key().as_ref()));
     let keys = keys.iter().map(|key| IssuerKey { id: Some(key.to_string()), public: public(*key) }).collect();
-    let issuer = Some(Issuer { name: "id".to_owned(), audience: "ebla".to_owned(), keys });
+    let issuer = Some(Issuer { name: "id".to_owned(), audience: "ebla".to_owned(), keys, jwks_url: None });
     AccessToken { issuer, secret: Some(SecretHash::UNMATCHED), ..token(1, "read orders/{sub}/").0 }
 }
 
@@ -44,6 +44,8 @@ async fn a_user_has_only_its_own_rows() {
         with(r#""ebla""#, r#"["other","ebla"]"#),
         with("100", r#"1.5,"nbf":2"#),
         with("100", "1e300"),
+        with("aud", "client_id"),
+        with("aud", "azp"),
     ] {
         assert_eq!(place.reason(GET, Some(&jwt)).await, None);
         assert_eq!(place.reason(CREATE_TOKEN, Some(&jwt)).await, Some(Reason::PermissionDenied));
@@ -69,11 +71,12 @@ async fn a_refusal_says_why() {
         (with("{", r#"{"typ":"logout+jwt","#), "`typ`"),
         (with("id", "id/"), "issuer"),
         (with("ebla", "other"), "audience"),
+        (with("ebla", r#"other","client_id":"ebla"#), "audience"),
         (with("exp", "iat"), "`exp`"),
         (with("100", r#""100""#), "`exp`"),
         (with("100", "1"), "expired"),
         (with("100", "-100"), "expired"),
-        (with("{", r#"{"nbf":9,"#), "`nbf`"),
+        (with("{", r#"{"nbf":99,"#), "`nbf`"),
         (with("eu", ""), "`sub`"),
         (with("eu", "eu/1"), "`sub`"),
         (with("eu", r"eu\u0085"), "`sub`"),
