@@ -1,6 +1,6 @@
 // The steps of console_test.mjs for the grid, the structure of a table and the SQL page.
 
-import { deepStrictEqual } from 'node:assert'
+import { deepStrictEqual, match } from 'node:assert'
 
 /** For each type: a value to enter, in the form that SQL gives back. */
 const VALUES = {
@@ -149,6 +149,13 @@ export function dataSteps({ address, alter, call, look, press, refuse, until }) 
       await page.getByText('No running statements.').waitFor()
       await press(page, 'Clear history')
       deepStrictEqual(await page.locator('.history code').count(), 0)
+    },
+    async 'the statement of another client is listed and cancelled'(page) {
+      await page.goto(`${address()}/#/sql`)
+      const outcome = sql(ENDLESS).then(() => 'finished', error => error.message)
+      await press(page.getByRole('row', { name: ENDLESS }), /^Cancel/)
+      match(await outcome, /cancelled/)
+      await page.getByText('No running statements.').waitFor()
     },
     async 'the overview leaves out system tables'(page) {
       await alter(page, 'heat/history*', history => {

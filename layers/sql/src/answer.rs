@@ -1,6 +1,7 @@
 //! The result of a statement.
 
 use crate::arrays::{Row, rows};
+use crate::effects::activity::Activity;
 use crate::error::{Failure, Result};
 use crate::governor::statement::{Idle, Running};
 use crate::governor::threads::blocking_if;
@@ -36,6 +37,8 @@ pub struct Answer {
     /// That of the rows that are ready.
     memory: Option<Arc<Charge>>,
     reading: Option<Arc<Reading>>,
+    /// Keeps a request in `pg_stat_activity` until its last row.
+    _activity: Option<Arc<Activity>>,
 }
 
 /// Some rows of a batch, and the memory of the whole batch.
@@ -69,6 +72,10 @@ impl Answer {
 
     pub(crate) fn with_context(self, context: Arc<Context>) -> Self {
         Self { context, ..self }
+    }
+
+    pub(crate) fn with_activity(self, activity: Option<Arc<Activity>>) -> Self {
+        Self { _activity: activity, ..self }
     }
 
     pub(crate) fn with_warning(self, warning: Option<Failure>) -> Self {

@@ -114,6 +114,7 @@ impl Session {
         request: v1::SqlRequest,
         token_end: BoxFuture<'_, Error>,
     ) -> Result<Answer, Error> {
+        let activity = self.activity().cloned().inspect(|it| it.begin_request(&request.sql));
         self.set(LENIENT, "on")?;
         let [statement] =
             self.parse(&request.sql).await?.try_into().map_err(|_| {
@@ -155,7 +156,7 @@ impl Session {
         };
         from_json_forms(&prepared.parameters, &mut values)?;
         tokio::select! {
-            answer = self.execute(&prepared, &values) => answer,
+            answer = self.execute(&prepared, &values) => answer.map(|it| it.with_activity(activity)),
             // The caller of a write must learn its outcome.
             refusal = token_end, if only_reads(&prepared.statement.tree) => Err(refusal),
         }

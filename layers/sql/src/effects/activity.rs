@@ -1,4 +1,4 @@
-//! The connections of a worker. A session sees and signals only those with its own token.
+//! The connections and requests of a worker. A session sees and signals only those with its own token.
 
 use super::Backend;
 use crate::governor::lock;
@@ -7,6 +7,7 @@ use crate::settings::Shared;
 use crate::transaction::Status;
 use ebla_pgtypes::session::Session as _;
 use sha2::{Digest as _, Sha256};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::Notify;
 
@@ -21,6 +22,7 @@ pub(crate) struct Activity {
     pub(crate) report: Mutex<Report>,
     cancel: Arc<Notify>,
     pub(crate) terminate: Notify,
+    is_request: AtomicBool,
 }
 
 /// What a session does or has last done.
@@ -39,9 +41,17 @@ fn now_us() -> i64 {
 
 impl Activities {
     pub(crate) fn add(&self, token: &str, settings: Arc<Shared>, cancel: Arc<Notify>) -> Arc<Activity> {
-        let (token_hash, (report, terminate)) = (Sha256::digest(token).into(), Default::default());
-        let activity =
-            Arc::new(Activity { token_hash, settings, connected_us: now_us(), report, cancel, terminate });
+        let (token_hash, (report, terminate, is_request)) =
+            (Sha256::digest(token).into(), Default::default());
+        let activity = Arc::new(Activity {
+            token_hash,
+            settings,
+            connected_us: now_us(),
+            report,
+            cancel,
+            terminate,
+            is_request,
+        });
         let mut all = lock(&self.0);
         all.retain(|activity| activity.strong_count() > 0);
         all.push(Arc::downgrade(&activity));
@@ -59,12 +69,28 @@ impl Activities {
     pub(super) fn signal(&self, sender: &Backend, id: i64, terminates: bool) -> bool {
         let found = self.seen_by(sender).into_iter().find(|activity| i64::from(activity.settings.id()) == id);
         found
-            .inspect(|it| if terminates { it.terminate.notify_one() } else { it.cancel.notify_waiters() })
+            .inspect(|it| {
+                if terminates && it.has_connection() {
+                    it.terminate.notify_one()
+                } else {
+                    it.cancel.notify_waiters()
+                }
+            })
             .is_some()
     }
 }
 
 impl Activity {
+    /// Notes the only statement of a session without a connection.
+    pub(crate) fn begin_request(&self, sql: &str) {
+        self.is_request.store(true, Relaxed);
+        self.begin(sql);
+    }
+
+    pub(super) fn has_connection(&self) -> bool {
+        !self.is_request.load(Relaxed)
+    }
+
     pub(crate) fn begin(&self, sql: &str) {
         let (report, now) = (&mut *lock(&self.report), now_us());
         sql[..sql.floor_char_boundary(SHOWN_QUERY_BYTES)].clone_into(&mut report.query);

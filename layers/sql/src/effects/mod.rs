@@ -30,7 +30,7 @@ pub(crate) struct Backend {
     pub(crate) drawn: tokio::sync::Mutex<sequences::Drawn>,
     pub(crate) advisory: tokio::sync::Mutex<advisory::Held>,
     pub(crate) channels: channels::Channels,
-    /// Only a session of the Postgres port has it.
+    /// Only a registered session has it.
     pub(crate) activity: OnceLock<Arc<activity::Activity>>,
 }
 
@@ -45,10 +45,12 @@ pub(crate) struct Actor {
 
 impl Actor {
     async fn run(&self, effect: Effect) -> Result<Value> {
-        let is_of_sequence =
-            matches!(effect, Effect::NextValue(_) | Effect::CurrentValue(_) | Effect::SetValue(..));
+        let needs_connection = !matches!(
+            effect,
+            Effect::NextValue(_) | Effect::CurrentValue(_) | Effect::SetValue(..) | Effect::Signal { .. }
+        );
         refuse_if(
-            !is_of_sequence && self.backend.activity.get().is_none(),
+            needs_connection && !self.backend.activity.get().is_some_and(|it| it.has_connection()),
             "this function outside of the Postgres port",
         )?;
         let nothing = |()| Datum::Text("".into());

@@ -1,4 +1,4 @@
-//! What only a session with a connection has: implicit transactions, notifications, and a row in `pg_stat_activity`.
+//! The implicit transactions and notifications of a connection, and a session's row in `pg_stat_activity`.
 
 use super::Session;
 use crate::effects::activity::Activity;
@@ -34,7 +34,7 @@ impl Session {
         });
     }
 
-    fn activity(&self) -> Option<&Arc<Activity>> {
+    pub(super) fn activity(&self) -> Option<&Arc<Activity>> {
         self.state.caller.backend.activity.get()
     }
 
