@@ -70,6 +70,19 @@ impl Client {
         self.get_cell((table, &key), taker, &request).await
     }
 
+    /// Sends a get of the wire protocol to the leader of its row, or with the shape `crdt` to the nearest copy.
+    ///
+    /// # Errors
+    /// As [`Self::get`].
+    #[doc(hidden)]
+    pub async fn forward_get(&self, mut request: v1::GetRequest) -> Result<v1::GetResponse, Error> {
+        let (table, key) = (std::mem::take(&mut request.table), std::mem::take(&mut request.key));
+        check_key(&key)?;
+        let is_newest = request.at_ts == 0 && request.consistency() != v1::Consistency::Bounded;
+        self.get_response((&table, &key), if is_newest { Taker::AnyCopy } else { Taker::Leader }, &request)
+            .await
+    }
+
     /// The newest version of a row of a table with the shape `crdt`, as `copies` of its copies together know
     /// it. The nearest copy answers, after it has asked the others.
     ///

@@ -219,7 +219,20 @@ impl Client {
         self.begin_watch(table, Kind::Rows, watch.bounds()?, watch.since)
     }
 
-    /// The same for a layer: watches a range of stored keys in a table with a dialect. Each changed row group is one
+    /// As [`Self::watch`], but it returns only when the watch has begun. So the stream has every later write.
+    ///
+    /// # Errors
+    /// As [`Self::watch`], also those with which its stream would begin; `TIMED_OUT`.
+    pub async fn open_watch(&self, table: &str, watch: Watch) -> Result<WatchStream, Error> {
+        let mut stream = self.watch(table, watch)?;
+        let first = tokio::time::timeout(self.timeout, stream.events.recv()).await;
+        if let Some(events) = first.map_err(|_| Error::timed_out("the watch", self.timeout, None))? {
+            stream.ready = events.map_err(|error| *error)?.into();
+        }
+        Ok(stream)
+    }
+
+    /// As [`Self::watch`], for a layer: watches a range of stored keys in a table with a dialect. Each changed row group is one
     /// `Set`, whose value has the format of the dialect.
     ///
     /// # Errors

@@ -264,6 +264,13 @@ impl Client {
         self.write_named(table, batch, options, (token, Named::ByCaller), Scope::Table).await
     }
 
+    /// A name for [`Self::write_as`] that no other write has.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new_token(&self) -> Token {
+        self.shared.new_token()
+    }
+
     async fn write_named(
         &self,
         table: &str,

@@ -1,15 +1,24 @@
-//! The gRPC port of a worker: `QueryService`, and in `feeds.rs` the services of feeds and search. Each call runs with the
-//! token of its caller.
+//! The gRPC port of a worker, and its `QueryService`. Each call runs with the token of its caller.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `feeds.rs` | the services of feeds and search |
+//! | `rows.rs`, `scan.rs`, `watch.rs` | rows and watches over whole tables, for clients without routing |
 
 mod feeds;
+mod rows;
+mod scan;
+mod watch;
 
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_feed::Feeds;
 use ebla_gateway::{Accounts, GrpcPort, Port, bearer_token};
 use ebla_proto::error::ApiError;
 use ebla_proto::v1::feed_service_server::FeedServiceServer;
+use ebla_proto::v1::kv_service_server::KvServiceServer;
 use ebla_proto::v1::query_service_server::{QueryService, QueryServiceServer};
 use ebla_proto::v1::search_service_server::SearchServiceServer;
+use ebla_proto::v1::watch_service_server::WatchServiceServer;
 use ebla_search::SearchService;
 use ebla_sql::{Answer, Engine, Session, json_forms};
 use futures::stream::{self, BoxStream};
@@ -46,11 +55,14 @@ impl Services {
             QueryServiceServer::from_arc(Arc::clone(&services)).max_decoding_message_size(REQUEST_BYTES_MAX);
         let search =
             SearchServiceServer::from_arc(Arc::clone(&services)).max_decoding_message_size(REQUEST_BYTES_MAX);
-        port.serve(
-            "query",
-            Routes::new(queries).add_service(search).add_service(FeedServiceServer::from_arc(services)),
-            |_| None,
-        )
+        let rows =
+            KvServiceServer::from_arc(Arc::clone(&services)).max_decoding_message_size(REQUEST_BYTES_MAX);
+        let routes = Routes::new(queries)
+            .add_service(search)
+            .add_service(rows)
+            .add_service(WatchServiceServer::from_arc(Arc::clone(&services)))
+            .add_service(FeedServiceServer::from_arc(services));
+        port.serve("query", routes, |_| None)
     }
 
     async fn caller(&self, headers: &MetadataMap) -> Result<Client, Status> {
@@ -70,10 +82,10 @@ impl QueryService for Services {
         client.authenticate().await.map_err(status)?;
         let token_end =
             self.accounts.of(bearer_token(request.metadata())).token_end().await.map_err(status)?;
-        let answer = Session::new(engine, client)
-            .query(request.into_inner(), Box::pin(token_end.clone()))
-            .await
-            .map_err(status)?;
+        let session = Session::new(engine, client);
+        session.register(&bearer_token(request.metadata()).unwrap_or_default());
+        let answer =
+            session.query(request.into_inner(), Box::pin(token_end.clone())).await.map_err(status)?;
         let columns = answer
             .columns
             .iter()
