@@ -37,7 +37,7 @@ mod web;
 mod wide;
 
 pub use crate::operations::flags::{Ack, Patience, Wait};
-pub use access::{Audit, Auth, AuthMode, TailAudit, Token};
+pub use access::{Audit, Auth, AuthMode, DevCommand, DevToken, TailAudit, Token};
 pub use advertise::{Advertised, port_of};
 pub use backup::{Backup, DescribeBackup, PruneBackups, Schedule, VerifyBackups};
 pub use bench::{Bench, Distribution, Workload};
@@ -270,7 +270,7 @@ impl Command {
     pub fn is_server(&self) -> bool {
         matches!(
             self,
-            Self::Dev(_)
+            Self::Dev(Dev { command: None, .. })
                 | Self::Master(_)
                 | Self::Tabletserver(_)
                 | Self::Worker(Worker { command: None, .. })
@@ -279,7 +279,10 @@ impl Command {
 }
 
 #[derive(Args, Debug)]
+#[command(args_conflicts_with_subcommands = true)]
 pub struct Dev {
+    #[command(subcommand)]
+    pub command: Option<DevCommand>,
     /// Data directory of the whole cluster
     #[arg(long, default_value = "./ebla-data", value_name = "DIR")]
     pub data_dir: PathBuf,
@@ -293,6 +296,9 @@ pub struct Dev {
     /// of the memory of the machine or cgroup
     #[arg(long, env = "EBLA_MEMORY", value_parser = parse::memory, value_name = "BYTES")]
     pub memory: Option<u64>,
+    /// Port of the worker, which serves gRPC without routing; default: any free one
+    #[arg(long, value_name = "PORT")]
+    pub worker_port: Option<u16>,
     /// Address of the first master, fixed when the data directory is created; default: 127.0.0.1:7400
     #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
     pub listen: Option<String>,

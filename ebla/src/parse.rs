@@ -390,7 +390,12 @@ pub fn reachable_address(text: &str) -> Result<String, String> {
 
 /// The origin of a web page: SCHEME://HOST, with a port unless it is the usual one.
 pub fn origin(text: &str) -> Result<String, String> {
-    let host = ["https://", "http://"].iter().find_map(|scheme| text.strip_prefix(scheme));
+    // Native shells and browser extensions have their own schemes.
+    let is_scheme = |scheme: &str| {
+        scheme.starts_with(|c: char| c.is_ascii_alphabetic())
+            && scheme.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
+    };
+    let host = text.split_once("://").filter(|(scheme, _)| is_scheme(scheme)).map(|(_, host)| host);
     let is_host = |letter: char| letter.is_ascii_alphanumeric() || "-._:[]".contains(letter);
     match host {
         Some(host) if !host.is_empty() && host.chars().all(is_host) => Ok(text.to_ascii_lowercase()),
@@ -529,7 +534,9 @@ mod tests {
             assert!(ack(bad).is_err(), "{bad}");
         }
         assert_eq!(origin("https://App.example.net:8443"), Ok("https://app.example.net:8443".to_owned()));
-        for bad in ["", "*", "null", "app.example.net", "https://", "https://a/", "https://a b", "ftp://a"] {
+        for bad in
+            ["", "*", "null", "app.example.net", "https://", "https://a/", "https://a b", "://a", "file://"]
+        {
             assert!(origin(bad).is_err(), "{bad}");
         }
         assert_eq!(reachable_address("h:1"), Ok("h:1".to_owned()));

@@ -51,7 +51,7 @@ pub enum Token {
     SetKeys {
         /// Name of the token
         name: String,
-        /// JWKS or PEM file with the new keys
+        /// JWKS or PEM file with the new keys, or a JWKS URL
         #[arg(group = "keys")]
         file: Option<String>,
         /// The same file, as in `ebla token create`
@@ -76,6 +76,29 @@ pub struct TailAudit {
     /// Keep printing new entries until interrupted
     #[arg(long)]
     pub follow: bool,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+#[derive(Subcommand, Debug)]
+pub enum DevCommand {
+    /// Print a JSON Web Token for a user of a running cluster, to try an application without an identity provider
+    Token(DevToken),
+}
+
+#[derive(clap::Args, Debug)]
+pub struct DevToken {
+    /// The user: the claim `sub`
+    pub user: String,
+    /// Permission to grant, such as 'read,write todos/{sub}/'; may be repeated
+    #[arg(long, required = true, value_parser = crate::parse::right, value_name = "RIGHT")]
+    pub allow: Vec<String>,
+    /// Another claim, such as teams=red; repeat a name for a list
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub claim: Vec<String>,
+    /// How long it is valid
+    #[arg(long, default_value = "1d", value_parser = crate::parse::duration, value_name = "DURATION")]
+    pub ttl: std::time::Duration,
     #[command(flatten)]
     pub wait: Wait,
 }

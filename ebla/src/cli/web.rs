@@ -10,6 +10,9 @@ pub struct Web {
     /// Origins allowed to make cross-origin (CORS) requests, such as `https://app.example.net`; default: none
     #[arg(long, value_delimiter = ',', value_parser = parse::origin, value_name = "ORIGIN,...")]
     pub http_origins: Vec<String>,
+    /// Serve HTTP for applications at this address: data only, without the console, metrics or operations
+    #[arg(long, value_name = "HOST:PORT")]
+    pub http_apps: Option<String>,
     /// HTTP address to advertise to browsers and HTTP clients; default: the host of --advertise
     #[arg(long, value_name = "HOST[:PORT]")]
     pub http_advertise: Option<Advertised>,

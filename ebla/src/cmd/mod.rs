@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `split.rs`, `merge.rs`, `moves.rs`, `verify.rs`, `recover.rs` | commands below `ebla tablet` |
 //! | `reconfigure.rs` | the job of `ebla table set` |
+//! | `dev_token.rs` | `ebla dev token` |
 //! | `declare_dead.rs` | `ebla server declare-dead` |
 //! | `restart_check.rs`, `rebuild.rs` | `ebla server restart-check`, `ebla masters rebuild` |
 //! | `rebuild_start.rs` | the command that starts a rebuilt master |
@@ -22,6 +23,7 @@ mod debug;
 mod declare_dead;
 mod delete;
 mod delete_range;
+mod dev_token;
 mod discard_copies;
 mod export;
 mod family;
@@ -66,7 +68,7 @@ mod watched;
 mod wide;
 mod written;
 
-use crate::cli::{Cli, Command, Global, Keys, Module, Wait, Worker, Workers};
+use crate::cli::{Cli, Command, Dev, DevCommand, Global, Keys, Module, Wait, Worker, Workers};
 use crate::exit::Failure;
 use crate::operations::Context;
 use crate::output::{Notation, Output, optional_bytes};
@@ -83,6 +85,9 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     let global = cli.global;
     // Boxed: otherwise what drops each of them is compiled several times.
     let command: LocalBoxFuture<'_, anyhow::Result<ExitCode>> = match cli.command {
+        Command::Dev(Dev { command: Some(DevCommand::Token(args)), .. }) => {
+            Box::pin(dev_token::run(&global, args))
+        }
         Command::Dev(args) => Box::pin(roles::run_dev(&global, args)),
         Command::Master(args) => Box::pin(roles::run_master(&global, args)),
         Command::Tabletserver(args) => Box::pin(roles::run_tabletserver(&global, args)),

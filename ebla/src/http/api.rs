@@ -10,8 +10,8 @@ use super::listen::{IsPlain, Stalls};
 use super::query::Query;
 use super::trouble::Trouble;
 use super::{
-    Site, batch, consumer, events, files, flags, heat_map, influx, load, messages, origin, points, replica,
-    rooms, rows, scan, series, session, sql, writes,
+    Site, apps, batch, consumer, events, files, flags, heat_map, influx, load, messages, origin, points,
+    replica, rooms, rows, scan, series, session, sql, writes,
 };
 use crate::operations::document::Document;
 use crate::operations::{Handler, ROUTES, Route, Target};
@@ -113,11 +113,15 @@ async fn serve(site: Site, address: SocketAddr, request: Request) -> Answer {
     let is_head = parts.method == Method::HEAD;
     let method = if is_head { "GET" } else { parts.method.as_str() };
     let (route, mut parameters) = endpoint::find(method, parts.uri.path())?;
+    if apps::is_current() {
+        apps::check(route)?;
+    }
     let mut query = Query::parse(parts.uri.query().unwrap_or_default())?;
     let (upgrade, stalls) = (parts.extensions.remove(), parts.extensions.remove().unwrap_or_default());
     let target = format!("{method} {}{}", parts.uri.path(), parameters.fill_from(&mut query));
     let mut headers = parts.headers;
     session::translate_scheme(&mut headers);
+    session::show_subprotocol(&mut headers);
     session::show_cookie(&mut headers);
     let account = if route.is_public { site.stranger() } else { site.let_in(&headers, address).await? };
     let (body, _verified) = admit((&parts.method, &route.target), &headers, body, site.bodies()).await?;

@@ -1,5 +1,6 @@
 //! The port of the HTTP server: HTTP/1.1 on the connections that [`ebla_gateway::Port`] accepts.
 
+use super::apps;
 use super::limits::{HEAD_BYTES_MAX, HEAD_TIMEOUT, STOP_STREAM_TIMEOUT, STOP_TIMEOUT};
 use super::trouble::Trouble;
 use axum::Router;
@@ -33,14 +34,27 @@ pub use ebla_gateway::Stalls;
 pub struct IsPlain(pub bool);
 
 /// A running HTTP server. Dropping the value leaves it running.
-#[derive(Debug)]
-pub struct Server(Port);
+#[derive(Debug, Default)]
+pub struct Server(Vec<Port>);
 
 impl Server {
+    /// Serves `routes` at one more port.
+    pub(super) fn serve(
+        &mut self,
+        listener: TcpListener,
+        transport: Transport,
+        routes: Router,
+        is_for_apps: bool,
+    ) {
+        self.0.push(Port::start(listener, "http", connection_limit(), move |incoming| {
+            apps::scope(is_for_apps, attend(incoming, transport.clone(), routes.clone()))
+        }));
+    }
+
     /// Closes the port, and waits at most [`STOP_TIMEOUT`] for requests in flight. Idle connections, streamed
     /// responses and WebSockets are closed: their clients reconnect, as after any lost connection.
     pub async fn stop(self) {
-        self.0.stop(STOP_TIMEOUT).await;
+        futures::future::join_all(self.0.into_iter().map(|port| port.stop(STOP_TIMEOUT))).await;
     }
 }
 
@@ -48,13 +62,6 @@ impl Server {
 pub fn connection_limit() -> ConnectionLimit {
     static LIMIT: LazyLock<ConnectionLimit> = LazyLock::new(ConnectionLimit::default);
     LIMIT.clone()
-}
-
-/// Serves `routes` at a port.
-pub fn serve(listener: TcpListener, transport: Transport, routes: Router) -> Server {
-    Server(Port::start(listener, "http", connection_limit(), move |incoming| {
-        attend(incoming, transport.clone(), routes.clone())
-    }))
 }
 
 /// Serves a connection until it closes or becomes a WebSocket.
@@ -219,7 +226,9 @@ mod tests {
             .route("/socket", get(upgrade));
         let listener = TcpListener::bind(FreePort::find().unwrap().keep()).await.unwrap();
         let address = listener.local_addr().unwrap();
-        (serve(listener, Transport::default(), routes), address)
+        let mut server = Server::default();
+        server.serve(listener, Transport::default(), routes, false);
+        (server, address)
     }
 
     /// Sends the head of a request, and reads that of a response with this status.

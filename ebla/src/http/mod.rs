@@ -21,6 +21,7 @@
 //! | `listen.rs`, `limits.rs` | connections; every bound with its reason |
 //! | `pages.rs`, `console.rs` | pages about the process; pages for people |
 //! | `api.rs`, `endpoint.rs` | the way of a request; its route in `operations/` |
+//! | `apps.rs` | the port that serves only applications |
 //! | `origin.rs`, `session.rs` | web pages that may call; the token of a browser |
 //! | `accounts.rs` | connections to the cluster in the name of callers |
 //! | `query.rs`, `percent.rs`, `body.rs` | parts of a request |
@@ -46,6 +47,7 @@
 mod accounts;
 mod answers;
 mod api;
+mod apps;
 mod batch;
 mod body;
 mod cells;
@@ -86,6 +88,7 @@ pub use listen::{Server, connection_limit};
 pub use pages::Pages;
 
 use accounts::{Account, Accounts, Cluster};
+use anyhow::Context as _;
 use axum::extract::FromRef;
 use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::from_fn;
@@ -110,6 +113,8 @@ pub struct Settings {
     pub tls: Option<TlsSettings>,
     /// Other origins whose web pages may call.
     pub origins: Vec<String>,
+    /// The address of a second port, which serves only applications.
+    pub apps: Option<String>,
     /// The zone of the process: tables whose every copy takes writes are read and written there.
     pub zone: Option<String>,
 }
@@ -161,8 +166,16 @@ pub async fn bind(address: &str) -> anyhow::Result<TcpListener> {
 ///
 /// # Errors
 /// When the certificates cannot be used.
-pub fn start(listener: TcpListener, pages: Pages, settings: Settings) -> anyhow::Result<Server> {
-    let Settings { endpoints, tls, origins, zone } = settings;
+pub async fn start(
+    listener: Option<TcpListener>,
+    pages: Pages,
+    settings: Settings,
+) -> anyhow::Result<Server> {
+    let Settings { endpoints, tls, origins, apps, zone } = settings;
+    let mut server = Server::default();
+    if listener.is_none() && apps.is_none() {
+        return Ok(server);
+    }
     let own = endpoints.given().first().map(String::as_str).unwrap_or_default();
     let transport = Transport::of_server(tls.as_ref(), own)?;
     let site = Site(Arc::new(Shared {
@@ -176,9 +189,22 @@ pub fn start(listener: TcpListener, pages: Pages, settings: Settings) -> anyhow:
         loads: Places::default(),
         replicas: replica::Places::default(),
     }));
-    let routes = pages::routes().merge(console::routes()).route_layer(from_fn(conditions::guard_page));
-    let routes = routes.fallback(api::answer).with_state(site);
-    Ok(listen::serve(listener, transport, routes))
+    if let Some(address) = apps {
+        let listener = TcpListener::bind(&address).await;
+        let listener = listener
+            .with_context(|| format!("cannot serve HTTP at {address}: choose another --http-apps"))?;
+        server.serve(
+            listener,
+            transport.clone(),
+            pages::probes().fallback(api::answer).with_state(site.clone()),
+            true,
+        );
+    }
+    if let Some(listener) = listener {
+        let routes = pages::routes().merge(console::routes()).route_layer(from_fn(conditions::guard_page));
+        server.serve(listener, transport, routes.fallback(api::answer).with_state(site), false);
+    }
+    Ok(server)
 }
 
 /// Checks the head of a request. An error is the message of a 403.

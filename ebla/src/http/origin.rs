@@ -11,7 +11,7 @@
 use super::trouble::Trouble;
 use axum::extract::Request;
 use axum::http::header::{
-    ACCEPT, ACCEPT_LANGUAGE, ACCEPT_RANGES, CONTENT_RANGE, ETAG, HOST, ORIGIN, REFERER, RETRY_AFTER,
+    ACCEPT, ACCEPT_LANGUAGE, ACCEPT_RANGES, CONTENT_RANGE, DATE, ETAG, HOST, ORIGIN, REFERER, RETRY_AFTER,
 };
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::Response;
@@ -57,7 +57,7 @@ static CORS: LazyLock<CorsLayer> = LazyLock::new(|| {
         .allow_credentials(true)
         .allow_methods([Method::GET, Method::PUT, Method::POST, Method::DELETE])
         .allow_headers(SENT.map(HeaderName::from_static))
-        .expose_headers([ETAG, RETRY_AFTER, ACCEPT_RANGES, CONTENT_RANGE])
+        .expose_headers([ETAG, RETRY_AFTER, ACCEPT_RANGES, CONTENT_RANGE, DATE])
         .max_age(Duration::from_secs(600))
 });
 
@@ -214,7 +214,7 @@ mod tests {
         assert_eq!(preflight.headers()["access-control-max-age"], "600");
         assert_eq!(
             put.headers()["access-control-expose-headers"],
-            "etag,retry-after,accept-ranges,content-range"
+            "etag,retry-after,accept-ranges,content-range,date"
         );
     }
 

@@ -74,13 +74,19 @@ where
     Pages: FromRef<S>,
     Origins: FromRef<S>,
 {
-    Router::new()
-        .route("/health", get(health))
+    probes()
         .route("/ping", get(|| async { influx::ping() }))
-        .route("/ready", get(ready))
         .route("/metrics", get(metrics_page))
         .route("/version", get(version))
         .route("/debug/profile", get(profile_page))
+}
+
+/// What a load balancer asks.
+pub fn probes<S: Clone + Send + Sync + 'static>() -> Router<S>
+where
+    Pages: FromRef<S>,
+{
+    Router::new().route("/health", get(health)).route("/ready", get(ready))
 }
 
 async fn health() -> &'static str {

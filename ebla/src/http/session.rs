@@ -9,7 +9,7 @@ use super::api::Call;
 use super::limits::COOKIE_BYTES_MAX;
 use super::origin::foreign_page;
 use super::trouble::Trouble;
-use axum::http::header::{AUTHORIZATION, SET_COOKIE};
+use axum::http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL, SET_COOKIE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{AppendHeaders, IntoResponse as _};
 use ebla_client::Reason;
@@ -31,6 +31,22 @@ pub fn translate_scheme(headers: &mut HeaderMap) {
     let shown = headers.get(AUTHORIZATION).and_then(|shown| shown.to_str().ok()?.strip_prefix("Token "));
     if let Some(shown) = shown.and_then(|token| HeaderValue::try_from(format!("Bearer {token}")).ok()) {
         headers.insert(AUTHORIZATION, shown);
+    }
+}
+
+/// The WebSocket subprotocol after which a page offers its token. A page of another site has no cookie.
+pub const BEARER: &str = "bearer";
+
+/// The token among the subprotocols of a WebSocket.
+pub fn subprotocol_token(headers: &HeaderMap) -> Option<&str> {
+    let offered = headers.get_all(SEC_WEBSOCKET_PROTOCOL).into_iter().filter_map(|list| list.to_str().ok());
+    offered.flat_map(|list| list.split(',')).map(str::trim).skip_while(|name| *name != BEARER).nth(1)
+}
+
+/// Puts that token where servers look for it.
+pub fn show_subprotocol(headers: &mut HeaderMap) {
+    if let Some(bearer) = subprotocol_token(headers).and_then(|token| Authorization::bearer(token).ok()) {
+        headers.typed_insert(bearer);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Errors as responses: the object that the command line prints with `-o json`, and the status that fits its
 //! reason.
 
+use super::apps;
 use crate::exit::{self, Failure, NOT_FOUND, UNAVAILABLE, USAGE};
 use axum::Json;
 use axum::http::header::{HeaderName, RETRY_AFTER, WWW_AUTHENTICATE};
@@ -32,7 +33,11 @@ impl Trouble {
         Self::new(StatusCode::BAD_REQUEST, Reason::BadRequest, message)
     }
 
-    fn of(status: StatusCode, object: Value, retry_ms: Option<u64>) -> Self {
+    fn of(status: StatusCode, mut object: Value, retry_ms: Option<u64>) -> Self {
+        if status.is_server_error() && apps::is_current() {
+            object["message"] =
+                apps::without_addresses(object["message"].as_str().unwrap_or_default()).into();
+        }
         let mut headers = HeaderMap::new();
         if matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
             // The header has whole seconds.

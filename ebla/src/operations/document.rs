@@ -1,9 +1,10 @@
 //! The OpenAPI document, generated from the list of routes.
 
 use super::handler::Handler;
-use super::route::{Content, JSON, Location, Parameter, Response, Route, path_parameters};
+use super::route::{Content, JSON, Location, Parameter, Response, Route, Target, path_parameters};
 use crate::output::ErrorObject;
 use schemars::generate::SchemaSettings;
+use schemars::transform::{ReplaceBoolSchemas, Transform as _};
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::Serialize;
 use serde_json::{Map, Value as Json, json};
@@ -67,18 +68,36 @@ impl Document {
         let error = json!({ JSON: { "schema": schemas.subschema_for::<ErrorObject<'_>>() } });
         let errors =
             ERRORS.map(|(_, name, text)| (name.to_owned(), json!({ "description": text, "content": error })));
+        let mut definitions = schemas.take_definitions(true);
+        definitions.values_mut().for_each(|schema| *schema = without_booleans(schema.take()));
         let components = json!({
             "securitySchemes": {
                 "token": { "type": "http", "scheme": "bearer", "description": "An access token, if required." },
                 "cookie": { "type": "apiKey", "in": "cookie", "name": "ebla_token" },
             },
-            "schemas": schemas.take_definitions(true),
+            "schemas": definitions,
             "responses": Map::from_iter(errors),
         });
         let info = json!({ "title": "Ebla", "version": "1", "description": DESCRIPTION });
         let security = json!([{ "token": [] }, { "cookie": [] }, {}]);
         Self { openapi: "3.1.0", info, security, paths, websockets, components }
     }
+}
+
+const BINARY: &str = "application/octet-stream";
+
+fn binary() -> Json {
+    json!({ "type": "string", "format": "binary" })
+}
+
+/// Generators do not know that the schema `true` means `{}`.
+fn without_booleans(mut schema: Json) -> Json {
+    let mut replace = ReplaceBoolSchemas::default();
+    replace.skip_additional_properties = true;
+    if let Ok(schema) = (&mut schema).try_into() {
+        replace.transform(schema);
+    }
+    schema
 }
 
 fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Json {
@@ -90,11 +109,17 @@ fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Json {
     operation["parameters"] =
         usual.iter().chain(&route.parameters).map(|parameter| json!(parameter)).collect();
     if let Some(body) = &route.body {
+        let schema = if body.media_type == BINARY { binary() } else { without_booleans(body.schema.clone()) };
         operation["requestBody"] = json!({
             "required": body.is_required,
             "description": body.description,
-            "content": { body.media_type: { "schema": body.schema } },
+            "content": { body.media_type: { "schema": schema } },
         });
+    }
+    // Some generators send no plain text, and the body of an add is JSON too.
+    if matches!(route.target, Target::Http(Handler::AddToRow(_))) {
+        operation["requestBody"]["content"][JSON] =
+            json!({ "schema": { "type": "integer", "format": "int64" } });
     }
     for declared in &route.responses {
         operation["responses"][declared.status.to_string()] = response(declared, schemas);
@@ -120,6 +145,11 @@ fn response(declared: &Response, schemas: &mut SchemaGenerator) -> Json {
                 ("application/x-ndjson", json!({ "schema": {}, "x-itemSchema": schema(schemas) }))
             }
             Content::Text => ("text/plain", json!({ "schema": { "type": "string" } })),
+            Content::Bytes(media_type) if [BINARY, "*/*"].contains(media_type) => {
+                // Generators skip a range of types.
+                response["content"][BINARY] = json!({ "schema": binary() });
+                (*media_type, json!({ "schema": binary() }))
+            }
             Content::Bytes(media_type) => (*media_type, json!({ "schema": {} })),
         };
         response["content"][media_type] = media;

@@ -75,6 +75,7 @@ async fn run_plan(
         endpoints: endpoints.into(),
         tls: protection.tls.clone(),
         origins: Vec::new(),
+        apps: None,
         zone: None,
     };
     let gateway = Gateway::start(args.bigtable.as_deref(), &reach).await?;
@@ -94,7 +95,8 @@ async fn run_plan(
     if protection.tls.is_none() {
         warn_if_open(cluster.master().address());
     }
-    let listener = bind(&SocketAddr::new(cluster.master().address().ip(), 0).to_string())?;
+    let listener =
+        bind(&SocketAddr::new(cluster.master().address().ip(), args.worker_port.unwrap_or(0)).to_string())?;
     let worker = Worker::start(super::worker::Plan {
         advertised: format!(
             "{}:{}",
@@ -114,7 +116,7 @@ async fn run_plan(
     })?;
     // As in a cluster, the masters do no work for users.
     pages.set_gate(cluster.server().map_or(cluster.master().gate(), |server| server.gate()));
-    let (web, url) = door.serve(args, &plan.advertised(args)?, &protection, &pages)?.unzip();
+    let (web, url) = door.serve(args, &plan.advertised(args)?, &protection, &pages).await?.unzip();
     let ended = {
         let running = async {
             if !cluster.until_ready().await {

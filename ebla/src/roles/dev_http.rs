@@ -37,7 +37,7 @@ impl Door {
     }
 
     /// Serves the cluster by HTTP, and gives the server with its URL; none without a port. `plan` has the advertised addresses.
-    pub fn serve(
+    pub async fn serve(
         self,
         args: &Dev,
         plan: &Plan,
@@ -54,10 +54,17 @@ impl Door {
             warn_if_open(address);
         }
         let server = http::start(
-            listener,
+            Some(listener),
             pages.clone(),
-            Settings { endpoints: endpoints.into(), tls, origins, zone: None },
-        )?;
+            Settings {
+                endpoints: endpoints.into(),
+                tls,
+                origins,
+                apps: args.web.http_apps.clone(),
+                zone: None,
+            },
+        )
+        .await?;
         let bound = address.to_string();
         let address = match (&args.web.http_advertise, &args.advertise) {
             (Some(advertised), _) => advertised.of(&bound),

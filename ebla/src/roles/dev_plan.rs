@@ -246,6 +246,8 @@ mod tests {
 
     fn args(dir: &Path) -> Dev {
         Dev {
+            command: None,
+            worker_port: None,
             data_dir: PathBuf::from(dir),
             masters: None,
             servers: None,

@@ -15,6 +15,7 @@ use ebla_proto::access::{Gate, Mode, STAYS_CLOSED, start_mode};
 use ebla_proto::address::is_wildcard;
 use ebla_tabletserver::machine;
 use ebla_tabletserver::{MemoryShares, TabletServer};
+use futures::future::OptionFuture;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -170,7 +171,13 @@ pub async fn run_master(global: &Global, args: MasterArgs) -> anyhow::Result<Exi
         ..master
     };
     let (origins, zone) = (args.web.origins(args.http.as_deref()), std::env::var("EBLA_ZONE").ok());
-    let http = http::Settings { endpoints: endpoints.into(), tls: config.tls.clone(), origins, zone };
+    let http = http::Settings {
+        endpoints: endpoints.into(),
+        tls: config.tls.clone(),
+        origins,
+        apps: args.web.http_apps.clone(),
+        zone,
+    };
     let s3 = S3Port::start(&args.web, &http, own_token).await?;
     run(async { Ok(Master::start(config).await?) }, (args.http.as_deref(), None), s3, http).await
 }
@@ -187,7 +194,13 @@ pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Re
     let endpoints =
         [std::slice::from_ref(advertise.as_ref().unwrap_or(&args.listen)), &args.masters].concat();
     let (origins, zone) = (args.web.origins(args.http.as_deref()), Some(args.zone.clone()));
-    let http = http::Settings { endpoints: endpoints.into(), tls: tls.clone(), origins, zone };
+    let http = http::Settings {
+        endpoints: endpoints.into(),
+        tls: tls.clone(),
+        origins,
+        apps: args.web.http_apps.clone(),
+        zone,
+    };
     let config = ebla_tabletserver::Config {
         auth: args.auth.auth.map(Mode::from).unwrap_or_default(),
         is_auth_given: args.auth.auth.is_some(),
@@ -265,10 +278,8 @@ async fn run<R: Role>(
         warn_if_wildcard(own);
     }
     let gateway = Gateway::start(bigtable, &http).await?;
-    let web = match address {
-        Some(address) => Some(http::start(http::bind(address).await?, pages.clone(), http)?),
-        None => None,
-    };
+    let listener = OptionFuture::from(address.map(http::bind)).await.transpose()?;
+    let web = http::start(listener, pages.clone(), http).await?;
     let role = tokio::select! {
         started = start => started.with_context(|| format!("the {} cannot start", R::NAME))?,
         () = signals.next() => return Ok(ExitCode::SUCCESS),
@@ -301,9 +312,7 @@ async fn run<R: Role>(
     let stopping = async {
         let stopped = role.stop().await;
         tokio::join!(gateway.stop(), s3.stop());
-        if let Some(web) = web {
-            web.stop().await;
-        }
+        web.stop().await;
         stopped
     };
     tokio::select! {

@@ -18,6 +18,7 @@ use ebla_search::SearchService;
 use ebla_sql::{Engine, Sinks};
 use ebla_tabletserver::machine;
 use ebla_tls::Transport;
+use futures::future::OptionFuture;
 use ring::digest::{SHA256, digest};
 use std::fs::{File, TryLockError};
 use std::net::TcpListener;
@@ -282,6 +283,7 @@ pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode>
         endpoints: args.masters.into(),
         tls: global.tls.settings()?,
         origins: args.web.origins(args.http.as_deref()),
+        apps: args.web.http_apps.clone(),
         zone: Some(args.zone),
     };
     if args.queries.postgres.is_some() && !args.does.contains(&Work::Sql) {
@@ -308,10 +310,8 @@ pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode>
         token,
     })?;
     warn_if_wildcard(&worker.about.address);
-    let web = match &args.http {
-        Some(address) => Some(http::start(http::bind(address).await?, pages.clone(), cluster)?),
-        None => None,
-    };
+    let listener = OptionFuture::from(args.http.as_deref().map(http::bind)).await.transpose()?;
+    let web = http::start(listener, pages.clone(), cluster).await?;
     let serve = async {
         worker.join(args.auth).await?;
         pages.set_ready(true);
@@ -327,8 +327,6 @@ pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode>
     // Masters also forget a silent worker.
     worker.announce(true).await.ok();
     tokio::join!(worker.stop(), s3.stop());
-    if let Some(web) = web {
-        web.stop().await;
-    }
+    web.stop().await;
     ended.map(|()| ExitCode::SUCCESS)
 }

@@ -11,8 +11,10 @@ pub mod frame;
 use super::api::Call;
 use super::limits::SOCKET_READ_BYTES;
 use super::trouble::Trouble;
+use super::{apps, session};
 use axum::http::header::{
-    CONNECTION, HeaderName, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE,
+    CONNECTION, HeaderName, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL,
+    SEC_WEBSOCKET_VERSION, UPGRADE,
 };
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
@@ -40,6 +42,7 @@ pub type Socket = TokioIo<Upgraded>;
 pub struct Handshake {
     proof: HeaderValue,
     upgrade: OnUpgrade,
+    has_token: bool,
 }
 
 impl Handshake {
@@ -49,7 +52,11 @@ impl Handshake {
     /// 426 for a request that opens no WebSocket.
     pub fn of(call: &mut Call) -> Result<Self, Trouble> {
         if let (Some(key), Some(upgrade)) = (key(&call.headers), call.upgrade.take()) {
-            return Ok(Self { proof: proof(key), upgrade });
+            return Ok(Self {
+                proof: proof(key),
+                upgrade,
+                has_token: session::subprotocol_token(&call.headers).is_some(),
+            });
         }
         let hint = "this route requires a WebSocket: open it with `new WebSocket(...)`";
         let refused = Trouble::new(StatusCode::UPGRADE_REQUIRED, Reason::BadRequest, hint);
@@ -62,19 +69,20 @@ impl Handshake {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let Self { proof, upgrade } = self;
-        tokio::spawn(async move {
+        let Self { proof, upgrade, has_token } = self;
+        tokio::spawn(apps::scope(apps::is_current(), async move {
             match upgrade.await {
                 Ok(stream) => serve(TokioIo::new(stream)).await,
                 Err(error) => tracing::debug!(%error, "a new WebSocket was lost"),
             }
-        });
+        }));
+        let protocol = has_token.then_some([(SEC_WEBSOCKET_PROTOCOL, session::BEARER)]);
         let headers = [
             (CONNECTION, HeaderValue::from_static("upgrade")),
             (UPGRADE, HeaderValue::from_static("websocket")),
             (SEC_WEBSOCKET_ACCEPT, proof),
         ];
-        (StatusCode::SWITCHING_PROTOCOLS, headers).into_response()
+        (StatusCode::SWITCHING_PROTOCOLS, protocol, headers).into_response()
     }
 }
 
