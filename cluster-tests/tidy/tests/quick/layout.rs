@@ -27,6 +27,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("libs/tls", &["durable", "proto"]),
     ("master", SERVER),
     ("proto", &["durable", "kernel"]),
+    ("sdk/python", &["client", "features", "files"]),
     ("tabletserver", SERVER),
 ];
 

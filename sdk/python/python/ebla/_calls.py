@@ -1,0 +1,328 @@
+"""Every call, once. Each gives native work and what converts its result. The two clients run them."""
+
+import json
+import mimetypes
+import os
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Literal, TypeAlias, TypedDict, TypeVar
+
+from . import _native
+from ._batch import Batch, Writes
+from ._types import (
+    Ack,
+    Data,
+    Delivery,
+    Duration,
+    Event,
+    File,
+    Highlight,
+    Hit,
+    LogMessage,
+    RoomMessage,
+    Row,
+    SearchResult,
+    SqlResult,
+    Written,
+    encode,
+    milliseconds,
+)
+from ._values import from_text, to_text
+
+T = TypeVar("T")
+One: TypeAlias = tuple[_native.Call, Callable[[Any], T]]
+Many: TypeAlias = tuple[_native.Stream, Callable[[Any], T]]
+Path: TypeAlias = str | os.PathLike[str]
+
+
+class Options(TypedDict, total=False):
+    token: str | None
+    tls_ca: Path | None
+    tls_cert: Path | None
+    tls_key: Path | None
+    timeout: Duration
+    zone: str | None
+
+
+class Base:
+    """What the two clients share."""
+
+    def __init__(
+        self,
+        endpoints: str | Iterable[str],
+        *,
+        token: str | None = None,
+        tls_ca: Path | None = None,
+        tls_cert: Path | None = None,
+        tls_key: Path | None = None,
+        timeout: Duration = 10,
+        zone: str | None = None,
+    ) -> None:
+        own = (tls_cert, tls_key) if tls_cert and tls_key else None
+        if (tls_cert or tls_key) and not (own and tls_ca):
+            raise ValueError("a client certificate needs three files: give tls_ca, tls_cert and tls_key")
+        addresses = [address.strip() for address in (endpoints.split(",") if isinstance(endpoints, str) else endpoints)]
+        self._db = _native.Connection(addresses, milliseconds(timeout), token, tls_ca, own, zone)
+
+    def close(self) -> None:
+        """Refuses further calls. The connections close when the open calls and streams have ended."""
+        self._db.close()
+
+
+def _row(found: Any) -> Row | None:
+    return None if found is None else Row._make(found)
+
+
+def _keys(prefix: Data, start: Data, end: Data) -> tuple[bytes, bytes, bytes]:
+    return encode(prefix), encode(start), encode(end)
+
+
+def create_table(self: Base, /, name: str, *, shape: Literal["rows", "log", "files"] = "rows") -> One[bool]:
+    """Creates a table with the default settings. Returns False if the name is taken."""
+    return _native.create_table(self._db, name, shape), bool
+
+
+def get(self: Base, /, table: str, key: Data, *, at: int | None = None) -> One[Row | None]:
+    """Reads a row, now or at a timestamp."""
+    return _native.get(self._db, table, encode(key), at), _row
+
+
+def batch(self: Base, /, table: str, batch: Batch, *, ack: Ack | None = None) -> One[Written]:
+    """Applies all operations or none, in any tablets of the table."""
+    return _native.write(self._db, table, batch._ops, None if ack is None else str(ack)), Written._make
+
+
+def set(
+    self: Base,
+    /,
+    table: str,
+    key: Data,
+    value: Data,
+    *,
+    ttl: Duration | None = None,
+    if_absent: bool = False,
+    if_ts: int | None = None,
+    ack: Ack | None = None,
+) -> One[Written]:
+    """Writes a row. If its condition does not hold, the reason of the error is CONDITION_FAILED."""
+    return batch(self, table, Batch().set(key, value, ttl=ttl, if_absent=if_absent, if_ts=if_ts), ack=ack)
+
+
+def delete(self: Base, /, table: str, key: Data, *, if_ts: int | None = None, ack: Ack | None = None) -> One[Written]:
+    """Deletes a row, if it exists."""
+    return batch(self, table, Batch().delete(key, if_ts=if_ts), ack=ack)
+
+
+def add(self: Base, /, table: str, key: Data, delta: int = 1, *, ack: Ack | None = None) -> One[int]:
+    """Adds to a counter, and returns its new value."""
+    call, _ = batch(self, table, Batch().add(key, delta), ack=ack)
+    return call, lambda written: written[1][0]
+
+
+def outcome(self: Base, /, ticket: str) -> One[Written]:
+    """Resolves the write of an error that is not definite. The reason is REVERTED if it had no effect."""
+    return _native.outcome(self._db, ticket), Written._make
+
+
+def range(
+    self: Base,
+    /,
+    table: str,
+    *,
+    prefix: Data = b"",
+    start: Data = b"",
+    end: Data = b"",
+    limit: int | None = None,
+    reverse: bool = False,
+    at: int | None = None,
+) -> Many[Row]:
+    """Reads rows in key order, all at one timestamp. `end` is exclusive."""
+    return _native.scan(self._db, table, _keys(prefix, start, end), limit, reverse, at), Row._make
+
+
+def watch(
+    self: Base,
+    /,
+    table: str,
+    *,
+    key: Data | None = None,
+    prefix: Data = b"",
+    start: Data = b"",
+    end: Data = b"",
+    since: int | str | None = None,
+    snapshot: bool = False,
+    resolved: bool = False,
+) -> Many[Event]:
+    """Follows changes from now, `since` a timestamp or an event's token, or after a `snapshot` of the rows."""
+    if snapshot and since is not None:
+        raise ValueError("a watch has one beginning: give since or snapshot")
+    only, begin = None if key is None else encode(key), bool(snapshot) if since is None else since
+    return _native.watch(self._db, table, only, _keys(prefix, start, end), begin, resolved), Event._make
+
+
+def get_within(self: Writes, /, table: str, key: Data, *, for_update: bool = False) -> One[Row | None]:
+    """Reads a row of the snapshot. With `for_update`, it locks the row and reads the newest version."""
+    return self._run.get(table, encode(key), for_update), _row
+
+
+def range_within(
+    self: Writes,
+    /,
+    table: str,
+    *,
+    prefix: Data = b"",
+    start: Data = b"",
+    end: Data = b"",
+    limit: int | None = None,
+    reverse: bool = False,
+) -> One[list[Row]]:
+    """Reads rows of the snapshot. The commit fails if the range has changed."""
+    return self._run.scan(table, _keys(prefix, start, end), limit, reverse), lambda rows: list(map(Row._make, rows))
+
+
+def publish(self: Base, /, room: Data, message: Data) -> One[int]:
+    """Sends a message to a room, and counts the subscribers."""
+    return _native.publish(self._db, encode(room), encode(message)), int
+
+
+def subscribe(self: Base, /, room: Data, *rooms: Data) -> Many[RoomMessage]:
+    """Joins rooms. After a lost connection it rejoins them."""
+    return _native.subscribe(self._db, [encode(name) for name in (room, *rooms)]), RoomMessage._make
+
+
+def append(self: Base, /, table: str, topic: Data, value: Data, *, routing_key: Data = b"") -> One[str]:
+    """Appends a message to a log, and returns its offset."""
+    return _native.append(self._db, table, encode(topic), encode(routing_key), encode(value)), str
+
+
+def read_log(
+    self: Base, /, table: str, topic: Data, *, after: str | None = None, limit: int | None = None, reverse: bool = False
+) -> Many[LogMessage]:
+    """Reads the present messages of a topic."""
+    return _native.read_log(self._db, table, encode(topic), after, limit, reverse), LogMessage._make
+
+
+def consume(
+    self: Base, /, table: str, topic: Data, group: Data, *, redeliver_after: Duration | None = None
+) -> Many[Delivery]:
+    """Joins a consumer group. A message comes again unless it is acknowledged."""
+    patience = None if redeliver_after is None else milliseconds(redeliver_after)
+    deliveries = _native.consume(self._db, table, encode(topic), encode(group), patience)
+    return deliveries, lambda item: Delivery(*item[0], *item[1:])
+
+
+def ack(self: Base, /, delivery: Delivery) -> One[None]:
+    """Acknowledges a message."""
+    return delivery._receipt.settle(True), lambda _: None
+
+
+def reject(self: Base, /, delivery: Delivery) -> One[None]:
+    """Gives a message back to its group."""
+    return delivery._receipt.settle(False), lambda _: None
+
+
+def put_file(
+    self: Base,
+    /,
+    bucket: str,
+    path: str,
+    content: Data | os.PathLike[str],
+    *,
+    content_type: str | None = None,
+    meta: Mapping[str, str] | None = None,
+) -> One[File]:
+    """Stores a file atomically. The content of a `pathlib.Path` is streamed from the disk."""
+    source = content if isinstance(content, os.PathLike) else encode(content)
+    content_type = content_type or mimetypes.guess_type(path)[0] or "application/octet-stream"
+    return _native.put_file(self._db, bucket, path, source, content_type, dict(meta or {})), File._make
+
+
+def get_file(self: Base, /, bucket: str, path: str) -> One[bytes]:
+    """Reads a whole file into memory."""
+    return _native.get_file(self._db, bucket, path), bytes
+
+
+def read_file(self: Base, /, bucket: str, path: str, *, start: int = 0, end: int | None = None) -> Many[bytes]:
+    """Streams the bytes of a file."""
+    return _native.read_file(self._db, bucket, path, start, end), bytes
+
+
+def describe_file(self: Base, /, bucket: str, path: str) -> One[File | None]:
+    """Reads the size, the hash and the attributes of a file."""
+    return _native.describe_file(self._db, bucket, path), lambda file: file and File._make(file)
+
+
+def list_files(self: Base, /, bucket: str, *, prefix: str = "") -> Many[File]:
+    """Lists files in the order of their paths."""
+    return _native.list_files(self._db, bucket, prefix), File._make
+
+
+def delete_file(self: Base, /, bucket: str, path: str) -> One[bool]:
+    """Deletes a file, and tells whether it existed."""
+    return _native.delete_file(self._db, bucket, path), bool
+
+
+def sql(
+    self: Base,
+    /,
+    statement: str,
+    params: list[Any] | tuple[Any, ...] = (),
+    *,
+    fresh: bool = False,
+    timeout: Duration | None = None,
+) -> One[SqlResult]:
+    """Runs one statement, in which `$1` is the first of `params`."""
+    if not isinstance(params, (list, tuple)):
+        raise TypeError("the parameters are not a list: put them in brackets")
+    texts = [None if value is None else to_text(value) for value in params]
+    return _native.sql(self._db, statement, texts, fresh, 0 if timeout is None else milliseconds(timeout)), _sql_result
+
+
+def _sql_result(result: Any) -> SqlResult:
+    columns, rows, changed = result
+    kinds = [kind for _, kind in columns]
+    return SqlResult([name for name, _ in columns], [tuple(map(from_text, row, kinds)) for row in rows], changed)
+
+
+def search(
+    self: Base,
+    /,
+    table: str,
+    query: str = "",
+    *,
+    match_any: bool = False,
+    as_you_type: bool = False,
+    typos: bool = True,
+    where: str = "",
+    facets: Sequence[str] = (),
+    sort: str = "",
+    highlight: Sequence[str] = (),
+    prefix: Data = b"",
+    page_size: int = 20,
+    page: str | None = None,
+    fresh: bool = False,
+) -> One[SearchResult]:
+    """Reads one page of hits from the table's search index."""
+    options: dict[str, object] = {
+        "match_any": match_any,
+        "as_you_type": as_you_type,
+        "typos_off": not typos,
+        "filter": where,
+        "facets": facets,
+        "sort": sort,
+        "highlights": highlight,
+        "prefix": encode(prefix),
+        "page_size": page_size,
+        "page": page or "",
+        "fresh": fresh,
+    }
+    return _native.search(self._db, table, query, options), _search_result
+
+
+def _search_result(result: Any) -> SearchResult:
+    found, total, facets, page = result
+    hits = [
+        Hit(key, score, json.loads(row), {name: Highlight(text, spans) for name, text, spans in marked})
+        for key, score, row, marked in found
+    ]
+    counts = {name: {json.loads(value): count for value, count in values} for name, values in facets}
+    return SearchResult(hits, total, counts, page or None)

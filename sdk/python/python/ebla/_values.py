@@ -1,0 +1,65 @@
+"""SQL values to and from the text of the wire."""
+
+import base64
+import json
+from collections.abc import Callable
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from typing import Any
+from uuid import UUID
+
+_PARSERS: dict[str, Callable[[Any], object]] = {
+    "bigint": int,
+    "bytea": base64.b64decode,
+    "date": date.fromisoformat,
+    "decimal": Decimal,
+    "double": float,
+    "integer": int,
+    "time": time.fromisoformat,
+    "timestamp": lambda text: datetime.fromisoformat(text).replace(tzinfo=None),
+    "timestamptz": datetime.fromisoformat,
+}
+
+
+def to_text(value: object) -> str:
+    match value:
+        case str():
+            return value
+        case bool() | dict():
+            return json.dumps(value)
+        case int() | float() | Decimal() | UUID():
+            return str(value)
+        case bytes() | bytearray() | memoryview():
+            return "\\x" + value.hex()
+        case date() | time():
+            return value.isoformat()
+        case timedelta():
+            return f"{value.days} days +{value.seconds}.{value.microseconds:06} seconds"
+        case list() | tuple():
+            return "{" + ",".join(map(_element, value)) + "}"
+    raise TypeError(f"a {type(value).__name__} cannot be a parameter: convert it to str")
+
+
+def _element(value: object) -> str:
+    if value is None:
+        return "NULL"
+    text = to_text(value)
+    return text if isinstance(value, (list, tuple)) else '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
+
+
+def from_text(text: str | None, kind: str) -> object:
+    if text is not None and (kind.endswith("[]") or kind.startswith(("boolean", "json", "struct"))):
+        return _parse(json.loads(text), kind.rstrip("[]"))
+    return _parse(text, kind)
+
+
+def _parse(value: Any, kind: str) -> object:
+    if value is None or kind not in _PARSERS:
+        return value
+    if isinstance(value, list):
+        return [_parse(item, kind) for item in value]
+    try:
+        return _PARSERS[kind](value)
+    except ValueError:
+        # Python has no dates such as infinity or 3500 BC.
+        return value

@@ -1,0 +1,130 @@
+"""The client for asyncio. Cancelling a task cancels its call; a cancelled write may still take effect."""
+
+import asyncio
+import functools
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable
+from typing import Any, Generic, ParamSpec, Self, TypeVar, Unpack
+
+from . import _calls, _native
+from ._batch import Writes
+from ._poller import run
+
+__all__ = ["Client", "Stream", "Transaction", "connect"]
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+# A stream that never has to wait lets other tasks run after so many items.
+_ITEMS_PER_TURN = 256
+
+
+class Stream(Generic[T]):
+    """An async iterator. It opens with `await`, with `async with`, or at its first read."""
+
+    def __init__(self, items: _native.Stream, convert: Callable[[Any], T]) -> None:
+        self._items, self._convert, self._reads = items, convert, 0
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> T:
+        self._reads += 1
+        if self._reads % _ITEMS_PER_TURN == 0:
+            await asyncio.sleep(0)
+        if (item := self._items.buffered()) is None and (item := await run(self._items.next())) is None:
+            raise StopAsyncIteration
+        return self._convert(item)
+
+    def __await__(self) -> Generator[Any, None, Self]:
+        return self.__aenter__().__await__()
+
+    async def __aenter__(self) -> Self:
+        await run(self._items.open())
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        self._items.close()
+
+
+def _one(begin: Callable[P, _calls.One[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+    @functools.wraps(begin)
+    async def method(*args: P.args, **kwargs: P.kwargs) -> T:
+        call, convert = begin(*args, **kwargs)
+        return convert(await run(call))
+
+    return method
+
+
+def _many(begin: Callable[P, _calls.Many[T]]) -> Callable[P, Stream[T]]:
+    @functools.wraps(begin)
+    def method(*args: P.args, **kwargs: P.kwargs) -> Stream[T]:
+        return Stream(*begin(*args, **kwargs))
+
+    return method
+
+
+class Transaction(Writes):
+    """One run of a transaction. Only its reads are awaited."""
+
+    get = _one(_calls.get_within)
+    range = _one(_calls.range_within)
+
+
+class Client(_calls.Base):
+    """A connection to a cluster. Event loops and forked processes can share it."""
+
+    create_table = _one(_calls.create_table)
+    get = _one(_calls.get)
+    set = _one(_calls.set)
+    delete = _one(_calls.delete)
+    add = _one(_calls.add)
+    batch = _one(_calls.batch)
+    outcome = _one(_calls.outcome)
+    range = _many(_calls.range)
+    watch = _many(_calls.watch)
+    publish = _one(_calls.publish)
+    subscribe = _many(_calls.subscribe)
+    append = _one(_calls.append)
+    read_log = _many(_calls.read_log)
+    consume = _many(_calls.consume)
+    ack = _one(_calls.ack)
+    reject = _one(_calls.reject)
+    put_file = _one(_calls.put_file)
+    get_file = _one(_calls.get_file)
+    read_file = _many(_calls.read_file)
+    describe_file = _one(_calls.describe_file)
+    list_files = _many(_calls.list_files)
+    delete_file = _one(_calls.delete_file)
+    sql = _one(_calls.sql)
+    search = _one(_calls.search)
+
+    async def transaction(self, body: Callable[[Transaction], Awaitable[T]]) -> T:
+        """Runs `body` and commits. After a conflict it runs again. An exception rolls back."""
+        async with Stream(_native.transact(self._db), Transaction) as runs:
+            async for tx in runs:
+                try:
+                    result, failure = await body(tx), None
+                except Exception as error:  # noqa: BLE001 - It may follow from a stale read, and then the run repeats.
+                    failure = error
+                tx._run.end(commits=failure is None)
+        if failure is not None:
+            raise failure
+        return result
+
+    def __await__(self) -> Generator[Any, None, Self]:
+        return self.__aenter__().__await__()
+
+    async def __aenter__(self) -> Self:
+        await run(self._db.open())
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.close()
+
+
+def connect(endpoints: str | Iterable[str] = "127.0.0.1:7400", **options: Unpack[_calls.Options]) -> Client:
+    """As `ebla.connect`. It connects with `await`, with `async with`, or at the first call."""
+    return Client(endpoints, **options)

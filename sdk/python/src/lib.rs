@@ -1,0 +1,46 @@
+//! The native half of the Python package. Its functions give a call or a stream, which Python runs in a thread or in
+//! an event loop. Results are plain tuples; `python/ebla` gives them their types.
+//!
+//! No thread of the runtime takes the GIL. So none can block an interpreter that exits or forks.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `process.rs` | the runtime of this process, and values that a forked child must not touch |
+//! | `call.rs`, `stream.rs`, `wakeups.rs` | a future; a stream; how they wake an event loop |
+//! | `connection.rs` | a client for each process |
+//! | `rows.rs`, `transactions.rs`, `messages.rs`, `files.rs`, `queries.rs` | the calls |
+
+mod call;
+mod connection;
+mod files;
+mod messages;
+mod process;
+mod queries;
+mod rows;
+mod stream;
+mod transactions;
+mod wakeups;
+
+use ebla_client::{Error, Reason};
+
+type Result<T, E = Error> = std::result::Result<T, E>;
+
+fn bad_request(hint: impl ToString) -> Error {
+    Error::new(Reason::BadRequest, hint.to_string())
+}
+
+#[pyo3::pymodule(gil_used = true)]
+mod _native {
+    #[pymodule_export]
+    use crate::{
+        call::Call,
+        connection::Connection,
+        files::{delete_file, describe_file, get_file, list_files, put_file, read_file},
+        messages::{Receipt, append, consume, publish, read_log, subscribe},
+        queries::{search, sql},
+        rows::{create_table, get, outcome, scan, watch, write},
+        stream::Stream,
+        transactions::{Run, transact},
+        wakeups::Wakeups,
+    };
+}

@@ -1,0 +1,200 @@
+//! Tables, rows and watches.
+
+use crate::call::Call;
+use crate::connection::Connection;
+use crate::stream::Stream;
+use crate::{Result, bad_request};
+use ebla_client::{
+    AckLevel, Action, Batch, Bytes, Cause, Cell, Condition, Hlc, Outcome, Reason, Scan, Since, Watch,
+    WatchChange, WatchEvent, WriteOptions, v1,
+};
+use ebla_files::FileClient as _;
+use futures::TryStreamExt as _;
+use futures::future::ready;
+use pyo3::prelude::*;
+
+#[derive(IntoPyObject)]
+pub(crate) enum Value {
+    Bytes(Bytes),
+    Counter(i64),
+}
+
+impl From<ebla_client::Value> for Value {
+    fn from(value: ebla_client::Value) -> Self {
+        match value {
+            ebla_client::Value::Bytes(bytes) => Self::Bytes(bytes),
+            ebla_client::Value::Counter(count) => Self::Counter(count),
+        }
+    }
+}
+
+pub(crate) type Row = (Bytes, Value, u64);
+
+pub(crate) fn row(row: ebla_client::Row) -> Row {
+    (row.key, row.value.into(), row.ts.0)
+}
+
+pub(crate) fn cell(key: Bytes, cell: Option<Cell>) -> Option<Row> {
+    cell.map(|cell| (key, cell.value.into(), cell.ts.0))
+}
+
+/// A set has a value, an add has a delta, and a delete has neither.
+#[derive(FromPyObject)]
+pub(crate) struct Op {
+    key: Vec<u8>,
+    value: Option<Vec<u8>>,
+    delta: Option<i64>,
+    ttl_ms: Option<u64>,
+    if_absent: bool,
+    if_ts: Option<u64>,
+}
+
+pub(crate) fn batch(ops: Vec<Op>) -> Batch {
+    ops.into_iter().fold(Batch::new(), |batch, Op { key, value, delta, ttl_ms, if_absent, if_ts }| {
+        let key = key.into();
+        let action = match (value, delta) {
+            (Some(value), _) => Action::Set { key, value: value.into(), ttl_ms },
+            (None, Some(delta)) => Action::Add { key, delta },
+            (None, None) => Action::Delete { key, cause: Cause::Deleted },
+        };
+        batch.op(if_ts.map(|ts| Condition::TsIs(Hlc(ts))).or(if_absent.then_some(Condition::Absent)), action)
+    })
+}
+
+/// A prefix, the first key, and the first key beyond.
+pub(crate) type Keys = (Vec<u8>, Vec<u8>, Vec<u8>);
+
+pub(crate) fn scan_of((prefix, from, to): Keys, limit: Option<u64>, reverse: bool) -> Scan {
+    Scan { prefix: prefix.into(), limit, reverse, ..Scan::range(from, to) }
+}
+
+fn level(ack: &str) -> Result<AckLevel> {
+    match ack {
+        "local" => Ok(AckLevel::Local),
+        "leader" => Ok(AckLevel::Leader),
+        "in-sync" => Ok(AckLevel::InSync),
+        copies => copies
+            .parse()
+            .map(AckLevel::Copies)
+            .map_err(|_| bad_request("unknown ack: give 'leader', 'in-sync', 'local' or a number of copies")),
+    }
+}
+
+fn written(outcome: Outcome) -> Result<(u64, Vec<Option<i64>>)> {
+    outcome.committed().map(|committed| (committed.ts.0, committed.counters))
+}
+
+#[pyfunction]
+pub(crate) fn create_table(db: &Connection, name: String, shape: String) -> PyResult<Call> {
+    db.call(async move |client| {
+        let of = |shape: v1::TableShape| v1::CreateTableRequest {
+            name,
+            spec: Some(v1::TableSpec { shape: shape.into(), ..Default::default() }),
+            ..Default::default()
+        };
+        let created = match &*shape {
+            "rows" => client.admin().create_table(of(v1::TableShape::default())).await.map(drop),
+            "log" => client.admin().create_table(of(v1::TableShape::Log)).await.map(drop),
+            "files" => client.create_bucket(of(v1::TableShape::default()), "", None).await.map(drop),
+            _ => Err(bad_request("unknown shape: give 'rows', 'log' or 'files', or use `ebla table create`")),
+        };
+        created
+            .map(|()| true)
+            .or_else(|error| if error.reason() == Reason::TableExists { Ok(false) } else { Err(error) })
+    })
+}
+
+#[pyfunction]
+pub(crate) fn get(db: &Connection, table: String, key: &[u8], at: Option<u64>) -> PyResult<Call> {
+    let key = Bytes::copy_from_slice(key);
+    db.call(async move |client| {
+        let found = match at {
+            Some(at) => Box::pin(client.get_at(&table, key.clone(), Hlc(at))).await?,
+            None => client.get(&table, key.clone()).await?,
+        };
+        Ok(cell(key, found))
+    })
+}
+
+#[pyfunction]
+pub(crate) fn write(db: &Connection, table: String, ops: Vec<Op>, ack: Option<String>) -> PyResult<Call> {
+    db.call(async move |client| {
+        let (batch, options) = (batch(ops), WriteOptions { ack: ack.as_deref().map(level).transpose()? });
+        written(unless_reverted(|| client.write(&table, batch.clone(), options)).await?)
+    })
+}
+
+/// A failover reverts the writes that were waiting for copies. They have no effect, so they can be sent again.
+pub(crate) async fn unless_reverted<F: Future<Output = Result<Outcome>>>(
+    write: impl Fn() -> F,
+) -> Result<Outcome> {
+    match write().await? {
+        Outcome::Reverted => write().await,
+        outcome @ (Outcome::Committed(_) | Outcome::Unknown(_)) => Ok(outcome),
+    }
+}
+
+#[pyfunction]
+pub(crate) fn outcome(db: &Connection, ticket: String) -> PyResult<Call> {
+    db.call(async move |client| written(client.outcome(&ticket.parse().map_err(bad_request)?).await?))
+}
+
+#[pyfunction]
+pub(crate) fn scan(
+    db: &Connection,
+    table: String,
+    keys: Keys,
+    limit: Option<u64>,
+    reverse: bool,
+    at: Option<u64>,
+) -> PyResult<Stream> {
+    db.stream(async move |client| {
+        Ok(client.scan(&table, Scan { at: at.map(Hlc), ..scan_of(keys, limit, reverse) })?.map_ok(row))
+    })
+}
+
+#[derive(FromPyObject)]
+pub(crate) enum Begin {
+    Snapshot(bool),
+    Ts(u64),
+    Token(String),
+}
+
+#[pyfunction]
+pub(crate) fn watch(
+    db: &Connection,
+    table: String,
+    key: Option<Vec<u8>>,
+    keys: Keys,
+    begin: Begin,
+    resolved: bool,
+) -> PyResult<Stream> {
+    db.stream(async move |client| {
+        let since = match begin {
+            Begin::Snapshot(false) => Since::Now,
+            Begin::Snapshot(true) => Since::Snapshot,
+            Begin::Ts(ts) => Since::Ts(Hlc(ts)),
+            Begin::Token(token) => Since::Token(token.parse().map_err(bad_request)?),
+        };
+        let Scan { prefix, from, to, .. } = scan_of(keys, None, false);
+        let events =
+            client.open_watch(&table, Watch { key: key.map(Bytes::from), prefix, from, to, since }).await?;
+        Ok(events
+            .try_filter(move |event| ready(resolved || !matches!(event.change, WatchChange::Resolved { .. })))
+            .map_ok(event))
+    })
+}
+
+fn event(
+    WatchEvent { change, token }: WatchEvent,
+) -> (&'static str, Bytes, Option<Value>, u64, Bytes, String) {
+    let (kind, key, value, ts, end) = match change {
+        WatchChange::Set { key, value, ts } => ("set", key, Some(value.into()), ts, Bytes::new()),
+        WatchChange::Delete { key, ts, .. } => ("delete", key, None, ts, Bytes::new()),
+        WatchChange::Expire { key, ts } => ("expire", key, None, ts, Bytes::new()),
+        WatchChange::DeleteRange { from, to, ts } => ("delete_range", from, None, ts, to),
+        WatchChange::Resolved { ts } => ("resolved", Bytes::new(), None, ts, Bytes::new()),
+        WatchChange::Break { from, to, .. } => ("break", from, None, Hlc::MIN, to),
+    };
+    (kind, key, value, ts.0, end, token.to_string())
+}
