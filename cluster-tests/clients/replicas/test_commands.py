@@ -14,7 +14,7 @@ from harness import (
     spawn,
     wait,
 )
-from replicas.devices import Device, WithTable, pick
+from replicas.devices import Device, Proxy, WithTable, pick
 
 BAD = "BAD_REQUEST", 2
 
@@ -105,6 +105,33 @@ class Syncing(WithTable):
         self.assertEqual(ann.refused("resolve", 8, "--keep", "mine"), ("NOT_A_COUNTER", 1))
         ann.do(*(f"resolve {number} --keep {'mine' if number < 6 else 'theirs'}" for number in range(4, 9)))
         self.agree({"ann/a": "mine", "ann/d": "theirs", "ann/e": "theirs", "ann/n": 1}, ann)
+
+    def test_drafts_make_one_conflict_and_equal_edits_none(self):
+        ann = self.synced("set ann/gone 0", "set ann/text 0")
+        ann.do("set ann/gone 1", "delete ann/gone")
+        ann.do(*(f"set ann/{key} {draft}" for draft in "123" for key in ("text", "same", "behind")))
+        self.fill({"ann/text": "theirs", "ann/same": "3", "ann/behind": "2"})
+        self.remote("delete", "ann/gone")
+        ann.sync(conflicts=1)
+        self.assertEqual(ann.conflicts("key base mine theirs"), [("ann/text", "0", "3", "theirs")])
+        ann.keep_mine()
+        self.agree({"ann/text": "3", "ann/same": "3", "ann/behind": "3"}, ann)
+
+    def test_a_value_travels_only_to_a_side_that_lacks_it(self):
+        ann, size = self.synced(), 100_000
+
+        def moved(letters, *flags, conflicts=0):
+            for letter in letters:
+                ann.ebla("set", "ann/a", "--file", "-", *flags, input=letter * size)
+            proxy = Proxy(self.db.web)
+            ann.sync("--url", proxy.url, conflicts=conflicts)
+            self.assertEqual(ann.rows(), self.stored())
+            return sum(proxy.sizes) // size
+
+        self.assertEqual([moved("a"), moved("bcdefghi"), moved("i"), moved("i", "--overwrite")], [1, 8, 0, 0])
+        for theirs, mine, conflicts, count in ("i", "", 0, 0), ("j", "j", 0, 0), ("k", "l", 1, 2):
+            self.fill({"ann/a": theirs * size})
+            self.assertEqual(moved(mine, conflicts=conflicts), count, theirs)
 
     def test_a_resolution_can_conflict_again(self):
         ann = self.device()

@@ -4,4 +4,4 @@ from harness import ROOT
 
 
 def test_the_module_is_small():
-    assert (ROOT / "layers/replica/js/replica.js").stat().st_size < 32_000
+    assert (ROOT / "layers/replica/js/replica.js").stat().st_size < 40_000

@@ -92,6 +92,27 @@ class Socket(WithTable):
         receipt = (receive(socket, "update") if update["more"] else update)["receipt"]
         self.assertEqual([pick(refusal, "number reason") for refusal in receipt["refused"]], [(2, "changed")])
 
+    def test_an_unknown_checksum_writes_nothing(self):
+        socket, *_ = self.greet()
+        send(socket, push([ADD, {"type": "delete", "key": "ann/a", "base_sha256": "0" * 64}]))
+        self.assertEqual(receive(socket, "ack"), {"type": "ack", "number": 1})
+        send(socket, push([ADD, {"type": "set", "key": "ann/a", "value_sha256": "0" * 64}], first=2))
+        self.assertEqual(receive(socket, "ack"), {"type": "ack", "number": 2, "resend": True})
+        self.closes(socket, "UNAVAILABLE")
+        self.assertEqual(self.stored(), {})
+
+    def test_a_replica_that_ignores_an_offer_gets_whole_values(self):
+        socket, *_ = self.greet()
+        offers = []
+        for value in "a" * 1000, "b" * 1000:
+            self.remote("set", "ann/a", value)
+            rows = []
+            while not rows:
+                send(socket, {"type": "ack"})
+                update = receive(socket, "update")
+                rows, offers = update["rows"], offers + update.get("offers", [])
+            self.assertEqual((rows[0][1], len(offers)), (value, 1))
+
     def test_a_long_message_is_announced(self):
         self.fill({"ann/photo": "v" * 1_000_000})
         send(socket := self.open(), HELLO)

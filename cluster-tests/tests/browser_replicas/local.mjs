@@ -36,7 +36,7 @@ const cases = {
     const set = fields => [{ type: 'set', key: 'k', value: 'v', ...fields }]
     const batches = [
       ...[{ key: '\ud800' }, { value: 'a\udc00' }, { value: 1n }, { value: {} }, { value: null }, { base: 1 }, { type: 'put' }].map(set),
-      ...[0.5, '1', 2 ** 53, undefined].map(delta => set({ type: 'add', delta })),
+      ...[0.5, '1', 2 ** 53, undefined].map(delta => [{ type: 'add', key: 'k', delta }]),
       set({ value: 'x'.repeat(4 * MIB) }),
       set({ base: 'x'.repeat(28 * MIB) }),
       times(1001, () => set({})[0]),
@@ -47,6 +47,48 @@ const cases = {
     equal(await reasonOf(replica.resolve(1, 'mine')), 'RECORD_NOT_FOUND')
     equal(await replica.set('k'.repeat(4096), 'x'.repeat(4 * MIB - 4096)), 1)
     equal(await reasonOf(create({ name: 'taken' })), 'BAD_REQUEST')
+  },
+
+  async 'unknown options are refused'() {
+    /** @type {any} */
+    const replica = await create({ name: 'options' })
+    const misspelt = { table: 't', prefix: '', name: 'options', readonly: true }
+    const calls = [
+      ...[{ readonly: true }, { live: 'false' }, { formerTables: 'old' }, { token: {} }].map(create),
+      ...[{ reverse: true }, { limit: -1 }, 'prefix'].map(replica.scan),
+      ...[{ ttl: 1 }, { key: 'other' }, { overwrite: 'no' }, true].flatMap(options => [replica.set('k', 'v', options), replica.delete('k', options)]),
+      remove(misspelt),
+      replica.add('n', 1, { base: 0n }),
+      replica.get('k', { at: 1 }),
+      replica.sync({ timeout: 1 }),
+      replica.write([{ type: 'add', key: 'n', delta: 1, overwrite: true }]),
+      replica.write([{ type: 'delete', key: 'k' }], { overwrite: true }),
+    ]
+    equal(await Promise.all(calls.map(reasonOf)), calls.map(() => 'BAD_REQUEST'))
+    equal(await Promise.all(['k', 'n'].map(replica.get)), [null, null])
+    has(await replica.status(), { pending: 0 })
+  },
+
+  async 'conflicts merge only while they can be kept'() {
+    const replica = await create()
+    for (const value of '012') await replica.write(times(401, row => ({ type: 'set', key: row ? `${value}/${row}` : 'index', value })))
+    await serve(replica, { receipt: null })
+    await reaches(replica, { pending: 0 })
+    const conflicts = await replica.conflicts()
+    equal(conflicts.map(({ conflict, rows }) => [conflict, rows.length]), [[2, 801], [3, 401]])
+    for (const conflict of conflicts) await replica.resolve(conflict, 'mine')
+    equal(await replica.get('index'), '2')
+  },
+
+  async 'a late renewal changes no state'() {
+    const [tokens, states] = [['old', 'old', null, 'old', 'new'], new Set()]
+    const replica = await create({ token: async () => tokens.shift() ?? Promise.reject(new Error('no provider')) })
+    const socket = await serve(replica)
+    await socket.take(replica, 1)
+    replica.changes(({ status }) => states.add(status.state))
+    socket.receive({ type: 'error', reason: 'UNAUTHENTICATED', message: 'expired' })
+    await (await serve(replica)).take(replica, 1)
+    equal([tokens, [...states]], [[], ['synced']])
   },
 
   async 'a full outbox'() {

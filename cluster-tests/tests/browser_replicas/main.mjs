@@ -1,6 +1,7 @@
 // Tests /v1/replica.js in Chromium. Run it with `scripts/browser-check.sh replicas [PATTERN]`.
 
 import { readdirSync, readFileSync } from 'node:fs'
+import { edits } from './edits.mjs'
 import { example } from './example.mjs'
 import { equal, PATIENCE_MS, sleep } from './expect.mjs'
 import { failover } from './failover.mjs'
@@ -29,7 +30,7 @@ try {
 
   // The failover comes last, because it leaves a server dead.
   let cluster
-  for (const [name, run] of Object.entries({ ...tabs, example, failover })) {
+  for (const [name, run] of Object.entries({ ...edits, ...tabs, example, failover })) {
     await test(`cluster: ${name}`, async () => {
       cluster ??= await startCluster()
       await browser.closeTabs()

@@ -73,6 +73,27 @@ export interface Refused extends Refusal {
   ops: Op[]
 }
 
+/** A write that the table has applied. */
+export type Accepted = Pick<Write, 'number' | 'ops'>
+
+/** An operation of a conflict, with the bytes of its key and value. */
+export type Edit = { key: Key; op: Op; size: number }
+
+/** A conflict during a merge. One that a later conflict has absorbed has no edits. */
+export interface Group extends Refusal {
+  edits: Edit[]
+  /** It merges with no later conflict. merge.rs has the reasons. */
+  closed: boolean
+  changed: boolean
+}
+
+export type Offer = [key: WireBytes, checksum: string, hash: number]
+export type Versions = Map<Key, (Wire | undefined)[]>
+export type OptionType = [description: string, fits: (value: unknown) => boolean]
+
+/** The token of the last `hello`. After its expiry, the program has `tries` more calls to return another one. */
+export type UsedToken = { secret?: string; tries?: number }
+
 export interface State {
   /** Tells table, prefix and whether the replica is read-only. */
   scope: string
@@ -103,6 +124,7 @@ export type Applied = [key: Key, number: number, delta?: string]
 /** A transaction. If it writes, it stores its `State` at the end and announces `keys`. The rest is inherited, and so not stored. */
 export interface Tx extends State, Record<'meta' | 'pages' | 'outbox' | 'refused', IDBObjectStore> {
   keys: Set<Key>
+  accepted: Accepted[]
 }
 
 type Keyed = [Key, ...unknown[]]
@@ -122,6 +144,7 @@ export interface Update {
   since: string | null
   rows: [WireBytes, Wire, number][]
   deleted: WireBytes[]
+  offers?: Offer[]
   resume?: string
   more: boolean
   cursor: string
@@ -140,10 +163,11 @@ export interface Digests {
 export type Message =
   | Update
   | Digests
-  | { type: 'welcome'; id: string | null }
+  | { type: 'welcome'; id: string | null; checksums?: boolean }
   | ({ type: 'error' } & Failure)
   | { type: 'transfer'; bytes: number }
-  | { type: 'ack' | 'ping' | 'renew' }
+  | { type: 'ack'; number: number; resend?: boolean }
+  | { type: 'ping' | 'renew' }
 
 /** A call of `sync` that waits. A second Web Lock admits one at a time, so that two tabs do not keep stealing the first. */
 export interface Sync {
@@ -160,6 +184,11 @@ export interface Sync {
 
 /** Throws a failure unless `ok`. The default reason is `BAD_REQUEST`. */
 export type check = (ok: unknown, message: string, reason?: string) => asserts ok
+/** Refuses unknown names and values of a wrong type. */
+export type checkOptions = <O extends object>(options: O, known: string[]) => O
+/** Refuses options behind the arguments of `call`. It ignores what `map` or an event adds there. */
+export type withoutOptions = <A extends unknown[], R>(call: (...args: A) => Promise<R>) => (...args: A) => Promise<R>
+export type sizeOf = (wire?: WireBytes) => number
 /** Validates and copies a caller's bytes. */
 export type pack = (data: Bytes) => Key
 /** Returns a string if the bytes are UTF-8. */
@@ -210,6 +239,27 @@ export type finish = (tx: Tx, rows: Row[], last: Update) => ReturnType<applyRece
 export type applyReceipt = (tx: Tx, receipt: Receipt | null) => Promise<{ pushed?: number; rewound?: true; lost?: true }>
 /** Returns the ranges of a `have`. `staged` has the sorted rows of each message, and may gain deletions. */
 export type compare = (tx: Tx, digests: Digests, saved: Row[][], staged: Row[][]) => Promise<unknown[]>
+/** The SHA-256 of a long value. */
+export type checksum = (wire?: Wire) => Promise<string | undefined>
+/** The sets of a long value that is synced already, and that no other pending operation replaces. */
+export type unchangedOf = (tx: Tx, ops: Op[]) => Promise<Set<Op>>
+/** Puts checksums in place of bases, and of values that the server finds in the table or earlier in the push. */
+export type shorten = (ops: Op[], unchanged: Set<Op>) => Promise<void>
+/** The synced and pending values of the offered rows. */
+export type versionsOf = (tx: Tx, offers: Offer[]) => Promise<Versions>
+/** The offered row, if the replica has its value. */
+export type accept = (offer: Offer, versions: Versions) => Promise<Row[]>
+/** Whether `op` is a set or delete with this result. */
+export type leaves = (op?: Op, value?: Wire) => boolean
+/** Leaves for each row its last set or delete with the first base, and the sum of the later adds. */
+export type fold = (edits: Edit[]) => Edit[]
+/** Merges the earlier conflicts of its rows into `group`. `owners` has the last conflict of each row. */
+export type absorb = (group: Group, owners: Map<Key, Group>) => void
+/** Merges conflicts as merge.rs does. An accepted write ends the refused edits that it builds on. */
+export type merge = (writes: (Refused | Accepted)[]) => Group[]
+/** Leaves one conflict for each row, and none whose values the table has. */
+export type mergeConflicts = (tx: Tx) => Promise<void>
+export type removeConflict = (tx: Tx, number: number) => void
 export type seenOf = (tx: Tx, key: Key) => Promise<Wire | undefined>
 export type see = (tx: Tx, key: Key, value: Wire) => unknown
 /** Until the program lists the conflict, it counts as having seen the rows as they are now. */

@@ -10,6 +10,7 @@ export type Bytes = string | Uint8Array
 /** A `bigint` is a counter of 64 bits. */
 export type Value = Bytes | bigint
 
+/** Every call refuses an option that it does not know with `BAD_REQUEST`. */
 export interface Options {
   table: string
   /**
@@ -100,13 +101,14 @@ export interface SyncReport extends Pick<Status, 'pending' | 'conflicts' | 'ts'>
   wentBack: boolean
 }
 
+/** Refused writes that share a row form one conflict. It stays until it is resolved, or the table has its values. */
 export interface Conflict {
-  /** The number of the write. It is above 10^12 for a `lost` row whose write is not known. */
+  /** The number of its last write. It is above 10^12 for a `lost` row whose write is not known. */
   conflict: number
   /** Why it was refused, such as `changed`. With `unknown`, the write may have taken effect. With `lost`, the table had it. */
   reason: string
   message: string
-  /** One entry for each operation. */
+  /** One entry for each row. A counter that was deleted and added to has two. */
   rows: {
     key: Bytes
     /** `undefined` for an `add` and for an operation that overwrites. */

@@ -14,13 +14,48 @@ const HISTORY_OPS = 100_000
 const UNLISTED = 1e12
 const SILENCE_MS = 75_000
 const SLOWEST_BYTES_PER_MS = 4
+const LONG_VALUE = 256
+const RENEWAL_TRIES = 20
+const RENEWAL_PAUSE_MS = 250
 const RECONNECT = Symbol()
+const OPTIONS = ['table', 'prefix', 'url', 'token', 'readOnly', 'name', 'live', 'formerTables']
+const CONDITION = ['base', 'overwrite']
+/** @type {T.OptionType} */
+const FLAG = ['a boolean', value => typeof value === 'boolean']
+/** @type {Record<string, T.OptionType | undefined>} */
+const OPTION_TYPES = {
+	live: FLAG,
+	readOnly: FLAG,
+	overwrite: FLAG,
+	formerTables: ['an array', Array.isArray],
+	limit: ['a number, 0 or more', value => Number(value) >= 0],
+	token: ['a string or a function', value => value instanceof Promise || ['string', 'function'].includes(typeof value)],
+}
 
 const failure = (message = '', reason = 'UNAVAILABLE') => Object.assign(new Error(message), { reason })
 
 /** @type {T.check} */
 const check = (ok, message, reason = 'BAD_REQUEST') => {
 	if (!ok) throw failure(message, reason)
+}
+
+/** @type {T.checkOptions} */
+function checkOptions(options, known) {
+	check(options && typeof options === 'object', `give an object with ${known.join(', ')}`)
+	for (const [name, value] of Object.entries(options)) {
+		if (value === undefined) continue
+		check(known.includes(name), `unknown option ${JSON.stringify(name)}: use ${known.join(', ') || 'none'}`)
+		const [kind, fits] = OPTION_TYPES[name] ?? []
+		check(!fits || value === null || fits(value), `${name} must be ${kind}`)
+	}
+	return options
+}
+
+/** @type {T.withoutOptions} */
+const withoutOptions = call => async (...args) => {
+	const extra = args[call.length]
+	if (extra?.constructor === Object) checkOptions(extra, [])
+	return call(...args)
 }
 
 /** @type {T.sum} */
@@ -60,6 +95,9 @@ function toWire(key) {
 /** @type {T.toKey} */
 const toKey = wire => (typeof wire === 'string' ? pack(wire) : atob(wire.base64))
 
+/** @type {T.sizeOf} */
+const sizeOf = (wire = '') => (typeof wire === 'string' ? encoder.encode(wire) : atob(wire.base64)).length
+
 /** @type {T.decode} */
 const decode = wire => (!wire || typeof wire === 'string' ? wire : 'counter' in wire ? BigInt(wire.counter) : unpack(toKey(wire)))
 
@@ -78,6 +116,7 @@ function draft(input, prefix) {
 	check(key && key.length <= 4096, 'a key has 1 to 4,096 bytes')
 	check(key.startsWith(prefix), 'the key is outside of the prefix')
 	check(key.slice(-24, -16) !== '\xffreplica', 'the key is reserved')
+	checkOptions(input, ['type', 'key', ...(input.type === 'add' ? ['delta'] : input.type === 'delete' ? CONDITION : ['value', ...CONDITION])])
 	/** @type {T.Op} */
 	const op = { type: input.type, key: toWire(key) }
 	if (input.type === 'add') {
@@ -202,6 +241,7 @@ async function settle(tx, writes, { pruned, refused }) {
 		const refusal = number <= pruned ? UNKNOWN : refused.find(each => each.number === number)
 		if (refusal) await addConflict(tx, { ...refusal, number, ops })
 		else for (const op of ops) applied.push([toKey(op.key), number, op.delta])
+		if (!refusal) tx.accepted.push({ number, ops })
 	}
 	await remember(tx, applied)
 	tx.outbox.delete(IDBKeyRange.upperBound(tx.head, true))
@@ -313,6 +353,7 @@ async function finish(tx, rows, { cursor, ts, receipt, went_back }) {
 		await rescue(tx, before, behind ? 'above' : moved ? 'moved' : 'unknown', (behind && receipt?.number) || 0)
 	}
 	const outcome = tx.id ? await applyReceipt(tx, receipt) : {}
+	if (tx.conflicts) await mergeConflicts(tx)
 	if (went_back || behind) tx.wentBack = ts
 	if (tx.resume) tx.meta.delete(section('saved'))
 	Object.assign(tx, { cursor, ts, error: undefined, resume: undefined, historyTo: tx.settled })
@@ -341,7 +382,8 @@ async function compare(tx, digests, saved, staged) {
 }
 
 /** @type {T.scan} */
-async function scan(tx, { prefix = '', from = '', to, limit = Infinity } = {}) {
+async function scan(tx, range = {}) {
+	const { prefix = '', from = '', to, limit = Infinity } = checkOptions(range, ['prefix', 'from', 'to', 'limit'])
 	const start = [pack(prefix), pack(from)].sort()[1]
 	const end = [pack(prefix) + END, to === undefined ? END : pack(to)].sort()[0]
 	const rows = []
@@ -353,7 +395,63 @@ async function scan(tx, { prefix = '', from = '', to, limit = Infinity } = {}) {
 	return rows
 }
 
+// Checksums in place of values
+
+/** @type {T.checksum} */
+async function checksum(wire) {
+	const value = decode(wire ?? null)
+	const bytes = typeof value === 'string' ? encoder.encode(value) : value
+	if (!(bytes instanceof Uint8Array) || bytes.length < LONG_VALUE) return
+	const digest = new Uint8Array(await crypto.subtle.digest('SHA-256', bytes.slice()))
+	return digest.reduce((hex, byte) => hex + byte.toString(16).padStart(2, '0'), '')
+}
+
+/** @type {T.unchangedOf} */
+async function unchangedOf(tx, ops) {
+	const unchanged = new Set()
+	for (const op of ops.filter(({ value }) => sizeOf(value) >= LONG_VALUE)) {
+		const [, synced, , overlay] = await rowOf(tx, toKey(op.key))
+		if (overlay?.fixed === 1 && leaves(op, synced)) unchanged.add(op)
+	}
+	return unchanged
+}
+
+/** @type {T.shorten} */
+async function shorten(ops, unchanged) {
+	const known = new Set()
+	for (const op of ops) {
+		const [base, value] = await Promise.all([op.base, op.value].map(checksum))
+		known.add(base)
+		if (base) Object.assign(op, { base: undefined, base_sha256: base })
+		if (value && (known.has(value) || unchanged.has(op))) Object.assign(op, { value: undefined, value_sha256: value })
+		known.add(value)
+	}
+}
+
+/** @type {T.versionsOf} */
+async function versionsOf(tx, offers) {
+	const versions = new Map()
+	let rewritten = false
+	for (const [wire] of offers) {
+		const [key, synced, , overlay] = await rowOf(tx, toKey(wire))
+		versions.set(key, [overlay?.value, synced])
+		rewritten ||= (overlay?.fixed ?? 0) > 1
+	}
+	if (rewritten) for (const [key, op] of (await writesOf(tx, 1000, tx.head, 9 * MIB)).flatMap(redraft)) versions.get(key)?.push(op.value)
+	return versions
+}
+
+/** @type {T.accept} */
+async function accept([wire, wanted, hash], versions) {
+	const key = toKey(wire)
+	for (const value of versions.get(key) ?? []) if (value && (await checksum(value)) === wanted) return [[key, value, hash]]
+	return []
+}
+
 // Conflicts
+
+/** @type {T.leaves} */
+const leaves = (op, value) => !!op && !op.delta && same(op.value ?? null, value)
 
 /** @type {T.seenOf} */
 const seenOf = (tx, key) => result(tx.meta.get(['seen', key]))
@@ -366,6 +464,83 @@ async function addConflict(tx, conflict) {
 	tx.refused.put(conflict, conflict.number)
 	tx.conflicts++
 	for (const [key] of redraft(conflict)) if ((await seenOf(tx, key)) === undefined) see(tx, key, (await rowOf(tx, key))[1])
+}
+
+/** @type {T.fold} */
+function fold(edits) {
+	/** @type {Map<T.Key, T.Edit[]>} */
+	const rows = new Map()
+	for (const { key, op, size } of edits) {
+		let row = rows.get(key) ?? []
+		const [first, last, next] = [row[0]?.op, row.at(-1)?.op, { ...op }]
+		if (!op.delta && first?.base !== undefined) next.base = first.base
+		if (!op.delta || last?.type === 'set') row = []
+		else if (last?.delta) {
+			const total = BigInt(last.delta) + BigInt(op.delta)
+			if (total === BigInt.asIntN(64, total)) [row, next.delta] = [row.slice(0, -1), `${total}`]
+		}
+		rows.set(key, [...row, { key, op: next, size }])
+	}
+	return [...rows.values()].flat()
+}
+
+/** @type {T.absorb} */
+function absorb(group, owners) {
+	const earlier = [...new Set(group.edits.flatMap(({ key }) => owners.get(key) ?? []))].filter(old => !old.closed).sort((a, b) => a.number - b.number)
+	const edits = fold([...earlier, group].flatMap(each => each.edits))
+	if (earlier.length && (group.closed || edits.length > 1000 || sum(edits, edit => edit.size) > 4 * MIB)) {
+		for (const old of earlier) old.closed = true
+	} else {
+		Object.assign(group, { edits, changed: earlier.length > 0 || edits.length < group.edits.length })
+		for (const old of earlier) {
+			if (group.reason === 'changed' || old.reason === 'unknown') Object.assign(group, { reason: old.reason, message: old.message })
+			Object.assign(old, { edits: [], changed: true })
+		}
+	}
+	for (const { key } of group.edits) owners.set(key, group)
+}
+
+/** @type {T.merge} */
+function merge(writes) {
+	/** @type {Map<T.Key, T.Group>} */
+	const owners = new Map()
+	const groups = []
+	const age = ({ number = 0 }) => (number > UNLISTED ? 0 : number)
+	for (const write of writes.sort((a, b) => age(a) - age(b))) {
+		if ('reason' in write) {
+			const edits = redraft(write).map(([key, op]) => ({ key, op, size: key.length + sizeOf(op.value) }))
+			const closed = write.reason === 'lost' || (write.reason === 'unknown' && write.ops.some(op => op.delta))
+			const group = { ...write, edits, closed, changed: false }
+			absorb(group, owners)
+			groups.push(group)
+			continue
+		}
+		for (const [key, { base }] of redraft(write)) {
+			const owner = owners.get(key)
+			if (!owner || !leaves(owner.edits.findLast(edit => edit.key === key)?.op, base)) continue
+			Object.assign(owner, { edits: owner.edits.filter(edit => edit.key !== key), changed: true })
+			owners.delete(key)
+		}
+	}
+	return groups
+}
+
+/** @type {T.mergeConflicts} */
+async function mergeConflicts(tx) {
+	const seen = /** @type {string[][]} */ (await result(tx.meta.getAllKeys(section('seen'))))
+	if (!seen.some(([, key]) => tx.keys.has(key))) return
+	for (const { number, reason, message, edits, changed } of merge([...(await result(tx.refused.getAll())), ...tx.accepted])) {
+		let agreed = changed || edits.some(({ key }) => tx.keys.has(key))
+		for (const { key, op } of edits) agreed &&= leaves(op, (await rowOf(tx, key))[1])
+		if (agreed) removeConflict(tx, number)
+		else if (changed) tx.refused.put({ number, reason, message, ops: edits.map(edit => edit.op) }, number)
+	}
+}
+
+/** @type {T.removeConflict} */
+function removeConflict(tx, number) {
+	tx.refused.delete(number)
+	if (!--tx.conflicts) tx.meta.delete(section('seen'))
 }
 
 /** @type {T.conflictsOf} */
@@ -387,22 +562,31 @@ async function conflictsOf(tx, unseen) {
 async function resolve(tx, { conflict: number, rows }, keep) {
 	check(keep === 'mine' || keep === 'theirs', 'keep mine or theirs')
 	const conflict = await result(tx.refused.get(number))
-	check(conflict, 'no such conflict', 'RECORD_NOT_FOUND')
-	tx.refused.delete(number)
+	check(conflict, 'no such conflict: list the conflicts again', 'RECORD_NOT_FOUND')
 	if (keep === 'mine') {
 		for (const { key, theirs } of rows) see(tx, pack(key), encode(theirs))
 		const [drafts, keys] = [redraft(conflict), new Set()]
+		let pending
 		for (const each of drafts.filter(([, op]) => !op.delta)) {
 			const [key, op, needsBase] = each
 			const seen = await seenOf(tx, key)
+			const [, theirs, , overlay] = await rowOf(tx, key)
 			// If the row has changed since the program saw it, the table refuses the write again.
-			if (needsBase && !keys.has(key) && seen !== undefined && !same(seen, (await rowOf(tx, key))[1])) [op.base, each[2]] = [seen, false]
+			if (needsBase && !keys.has(key) && seen !== undefined && !same(seen, theirs)) [op.base, each[2]] = [seen, false]
+			// The later edits of a refused one will be refused too. The last of them is the user's value.
+			if (overlay && overlay.fixed === overlay.ops && !leaves(op, theirs) && each === drafts.findLast(([other]) => other === key)) {
+				pending ??= (await writesOf(tx, tx.pending)).flatMap(redraft)
+				if (leaves(op, pending.find(([other]) => other === key)?.[1].base)) {
+					Object.assign(op, { type: overlay.value === null ? 'delete' : 'set', value: overlay.value ?? undefined, base: seen === undefined ? theirs : seen })
+					each[2] = false
+				}
+			}
 			keys.add(key)
 		}
 		await append(tx, drafts)
 		for (const key of keys) see(tx, key, shown(await rowOf(tx, key)))
 	}
-	if (!--tx.conflicts) tx.meta.delete(section('seen'))
+	removeConflict(tx, number)
 }
 
 /** @type {T.statusOf} */
@@ -447,12 +631,12 @@ async function namesOf({ table, formerTables = [], prefix, readOnly, name }) {
 
 /** @type {typeof T.remove} */
 export async function remove(options) {
-	for (const name of await namesOf(options)) await result(indexedDB.deleteDatabase(name))
+	for (const name of await namesOf(checkOptions(options, OPTIONS))) await result(indexedDB.deleteDatabase(name))
 }
 
 /** @type {typeof T.open} */
 export async function open(options) {
-	const { table, url = new URL(import.meta.url).origin, token, readOnly = false, live = true, formerTables = [] } = options
+	const { table, url = new URL(import.meta.url).origin, token, readOnly = false, live = true, formerTables = [] } = checkOptions(options, OPTIONS)
 	const prefix = pack(options.prefix)
 	const urls = [url].flat()
 	check(table && urls.length, 'table and url are required')
@@ -466,7 +650,9 @@ export async function open(options) {
 	const syncs = new Set()
 	/** @type {?Promise<IDBDatabase>} */
 	let database
-	let [failures, delay, urgent, leading, renewals, silence] = [0, 0, true, false, 0, SILENCE_MS]
+	let [failures, delay, urgent, leading, renewals, silence, resend] = [0, 0, true, false, typeof token === 'function' ? 2 : 0, SILENCE_MS, 0]
+	/** @type {T.UsedToken} */
+	let used = {}
 	let wake = () => {}
 	let flush = () => {}
 	let hangUp = () => {}
@@ -501,7 +687,7 @@ export async function open(options) {
 		const [meta, pages, outbox, refused] = STORES.map(store => tx.objectStore(store))
 		try {
 			const keys = new Set()
-			const state = { __proto__: { keys, meta, pages, outbox, refused }, ...EMPTY, scope, ...(await result(meta.get(0))) }
+			const state = { __proto__: { keys, accepted: [], meta, pages, outbox, refused }, ...EMPTY, scope, ...(await result(meta.get(0))) }
 			if (state.scope !== scope && formerScopes.includes(state.scope)) Object.assign(state, { scope, cursor: '', ts: null, error: undefined, resume: undefined })
 			check(state.scope === scope, `${name} holds another replica`)
 			if (state.resume?.since !== state.cursor) state.resume = undefined
@@ -526,6 +712,17 @@ export async function open(options) {
 	const note = transact('readwrite', 'relaxed')
 	const fetchToken = async () => (typeof token === 'function' ? token() : token)
 
+	// After an expiry, waits until the program has another token. The device's clock may be behind.
+	async function nextToken() {
+		for (;;) {
+			const patient = !signal.aborted && used.tries && used.tries--
+			const secret = await fetchToken().catch(error => (patient ? used.secret : Promise.reject(error)))
+			if (secret !== used.secret) used = { secret }
+			if (!patient || used.tries === undefined) return secret
+			await new Promise(resolve => setTimeout(resolve, RENEWAL_PAUSE_MS))
+		}
+	}
+
 	/** @type {T.converse} */
 	async function converse(stop) {
 		let timer = 0
@@ -533,9 +730,10 @@ export async function open(options) {
 			clearTimeout(timer)
 			timer = +setTimeout(() => stop.abort(failure('no answer', 'TIMED_OUT')), ms)
 		}
-		expect(10_000)
-		const secret = await fetchToken()
+		expect(20_000)
+		const secret = await nextToken()
 		stop.signal.throwIfAborted()
+		expect(10_000)
 		const server = urls[failures % urls.length].replace(/^http(.*?)\/?$/, 'ws$1')
 		const socket = new WebSocket(`${server}/v1/tables/${encodeURIComponent(table)}/replica`)
 		const send = (type = '', fields = {}) => socket.send(JSON.stringify({ type, ...fields }))
@@ -549,7 +747,7 @@ export async function open(options) {
 		let id
 		/** @type {T.Write=} */
 		let sent
-		let [ready, queue] = [false, Promise.resolve()]
+		let [ready, checksums, queue] = [false, false, Promise.resolve()]
 
 		/** @param {() => void} step */
 		const enqueue = step => {
@@ -557,16 +755,35 @@ export async function open(options) {
 		}
 
 		/** @param {T.Tx} tx */
-		async function push(tx) {
+		async function nextPushes(tx) {
 			const { settled, head } = tx
+			const pushes = []
 			while (ready && tx.id === id) {
 				const last = sent && sent.number > settled ? sent : { number: settled, name: tx.after, end: head }
-				if (last.end - head >= 8 * MIB) return
+				if (last.end - head >= 8 * MIB) break
 				const writes = await writesOf(tx, Math.min(500, settled + 1000 - last.number), last.end, MIB)
-				if (!writes.length) return
-				send('push', { after: last.name, settled, writes: writes.map(({ end, ...write }) => write) })
+				if (!writes.length) break
+				const ops = checksums && last.number >= resend ? writes.flatMap(write => write.ops) : []
+				pushes.push({ ops, unchanged: await unchangedOf(tx, ops), after: last.name, settled, writes: writes.map(({ end, ...write }) => write) })
 				sent = writes.at(-1)
 			}
+			return pushes
+		}
+
+		// A transaction ends while it waits for a checksum, so these two read first.
+		async function push() {
+			for (const { ops, unchanged, ...fields } of await read(nextPushes)) {
+				await shorten(ops, unchanged)
+				send('push', fields)
+			}
+		}
+
+		/** @param {T.Offer[]} offers */
+		async function answer(offers) {
+			const versions = await read(tx => versionsOf(tx, offers))
+			const rows = (await Promise.all(offers.map(offer => accept(offer, versions)))).flat()
+			staged.push(rows.sort(byKey))
+			send('held', { keys: rows.map(([key]) => toWire(key)) })
 		}
 
 		/** @param {T.Tx} tx */
@@ -633,7 +850,13 @@ export async function open(options) {
 				id = message.id
 				await modify(tx => (tx.id ??= id))
 			}
+			if (message.type === 'welcome') checksums = !!(message.checksums && crypto.subtle)
+			if (message.type === 'ack' && message.resend) {
+				resend = message.number
+				throw RECONNECT
+			}
 			if (message.type !== 'update') return
+			if (message.offers && checksums) return answer(message.offers)
 			/** @type {T.Row[]} */
 			const rows = message.rows.map(([key, value, hash]) => [toKey(key), value, hash])
 			for (const key of message.deleted) rows.push([toKey(key), null, 0])
@@ -650,7 +873,7 @@ export async function open(options) {
 			send('hello', { version: 1, prefix: toWire(prefix), id, cursor: (tx.resume ?? tx).cursor, read_only: readOnly, token: secret })
 		}
 
-		flush = () => enqueue(() => read(push))
+		flush = () => enqueue(push)
 		socket.onopen = () => enqueue(() => read(hello))
 		socket.onclose = () => enqueue(() => stop.abort(failure(`no connection to ${server}`)))
 		socket.onmessage = event => {
@@ -672,7 +895,10 @@ export async function open(options) {
 		leading = false
 		if (stop.signal.reason === RECONNECT) return
 		const { reason = 'UNAVAILABLE', message } = stop.signal.reason
-		if (reason === 'UNAUTHENTICATED' && renewals-- > 0) return
+		if (reason === 'UNAUTHENTICATED' && renewals-- > 0) {
+			if (message.includes('expired')) used.tries ??= RENEWAL_TRIES
+			return
+		}
 		// A script sees nothing of a message before its end, so the network may only be slow.
 		if (reason === 'TIMED_OUT') silence = Math.min(2 * silence, 8 * SILENCE_MS)
 		const failed = [...syncs].filter(sync => !--sync.tries)
@@ -719,7 +945,7 @@ export async function open(options) {
 		check(!readOnly, 'the replica is read-only', 'READ_ONLY')
 		check(ops?.length && ops.length <= 1000, 'a write has 1 to 1,000 operations')
 		const drafts = ops.map(op => draft(op, prefix))
-		check(sum(drafts, ([key, op]) => key.length + toKey(op.value ?? '').length) <= 4 * MIB, 'the write exceeds 4 MiB')
+		check(sum(drafts, ([key, op]) => key.length + sizeOf(op.value)) <= 4 * MIB, 'the write exceeds 4 MiB')
 		return modify(tx => append(tx, drafts))
 	}
 
@@ -747,20 +973,22 @@ export async function open(options) {
 	run()
 
 	return {
-		write,
-		changes(listener) {
+		write: withoutOptions(write),
+		changes(listener, options = {}) {
+			check(typeof listener === 'function', 'the listener must be a function')
+			checkOptions(options, [])
 			listeners.add(listener)
 			return () => listeners.delete(listener)
 		},
-		set: (key, value, condition) => write([{ ...condition, type: 'set', key, value }]),
-		delete: (key, condition) => write([{ ...condition, type: 'delete', key }]),
-		add: (key, delta) => write([{ type: 'add', key, delta }]),
-		get: key => read(async tx => decode(shown(await rowOf(tx, pack(key))))),
+		set: async (key, value, condition) => write([{ ...checkOptions(condition ?? {}, CONDITION), type: 'set', key, value }]),
+		delete: async (key, condition) => write([{ ...checkOptions(condition ?? {}, CONDITION), type: 'delete', key }]),
+		add: withoutOptions((key, delta) => write([{ type: 'add', key, delta }])),
+		get: withoutOptions(key => read(async tx => decode(shown(await rowOf(tx, pack(key)))))),
 		status: () => read(statusOf),
 		scan: range => read(tx => scan(tx, range)),
-		conflicts,
+		conflicts: withoutOptions(conflicts),
 		resolve: (conflict, keep) => modify(tx => resolve(tx, typeof conflict === 'object' ? conflict : { conflict, rows: [] }, keep)),
-		sync: () => lock(`${name}:sync`, {}, sync),
+		sync: withoutOptions(() => lock(`${name}:sync`, {}, sync)),
 		close,
 	}
 }

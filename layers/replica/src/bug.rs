@@ -56,6 +56,16 @@ pub(crate) enum Bug {
     ResumeOverGap,
     /// An update continues after another connection has saved messages (o14).
     StaleResume,
+    /// Each refused write is a conflict of its own (o15).
+    ConflictPerWrite,
+    /// A merged conflict has the first edit of a row (o15).
+    FirstDraftKept,
+    /// A conflict stays although the table has its values (o16).
+    AgreementConflicts,
+    /// A batch sets rows although the base of another row is gone, if that row agrees (o16).
+    PartialAgreement,
+    /// Values of one length count as equal (o17).
+    ChecksumOfLength,
 }
 
 #[cfg(test)]

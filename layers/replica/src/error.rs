@@ -48,6 +48,11 @@ impl Error {
         }
     }
 
+    /// Whether a token has expired. A revoked one has the same reason.
+    pub(crate) fn is_expiry(&self) -> bool {
+        self.reason == "UNAUTHENTICATED" && self.message.contains("expired")
+    }
+
     /// Whether a live replica reconnects. A table is missing for a while during its restore.
     pub(crate) fn is_retried(&self) -> bool {
         self.state() == State::Offline || self.reason == "TABLE_NOT_FOUND"

@@ -16,7 +16,7 @@
 //! ```
 //!
 //! A replica shows the table's rows at one timestamp, with its *outbox* of pending writes applied to them.
-//! `docs/replica-protocol.md` has the messages and the rules o1 to o14.
+//! `docs/replica-protocol.md` has the messages and the rules o1 to o17.
 //!
 //! | File | What it holds |
 //! |---|---|
@@ -24,6 +24,7 @@
 //! | `changes.rs` | notifications of local commits |
 //! | `protocol/` | the messages, and the pure core of the server |
 //! | `position.rs`, `overlay.rs`, `loss.rs` | the pure core of a replica: what a receipt means; pending writes over a row; settled writes that the table lost |
+//! | `merge.rs` | conflicts that share a row |
 //! | `store/` | SQLite |
 //! | `session.rs` | one connection, without its socket |
 //! | `sync.rs`, `options.rs`, `socket.rs` | connects, and reconnects |
@@ -35,6 +36,7 @@ mod changes;
 mod error;
 pub mod limits;
 mod loss;
+mod merge;
 mod options;
 mod overlay;
 mod position;

@@ -50,6 +50,9 @@ pub(crate) const REFUSAL_BYTES_MAX: usize = 400;
 /// Rows under one digest. When 1 % of the rows are gone, a quarter of such ranges differ.
 pub(crate) const DIGEST_ROWS: usize = 32;
 
+/// Bytes from which a checksum can travel in place of a value. A shorter one is not worth a read or a round trip.
+pub(crate) const LONG_VALUE_BYTES: usize = 256;
+
 /// Keys in one `have`, each with [`ROW_OVERHEAD_BYTES`].
 pub(crate) const HAVE_BYTES_MAX: usize = 1 << 20;
 
@@ -64,6 +67,12 @@ pub(crate) const MOVE_ROWS: u64 = 256;
 
 /// Tokens that a replica tries after one has expired. A program's cache may return one that is about to expire.
 pub(crate) const RENEWALS_MAX: u8 = 2;
+
+/// How long a program may still return a token that has expired. The device's clock may be behind.
+pub(crate) const RENEWAL_WAIT: Duration = Duration::from_secs(5);
+
+/// How often it is asked in that time.
+pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Keys in one notification. With more, a program had better read everything again.
 pub(crate) const CHANGE_KEYS_MAX: usize = 10_000;

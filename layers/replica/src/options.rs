@@ -99,6 +99,8 @@ type TokenSource = Arc<dyn Fn() -> BoxFuture<'static, Result<String>> + Send + S
 pub struct SyncOptions {
     pub(crate) urls: Vec<String>,
     pub(crate) token: Option<TokenSource>,
+    /// Whether the source can return another token.
+    pub(crate) renews: bool,
     pub(crate) ca_file: Option<PathBuf>,
     pub(crate) timeout: Duration,
 }
@@ -107,7 +109,7 @@ impl SyncOptions {
     /// The stored URLs, no token, the system's CAs, and a timeout of 30 s.
     #[must_use]
     pub fn new() -> Self {
-        Self { urls: Vec::new(), token: None, ca_file: None, timeout: TIMEOUT_DEFAULT }
+        Self { urls: Vec::new(), token: None, renews: false, ca_file: None, timeout: TIMEOUT_DEFAULT }
     }
 
     /// Adds a server to use instead of the stored ones.
@@ -121,10 +123,11 @@ impl SyncOptions {
     #[must_use]
     pub fn token(self, token: impl Into<String>) -> Self {
         let token = token.into();
-        self.token_from(move || ready(Ok::<_, Infallible>(token.clone())))
+        Self { renews: false, ..self.token_from(move || ready(Ok::<_, Infallible>(token.clone()))) }
     }
 
     /// Calls `source` for each connection, also after a token has expired. Its error counts as being offline.
+    /// While it returns the expired token, it is called again for up to 5 s.
     #[must_use]
     pub fn token_from<F, E>(self, source: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
@@ -132,7 +135,7 @@ impl SyncOptions {
         E: fmt::Display + 'static,
     {
         let failed = |error: E| Error::unavailable(format!("cannot get a token: {error}"));
-        Self { token: Some(Arc::new(move || source().map_err(failed).boxed())), ..self }
+        Self { token: Some(Arc::new(move || source().map_err(failed).boxed())), renews: true, ..self }
     }
 
     /// Trusts the CAs of this PEM file for `https`, instead of the system's.

@@ -2,7 +2,7 @@
 
 use crate::limits::UNSETTLED_BYTES_MAX;
 use crate::position::Verdict;
-use crate::protocol::{Blob, Hello, Request, Response, Update, VERSION};
+use crate::protocol::{Blob, Held, Hello, Request, Response, Update, VERSION};
 use crate::store::{Origin, Store, Stored};
 use crate::{Error, Report, Result};
 use std::collections::VecDeque;
@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 /// Why a connection ends.
 #[derive(Debug)]
 pub(crate) enum End {
-    /// The id or the cursor is no longer that of `hello`. A new connection continues at once.
+    /// The id or the cursor is no longer that of `hello`, or a checksum was stale. A new connection continues at once.
     Outdated,
     Failed(Error),
 }
@@ -29,6 +29,8 @@ pub(crate) struct Session {
     /// The timestamp of the first update that any of them received.
     first_ts: Option<u64>,
     pub(crate) origin: Origin,
+    /// The writes up to this number are pushed without checksums.
+    resend: u64,
     connection: Connection,
 }
 
@@ -36,6 +38,7 @@ pub(crate) struct Session {
 struct Connection {
     /// Whether an update is stored. Only then the replica knows what to push.
     is_current: bool,
+    takes_checksums: bool,
     /// The last number and the bytes of each unsettled push.
     in_flight: VecDeque<(u64, usize)>,
 }
@@ -47,6 +50,7 @@ impl Session {
             report: Report::default(),
             first_ts: None,
             origin: Origin::default(),
+            resend: 0,
             connection: Connection::default(),
         }
     }
@@ -69,18 +73,25 @@ impl Session {
     /// Handles a message, and returns the answer.
     pub(crate) fn receive(&mut self, response: Response) -> Result<Option<Request>, End> {
         match response {
-            Response::Welcome { id: Some(id) } if self.origin.id.is_none() => {
+            Response::Welcome { id, checksums } => {
+                self.connection.takes_checksums = checksums;
+                let Some(id) = id.filter(|_| self.origin.id.is_none()) else { return Ok(None) };
                 self.origin.id = Some(id);
                 if self.store.adopt(id)? == id { Ok(None) } else { Err(End::Outdated) }
+            }
+            Response::Ack { number, resend: true } => {
+                self.resend = number;
+                Err(End::Outdated)
+            }
+            Response::Update(update) if !update.offers.is_empty() => {
+                let update = Update { rows: self.store.held(&update.offers)?, ..update };
+                self.update(&update)?;
+                Ok(Some(Request::Held(Held { keys: update.rows.into_iter().map(|row| row.0).collect() })))
             }
             Response::Update(update) => self.update(&update).map(|()| Some(Request::Ack)),
             Response::Digests(digests) => Ok(Some(Request::Have(self.store.have(&digests)?))),
             Response::Error(error) => Err(error.into()),
-            Response::Welcome { .. }
-            | Response::Ack { .. }
-            | Response::Transfer { .. }
-            | Response::Renew
-            | Response::Ping => Ok(None),
+            Response::Ack { .. } | Response::Transfer { .. } | Response::Renew | Response::Ping => Ok(None),
         }
     }
 
@@ -113,7 +124,8 @@ impl Session {
 
     /// The pushes that the window allows now.
     pub(crate) fn pushes(&mut self) -> Result<Vec<Request>, End> {
-        let (Some(id), Connection { is_current: true, in_flight }) = (&self.origin.id, &mut self.connection)
+        let (Some(id), Connection { is_current: true, takes_checksums, in_flight }) =
+            (&self.origin.id, &mut self.connection)
         else {
             return Ok(Vec::new());
         };
@@ -125,7 +137,10 @@ impl Session {
         let mut pushes = Vec::new();
         while in_flight.iter().map(|(_, bytes)| bytes).sum::<usize>() < UNSETTLED_BYTES_MAX {
             let sent = in_flight.back().map_or(0, |(number, _)| *number);
-            let Some((push, bytes)) = self.store.next_push(*id, sent)? else { break };
+            let Some((mut push, bytes)) = self.store.next_push(*id, sent)? else { break };
+            if *takes_checksums && sent.max(push.settled) >= self.resend {
+                self.store.shorten(&mut push)?;
+            }
             in_flight.extend(push.writes.last().map(|write| (write.number, bytes)));
             pushes.push(Request::Push(push));
         }

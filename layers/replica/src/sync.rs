@@ -1,7 +1,10 @@
 //! Runs a session over a socket, and reconnects.
 
 use crate::changes::Commit;
-use crate::limits::{BACKOFF_MAX, BACKOFF_MIN, POLL_INTERVAL, RENEWALS_MAX, SILENCE_MAX, TIMEOUT_MARGIN};
+use crate::limits::{
+    BACKOFF_MAX, BACKOFF_MIN, POLL_INTERVAL, RENEWAL_INTERVAL, RENEWAL_WAIT, RENEWALS_MAX, SILENCE_MAX,
+    TIMEOUT_MARGIN,
+};
 use crate::protocol::{Renewal, Request, Response};
 use crate::session::{End, Session};
 use crate::socket::{Address, Socket};
@@ -51,7 +54,11 @@ impl Replica {
                     notify(Err(error));
                     link.back_off().await;
                 }
-                End::Failed(_) | End::Outdated => link.yield_to_others().await,
+                End::Failed(error) => {
+                    link.await_renewal(&error).await;
+                    link.yield_to_others().await;
+                }
+                End::Outdated => link.yield_to_others().await,
             }
         }
     }
@@ -69,6 +76,9 @@ struct Link<'a> {
     welcomed: Option<Instant>,
     /// How many more connections may fail for their token.
     renewals: u8,
+    /// The token of the last `hello`, and one that the next `hello` takes.
+    used_token: Option<String>,
+    renewed_token: Option<String>,
     backoff: Duration,
 }
 
@@ -98,6 +108,8 @@ impl<'a> Link<'a> {
             silence,
             welcomed: None,
             renewals: 0,
+            used_token: None,
+            renewed_token: None,
             backoff: BACKOFF_MIN,
         })
     }
@@ -125,6 +137,7 @@ impl<'a> Link<'a> {
                     if !(is_patient && (error.is_transient() || self.has_expired(&error))) {
                         return Err(error);
                     }
+                    self.await_renewal(&error).await;
                     self.back_off().await;
                 }
             }
@@ -160,7 +173,11 @@ impl<'a> Link<'a> {
     /// Says `hello` to the first server that answers.
     async fn connect(&mut self) -> Result<Socket> {
         (self.welcomed, self.renewals) = (None, self.renewals.saturating_sub(1));
-        let token = self.token().await?;
+        let token = match self.renewed_token.take() {
+            None => self.token().await?,
+            renewed => renewed,
+        };
+        self.used_token.clone_from(&token);
         let mut opened = Err(Error::corrupt("it has no URL"));
         for _ in 0..self.addresses.len() {
             let address = &self.addresses[0];
@@ -218,6 +235,25 @@ impl<'a> Link<'a> {
     /// Whether a token was valid a moment ago. The program may have a newer one.
     fn has_expired(&self, error: &Error) -> bool {
         self.renewals > 0 && error.reason() == "UNAUTHENTICATED"
+    }
+
+    /// After an expiry, waits until the program has another token.
+    async fn await_renewal(&mut self, error: &Error) {
+        if !(self.options.renews && error.is_expiry()) {
+            return;
+        }
+        let deadline = Instant::now() + RENEWAL_WAIT;
+        while Instant::now() < deadline {
+            // A file that is being rewritten may be missing or empty.
+            match self.token().await {
+                Ok(Some(token)) if !token.is_empty() && self.used_token.as_ref() != Some(&token) => {
+                    self.renewed_token = Some(token);
+                    return;
+                }
+                Ok(_) | Err(_) => sleep(RENEWAL_INTERVAL).await,
+            }
+        }
+        self.renewals = 0;
     }
 
     async fn record(&self, error: &Error) {

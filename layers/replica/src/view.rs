@@ -116,17 +116,18 @@ pub struct Report {
     pub ts: u64,
 }
 
-/// A write that left the outbox without a confirmed effect, or that the table lost. It stays until the program resolves it.
+/// A write that left the outbox without a confirmed effect, or that the table lost. Writes that share a row form one conflict.
+/// It stays until the program resolves it, or the table has its values.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Conflict {
-    /// The number of the write. It is above 10^12 for a `lost` row whose write is not known.
+    /// The number of its last write. It is above 10^12 for a `lost` row whose write is not known.
     pub number: u64,
     /// `changed`, `unknown`, `lost`, or the table's reason in lower case, such as `schema_mismatch`.
     pub reason: String,
     /// Details for people; may be empty.
     pub message: String,
-    /// One for each operation.
+    /// One for each row. A counter that was deleted and added to has two.
     pub rows: Vec<ConflictRow>,
 }
 

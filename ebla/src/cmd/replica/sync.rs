@@ -28,13 +28,13 @@ fn options(global: &Global, args: &SyncReplica) -> anyhow::Result<SyncOptions> {
     if let Some(path) = global.tls.tls_ca.as_ref().filter(|path| !path.is_empty()) {
         options = options.ca_file(path);
     }
-    if credential::token(global)?.is_some() {
-        // Each connection reads the file again, so another program can renew the token.
-        let global = global.clone();
-        options =
-            options.token_from(move || ready(credential::token(&global).map(Option::unwrap_or_default)));
+    let Some(token) = credential::token(global)? else { return Ok(options) };
+    if global.token_file.is_none() {
+        return Ok(options.token(token));
     }
-    Ok(options)
+    // Each connection reads the file again, so another program can renew the token.
+    let global = global.clone();
+    Ok(options.token_from(move || ready(credential::token(&global).map(Option::unwrap_or_default))))
 }
 
 async fn follow(

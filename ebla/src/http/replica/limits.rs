@@ -77,6 +77,9 @@ pub const CURSOR_INTERVAL: Duration = Duration::from_secs(300);
 /// How long a push may stay out of the updates before the server checks that the table still has it.
 pub const PUSH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Rows that are read at once for a push. Each may have 8 MiB before its memory is counted.
+pub const PUSH_READS_MAX: usize = 8;
+
 /// The TTL of a receipt. A device in a drawer keeps its id for two years.
 pub const RECEIPT_TTL_MS: u64 = 732 * RECEIPT_RENEWAL_MS;
 

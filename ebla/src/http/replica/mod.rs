@@ -39,11 +39,12 @@ use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use axum::response::IntoResponse as _;
 use ebla_client::{Error, Reason};
 use ebla_replica::limits::{REQUEST_BYTES_MAX, UNSETTLED_WRITES_MAX};
-use ebla_replica::protocol::{DECLARATIONS, Have, MODULE, Push, Request};
+use ebla_replica::protocol::{DECLARATIONS, MODULE, Request};
 use headers::{Authorization, HeaderMapExt as _};
 use limits::{HELLO_BYTES_MAX, HELLO_TIMEOUT, UPDATES_UNACKED_MAX};
 use places::{Place, Reserved};
 use pull::Puller;
+use push::{Pusher, Queued};
 use socket::{End, Input, Output};
 use std::convert::Infallible;
 use table::Table;
@@ -105,7 +106,7 @@ async fn converse(
     let table = Box::pin(Table::open(&call.account, table, &hello)).await?;
 
     let (pushes, pushed) = mpsc::channel(UNSETTLED_WRITES_MAX as usize);
-    let (haves, had) = mpsc::channel(1);
+    let (answers, answered) = mpsc::channel(1);
     let (shown, seen) = watch::channel(0);
     let window = Semaphore::new(UPDATES_UNACKED_MAX);
     let mut puller = Puller {
@@ -114,21 +115,24 @@ async fn converse(
         place,
         output,
         window: &window,
-        had,
+        answered,
+        takes_offers: true,
+        is_loading: false,
         shown,
         since: hello.cursor,
         long_scan: None,
     };
+    let pusher = Pusher { table: &table, output, memory: input.memory.clone() };
     let connected = metrics::gauge!("ebla_offline_replicas");
     connected.increment(1);
     let Err(end) = tokio::select! {
         refusal = token_end => Err(End::from(refusal)),
-        end = dispatch(input, output, pushes, haves, &window) => end,
-        end = push::run(&table, output, pushed, seen) => end,
+        end = dispatch(input, output, pushes, answers, &window) => end,
+        end = pusher.run(pushed, seen) => end,
         end = puller.run() => end,
         end = output.keep_alive() => end,
     };
-    drop(puller);
+    drop((puller, pusher));
     connected.decrement(1);
     if end.is_unauthenticated() && input.is_within_message() {
         tokio::select! {
@@ -160,24 +164,24 @@ async fn count_socket(call: &Call) -> Result<impl Send + use<>, Trouble> {
 async fn dispatch(
     input: &mut Input,
     output: &Output,
-    pushes: mpsc::Sender<Box<(Push, Reserved)>>,
-    haves: mpsc::Sender<Box<(Have, Reserved)>>,
+    pushes: mpsc::Sender<Queued>,
+    answers: mpsc::Sender<Box<(Request, Reserved)>>,
     window: &Semaphore,
 ) -> Result<Infallible, End> {
+    let acknowledge = || {
+        window.add_permits(1);
+        window.available_permits() <= UPDATES_UNACKED_MAX
+    };
     loop {
         let is_expected = match input.next(output, REQUEST_BYTES_MAX).await? {
             (Request::Push(push), memory) => pushes.try_send(Box::new((push, memory))).is_ok(),
-            (Request::Have(have), memory) => haves.try_send(Box::new((have, memory))).is_ok(),
-            (Request::Ack, _) => {
-                window.add_permits(1);
-                window.available_permits() <= UPDATES_UNACKED_MAX
-            }
+            answer @ (Request::Have(_), _) => answers.try_send(Box::new(answer)).is_ok(),
+            answer @ (Request::Held(_), _) => answers.try_send(Box::new(answer)).is_ok() && acknowledge(),
+            (Request::Ack, _) => acknowledge(),
             (Request::Hello(_) | Request::Token(_), _) => false,
         };
         if !is_expected {
-            return Err(
-                Trouble::bad_request("a message came out of order: see docs/replica-protocol.md").into()
-            );
+            return Err(End::out_of_order());
         }
     }
 }

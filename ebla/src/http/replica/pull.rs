@@ -2,7 +2,7 @@
 
 use super::changes::{Changes, Cut};
 use super::cursor::Cursor;
-use super::limits::{CURSOR_INTERVAL, MESSAGE_TIMEOUT, PAGE_BYTES, UPDATE_BYTES, WATCH_UNREAD_MAX};
+use super::limits::{CURSOR_INTERVAL, PAGE_BYTES, UPDATE_BYTES, UPDATES_UNACKED_MAX, WATCH_UNREAD_MAX};
 use super::places::{LongScan, Place, Reserved};
 use super::socket::{End, Output};
 use super::table::Table;
@@ -12,12 +12,12 @@ use ebla_client::{Error, Hlc, Reason, Scan, Value};
 use ebla_kernel::key::is_hidden;
 use ebla_replica::limits::ROW_OVERHEAD_BYTES;
 use ebla_replica::protocol::{
-    self, Blob, Continuity, Decimal, Have, Mode, Page, Receipt, Response, Rest, Row, Update,
+    self, Blob, Continuity, Decimal, Mode, Page, Receipt, Request, Response, Rest, Row, Update,
 };
 use futures::TryStreamExt as _;
 use std::convert::Infallible;
 use tokio::sync::{Semaphore, mpsc, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 pub struct Puller<'a> {
     pub site: &'a Site,
@@ -27,7 +27,12 @@ pub struct Puller<'a> {
     pub output: &'a Output,
     /// A permit for each message that the replica takes now.
     pub window: &'a Semaphore,
-    pub had: mpsc::Receiver<Box<(Have, Reserved)>>,
+    /// Its `have` and `held` messages.
+    pub answered: mpsc::Receiver<Box<(Request, Reserved)>>,
+    /// False once the replica has ignored an offer, as release 0.3.0 does.
+    pub takes_offers: bool,
+    /// Whether a scan is sending rows to a replica that has none.
+    pub is_loading: bool,
     /// The number of the receipt in the last update.
     pub shown: watch::Sender<u64>,
     /// The cursor of the last update.
@@ -37,7 +42,7 @@ pub struct Puller<'a> {
 impl<'a> Puller<'a> {
     pub async fn run(&mut self) -> Result<Infallible, End> {
         let (mut changes, mut cut, mut receipt) = Box::pin(self.begin()).await?;
-        Box::pin(self.output.send(Response::Welcome { id: self.table.id })).await?;
+        Box::pin(self.output.send(Response::Welcome { id: self.table.id, checksums: true })).await?;
         loop {
             let mut sending = Box::pin(self.update(cut, receipt));
             receipt = match timeout(WATCH_UNREAD_MAX, &mut sending).await {
@@ -115,7 +120,9 @@ impl<'a> Puller<'a> {
         if let Some(rest) = rest {
             self.send_rows(last, resume(&cursor, rest.clone())).await?;
             drop(memory);
+            self.is_loading = rest.mode == Mode::Load;
             let resynced = self.scan(&mut cursor, rest, (gap.unwrap_or(Hlc::MAX), verifies)).await?;
+            self.is_loading = false;
             (last, self.long_scan) = (Update { resynced, ..Update::default() }, None);
         }
         // The replica needs each refusal once.
@@ -192,19 +199,20 @@ impl<'a> Puller<'a> {
         let stalled = self.stalled();
         let asking = async {
             self.output.send(Response::Digests(page.digests())).await?;
-            self.had.recv().await.map(|had| *had).ok_or(End::Lost)
+            self.answered.recv().await.map(|answer| *answer).ok_or(End::Lost)
         };
-        let (have, _memory) = tokio::select! {
-            have = asking => have?,
+        let (answer, _memory) = tokio::select! {
+            answer = asking => answer?,
             error = stalled => return Err(error.into()),
         };
+        let Request::Have(have) = answer else { return Err(End::out_of_order()) };
         Ok(page.corrections(have))
     }
 
     /// Divides changes into messages in key order, and returns the last one, which may end the update.
     /// `resume` gives the cursor for the first key that a message leaves.
     async fn send_all_but_last(
-        &self,
+        &mut self,
         rows: Vec<Row>,
         deleted: Vec<Blob>,
         resume: impl Fn(&Blob) -> Option<String>,
@@ -231,14 +239,33 @@ impl<'a> Puller<'a> {
     }
 
     /// Sends a message unless it is empty.
-    async fn send_rows(&self, part: Update, resume: Option<String>) -> Result<(), End> {
+    async fn send_rows(&mut self, part: Update, resume: Option<String>) -> Result<(), End> {
         if part.rows.is_empty() && part.deleted.is_empty() {
             return Ok(());
         }
         self.send(Update { resume, ..part }).await
     }
 
-    async fn send(&self, update: Update) -> Result<(), End> {
+    /// Sends a message without the long values that the replica has (o17).
+    async fn send(&mut self, mut update: Update) -> Result<(), End> {
+        let offer = if self.takes_offers && !self.is_loading { update.offer() } else { None };
+        if let Some(offer) = offer {
+            self.transmit(offer).await?;
+            // When the whole window is free, the offer has its `held` or a plain `ack`.
+            tokio::select! {
+                _ = self.window.acquire_many(UPDATES_UNACKED_MAX as u32) => {}
+                error = self.stalled() => return Err(error.into()),
+            }
+            match self.answered.try_recv().as_deref() {
+                Ok((Request::Held(held), _)) => held.remove_from(&mut update.rows),
+                Ok(_) => return Err(End::out_of_order()),
+                Err(_) => self.takes_offers = false,
+            }
+        }
+        self.transmit(update).await
+    }
+
+    async fn transmit(&self, update: Update) -> Result<(), End> {
         let sending = async {
             self.window.acquire().await.map_err(|_| End::Lost)?.forget();
             self.output
@@ -256,13 +283,9 @@ impl<'a> Puller<'a> {
     fn stalled(&self) -> impl Future<Output = Error> + use<'a> {
         let (place, output, has_long_scan) = (self.place, self.output, self.long_scan.is_some());
         async move {
-            let timeout = async {
-                sleep(MESSAGE_TIMEOUT).await;
-                sleep(output.transfer_time()).await;
-            };
             tokio::select! {
                 error = place.evicted(), if has_long_scan => error,
-                () = timeout => silent(),
+                () = output.overdue() => silent(),
             }
         }
     }

@@ -2,10 +2,11 @@
 //!
 //! The socket sends no rows meanwhile, and writes only with a token that is valid.
 
+use super::let_in;
 use super::limits::RENEWAL_MESSAGES_MAX;
+use super::push::Pusher;
 use super::socket::{End, Input, Output};
 use super::table::Table;
-use super::{let_in, push};
 use crate::http::api::Call;
 use ebla_replica::limits::REQUEST_BYTES_MAX;
 use ebla_replica::protocol::{Renewal, Request, Response};
@@ -30,8 +31,9 @@ pub async fn finish_push(
             (Request::Token(Renewal { token }), _) => match let_in(call, token.as_deref()).await {
                 Ok(()) => {
                     table.client = call.client().await?;
+                    let pusher = Pusher { table: &table, output, memory: input.memory.clone() };
                     for (push, _memory) in pushes {
-                        push::write(&table, &push, None).await?;
+                        pusher.write(&push, None).await?;
                     }
                     break;
                 }
@@ -39,7 +41,7 @@ pub async fn finish_push(
                 Err(_) if std::mem::take(&mut is_first_token) => output.send(Response::Renew).await?,
                 Err(_) => break,
             },
-            (Request::Hello(_) | Request::Have(_) | Request::Ack, _) => {}
+            (Request::Hello(_) | Request::Have(_) | Request::Held(_) | Request::Ack, _) => {}
         }
     }
     Ok(())

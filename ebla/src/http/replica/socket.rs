@@ -29,6 +29,10 @@ pub enum End {
 }
 
 impl End {
+    pub fn out_of_order() -> Self {
+        Trouble::bad_request("a message came out of order: see docs/replica-protocol.md").into()
+    }
+
     pub fn is_unauthenticated(&self) -> bool {
         matches!(self, Self::Failed(trouble, _) if trouble.object()["reason"] == Reason::Unauthenticated.as_str())
     }
@@ -73,6 +77,8 @@ pub struct Output {
     longest: AtomicUsize,
     /// Bytes of a slow message have come.
     receiving: Notify,
+    /// How often that has happened.
+    slow_reads: AtomicUsize,
 }
 
 struct Writer {
@@ -85,8 +91,12 @@ struct Writer {
 pub fn split(socket: Socket, memory: Memory) -> (Input, Output) {
     let (read, write) = tokio::io::split(socket);
     let writer = Writer { stream: write, rest: Bytes::new(), written: Instant::now() };
-    let output =
-        Output { writer: Mutex::new(writer), longest: AtomicUsize::new(0), receiving: Notify::new() };
+    let output = Output {
+        writer: Mutex::new(writer),
+        longest: AtomicUsize::new(0),
+        receiving: Notify::new(),
+        slow_reads: AtomicUsize::new(0),
+    };
     (Input { stream: read, reader: Reader::default(), memory, expired: None }, output)
 }
 
@@ -131,6 +141,7 @@ impl Input {
                     self.read(began).await?;
                     if began.is_some_and(|began| began.elapsed() > TRANSFER_INTERVAL) {
                         output.receiving.notify_one();
+                        output.slow_reads.fetch_add(1, Ordering::Relaxed);
                     }
                     self.memory.reserve(&mut memory, self.reader.held())?;
                 }
@@ -182,8 +193,20 @@ impl Output {
     }
 
     /// How long a message of this socket may be in transit.
-    pub fn transfer_time(&self) -> Duration {
+    fn transfer_time(&self) -> Duration {
         transfer_time(self.longest.load(Ordering::Relaxed))
+    }
+
+    /// Resolves when the answer to a message is overdue. It may wait behind pushes that are still arriving.
+    pub async fn overdue(&self) {
+        loop {
+            let before = self.slow_reads.load(Ordering::Relaxed);
+            sleep(MESSAGE_TIMEOUT).await;
+            sleep(self.transfer_time()).await;
+            if self.slow_reads.load(Ordering::Relaxed) == before {
+                return;
+            }
+        }
     }
 
     /// Pings a silent replica. Scripts in a browser cannot see the pings of WebSocket itself.

@@ -1,6 +1,6 @@
 //! The messages of the socket. `docs/replica-protocol.md` describes their fields.
 
-use super::{Blob, Decimal, Id, Op, Receipt, Row, check_ops, check_prefix};
+use super::{Blob, Decimal, Held, Id, Offer, Op, PushedOp, Receipt, Row, check_ops, check_prefix};
 use crate::limits::{REFUSAL_BYTES_MAX, UNSETTLED_WRITES_MAX};
 use crate::{Error, Result};
 use serde::de::Error as _;
@@ -20,7 +20,8 @@ const NAME_CHARS: usize = 32;
 #[serde(tag = "type", rename_all = "lowercase")]
 pub enum Request {
     Hello(Hello),
-    Push(Push),
+    Push(Push<PushedOp>),
+    Held(Held),
     Have(Have),
     Token(Renewal),
     Ack,
@@ -32,11 +33,17 @@ pub enum Request {
 pub enum Response {
     Welcome {
         id: Option<Id>,
+        /// Whether pushes may have checksums.
+        #[serde(default)]
+        checksums: bool,
     },
     Update(Update),
     Digests(Digests),
     Ack {
         number: u64,
+        /// The push is not handled, because the table lacks the value of a checksum.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        resend: bool,
     },
     /// A long message is in transit. If `bytes` is not 0, it is the server's next one.
     Transfer {
@@ -65,18 +72,18 @@ pub struct Hello {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Push {
+pub struct Push<O = Op> {
     pub after: String,
     pub settled: u64,
-    pub writes: Vec<Write>,
+    pub writes: Vec<Write<O>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Write {
+pub struct Write<O = Op> {
     pub number: u64,
     pub name: String,
-    pub ops: Vec<Op>,
+    pub ops: Vec<O>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -98,6 +105,8 @@ pub struct Update {
     pub since: Option<String>,
     pub rows: Vec<Row>,
     pub deleted: Vec<Blob>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub offers: Vec<Offer>,
     /// The cursor with which a replica that keeps the messages so far can resume.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resume: Option<String>,
@@ -136,11 +145,13 @@ impl Request {
             "hello" => Hello::deserialize(rest).map(Self::Hello),
             "push" => Push::deserialize(rest).map(Self::Push),
             "have" => Have::deserialize(rest).map(Self::Have),
+            "held" => Held::deserialize(rest).map(Self::Held),
             "token" => Renewal::deserialize(rest).map(Self::Token),
             "ack" => first.map_or(Ok(Self::Ack), |field| Err(serde_json::Error::unknown_field(field, &[]))),
-            other => {
-                Err(serde_json::Error::unknown_variant(other, &["hello", "push", "have", "token", "ack"]))
-            }
+            other => Err(serde_json::Error::unknown_variant(
+                other,
+                &["hello", "push", "have", "held", "token", "ack"],
+            )),
         }
     }
 }
@@ -163,6 +174,7 @@ impl<'de> Deserialize<'de> for Field<'de> {
             "settled",
             "writes",
             "ranges",
+            "keys",
         ];
         let name = Deserialize::deserialize(deserializer)?;
         known
@@ -184,13 +196,32 @@ impl Hello {
     }
 }
 
-impl Push {
+impl Update {
+    /// The message that offers its long values, if it has any.
+    #[must_use]
+    pub fn offer(&self) -> Option<Self> {
+        let offers: Vec<_> = self.rows.iter().filter_map(Offer::of).collect();
+        (!offers.is_empty()).then(|| Self {
+            since: self.since.clone(),
+            offers,
+            more: true,
+            ..Self::default()
+        })
+    }
+}
+
+impl Push<PushedOp> {
+    pub(crate) fn ops(&self) -> impl Iterator<Item = &PushedOp> {
+        self.writes.iter().flat_map(|write| &write.ops)
+    }
+
     /// # Errors
     /// `BAD_REQUEST`.
     pub fn check(&self, prefix: &[u8]) -> Result<()> {
-        let is_in_window =
-            |write: &Write| (1..=UNSETTLED_WRITES_MAX).contains(&write.number.saturating_sub(self.settled));
-        let is_next = |pair: &[Write]| pair[0].number.checked_add(1) == Some(pair[1].number);
+        let is_in_window = |write: &Write<_>| {
+            (1..=UNSETTLED_WRITES_MAX).contains(&write.number.saturating_sub(self.settled))
+        };
+        let is_next = |pair: &[Write<_>]| pair[0].number.checked_add(1) == Some(pair[1].number);
         if self.writes.is_empty()
             || !self.writes.iter().all(is_in_window)
             || !self.writes.windows(2).all(is_next)
@@ -202,6 +233,6 @@ impl Push {
         if self.writes.iter().any(|write| !(1..=NAME_CHARS).contains(&write.name.len())) {
             return Err(Error::bad_request("a write has an invalid name: give 32 random hexadecimal digits"));
         }
-        self.writes.iter().try_for_each(|write| check_ops(prefix, write.ops.iter()))
+        self.writes.iter().try_for_each(|write| check_ops(prefix, write.ops.iter().map(|pushed| &pushed.op)))
     }
 }

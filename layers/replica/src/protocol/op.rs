@@ -1,6 +1,6 @@
 //! Operations of a write, and the checks that both sides make.
 
-use super::{Blob, Decimal, Value, receipt};
+use super::{Blob, Checksum, Decimal, Value, receipt};
 use crate::limits::{KEY_BYTES_MAX, PREFIX_BYTES_MAX, WRITE_BYTES_MAX, WRITE_OPS_MAX};
 use crate::{Error, Result};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -55,6 +55,44 @@ impl Op {
         &key.0
     }
 
+    pub(crate) fn is_add(&self) -> bool {
+        matches!(self, Self::Add { .. })
+    }
+
+    /// The value of a set.
+    pub(crate) fn value(&self) -> Option<&[u8]> {
+        match self {
+            Self::Set { value, .. } => Some(&value.0),
+            Self::Delete { .. } | Self::Add { .. } => None,
+        }
+    }
+
+    /// The row that it depends on, unless it overwrites or adds.
+    pub(crate) fn seen(&self) -> Option<Option<&Value>> {
+        match self {
+            Self::Set { base: Base::Seen(seen), .. } | Self::Delete { base: Base::Seen(seen), .. } => {
+                Some(seen.as_ref())
+            }
+            Self::Set { .. } | Self::Delete { .. } | Self::Add { .. } => None,
+        }
+    }
+
+    /// Whether it is a set or delete with this result.
+    pub(crate) fn leaves(&self, row: Option<&Value>) -> bool {
+        !self.is_add() && row.map(Value::as_bytes) == self.value().map(Some)
+    }
+
+    pub(crate) fn with_base(mut self, base: Base) -> Self {
+        self.set_base(base);
+        self
+    }
+
+    fn set_base(&mut self, new: Base) {
+        if let Self::Set { base, .. } | Self::Delete { base, .. } = self {
+            *base = new;
+        }
+    }
+
     /// Bytes of key and value.
     pub(crate) fn bytes(&self) -> usize {
         match self {
@@ -64,22 +102,82 @@ impl Op {
     }
 }
 
+/// An operation in a push. Where it has a checksum, `op` has an empty value or no base.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(try_from = "Fields", into = "Fields")]
+pub struct PushedOp {
+    pub(crate) op: Op,
+    pub(super) value: Option<Checksum>,
+    pub(super) base: Option<Checksum>,
+}
+
+impl PushedOp {
+    pub(super) fn checksums(&self) -> impl Iterator<Item = Checksum> {
+        self.value.into_iter().chain(self.base)
+    }
+
+    /// Replaces a long base by its checksum, and returns that.
+    pub(crate) fn shorten_base(&mut self) -> Option<Checksum> {
+        self.base = Some(Checksum::of_long(self.op.seen()??.as_bytes()?)?);
+        self.op.set_base(Base::Any);
+        self.base
+    }
+
+    pub(crate) fn shorten_value(&mut self, checksum: Checksum) {
+        if let Op::Set { value, .. } = &mut self.op {
+            (*value, self.value) = (Blob::default(), Some(checksum));
+        }
+    }
+}
+
 /// An operation as it is parsed. For a tagged enum, serde would first build a tree of any JSON.
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Fields {
     r#type: String,
     key: Blob,
+    #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<Blob>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     delta: Option<Decimal<i64>>,
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Base::is_any")]
     base: Base,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_sha256: Option<Checksum>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    base_sha256: Option<Checksum>,
+}
+
+impl From<PushedOp> for Fields {
+    fn from(PushedOp { op, value: value_sha256, base: base_sha256 }: PushedOp) -> Self {
+        let (kind, key, value, delta, base) = match op {
+            Op::Set { key, value, base } => ("set", key, value_sha256.is_none().then_some(value), None, base),
+            Op::Delete { key, base } => ("delete", key, None, None, base),
+            Op::Add { key, delta } => ("add", key, None, Some(delta), Base::Any),
+        };
+        Self { r#type: kind.to_owned(), key, value, delta, base, value_sha256, base_sha256 }
+    }
+}
+
+impl TryFrom<Fields> for PushedOp {
+    type Error = &'static str;
+
+    fn try_from(mut fields: Fields) -> Result<Self, Self::Error> {
+        let (value, base) = (fields.value_sha256, fields.base_sha256);
+        if value.is_some() && fields.value.replace(Blob::default()).is_some() {
+            return Err("expected either `value` or `value_sha256`");
+        }
+        if base.is_some() && (!fields.base.is_any() || fields.delta.is_some()) {
+            return Err("expected `base_sha256` without `base` and `delta`");
+        }
+        Ok(Self { op: fields.try_into()?, value, base })
+    }
 }
 
 impl TryFrom<Fields> for Op {
     type Error = &'static str;
 
-    fn try_from(Fields { r#type, key, value, delta, base }: Fields) -> Result<Self, Self::Error> {
+    fn try_from(Fields { r#type, key, value, delta, base, .. }: Fields) -> Result<Self, Self::Error> {
         match (r#type.as_str(), value, delta) {
             ("set", Some(value), None) => Ok(Self::Set { key, value, base }),
             ("delete", None, None) => Ok(Self::Delete { key, base }),

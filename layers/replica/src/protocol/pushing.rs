@@ -29,16 +29,23 @@ pub struct Attempt<'a> {
 
 impl<'a> Pushing<'a> {
     /// None unless the receipt names a write of the push, or the one before them (o2).
+    /// A write that the rebase has left without operations is refused.
     #[must_use]
     pub fn begin(receipt: Receipt, push: &'a Push) -> Option<Self> {
         let mut names = std::iter::once(&push.after).chain(push.writes.iter().map(|write| &write.name));
         let rest = &push.writes[names.position(|name| *name == receipt.name)?..];
         let follows = rest.first().is_none_or(|next| receipt.number < next.number);
+        let changed =
+            |number| (number, Refusal { number, reason: "changed".to_owned(), message: String::new() });
         follows.then(|| Self {
             receipt,
             settled: push.settled,
             rest,
-            refused: BTreeMap::new(),
+            refused: rest
+                .iter()
+                .filter(|write| write.ops.is_empty())
+                .map(|write| changed(write.number))
+                .collect(),
             width: rest.len(),
         })
     }

@@ -1,19 +1,21 @@
-//! Lists and resolves conflicts.
+//! Lists, merges and resolves conflicts.
 
 use super::history::UNLISTED;
 use super::rows::{overlay, synced};
-use super::{Store, Transaction, from_json};
+use super::{Store, Transaction, from_json, to_json};
 use crate::bug::Bug;
+use crate::limits::CHANGE_KEYS_MAX;
+use crate::merge::{Merger, Refused};
 use crate::protocol::{Base, Blob, Op, Value};
 use crate::{Batch, Conflict, ConflictRow, Error, Keep, Result};
 use rusqlite::{Connection, OptionalExtension as _, TransactionBehavior};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
+
+const OLDEST_FIRST: &str = "SELECT number, reason, message, ops FROM conflicts ORDER BY number <= ?, number";
 
 impl Store {
     pub(crate) fn conflicts(&self) -> Result<Vec<Conflict>> {
-        let mut statement = self.sqlite.prepare_cached(
-            "SELECT number, reason, message, ops FROM conflicts ORDER BY number <= ?, number",
-        )?;
+        let mut statement = self.sqlite.prepare_cached(OLDEST_FIRST)?;
         let conflicts = statement.query_and_then([UNLISTED], |row| {
             let (number, reason, message, ops): (_, _, _, String) = row.try_into()?;
             let rows =
@@ -68,6 +70,50 @@ impl Transaction<'_> {
         from_json::<Vec<Op>>(ops)?.iter().try_for_each(|op| self.execute(see, [op.key()]).map(drop))
     }
 
+    /// Leaves one conflict for each row (o15), and none whose values the table has (o16).
+    /// `applied` has the operations that this transaction has settled without a conflict.
+    pub(super) fn merge_conflicts(&mut self, applied: &[(u64, Op)]) -> Result<()> {
+        let touches_all = self.touched.len() > CHANGE_KEYS_MAX;
+        let may_conflict = |key: &Vec<u8>| seen(self.sqlite, key) != Ok(None);
+        if self.head.conflicts == 0 || !(touches_all || self.touched.iter().any(may_conflict)) {
+            return Ok(());
+        }
+        let Merger { mut conflicts, mut changed, .. } = self.merged(applied)?;
+        let is_touched = |op: &Op| touches_all || self.touched.contains(op.key());
+        let agrees = |op: &Op| synced(self.sqlite, op.key()).is_ok_and(|row| op.leaves(row.as_ref()));
+        conflicts.retain(|number, Refused { ops, .. }| {
+            let is_agreed = (changed.contains(number) || ops.iter().any(is_touched))
+                && ops.iter().all(agrees)
+                && !Bug::AgreementConflicts.is_seeded();
+            changed.extend(is_agreed.then_some(*number));
+            !is_agreed
+        });
+        for number in changed {
+            match conflicts.get(&number) {
+                Some(Refused { reason, message, ops }) => self.execute(
+                    "REPLACE INTO conflicts VALUES (?, ?, ?, ?)",
+                    (number, reason, message, to_json(ops)),
+                )?,
+                None => self.execute("DELETE FROM conflicts WHERE number = ?", [number])?,
+            };
+        }
+        self.head.conflicts = conflicts.len() as u64;
+        self.trim_seen()
+    }
+
+    fn merged(&self, applied: &[(u64, Op)]) -> Result<Merger> {
+        let (mut merger, mut applied) = (Merger::default(), applied.iter().peekable());
+        for row in self.sqlite.prepare_cached(OLDEST_FIRST)?.query_map([UNLISTED], |row| row.try_into())? {
+            let (number, reason, message, ops): (u64, _, _, String) = row?;
+            while let Some((_, op)) = applied.next_if(|(write, _)| (*write..=UNLISTED).contains(&number)) {
+                merger.apply(op);
+            }
+            merger.refuse(number, Refused { reason, message, ops: from_json(&ops)? });
+        }
+        applied.for_each(|(_, op)| merger.apply(op));
+        Ok(merger)
+    }
+
     /// `shown` has the rows that the user decided on, if the program knows them.
     pub(crate) fn resolve(&mut self, number: u64, keep: Keep, shown: &[ConflictRow]) -> Result<()> {
         let remove = "DELETE FROM conflicts WHERE number = ? RETURNING ops";
@@ -84,6 +130,10 @@ impl Transaction<'_> {
             }
             Keep::Theirs => {}
         }
+        self.trim_seen()
+    }
+
+    fn trim_seen(&self) -> Result<()> {
         if self.head.conflicts == 0 {
             self.execute("DELETE FROM seen", [])?;
         }
@@ -93,8 +143,19 @@ impl Transaction<'_> {
     /// If a row has changed since the program saw it, the table refuses the write again (o12).
     fn repeat(&mut self, ops: Vec<Op>) -> Result<()> {
         let (mut batch, mut keys) = (Batch::new(), HashSet::new());
+        let continued = self.continued(&ops)?;
         for op in ops {
             let (seen, theirs) = (seen(self.sqlite, op.key())?, synced(self.sqlite, op.key())?);
+            // The later edits of a refused one will be refused too. The last of them is the user's value.
+            if continued.contains(op.key()) && !op.leaves(theirs.as_ref()) {
+                let last = match overlay(self.sqlite, op.key())?.value {
+                    Some(value) => batch.set(op.key(), value.into_bytes()),
+                    None => batch.delete(op.key()),
+                };
+                batch = last.based_on(seen.unwrap_or(theirs));
+                keys.insert(Blob(op.key().to_vec()));
+                continue;
+            }
             let outdated = seen.filter(|seen| *seen != theirs && !Bug::KeepOverUnseen.is_seeded());
             batch = match &op {
                 Op::Add { .. } => batch.op(op),
@@ -113,6 +174,29 @@ impl Transaction<'_> {
             see(self.sqlite, &key, overlay(self.sqlite, &key)?.over(None).as_ref())?;
         }
         Ok(())
+    }
+
+    /// The rows whose first pending operation builds on the result of `ops`.
+    fn continued(&self, ops: &[Op]) -> Result<HashSet<Vec<u8>>> {
+        let (mut edited, mut keys) = (HashMap::new(), HashSet::new());
+        for op in ops {
+            let overlay = overlay(self.sqlite, op.key())?;
+            if overlay.hiding > 0 && overlay.adds == 0 {
+                edited.insert(op.key(), op);
+            }
+        }
+        let mut outbox = self.sqlite.prepare_cached("SELECT ops FROM outbox ORDER BY number")?;
+        let mut writes = outbox.query_map([], |row| row.get::<_, String>(0))?;
+        while !edited.is_empty()
+            && let Some(json) = writes.next()
+        {
+            for next in from_json::<Vec<Op>>(&json?)? {
+                if edited.remove(next.key()).zip(next.seen()).is_some_and(|(op, seen)| op.leaves(seen)) {
+                    keys.insert(next.key().to_vec());
+                }
+            }
+        }
+        Ok(keys)
     }
 }
 

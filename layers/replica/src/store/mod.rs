@@ -5,8 +5,10 @@
 //! | `file.rs`, `schema.sql`, `additions.sql` | opens the file; its tables |
 //! | `rows.rs` | reads |
 //! | `outbox.rs`, `conflicts.rs`, `history.rs` | pending writes; refused ones; applied ones |
+//! | `checksums.rs` | the values that need not travel |
 //! | `update.rs` | staged messages, their digests, and the transaction that stores them |
 
+mod checksums;
 mod conflicts;
 mod file;
 mod history;

@@ -4,17 +4,18 @@ use super::rows::{overlay, synced};
 use super::{Head, Store, Transaction, from_json, to_json};
 use crate::bug::Bug;
 use crate::limits::{
-    OUTBOX_BYTES_MAX, PUSH_BYTES, PUSH_WRITES_MAX, UNSETTLED_WRITES_MAX, WRITE_JSON_BYTES_MAX,
+    OUTBOX_BYTES_MAX, PUSH_BYTES, PUSH_WRITES_MAX, UNSETTLED_BYTES_MAX, UNSETTLED_WRITES_MAX,
+    WRITE_JSON_BYTES_MAX,
 };
 use crate::overlay::Overlay;
 use crate::position::Position;
-use crate::protocol::{Id, Op, Push, Write, check_ops};
+use crate::protocol::{Id, Op, Push, PushedOp, Write, check_ops};
 use crate::{Batch, Error, Result};
 use rusqlite::{Connection, OptionalExtension as _};
 
 impl Store {
     /// The next writes above the number `sent`, with their bytes. None if the replica no longer has this id.
-    pub(crate) fn next_push(&mut self, id: Id, sent: u64) -> Result<Option<(Push, usize)>> {
+    pub(crate) fn next_push(&mut self, id: Id, sent: u64) -> Result<Option<(Push<PushedOp>, usize)>> {
         let snapshot = self.sqlite.transaction()?;
         let Position { id: current, settled, last, after, .. } = Head::read(&snapshot)?.position;
         let (sent, last) = (sent.max(settled), last.min(settled.saturating_add(UNSETTLED_WRITES_MAX)));
@@ -75,20 +76,22 @@ impl Transaction<'_> {
         Ok(number)
     }
 
-    /// Removes the oldest write. With a reason and a message, it becomes a conflict.
-    pub(crate) fn settle(&mut self, number: u64, refusal: Option<(&str, &str)>) -> Result<()> {
-        let (_, ops) = pending(self.sqlite, number)?;
-        for op in from_json::<Vec<Op>>(&ops)? {
+    /// Removes the oldest write, and returns its operations. With a reason and a message, it becomes a conflict.
+    pub(crate) fn settle(&mut self, number: u64, refusal: Option<(&str, &str)>) -> Result<Vec<Op>> {
+        let (_, json) = pending(self.sqlite, number)?;
+        let ops: Vec<Op> = from_json(&json)?;
+        for op in &ops {
             let mut overlay = overlay(self.sqlite, op.key())?;
-            overlay.pop(&op);
+            overlay.pop(op);
             self.put_overlay(op.key(), overlay)?;
             if refusal.is_none() {
-                self.remember(number, &op)?;
+                self.remember(number, op)?;
             }
         }
         self.execute("DELETE FROM outbox WHERE number = ?", [number])?;
-        self.head.outbox_bytes = self.head.outbox_bytes.saturating_sub(ops.len() as u64);
-        refusal.map_or(Ok(()), |refusal| self.add_conflict(number, refusal, &ops))
+        self.head.outbox_bytes = self.head.outbox_bytes.saturating_sub(json.len() as u64);
+        refusal.map_or(Ok(()), |refusal| self.add_conflict(number, refusal, &json))?;
+        Ok(ops)
     }
 
     fn put_overlay(&mut self, key: &[u8], overlay: Overlay) -> Result<()> {
@@ -107,6 +110,21 @@ impl Transaction<'_> {
 fn pending(sqlite: &Connection, number: u64) -> Result<(String, String)> {
     let mut statement = sqlite.prepare_cached("SELECT name, ops FROM outbox WHERE number = ?")?;
     Ok(statement.query_row([number], |row| row.try_into())?)
+}
+
+/// The operations of the writes that may be in flight.
+pub(super) fn oldest_ops(sqlite: &Connection) -> Result<Vec<Op>> {
+    let mut statement = sqlite.prepare_cached("SELECT ops FROM outbox ORDER BY number LIMIT ?")?;
+    let (mut ops, mut bytes) = (Vec::new(), 0);
+    for json in statement.query_map([UNSETTLED_WRITES_MAX], |row| row.get::<_, String>(0))? {
+        let json = json?;
+        ops.extend(from_json::<Vec<Op>>(&json)?);
+        bytes += json.len();
+        if bytes > UNSETTLED_BYTES_MAX + PUSH_BYTES {
+            break;
+        }
+    }
+    Ok(ops)
 }
 
 /// The name of a write, if it is in the outbox.

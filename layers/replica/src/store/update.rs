@@ -220,14 +220,17 @@ impl Transaction<'_> {
         let refused = receipt.iter().flat_map(|receipt| &receipt.refused);
         let refused: HashMap<_, _> =
             refused.map(|one| (one.number, (&one.reason[..], &one.message[..]))).collect();
+        let mut applied = Vec::new();
         for number in before.saturating_add(1)..=self.head.position.settled {
             let is_unknown =
                 verdict == Verdict::Unknown || receipt.is_some_and(|receipt| number <= receipt.pruned);
-            self.settle(
-                number,
-                if is_unknown { Some(("unknown", UNKNOWN)) } else { refused.get(&number).copied() },
-            )?;
+            let refusal = if is_unknown { Some(("unknown", UNKNOWN)) } else { refused.get(&number).copied() };
+            let ops = self.settle(number, refusal)?;
+            if refusal.is_none() && self.head.conflicts > 0 {
+                applied.extend(ops.into_iter().map(|op| (number, op)));
+            }
         }
+        self.merge_conflicts(&applied)?;
         if verdict == Verdict::Unknown {
             // The next receipt says nothing about the writes so far.
             self.head.history_from = Some(self.head.position.settled);

@@ -11,6 +11,8 @@ struct Runner {
     replica: Replica,
     /// None while there is no connection.
     session: Option<Session>,
+    /// A session whose connection has ended. The next one continues it.
+    outdated: Option<Session>,
     names: HashMap<u64, String>,
 }
 
@@ -24,12 +26,14 @@ impl Runner {
         let mut runner = Self {
             replica: Replica::create(&directory, &settings).unwrap(),
             session: None,
+            outdated: None,
             names: HashMap::new(),
         };
         for step in script["steps"].as_array().unwrap() {
             let place = format!("{}: {step}", path.display());
             if step["restart"] == true {
-                (runner.session, runner.replica) = (None, Replica::open(&directory).unwrap());
+                (runner.session, runner.outdated, runner.replica) =
+                    (None, None, Replica::open(&directory).unwrap());
                 continue;
             }
             let mut sent = Vec::from_iter(runner.step(step, &place));
@@ -52,11 +56,11 @@ impl Runner {
         };
         match kind.as_str() {
             "connect" => {
-                return self
-                    .session
-                    .insert(Session::new(self.replica.another_store().unwrap()))
-                    .hello(None)
-                    .ok();
+                let session = self
+                    .outdated
+                    .take()
+                    .unwrap_or_else(|| Session::new(self.replica.another_store().unwrap()));
+                return self.session.insert(session).hello(None).ok();
             }
             "receive" => {
                 let answer = self.receive(argument);
@@ -106,7 +110,7 @@ impl Runner {
                 return answer;
             }
             Err(End::Failed(error)) => session.store.fail(error).unwrap(),
-            Err(End::Outdated) => {}
+            Err(End::Outdated) => self.outdated = Some(session),
         }
         None
     }

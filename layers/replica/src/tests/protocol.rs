@@ -1,21 +1,27 @@
 //! The decoder of the socket, and the server's core.
 
 use crate::protocol::{
-    Blob, Decimal, Op, Page, Push, Pushing, Receipt, Request, Response, Row, Update, Value, Write,
+    Blob, Checksum, Decimal, Op, Page, Push, Pushing, Rebase, Receipt, Request, Response, Row, Update, Value,
+    Write,
 };
 use crate::session::Session;
 use crate::store::Store;
-use crate::{Batch, Error, Scan};
+use crate::{Batch, Error, Keep, Scan};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rusqlite::Connection;
+use serde_json::json;
 
-const REQUESTS: [&str; 4] = [
+const REQUESTS: [&str; 6] = [
     r#"{"type":"hello","version":1,"prefix":"a/","id":"000102030405060708090a0b0c0d0e0f","cursor":"1.2","read_only":false}"#,
     r#"{"type":"push","after":"","settled":0,"writes":[{"number":1,"name":"x","ops":[{"type":"add","key":"a/n","delta":"-1"},
         {"type":"set","key":"a/k","value":{"base64":"/w=="},"base":null},{"type":"delete","key":"a/d","base":{"counter":"1"}}]}]}"#,
     r#"{"type":"have","ranges":[[0,[["a/k",1]]]]}"#,
+    r#"{"type":"push","after":"","settled":0,"writes":[{"number":1,"name":"x","ops":[{"type":"set","key":"a/k",
+        "value_sha256":"0000000000000000000000000000000000000000000000000000000000000000",
+        "base_sha256":"1111111111111111111111111111111111111111111111111111111111111111"}]}]}"#,
+    r#"{"type":"held","keys":["a/k"]}"#,
     r#"{"type":"ack"}"#,
 ];
 
@@ -80,10 +86,11 @@ fn mutated_requests_are_refused_or_read_back() {
         accepted += 1;
         match request {
             Request::Push(push) if push.check(b"a/").is_ok() => {
+                let Some(push) = Rebase::new(&push, 0).finish() else { continue };
                 _ = Pushing::begin(Receipt::default(), &push).map(|one| one.attempt())
             }
             Request::Have(have) => assert!(page(0..3).corrections(have).0.len() <= 3),
-            Request::Push(_) | Request::Hello(_) | Request::Token(_) | Request::Ack => {}
+            Request::Push(_) | Request::Hello(_) | Request::Token(_) | Request::Held(_) | Request::Ack => {}
         }
     }
     assert!(accepted > 1_000);
@@ -92,17 +99,23 @@ fn mutated_requests_are_refused_or_read_back() {
 #[test]
 fn mutated_responses_lose_no_write() {
     let (mut dice, mut session, mut writes) = (SmallRng::seed_from_u64(1), session(), 0);
+    let mut refused = 0;
     for _ in 0..10_000 {
         let Ok(response) = serde_json::from_str(&mutated(&RESPONSES, &mut dice)) else { continue };
-        writes =
-            session.store.transact(|transaction| transaction.write(Batch::new().set("a/k", "v"))).unwrap();
+        writes = session.store.transact(|transaction| transaction.write(Batch::new().add("a/k", 1))).unwrap();
         if session.receive(response).is_err() {
             session.hello(None).unwrap();
         }
+        for conflict in session.store.conflicts().unwrap() {
+            refused += conflict.rows[0].delta.unwrap().cast_unsigned();
+            session
+                .store
+                .transact(|transaction| transaction.resolve(conflict.number, Keep::Theirs, &[]))
+                .unwrap();
+        }
     }
-    let status = session.store.head().unwrap().status();
-    assert!(status.conflicts > 0);
-    assert_eq!(status.pending + status.conflicts, writes);
+    assert!(refused > 0);
+    assert_eq!(session.store.head().unwrap().status().pending + refused, writes);
 }
 
 #[test]
@@ -141,6 +154,41 @@ fn refusals_cost_linear_work_whether_or_not_the_table_names_the_operation() {
         assert_eq!(applied, 2 * (1_000 - refused.len()));
         assert!(sent < 20 * 2_000, "{sent} operations for a refusal in every {every}");
     }
+}
+
+#[test]
+fn checksums_do_not_let_a_push_outgrow_the_limits() {
+    let value = vec![b'v'; 1 << 20];
+    let op = json!({ "type": "set", "key": "a/k", "value_sha256": Checksum::of(&value) });
+    for (writes, ops, fits) in [(1, 3, true), (1, 5, false), (1_000, 3, false)] {
+        let writes = Vec::from_iter(
+            (1..=writes).map(|number| json!({ "number": number, "name": "x", "ops": vec![&op; ops] })),
+        );
+        let push = serde_json::from_value(json!({ "after": "", "settled": 0, "writes": writes })).unwrap();
+        let mut rebase = Rebase::new(&push, 0);
+        rebase.learn(b"a/k", Some(&value));
+        assert_eq!(rebase.finish().is_some(), fits);
+    }
+}
+
+#[test]
+fn conflicts_merge_only_while_they_can_be_kept() {
+    let mut store = session().store;
+    for write in 0..3 {
+        let index = Batch::new().set("a/index", write.to_string());
+        let batch = (0..400).fold(index, |batch, row| batch.set(format!("a/{write}/{row}"), ""));
+        store.transact(|transaction| transaction.write(batch)).unwrap();
+    }
+    store.transact(|transaction| transaction.take_receipt(None)).unwrap();
+    let conflicts = store.conflicts().unwrap();
+    assert_eq!(
+        Vec::from_iter(conflicts.iter().map(|one| (one.number, one.rows.len()))),
+        [(2, 801), (3, 401)]
+    );
+    for conflict in conflicts {
+        store.transact(|transaction| transaction.resolve(conflict.number, Keep::Mine, &[])).unwrap();
+    }
+    assert_eq!(store.get(b"a/index"), Ok(Some(Value::Bytes("2".into()))));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Random walks through the world. `REPLICA_SEEDS` says how many, and `REPLICA_SEED` traces one.
 
+use super::drafts;
 use super::world::{Checked, World};
 use crate::bug::{Bug, SEEDED};
 use crate::protocol::{Base, Blob, Op};
@@ -35,6 +36,11 @@ enum Step {
 
 fn only_seed() -> Option<u64> {
     std::env::var("REPLICA_SEED").ok()?.parse().ok()
+}
+
+fn seeds(default: u64) -> std::ops::Range<u64> {
+    let count = std::env::var("REPLICA_SEEDS").map_or(default, |seeds| seeds.parse().unwrap());
+    only_seed().map_or(0..count, |seed| seed..seed + 1)
 }
 
 fn walk(seed: u64) -> Checked {
@@ -183,9 +189,24 @@ fn traces() -> Checked {
 #[test]
 fn the_invariants_hold() {
     assert_eq!(traces(), Ok(()));
-    let count = std::env::var("REPLICA_SEEDS").map_or(300, |seeds| seeds.parse().unwrap());
-    for seed in only_seed().map_or(0..count, |seed| seed..seed + 1) {
+    for seed in seeds(300) {
         assert_eq!(walk(seed), Ok(()), "REPLICA_SEED={seed}");
+    }
+}
+
+#[test]
+fn offline_edits_of_the_same_rows_keep_the_invariants() {
+    for seed in seeds(100) {
+        assert_eq!(drafts::walk(seed), Ok(()), "REPLICA_SEED={seed}");
+    }
+}
+
+#[test]
+fn each_seeded_bug_of_such_edits_breaks_an_invariant() {
+    use Bug::*;
+    for bug in [ConflictPerWrite, FirstDraftKept, AgreementConflicts, PartialAgreement, ChecksumOfLength] {
+        SEEDED.set(Some(bug));
+        assert!((0..200).any(|seed| drafts::walk(seed).is_err()), "{bug:?} was not found");
     }
 }
 

@@ -8,12 +8,13 @@
 use super::table::{Rows, Table, Version};
 use crate::bug::Bug;
 use crate::position::Position;
-use crate::protocol::{Id, Op, Push, Pushing, Receipt, Response, Update, Value};
+use crate::protocol::{Id, Op, Push, Pushing, Rebase, Receipt, Response, Update, Value};
 use crate::session::{End, Session};
 use crate::store::{Origin, Store};
-use crate::{Batch, Conflict, Keep};
+use crate::{Batch, Conflict, ConflictRow, Keep};
 use rusqlite::Connection;
 use rusqlite::backup::Backup;
+use std::collections::HashMap;
 
 const COUNTER: &[u8] = b"n";
 
@@ -31,8 +32,9 @@ pub(super) struct World {
     listed: Vec<Conflict>,
     /// The digits of the writes that the table has refused. After a restore, a late server may repeat a settled one.
     refused: i64,
-    /// What the author of each write saw.
-    seen: Vec<Option<Value>>,
+    writes: usize,
+    /// What the author of a write saw, by its digits and the key. A merged conflict has several digits.
+    seen: HashMap<(i64, Vec<u8>), Vec<Option<Value>>>,
     /// For each replica, the digits of the writes that its program was promised.
     promised: Vec<i64>,
     pub(super) went_back: bool,
@@ -51,7 +53,8 @@ impl World {
             updates: Vec::new(),
             listed: Vec::new(),
             refused: 0,
-            seen: Vec::new(),
+            writes: 0,
+            seen: HashMap::new(),
             promised: vec![0],
             went_back: false,
             lost_receipts: false,
@@ -75,8 +78,9 @@ impl World {
 
     /// With a key, the write also sets or deletes that row.
     pub(super) fn write(&mut self, replica: usize, key: Option<&str>, deletes: bool) {
-        let (store, digit) = (&mut self.replicas[replica].store, 1 << (4 * self.seen.len()));
-        self.seen.push(key.and_then(|key| store.get(key.as_bytes()).unwrap()));
+        let (store, digit) = (&mut self.replicas[replica].store, 1 << (4 * self.writes));
+        self.writes += 1;
+        self.seen.extend(key.map(|key| ((digit, key.into()), vec![store.get(key.as_bytes()).unwrap()])));
         let batch = Batch::new().add(COUNTER, digit);
         let batch = match key {
             Some(key) if deletes => batch.delete(key),
@@ -102,10 +106,16 @@ impl World {
             self.listed = store.conflicts().unwrap();
             return self.listed.retain(|conflict| conflict.reason == "changed");
         };
-        let (key, theirs) = (&rows[1].key, rows[1].theirs.clone());
-        let is_current = synced(store).get(key) == theirs.as_ref();
-        self.seen[rows[0].delta.unwrap().trailing_zeros() as usize / 4] =
-            if is_current { store.get(key).unwrap() } else { theirs };
+        if store.conflicts().unwrap().iter().all(|conflict| conflict.number != number) {
+            return;
+        }
+        for ConflictRow { key, theirs, .. } in &rows[1..] {
+            let shown = (synced(store).get(key) == theirs.as_ref()).then(|| store.get(key).unwrap());
+            self.seen.insert(
+                (rows[0].delta.unwrap(), key.clone()),
+                shown.into_iter().chain([theirs.clone()]).collect(),
+            );
+        }
         store.transact(|transaction| transaction.resolve(number, Keep::Mine, &rows)).unwrap();
     }
 
@@ -145,7 +155,7 @@ impl World {
     pub(super) fn push(&mut self, replica: usize, skipped: u64) -> bool {
         let Position { id: Some(id), settled, .. } = self.position(replica) else { return false };
         let push = self.replicas[replica].store.next_push(id, settled + skipped).unwrap();
-        push.map(|(push, _)| self.pushes.push((id, push))).is_some()
+        push.map(|(push, _)| self.pushes.push((id, Rebase::new(&push, 0).finish().unwrap()))).is_some()
     }
 
     /// False if there is no receipt.
@@ -193,13 +203,14 @@ impl World {
             let old = version.rows.get(op.key()).cloned();
             match op {
                 _ if !version.apply(op) => {
-                    self.refused |= 1 << (4 * write);
+                    self.refused |= write;
                     return Ok(Some(at));
                 }
-                Op::Add { delta, .. } => write = delta.0.trailing_zeros() as usize / 4,
-                Op::Set { .. } | Op::Delete { .. } => {
-                    require(old == self.seen[write], "a write replaced an unseen value")?
-                }
+                Op::Add { delta, .. } => write = delta.0,
+                Op::Set { .. } | Op::Delete { .. } => require(
+                    self.seen[&(write, op.key().to_vec())].contains(&old),
+                    "a write replaced an unseen value",
+                )?,
             }
         }
         Ok(None)
@@ -299,11 +310,11 @@ impl World {
     }
 }
 
-fn session(sqlite: Connection) -> Session {
+pub(super) fn session(sqlite: Connection) -> Session {
     Session::new(Store::initialize(sqlite, &super::settings("")).unwrap())
 }
 
-fn synced(store: &Store) -> Rows {
+pub(super) fn synced(store: &Store) -> Rows {
     let mut statement = store.sqlite.prepare_cached("SELECT key, value FROM synced").unwrap();
     statement.query_map([], |row| row.try_into()).unwrap().map(Result::unwrap).collect()
 }
@@ -329,6 +340,6 @@ fn is_once(digits: i64) -> bool {
     digits & !0x1111_1111_1111_1111 == 0
 }
 
-fn require(holds: bool, broken: &'static str) -> Checked {
+pub(super) fn require(holds: bool, broken: &'static str) -> Checked {
     if holds { Ok(()) } else { Err(broken) }
 }
