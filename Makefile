@@ -29,7 +29,7 @@ BENCHES = $(addprefix bench-,backup files logs memory ops peers rooms search ser
 
 .PHONY: help deps run build quick fix doc deb released instructions
 .PHONY: test test-deps test-rust test-clients upgrade-test
-.PHONY: check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-browser
+.PHONY: check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-browser check-sdk
 .PHONY: bench bench-meta bench-replicas bench-zones $(BENCHES)
 .PHONY: sim sim-mutants sql-mutants chaos chaos-bin pairs matrix storm partitions backups
 
@@ -79,7 +79,7 @@ quick: ## check format, house rules and manual in seconds; compiles no dependenc
 
 # Cheapest first, as far as they need no build. Each part also runs alone. Parts before a + use the CPU time that those
 # behind it leave.
-PARTS = quick check-files check-lint build check-doc,check-embedding+check-package,check-browser check-sim+test
+PARTS = quick check-files check-lint build check-doc,check-embedding+check-package,check-browser check-sdk check-sim+test
 
 check: ## run all checks of CI, part by part, and print their times; changes no file of the tree
 	@MAKE="$(MAKE)" sh scripts/check.sh $(PARTS)
@@ -91,7 +91,7 @@ check-files: check-deps ## part of check: protos, Python and shell scripts
 	sh scripts/lint-protos.sh
 	sh scripts/clients.sh --lint
 	cd scripts && shellcheck browser-check.sh check.sh clients.sh compile-rocksdb.sh deb-check.sh deps.sh embedding-check.sh \
-		find-prometheus.sh lint-protos.sh upgrade-test.sh
+		find-prometheus.sh lint-protos.sh sdk-js.sh sdk-python.sh upgrade-test.sh
 
 check-lint: deps ## part of check: clippy on all targets, with ebla-chaos and the seeded bugs
 	cargo clippy --locked --workspace --all-targets --all-features -- --deny warnings
@@ -113,6 +113,10 @@ check-embedding: build ## part of check: a program outside the checkout embeds E
 
 check-browser: check-deps build ## part of check: the console and offline replicas in Chromium
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/browser-check.sh
+
+check-sdk: check-deps build ## part of check: the packages for Python and TypeScript
+	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/sdk-js.sh
+	EBLA_BIN="$(TARGET_DIR)/debug/ebla" sh scripts/sdk-python.sh
 
 fix: ## format and apply the lints' suggestions
 	cargo fmt --all

@@ -4,6 +4,7 @@
 #   clients.sh [ARGUMENTS]  passes them to pytest. Paths are relative to that directory: `clients.sh sql -n0 -k pages`
 #   clients.sh --lint       runs ruff and mypy
 #   clients.sh --install    only installs the clients
+#   clients.sh --tools      prints the directory of their programs
 #
 # The virtual environment is cached. It is rebuilt when requirements.txt or Python changes.
 set -eu
@@ -33,10 +34,11 @@ mkdir -p "$cache"
     fi
 ) 9>"$cache/clients.lock" >&2
 
+[ "${1:-}" != --tools ] || exec echo "$venv/bin"
 if [ "${1:-}" = --lint ]; then
     "$venv/bin/mypy" --cache-dir "$venv/mypy"
     cd "$root"
-    exec "$venv/bin/ruff" check --quiet --no-cache cluster-tests/clients cluster-tests/released packaging
+    exec "$venv/bin/ruff" check --quiet --no-cache cluster-tests/clients cluster-tests/released packaging sdk/python bench
 fi
 
 prometheus=$(sh "$root/scripts/find-prometheus.sh")

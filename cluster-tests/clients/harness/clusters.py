@@ -91,3 +91,12 @@ class Cluster(Deployment):
 
     def kill(self, address: str) -> None:
         end(self.processes[address])
+
+    def split(self, table: str, key: str) -> bool:
+        """Makes a tablet begin at this key."""
+        tablet = [tablet for tablet in self.ebla("tablet", "list", table) if tablet["start"] <= key][-1]
+        return tablet["start"] == key or bool(self.ebla("tablet", "split", tablet["id"], "--at", key))
+
+    def settle(self) -> None:
+        """Waits until every copy is in sync."""
+        wait(lambda: all(len(tablet["in_sync"]) == len(self.servers) for tablet in self.ebla("tablet", "list")))

@@ -6,7 +6,9 @@ use super::contents::{check_each, compare_answers, compare_lines, lines};
 use super::set::{Opened, text};
 use anyhow::{Result, ensure};
 use ebla_cluster_tests::cli::{Cli, exit};
+use ebla_cluster_tests::cluster::eventually;
 use serde_json::{Value, json};
+use std::time::Duration;
 
 /// Commands that a stored definition forbids, each with a word of its error.
 const REFUSALS: [(&[&str], &str); 3] = [
@@ -72,6 +74,13 @@ pub fn compare_written(cli: &Cli) -> Result<()> {
     for (row, column, value) in cells {
         let found = cli.json(&["get", "people", row, "--column", column]);
         ensure!(found["cells"][0]["value"] == value, "{column} is not {value} in {found}");
+    }
+    if cli.json(&["upgrade", "status"])["cluster_version"].as_u64() >= Some(4) {
+        let is_upgraded =
+            |feed: &&str| cli.json(&["feed", "describe", feed])["settings"]["revision"] == "second";
+        eventually("the search indexes are upgraded", Duration::from_secs(100), || {
+            ["sales.search", "notes.search"].iter().all(is_upgraded)
+        })?;
     }
     for_each_feed(cli, "wait")?;
     check_each(&IDS, |(source, ids)| {

@@ -1,0 +1,207 @@
+"""The Python package, installed from its wheel."""
+
+import asyncio
+import pickle
+import re
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, date, datetime, time
+from decimal import Decimal
+from pathlib import Path
+
+import ebla
+import pytest
+
+from harness import ROOT, TIMEOUT_S, Dev, directory, shared
+
+
+@pytest.fixture
+def db():
+    with ebla.connect(shared(Dev).master, timeout=TIMEOUT_S) as client:
+        yield client
+
+
+@pytest.fixture
+def t(db, request):
+    db.create_table(name := request.node.name[5:40])
+    return name
+
+
+def failure(call, *arguments, **options):
+    with pytest.raises(ebla.EblaError) as caught:
+        call(*arguments, **options)
+    return caught.value
+
+
+def run(program):
+    program = program.replace('"127.0.0.1:7400"', f"{shared(Dev).master!r}, timeout={TIMEOUT_S}")
+    return subprocess.check_output([sys.executable, "-c", program], cwd=directory(), text=True, timeout=TIMEOUT_S)
+
+
+def test_the_programs_of_the_manual_run_and_have_types():
+    program = "\n".join(re.findall(r"```python\n(.*?)```", (ROOT / "docs/python.md").read_text(), re.DOTALL))
+    assert run(program).startswith("b'ebla' b'3500 BC'\n")
+    checked = subprocess.run(
+        ["mypy", "--strict", "-c", program + "db.get(1, '')"],
+        cwd=directory(),
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert re.findall(r"\[([a-z-]+)\]$", checked.stdout, re.MULTILINE) == ["arg-type"], checked.stdout
+
+
+def test_rows_and_batches(db, t):
+    first = db.set(t, b"\xff\0", "ä", if_absent=True, ack="in-sync")
+    assert (db.get(t, b"\xff\0"), db.get(t, "none")) == ((b"\xff\0", "ä".encode(), first.ts), None)
+    assert db.batch(t, ebla.Batch().set("a", b"").add("n", 2**63 - 1)).counters == [None, 2**63 - 1]
+    error = pickle.loads(pickle.dumps(failure(db.batch, t, ebla.Batch().delete("a").set("n", "", if_ts=1))))
+    assert (error.reason, error.definite, failure(db.add, t, "n").reason) == (
+        "CONDITION_FAILED",
+        True,
+        "COUNTER_OVERFLOW",
+    )
+    db.delete(t, b"\xff\0", if_ts=first.ts)
+    assert [row[:2] for row in db.range(t, reverse=True)] == [(b"n", 2**63 - 1), (b"a", b"")]
+    assert list(db.range(t, at=first.ts)) == [db.get(t, b"\xff\0", at=first.ts)]
+    assert (list(db.range(t, limit=0)), db.create_table(t)) == ([], False)
+    for value, options in (7, {}), (None, {}), ("", {"ttl": 0}), ("", {"expires": 1}):
+        with pytest.raises((TypeError, ValueError)):
+            db.set(t, "k", value, **options)
+
+
+def test_transactions_repeat_after_conflicts_and_roll_back(db, t):
+    def increment(tx):
+        count = len(tx.range(t))
+        tx.set(t, str(count), "")
+        return count
+
+    with ThreadPoolExecutor(4) as threads:
+        assert sorted(threads.map(db.transaction, [increment] * 24)) == list(range(24))
+    with pytest.raises(ZeroDivisionError):
+        db.transaction(lambda tx: (tx.get(t, "0", for_update=True), tx.delete(t, "0"), 1 / 0))
+    assert db.transaction(lambda tx: tx.get(t, "0", for_update=True))
+    assert failure(db.transaction, lambda tx: tx.add(t, "0")).reason == "NOT_A_COUNTER"
+    assert "ended" in failure(db.transaction(lambda tx: tx).set, t, "late", "").message
+
+
+def test_a_watch_resumes_and_another_thread_closes_it(db, t):
+    with db.watch(t) as events:
+        db.set(t, "a", "1")
+        db.delete(t, "a")
+        first = next(events)
+    with ThreadPoolExecutor() as threads, db.watch(t, since=first.token) as events:
+        assert (first[:3], next(events)[:3]) == (("set", b"a", b"1"), ("delete", b"a", None))
+        rest = threads.submit(list, events)
+        db.get(t, "a")
+    assert (rest.result(), failure(db.watch, "none").reason) == ([], "TABLE_NOT_FOUND")
+
+
+def test_logs_and_files(db):
+    db.create_table("queue", shape="log")
+    offsets = [db.append("queue", "jobs", value, routing_key="k") for value in "ab"]
+    assert list(db.read_log("queue", "jobs", after=offsets[0])) == [(offsets[1], b"k", b"b")]
+    with db.consume("queue", "jobs", "group") as deliveries:
+        db.ack(next(deliveries))
+        db.reject(next(deliveries))
+        again = next(deliveries)
+        assert (again.value, again.tries) == (b"b", 2)
+    db.create_table("bucket", shape="files")
+    (local := Path(directory(), "file")).write_bytes(data := bytes(range(256)) * 20_000)
+    file = db.put_file("bucket", "a/ä.png", local, meta={"by": "ann"})
+    assert list(db.list_files("bucket")) == [db.describe_file("bucket", file.path)] == [file]
+    assert (file.content_type, db.get_file("bucket", file.path)) == ("image/png", data)
+    assert b"".join(db.read_file("bucket", file.path, start=5)) == data[5:]
+    assert [db.delete_file("bucket", file.path) for _ in range(2)] == [True, False]
+
+
+def test_sql_values_keep_their_types(db):
+    values = {
+        "bigint": 2**63 - 1,
+        "boolean": False,
+        "bytea": b"\0\xff",
+        "bytea[]": [b"\xff"],
+        "date": date(2026, 2, 3),
+        "float8": -float("inf"),
+        "int": None,
+        "int[][]": [[1], [None]],
+        "jsonb": {"a": [1]},
+        "numeric": Decimal("0.10"),
+        "text": "'; --",
+        "text[]": ['"\\,', "NULL", None],
+        "time": time(1, 2, 3, 4),
+        "timestamptz": datetime(2026, 2, 3, 4, 5, 6, 7, UTC),
+    }
+    for kind, value in values.items():
+        assert db.sql(f"SELECT $1::{kind}", [value]).rows == [(value,)], kind
+    assert failure(db.sql, "SELECT 1 / 0").sqlstate == "22012"
+
+
+def test_search(db):
+    db.sql("CREATE TABLE goods (id text PRIMARY KEY, title text, sold boolean)")
+    assert db.sql("INSERT INTO goods VALUES ('a', 'red shoe', true), ('b', 'blue shoe', true)").changed == 2
+    shared(Dev).ebla("search", "set", "goods")
+    found = db.search("goods", "shoe", facets=["sold"], highlight=["title"], page_size=1, fresh=True)
+    assert (found.total, found.facets, bool(found.next)) == (2, {"sold": {True: 2}}, True)
+    assert (found.hits[0].row["id"], found.hits[0].highlights) == ("a", {"title": ("red shoe", [(4, 8)])})
+
+
+def test_cancelled_tasks_leave_no_answer_and_no_lock_behind(t):
+    db = ebla.aio.connect(shared(Dev).master, timeout=TIMEOUT_S)
+
+    async def main(key):
+        async def hold(tx):
+            await tx.get(t, key, for_update=True)
+            tx.delete(t, key)
+            asyncio.current_task().cancel()
+            await asyncio.Future()
+
+        async with db.watch(t, key=key) as events:
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(anext(events), 0.01)
+            for count in range(1, 30):
+                cancelled = asyncio.create_task(db.get(t, "none"))
+                await asyncio.sleep(0)
+                cancelled.cancel()
+                assert await db.add(t, key) == (await anext(events)).value == count
+        assert sorted(await asyncio.gather(*(db.add(t, key) for _ in range(200)))) == list(range(30, 230))
+        await asyncio.wait([asyncio.create_task(db.transaction(hold))])
+        assert (await db.transaction(lambda tx: tx.get(t, key, for_update=True))).value == 229
+
+    # The client outlives its first loop.
+    for key in "ab":
+        asyncio.run(main(key))
+
+
+def test_forked_children_and_ctrl_c(t):
+    assert run(f"""if True:
+        import ebla, os, signal, sys, threading
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        db = ebla.connect("127.0.0.1:7400")
+        events = db.watch("{t}", key="end")
+        for _ in range(4):
+            if os.fork() == 0:
+                for _ in range(50):
+                    db.add("{t}", "n")
+                sys.exit()
+        print(sum(os.wait()[1] for _ in range(4)), db.get("{t}", "n").value)
+        try:
+            threading.Timer(0.1, os.kill, [os.getpid(), signal.SIGINT]).start()
+            next(events)
+        except KeyboardInterrupt:
+            db.set("{t}", "end", "")
+            print(next(events).type)
+        threading.Thread(target=list, args=[events], daemon=True).start()
+        """).split() == ["0", "200", "set"]
+
+
+def test_tls_and_tokens():
+    dev = Dev("--secure")
+    dev.ebla("table", "create", "t")
+    token = dev.ebla("token", "create", "ann", "--allow", "read,write t/ann/")["secret"]
+    with ebla.connect(dev.master, token=token, tls_ca=dev.ca, timeout=TIMEOUT_S) as db:
+        events = db.watch("t", prefix="ann/")
+        db.transaction(lambda tx: tx.get("t", "ann/a") or tx.set("t", "ann/a", "1"))
+        assert (next(events).value, failure(db.get, "t", "bob/a").reason) == (b"1", "PERMISSION_DENIED")
+    assert "closed" in failure(db.get, "t", "ann/a").message
