@@ -1,0 +1,28 @@
+// The entry point for browsers, and the public names.
+
+import { Client, type ConnectOptions } from './client.js'
+import { check } from './error.js'
+import { webTransport } from './web-transport.js'
+
+export { type Bytes, toBytes, type Value } from './bytes.js'
+export type { Client, ConnectOptions, ReplicaOptions } from './client.js'
+export type { Token } from './credentials.js'
+export { EblaError } from './error.js'
+export type { DeleteFileOptions, FileInfo, Folder, GetFileOptions, ListFilesOptions, PutFileOptions } from './files.js'
+export type { Json } from './json.js'
+export type { AckResult, Appended, AppendOptions, ConsumeOptions, Delivery, LogMessage, ReadLogOptions } from './logs.js'
+export type { Replica } from './replica.js'
+export type { Published, RoomMessage } from './rooms.js'
+export type { Committed, Condition, DeleteOptions, KeyRange, Operation, RangeOptions, ReadOptions, Row, SetOptions, WriteOptions } from './rows.js'
+export type { CallOptions } from './scope.js'
+export type { SearchHit, SearchOptions, SearchResult } from './search.js'
+export type { SqlOptions, SqlParam, SqlResult, SqlValue } from './sql.js'
+export type { Opening, Stream } from './stream.js'
+export type { Transaction, TransactionRow } from './transaction.js'
+export type { WatchEvent, WatchOptions } from './watch.js'
+
+/** Returns a client for the HTTP ports of one cluster. It connects at its first call, and uses the next URL when one fails. */
+export function connect(urls: string | readonly string[], options: ConnectOptions = {}): Client {
+  check(options?.ca === undefined, 'only Node.js takes the option ca: add the CA to the trust store of the browser')
+  return new Client(urls, options, webTransport)
+}

@@ -1,0 +1,165 @@
+// Single rows, ranges and batches.
+
+import { type Bytes, duration, type Escapable, escape, fromBytes, tablePath, toBytes, unescape, type Value } from './bytes.js'
+import type { Cluster } from './cluster.js'
+import { check, checkFields, EblaError, nullIf } from './error.js'
+import { type Json, stringify } from './json.js'
+import { list, type ListOptions } from './pages.js'
+import { type CallOptions, checkOptions } from './scope.js'
+import { readBytes, type Request, type Response } from './transport.js'
+
+export interface Row {
+  key: Bytes
+  value: Value
+  /** The timestamp of this version. */
+  ts: bigint
+  /** The columns, in a range of a table with a schema. */
+  row?: Record<string, Json>
+}
+
+/** A key must meet all given bounds. `from` is inclusive and `to` is exclusive. */
+export interface KeyRange {
+  prefix?: Bytes
+  from?: Bytes
+  to?: Bytes
+}
+
+export interface ReadOptions extends CallOptions {
+  /** Reads the past: a `ts`, an RFC 3339 time, or an age such as `-5m`. */
+  at?: bigint | string
+}
+
+export interface RangeOptions extends KeyRange, ListOptions, ReadOptions {
+  reverse?: boolean
+  /** Leaves the values empty. */
+  keysOnly?: boolean
+}
+
+export interface WriteOptions extends CallOptions {
+  /** The acknowledgement level. The default is the table's. */
+  ack?: 'local' | 'leader' | 'in-sync' | `copies=${number}`
+}
+
+export type Condition = { absent: true } | { ts: bigint } | { value: Bytes }
+
+export interface DeleteOptions extends WriteOptions {
+  if?: Condition
+}
+
+export interface SetOptions extends DeleteOptions {
+  /** The time to live, in milliseconds. */
+  ttl?: number
+}
+
+export type Operation =
+  | { type: 'set'; key: Bytes; value: Bytes; ttl?: number; if?: Condition }
+  | { type: 'delete'; key: Bytes; if?: Condition }
+  | { type: 'add'; key: Bytes; delta: bigint | number; if?: Condition }
+  | { type: 'delete_range'; from: Bytes; to: Bytes }
+
+export interface Committed {
+  /** The commit timestamp. */
+  ts: bigint
+}
+
+export interface WireRow extends Escapable {
+  key: string
+  value?: string
+  counter?: string
+  ts: string
+  row?: Record<string, Json>
+  cells?: unknown
+}
+
+export const wrongShape = () => new EblaError('WRONG_SHAPE', 'this client reads no wide rows or points: use sql(), or the HTTP API')
+
+export function decodeRow(wire: WireRow): Row {
+  if (wire.cells) throw wrongShape()
+  const value = wire.counter ? BigInt(wire.counter) : unescape(wire.value ?? '', wire)
+  return { key: unescape(wire.key, wire), value, ts: BigInt(wire.ts), ...(wire.row && { row: wire.row }) }
+}
+
+/** The JSON of an operation. Its byte fields are escaped. */
+export function encodeOperation(op: Operation): object {
+  switch (op?.type) {
+    case 'set':
+      checkFields(op, ['type', 'key', 'value', 'ttl', 'if'])
+      return { type: op.type, key: escape(op.key), value: escape(op.value), ttl: duration(op.ttl), if: encodeCondition(op.if) }
+    case 'delete':
+      checkFields(op, ['type', 'key', 'if'])
+      return { type: op.type, key: escape(op.key), if: encodeCondition(op.if) }
+    case 'add':
+      checkFields(op, ['type', 'key', 'delta', 'if'])
+      return { type: op.type, key: escape(op.key), delta: integer(op.delta), if: encodeCondition(op.if) }
+    case 'delete_range':
+      checkFields(op, ['type', 'from', 'to'])
+      return { type: op.type, from: escape(op.from), to: escape(op.to) }
+    default:
+      check(false, 'the type of an operation must be set, delete, add or delete_range')
+  }
+}
+
+export async function get(cluster: Cluster, table: string, key: Bytes, options: ReadOptions): Promise<Row | null> {
+  checkOptions(options, 'at')
+  const keyBytes = toBytes(key)
+  async function decode(response: Response): Promise<Row> {
+    const [data, type] = [fromBytes(await readBytes(response)), response.header('content-type')?.split(';')[0]]
+    if (type === 'application/json') throw wrongShape()
+    const ts = response.header('etag')?.match(/"(\d+)/)?.[1]
+    check(ts, 'the response has no ETag of Ebla: check the URL, and that proxies keep this header')
+    return { key: fromBytes(keyBytes), value: type === 'text/plain' ? BigInt(String(data)) : data, ts: BigInt(ts) }
+  }
+  return cluster.read({ path: tablePath(table, '/rows/-', { key, at: options.at }) }, options, decode).catch(nullIf('KEY_NOT_FOUND'))
+}
+
+export async function* range(cluster: Cluster, table: string, options: RangeOptions): AsyncGenerator<Row, void> {
+  checkOptions(options, 'prefix', 'from', 'to', 'limit', 'reverse', 'keysOnly', 'at')
+  const { prefix, from, to, reverse, keysOnly, at } = options
+  const path = tablePath(table, '/rows', { prefix, from, to, reverse, keys_only: keysOnly, at })
+  for await (const wire of list<WireRow>(cluster, path, options)) yield decodeRow(wire)
+}
+
+export async function set(cluster: Cluster, table: string, key: Bytes, value: Bytes, options: SetOptions): Promise<Committed> {
+  checkOptions(options, 'ttl', 'if', 'ack')
+  const { ttl, if: condition, ...rest } = options
+  if (condition !== undefined) return batch(cluster, table, [{ type: 'set', key, value, ttl, if: condition }], rest)
+  const path = tablePath(table, '/rows/-', { key: toBytes(key), ttl: duration(ttl), ack: rest.ack })
+  return commit(cluster, { method: 'PUT', path, body: toBytes(value) }, rest)
+}
+
+export async function remove(cluster: Cluster, table: string, key: Bytes, options: DeleteOptions): Promise<Committed> {
+  checkOptions(options, 'if', 'ack')
+  const { if: condition, ...rest } = options
+  return batch(cluster, table, [{ type: 'delete', key, if: condition }], rest)
+}
+
+export async function add(cluster: Cluster, table: string, key: Bytes, delta: bigint | number, options: WriteOptions): Promise<bigint | null> {
+  checkOptions(options, 'ack')
+  const path = tablePath(table, '/rows/-:add', { key: toBytes(key), ack: options.ack })
+  const { counter } = await cluster.write<{ counter?: string }>({ method: 'POST', path, body: toBytes(`${integer(delta)}`) }, options)
+  return counter ? BigInt(counter) : null
+}
+
+export async function batch(cluster: Cluster, table: string, ops: readonly Operation[], options: WriteOptions): Promise<Committed> {
+  checkOptions(options, 'ack')
+  check(typeof ops?.map === 'function', 'give the operations of a batch as an array')
+  const body = toBytes(stringify(ops.map(op => ({ ...encodeOperation(op), escaped: true }))))
+  return commit(cluster, { method: 'POST', path: tablePath(table, ':write', { ack: options.ack }), body }, options)
+}
+
+async function commit(cluster: Cluster, request: Request, options: CallOptions): Promise<Committed> {
+  return { ts: BigInt((await cluster.write<{ ts: string }>(request, options)).ts) }
+}
+
+function integer(delta: bigint | number): bigint {
+  const fits = typeof delta === 'bigint' ? delta === BigInt.asIntN(64, delta) : Number.isSafeInteger(delta)
+  check(fits, 'delta must be a safe integer, or a bigint of 64 bits')
+  return BigInt(delta)
+}
+
+function encodeCondition(condition?: Condition): object | undefined {
+  if (condition === undefined) return undefined
+  checkFields(condition, ['absent', 'ts', 'value'])
+  check(Object.keys(condition).length === 1, 'a condition must have one of absent, ts and value')
+  return 'ts' in condition ? { ts: `${condition.ts}` } : 'value' in condition ? { value: escape(condition.value) } : condition
+}

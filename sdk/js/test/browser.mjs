@@ -1,0 +1,46 @@
+// The package in Chromium, on a page of another site.
+
+import { deepEqual, ok } from 'node:assert/strict'
+import { chromium } from 'playwright-core'
+import { cleanups, dev, jwt, PATIENCE_MS, proxy, site } from './fixture.mjs'
+
+async function inPage({ module, urls, tokens, timeout }) {
+  /** @type {typeof import('ebla')} */
+  const { connect } = await import(module)
+  // The first token has expired, and a browser does not say why its WebSocket was refused.
+  const db = connect(urls, { token: () => (tokens.length > 1 ? tokens.shift() : tokens[0]), timeout })
+  const room = await db.subscribe('t/web/chat')
+  await db.publish('t/web/chat', 'hello')
+
+  const watch = await db.watch('notes', { prefix: 'web/' })
+  const replica = await db.replica({ table: 'notes', prefix: 'web/' })
+  await replica.set('web/1', 'offline')
+
+  await db.add('t', 'web/n', 2n ** 60n + 1n)
+  const canvas = new OffscreenCanvas(3, 2)
+  canvas.getContext('2d')
+  await db.putFile('media', 'web/image', await canvas.convertToBlob())
+  const image = Object.assign(new Image(), { src: await db.fileUrl('media', 'web/image') })
+  await image.decode()
+
+  return {
+    message: (await room.next()).value.message,
+    change: (await watch.next()).value.value,
+    counter: (await db.get('t', 'web/n'))?.value,
+    sum: (await connect(urls, { token: tokens[0], timeout }).sql('SELECT 1 + $1::integer', [2])).values,
+    width: image.width,
+  }
+}
+
+export default {
+  async 'a page has rooms, watches, a replica, rows, images and SQL'() {
+    ok(process.env.CHROMIUM, 'Chromium is missing: run scripts/deps.sh check, or set CHROMIUM')
+    const browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: ['--disable-gpu'] })
+    cleanups.push(() => browser.close())
+    const [page, dead] = [await browser.newPage(), await proxy()]
+    dead.cut()
+    await page.goto(site, { timeout: PATIENCE_MS })
+    const seen = await page.evaluate(inPage, { module: '/index.js', urls: [dead.url, dev.url], tokens: [jwt('web', -60), jwt('web')], timeout: PATIENCE_MS })
+    deepEqual(seen, { message: 'hello', change: 'offline', counter: 2n ** 60n + 1n, sum: [[3]], width: 3 })
+  },
+}
