@@ -1,11 +1,38 @@
-// A to-do list that works offline. docs/replicas.md explains how to run it.
+// A to-do list that works offline. README.md explains how to run it.
 import { open } from 'http://127.0.0.1:7480/v1/replica.js'
+import { currentUser, replicaOptions, signIn, signOut, userOf } from './login.js'
+import { checkToken, deleteImage, IMAGE_TYPES, imageUrl, putImage, search } from './online.js'
 /** @import { Conflict, Row } from 'http://127.0.0.1:7480/v1/replica.js' */
 
-const replica = await open({ table: 'todos', prefix: 'ann/' })
+/** The row `KEY/image` has the hash of an item's image, so every device notices a new one. */
+const IMAGE = '/image'
 
 /** @param {string} id */
 const byId = id => /** @type {HTMLInputElement} */ (document.getElementById(id))
+
+addEventListener('unhandledrejection', event => {
+  event.preventDefault()
+  byId('error').replaceChildren(event.reason.message)
+})
+addEventListener('input', () => byId('error').replaceChildren())
+navigator.serviceWorker?.register('offline.js')
+
+byId('login').onsubmit = async event => {
+  event.preventDefault()
+  const user = userOf(byId('token').value.trim())
+  if (!user) throw new Error('This is not a JWT. Get one with ebla dev token.')
+  await checkToken(user)
+  signIn(user)
+}
+
+/** It never resolves, because signing in reloads the page. @returns {Promise<never>} */
+const showLogin = () => new Promise(() => byId('login').removeAttribute('hidden'))
+
+const user = currentUser() ?? (await showLogin())
+const prefix = user.prefixes.find(each => each === new URLSearchParams(location.search).get('list')) ?? user.prefixes[0]
+const replica = await open(replicaOptions(user, prefix))
+/** The keys that match the search, if there is one. @type {Set<string> | undefined} */
+let found
 
 /** @type {<K extends keyof HTMLElementTagNameMap>(tag: K, fields: object, ...children: (Node | string)[]) => HTMLElementTagNameMap[K]} */
 function element(tag, fields, ...children) {
@@ -18,7 +45,9 @@ function element(tag, fields, ...children) {
 function item({ key, value }) {
   const done = element('input', { type: 'checkbox', ariaLabel: 'Done', checked: `${value}`.startsWith('✓ ') })
   const text = element('input', { type: 'text', ariaLabel: 'Item', defaultValue: `${value}`.replace(/^✓ /, '') })
-  const remove = element('button', { ariaLabel: 'Delete', onclick: () => replica.delete(key, { base: value }) }, '×')
+  const remove = element('button', { ariaLabel: 'Delete', onclick: () => deleteItem({ key, value }) }, '×')
+  const file = element('input', { type: 'file', hidden: true, accept: IMAGE_TYPES.join(), onchange: () => attach(`${key}`, file) })
+  const choose = element('button', { onclick: () => file.click() }, 'Image')
   // The base is what the user saw. A change that arrived during typing becomes a conflict.
   function onchange() {
     const base = value
@@ -27,9 +56,38 @@ function item({ key, value }) {
     node.dataset.value = value
     replica.set(key, value, { base })
   }
-  const node = element('li', { id: key, onchange }, done, text, remove)
+  done.onchange = text.onchange = onchange
+  const node = element('li', { id: key }, done, text, element('img', { alt: 'Attached image' }), file, choose, remove)
   node.dataset.value = `${value}`
   return node
+}
+
+/** @param {Row} row */
+async function deleteItem({ key, value }) {
+  await replica.delete(key, { base: value })
+  if (!(await replica.get(key + IMAGE))) return
+  // The image stays if the delete is refused, or cannot be sent now.
+  const report = await replica.sync().catch(() => null)
+  if (!report || (await replica.get(key)) !== null) return
+  await deleteImage(user, `${key}`)
+  await replica.delete(key + IMAGE, { overwrite: true })
+}
+
+/** @param {string} key @param {HTMLInputElement} input */
+async function attach(key, input) {
+  const [file] = input.files ?? []
+  input.value = ''
+  if (file) await replica.set(key + IMAGE, await putImage(user, key, file), { overwrite: true })
+}
+
+/** @param {HTMLLIElement} node @param {string | undefined} hash */
+async function showImage(node, hash) {
+  const [image] = node.getElementsByTagName('img')
+  if (!hash || image.dataset.hash === hash) return
+  image.dataset.hash = hash
+  const url = await imageUrl(user, node.id).catch(() => '')
+  if (url) Object.assign(image, { src: url, onload: () => URL.revokeObjectURL(url) })
+  else image.dataset.hash = '' // The next render tries again.
 }
 
 /** @param {Conflict} conflict */
@@ -53,16 +111,32 @@ async function render() {
     const text = node.querySelectorAll('input')[1]
     if (text.value === text.defaultValue && node.dataset.value !== values.get(node.id)) node.remove()
   }
-  for (const [at, row] of rows.entries()) if (!byId(`${row.key}`)) list.insertBefore(item(row), list.children[at])
+  const items = rows.filter(row => !`${row.key}`.endsWith(IMAGE))
+  for (const [at, row] of items.entries()) if (!byId(`${row.key}`)) list.insertBefore(item(row), list.children[at])
+  for (const node of list.querySelectorAll('li')) {
+    node.hidden = found?.has(node.id) === false
+    showImage(node, values.get(node.id + IMAGE))
+  }
+  // Pending edits wait for a new token.
+  byId('login').hidden = state !== 'denied'
 }
 
-addEventListener('submit', event => {
+byId('add').onsubmit = event => {
   event.preventDefault()
-  replica.set(`ann/${Date.now()}-${crypto.randomUUID()}`, byId('new').value)
-  byId('new').value = ''
-})
-addEventListener('unhandledrejection', event => byId('error').replaceChildren(event.reason.message))
+  replica.set(`${prefix}${Date.now()}-${crypto.randomUUID()}`, byId('new').value)
+  byId('new').value = byId('search').value = ''
+  found = undefined
+}
+byId('search').oninput = async () => {
+  const query = byId('search').value
+  const keys = query.trim() ? await search(user, prefix, query) : undefined
+  if (query === byId('search').value) found = keys
+  render()
+}
+byId('list').append(...user.prefixes.map(value => element('option', { value, selected: value === prefix }, value.replace(/^\w+:|\/$/g, ''))))
+byId('list').onchange = () => location.assign(`?list=${encodeURIComponent(byId('list').value)}`)
+byId('logout').onclick = () => signOut(user)
+byId('app').hidden = false
 addEventListener('focusout', render)
 replica.changes(render)
 render()
-navigator.serviceWorker?.register('offline.js')

@@ -1,13 +1,14 @@
-// Drives examples/todo in two windows. The page imports the module from the server.
+// Drives examples/todo for two users, on a cluster that is set up as its README says. The page imports the module from the server.
 // With TODO_PICTURE=FILE it leaves a picture there.
 
 import { readFileSync } from 'node:fs'
+import { run, startDev } from '../../../sdk/js/test/dev.mjs'
 import { equal, eventually } from './expect.mjs'
-import { library, link, site } from './harness.mjs'
+import { launch, library, link, site } from './harness.mjs'
 
 const MARKUP = '<img src=x onerror=fail()>'
 
-const items = page => page.getByLabel('Item', { exact: true })
+const items = page => page.getByLabel('Item', { exact: true }).filter({ visible: true })
 const lists = (page, texts) => eventually(async () => equal(await items(page).evaluateAll(inputs => inputs.map(input => input.value)), texts))
 const says = (page, state) => page.getByText(state, { exact: true }).waitFor()
 
@@ -16,11 +17,67 @@ async function enter(input, text) {
   await input.press('Enter')
 }
 
-export async function example(browser, { urls, call }) {
-  const network = await link(urls)
-  site.ebla = network.urls[0]
-  const [one, two] = [await browser.tab('/examples/todo/'), await browser.tab('/examples/todo/')]
-  await says(one, 'synced')
+async function signIn(browser, token) {
+  const page = await browser.tab('/examples/todo/')
+  await enter(page.getByLabel('Token'), 'secret')
+  await page.getByText('This is not a JWT').waitFor()
+  await enter(page.getByLabel('Token'), token)
+  await says(page, 'synced')
+  return page
+}
+
+export async function example(browser) {
+  const dev = await startDev(site.url)
+  async function call(path, body) {
+    const init = { headers: { authorization: `Bearer ${dev.token}` }, ...(body && { method: 'POST', body: JSON.stringify(body) }) }
+    return (await fetch(`${dev.url}/v1/${path}`, init)).text()
+  }
+  async function lastLineOf(script) {
+    const { stdout } = await run('sh', ['-ec', `ebla() { "$EBLA_BIN" "$@" --timeout 60s; }\n${script}`], { env: dev.env })
+    return stdout.trim().split('\n').at(-1)
+  }
+  try {
+    const setup = readFileSync('examples/todo/README.md', 'utf8').split(/```(?:sh)?\n/)[2]
+    const network = await link([dev.url])
+    site.ebla = network.urls[0]
+    const ann = await signIn(browser, await lastLineOf(setup))
+    await offline(ann, await browser.tab('/examples/todo/'), { network, call })
+    const other = await launch('bob')
+    await shared(ann, await signIn(other, await lastLineOf(setup.replace(/.*token ann/s, 'ebla dev token bob'))), call)
+    await other.closeTabs()
+  } finally {
+    await browser.closeTabs()
+    await dev.stop()
+  }
+}
+
+async function shared(ann, bob, call) {
+  await lists(bob, [])
+  for (const page of [ann, bob]) {
+    await page.getByLabel('List').selectOption('family')
+    await page.waitForURL(/family/)
+  }
+  await enter(ann.getByLabel('New item'), 'paint the fence')
+  await lists(bob, ['paint the fence'])
+  await enter(bob.getByLabel('New item'), 'buy tomatoes')
+  await lists(ann, ['paint the fence', 'buy tomatoes'])
+
+  await ann.locator('[type=file]').first().setInputFiles('docs/console.png')
+  await eventually(async () => equal(await bob.locator('img').first().evaluate(image => image.naturalWidth > 0), true))
+  if (process.env.TODO_PICTURE) await bob.screenshot({ path: process.env.TODO_PICTURE })
+  await bob.getByLabel('Search').fill('tomat')
+  await lists(bob, ['buy tomatoes'])
+  await ann.getByLabel('Delete').first().click()
+  await eventually(async () => equal(await call('tables/images/files'), '{"next":null}\n'))
+
+  for (const page of [ann, bob]) equal(await page.locator('#error').textContent(), '')
+  await says(bob, 'synced')
+  await Promise.all([bob.waitForEvent('load'), bob.getByText('Sign out').click()])
+  await bob.getByLabel('Token').waitFor()
+  equal(await bob.evaluate(() => indexedDB.databases()), [])
+}
+
+async function offline(one, two, { network, call }) {
   await enter(one.getByLabel('New item'), 'milk')
   await lists(two, ['milk'])
   await says(two, 'synced')
@@ -41,7 +98,6 @@ export async function example(browser, { urls, call }) {
   site.up = true
 
   await two.getByText(`Theirs: ${MARKUP}`).waitFor()
-  if (process.env.TODO_PICTURE) await two.screenshot({ path: process.env.TODO_PICTURE })
   await two.evaluate(readFileSync(library.resolve('axe-core/axe.min.js'), 'utf8'))
   equal(await two.evaluate('axe.run().then(({ violations }) => violations.map(({ id }) => id))'), [])
   await two.getByText('Keep mine').click()
