@@ -1,12 +1,10 @@
 """Definitions change inside transactions, as in PostgreSQL."""
 
-import contextlib
 import os
 import random
 import re
 
 import pytest
-from psycopg import errors
 
 from harness import Cluster, meanwhile, shared, wait
 
@@ -117,10 +115,8 @@ def test_an_application_runs_through_migrations(both):
             assert grouped.execute("UPDATE live SET n = 1 WHERE id = %s", [written[0]]).rowcount == 1
 
     def read():
-        # A query that overlaps the commit of a rewrite may conflict, but must not miss a row.
-        with contextlib.suppress(errors.SerializationFailure, errors.SnapshotTooOld):
-            assert len(written) - 1 <= reader.execute("SELECT count(*) FROM live").fetchone()[0]
-            assert reader.execute("SELECT true FROM live WHERE id = 1").fetchall() == [(True,)]
+        assert len(written) - 1 <= reader.execute("SELECT count(*) FROM live").fetchone()[0]
+        assert reader.execute("SELECT true FROM live WHERE id = 1").fetchall() == [(True,)]
 
     insert(single)
     with meanwhile(lambda: insert(single)), meanwhile(transact), meanwhile(read):
@@ -169,7 +165,7 @@ def test_a_killed_worker_leaves_the_old_table():
     ebla.kill(ebla.workers[0])
     wait(lambda: ebla.ebla("sql", "INSERT INTO t VALUES (2, 1) ON CONFLICT (id) DO NOTHING"))
     assert ebla.rows("TABLE t ORDER BY id") == [[1, 1], [2, 1]]
-    wait(lambda: not any("draft" in table["name"] for table in ebla.ebla("table", "list")))
+    wait(lambda: not any("draft" in table["name"] for table in ebla.ebla("table", "list", "--system")))
     assert ebla.rows("SELECT tablename FROM pg_tables WHERE schemaname = 'public'") == [["t"]]
 
 

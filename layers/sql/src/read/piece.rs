@@ -307,15 +307,21 @@ impl Job {
     }
 
     pub(super) async fn run_on(&self, rows: &[v1::Row]) -> Result<Output> {
+        if self.may_be_replaced {
+            self.scan.check_identity().await?;
+        }
+        self.run_on_own(rows).await
+    }
+
+    /// For rows that were not fetched, and so cannot be those of another table.
+    pub(super) async fn run_on_own(&self, rows: &[v1::Row]) -> Result<Output> {
         self.run_here(Records::Stored(&rows.iter().map(Into::into).collect::<Vec<_>>())).await
     }
 
     async fn run_here(&self, records: Records<'_>) -> Result<Output> {
         let (Scan { table, reading, fragment, .. }, mut counts, mut reducer) =
             (&*self.scan, Counts::default(), Reducer::default());
-        if self.may_be_replaced {
-            self.scan.check_identity().await?;
-        }
+
         if records.len() > 0 {
             reducer.push(fragment, self.program.compute(records, &mut counts)?)?;
         }

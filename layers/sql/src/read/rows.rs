@@ -94,7 +94,7 @@ fn uncommitted(Scan { table, reading, conditions, .. }: &Scan, job: &Arc<Job>) -
     let rows: Vec<_> = ranges.iter().flat_map(|range| changes.rows_in(&table.name, range)).collect();
     // An aggregate has an output even without rows.
     let batches = stream::iter(rows).chunks(BATCH_ROWS).chain(stream::iter([Vec::new()]));
-    batches.zip(stream::repeat(job)).then(|(rows, job)| async move { job.run_on(&rows).await }).boxed()
+    batches.zip(stream::repeat(job)).then(|(rows, job)| async move { job.run_on_own(&rows).await }).boxed()
 }
 
 /// A scan reads ahead with at most a quarter of the worker's free memory.
