@@ -4,7 +4,7 @@ use super::alter::{Alteration, Source};
 use super::drop::{Dependents, needs};
 use super::tables::{column_type, stored_column};
 use super::views::reads_column;
-use super::{check_distinct, free_name, invalid, no_column, sequences};
+use super::{check_column_name, check_distinct, free_name, invalid, no_column, sequences};
 use crate::binder::Purpose;
 use crate::derived::index::Index;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
@@ -74,6 +74,7 @@ impl Alteration {
         if if_not_exists && self.place(&name).is_ok() {
             return Ok(());
         }
+        check_column_name(&name)?;
         self.columns.push(declared(name.clone(), &data_type)?);
         check_distinct(&self.columns)?;
         for change in changes {
@@ -234,6 +235,7 @@ impl Alteration {
     async fn rename_column(&mut self, run: &mut Run, place: usize, new: &str) -> Result<()> {
         let (old, table) = (&self.columns[place].name.clone(), self.name.clone());
         self.check_unused(run, old).await?;
+        check_column_name(new)?;
         check_distinct(&[&self.columns[..], &[Column::new(new, Type::Text)]].concat())?;
         let rename = |names: &mut [String]| {
             names.iter_mut().filter(|name| *name == old).for_each(|name| new.clone_into(name))

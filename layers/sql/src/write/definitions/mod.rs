@@ -31,6 +31,7 @@ pub(crate) use views::rename_columns;
 use crate::answer::Answer;
 use crate::derived::statements;
 use crate::error::{Failure, Result, bad_query, failure, refuse_if, unsupported};
+use crate::fragment::layout::HIDDEN;
 use crate::rules::{Deferral, Rules};
 use crate::run::{Relation, Run, no_relation};
 use crate::syntax::definitions::{Ddl, Step, Subject};
@@ -301,6 +302,14 @@ pub(crate) fn invalid(why: impl std::fmt::Display) -> Failure {
 
 pub(crate) fn no_column(name: &str) -> Failure {
     bad_query("42703", format!("there is no column {name:?}: see `ebla schema show`"))
+}
+
+/// A system column would hide a column of its name.
+fn check_column_name(name: &str) -> Result<()> {
+    if HIDDEN.contains(&name) {
+        return Err(bad_query("42701", format!("{name:?} is a system column: choose another name")));
+    }
+    Ok(())
 }
 
 fn check_distinct(columns: &[Column]) -> Result<()> {

@@ -1,7 +1,7 @@
 //! The schema of a table: its columns, its primary key and its row groups.
 
 use super::alter::Alteration;
-use super::{check_distinct, check_name, exists, invalid, is_taken, no_column};
+use super::{check_column_name, check_distinct, check_name, exists, invalid, is_taken, no_column};
 use crate::engine::Engine;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::rules::Rules;
@@ -72,6 +72,7 @@ pub(super) async fn key_pattern(run: &Run, names: &[String], columns: &[Column])
 pub(super) fn schema(columns: Vec<Column>, key: Option<&str>) -> Result<Schema> {
     refuse_if(columns.is_empty(), "a table without columns")?;
     check_distinct(&columns)?;
+    columns.iter().try_for_each(|column| check_column_name(&column.name))?;
     let fields = Fields::from_iter(columns);
     // The parser of declarations checks the limits.
     fields.to_string().parse::<Fields>().map_err(|why| bad_query("54000", why))?;
