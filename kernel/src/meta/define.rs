@@ -79,6 +79,10 @@ pub(super) fn check_change(table: &Table, wanted: &Definition) -> Result<(), Rej
         Some(present) if wanted.kind == TABLE && [LEASE, PENDING].contains(&&*wanted.name) => {
             present.bytes == wanted.bytes
         }
+        // The lease would refuse the pending commit.
+        None if wanted.kind == TABLE && wanted.name == LEASE && table.definitions.pending().is_some() => {
+            false
+        }
         present => present.map_or(0, |present| present.version) == wanted.version,
     };
     if is_current { Ok(()) } else { Err(Rejection::StaleDefinition) }
@@ -230,6 +234,7 @@ mod tests {
         let mut state = cluster();
         run(&mut state, Command::Finalize { version: ClusterVersion::FOURTH });
         run(&mut state, set(TABLE, PENDING, 0));
+        assert_eq!(run(&mut state, set(TABLE, LEASE, 0)), Reply::Rejected(Rejection::StaleDefinition));
         let mut edit = |mark: Option<&'static str>| {
             let definitions =
                 mark.map(|id| (Definition::new(TABLE, PENDING, id), true)).into_iter().collect();

@@ -8,7 +8,7 @@ use super::revisions::{Alteration, TableEdit};
 use super::spec::{check_table_name, draft_of};
 use super::state::State;
 use super::tables::drop_table;
-use crate::definition::{PENDING, PROTECTED, TABLE};
+use crate::definition::{LEASE, PENDING, PROTECTED, TABLE};
 use std::collections::BTreeSet;
 
 pub(super) fn edit_tables(
@@ -43,14 +43,19 @@ pub(super) fn edit_tables(
 }
 
 impl TableEdit {
-    /// Whether another transaction has yet to write its table.
+    /// Whether another transaction has yet to write its table, or holds a lease that would refuse the writes of this one.
     #[must_use]
     pub fn is_blocked(&self, state: &State) -> bool {
-        state.table(self.table).is_some_and(|table| table.definitions.pending().is_some())
-            && !self
-                .definitions
+        let has = |name: &str, removal| {
+            self.definitions
                 .iter()
-                .any(|(it, removes)| *removes && it.kind == TABLE && it.name == PENDING)
+                .any(|(it, removes)| *removes == removal && it.kind == TABLE && it.name == name)
+        };
+        let stays = |name| {
+            state.table(self.table).is_some_and(|table| table.definitions.get(TABLE, name).is_some())
+                && !has(name, true)
+        };
+        stays(PENDING) || stays(LEASE) && has(PENDING, false)
     }
 }
 

@@ -268,7 +268,7 @@ pub(crate) const REDO_KEYS_BYTES_MAX: usize = 64 * REDO_ROWS_MAX;
 pub(crate) const REDO_PATIENCE: Duration = Duration::from_secs(2);
 
 /// How long the record of a transaction stays that has not marked its tables.
-pub(crate) const REDO_KEPT: Duration = Duration::from_secs(24 * 3_600);
+pub(crate) const REDO_KEPT: Duration = Duration::from_secs(3_600);
 
 /// How often a statement checks whether a table is still pending.
 pub(crate) const PENDING_POLL: Duration = Duration::from_millis(20);

@@ -175,16 +175,19 @@ impl Named for v1::EditTablesRequest {
     /// Under another name, other tokens read the rows.
     fn needs<'a>(&'a self, _: &'a State) -> Vec<(Action, Object<'a>)> {
         let mut needs = Vec::from_iter(self.edits.is_empty().then_some((Action::Operate, Object::Cluster)));
-        for v1::TableEdit { name, new_name, set, remove, .. } in &self.edits {
+        // Beside other edits, a mark stands for writes, which the worker makes with its own rights.
+        let only_marks = |edit: &v1::TableEdit| {
+            edit.name == edit.new_name
+                && edit.remove.is_empty()
+                && matches!(&edit.set[..], [it] if it.kind == TABLE && it.name == PENDING)
+        };
+        let defines = !self.edits.iter().all(only_marks);
+        for edit @ v1::TableEdit { name, new_name, set, remove, .. } in &self.edits {
             let renames = !new_name.is_empty() && draft_of(name).unwrap_or(name) != new_name;
             let reads = renames || set.iter().any(|it| it.kind == FEED);
             let writes = name != new_name || set.iter().chain(remove).any(|it| it.kind != FEED);
-            // The mark stands for writes, which the worker makes with its own rights.
-            let only_marks = name == new_name
-                && remove.is_empty()
-                && matches!(&set[..], [it] if it.kind == TABLE && it.name == PENDING);
             let actions = [
-                (!only_marks).then_some(Action::Operate),
+                (!defines || !only_marks(edit)).then_some(Action::Operate),
                 (reads || !writes).then_some(Action::Read),
                 writes.then_some(Action::Write),
             ];

@@ -90,6 +90,11 @@ impl<'a> Redo<'a> {
         v1::CommitRequest { is_batch: true, ..all }
     }
 
+    /// For a transaction that has certainly failed. A record that stays is swept later.
+    pub(crate) async fn discard(&self) {
+        _ = self.client.commit(self.applying(Vec::new())).await;
+    }
+
     pub(crate) async fn is_applied(&self) -> bool {
         let left = self.client.count(self.table, Scan::prefix(prefix(&self.id))).await;
         left.is_ok_and(|left| left.count == 0)
@@ -145,7 +150,7 @@ async fn complete(feeds: &Feeds, id: &Bytes) -> Result<(), Error> {
         return Ok(());
     }
     let mut redo = Redo { client, table: "", id: id.clone(), chunks: Vec::new() };
-    for table in REDO_TABLES {
+    for table in REDO_TABLES.into_iter().filter(|_| uuid::Uuid::try_parse_ascii(id).is_ok()) {
         let rows = rows(client, table, Scan::prefix(prefix(id))).await?;
         if !rows.is_empty() {
             (redo.table, redo.chunks) = (table, rows.iter().map(|row| (row.key.clone(), row.ts)).collect());
@@ -178,18 +183,21 @@ fn marks(tables: &[v1::TableSummary]) -> BTreeSet<Bytes> {
 
 /// Completes the transactions whose session has ended between the commit of their definitions and that of their writes.
 pub async fn recover_commits(feeds: &Feeds) -> Infallible {
-    let (mut earlier, mut swept) = (BTreeSet::new(), Instant::now());
+    let (mut earlier, mut swept) = (BTreeSet::new(), None::<Instant>);
     loop {
         tokio::time::sleep(REDO_PATIENCE).await;
-        let present = marks(&feeds.known_tables());
+        let tables = feeds.known_tables();
+        let present = marks(&tables);
         for id in present.intersection(&earlier) {
             if let Err(error) = complete(feeds, id).await {
                 tracing::warn!(%error, "cannot complete a transaction with definitions; the worker retries");
             }
         }
         earlier = present;
-        if swept.elapsed() > REDO_KEPT && sweep(feeds).await.is_ok() {
-            swept = Instant::now();
+        let has_records =
+            tables.iter().flat_map(|it| &it.table).any(|table| REDO_TABLES.contains(&&*table.name));
+        if has_records && swept.is_none_or(|at| at.elapsed() > REDO_KEPT) && sweep(feeds).await.is_ok() {
+            swept = Some(Instant::now());
         }
     }
 }

@@ -226,8 +226,8 @@ impl Choice<'_> {
             {
                 let mut pages = reading.feeds.written_since(&self.feed, part, range, reading.at()).await?;
                 while let Some(page) = pages.try_next().await? {
-                    reading.feeds.note_backlog(&reading.client, part, page.len()).await?;
                     keys.extend(page);
+                    reading.feeds.note_backlog(&reading.client, part, keys.len()).await?;
                     if keys.len() > INDEX_WRITTEN_MAX {
                         return Err(Unused("its feed is paused or behind"));
                     }

@@ -26,16 +26,24 @@ impl Commit<'_> {
             true => None,
             false => Some(Redo::store(self.reading.feeds.client().await?, &writes, is_encrypted).await?),
         };
-        self.validate(&mut held).await?;
-        // Locks are released by the name of their table.
-        for (name, table) in draft.outcomes() {
-            if table.is_some_and(|table| table.name != name) {
-                held.unlock_table(name).await;
+        let publish = async {
+            self.validate(&mut held).await?;
+            // Locks are released by the name of their table.
+            for (name, table) in draft.outcomes() {
+                if table.is_some_and(|table| table.name != name) {
+                    held.unlock_table(name).await;
+                }
             }
+            progress.may_have_defined = true;
+            let published = draft.publish(client, redo.as_ref(), &pending).await;
+            published.inspect_err(|failure| progress.may_have_defined = !failure.0.is_definite())
+        };
+        if let Err(failure) = publish.await {
+            if let Some(redo) = redo.filter(|_| !progress.may_have_defined) {
+                redo.discard().await;
+            }
+            return Err(failure);
         }
-        progress.may_have_defined = true;
-        let published = draft.publish(client, redo.as_ref(), &pending).await;
-        published.inspect_err(|failure| progress.may_have_defined = !failure.0.is_definite())?;
         let mut owner = held.owner.unwrap_or_else(|| client.row_locks());
         if let Some(redo) = redo {
             let own = self.reading.feeds.client().await?;
