@@ -80,7 +80,7 @@ def test_keys_follow_a_rotation_and_outlast_an_outage(provider):
 
     provider.response, provider.fetches, began = (503, ""), 0, time.monotonic()
     assert {put(provider.sign(name), "ann/x") for name in "ac" * 20} == {401}
-    assert wait(lambda: provider.fetches) <= 2 + (time.monotonic() - began) / 4
+    assert wait(lambda: provider.fetches) <= 2 + (time.monotonic() - began) / 2
     end(dev.process)
     dev.start()
     wait(lambda: put(provider.sign("b"), "ann/x") == 200)

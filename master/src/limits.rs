@@ -336,7 +336,7 @@ pub const JWKS_TIMEOUT: Duration = Duration::from_secs(5);
 pub const JWKS_REFRESH_EVERY: Duration = Duration::from_secs(60);
 
 /// The pause after a fetch for an unknown key that has brought nothing new. Anybody can name such a key.
-pub const JWKS_COOLDOWN: Duration = Duration::from_secs(5);
+pub const JWKS_COOLDOWN: Duration = Duration::from_secs(3);
 
 /// How often the leading master checks whether a fetch is due.
 pub const JWKS_POLL: Duration = Duration::from_millis(250);

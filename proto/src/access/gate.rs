@@ -402,7 +402,7 @@ impl Gate {
             |users: &Users| users.issuer.jwks_url.is_some() && jwt.is_for(&users.issuer.audience);
         let ids =
             known.issuers.get(&jwt.issuer)?.iter().filter(|id| known.users(**id).is_some_and(is_fetched));
-        ids.map(|id| self.0.missing_keys.note(*id)).max()
+        ids.filter_map(|id| self.0.missing_keys.note(*id, jwt.key_id.clone())).max()
     }
 
     fn look_up(&self, text: &str) -> Result<(Arc<Identity>, Option<Pass>), Stranger> {

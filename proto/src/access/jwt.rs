@@ -20,7 +20,7 @@ pub(super) struct Jwt<'a> {
     signed: &'a str,
     signature: Vec<u8>,
     algorithm: String,
-    key_id: Option<String>,
+    pub key_id: Option<String>,
     pub issuer: String,
     audiences: Vec<String>,
     pub subject: String,
@@ -111,8 +111,11 @@ impl<'a> Jwt<'a> {
 
     /// The strings and integers in a claim. `a.b` is the field `b` of `a`, unless a claim has that name.
     pub fn values(&self, name: &str) -> Vec<String> {
-        let mut path = name.split('.');
-        let nested = || path.next().and_then(|first| path.try_fold(self.claims.0.get(first)?, Value::get));
+        // The outer name may be a URL.
+        let below = |(dot, _): (usize, _)| {
+            name[dot + 1..].split('.').try_fold(self.claims.0.get(&name[..dot])?, Value::get)
+        };
+        let nested = || name.rmatch_indices('.').find_map(below);
         let text = |value: &Value| {
             text(value).or_else(|| (value.is_i64() || value.is_u64()).then(|| value.to_string()))
         };

@@ -34,8 +34,11 @@ pub(super) const USER_GRANTS_MAX: usize = 1_000;
 /// How long a JWT with an unknown key waits for a fetch of its issuer's keys: a heartbeat, and the download.
 pub(super) const KEYS_PATIENCE: Duration = Duration::from_secs(4);
 
-/// After a wait without new keys, such JWTs are refused at once until this time is over.
-pub(super) const KEYS_WAIT_EVERY: Duration = Duration::from_secs(10);
+/// After a wait without new keys, JWTs with that key id are refused at once until this time is over.
+pub(super) const KEYS_WAIT_EVERY: Duration = Duration::from_secs(30);
+
+/// The key ids of an issuer that get a wait within that time. Some may be those of retired keys.
+pub(super) const KEYS_AWAITED_MAX: usize = 3;
 
 /// JWTs whose signatures need no second verification. Each takes about a kilobyte for each table in its rights.
 pub(super) const VERIFIED_JWTS_MAX: usize = 32 * 1024;

@@ -2,7 +2,7 @@
 //!
 //! Anybody can send such a JWT. So only the first calls wait, and the master limits the rate of its fetches.
 
-use super::limits::{KEYS_PATIENCE, KEYS_WAIT_EVERY};
+use super::limits::{KEYS_AWAITED_MAX, KEYS_PATIENCE, KEYS_WAIT_EVERY};
 use ebla_kernel::ids::AccessTokenId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,7 +15,7 @@ pub struct MissingKeys(Mutex<State>);
 #[derive(Default)]
 struct State {
     unreported: BTreeSet<AccessTokenId>,
-    waits_began: BTreeMap<AccessTokenId, Instant>,
+    waits_began: BTreeMap<(AccessTokenId, Option<String>), Instant>,
 }
 
 impl MissingKeys {
@@ -34,11 +34,14 @@ impl MissingKeys {
     }
 
     /// Notes one, and tells until when its call waits.
-    pub(super) fn note(&self, id: AccessTokenId) -> Instant {
+    pub(super) fn note(&self, id: AccessTokenId, key_id: Option<String>) -> Option<Instant> {
         let mut state = self.state();
         state.unreported.insert(id);
         state.waits_began.retain(|_, began| began.elapsed() < KEYS_WAIT_EVERY);
-        *state.waits_began.entry(id).or_insert_with(Instant::now) + KEYS_PATIENCE
+        let (key, awaited) =
+            ((id, key_id), state.waits_began.keys().filter(|(other, _)| *other == id).count());
+        let may_wait = awaited < KEYS_AWAITED_MAX || state.waits_began.contains_key(&key);
+        may_wait.then(|| *state.waits_began.entry(key).or_insert_with(Instant::now) + KEYS_PATIENCE)
     }
 
     /// After new keys have arrived, the next unknown one is worth a wait again.

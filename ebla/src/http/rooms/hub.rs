@@ -6,6 +6,7 @@
 
 use super::mailbox::Mailbox;
 use super::told;
+use crate::http::apps;
 use crate::http::limits::{RELAY_PAUSE, ROOM_SOCKETS_AT_ONCE};
 use crate::http::trouble::Trouble;
 use crate::http::websocket::closing_for;
@@ -31,7 +32,8 @@ impl Hub {
         let rooms = Arc::new(Rooms { relay, ..Rooms::default() });
         let mut relaying = JoinSet::new();
         let served = Arc::clone(&rooms);
-        relaying.spawn(async move { pass_on(&mut stream, &served).await });
+        // Its errors reach the sockets of both ports.
+        relaying.spawn(apps::scope(true, async move { pass_on(&mut stream, &served).await }));
         Self { rooms, _relaying: relaying }
     }
 }
