@@ -204,7 +204,9 @@ pub async fn set(client: &Client, table: &str, choice: &Choice) -> Result<Feed> 
     let schema = Schema::of(&table)?;
     let (mut settings, columns) = (Settings::new(choice, schema.as_ref())?, columns(schema.as_ref()));
     // A worker of release 0.3.0 would ignore the revision. Workers upgrade the index once that cannot happen.
-    if !ebla_schema::has_exact_types(client).await? {
+    let is_upgraded =
+        |feed: Feed| feed.spec.sink == Kind::Search && Settings::upgraded(&feed.spec.settings).is_none();
+    if !Feed::all(&table).any(is_upgraded) && !ebla_schema::has_exact_types(client).await? {
         settings.revision = Revision::First;
     }
     let is_used = |leaf: &Leaf| {

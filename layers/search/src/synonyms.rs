@@ -21,13 +21,13 @@ impl Synonyms {
             let wrong = || {
                 bad_request(format!(
                     "the synonyms {rule:?} are not accepted: give 'tv, television' or 'shoe => boot', with 1 to {SYNONYM_WORDS_MAX} \
-                 words in each, and at most {SYNONYMS_MAX} synonyms for one"
+                 words in each, no + or #, and at most {SYNONYMS_MAX} synonyms for one"
                 ))
             };
             let sides = rule
                 .split_once("=>")
                 .or(rule.contains(',').then_some((rule, rule)))
-                .filter(|(_, to)| !to.contains("=>"));
+                .filter(|(_, to)| !to.contains("=>") && !rule.contains(['+', '#']));
             let (from, to) = sides.and_then(|(from, to)| phrases(from).zip(phrases(to))).ok_or_else(wrong)?;
             for typed in from {
                 let found =

@@ -228,7 +228,8 @@ fn spellings_and_synonyms_find_each_other() {
         assert!(finds(one, other) && finds(other, one), "{one}");
     }
     assert!(
-        finds("sofa", "couch")
+        finds("spiderman", "spider-man-themed")
+            && finds("sofa", "couch")
             && finds("\"山东，京剧\"", "在山东，京剧好")
             && finds(&"ร้าน".repeat(99), "ร้านร้าน")
     );

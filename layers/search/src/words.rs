@@ -39,7 +39,7 @@ pub(crate) enum Revision {
 pub(crate) struct Word<'a> {
     pub text: &'a str,
     pub bytes: Range<usize>,
-    /// The compound that it ends, without hyphens and apostrophes, and its first byte.
+    /// Its compound up to here, without hyphens and apostrophes, and its first byte.
     pub joined: Option<(&'a str, usize)>,
 }
 
@@ -163,15 +163,17 @@ struct Compound {
 }
 
 impl Compound {
-    /// Gives the compound if this word ends one.
+    /// Gives the compound up to this word, unless that is its first.
     fn add(&mut self, word: &str, start: usize, goes_on: bool) -> Option<(&str, usize)> {
-        if goes_on && self.start.is_none() {
-            self.text.clear();
-            self.start = Some(start);
-        }
-        self.start?;
+        let Some(start) = self.start else {
+            if goes_on {
+                word.clone_into(&mut self.text);
+                self.start = Some(start);
+            }
+            return None;
+        };
         self.text.push_str(word);
-        let start = self.start.take_if(|_| !goes_on)?;
+        self.start = goes_on.then_some(start);
         let is_telling = self.text.len() >= JOINED_DIGITS_MIN || self.text.contains(char::is_alphabetic);
         (is_telling && self.text.len() <= WORD_BYTES).then_some((&self.text, start))
     }

@@ -14,7 +14,7 @@ struct Word {
     form: String,
     stem: String,
     accented: Option<String>,
-    /// The compound that it ends.
+    /// Its compound up to here.
     joined: Option<Box<Self>>,
     /// In code points.
     span: Range<u32>,
