@@ -74,11 +74,14 @@ async fn write(
             .commit(v1::CommitRequest { parts, ack, token, is_batch: true, ..Default::default() })
             .await;
     }
+    let appends = ops.iter().any(|op| matches!(op.action, Action::Append { .. }));
     let batch = ops.into_iter().fold(Batch::new(), |batch, op| batch.op(op.condition, op.action));
     let options = WriteOptions { ack: convert::ack(ack.as_ref())? };
     // A named write joins no other one, which would shift the offsets of its messages.
-    let token = convert::token(token.as_ref())?.unwrap_or_else(|| client.new_token());
-    client.write_as(&table, batch, options, token).await
+    match convert::token(token.as_ref())?.or_else(|| appends.then(|| client.new_token())) {
+        Some(token) => client.write_as(&table, batch, options, token).await,
+        None => client.write(&table, batch, options).await,
+    }
 }
 
 fn response(outcome: Outcome) -> v1::WriteResponse {

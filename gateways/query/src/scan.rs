@@ -53,6 +53,12 @@ pub(crate) async fn pages(
     }
     (scan.at, scan.limit) =
         ((at_ts > 0).then_some(Hlc(at_ts)), (limit > 0).then(|| limit.saturating_sub(given)));
+    if count_only && merged_copies > 1 {
+        return Err(Error::new(
+            Reason::BadRequest,
+            "a worker does not count merged copies: scan with keys_only",
+        ));
+    }
     if count_only {
         let counted = client.count(&table, scan).await?;
         return only(counted.count, counted.ts.0);
