@@ -8,8 +8,10 @@ tools=$(sh scripts/clients.sh --tools)
 place=$(mktemp -d)
 trap 'rm -rf "$place"' EXIT
 
-"$tools/maturin" build --quiet --manifest-path sdk/python/Cargo.toml --profile test --features shared-build \
-    --compatibility linux --out "$place"
+# These levels reuse the libraries of the profile `test`. With that profile itself, cargo would build a test program.
+"$tools/maturin" build --quiet --manifest-path sdk/python/Cargo.toml --features shared-build --compatibility linux \
+    --config profile.dev.package.ebla-client.opt-level=1 --config profile.dev.package.ebla-kernel.opt-level=1 \
+    --config profile.dev.package.ebla-proto.opt-level=1 --out "$place"
 "$tools/pip" install --quiet --no-index --target "$place/python" "$place"/ebla-*-abi3-*.whl
 sh scripts/sdk-js.sh build "$place/js"
 

@@ -106,7 +106,7 @@ def test_logs_and_files(db):
         db.ack(next(deliveries))
         db.reject(next(deliveries))
         again = next(deliveries)
-        assert (again.value, again.tries) == (b"b", 2)
+        assert (again.value, again.tries) == (b"b", 1)
     db.create_table("bucket", shape="files")
     (local := Path(directory(), "file")).write_bytes(data := bytes(range(256)) * 20_000)
     file = db.put_file("bucket", "a/ä.png", local, meta={"by": "ann"})
@@ -126,6 +126,7 @@ def test_sql_values_keep_their_types(db):
         "float8": -float("inf"),
         "int": None,
         "int[][]": [[1], [None]],
+        "json": [],
         "jsonb": {"a": [1]},
         "numeric": Decimal("0.10"),
         "text": "'; --",

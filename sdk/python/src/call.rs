@@ -36,7 +36,14 @@ pub(crate) struct Output(Box<Conversion>);
 
 impl Output {
     pub(crate) fn new<T: for<'py> IntoPyObject<'py> + Send + 'static>(value: T) -> Self {
-        Self(Box::new(|py| value.into_py_any(py)))
+        Self::with(|| Ok(value))
+    }
+
+    /// For a value that must be made under the GIL.
+    pub(crate) fn with<T: for<'py> IntoPyObject<'py>>(
+        make: impl FnOnce() -> PyResult<T> + Send + 'static,
+    ) -> Self {
+        Self(Box::new(|py| make()?.into_py_any(py)))
     }
 }
 

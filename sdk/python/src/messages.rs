@@ -1,8 +1,8 @@
 //! Rooms and logs.
 
-use crate::call::{Call, raise};
+use crate::call::{Call, Output, raise};
 use crate::connection::Connection;
-use crate::process::lock;
+use crate::process::{Local, lock};
 use crate::rows::unless_reverted;
 use crate::stream::Stream;
 use crate::{Result, bad_request};
@@ -96,7 +96,7 @@ pub(crate) fn consume(
     db.stream(async move |client| {
         let options = ConsumeOptions { redeliver_after: redeliver_after_ms.map(Duration::from_millis), messages_max: None };
         Ok(client.consume(&table, topic, group, options)?.map(|consumed| match consumed? {
-            Consumed::Message(it) => Ok((message(it.message.clone()), it.tries, Receipt(Mutex::new(Some(it))))),
+            Consumed::Message(it) => Ok((message(it.message.clone()), it.tries, Output::with(|| Ok(Receipt(Local::new(Mutex::new(Some(it)))?))))),
             Consumed::Gap { lane, from, to } => {
                 let hint = format!("messages from {from} to {to} in lane {lane} were removed before the group read them: continue to read");
                 Err(Error::new(Reason::TimestampOutOfRange, hint))
@@ -107,12 +107,12 @@ pub(crate) fn consume(
 
 /// The right to settle one delivery.
 #[pyclass(frozen)]
-pub(crate) struct Receipt(Mutex<Option<Delivery>>);
+pub(crate) struct Receipt(Local<Mutex<Option<Delivery>>>);
 
 #[pymethods]
 impl Receipt {
     fn settle(&self, is_done: bool) -> PyResult<Call> {
-        let delivery = lock(&self.0)
+        let delivery = lock(self.0.get().map_err(raise)?)
             .take()
             .ok_or_else(|| raise(bad_request("the message is settled already: call ack or reject once")))?;
         Call::new(async move {

@@ -2,6 +2,7 @@
 
 use crate::call::{Call, Output, raise};
 use crate::connection::Connection;
+use crate::process::Local;
 use crate::rows::{Keys, Op, batch, cell, row, scan_of};
 use crate::stream::Stream;
 use crate::{Result, bad_request};
@@ -45,15 +46,15 @@ pub(crate) fn transact(db: &Connection) -> PyResult<Stream> {
     })
 }
 
-async fn run_until_committed(client: Client, runs: mpsc::UnboundedSender<Run>) -> Result<()> {
+async fn run_until_committed(client: Client, runs: mpsc::UnboundedSender<Output>) -> Result<()> {
     let ended = client.transact_with(async move |tx| follow(tx, runs).await).await;
     ended.or_else(|error| error.map_or(Ok(()), Err))
 }
 
 /// Fails without an error if Python's function has raised one.
-async fn follow(tx: &mut Transaction, runs: mpsc::UnboundedSender<Run>) -> Result<(), Option<Error>> {
+async fn follow(tx: &mut Transaction, runs: mpsc::UnboundedSender<Output>) -> Result<(), Option<Error>> {
     let (sender, mut steps) = mpsc::unbounded_channel();
-    runs.send(Run { steps: sender, pid: std::process::id() }).map_err(|_| None)?;
+    runs.send(Output::with(|| Ok(Run(Local::new(sender)?)))).map_err(|_| None)?;
     loop {
         match steps.recv().await {
             Some(Step::Read(table, wanted, answer)) => drop(answer.send(read(tx, &table, wanted).await)),
@@ -78,18 +79,11 @@ fn ended() -> Error {
 
 /// One run.
 #[pyclass(frozen)]
-pub(crate) struct Run {
-    steps: mpsc::UnboundedSender<Step>,
-    pid: u32,
-}
+pub(crate) struct Run(Local<mpsc::UnboundedSender<Step>>);
 
 impl Run {
     fn send(&self, step: Step) -> PyResult<()> {
-        if self.pid == std::process::id() && self.steps.send(step).is_ok() {
-            Ok(())
-        } else {
-            Err(raise(ended()))
-        }
+        self.0.get().and_then(|steps| steps.send(step).map_err(|_| ended())).map_err(raise)
     }
 
     fn read(&self, table: String, wanted: Read) -> PyResult<Call> {

@@ -89,7 +89,7 @@ class LogMessage(NamedTuple):
 
 @dataclass(frozen=True)
 class Delivery:
-    """A message for a consumer, who passes it to `ack` or `reject`."""
+    """A message for a consumer, who passes it to `ack` or `reject`. `tries` counts its earlier deliveries."""
 
     offset: str
     routing_key: bytes

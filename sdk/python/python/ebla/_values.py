@@ -25,8 +25,8 @@ def to_text(value: object) -> str:
     match value:
         case str():
             return value
-        case bool() | dict():
-            return json.dumps(value)
+        case bool() | dict() | list() | tuple():
+            return json.dumps(value, default=to_text, ensure_ascii=False)
         case int() | float() | Decimal() | UUID():
             return str(value)
         case bytes() | bytearray() | memoryview():
@@ -35,16 +35,7 @@ def to_text(value: object) -> str:
             return value.isoformat()
         case timedelta():
             return f"{value.days} days +{value.seconds}.{value.microseconds:06} seconds"
-        case list() | tuple():
-            return "{" + ",".join(map(_element, value)) + "}"
     raise TypeError(f"a {type(value).__name__} cannot be a parameter: convert it to str")
-
-
-def _element(value: object) -> str:
-    if value is None:
-        return "NULL"
-    text = to_text(value)
-    return text if isinstance(value, (list, tuple)) else '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
 def from_text(text: str | None, kind: str) -> object:
