@@ -115,6 +115,18 @@ impl Client {
         Ok(())
     }
 
+    /// The keys that the token may read and write.
+    ///
+    /// # Errors
+    /// `UNAUTHENTICATED`, or `UNAVAILABLE` if no server answers.
+    #[doc(hidden)]
+    pub async fn rights(&self) -> Result<v1::ListRightsResponse, Error> {
+        self.at_source(|line| async {
+            RightsServiceClient::new(line).list_rights(v1::ListRightsRequest {}).await
+        })
+        .await
+    }
+
     /// The version of the metadata, as some server knows it.
     ///
     /// # Errors

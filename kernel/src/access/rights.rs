@@ -152,6 +152,16 @@ impl Rights {
         self.table(name).map(|table| table.known.iter().cloned().collect()).unwrap_or_default()
     }
 
+    /// The keys with which they allow an action, by table. None if they allow it everywhere.
+    #[must_use]
+    pub fn ranges(&self, action: Action) -> Option<Vec<(&str, &KeyRange)>> {
+        let ranges = self
+            .tables
+            .iter()
+            .flat_map(|table| table.keys[action as usize].iter().map(|keys| (&table.name[..], keys)));
+        (!self.holds_everywhere(action)).then(|| ranges.collect())
+    }
+
     fn know_as_every_table(&self, name: &str) -> bool {
         let actions = [Action::Read, Action::Write, Action::Operate, Action::Admin];
         actions.into_iter().any(|action| self.holds_in_every_table(action, name))

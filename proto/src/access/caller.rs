@@ -206,6 +206,14 @@ impl Caller {
         !name.is_empty() && self.known_keys(name) == [KeyRange::all()]
     }
 
+    /// The keys with which the caller may do something, by table. None if it may in all tables of users.
+    pub(super) fn ranges(&self, action: Action) -> Option<Vec<(&str, &KeyRange)>> {
+        match &*self.asked().filter(|parts| parts.is_limited())?.identity {
+            Identity::Token(holder) => holder.rights.ranges(action),
+            Identity::Anonymous | Identity::Cluster => Some(Vec::new()),
+        }
+    }
+
     /// Insists that the caller has some right to a table.
     ///
     /// # Errors

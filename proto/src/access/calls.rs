@@ -266,6 +266,7 @@ pub static CALLS: &[Call] = &[
         .streaming(),
     Call::between_servers("/ebla.v1.ReplicationService/Replicate").streaming(),
     Call::new("/ebla.v1.RightsService/CheckRight", Named(Read), "the range"),
+    Call::new("/ebla.v1.RightsService/ListRights", Token, "lists its own rights"),
     Call::between_servers("/ebla.v1.RoomPeerService/Talk").streaming(),
     Call::new("/ebla.v1.RoomService/Publish", Named(Room), "the room"),
     Call::new("/ebla.v1.RoomService/PublishStream", EachNamed(Room), "the room of each message").streaming(),

@@ -3,7 +3,9 @@
 use super::caller::Caller;
 use crate::convert;
 use crate::v1::rights_service_server::RightsService;
-use crate::v1::{CheckRightRequest, CheckRightResponse};
+use crate::v1::{
+    CheckRightRequest, CheckRightResponse, GrantedKeys, GrantedRange, ListRightsRequest, ListRightsResponse,
+};
 use ebla_kernel::access::{Action, Keys, Object};
 use tonic::{Request, Response, Status};
 
@@ -26,4 +28,25 @@ impl RightsService for RightsCheck {
         }
         Ok(Response::new(CheckRightResponse {}))
     }
+
+    async fn list_rights(
+        &self,
+        request: Request<ListRightsRequest>,
+    ) -> Result<Response<ListRightsResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let [read, write] = [Action::Read, Action::Write].map(|action| Some(granted(&caller, action)));
+        Ok(Response::new(ListRightsResponse { read, write }))
+    }
+}
+
+fn granted(caller: &Caller, action: Action) -> GrantedKeys {
+    let Some(ranges) = caller.ranges(action) else {
+        return GrantedKeys { everywhere: true, ranges: Vec::new() };
+    };
+    let ranges = ranges.into_iter().map(|(table, keys)| GrantedRange {
+        table: table.to_owned(),
+        from: keys.start().clone(),
+        to: keys.end().cloned().unwrap_or_default(),
+    });
+    GrantedKeys { everywhere: false, ranges: ranges.collect() }
 }
