@@ -7,6 +7,7 @@ use crate::error::Error;
 use crate::limits::{ANNOUNCE_TIMEOUT, FRAGMENT_OUTPUT_BYTES_MAX, USER_CHECK_PATIENCE};
 use crate::survey::route_client;
 use ebla_kernel::hlc::Hlc;
+use ebla_proto::access::Line;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
@@ -143,7 +144,29 @@ impl Client {
     /// # Errors
     /// `BAD_QUERY`, `SQL_UNSUPPORTED`, `QUERY_FAILED`, `NO_WORKER`, and what reads and writes report.
     pub async fn query(&self, query: impl Into<Query>) -> Result<QueryRows, Error> {
-        let (Query(request), mut workers) = (query.into(), self.workers().await?);
+        let Query(request) = query.into();
+        let call = |line| async {
+            QueryServiceClient::new(line)
+                .max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX)
+                .query(request.clone())
+                .await
+        };
+        let (columns, rows, summary) = Default::default();
+        let mut rows = QueryRows { responses: self.once_at_worker(call).await?, columns, rows, summary };
+        rows.receive().await?;
+        Ok(rows)
+    }
+
+    /// Makes a call at a worker that runs SQL. A call that may have begun is not repeated.
+    ///
+    /// # Errors
+    /// `NO_WORKER`, and what the worker reports.
+    #[doc(hidden)]
+    pub async fn once_at_worker<T, F>(&self, call: impl Fn(Line) -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+    {
+        let mut workers = self.workers().await?;
         workers.retain(|worker| worker.does.iter().any(|does| does == "sql"));
         workers.shuffle(&mut rand::rng());
         workers.sort_by_key(|worker| Some(&worker.zone) != self.shared.zone.as_ref());
@@ -161,16 +184,9 @@ impl Client {
                     continue;
                 }
             };
-            let mut service =
-                QueryServiceClient::new(line).max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX);
-            match service.query(request.clone()).await.map_err(failure) {
+            match call(line).await.map_err(failure) {
                 Err(error) if error.reason() == Reason::Overloaded && error.is_definite() => refusal = error,
-                response => {
-                    let (columns, rows, summary) = Default::default();
-                    let mut rows = QueryRows { responses: response?.into_inner(), columns, rows, summary };
-                    rows.receive().await?;
-                    return Ok(rows);
-                }
+                response => return Ok(response?.into_inner()),
             }
         }
         Err(refusal)

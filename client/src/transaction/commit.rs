@@ -21,16 +21,23 @@ impl Client {
     /// As [`Self::write`]: nothing was written. `CONFLICT` if a read is out of date; `DEADLOCK` or `LOCKED` if other
     /// transactions hold its rows.
     pub async fn commit(&self, request: v1::CommitRequest) -> Result<Outcome, Error> {
-        let Some((table, key)) = written_keys(&request).chain(checked_keys(&request)).next() else {
+        let ticket = self.ticket_of(&request)?;
+        let named = if request.token.is_some() { Named::ByCaller } else { Named::Here };
+        self.write_until_known(EncodedWrite::commit(request)?, ticket, named).await
+    }
+
+    /// The ticket for the outcome of a commit. Its token is new unless the request has one.
+    ///
+    /// # Errors
+    /// `BAD_REQUEST` if the request is empty.
+    #[doc(hidden)]
+    pub fn ticket_of(&self, request: &v1::CommitRequest) -> Result<Ticket, Error> {
+        let Some((table, key)) = written_keys(request).chain(checked_keys(request)).next() else {
             let hint = "the transaction is empty: give at least one set, delete, add or check";
             return Err(Error::new(Reason::BadRequest, hint));
         };
-        let (token, named) = match convert::token(request.token.as_ref())? {
-            Some(token) => (token, Named::ByCaller),
-            None => (self.shared.new_token(), Named::Here),
-        };
-        let ticket = Ticket { token, table: table.to_owned(), key: key.clone() };
-        self.write_until_known(EncodedWrite::commit(request)?, ticket, named).await
+        let token = convert::token(request.token.as_ref())?.unwrap_or_else(|| self.shared.new_token());
+        Ok(Ticket { token, table: table.to_owned(), key: key.clone() })
     }
 
     /// As [`Self::commit`], under a name as in [`Self::write_undated`].
