@@ -124,8 +124,13 @@ pub(crate) fn from_json_forms(types: &[Type], values: &mut [Option<String>]) -> 
                 *text = output(&time, kind)?.into_owned();
             }
             Type::Array(element) if matches!(**element, Type::Array(_) | Type::Struct(_)) => {}
-            Type::Array(_) if let Ok(items) = serde_json::from_str::<Vec<&RawValue>>(text) => {
-                *text = array(items.iter().map(|item| unquoted(item.get())))?;
+            Type::Array(element) if let Ok(items) = serde_json::from_str::<Vec<&RawValue>>(text) => {
+                let mut items: Vec<_> = items.iter().map(|item| unquoted(item.get())).collect();
+                for item in items.chunks_mut(1) {
+                    // An element in another form is left to the input function.
+                    _ = from_json_forms(std::slice::from_ref(element), item);
+                }
+                *text = array(items)?;
             }
             _ => {}
         }
