@@ -270,6 +270,9 @@ pub(crate) const REDO_PATIENCE: Duration = Duration::from_secs(2);
 /// How long the record of a transaction stays that has not marked its tables.
 pub(crate) const REDO_KEPT: Duration = Duration::from_secs(3_600);
 
+/// How long a transaction can be retried under its name. Servers remember its outcome for five minutes.
+pub(crate) const RECEIPT_KEPT: Duration = Duration::from_secs(240);
+
 /// How often a statement checks whether a table is still pending.
 pub(crate) const PENDING_POLL: Duration = Duration::from_millis(20);
 

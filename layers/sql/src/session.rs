@@ -6,16 +6,19 @@
 //! | `queries.rs`, `writes.rs` | queries; writes, with their retries |
 //! | `bulk.rs` | `COPY FROM`, `TRUNCATE` and definitions |
 //! | `connection.rs` | implicit transactions, notifications and `pg_stat_activity` |
+//! | `generated.rs` | statements that a gateway generates |
 //! | `commands.rs` | cursors, the arguments of `EXECUTE`, and statements without an effect |
 
 mod bulk;
 mod commands;
 mod connection;
 mod fast;
+mod generated;
 mod queries;
 mod writes;
 
 pub use connection::Grouping;
+pub use generated::{Confinement, TABLE_PARAMETER};
 
 use crate::answer::Answer;
 use crate::binder::Purpose;
@@ -28,7 +31,7 @@ use crate::governor::statement::{Idle, Terms, is_probe};
 use crate::limits::{IDLE_LOCKS_TIMEOUT, INLINE_TEXT_BYTES};
 use crate::locks::{Locker, Locks};
 use crate::pages::Page;
-use crate::parameters::{Parameters, are_plainly_valid, from_json_forms, widened};
+use crate::parameters::{Parameters, are_plainly_valid};
 use crate::prepared::{Prepared, explained, plan_column};
 use crate::read::Reading;
 use crate::run::Run;
@@ -38,6 +41,7 @@ use crate::settings::{
 };
 use crate::syntax::commands::Command;
 use crate::syntax::{Statement, parse, parse_lenient};
+use crate::table::Table;
 use crate::transaction::{State, Status, Transaction};
 use crate::write::changes::Progress;
 use crate::write::commit::{Commit, Scope};
@@ -73,6 +77,8 @@ pub struct Session {
     ago_ms: u64,
     /// Those of the current statement.
     parameters: Parameters,
+    table_parameter: Option<Arc<Table>>,
+    confinement: Option<Confinement>,
     /// Releases the row locks unless another statement comes in time.
     lock_expiry: Option<SpawnedTask<()>>,
     /// While the current statement is on it.
@@ -98,6 +104,8 @@ impl Session {
             input: None,
             ago_ms: 0,
             parameters: Parameters::default(),
+            table_parameter: None,
+            confinement: None,
             lock_expiry: None,
             fast_path: None,
             reports_timestamp: false,
@@ -116,10 +124,7 @@ impl Session {
     ) -> Result<Answer, Error> {
         let activity = self.activity().cloned().inspect(|it| it.begin_request(&request.sql));
         self.set(LENIENT, "on")?;
-        let [statement] =
-            self.parse(&request.sql).await?.try_into().map_err(|_| {
-                bad_query("42601", "a request has exactly one statement: send them one by one")
-            })?;
+        let statement = self.parse_one(&request.sql).await?;
         let is_control =
             State::default().control(&statement.tree)?.is_some_and(|answer| answer.columns.is_empty());
         refuse_if(is_control, "a transaction or setting outside of the Postgres port")?;
@@ -143,18 +148,7 @@ impl Session {
             self.set(name, &value.to_string())?;
         }
         let mut values: Vec<_> = request.params.into_iter().map(|param| param.text).collect();
-        let prepared = if values.is_empty() {
-            Prepared::direct(statement)?
-        } else {
-            let mut prepared = self.prepare(statement, Vec::new()).await?;
-            for (kind, value) in prepared.parameters.iter_mut().zip(&values) {
-                if let Some(wider) = value.as_ref().and_then(|text| widened(kind, text)) {
-                    *kind = wider;
-                }
-            }
-            Prepared { lookup: None, columns: Arc::default(), ..prepared }
-        };
-        from_json_forms(&prepared.parameters, &mut values)?;
+        let prepared = self.prepare_for(statement, &mut values).await?;
         tokio::select! {
             answer = self.execute(&prepared, &values) => answer.map(|it| it.with_activity(activity)),
             // The caller of a write must learn its outcome.
@@ -385,6 +379,8 @@ impl Session {
             input: self.input.take(),
             ago_ms: self.ago_ms,
             parameters,
+            table_parameter: self.table_parameter.take(),
+            confinement: self.confinement.clone(),
             engine: Arc::clone(&self.engine),
             client: self.client.clone(),
             reported: None,
@@ -458,6 +454,8 @@ impl Session {
             uncommitted,
             fast_path: fast_path.cloned(),
             summary,
+            table_parameter: self.table_parameter.clone(),
+            confinement: self.confinement.clone(),
             ..Reading::new(self.client.clone(), &self.engine.feeds, settings)
         };
         Run {

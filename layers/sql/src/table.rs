@@ -10,6 +10,7 @@ use crate::rules::enforcer::{CONSTRAINT, Enforcer};
 use crate::typed::lists::has_nested_array;
 use ebla_client::{Client, Reason, Shape, v1};
 use ebla_feed::Feed;
+use ebla_kernel::range::KeyRange;
 use ebla_schema::{Column, KeyPattern, Schema, Type};
 use ebla_wide::Families;
 use std::sync::{Arc, OnceLock};
@@ -45,6 +46,8 @@ pub(crate) struct Table {
     /// None for a table of the catalog.
     pub(crate) stored: Option<Arc<v1::Table>>,
     pub(crate) rows_estimate: Option<usize>,
+    /// Scans read no other keys.
+    pub(crate) confined_to: Option<Vec<KeyRange>>,
 }
 
 /// Creates a system table of one tablet, unless it exists.
@@ -92,6 +95,7 @@ impl Table {
             schema,
             stored: Some(stored),
             rows_estimate: None,
+            confined_to: None,
         })
     }
 
@@ -108,6 +112,7 @@ impl Table {
             schema: None,
             stored: None,
             rows_estimate: None,
+            confined_to: None,
         }
     }
 

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `tables.txt` | the tables, their OIDs and columns; those without `pg_` are in `information_schema` |
 //! | `load.rs` | finds the queries that need the relations, and makes them from a master's list |
+//! | `outline.rs` | tables and views for gateways that generate statements |
 //! | `long_names.rs` | truncates the long identifiers that name no object |
 //! | `facts.rs` | named values, from which a table takes its columns |
 //! | `built_in.rs` | rows about types, functions, schemas and the like |
@@ -19,6 +20,7 @@ mod constraints;
 mod facts;
 pub(crate) mod load;
 pub(crate) mod long_names;
+pub(crate) mod outline;
 mod relations;
 pub(crate) mod types;
 mod views;

@@ -41,7 +41,14 @@ fn prefix(id: &[u8]) -> Vec<u8> {
     [id, b"."].concat()
 }
 
-fn request(table: &str, ops: impl IntoIterator<Item = Op>) -> v1::CommitRequest {
+/// Creates the table of records unless it exists, and returns its name.
+pub(crate) async fn create_table(client: &Client, encrypted: bool) -> Result<&'static str> {
+    let table = REDO_TABLES[usize::from(encrypted)];
+    let spec = v1::TableSpec { policy: v1::Policy::Strict.into(), encrypted, ..Default::default() };
+    crate::table::create_system_table(client, table, Some(spec)).await.map(|()| table)
+}
+
+pub(crate) fn request(table: &str, ops: impl IntoIterator<Item = Op>) -> v1::CommitRequest {
     let ops = ops.into_iter().map(op_to_wire).collect();
     let part = v1::CommitPart { table: table.to_owned(), ops, ..Default::default() };
     v1::CommitRequest { parts: vec![part], ..Default::default() }
@@ -64,9 +71,7 @@ impl<'a> Redo<'a> {
         writes: &v1::CommitRequest,
         encrypted: bool,
     ) -> Result<Self> {
-        let (table, id) = (REDO_TABLES[usize::from(encrypted)], uuid::Uuid::now_v7().to_string());
-        let spec = v1::TableSpec { policy: v1::Policy::Strict.into(), encrypted, ..Default::default() };
-        crate::table::create_system_table(client, table, Some(spec)).await?;
+        let (table, id) = (create_table(client, encrypted).await?, uuid::Uuid::now_v7().to_string());
         let (encoded, mut chunks) = (Bytes::from(writes.encode_to_vec()), Vec::new());
         for (number, chunk) in encoded.chunks(REDO_CHUNK_BYTES).enumerate() {
             let key = Bytes::from(format!("{id}.{number:04}"));

@@ -38,6 +38,7 @@ use crate::error::{CONFLICT, Result, failure, read_only};
 use crate::fast_path::FastPath;
 use crate::fragment::Fragment;
 use crate::limits::{FAST_KEYS_AT_ONCE, GETS_AT_ONCE};
+use crate::session::Confinement;
 use crate::settings::{BOUNDED, PUSHDOWN, READ_ONLY, Settings};
 use crate::table::Table;
 use crate::write::changes::Changes;
@@ -68,6 +69,8 @@ pub(crate) struct Reading {
     /// Only a serializable transaction has one.
     pub(crate) read_set: Option<Arc<Reads>>,
     pub(crate) fast_path: Option<Arc<FastPath>>,
+    pub(crate) table_parameter: Option<Arc<Table>>,
+    pub(crate) confinement: Option<Confinement>,
     /// Whether filters, aggregates and top rows run at the leaders.
     pub(crate) pushes_down: bool,
     /// The timestamp, and the counts of rows.
@@ -86,8 +89,18 @@ impl Reading {
             uncommitted,
             read_set: None,
             fast_path: None,
+            table_parameter: None,
+            confinement: None,
             summary,
         }
+    }
+
+    /// A table without the rows that its session hides.
+    pub(crate) fn confined(&self, mut table: Arc<Table>) -> Arc<Table> {
+        if let Some(ranges) = self.confinement.as_ref().and_then(|all| all.get(table.title())) {
+            Arc::make_mut(&mut table).confined_to = Some(ranges.clone());
+        }
+        table
     }
 
     pub(crate) fn check_writable(&self) -> Result<()> {

@@ -48,7 +48,9 @@ pub(crate) fn key_ranges(table: &Table, conditions: &[Expr]) -> Vec<KeyRange> {
         .iter()
         .filter(|it| table.is_key(&it.name) || parts.contains(&it.name.as_str()))
         .collect();
-    disjoint(alternatives(conditions, &columns).into_iter().filter_map(range).collect())
+    let ranges = disjoint(alternatives(conditions, &columns).into_iter().filter_map(range).collect());
+    let Some(allowed) = &table.confined_to else { return ranges };
+    ranges.iter().flat_map(|range| allowed.iter().filter_map(|it| it.intersect(range))).collect()
 }
 
 pub(super) fn disjoint(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {

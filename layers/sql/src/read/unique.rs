@@ -29,6 +29,7 @@ pub(super) fn choice(
     });
     found.filter(|_| {
         reading.settings.is_on(INDEX_SCAN)
+            && table.confined_to.is_none()
             && key_ranges(table, conditions).iter().any(|range| range.only_key().is_none())
     })
 }

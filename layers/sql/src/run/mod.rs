@@ -82,7 +82,11 @@ impl Run {
     }
 
     pub(crate) fn of(engine: &Arc<Engine>, reading: Arc<Reading>) -> Self {
-        let cached = reading.fast_path.iter().map(|path| Arc::clone(&path.table));
+        let cached = reading
+            .fast_path
+            .iter()
+            .map(|path| Arc::clone(&path.table))
+            .chain(reading.table_parameter.clone());
         let relations = cached.map(|table| (table.name.clone(), Ok(Relation::Table(table)))).collect();
         Self {
             engine: Arc::clone(engine),
@@ -170,7 +174,9 @@ impl Run {
             return known.clone();
         }
         let found = match self.reading.stored(name).await {
-            Ok(table) => self.reading.decode(table).map(Relation::Table),
+            Ok(table) => {
+                self.reading.decode(table).map(|table| Relation::Table(self.reading.confined(table)))
+            }
             Err(Failure(error))
                 if matches!(
                     error.reason(),
@@ -259,6 +265,9 @@ impl Run {
         let admin = &admin;
         let estimates = self.relations.values_mut().flatten().map(|relation| async move {
             let Relation::Table(table) = relation else { return };
+            if table.rows_estimate.is_some() {
+                return;
+            }
             let Ok(described) = admin.describe_table(&table.name).await else { return };
             Arc::make_mut(table).rows_estimate = described
                 .table
@@ -289,7 +298,8 @@ impl Run {
     ) -> BoxFuture<'a, Result<Planned>> {
         Box::pin(async move {
             self.resolve(query).await?;
-            if self.tables().count() > 1 && self.tables().all(|table| table.rows_estimate.is_none()) {
+            let may_join = self.tables().chain(&self.reading.table_parameter).count() > 1;
+            if may_join && self.tables().all(|table| table.rows_estimate.is_none()) {
                 self.estimate_sizes().await;
             }
             let mut defers_time = self.may_defer_time(purpose);

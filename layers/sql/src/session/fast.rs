@@ -30,6 +30,8 @@ impl Session {
         let has_draft = self.state.transaction.as_ref().is_some_and(|open| !open.changes.draft.is_empty());
         settings.is_on(FAST_PATH)
             && !has_draft
+            && self.confinement.is_none()
+            && self.table_parameter.is_none()
             && reads_present
             && self.page.is_none()
             && settings.searches_public()

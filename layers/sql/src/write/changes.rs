@@ -1,5 +1,6 @@
 //! Changes of rows, each on the condition that its row still has the version that was read.
 
+use super::receipt::Receipt;
 use super::references::Deferred;
 use crate::draft::Draft;
 use crate::error::{Failure, Result, SQLSTATE, changed, failure};
@@ -96,6 +97,7 @@ pub(crate) struct Changes {
     /// The id that each table had at its first change.
     pub(super) table_ids: BTreeMap<String, u32>,
     pub(crate) draft: Arc<Draft>,
+    pub(crate) receipt: Option<Arc<Receipt>>,
     pub(crate) deferred: Deferred,
     /// A truncation counts as one, and so does each entry of a constraint.
     pub(crate) rows: usize,

@@ -1,7 +1,7 @@
 //! Writes all changes of a statement or a transaction, or none.
 
 use super::changes::{Changes, Expected, PERMIT_PARTS, Progress, TableChanges, batch, failed_operation};
-use crate::error::{CONFLICT, Failure, Result, SQLSTATE, changed, failure};
+use crate::error::{CONFLICT, Failure, Result, SQLSTATE, changed, failure, refuse_if};
 use crate::limits::{LARGE_COMMIT_TIMEOUT, RETRY_PAUSE_MAX};
 use crate::locks::{Held, Locker, lacks_transactions};
 use crate::read::Reading;
@@ -35,12 +35,18 @@ impl<'a> Commit<'a> {
         Box::pin(async move {
             let mut held = self.locker.locks.take().await;
             if !self.changes.draft.is_empty() {
+                refuse_if(self.changes.receipt.is_some(), "an idempotency key with a bulk load")?;
                 return Box::pin(self.run_with_draft(held, progress)).await;
             }
-            if self.changes.is_empty() && held.tables().is_empty() {
+            let is_empty = self.changes.is_empty() && held.tables().is_empty();
+            let mut request =
+                if is_empty { v1::CommitRequest::default() } else { self.request(&mut held).await? };
+            if let Some(receipt) = &self.changes.receipt {
+                Box::pin(receipt.store(&mut request)).await?;
+            }
+            if is_empty {
                 return Ok(());
             }
-            let request = self.request(&mut held).await?;
             self.write(request, held, progress).await
         })
     }
@@ -124,6 +130,7 @@ impl<'a> Commit<'a> {
     async fn send(&self, request: v1::CommitRequest, held: Held) -> Result<Outcome, Error> {
         let (client, tables) = (&self.reading.client, &self.changes.tables);
         let only_writes = request.parts.len() == tables.len()
+            && request.token.is_none()
             && request.parts.iter().all(|part| part.schema_version.is_none());
         let mut owner = held.owner.unwrap_or_else(|| client.row_locks());
         if self.changes.rows > BATCH_OPS_MAX {

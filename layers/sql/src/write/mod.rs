@@ -14,6 +14,7 @@
 //! | `copy.rs`, `truncate.rs` | `COPY FROM`; `TRUNCATE` |
 //! | `locking.rs` | their row locks |
 //! | `changes.rs`, `commit.rs`, `commit_draft.rs` | conditional changes; their commit; the same with definitions |
+//! | `receipt.rs` | makes a transaction idempotent |
 //! | `definitions/` | `CREATE`, `ALTER` and `DROP` |
 
 mod arbiters;
@@ -26,6 +27,7 @@ pub(crate) mod definitions;
 mod enforce;
 mod insert;
 mod locking;
+pub(crate) mod receipt;
 mod references;
 mod statement;
 mod target;

@@ -1,0 +1,86 @@
+//! Statements that a gateway generates.
+
+use super::Session;
+use crate::answer::Answer;
+use crate::arrays::Row;
+use crate::error::bad_query;
+use crate::parameters::{from_json_forms, widened};
+use crate::prepared::Prepared;
+use crate::syntax::Statement;
+use crate::table::{Content, Table};
+use crate::write::receipt::Receipt;
+use ebla_client::Error;
+use ebla_kernel::range::KeyRange;
+use ebla_schema::Column;
+use futures::future::BoxFuture;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// The name under which a statement reads its table-valued parameter.
+pub const TABLE_PARAMETER: &str = "$rows";
+
+/// Sorted and disjoint ranges, by table.
+pub type Confinement = Arc<HashMap<String, Vec<KeyRange>>>;
+
+impl Session {
+    /// Hides all other rows of these tables from its statements. The servers still check each read.
+    pub fn confine(&mut self, ranges: Confinement) {
+        self.confinement = Some(ranges).filter(|ranges| !ranges.is_empty());
+    }
+
+    /// Runs one statement. Its `values` have the forms of JSON results, and `table` is its [`TABLE_PARAMETER`].
+    ///
+    /// # Errors
+    /// As [`Self::execute`].
+    pub fn run_text<'a>(
+        &'a mut self,
+        sql: &'a str,
+        mut values: Vec<Option<String>>,
+        table: Option<(Vec<Column>, Vec<Row>)>,
+    ) -> BoxFuture<'a, Result<Answer, Error>> {
+        Box::pin(async move {
+            self.table_parameter = table.map(|(columns, rows)| {
+                Arc::new(Table {
+                    rows_estimate: Some(rows.len()),
+                    ..Table::computed(TABLE_PARAMETER.to_owned(), columns, Content::Listed(rows))
+                })
+            });
+            let statement = self.parse_one(sql).await?;
+            let prepared = self.prepare_for(statement, &mut values).await?;
+            self.execute(&prepared, &values).await
+        })
+    }
+
+    /// Has the open transaction store a receipt when it commits.
+    pub fn set_receipt(&mut self, receipt: Receipt) {
+        if let Some(open) = &mut self.state.transaction {
+            Arc::make_mut(&mut open.changes).receipt = Some(Arc::new(receipt));
+            open.has_planned = true;
+        }
+    }
+
+    pub(super) async fn parse_one(&self, sql: &str) -> Result<Statement, Error> {
+        let several = |_| bad_query("42601", "a request has exactly one statement: send them one by one");
+        let [statement] = self.parse(sql).await?.try_into().map_err(several)?;
+        Ok(statement)
+    }
+
+    /// Prepares a statement for one run, and converts its values from the forms of JSON results.
+    pub(super) async fn prepare_for(
+        &mut self,
+        statement: Statement,
+        values: &mut [Option<String>],
+    ) -> Result<Prepared, Error> {
+        if values.is_empty() {
+            return Ok(Prepared::direct(statement)?);
+        }
+        let mut prepared = self.prepare(statement, Vec::new()).await?;
+        for (kind, value) in prepared.parameters.iter_mut().zip(&*values) {
+            if let Some(wider) = value.as_ref().and_then(|text| widened(kind, text)) {
+                *kind = wider;
+            }
+        }
+        from_json_forms(&prepared.parameters, values)?;
+        Ok(Prepared { lookup: None, columns: Arc::default(), ..prepared })
+    }
+}

@@ -1,0 +1,80 @@
+//! Receipts make a transaction idempotent, together with its response.
+//!
+//! A receipt is stored before the commit, and has its ticket. A retry asks for the outcome of that ticket, which also
+//! fences a commit that has not arrived. A conditional write replaces only a receipt whose commit was reverted. So at
+//! most one attempt commits. Receipts share the tables of redo records, which only workers read.
+
+use super::commit::resolve;
+use crate::draft::redo::{create_table, request};
+use crate::error::{Result, changed};
+use crate::limits::RECEIPT_KEPT;
+use bytes::Bytes;
+use ebla_client::{Action, Client, Condition, Error, Outcome, Reason, v1};
+use ebla_kernel::meta::REDO_TABLES;
+use ebla_kernel::op::Op;
+use ebla_proto::clock::whole_ms;
+use ebla_proto::convert::token_to_wire;
+use ebla_proto::hex::to_hex;
+
+/// The receipt of one named transaction.
+#[derive(Debug)]
+pub struct Receipt {
+    /// The response of an attempt that has committed. A new attempt sets its own before it commits.
+    pub response: Option<String>,
+    client: Client,
+    key: Bytes,
+    is_encrypted: bool,
+    /// Holds until another attempt stores its receipt.
+    unchanged: Condition,
+}
+
+impl Receipt {
+    /// Reads it with the worker's own client. The name must cover the caller and the request.
+    ///
+    /// # Errors
+    /// If the outcome of an earlier attempt is unknown.
+    pub async fn find(client: &Client, name: &[u8], is_encrypted: bool) -> Result<Self, Error> {
+        let key = Bytes::from(format!("receipt.{}", to_hex(name)));
+        let new =
+            Self { response: None, client: client.clone(), key, is_encrypted, unchanged: Condition::Absent };
+        let stored = match client.get(REDO_TABLES[usize::from(is_encrypted)], new.key.clone()).await {
+            Err(error) if error.reason() == Reason::TableNotFound => None,
+            stored => stored?,
+        };
+        let Some(stored) = stored else { return Ok(new) };
+        let unreadable =
+            || Error::new(Reason::Corrupt, "a receipt has an unknown format: upgrade this worker");
+        let value = stored.value.into_bytes();
+        let (ticket, response) =
+            str::from_utf8(&value).ok().and_then(|text| text.split_once('\n')).ok_or_else(unreadable)?;
+        // That attempt had nothing to write.
+        if ticket.is_empty() {
+            return Ok(Self { response: Some(response.to_owned()), ..new });
+        }
+        let outcome = client.outcome(&ticket.parse().map_err(|_| unreadable())?).await?;
+        let response = match resolve(client, outcome).await {
+            Outcome::Reverted => None,
+            outcome => outcome.committed().map(|_| Some(response.to_owned()))?,
+        };
+        Ok(Self { response, unchanged: Condition::TsIs(stored.ts), ..new })
+    }
+
+    /// Gives a commit its token, and stores the receipt.
+    pub(super) async fn store(&self, commit: &mut v1::CommitRequest) -> Result<()> {
+        let table = create_table(&self.client, self.is_encrypted).await?;
+        let writes = commit.parts.iter().any(|part| !part.ops.is_empty());
+        let ticket = writes.then(|| self.client.ticket_of(commit)).transpose()?;
+        commit.token = ticket.as_ref().map(|ticket| token_to_wire(ticket.token));
+        let ticket = ticket.map(|ticket| ticket.to_string()).unwrap_or_default();
+        let value = format!("{ticket}\n{}", self.response.as_deref().unwrap_or_default()).into();
+        let action = Action::Set { key: self.key.clone(), value, ttl_ms: Some(whole_ms(RECEIPT_KEPT)) };
+        match self
+            .client
+            .commit(request(table, [Op { condition: Some(self.unchanged.clone()), action }]))
+            .await
+        {
+            Err(error) if error.reason() == Reason::ConditionFailed => Err(changed()),
+            stored => Ok(stored?.committed().map(drop)?),
+        }
+    }
+}
