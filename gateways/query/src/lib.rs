@@ -57,11 +57,19 @@ impl Services {
             SearchServiceServer::from_arc(Arc::clone(&services)).max_decoding_message_size(REQUEST_BYTES_MAX);
         let rows =
             KvServiceServer::from_arc(Arc::clone(&services)).max_decoding_message_size(REQUEST_BYTES_MAX);
-        let routes = Routes::new(queries)
+        let mut routes = Routes::new(queries)
             .add_service(search)
             .add_service(rows)
             .add_service(WatchServiceServer::from_arc(Arc::clone(&services)))
-            .add_service(FeedServiceServer::from_arc(services));
+            .add_service(FeedServiceServer::from_arc(Arc::clone(&services)));
+        if let Self { engine: Some(engine), feeds, accounts, .. } = &*services {
+            routes = ebla_graphql::add_service(
+                routes,
+                Arc::clone(engine),
+                Arc::clone(feeds),
+                Arc::clone(accounts),
+            );
+        }
         port.serve("query", routes, |_| None)
     }
 

@@ -36,6 +36,7 @@ const PLACES: &[(&str, &[&str])] = &[
             "libs/tls/",
             "gateways/base/src/grpc.rs",
             "gateways/bigtable/",
+            "gateways/graphql/",
             "gateways/query/",
             "layers/files/src/service.rs",
             "client/",

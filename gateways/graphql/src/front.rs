@@ -1,0 +1,167 @@
+//! What an HTTP port does with a request.
+
+use crate::catalog::bug;
+use crate::events::{self, Events, patiently};
+use crate::limits::{EVENTS_BYTES, EVENTS_MAX, MESSAGE_BYTES_MAX, TIMEOUT};
+use crate::wire::event::Kind;
+use crate::wire::execute_response::Outcome;
+use crate::wire::graphql_service_client::GraphqlServiceClient;
+use crate::wire::{Event, ExecuteRequest};
+use crate::{Result, bad_request};
+use ebla_client::{Client, Error, Reason};
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use prost::Message as _;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+
+/// The parameters of a request, as GraphQL over HTTP defines them.
+#[derive(Deserialize, Debug)]
+#[serde(rename_all = "camelCase")]
+pub struct Request {
+    query: String,
+    operation_name: Option<String>,
+    variables: Option<BTreeMap<String, Box<RawValue>>>,
+    #[serde(rename = "extensions")]
+    _extensions: Option<BTreeMap<String, IgnoredAny>>,
+}
+
+/// How a request has come.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Via<'a> {
+    /// It may not write.
+    Get,
+    /// With its idempotency key.
+    Post(Option<&'a [u8]>),
+    /// Unless it writes, it waits through a failover. Clients do not repeat a subscription that has failed.
+    Socket,
+}
+
+/// The answer to a request. All texts are JSON.
+pub enum Reply {
+    /// The data of a query or a mutation.
+    Data(String),
+    /// The list of errors of a request that has not begun.
+    Invalid(String),
+    /// It is a mutation, and came by `GET`.
+    Mutation,
+    /// The data of each event. The subscription begins at the first poll.
+    Subscription(BoxStream<'static, Result<String>>),
+}
+
+impl Request {
+    /// Reads a JSON object.
+    ///
+    /// # Errors
+    /// `BAD_REQUEST` for anything else.
+    pub fn parse(json: &[u8]) -> Result<Self> {
+        let hint = r#"send one JSON object, such as {"query":"{ __typename }"}"#;
+        if json.trim_ascii_start().starts_with(b"[") {
+            return Err(bad_request(format!("batches are not supported: {hint}")));
+        }
+        serde_json::from_slice(json)
+            .map_err(|error| bad_request(format!("the request is malformed ({error}): {hint}")))
+    }
+
+    /// Runs it at a worker.
+    ///
+    /// # Errors
+    /// Those of its statements, or `NO_WORKER`. After a definite error, nothing is written.
+    pub async fn send(self, client: &Client, via: Via<'_>) -> Result<Reply> {
+        let mut request = ExecuteRequest {
+            query: self.query,
+            operation_name: self.operation_name.filter(|name| !name.is_empty()),
+            variables: serde_json::to_string(&self.variables.unwrap_or_default()).map_err(bug)?,
+            ..Default::default()
+        };
+        // Every mutation has this keyword. All other requests can be repeated at another worker.
+        request.may_write = via != Via::Get && request.query.contains("mutation");
+        if let Via::Post(Some(key)) = via {
+            request.idempotency_key = Some(key.to_vec().into());
+        }
+        let outcome = match via == Via::Socket && !request.may_write {
+            true => patiently(|| call(client, &request)).boxed().await?,
+            false => call(client, &request).await?,
+        };
+        let events = match outcome {
+            Outcome::Results(results) => return Ok(Reply::Data(results.data.concat())),
+            Outcome::Errors(errors) => return Ok(Reply::Invalid(errors)),
+            Outcome::MustWrite(_) => return Ok(Reply::Mutation),
+            Outcome::Changes(changes) => events::of_table(client.clone(), changes),
+            Outcome::Room(name) => events::of_room(client.clone(), name),
+        };
+        let request = ExecuteRequest { may_write: false, ..request };
+        let batches = stream::try_unfold(
+            Subscription { client: client.clone(), request, events, waiting: Vec::new() },
+            Subscription::next,
+        );
+        Ok(Reply::Subscription(batches.map_ok(|data| stream::iter(data).map(Ok)).try_flatten().boxed()))
+    }
+}
+
+async fn call(client: &Client, request: &ExecuteRequest) -> Result<Outcome> {
+    let call = |line| async {
+        GraphqlServiceClient::new(line)
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .execute(request.clone())
+            .await
+    };
+    let response = match request.may_write {
+        true => client.once_at_worker(call).await?,
+        false => client.with_timeout(TIMEOUT).at_worker(Some("sql"), call).await?,
+    };
+    response.outcome.ok_or_else(|| bug("the worker has sent no outcome"))
+}
+
+struct Subscription {
+    client: Client,
+    request: ExecuteRequest,
+    events: Events,
+    /// Events that are not delivered yet.
+    waiting: Vec<Event>,
+}
+
+impl Subscription {
+    /// The results of the next batch of events.
+    async fn next(mut self) -> Result<Option<(Vec<String>, Self)>> {
+        if self.waiting.is_empty() {
+            let Some(first) = self.events.try_next().await? else { return Ok(None) };
+            self.waiting.push(first);
+        }
+        while self.waiting.len() < EVENTS_MAX
+            && self.waiting.iter().map(Event::encoded_len).sum::<usize>() < EVENTS_BYTES
+            && let Some(event) = self.events.next().now_or_never()
+        {
+            match event {
+                Some(Ok(event)) => self.waiting.push(event),
+                // The end follows the batch.
+                end => {
+                    self.events = stream::iter(end).boxed();
+                    break;
+                }
+            }
+        }
+        self.waiting.dedup_by(|a, b| a == b && matches!(a.kind, Some(Kind::ResetTs(_))));
+        let mut count = self.waiting.len();
+        loop {
+            let request = ExecuteRequest { events: self.waiting[..count].to_vec(), ..self.request.clone() };
+            let client = &self.client;
+            match patiently(|| call(client, &request)).boxed().await {
+                Ok(Outcome::Results(results)) => {
+                    self.waiting.drain(..count);
+                    return Ok(Some((results.data, self)));
+                }
+                Ok(_) => {
+                    return Err(Error::new(
+                        Reason::SchemaConflict,
+                        "the schema has changed: subscribe again",
+                    ));
+                }
+                Err(error) if error.reason() == Reason::LimitReached && count > 1 => count /= 2,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}
