@@ -10,8 +10,8 @@ use super::listen::{IsPlain, Stalls};
 use super::query::Query;
 use super::trouble::Trouble;
 use super::{
-    Site, apps, batch, consumer, events, files, flags, heat_map, influx, load, messages, origin, points,
-    replica, rooms, rows, scan, series, session, sql, writes,
+    Site, apps, batch, consumer, events, files, flags, graphql, heat_map, influx, load, messages, origin,
+    points, replica, rooms, rows, scan, series, session, sql, writes,
 };
 use crate::operations::document::Document;
 use crate::operations::{Handler, ROUTES, Route, Target};
@@ -20,9 +20,10 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderMap, HeaderValue, Method};
 use axum::response::{IntoResponse as _, Response};
-use ebla_client::{Client, Error};
+use ebla_client::{Client, Error, Reason};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use headers::{Authorization, HeaderMapExt as _};
 use hyper::upgrade::OnUpgrade;
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
@@ -54,6 +55,23 @@ impl Call {
     /// When no server answers.
     pub async fn client(&self) -> Result<Client, Trouble> {
         Ok(self.account.client().await?)
+    }
+
+    /// Gives the call the account of this token, or of the one in its headers.
+    pub async fn let_in(&mut self, token: Option<&str>) -> Result<(), Trouble> {
+        if let Some(token) = token {
+            let malformed =
+                |_| Error::new(Reason::Unauthenticated, "the token has invalid characters: give another one");
+            self.headers.typed_insert(Authorization::bearer(token).map_err(malformed)?);
+        }
+        self.account = self.site.let_in(&self.headers, self.address).await?;
+        Ok(())
+    }
+
+    /// Counts the socket for its token's limit of connections. A worker does not know that limit.
+    pub async fn count_socket(&self) -> Result<impl Send + use<>, Trouble> {
+        let Some(gate) = self.site.0.pages.gate() else { return Ok(None) };
+        Ok(Some(gate.caller(&self.headers, self.address).await?.count_socket()?))
     }
 
     /// Resolves when the caller's token has expired or was revoked. Then its socket must close.
@@ -97,8 +115,10 @@ fn guard(headers: &mut HeaderMap) {
 /// Answers a request whose page may call.
 async fn respond(site: Site, address: SocketAddr, request: Request) -> Response {
     let is_resumed = request.method() == Method::GET && events::last_id(request.headers()).is_some();
+    let is_graphql = request.uri().path() == "/v1/graphql";
     match serve(site, address, request).await {
         Ok(response) => response,
+        Err(trouble) if is_graphql => graphql::with_errors(trouble).into_response(),
         // The server may just have started: after an error the browser would never come back to its events.
         Err(trouble) if is_resumed && trouble.may_pass() => events::farewell(&trouble),
         Err(trouble) => trouble.into_response(),
@@ -123,7 +143,8 @@ async fn serve(site: Site, address: SocketAddr, request: Request) -> Answer {
     session::translate_scheme(&mut headers);
     session::show_subprotocol(&mut headers);
     session::show_cookie(&mut headers);
-    let account = if route.is_public { site.stranger() } else { site.let_in(&headers, address).await? };
+    let is_public = route.is_public || graphql::is_socket(route, &headers);
+    let account = if is_public { site.stranger() } else { site.let_in(&headers, address).await? };
     let (body, _verified) = admit((&parts.method, &route.target), &headers, body, site.bodies()).await?;
     // A download evaluates its conditions itself, before its range.
     let is_download = matches!(route.target, Target::Http(Handler::File));
@@ -191,6 +212,8 @@ async fn run(route: &Route, call: Call, body: Body) -> Answer {
         Handler::RemoteRead => series::remote_read(call, body).await,
         Handler::Sql(returns) => Ok(json(returns, &sql::statement(call, body).await?)),
         Handler::View(returns) => Ok(json(returns, &sql::view(call).await?)),
+        Handler::Graphql => graphql::post(call, body).await,
+        Handler::GraphqlQuery => graphql::get(call).await,
         Handler::Rooms => rooms::open(call).await,
         Handler::Replica => replica::open(call),
         Handler::ReplicaModule => replica::module(),

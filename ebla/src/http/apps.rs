@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use ebla_client::Reason;
 
 /// The ids of its routes. A new route is not served there until it is listed.
-const SERVED: [&str; 32] = [
+const SERVED: [&str; 34] = [
     "abortUpload",
     "addToRow",
     "appendMessage",
@@ -17,6 +17,8 @@ const SERVED: [&str; 32] = [
     "deleteRow",
     "getFile",
     "getRow",
+    "graphql",
+    "graphqlQuery",
     "groups",
     "listFiles",
     "listUploads",

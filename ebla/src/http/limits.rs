@@ -106,6 +106,15 @@ pub const SOCKET_PING_EVERY: Duration = Duration::from_secs(45);
 /// How long a client may take to read why its socket is closed.
 pub const SOCKET_FAREWELL: Duration = Duration::from_secs(5);
 
+/// How long a GraphQL socket may stay without a token.
+pub const GRAPHQL_INIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Bytes of its messages until then. The longest token fits.
+pub const GRAPHQL_INIT_BYTES_MAX: usize = 32 * 1024;
+
+/// Its open operations. Each also counts towards [`STREAMS_MAX`].
+pub const GRAPHQL_OPERATIONS_MAX: usize = 100;
+
 /// Sockets of a room that get a message before other tasks have a turn: less than a millisecond of work.
 pub const ROOM_SOCKETS_AT_ONCE: usize = 1_024;
 

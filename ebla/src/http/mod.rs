@@ -42,7 +42,7 @@
 //! | `websocket/` | the sockets of rooms, consumers and replicas |
 //! | `heat_map.rs` | which keys were busy when |
 //! | `flags.rs` | requests as the arguments of operations |
-//! | `sql.rs` | statements and views |
+//! | `sql.rs`, `graphql/` | statements and views; GraphQL |
 
 mod accounts;
 mod answers;
@@ -60,6 +60,7 @@ mod endpoint;
 mod events;
 mod files;
 mod flags;
+mod graphql;
 mod headers;
 mod heat_map;
 mod influx;

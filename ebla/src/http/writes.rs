@@ -21,7 +21,7 @@ use ring::digest::{Context, SHA256};
 use uuid::Uuid;
 
 /// Names a write for ever, so that a retry of it takes effect once.
-const IDEMPOTENCY_KEY: &str = "idempotency-key";
+pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 /// No row has a version with this timestamp.
 const NO_VERSION: Hlc = Hlc(1);

@@ -45,6 +45,8 @@ pub enum Handler {
     InfluxHealth(Returns<InfluxHealth>),
     RemoteWrite,
     RemoteRead,
+    Graphql,
+    GraphqlQuery,
     Rooms,
     Replica,
     ReplicaModule,

@@ -30,7 +30,7 @@
 //! | `files.rs` | the files and uploads of buckets |
 //! | `log.rs`, `series.rs`, `points.rs`, `rooms.rs` | logs; time series; their points as JSON; rooms |
 //! | `replica.rs` | offline replicas |
-//! | `schema.rs`, `sql.rs` | schemas and typed values; statements and workers |
+//! | `schema.rs`, `sql.rs`, `graphql.rs` | schemas and typed values; statements and workers; GraphQL |
 //! | `feed.rs`, `search.rs`, `migration.rs` | feeds; full-text search; migrations |
 
 pub mod backup;
@@ -46,6 +46,7 @@ pub mod feed;
 mod fields;
 pub mod files;
 pub mod flags;
+mod graphql;
 mod handler;
 pub mod heat;
 pub mod job;
@@ -92,6 +93,7 @@ pub static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         schema::routes,
         migration::routes,
         sql::routes,
+        graphql::routes,
         search::routes,
         feed::routes,
         tablet::routes,

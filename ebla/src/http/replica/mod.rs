@@ -40,7 +40,6 @@ use axum::response::IntoResponse as _;
 use ebla_client::{Error, Reason};
 use ebla_replica::limits::{REQUEST_BYTES_MAX, UNSETTLED_WRITES_MAX};
 use ebla_replica::protocol::{DECLARATIONS, MODULE, Request};
-use headers::{Authorization, HeaderMapExt as _};
 use limits::{HELLO_BYTES_MAX, HELLO_TIMEOUT, UPDATES_UNACKED_MAX};
 use places::{Place, Reserved};
 use pull::Puller;
@@ -96,8 +95,8 @@ async fn converse(
         return Err(Trouble::bad_request("the first message is not `hello`: send that first").into());
     };
     hello.check()?;
-    Box::pin(let_in(&mut call, hello.token.take().as_deref())).await?;
-    let _counted = Box::pin(count_socket(&call)).await?;
+    Box::pin(call.let_in(hello.token.take().as_deref())).await?;
+    let _counted = Box::pin(call.count_socket()).await?;
     let place = place.insert(call.site.0.replicas.take(token_of(&call.headers))?);
     input.memory = place.memory(call.site.bodies());
     let token_end = Box::pin(call.token_end()).await?;
@@ -141,23 +140,6 @@ async fn converse(
         }
     }
     Err(end)
-}
-
-/// Gives the call the account of this token, or of the one in its headers.
-async fn let_in(call: &mut Call, token: Option<&str>) -> Result<(), Trouble> {
-    if let Some(token) = token {
-        let malformed =
-            |_| Error::new(Reason::Unauthenticated, "the token has invalid characters: give another one");
-        call.headers.typed_insert(Authorization::bearer(token).map_err(malformed)?);
-    }
-    call.account = call.site.let_in(&call.headers, call.address).await?;
-    Ok(())
-}
-
-/// Counts the socket for its token's limit of connections. A worker does not know that limit.
-async fn count_socket(call: &Call) -> Result<impl Send + use<>, Trouble> {
-    let Some(gate) = call.site.0.pages.gate() else { return Ok(None) };
-    Ok(Some(gate.caller(&call.headers, call.address).await?.count_socket()?))
 }
 
 /// Hands each message to its half. It never waits for one, so pushes do not delay updates.

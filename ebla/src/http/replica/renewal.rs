@@ -2,7 +2,6 @@
 //!
 //! The socket sends no rows meanwhile, and writes only with a token that is valid.
 
-use super::let_in;
 use super::limits::RENEWAL_MESSAGES_MAX;
 use super::push::Pusher;
 use super::socket::{End, Input, Output};
@@ -28,7 +27,7 @@ pub async fn finish_push(
                 pushes.push((push, memory));
             }
             _ if pushes.is_empty() => break,
-            (Request::Token(Renewal { token }), _) => match let_in(call, token.as_deref()).await {
+            (Request::Token(Renewal { token }), _) => match call.let_in(token.as_deref()).await {
                 Ok(()) => {
                     table.client = call.client().await?;
                     let pusher = Pusher { table: &table, output, memory: input.memory.clone() };

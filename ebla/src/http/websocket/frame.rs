@@ -107,6 +107,14 @@ pub fn text(text: &str) -> Bytes {
     frame(Opcode::Text, text.as_bytes())
 }
 
+/// A close frame with a code of a subprotocol. A long reason is cut.
+pub fn close(code: u16, reason: &str) -> Bytes {
+    frame(
+        Opcode::Close,
+        &[&code.to_be_bytes(), &reason.as_bytes()[..reason.floor_char_boundary(123)]].concat(),
+    )
+}
+
 /// The answer to a ping.
 pub fn pong(payload: &[u8]) -> Bytes {
     frame(Opcode::Pong, payload)

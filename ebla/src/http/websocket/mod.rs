@@ -103,7 +103,7 @@ pub fn poll_read(
 }
 
 /// The key of a client that opens a socket.
-fn key(headers: &HeaderMap) -> Option<&HeaderValue> {
+pub fn key(headers: &HeaderMap) -> Option<&HeaderValue> {
     let has = |name: HeaderName, word: &str| {
         let values = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
         values.flat_map(|value| value.split(',')).any(|one| one.trim().eq_ignore_ascii_case(word))
