@@ -1,0 +1,96 @@
+"""What a token sees."""
+
+import json
+
+import graphql
+import pytest
+from websockets.exceptions import ConnectionClosed
+
+from harness import TIMEOUT_S, Dev, master_key, shared, wait
+
+from . import Api, column
+
+TABLES = """
+CREATE TABLE topics (id int PRIMARY KEY);
+CREATE TABLE notes (owner text, id serial, topic int REFERENCES topics, body text UNIQUE, PRIMARY KEY (owner, id));
+CREATE TABLE stars (id int PRIMARY KEY, body text REFERENCES notes (body));
+CREATE TABLE secrets (id int PRIMARY KEY, body text REFERENCES notes (body));
+CREATE INDEX ON notes (topic);
+INSERT INTO topics VALUES (1);
+INSERT INTO notes (owner, topic, body) SELECT it, 1, 'clay ' || it FROM unnest('{ann,anna,bob,team}'::text[]) it;
+INSERT INTO stars VALUES (1, 'clay ann'), (2, 'clay bob');
+INSERT INTO secrets VALUES (1, 'clay team');
+CREATE VIEW totals AS SELECT count(*)::int AS n FROM notes;
+CREATE VIEW secret_notes AS SELECT body FROM notes JOIN secrets USING (body)
+"""
+RIGHTS = "read,write notes/ann/", "read,write notes/team/", "write notes/anna/", "read topics", "read stars"
+
+
+def start():
+    dev = Dev("--auth", "required", *master_key())
+    dev.connect(password=dev.token_file.read_text().strip()).execute(TABLES)
+    return dev
+
+
+def user(name, rights=RIGHTS):
+    dev = shared(start)
+    return Api(dev.web, dev.ebla("token", "create", name, *[f"--allow={it}" for it in rights])["secret"])
+
+
+def test_rows_counts_and_relations_stay_within_prefixes():
+    api = user("reader")
+    assert api.column("notesCollection", "owner") == ["ann", "team"]
+    assert api.column("notesCollection(filter: {topic: {eq: 1}}, last: 1)", "owner") == ["team"]
+    for hidden in 'owner: {eq: "bob"}', 'body: {eq: "clay bob"}':
+        assert api.one(f"{{ notesCollection(filter: {{{hidden}}}) {{ totalCount }} }}") == {"totalCount": 0}
+    assert api.one('{ notesByPk(owner: "bob", id: 3) { body } }') is None
+    assert api.one("{ topicsByPk(id: 1) { it: notesCollection { totalCount } } }") == {"it": {"totalCount": 2}}
+    stars = api.one("{ starsCollection { edges { node { notes { owner } } } } }")
+    assert column(stars, "notes") == [{"owner": "ann"}, None]
+    assert api.column("totalsCollection", "n") == [2]
+    shared(start).ebla("search", "set", "notes", "--text", "body")
+    wait(lambda: sorted(api.column('notesCollection(search: "clay")', "owner")) == ["ann", "team"])
+    query = 'query ($c: Cursor) { topicsByPk(id: 1) { it: notesCollection(search: "clay", after: $c) { edges { cursor } } } }'
+    first, second = api.one(query)["it"]["edges"]
+    assert api.one(query, c=first["cursor"])["it"]["edges"] == [second]
+    assert user("bob", ["read notes/bob/"]).column('notesCollection(search: "clay")', "owner") == ["bob"]
+
+
+def test_the_schema_and_errors_name_no_other_table():
+    api = user("writer")
+    schema = json.dumps(api.post(graphql.get_introspection_query()))
+    assert "secret" not in schema and "updatenotes" in schema and "updatetopics" not in schema
+    message = api.error('mutation { deleteFromnotesCollection(filter: {owner: {eq: "team"}}) { affectedCount } }')
+    assert "secret" not in message
+    assert "rights" in api.error('mutation { insertIntonotesCollection(objects: {owner: "bob"}) { affectedCount } }')
+    assert (
+        api.one("mutation { updatenotesCollection(set: {topic: 1}, atMost: 2) { affectedCount } }")["affectedCount"]
+        == 2
+    )
+    status, refusal = Api(api.web).send("GET", "?query={__typename}")
+    assert (status, refusal["errors"][0]["extensions"]["reason"]) == (401, "UNAUTHENTICATED")
+
+
+def test_receipts_are_private_and_encrypted():
+    dev = shared(start)
+    dev.typed("vault", "id int", "{id}", "--encrypt")
+    one, other = (user(name, ["read,write vault"]) for name in ("one", "other"))
+    query = "mutation { insertIntovaultCollection(objects: {id: 1}) { affectedCount } }"
+    assert one.one(query, key="k") == one.one(query, key="k")
+    assert "duplicate" in other.error(query, key="k")
+    assert b"receipt." in dev.output("range", "ebla.redo.encrypted")
+
+
+def test_a_subscription_has_the_rights_and_the_life_of_its_token():
+    dev, api = shared(start), user("watcher", ["read,write notes/eve/"])
+    with api.subscribe("notes", "node { owner }") as receive:
+        dev.ebla("sql", "INSERT INTO notes (owner) VALUES ('evelyn')")
+        api.one('mutation { insertIntonotesCollection(objects: {owner: "eve"}) { affectedCount } }')
+        assert receive() == {"node": {"owner": "eve"}}
+        dev.ebla("token", "revoke", "watcher")
+        with pytest.raises(ConnectionClosed, match="4403"):
+            receive()
+    for first, code in ("connection_init", "4403"), ("subscribe", "4401"), ("start", "4400"):
+        with api.socket() as socket, pytest.raises(ConnectionClosed, match=code):
+            socket.send(json.dumps({"type": first}))
+            socket.recv(TIMEOUT_S)
