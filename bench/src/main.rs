@@ -6,6 +6,7 @@
 //! | `dev.rs`, `ebla.rs` | a cluster in one process; the calls that are measured |
 //! | `raw.rs` | raw RocksDB, to compare rows with |
 //! | `brokers.rs` | NATS and Redis, to compare rooms with |
+//! | `http.rs` | a connection for requests in JSON |
 //! | `prometheus.rs` | Prometheus, to compare series with |
 //! | `queues.rs` | NATS JetStream and Redis Streams, to compare logs with |
 //! | `closed_loop.rs`, `rows.rs`, `report.rs` | callers, rows and the resulting table |
@@ -14,6 +15,7 @@ mod brokers;
 mod closed_loop;
 mod dev;
 mod ebla;
+mod http;
 mod prometheus;
 mod queues;
 mod raw;

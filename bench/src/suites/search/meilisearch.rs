@@ -3,14 +3,13 @@
 use super::texts::Text;
 use super::{Args, HITS};
 use crate::brokers::{find, free_port};
+pub use crate::http::Connection;
 use crate::suites::peers::processes::Processes;
-use anyhow::{Context as _, Result, bail, ensure};
-use serde::de::{DeserializeOwned, IgnoredAny};
+use anyhow::{Result, bail};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
 
 pub struct Meilisearch {
     /// With its version.
@@ -58,41 +57,16 @@ impl Meilisearch {
     }
 }
 
-/// An HTTP connection that stays open.
-pub struct Connection(BufReader<TcpStream>);
-
 #[derive(Deserialize)]
 struct Found {
     hits: Vec<IgnoredAny>,
 }
 
 impl Connection {
-    pub async fn open(address: &str) -> Result<Self> {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        Ok(Self(BufReader::new(stream)))
-    }
-
     /// Asks for the best rows with all words, and counts them.
     pub async fn search(&mut self, query: &str) -> Result<usize> {
         // Without the space, the last word would be a prefix.
         let body = json!({"q": format!("{query} "), "limit": HITS, "matchingStrategy": "all"});
         Ok(self.call::<Found>("POST /indexes/texts/search", &body.to_string()).await?.hits.len())
-    }
-
-    async fn call<T: DeserializeOwned>(&mut self, request: &str, body: &str) -> Result<T> {
-        let headers = "Host: localhost\r\nContent-Type: application/json";
-        let message =
-            format!("{request} HTTP/1.1\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-        self.0.write_all(message.as_bytes()).await?;
-        let mut head = String::new();
-        while !head.ends_with("\r\n\r\n") {
-            ensure!(self.0.read_line(&mut head).await? > 0, "Meilisearch has closed the connection");
-        }
-        let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
-        let mut answer = vec![0; length.context("Meilisearch's answer has no length")?.parse()?];
-        self.0.read_exact(&mut answer).await?;
-        ensure!(head.starts_with("HTTP/1.1 2"), "{request}: {}", String::from_utf8_lossy(&answer));
-        Ok(serde_json::from_slice(&answer)?)
     }
 }

@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 const PAIRS: usize = 3;
 const TABLES: usize = 200;
-const IDLE: Duration = Duration::from_secs(10);
+/// A resting index has one heartbeat in this time.
+const IDLE: Duration = Duration::from_secs(32);
 const DEFAULT_SCRIPT: [&str; 4] = ["-c", "16", "-T", "5"];
 
 fn seconds<T>(work: impl FnOnce() -> Result<T>) -> Result<f64> {

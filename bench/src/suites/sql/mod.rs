@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `statements.rs` | reads and writes by key |
 //! | `applications.rs` | `pgbench`, `COPY` and migrations |
+//! | `graphql.rs` | GraphQL beside the same join |
 //! | `tpch.rs` | the tables and the queries |
 //! | `postgres.rs` | PostgreSQL's server, `psql` and `pgbench` |
 
 mod applications;
+mod graphql;
 pub(super) mod postgres;
 mod statements;
 mod tpch;
@@ -52,6 +54,9 @@ pub struct Args {
     /// A Python with Django and psycopg, to measure a first `migrate` too
     #[arg(long, requires = "applications")]
     django: Option<PathBuf>,
+    /// Measure only GraphQL beside SQL; scale 1 has 100,000 orders
+    #[arg(long, conflicts_with_all = ["statements", "applications"])]
+    graphql: bool,
     /// Store JSON with decimals, instead of protobuf with doubles
     #[arg(long)]
     json: bool,
@@ -74,11 +79,11 @@ struct Bench<'a> {
 
 /// Loads both databases, and prints the tables. It fails if their answers differ.
 pub async fn run(args: Args) -> Result<()> {
-    let (place, (address, _)) = (scratch(&args.dir)?, free_port()?);
+    let (place, (address, _), (web, _)) = (scratch(&args.dir)?, free_port()?, free_port()?);
     let dev = Dev::start_with(
         &args.ebla,
         &place.path().join("cluster"),
-        &["--servers", if args.applications { "3" } else { "1" }, "--postgres", &address],
+        &["--servers", if args.applications { "3" } else { "1" }, "--postgres", &address, "--http", &web],
     )
     .await?;
     let bench = Bench { args: &args, place: place.path(), dev, address, postgres: Postgres::start()? };
@@ -89,13 +94,17 @@ pub async fn run(args: Args) -> Result<()> {
     if args.statements {
         return bench.statements().await;
     }
+    if args.graphql {
+        return bench.graphql(&web).await;
+    }
     tpch::tables().iter().try_for_each(|table| bench.load(table).context(table.name))?;
     // Without it, Q17 and Q20 take hours there.
     bench.theirs("CREATE INDEX ON lineitem (l_partkey)")?;
     bench.theirs("VACUUM ANALYZE")?;
     bench.dev.settle().await?;
     bench.queries()?;
-    bench.other_requests().await
+    bench.other_requests().await?;
+    bench.graphql(&web).await
 }
 
 impl Bench<'_> {
