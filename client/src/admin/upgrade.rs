@@ -41,7 +41,11 @@ impl Admin {
         // Without a name, masters list only the tablets of users.
         let mut tablets = self.list_tablets("").await?;
         for table in tables.iter().filter(|table| is_system_name(&table.name)) {
-            tablets.extend(self.list_tablets(&table.name).await?);
+            match self.list_tablets(&table.name).await {
+                // Workers drop the tables of old feeds at any time.
+                Err(error) if error.reason() == Reason::TableNotFound => {}
+                listed => tablets.extend(listed?),
+            }
         }
         // A new leading master may still call an offline server up, but it knows which members are connected.
         // A master of release 0.1.0 names no members.
