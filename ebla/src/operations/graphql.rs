@@ -8,7 +8,18 @@ use serde_json::json;
 
 /// The routes of this file.
 pub fn routes() -> Vec<Route> {
-    let result = [Content::Json(|_: &mut SchemaGenerator| json_schema!({ "type": "object" }))];
+    let result = [Content::Json(|_: &mut SchemaGenerator| {
+        json_schema!({
+            "type": "object",
+            "properties": {
+                "data": { "type": ["object", "null"], "x-user-defined": true },
+                "errors": {
+                    "type": "array",
+                    "items": { "type": "object", "properties": { "message": { "type": "string" } } },
+                },
+            },
+        })
+    })];
     let request = json!({
         "type": "object",
         "required": ["query"],
