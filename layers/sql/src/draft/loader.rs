@@ -65,8 +65,16 @@ pub(super) async fn write(
 }
 
 /// Notes that a read of a table before now would miss rows.
-pub(super) fn set_rewritten(table: &mut v1::Table, now: Hlc) {
-    set_definition(table, (TABLE, REWRITTEN), Some(now.0.to_be_bytes().to_vec().into()));
+pub(super) fn set_rewritten(table: &mut v1::Table, now: Hlc, is_new: bool) {
+    let content = now.0.to_be_bytes().into_iter().chain(is_new.then_some(1));
+    set_definition(table, (TABLE, REWRITTEN), Some(content.collect()));
+}
+
+/// Whether a transaction has created a table, and stored its first rows after a timestamp.
+pub(crate) fn was_empty(table: &v1::Table, at: Hlc) -> bool {
+    let mark = table.definitions.iter().find(|it| it.kind == TABLE && it.name == REWRITTEN);
+    mark.and_then(|it| it.content.split_first_chunk())
+        .is_some_and(|(ts, is_new)| is_new == [1] && (1..u64::from_be_bytes(*ts)).contains(&at.0))
 }
 
 impl Loader {
@@ -184,7 +192,7 @@ impl Loader {
         self.wait(0).await?;
         let now = self.client.now(&self.table.name).await?;
         if self.writes_rows {
-            run.edit(self.table.record(), |table| set_rewritten(table, now));
+            run.edit(self.table.record(), |table| set_rewritten(table, now, false));
         }
         Ok(now)
     }

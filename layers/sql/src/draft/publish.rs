@@ -36,6 +36,7 @@ impl Changes {
         let mut links = private.iter().flat_map(|(.., links)| links);
         let are_closed = links.all(|(child, parent)| draft.is_private(child) && draft.is_private(parent));
         private.retain(|(.., links)| are_closed || links.is_empty());
+        let are_new = draft.0.values().all(|it| !it.is_replaced);
         for (name, wanted, _) in private {
             // A plain write would wait for the locks.
             held.unlock_table(name).await;
@@ -46,7 +47,7 @@ impl Changes {
                 .entry(wanted)
                 .wanted
                 .iter_mut()
-                .for_each(|it| set_rewritten(Arc::make_mut(it), now));
+                .for_each(|it| set_rewritten(Arc::make_mut(it), now, are_new));
         }
         Ok(())
     }

@@ -5,6 +5,7 @@ use super::ranges::key_ranges;
 use super::{Scan, computed, indexed, shapes, unique};
 use crate::arrays::{Row, batch};
 use crate::builder::array;
+use crate::draft::loader::was_empty;
 use crate::error::Result;
 use crate::governor::{memory, sizes};
 use crate::limits::{BATCH_ROWS, FRAGMENT_HELD_BYTES, PIECES_AGGREGATING, PIECES_AHEAD};
@@ -56,7 +57,9 @@ async fn outputs(scan: Arc<Scan>, keeps_order: bool) -> Result<Outputs> {
         Content::Tablets => Job::new(&scan)?,
     };
     let uncommitted = uncommitted(&scan, &job);
-    if reading.uncommitted.is_truncated(&table.name) {
+    if reading.uncommitted.is_truncated(&table.name)
+        || table.stored.as_ref().is_some_and(|it| was_empty(it, scan.at()))
+    {
         return Ok(uncommitted);
     }
     if let Some(keys) = Box::pin(unique::keys(&scan)).await {
