@@ -72,7 +72,7 @@ impl Session {
         values: &mut [Option<String>],
     ) -> Result<Prepared, Error> {
         if values.is_empty() {
-            return Ok(Prepared::direct(statement)?);
+            return Prepared::direct(statement);
         }
         let mut prepared = self.prepare(statement, Vec::new()).await?;
         for (kind, value) in prepared.parameters.iter_mut().zip(&*values) {
