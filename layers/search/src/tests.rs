@@ -221,7 +221,7 @@ fn spellings_and_synonyms_find_each_other() {
         ("\u{643}\u{64a}", "\u{6a9}\u{6cc}"),
         ("۳۰۵", "305"),
         ("ラーメン", "らーめん"),
-        ("TVs", "television"),
+        ("TV", "televisions"),
         ("NYC pizza", "pizza New York"),
         ("自動車", "車両"),
     ] {
