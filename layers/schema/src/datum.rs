@@ -178,9 +178,9 @@ impl<'a> Datum<'a> {
             Self::Date(i32::MAX) | Self::Timestamp(i64::MAX) => INFINITY.to_owned(),
             Self::Date(i32::MIN) | Self::Timestamp(i64::MIN) => format!("-{INFINITY}"),
             Self::Date(days) => date_text((*days).into()),
-            Self::Time(us) => time_text(*us),
+            Self::Time(us) => with_time(String::new(), *us),
             Self::Timestamp(us) => {
-                format!("{}T{}Z", date_text(us.div_euclid(DAY_US)), time_text(us.rem_euclid(DAY_US)))
+                with_time(date_text(us.div_euclid(DAY_US)) + "T", us.rem_euclid(DAY_US)) + "Z"
             }
             Self::Interval(months, days, us) => interval_text(*months, *days, *us),
             Self::Bytes(bytes) => BASE64_STANDARD.encode(bytes),
@@ -202,16 +202,38 @@ impl<'a> Datum<'a> {
         let is_bare = matches!(self, Self::Null | Self::Boolean(_) | Self::Integer(_) | Self::List(_))
             || matches!(self, Self::Double(value) if value.is_finite());
         let text = self.text(kind);
-        if is_bare || kind.is_json() { text.into_owned() } else { serde_json::Value::from(text).to_string() }
+        if is_bare || kind.is_json() {
+            return text.into_owned();
+        }
+        let mut json = String::with_capacity(text.len() + 2);
+        push_quoted(&mut json, &text);
+        json
+    }
+}
+
+fn push_quoted(json: &mut String, text: &str) {
+    // Without an early exit, the loop is vectorized.
+    if text.bytes().fold(false, |found, byte| found | matches!(byte, ..b' ' | b'"' | b'\\')) {
+        json.push_str(&serde_json::Value::from(text).to_string());
+    } else {
+        json.push('"');
+        json.push_str(text);
+        json.push('"');
     }
 }
 
 /// A JSON object from names and JSON texts.
 pub fn object(members: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>) -> String {
-    let members = members
-        .into_iter()
-        .map(|(name, json)| format!("{}:{}", serde_json::Value::from(name.as_ref()), json.as_ref()));
-    format!("{{{}}}", members.collect::<Vec<_>>().join(","))
+    let members: Vec<_> = members.into_iter().collect();
+    let bytes = members.iter().map(|(name, json)| name.as_ref().len() + json.as_ref().len() + "\"\":,".len());
+    let mut object = String::with_capacity(1 + bytes.sum::<usize>());
+    for (name, json) in &members {
+        object.push(if object.is_empty() { '{' } else { ',' });
+        push_quoted(&mut object, name.as_ref());
+        object.push(':');
+        object.push_str(json.as_ref());
+    }
+    object + if members.is_empty() { "{}" } else { "}" }
 }
 
 /// Some languages write whole numbers as `5.0` or `1e3`.
@@ -317,21 +339,45 @@ fn duration(text: &str) -> Option<i64> {
     Some(if text.starts_with('-') { -us } else { us })
 }
 
-fn date_text(days: i64) -> String {
-    let date = NaiveDate::from_epoch_days(days.rem_euclid(CYCLE_DAYS) as i32).unwrap_or_default();
-    let (month, day) = (date.month(), date.day());
-    match i64::from(date.year()) + 400 * days.div_euclid(CYCLE_DAYS) {
-        year @ 0..=9999 => format!("{year:04}-{month:02}-{day:02}"),
-        year => format!("{year:+05}-{month:02}-{day:02}"),
+/// Appends the last `WIDTH` digits of a number. `format!` takes several times as long.
+fn push_digits<const WIDTH: usize>(text: &mut String, mut number: i64) {
+    let mut digits = [b'0'; WIDTH];
+    for digit in digits.iter_mut().rev() {
+        (*digit, number) = (b'0' + (number % 10) as u8, number / 10);
     }
+    text.extend(digits.map(char::from));
 }
 
-fn time_text(us: i64) -> String {
-    let (sign, seconds, fraction) =
-        (if us < 0 { "-" } else { "" }, (us / SECOND_US).abs(), (us % SECOND_US).abs());
-    let text =
-        format!("{sign}{:02}:{:02}:{:02}.{fraction:06}", seconds / 3_600, seconds / 60 % 60, seconds % 60);
-    text.trim_end_matches('0').trim_end_matches('.').to_owned()
+/// It has capacity for a time.
+fn date_text(days: i64) -> String {
+    let date = NaiveDate::from_epoch_days(days.rem_euclid(CYCLE_DAYS) as i32).unwrap_or_default();
+    let mut text = String::with_capacity("2026-12-31T23:59:00.000000Z".len());
+    match i64::from(date.year()) + 400 * days.div_euclid(CYCLE_DAYS) {
+        year @ 0..=9999 => push_digits::<4>(&mut text, year),
+        year => text += &format!("{year:+05}"),
+    }
+    for part in [date.month(), date.day()] {
+        text.push('-');
+        push_digits::<2>(&mut text, part.into());
+    }
+    text
+}
+
+fn with_time(mut text: String, us: i64) -> String {
+    let seconds = (us / SECOND_US).abs();
+    text.extend((us < 0).then_some('-'));
+    match seconds / 3_600 {
+        hours @ ..100 => push_digits::<2>(&mut text, hours),
+        hours => text += &hours.to_string(),
+    }
+    for part in [seconds / 60 % 60, seconds % 60] {
+        text.push(':');
+        push_digits::<2>(&mut text, part);
+    }
+    text.push('.');
+    push_digits::<6>(&mut text, (us % SECOND_US).abs());
+    text.truncate(text.trim_end_matches('0').trim_end_matches('.').len());
+    text
 }
 
 fn interval_text(months: i32, days: i32, us: i64) -> String {
@@ -341,7 +387,7 @@ fn interval_text(months: i32, days: i32, us: i64) -> String {
     let mut parts: Vec<_> =
         units.map(|(count, unit)| format!("{count} {unit}{}", if count == 1 { "" } else { "s" })).collect();
     if us != 0 || parts.is_empty() {
-        parts.push(time_text(us));
+        parts.push(with_time(String::new(), us));
     }
     parts.join(" ")
 }

@@ -79,7 +79,8 @@ impl KeyColumn {
         let text = self.text(value)? + &self.suffix;
         let mut read = Datum::Null;
         let reads_back = self.take(&text, &mut read).is_some_and(str::is_empty) && self.equates(&read, value);
-        reads_back.then(|| text.clone())
+        drop(read);
+        reads_back.then_some(text)
     }
 
     /// Whether two values are equal. The key has neither the scale of a `numeric` nor the padding of a `char`.
@@ -107,7 +108,12 @@ impl KeyColumn {
 
     fn text(&self, value: &Datum<'_>) -> Option<String> {
         Some(match (value, self.digits) {
-            (Datum::Integer(number @ 0..), Some(digits)) => format!("{number:0digits$}"),
+            (Datum::Integer(number @ 0..), Some(digits)) => {
+                let (number, mut text) =
+                    (number.to_string(), String::with_capacity(digits + self.suffix.len()));
+                text.extend(std::iter::repeat_n('0', digits.saturating_sub(number.len())));
+                text + &number
+            }
             // The complement sorts negative numbers in order, and `-` sorts before the digits.
             (Datum::Integer(number), Some(digits)) => {
                 format!("-{:0digits$}", modulus(digits) + i128::from(*number))
@@ -226,6 +232,7 @@ impl KeyPattern {
     /// If a value is null, has too many digits, or contains the separator.
     pub fn format(&self, row: &[Datum<'_>]) -> Result<String, Misfit> {
         self.columns.iter().try_fold(self.prefix.clone(), |key, part| match part.format(&row[part.place]) {
+            Some(text) if key.is_empty() => Ok(text),
             Some(text) => Ok(key + &text),
             None if row[part.place].is_null() => Err(Misfit::missing(&part.column.name)),
             None => {

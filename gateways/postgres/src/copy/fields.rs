@@ -65,9 +65,17 @@ impl<'a> Fields<'a> {
         Err(bad_format("the line has more values than columns: check the delimiter and the list of columns"))
     }
 
+    /// Copies the bytes before the delimiter or the `special` byte at once. Gives `rest` as it was.
+    fn take_plain<'l>(&mut self, rest: &mut &'l [u8], special: u8) -> &'l [u8] {
+        let count =
+            rest.iter().take_while(|byte| **byte != special && **byte != self.options.delimiter).count();
+        self.value.extend_from_slice(&rest[..count]);
+        std::mem::replace(rest, &rest[count..])
+    }
+
     /// Reads up to the delimiter, and gives what it has read.
     fn unescape<'l>(&mut self, rest: &mut &'l [u8]) -> &'l [u8] {
-        let whole = *rest;
+        let whole = self.take_plain(rest, b'\\');
         loop {
             let (byte, length) = match **rest {
                 [b'\\', b'0'..=b'7', ..] => number(rest, 1, 8),
@@ -88,7 +96,7 @@ impl<'a> Fields<'a> {
     /// The same in CSV, where quotes may begin and end anywhere in a value.
     fn unquote<'l>(&mut self, rest: &mut &'l [u8]) -> Result<&'l [u8], Error> {
         let CopyOptions { delimiter, quote, escape, .. } = *self.options;
-        let (whole, mut is_quoted) = (*rest, false);
+        let (whole, mut is_quoted) = (self.take_plain(rest, quote), false);
         loop {
             match **rest {
                 [] if is_quoted => {

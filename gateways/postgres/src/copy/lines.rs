@@ -60,7 +60,10 @@ impl<'a> Lines<'a> {
                     input.advance(ending.len());
                     return Ok(Some(line));
                 }
-                _ => {}
+                _ => {
+                    let is_plain = |byte: &&u8| !matches!(byte, b'\\' | b'\r' | b'\n') && **byte != quote;
+                    self.scanned += rest[1..].iter().take_while(is_plain).count();
+                }
             }
             self.scanned += 1;
         }
