@@ -101,7 +101,7 @@ pub(crate) fn collect(
 /// Hits behind `worst` are not needed.
 fn in_segment(
     visible: &Visible<'_>,
-    (weight, exactness): (&dyn Weight, &Exactness<Box<dyn Weight>>),
+    (weight, exactness): (&dyn Weight, &Exactness<Vec<Box<dyn Weight>>>),
     request: &Request,
     wanted: &Wanted,
     worst: Option<&Place>,

@@ -6,11 +6,11 @@
 use super::plan::{Origin, Plan, Spelling, term};
 use super::request::Request;
 use super::syntax::continuation;
-use super::union::Union;
+use super::union::Probe;
 use crate::model::Slot;
 use crate::words::Revision;
 use std::sync::Arc;
-use tantivy::query::{EnableScoring, Occur, Query, Scorer, TermQuery, Weight};
+use tantivy::query::{EnableScoring, Occur, Query, TermQuery, Weight};
 use tantivy::schema::IndexRecordOption;
 use tantivy::{DocId, Searcher, SegmentReader};
 
@@ -23,7 +23,7 @@ const SOFT_SHARE: f32 = 0.1;
 /// Alternatives of which a row must match one, and the highest score of their word.
 type Criterion = (Vec<Arc<dyn Query>>, f32);
 
-/// The criteria as weights, or as their scorers in a segment.
+/// The criteria as weights, or as their probes in a segment.
 pub(crate) struct Exactness<T> {
     /// With the steps that each adds. The greatest come first.
     bonuses: Vec<(T, u64)>,
@@ -32,7 +32,7 @@ pub(crate) struct Exactness<T> {
     shift: u32,
 }
 
-impl Exactness<Box<dyn Weight>> {
+impl Exactness<Vec<Box<dyn Weight>>> {
     pub(crate) fn new(request: &Request, plan: &Plan, searcher: &Searcher) -> tantivy::Result<Self> {
         let (mut bonuses, mut total) = (Vec::new(), 0);
         if request.model.revision == Revision::First {
@@ -53,10 +53,9 @@ impl Exactness<Box<dyn Weight>> {
                 } else {
                     above_all
                 };
-                bonuses.push((
-                    Union(vec![queries]).weight(EnableScoring::disabled_from_searcher(searcher))?,
-                    steps,
-                ));
+                let weights =
+                    queries.iter().map(|query| query.weight(EnableScoring::disabled_from_searcher(searcher)));
+                bonuses.push((weights.collect::<Result<_, _>>()?, steps));
                 total += steps;
             }
         }
@@ -64,8 +63,8 @@ impl Exactness<Box<dyn Weight>> {
         Ok(Self { bonuses, total, shift: u32::BITS.saturating_sub((bm25 + total).leading_zeros()) })
     }
 
-    pub(crate) fn in_segment(&self, reader: &SegmentReader) -> tantivy::Result<Exactness<Box<dyn Scorer>>> {
-        let bonuses = self.bonuses.iter().map(|(weight, steps)| Ok((weight.scorer(reader, 1.0)?, *steps)));
+    pub(crate) fn in_segment(&self, reader: &SegmentReader) -> tantivy::Result<Exactness<Probe>> {
+        let bonuses = self.bonuses.iter().map(|(weights, steps)| Ok((Probe::new(weights, reader)?, *steps)));
         Ok(Exactness {
             bonuses: bonuses.collect::<tantivy::Result<_>>()?,
             total: self.total,
@@ -74,16 +73,16 @@ impl Exactness<Box<dyn Weight>> {
     }
 }
 
-impl Exactness<Box<dyn Scorer>> {
+impl Exactness<Probe> {
     /// The steps of a row's whole score; none as soon as they are too few to be `needed`. Rows must come in order.
     pub(crate) fn steps(&mut self, doc: DocId, bm25: f32, is_needed: impl Fn(u32) -> bool) -> Option<u32> {
         let mut most = (bm25 * SCORE_STEPS + 0.5) as u64 + self.total;
         let needed = |most: u64| {
             Some(u32::try_from(most >> self.shift).unwrap_or(u32::MAX)).filter(|steps| is_needed(*steps))
         };
-        for (scorer, steps) in &mut self.bonuses {
+        for (probe, steps) in &mut self.bonuses {
             needed(most)?;
-            if scorer.doc() > doc || scorer.seek(doc) != doc {
+            if !probe.matches(doc) {
                 most -= *steps;
             }
         }

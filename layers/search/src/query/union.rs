@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 use tantivy::query::{EnableScoring, Explanation, Query, Scorer, Weight};
-use tantivy::{DocId, DocSet, Score, SegmentReader, TERMINATED};
+use tantivy::{DocId, DocSet, Score, SeekDangerResult, SegmentReader, TERMINATED};
 
 /// Groups of queries, or of their weights. The score is the sum of the best score of each group.
 #[derive(Clone, Debug)]
@@ -24,6 +24,10 @@ impl Weight for Union<Box<dyn Weight>> {
                 let scorer = weight.scorer(reader, boost)?;
                 members.push(Member { doc: scorer.doc(), group, scorer });
             }
+        }
+        members.retain(|member| member.doc != TERMINATED);
+        if members.len() == 1 {
+            return Ok(members.remove(0).scorer);
         }
         members.sort_by_key(Member::order);
         Ok(Box::new(Members(members)))
@@ -82,5 +86,31 @@ impl Scorer for Members {
         let matching = self.0.iter().take_while(|member| member.doc == doc).count();
         let groups = self.0[..matching].chunk_by_mut(|a, b| a.group == b.group);
         groups.map(|group| group.iter_mut().map(|member| member.scorer.score()).fold(0.0, Score::max)).sum()
+    }
+}
+
+/// Tests single rows, in order. A phrase then reads the positions of only these rows, where a seek would find its next match.
+pub(crate) struct Probe(Vec<Member>);
+
+impl Probe {
+    pub(super) fn new(weights: &[Box<dyn Weight>], reader: &SegmentReader) -> tantivy::Result<Self> {
+        let member = |scorer: Box<dyn Scorer>| Member { doc: scorer.doc(), group: 0, scorer };
+        weights
+            .iter()
+            .map(|weight| weight.scorer(reader, 1.0).map(member))
+            .collect::<Result<_, _>>()
+            .map(Self)
+    }
+
+    pub(super) fn matches(&mut self, doc: DocId) -> bool {
+        self.0.iter_mut().filter(|member| member.doc <= doc).any(|member| {
+            match member.scorer.seek_danger(doc) {
+                SeekDangerResult::Found => true,
+                SeekDangerResult::SeekLowerBound(next) => {
+                    member.doc = next;
+                    false
+                }
+            }
+        })
     }
 }
