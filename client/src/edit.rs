@@ -138,7 +138,7 @@ fn only_result(answer: Answer) -> Result<(Bytes, Hlc), Error> {
 }
 
 /// The response to `count` edits.
-fn response(answer: Answer, count: usize) -> Result<EditResponse, Error> {
+pub(crate) fn response(answer: Answer, count: usize) -> Result<EditResponse, Error> {
     let response = match answer {
         Answer::Edit(response) => response,
         Answer::Read(answer) => {
@@ -154,7 +154,7 @@ fn response(answer: Answer, count: usize) -> Result<EditResponse, Error> {
     if (1..=count).contains(&response.results.len()) { Ok(response) } else { Err(mismatch().indefinite()) }
 }
 
-fn unknown(why: &str) -> Error {
+pub(crate) fn unknown(why: &str) -> Error {
     let hint =
         format!("it is not known whether the write took effect ({why}): read the row before you repeat it");
     Error::new(Reason::Unavailable, hint).indefinite()

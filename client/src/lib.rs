@@ -24,7 +24,7 @@
 // - `joined.rs`, `held.rs`: writes of several callers that leave as one batch, and wait for each other
 // - `undated.rs`: writes under names of the caller
 // - `transaction/`: transactions and row locks
-// - `edit.rs`: edits, on which layers such as wide rows stand
+// - `edit.rs`, `edit_wait.rs`: edits, on which layers such as wide rows stand
 // - `query.rs`, `fragment.rs`: SQL at a worker; definitions and fragments, for layers
 // - `workers.rs`, `changes.rs`: searches and other calls of workers; what feeds read and write
 // - `pipe.rs`, `silence.rs`, `retry.rs`: calls in frames, servers that do not answer, pauses
@@ -46,6 +46,7 @@ mod client;
 mod consumer;
 mod copies;
 mod edit;
+mod edit_wait;
 mod endpoints;
 mod error;
 mod first_page;

@@ -37,6 +37,8 @@ pub struct RelayRooms(Arc<Shared>);
 struct Shared {
     rooms: Mutex<Rooms>,
     news: Notify,
+    /// Notified after each request and each frame with answers.
+    progress: Notify,
 }
 
 impl RelayRooms {
@@ -47,6 +49,23 @@ impl RelayRooms {
         let is_joined = self.rooms().set(room, listeners);
         self.0.news.notify_one();
         is_joined
+    }
+
+    /// Waits until the server counts the listeners that were set for a room. It waits as long as no server answers.
+    pub async fn confirmed(&self, room: &Bytes) {
+        self.until(|rooms| !rooms.changed.contains(room) && !rooms.alone.contains(room)).await;
+        let asked = self.rooms().next_id;
+        self.until(|rooms| rooms.open.keys().all(|id| *id > asked)).await;
+    }
+
+    async fn until(&self, holds: impl Fn(&Rooms) -> bool) {
+        loop {
+            let progress = self.0.progress.notified();
+            if holds(&self.rooms()) {
+                return;
+            }
+            progress.await;
+        }
     }
 
     fn rooms(&self) -> MutexGuard<'_, Rooms> {
@@ -301,11 +320,14 @@ impl RoomRelay {
                 Turn::Frame(mut frame) => {
                     let answers = std::mem::take(&mut frame.answers);
                     let mut rooms = self.rooms.rooms();
+                    if !answers.is_empty() {
+                        self.rooms.0.progress.notify_waiters();
+                    }
                     self.events.extend(answers.into_iter().filter_map(|answer| rooms.hear(answer)));
                     self.events.extend(messages(frame).map(RelayEvent::Message));
                 }
                 Turn::Lost => self.link = None,
-                Turn::Asked => {}
+                Turn::Asked => self.rooms.0.progress.notify_waiters(),
             }
         }
     }

@@ -194,7 +194,7 @@ enum Nature {
 }
 
 /// Whether there was no connection to send a request by.
-fn was_not_sent(status: &tonic::Status) -> bool {
+pub(crate) fn was_not_sent(status: &tonic::Status) -> bool {
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {
         if error.is::<tonic::ConnectError>() {

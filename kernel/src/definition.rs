@@ -17,6 +17,10 @@ pub const GROUPS: &str = "groups";
 /// The name of the table's dialect, in UTF-8. It is fixed when the table is created.
 pub const DIALECT: &str = "dialect";
 
+/// The table's dialect stores objects under hashes of their names, and can evict them. So the bounds of its tablets reveal
+/// no name. It is fixed when the table is created.
+pub const HASHED: &str = "hashed";
+
 /// While this definition exists, the table cannot be dropped.
 pub const PROTECTED: &str = "protected";
 
@@ -123,6 +127,12 @@ impl Definitions {
     #[must_use]
     pub fn groups(&self) -> Option<RowGroups<'_>> {
         RowGroups::decode(&self.get(TABLE, GROUPS)?.bytes)
+    }
+
+    /// Whether the table is [`HASHED`].
+    #[must_use]
+    pub fn is_hashed(&self) -> bool {
+        self.get(TABLE, HASHED).is_some()
     }
 
     /// The name of the dialect whose edits write the table.

@@ -197,7 +197,7 @@ pub fn pieces(frame: &v1::PipeResponse) -> Option<Vec<Bytes>> {
             put_head(&mut short, EDIT, edit.encoded_len());
             put_head(&mut short, RESULTS, bytes_len(long));
             put_head(&mut short, ANSWER, long.len());
-            behind = v1::EditResponse { results: Vec::new(), ..*edit }.encode_to_vec();
+            behind = v1::EditResponse { results: Vec::new(), ..edit.clone() }.encode_to_vec();
         } else {
             let is_read = matches!(answer.answer, Some(Answer::Read(_)));
             put_head(&mut short, if is_read { READ } else { SCAN }, long.len());
@@ -363,7 +363,7 @@ mod tests {
                     4 => Answer::Read(page.into()),
                     count => {
                         let results = vec![v1::EditResult { answer: page.into(), error: None }; count];
-                        Answer::Edit(v1::EditResponse { results, ts: random.number(), unknown: false })
+                        Answer::Edit(v1::EditResponse { results, ts: random.number(), ..Default::default() })
                     }
                 };
                 v1::PipeAnswer { id, answer: Some(answer) }

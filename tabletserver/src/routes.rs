@@ -183,7 +183,9 @@ impl Routes {
         let mut ids = Vec::new();
         for (info, by_start) in tables.iter().filter_map(|info| Some((info, self.by_start.get(&info.id.0)?)))
         {
-            for range in keys(&info.table.name) {
+            for range in
+                if info.definitions.is_hashed() { vec![KeyRange::all()] } else { keys(&info.table.name) }
+            {
                 let first = by_start.range::<Bytes, _>(..=range.start()).next_back();
                 let rest = by_start
                     .range::<Bytes, _>(range.start()..)

@@ -11,7 +11,7 @@ use crate::clock::Clock;
 use crate::config::Config;
 use crate::damage;
 use crate::disk::{DiskGauge, SyncWatch};
-use crate::edits::{Dialects, keep_tidy};
+use crate::edits::{Dialects, Outlet, keep_tidy};
 use crate::error::Error;
 use crate::extensions::Extensions;
 use crate::front_door::{self, MainConnections};
@@ -225,6 +225,7 @@ impl TabletServer {
         let rooms_limits =
             RoomLimits { per_stream: config.subscriptions_per_stream, per_server: config.subscriptions_max };
         let (rooms, keeping_rooms) = Rooms::start(Arc::clone(&node), Arc::clone(&opened.oplog), rooms_limits);
+        node.extensions.get::<Outlet>().set(&rooms);
         let registered =
             opened.dir.lock().expect("no holder of this lock panics").identity().registered.clone();
         let metadata = Metadata {
@@ -517,7 +518,11 @@ fn start_upkeep(
     stop: &Arc<AtomicBool>,
     failed: &Arc<Failure>,
 ) -> Vec<JoinHandle<()>> {
-    let memory = MemoryKeeper { node: Arc::clone(node), stop: Arc::clone(stop) };
+    let memory = MemoryKeeper {
+        node: Arc::clone(node),
+        stop: Arc::clone(stop),
+        runtime: tokio::runtime::Handle::current(),
+    };
     let journals = Arc::clone(node.journals.disk());
     let janitor = Janitor { node: Arc::clone(node), gc_interval: config.gc_interval, stop: Arc::clone(stop) };
     let (node, stop) = (Arc::clone(node), Arc::clone(stop));

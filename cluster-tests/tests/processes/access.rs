@@ -247,6 +247,9 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
             v1::EditFrame { edits: vec![v1::EditCall { id: 1, request }], ..Default::default() }
                 .encode_to_vec()
         }
+        "WaitService.WaitEdit" => {
+            v1::EditRequest { table: name, edits: vec![key], ..Default::default() }.encode_to_vec()
+        }
         "EditService.WatchEdits" => {
             let watch = Some(v1::WatchRequest { table: name, ..Default::default() });
             v1::WatchEditsRequest { watch, ..Default::default() }.encode_to_vec()

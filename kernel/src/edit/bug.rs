@@ -17,6 +17,8 @@ pub(crate) enum Bug {
     StoppedEditLeavesRows,
     /// A read takes rows of a batch that was applied after it began (e4).
     ReadAboveApplied,
+    /// A change wakes only the first of its waiters (e5).
+    WaiterForgotten,
 }
 
 #[cfg(test)]

@@ -14,6 +14,17 @@ pub(super) struct Put {
     pub ttl_ms: Option<u64>,
 }
 
+/// What an edit publishes once it has committed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Message {
+    /// The name of its room after `TABLE/`.
+    pub room: Bytes,
+    /// Its content.
+    pub body: Bytes,
+    /// Whether the caller waits for the number of its subscribers.
+    pub is_counted: bool,
+}
+
 /// Deleted ranges, and the rows that were changed after them. A later change of a row replaces the earlier one.
 #[derive(Default, Debug)]
 pub(super) struct Changes {
@@ -21,12 +32,26 @@ pub(super) struct Changes {
     /// None deletes the row.
     rows: BTreeMap<Bytes, Option<Put>>,
     bytes: usize,
+    message_bytes: usize,
 }
 
 impl Changes {
-    /// What they take in a log entry at most.
+    /// What they take in a log entry at most, plus their messages.
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.message_bytes
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.rows.keys()
+    }
+
+    pub(super) fn has_ranges(&self) -> bool {
+        !self.ranges.is_empty()
+    }
+
+    /// Counts messages that wait for the commit.
+    pub(super) fn add_messages(&mut self, bytes: usize) {
+        self.message_bytes += bytes;
     }
 
     /// The value of a row, if these changes decide it.
@@ -56,10 +81,11 @@ impl Changes {
 
     /// Adds changes that were made after these.
     pub(super) fn append(&mut self, later: Self) {
-        if self.bytes == 0 {
+        if self.bytes() == 0 {
             *self = later;
             return;
         }
+        self.add_messages(later.message_bytes);
         later.ranges.into_iter().for_each(|range| self.delete_range(range));
         later.rows.into_iter().for_each(|(key, put)| self.change(key, put));
     }

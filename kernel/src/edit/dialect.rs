@@ -3,10 +3,12 @@
 use super::rows::Rows;
 use crate::access::{Action, Keys};
 use crate::definition::Definitions;
+use crate::hlc::Hlc;
 use crate::range::KeyRange;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// A dialect that a server knows.
@@ -18,6 +20,19 @@ pub struct Dialect {
     pub open: fn(&Definitions) -> Result<Arc<dyn TableDialect>, Stop>,
 }
 
+/// Whether a caller has a right, for edits that find their keys as they run. For [`Action::Room`], the key is the name
+/// of a room after `TABLE/`.
+pub type Permits = Arc<dyn Fn(Action, Keys<'_>, Demand) -> bool + Send + Sync>;
+
+/// What an edit does without a right.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Demand {
+    /// It refuses, and the audit log records that.
+    Required,
+    /// It leaves the key out of a list.
+    Optional,
+}
+
 /// A dialect with the definitions of one table.
 pub trait TableDialect: Send + Sync + fmt::Debug {
     /// The edit that a client has sent.
@@ -25,6 +40,18 @@ pub trait TableDialect: Send + Sync + fmt::Debug {
     /// # Errors
     /// When the bytes are malformed, or the edit breaks a limit.
     fn decode(self: Arc<Self>, edit: &Bytes) -> Result<Box<dyn RowEdit>, Stop>;
+
+    /// The same for a caller whose rights are checked.
+    ///
+    /// # Errors
+    /// As [`Self::decode`].
+    fn decode_for(
+        self: Arc<Self>,
+        edit: &Bytes,
+        _permits: &dyn Fn() -> Permits,
+    ) -> Result<Box<dyn RowEdit>, Stop> {
+        self.decode(edit)
+    }
 
     /// If an edit usually needs nothing but the stored row `key`: that row's key as users name it. The server may then
     /// check the right to read it and call [`Self::answer_get`], which saves the work of [`Self::decode`].
@@ -42,6 +69,22 @@ pub trait TableDialect: Send + Sync + fmt::Debug {
     /// # Errors
     /// When rows cannot be read.
     fn tidy(self: Arc<Self>, rows: &mut Rows<'_>, place: &Bytes) -> Result<Tidied, Stop>;
+
+    /// The bounds of the pause between two walks, if users notice garbage.
+    fn tidy_pause_ms(&self) -> Option<RangeInclusive<u64>> {
+        None
+    }
+
+    /// Whether a stored row stands for an object that a full table may evict.
+    fn is_evictable(&self, _key: &[u8]) -> bool {
+        false
+    }
+
+    /// The edit that evicts that object, unless its row was written after `ts`. If it has, it answers with the memory that
+    /// the object's other rows took, in 8 bytes.
+    fn eviction(self: Arc<Self>, _key: &Bytes, _ts: Hlc) -> Option<Box<dyn RowEdit>> {
+        None
+    }
 
     /// The keys, as users name them, that have a stored key in a range. Rights to the range are rights to these.
     fn keys_of(&self, stored: &KeyRange) -> Option<KeyRange>;
@@ -88,6 +131,8 @@ pub struct Tidied {
     pub next: Option<Bytes>,
     /// When a row of this step becomes garbage without a write, milliseconds since 1970.
     pub due_ms: Option<u64>,
+    /// There is so much garbage that the next step should follow at once.
+    pub is_urgent: bool,
 }
 
 /// One edit.
@@ -100,6 +145,11 @@ pub trait RowEdit: Send + Sync {
 
     /// The rights that its caller needs, on keys as users name them.
     fn needs(&self) -> Vec<(Action, Keys<'_>)>;
+
+    /// Whether it adds no data while [`Rows::is_full`]. It may then rewrite rows of a full table.
+    fn runs_when_full(&self) -> bool {
+        false
+    }
 
     /// Gives the answer. It touches only `rows`, and may run again.
     ///

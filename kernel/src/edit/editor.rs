@@ -9,10 +9,11 @@
 //! In the last two cases the editor ends, and the next one begins from the store.
 
 use super::bug::{Bug, is_seeded};
-use super::changes::Changes;
+use super::changes::{Changes, Message};
 use super::dialect::{Fault, RowEdit, Stop};
 use super::limits::{ANSWERS_END_AT_BYTES, BATCH_CLOSES_AT_BYTES};
 use super::rows::{Rows, Scope, Stored};
+use super::waiters::{Awaited, WaiterId, Waiters};
 use crate::ids::Pos;
 use crate::op::Op;
 use bytes::Bytes;
@@ -30,6 +31,20 @@ pub struct Editor<C> {
     follows: Pos,
     open: Batch<C>,
     in_flight: Option<Batch<C>>,
+    waiters: Waiters,
+}
+
+/// What the first edits of a call have done.
+#[derive(Default)]
+pub struct Step {
+    /// Empty if its edit waits.
+    pub answers: Answers,
+    /// To be published after the commit, each with the place of its edit.
+    pub messages: Vec<(usize, Message)>,
+    /// The last edit has changed an awaited row. The call may continue after [`Editor::next_woken`] has given all waiters.
+    pub has_woken: bool,
+    changes: Changes,
+    awaited: Vec<Awaited>,
 }
 
 struct Batch<C> {
@@ -72,7 +87,7 @@ impl<C> Editor<C> {
     /// An editor that begins when everything up to `follows` is in the store.
     #[must_use]
     pub fn new(follows: Pos) -> Self {
-        Self { follows, open: Batch::default(), in_flight: None }
+        Self { follows, open: Batch::default(), in_flight: None, waiters: Waiters::default() }
     }
 
     /// The last position that it has seen.
@@ -97,12 +112,41 @@ impl<C> Editor<C> {
         scope: Scope<'_>,
         stored: &mut dyn Stored,
     ) -> Result<Answers, WouldWait> {
+        Ok(self.run_or_wait(edits, None, scope, stored)?.answers)
+    }
+
+    /// The same for edits that may publish. With a `waiter`, the call has one edit, which may wait.
+    ///
+    /// # Errors
+    /// [`WouldWait`].
+    pub fn run_or_wait(
+        &mut self,
+        edits: &[Box<dyn RowEdit>],
+        waiter: Option<WaiterId>,
+        scope: Scope<'_>,
+        stored: &mut dyn Stored,
+    ) -> Result<Step, WouldWait> {
         let none = Changes::default();
         let in_flight = self.in_flight.as_ref().filter(|_| !is_seeded(Bug::BatchInFlightUnseen));
         let earlier = [in_flight.map_or(&none, |batch| &batch.changes), &self.open.changes];
-        let (answers, changes) = run_call(edits, scope, stored, earlier)?;
-        self.open.changes.append(changes);
-        Ok(answers)
+        let mut step = run_call(edits, scope, stored, earlier, &self.waiters)?;
+        if let Some(id) = waiter.filter(|_| !step.awaited.is_empty()) {
+            self.waiters.insert(id, step.awaited);
+            return Ok(Step::default());
+        }
+        self.waiters.wake(&step.changes);
+        self.open.changes.append(take(&mut step.changes));
+        Ok(step)
+    }
+
+    /// The next waiter whose row has changed. It waits no more, and the shell runs it before other calls.
+    pub fn next_woken(&mut self) -> Option<WaiterId> {
+        self.waiters.next_woken()
+    }
+
+    /// Ends a wait.
+    pub fn forget(&mut self, waiter: WaiterId) {
+        self.waiters.remove(waiter);
     }
 
     /// Keeps the answers of a call until the open batch has committed.
@@ -150,19 +194,26 @@ pub fn read(
     stored: &mut dyn Stored,
 ) -> Result<Answers, WouldWait> {
     let none = Changes::default();
-    Ok(run_call(edits, scope, stored, [&none, &none])?.0)
+    Ok(run_call(edits, scope, stored, [&none, &none], &Waiters::default())?.answers)
 }
 
-/// Runs edits until one belongs to another tablet, or the batch or the answers are large enough.
+/// Whether a call with these answers may run further edits.
+#[must_use]
+pub fn has_room(answers: &Answers) -> bool {
+    answers.iter().flatten().map(Bytes::len).sum::<usize>() < ANSWERS_END_AT_BYTES
+}
+
+/// Runs edits until one belongs to another tablet or wakes a waiter, or the batch or the answers are large enough.
 fn run_call(
     edits: &[Box<dyn RowEdit>],
     scope: Scope<'_>,
     stored: &mut dyn Stored,
     [in_flight, open]: [&Changes; 2],
-) -> Result<(Answers, Changes), WouldWait> {
-    let (mut answers, mut answered_bytes, mut changes) = (Vec::new(), 0, Changes::default());
+    waiters: &Waiters,
+) -> Result<Step, WouldWait> {
+    let (mut step, mut answered_bytes) = (Step::default(), 0);
     for edit in edits.iter().take_while(|edit| scope.tablet.contains(edit.key())) {
-        let earlier = [in_flight, open, &changes];
+        let earlier = [in_flight, open, &step.changes];
         let writable = (!edit.is_read()).then(|| &edit.key()[..]);
         let mut rows = Rows::above(scope, stored, &earlier, writable);
         let answer = match edit.run(&mut rows) {
@@ -170,15 +221,21 @@ fn run_call(
             Err(Stop::Failed(fault, text)) => Err((fault, text)),
             Err(Stop::WouldWait) => return Err(WouldWait),
         };
-        let own = rows.into_changes();
+        let (own, messages, awaited) = rows.into_effects();
         if answer.is_ok() || is_seeded(Bug::StoppedEditLeavesRows) {
-            changes.append(own);
+            step.has_woken = waiters.touched(&own).iter().any(|(_, differs)| *differs);
+            step.changes.append(own);
+            step.messages.extend(messages.into_iter().map(|message| (step.answers.len(), message)));
+            step.awaited = awaited;
         }
         answered_bytes += answer.as_ref().map_or_else(|(_, text)| text.len(), Bytes::len);
-        answers.push(answer);
-        if open.bytes() + changes.bytes() >= BATCH_CLOSES_AT_BYTES || answered_bytes >= ANSWERS_END_AT_BYTES {
+        step.answers.push(answer);
+        if step.has_woken
+            || open.bytes() + step.changes.bytes() >= BATCH_CLOSES_AT_BYTES
+            || answered_bytes >= ANSWERS_END_AT_BYTES
+        {
             break;
         }
     }
-    Ok((answers, changes))
+    Ok(step)
 }

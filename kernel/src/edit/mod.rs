@@ -9,14 +9,16 @@
 //!
 //! - (e1) No boundary of a tablet lies inside a row group.
 //! - (e2) Rows and answers are those of running the committed edits in order.
-//! - (e3) No answer rests on a change that is not committed.
+//! - (e3) No answer or message rests on a change that is not committed.
 //! - (e4) An edit takes effect wholly or not at all, also for readers.
+//! - (e5) No edit waits for a row that has changed.
 //!
 //! | File | What it holds |
 //! |---|---|
 //! | `dialect.rs` | what a dialect provides |
 //! | `rows.rs`, `changes.rs` | the rows as one edit sees them; changes that are not in the store |
 //! | `editor.rs` | the open batch, the batch in flight, and the answers that wait for them |
+//! | `waiters.rs` | edits that wait for rows |
 //! | `events.rs` | brings the events of stored rows together by group and by time, for watches |
 //! | `bug.rs` | the bugs that `tests.rs` seeds |
 
@@ -29,8 +31,13 @@ pub mod limits;
 mod rows;
 #[cfg(test)]
 mod tests;
+mod waiters;
 
-pub use dialect::{Context, Dialect, Fault, GroupChange, RowEdit, Stop, TableDialect, Tidied};
-pub use editor::{Answers, Editor, Ended, Submission, WouldWait, is_overtaken, read};
+pub use changes::Message;
+pub use dialect::{
+    Context, Demand, Dialect, Fault, GroupChange, Permits, RowEdit, Stop, TableDialect, Tidied,
+};
+pub use editor::{Answers, Editor, Ended, Step, Submission, WouldWait, has_room, is_overtaken, read};
 pub use events::{InOrder, Part, parts};
 pub use rows::{Chunk, Order, Rows, Scope, Stored, sees_newest};
+pub use waiters::WaiterId;

@@ -1,9 +1,10 @@
 //! The rows of a tablet as one edit sees them: the store, and above it the changes that it does not have yet.
 
 use super::bug::{Bug, is_seeded};
-use super::changes::{Changes, Put};
+use super::changes::{Changes, Message, Put};
 use super::dialect::{Fault, Stop};
-use super::limits::{EDIT_BYTES_MAX, STORED_KEY_BYTES_MAX, STORED_VALUE_BYTES_MAX};
+use super::limits::{EDIT_BYTES_MAX, ROW_OVERHEAD_BYTES, STORED_KEY_BYTES_MAX, STORED_VALUE_BYTES_MAX};
+use super::waiters::Awaited;
 use crate::hlc::Hlc;
 use crate::limits::RANGE_TOMBSTONES_PER_TABLET_MAX;
 use crate::range::KeyRange;
@@ -47,6 +48,14 @@ pub trait Stored {
         Ok(self.get(key)?.map(|value| (value, Hlc::MIN)))
     }
 
+    /// When a row was last written or deleted; the least timestamp if the store has no trace of it.
+    ///
+    /// # Errors
+    /// As [`Self::get`].
+    fn changed_at(&mut self, key: &[u8]) -> Result<Hlc, Stop> {
+        Ok(self.get_dated(key)?.map_or(Hlc::MIN, |(_, ts)| ts))
+    }
+
     /// Up to `rows_max` rows of a range, which is at least one. Large rows are left out.
     ///
     /// # Errors
@@ -56,6 +65,16 @@ pub trait Stored {
     /// Whether this thread may be busy for long. If not, an edit that needs much work ends with [`Stop::WouldWait`].
     fn may_wait(&self) -> bool {
         true
+    }
+
+    /// Whether edits run only to load their rows into the caches. They may then stop at any point.
+    fn is_warming(&self) -> bool {
+        false
+    }
+
+    /// Whether the table has no space for more data.
+    fn is_full(&self) -> bool {
+        false
     }
 }
 
@@ -91,6 +110,8 @@ pub struct Rows<'a> {
     /// A key of the group that may change; none for a read.
     writable: Option<&'a [u8]>,
     own: Changes,
+    messages: Vec<Message>,
+    awaited: Vec<Awaited>,
 }
 
 impl<'a> Rows<'a> {
@@ -105,11 +126,19 @@ impl<'a> Rows<'a> {
         earlier: &'a [&'a Changes],
         writable: Option<&'a [u8]>,
     ) -> Self {
-        Self { scope, stored, earlier, writable, own: Changes::default() }
+        Self {
+            scope,
+            stored,
+            earlier,
+            writable,
+            own: Changes::default(),
+            messages: Vec::new(),
+            awaited: Vec::new(),
+        }
     }
 
-    pub(super) fn into_changes(self) -> Changes {
-        self.own
+    pub(super) fn into_effects(self) -> (Changes, Vec<Message>, Vec<Awaited>) {
+        (self.own, self.messages, self.awaited)
     }
 
     /// Where and when the edit runs.
@@ -122,6 +151,52 @@ impl<'a> Rows<'a> {
     #[must_use]
     pub fn may_wait(&self) -> bool {
         self.stored.may_wait()
+    }
+
+    /// As [`Stored::is_warming`].
+    #[must_use]
+    pub fn is_warming(&self) -> bool {
+        self.stored.is_warming()
+    }
+
+    /// As [`Stored::is_full`].
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.stored.is_full()
+    }
+
+    /// As [`Stored::changed_at`], and the greatest timestamp for a change that has not committed.
+    ///
+    /// # Errors
+    /// As [`Stored::get`].
+    pub fn changed_at(&mut self, key: &[u8]) -> Result<Hlc, Stop> {
+        if self.changes().any(|changes| changes.get(key).is_some()) {
+            Ok(Hlc::MAX)
+        } else {
+            self.stored.changed_at(key)
+        }
+    }
+
+    /// Asks to run again after a change of this row. If the call can wait, this run has no effect. Otherwise its answer
+    /// stands.
+    ///
+    /// # Errors
+    /// As [`Stored::get`].
+    pub fn wait_for(&mut self, key: Bytes) -> Result<(), Stop> {
+        let exists = self.get(&key)?.is_some();
+        self.awaited.push(Awaited { key, exists });
+        Ok(())
+    }
+
+    /// Publishes a message after the commit.
+    ///
+    /// # Errors
+    /// In a read, and past the limit of an edit.
+    pub fn publish(&mut self, message: Message) -> Result<(), Stop> {
+        self.writable.ok_or_else(outside)?;
+        self.own.add_messages(ROW_OVERHEAD_BYTES + message.room.len() + message.body.len());
+        self.messages.push(message);
+        self.check_size()
     }
 
     /// The value of a row of the tablet.

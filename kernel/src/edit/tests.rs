@@ -334,3 +334,63 @@ fn an_edit_changes_only_its_own_group_or_whole_groups() {
     assert!(rows.put("a/1".into(), large.clone(), None).is_ok());
     assert!(rows.put("a/2".into(), large, None).is_err(), "both exceed the limit of an edit");
 }
+
+/// Adds to a count, or takes one from it and waits while it is 0.
+struct Count(Bytes, Option<u8>);
+
+impl RowEdit for Count {
+    fn key(&self) -> &Bytes {
+        &self.0
+    }
+
+    fn is_read(&self) -> bool {
+        false
+    }
+
+    fn needs(&self) -> Vec<(Right, Keys<'_>)> {
+        Vec::new()
+    }
+
+    fn run(&self, rows: &mut Rows<'_>) -> Result<Bytes, Stop> {
+        let (key, count) = (self.0.clone(), rows.get(&self.0)?.map_or(0, |count| count[0]));
+        match self.1.map(|more| count + more).or(count.checked_sub(1)) {
+            None => rows.wait_for(key)?,
+            Some(0) => rows.delete(key)?,
+            Some(count) => rows.put(key, vec![count].into(), None)?,
+        }
+        Ok(Bytes::new())
+    }
+}
+
+/// Whether waiters are served in order and as soon as possible, and none runs in vain.
+fn waiters_are_served(seed: u64) -> bool {
+    let (all, mut store, mut random) = (KeyRange::all(), Store::default(), SplitMix64(seed));
+    let (mut editor, mut waiting, mut count) = (Editor::<()>::new(Pos::default()), Vec::new(), 0);
+    let mut is_answered = |editor: &mut Editor<()>, more, id| {
+        let step =
+            editor.run_or_wait(&[Box::new(Count("a/".into(), more))], Some(id), scope(&all), &mut store);
+        !step.unwrap().answers.is_empty()
+    };
+    (0..80).map(WaiterId).all(|id| {
+        match random.draw() % 12 {
+            0 if !waiting.is_empty() => editor.forget(waiting.remove(waiting.len() / 2)),
+            more @ 1..=3 if is_answered(&mut editor, Some(more as u8), id) => count += more,
+            _ if is_answered(&mut editor, None, id) => count -= 1,
+            _ => waiting.push(id),
+        }
+        while let Some(woken) = editor.next_woken() {
+            if woken != waiting.remove(0) || !is_answered(&mut editor, None, woken) {
+                return false;
+            }
+            count -= 1;
+        }
+        count == 0 || waiting.is_empty()
+    })
+}
+
+#[test]
+fn e5_no_edit_waits_for_a_row_that_has_changed() {
+    assert!((1..=200).all(waiters_are_served));
+    SEEDED.set(Some(Bug::WaiterForgotten));
+    assert!(!(1..=20).all(waiters_are_served));
+}

@@ -167,7 +167,7 @@ pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes
         }
         Command::CreateDefinedTable { name, spec, shape, tablets, time_ms, key, definitions } => {
             let (named, spec) = ((name, time_ms), TableSpec { shape, ..*spec });
-            define::create_table(state, shape, &definitions, |state| match key {
+            define::create_table(state, (shape, spec.eviction), &definitions, |state| match key {
                 None => create_table(state, named, spec, tablets, &mut changes),
                 Some(key) => keys::create_table(state, named, spec, tablets, key, &mut changes),
             })

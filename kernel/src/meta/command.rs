@@ -531,7 +531,9 @@ impl Command {
             // A master that does not know the next version must stop at this command.
             Self::Finalize { version } => (*version).max(ClusterVersion::SECOND),
             Self::StartReconfiguration { .. } | Self::AdvanceReconfiguration { .. } => ClusterVersion::THIRD,
-            Self::CreateDefinedTable { name, .. } if super::spec::is_of_version_4(name) => {
+            Self::CreateDefinedTable { name, definitions, .. }
+                if super::spec::is_of_version_4(name) || definitions.is_hashed() =>
+            {
                 ClusterVersion::FOURTH
             }
             Self::AlterTable { .. }

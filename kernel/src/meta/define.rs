@@ -2,26 +2,36 @@
 
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
+use super::spec::Eviction;
 use super::state::{State, Table};
-use crate::definition::{DIALECT, Definition, Definitions, GROUPS, LEASE, PENDING, TABLE};
+use crate::definition::{DIALECT, Definition, Definitions, GROUPS, HASHED, LEASE, PENDING, TABLE};
 use crate::ids::TableId;
 use crate::limits::{DEFINITION_BYTES_MAX, DEFINITION_NAME_BYTES_MAX, DEFINITIONS_BYTES_MAX};
-use crate::shape::Shape;
+use crate::shape::{BadShape, Shape};
 
 /// Creates a table with `create`, and gives it its first definitions in the same command.
 pub(super) fn create_table(
     state: &mut State,
-    shape: Shape,
+    (shape, eviction): (Shape, Eviction),
     definitions: &Definitions,
     create: impl FnOnce(&mut State) -> Result<Reply, Rejection>,
 ) -> Result<Reply, Rejection> {
     check_first(shape, definitions)?;
+    check_eviction(eviction, definitions)?;
     check_room(state, definitions.iter().map(Definition::size).sum(), 0)?;
     let (version, reply) = (state.applied, create(state)?);
     let Reply::Created(created, tablets) = reply else { return Ok(reply) };
     let table = state.tables.get_mut(&created.id).ok_or(Rejection::NoTable(created.id))?;
     table.definitions = definitions.iter().map(|first| Definition { version, ..first.clone() }).collect();
     Ok(Reply::Created(table.clone(), tablets))
+}
+
+/// Other dialects would lose parts of their objects.
+pub(super) fn check_eviction(eviction: Eviction, definitions: &Definitions) -> Result<(), Rejection> {
+    if eviction != Eviction::None && definitions.dialect().is_some() && !definitions.is_hashed() {
+        return Err(Rejection::BadTable(BadShape::Evicts.into()));
+    }
+    Ok(())
 }
 
 /// Checks the definitions with which a table of this shape is to be created.
@@ -68,7 +78,9 @@ pub(super) fn define(
 pub(super) fn check_change(table: &Table, wanted: &Definition) -> Result<(), Rejection> {
     check(wanted)?;
     // A restore sets them before it opens the table.
-    if wanted.kind == TABLE && [GROUPS, DIALECT].contains(&wanted.name.as_str()) && table.restoring.is_none()
+    if wanted.kind == TABLE
+        && [GROUPS, DIALECT, HASHED].contains(&wanted.name.as_str())
+        && table.restoring.is_none()
     {
         let why =
             "the row groups and the dialect of a table are fixed: create another table, and load the rows";

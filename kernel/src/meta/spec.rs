@@ -418,7 +418,8 @@ impl TableSpec {
         if self.shape.is_crdt() && self.kind == TableKind::Memory {
             return Err(BadShape::InMemory.into());
         }
-        if self.eviction != Eviction::None {
+        // The definitions of a dialect say whether it evicts.
+        if self.eviction != Eviction::None && self.shape != Shape::Dialect {
             return Err(BadShape::Evicts.into());
         }
         if self.publish_changes { Err(BadShape::Publishes.into()) } else { Ok(()) }

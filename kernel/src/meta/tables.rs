@@ -106,6 +106,7 @@ pub(super) fn change_table(
     changes: &mut Changes,
 ) -> Result<Reply, Rejection> {
     let table = state.tables.get_mut(&id).ok_or(Rejection::NoTable(id))?;
+    super::define::check_eviction(change.eviction.unwrap_or_default(), &table.definitions)?;
     table.spec = table.spec.changed(change).map_err(Rejection::BadTable)?;
     changes.tables.insert(id);
     Ok(Reply::Changed(table.clone()))

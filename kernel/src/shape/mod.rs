@@ -115,7 +115,7 @@ impl fmt::Display for BadShape {
                  --lanes for logs",
             ),
             Self::Evicts => f.write_str(
-                "--eviction removes rows of tables with the shape `rows` only: leave it out, and limit the \
+                "--eviction removes rows of tables with the shape `rows` or `redis` only: leave it out, and limit the \
                  table or its families with --keep",
             ),
             Self::Publishes => {

@@ -21,8 +21,8 @@ use ebla_kernel::definition::{LEASE, PENDING, READ_ONLY, TABLE};
 use ebla_kernel::ids::{JobId, ReplicaId, TableId};
 use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, PRE_SPLIT_TABLETS_MAX};
 use ebla_kernel::meta::{
-    Command, Duty, Job, JobKind, NewTable, NewTablet, Rejection, Reply, RestoreJob, RestoreStep,
-    RestoredReplica, WrappedKey, cut_ranges,
+    ClusterVersion, Command, Duty, Job, JobKind, NewTable, NewTablet, Rejection, Reply, RestoreJob,
+    RestoreStep, RestoredReplica, WrappedKey, cut_ranges,
 };
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::cut::{CutRule, cuts};
@@ -160,6 +160,13 @@ async fn create(
     for (source, name) in &restore.wish.tables {
         let entry = newest.tables.iter().find(|entry| entry.id == source.0);
         let entry = entry.ok_or_else(|| Stop::Failed(format!("the backup has no table {}", source.0)))?;
+        if entry.settings.definitions().is_hashed()
+            && shared.raft.view().state().cluster_version() < ClusterVersion::FOURTH
+        {
+            return Err(Stop::Failed(format!(
+                "the shape of table {name:?} needs release 0.4.0: run `ebla upgrade finalize`"
+            )));
+        }
         tables.push(placed_table(shared, restore, entry, name).await.map_err(Stop::Failed)?);
     }
     let job = change(shared, job, RestoreStep::create(tables, keys)).await?;

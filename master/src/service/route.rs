@@ -297,7 +297,9 @@ fn narrow(shared: &Shared, caller: &Caller, map: &mut RouteMap) {
         return;
     }
     let state = shared.raft.view().state();
-    caller.narrow(map, |id| state.table(TableId(id)).map(|table| table.name.clone()));
+    caller.narrow(map, |id| {
+        state.table(TableId(id)).map(|table| (table.name.clone(), table.definitions.is_hashed()))
+    });
 }
 
 /// Only the leading master knows which servers are alive.

@@ -310,6 +310,7 @@ pub static CALLS: &[Call] = &[
     Call::new("/ebla.v1.TransactionService/Unlock", Named(Write), "the key"),
     Call::new("/ebla.v1.UpgradeService/FinalizeUpgrade", Cluster(Operate), CLUSTER).act(),
     Call::new("/ebla.v1.VerifyService/VerifyTablet", Named(Operate), TABLETS).streaming().act(),
+    Call::new("/ebla.v1.WaitService/WaitEdit", Named(Read), "as `Edit`").streaming(),
     Call::new("/ebla.v1.WatchService/Watch", Named(Read), "the range").streaming(),
     Call::new("/ebla.v1.WatchService/WatchCommits", Named(Read), "the range").streaming(),
     Call::new("/ebla.v1.WorkerService/AnnounceWorker", Cluster(Admin), CLUSTER),

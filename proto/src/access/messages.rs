@@ -93,21 +93,25 @@ impl Caller {
         [Action::Read, Action::Write, Action::Operate].into_iter().any(|action| self.may(action, object))
     }
 
-    /// Takes out of a map of tablets what the caller may not know. `name_of` gives the name of a table.
-    pub fn narrow(&self, map: &mut v1::RouteMap, name_of: impl Fn(u32) -> Option<String>) {
+    /// Takes out of a map of tablets what the caller may not know. `name_of` gives the name of a table, and whether
+    /// its keys are hashed. Any right to such a table shows all of its tablets.
+    pub fn narrow(&self, map: &mut v1::RouteMap, name_of: impl Fn(u32) -> Option<(String, bool)>) {
         if !self.is_limited() {
             return;
         }
         map.tables.retain(|table| self.seen_of(&table.name, &KeyRange::all()).is_some());
-        let mut known: Option<(u32, Option<String>)> = None;
+        let mut known: Option<(u32, Option<(String, bool)>)> = None;
         map.tablets.retain_mut(|tablet| {
             // Tablets of one table stand together.
             if known.as_ref().is_none_or(|(id, _)| *id != tablet.table_id) {
                 known = Some((tablet.table_id, name_of(tablet.table_id)));
             }
-            let name = known.as_ref().and_then(|(_, name)| name.as_deref());
-            let range = convert::tablet_range(tablet).ok();
-            let Some(seen) = name.zip(range).and_then(|(name, range)| self.seen_of(name, &range)) else {
+            let Some((_, Some((name, is_hashed)))) = &known else { return false };
+            if *is_hashed {
+                return self.seen_of(name, &KeyRange::all()).is_some();
+            }
+            let Some(seen) = convert::tablet_range(tablet).ok().and_then(|range| self.seen_of(name, &range))
+            else {
                 return false;
             };
             tablet.start = seen.start().clone();

@@ -2,15 +2,17 @@
 
 use super::dialects::{dialect_of, stopped};
 use super::limits::CALL_EDITS_MAX;
-use super::queue::{self, Call};
+use super::messages::room_of;
+use super::queue::{Call, Class, Queue, Ran, Wait};
 use super::stored::{TabletRows, scope};
+use super::task;
 use crate::request::{Node, check_level, from_file, stopping, wrong_shape};
 use crate::routes::TableInfo;
 use crate::store::Unread;
 use crate::store::short_scan::Files;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
-use ebla_kernel::edit::{self, Answers, RowEdit, Rows, Stop};
+use ebla_kernel::edit::{self, Answers, Demand, Permits, RowEdit, Rows, Stop};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::AckLevel;
 use ebla_proto::access::{Action, Caller, Keys, Object};
@@ -80,10 +82,15 @@ impl CheckedEdits {
             return Err(wrong_shape(&table));
         }
         let (dialect, bytes) = (dialect_of(node, &table)?, edits.iter().map(Bytes::len).sum());
+        let permits = std::cell::LazyCell::new(|| permits(caller.clone(), name.clone()));
         let decode = |edit| {
-            Arc::clone(dialect)
-                .decode(edit)
-                .unwrap_or_else(|stop| Box::new(Malformed { key: key.clone(), stop }))
+            let dialect = Arc::clone(dialect);
+            let decoded = if caller.is_free() {
+                dialect.decode(edit)
+            } else {
+                dialect.decode_for(edit, &|| Arc::clone(&permits))
+            };
+            decoded.unwrap_or_else(|stop| Box::new(Malformed { key: key.clone(), stop }))
         };
         let edits: SmallVec<[_; 1]> = edits.iter().map(decode).collect();
         if !caller.is_free() {
@@ -174,18 +181,32 @@ impl CheckedEdits {
     ///
     /// # Errors
     /// As [`Self::run`].
-    pub async fn write(self, node: &Arc<Node>) -> Result<EditResponse, ApiError> {
+    pub fn write(self, node: &Arc<Node>) -> impl Future<Output = Result<EditResponse, ApiError>> {
+        self.write_or_wait(node, None)
+    }
+
+    pub(super) fn queue(&self) -> Arc<Queue> {
+        self.tablet.extensions.get()
+    }
+
+    pub(super) async fn write_or_wait(
+        self,
+        node: &Arc<Node>,
+        wait: Option<Arc<Wait>>,
+    ) -> Result<EditResponse, ApiError> {
         let deadline = node.deadline(self.timeout_ms);
         if let Some(turn) = node.disk.backpressure.bulk.turn((self.bytes / self.edits.len()) as u64) {
             Box::pin(tokio::time::sleep_until(turn)).await;
         }
+        let (count, class) = (self.edits.len(), Class { level: self.level, frees_space: false });
         let call =
-            Call { edits: self.edits.into_vec().into(), bytes: self.bytes, level: self.level, deadline };
-        Ok(match queue::run(node, (&self.table, &self.tablet), call).await? {
-            (answers, Some(ts)) => response(answers, ts),
-            (answers, None) => {
+            Call { edits: self.edits.into_iter().collect(), count, bytes: self.bytes, class, deadline, wait };
+        let Ran { answers, ts, deliveries } = task::run(node, (&self.table, &self.tablet), call).await?;
+        Ok(match ts {
+            Some(ts) => EditResponse { delivered: deliveries.counts().await, ..response(answers, ts) },
+            None => {
                 let results = vec![EditResult::default(); answers.len()];
-                EditResponse { results, ts: 0, unknown: true }
+                EditResponse { results, unknown: true, ..EditResponse::default() }
             }
         })
     }
@@ -219,6 +240,21 @@ impl CheckedEdits {
     }
 }
 
+fn permits(caller: Caller, table: String) -> Permits {
+    Arc::new(move |action, keys, demand| {
+        let room = if let (Action::Room, Keys::One(name)) = (action, keys) {
+            Some(room_of(&table, name))
+        } else {
+            None
+        };
+        let object = room.as_deref().map_or(Object::Table(&table, keys), Object::Room);
+        match demand {
+            Demand::Required => caller.check(action, object).is_ok(),
+            Demand::Optional => caller.may(action, object),
+        }
+    })
+}
+
 fn response(answers: Answers, ts: Hlc) -> EditResponse {
     let results = answers.into_iter().map(|answer| match answer {
         Ok(answer) => EditResult { answer, error: None },
@@ -226,7 +262,7 @@ fn response(answers: Answers, ts: Hlc) -> EditResponse {
             EditResult { answer: Bytes::new(), error: Some(stopped(Stop::Failed(fault, text)).into()) }
         }
     });
-    EditResponse { results: results.collect(), ts: ts.0, unknown: false }
+    EditResponse { results: results.collect(), ts: ts.0, ..EditResponse::default() }
 }
 
 fn bad_request(hint: impl Into<String>) -> ApiError {

@@ -1,12 +1,12 @@
 //! Writes one batch of an editor as an ordinary write, without a token.
 
+use super::queue::Class;
 use crate::pipeline::{Ask, Reply, Request};
 use crate::request::{CheckedWrite, Node};
 use crate::tablets::TabletHandle;
 use ebla_kernel::edit::Submission;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Pos;
-use ebla_kernel::op::AckLevel;
 use ebla_kernel::sequence::{Evidence, Reject};
 use ebla_kernel::tablet::{Answer, Patience, Refusal};
 use ebla_proto::error::{ApiError, Reason};
@@ -28,10 +28,10 @@ pub(super) async fn commit(
     node: &Node,
     tablet: &Arc<TabletHandle>,
     submission: Submission,
-    level: Option<AckLevel>,
+    class: Class,
 ) -> Outcome {
     let began = Instant::now();
-    let written = write(node, tablet, submission, level).await;
+    let written = write(node, tablet, submission, class).await;
     // A refusal is counted for each of its calls.
     let ts = if let Ok(Outcome::Committed(_, ts)) = &written { ts.0 } else { 0 };
     node.note_write_ended(tablet, (began, Duration::ZERO), Ok(ts));
@@ -42,7 +42,7 @@ async fn write(
     node: &Node,
     tablet: &Arc<TabletHandle>,
     submission: Submission,
-    level: Option<AckLevel>,
+    class: Class,
 ) -> Result<Outcome, ApiError> {
     let Submission { ops, follows } = submission;
     let checked = node.routes.checked.enter();
@@ -60,10 +60,11 @@ async fn write(
     if let Some(hint) = table.definitions.read_only() {
         return Err(ApiError::new(Reason::ReadOnly, String::from_utf8_lossy(hint)));
     }
-    let (level, sealer, deadline) = (level.unwrap_or(table.ack), node.keys.sealer(&table)?, node.deadline(0));
+    let (level, sealer, deadline) =
+        (class.level.unwrap_or(table.ack), node.keys.sealer(&table)?, node.deadline(0));
     let write =
         CheckedWrite { checked, table, ops, level, token: node.tokens.make(&node.clock), deadline, calls: 1 };
-    let _memory = node.admit(tablet, &write)?;
+    let _memory = node.admit_as(tablet, &write, class.frees_space)?;
     if let Some(delay) = node.delay_of(tablet, &write)? {
         delay.pass().await;
     }

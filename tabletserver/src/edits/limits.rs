@@ -8,6 +8,18 @@ pub const QUEUE_CALLS_MAX: usize = 16_384;
 /// Bytes of those calls: a few of the largest.
 pub const QUEUE_BYTES_MAX: usize = 64 << 20;
 
+/// Calls that wait for rows at one server. Each has a stream, which takes a few KiB.
+pub const WAITERS_MAX: usize = 50_000;
+
+/// A long waiting call counts once more for so many bytes.
+pub const WAITER_UNIT_BYTES: usize = 1_024;
+
+/// How soon waiting calls leave a server that has stopped leading their tablet.
+pub const WAITERS_CHECKED_EVERY: Duration = Duration::from_millis(100);
+
+/// Objects that one call evicts. More would evict too much where some of them are large.
+pub const EVICTIONS_AT_ONCE: usize = 64;
+
 /// Edits in one call. All are decoded before the first one runs.
 pub const CALL_EDITS_MAX: usize = 10_000;
 

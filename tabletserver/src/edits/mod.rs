@@ -14,7 +14,10 @@
 //! | `get.rs` | the fast path for a read of one stored row |
 //! | `stored.rs` | the store as edits read it |
 //! | `preload.rs` | reads the rows of a long call together |
-//! | `queue.rs` | the calls that wait at a tablet, and the task of its editor |
+//! | `queue.rs`, `task.rs` | the calls that wait at a tablet; the task of its editor |
+//! | `wait.rs` | a call that waits for rows |
+//! | `messages.rs` | publishes the messages of edits |
+//! | `eviction.rs` | lets dialects evict their objects |
 //! | `commit.rs` | writes one batch |
 //! | `events.rs` | what a watch shows |
 //! | `tidy.rs` | lets dialects remove their garbage |
@@ -24,15 +27,22 @@ mod call;
 mod commit;
 mod dialects;
 mod events;
+mod eviction;
 mod get;
 mod limits;
+mod messages;
 mod preload;
 mod queue;
 mod stored;
+mod task;
 mod tidy;
+mod wait;
 
 pub use call::CheckedEdits;
 pub use dialects::Dialects;
 pub use events::{check_watch, group_events};
+pub use eviction::{evict, is_evictable};
 pub use get::EditTarget;
+pub use messages::Outlet;
 pub use tidy::keep_tidy;
+pub use wait::wait;

@@ -2,6 +2,7 @@
 
 use super::limits::{AT_ONCE_ROWS_MAX, CHUNK_BYTES_MAX, CHUNK_WORK_MAX};
 use super::preload::Preloaded;
+use super::queue::Class;
 use crate::heat::Counts;
 use crate::request::{Node, body_to_wire, store_error};
 use crate::routes::TableInfo;
@@ -26,6 +27,8 @@ pub(super) struct TabletRows<'a> {
     preloaded: Preloaded<'a>,
     /// Its scans use and fill the range cache.
     is_cached: bool,
+    is_warming: bool,
+    is_full: bool,
     rows_read: usize,
     bytes_read: usize,
 }
@@ -39,6 +42,8 @@ impl<'a> TabletRows<'a> {
             files,
             preloaded: Preloaded::default(),
             is_cached: true,
+            is_warming: false,
+            is_full: false,
             rows_read: 0,
             bytes_read: 0,
         }
@@ -49,9 +54,13 @@ impl<'a> TabletRows<'a> {
         Self { is_cached: false, ..Self::new(node, tablet, at, Files::Read) }
     }
 
-    /// Takes rows from here first.
-    pub(super) fn with(self, preloaded: Preloaded<'a>) -> Self {
-        Self { preloaded, ..self }
+    pub(super) fn for_warming(self) -> Self {
+        Self { is_warming: true, ..self }
+    }
+
+    /// For a call of this class. It takes preloaded rows first.
+    pub(super) fn with(self, preloaded: Preloaded<'a>, class: Class) -> Self {
+        Self { preloaded, is_full: class.frees_space, ..self }
     }
 
     /// Counts what was read for reports of busy tablets and keys.
@@ -95,6 +104,14 @@ impl<'a> TabletRows<'a> {
         }
     }
 
+    fn read(&mut self, key: &[u8]) -> Result<Option<Version>, Stop> {
+        self.spend(1)?;
+        self.version(key).map_err(|unread| match unread {
+            Unread::InFile => Stop::WouldWait,
+            Unread::Failed(error) => failed(store_error(error)),
+        })
+    }
+
     fn open(&mut self, key: &[u8], body: Body) -> Result<Bytes, Stop> {
         let (value, _) = body_to_wire(self.node.keys.open(self.tablet.table, key, body).map_err(failed)?);
         self.bytes_read += value.len();
@@ -107,17 +124,24 @@ impl Stored for TabletRows<'_> {
         self.files == Files::Read
     }
 
+    fn is_warming(&self) -> bool {
+        self.is_warming
+    }
+
+    fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    fn changed_at(&mut self, key: &[u8]) -> Result<Hlc, Stop> {
+        Ok(self.read(key)?.map_or(Hlc::MIN, |version| version.ts))
+    }
+
     fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Stop> {
         Ok(self.get_dated(key)?.map(|(value, _)| value))
     }
 
     fn get_dated(&mut self, key: &[u8]) -> Result<Option<(Bytes, Hlc)>, Stop> {
-        self.spend(1)?;
-        let version = self.version(key).map_err(|unread| match unread {
-            Unread::InFile => Stop::WouldWait,
-            Unread::Failed(error) => failed(store_error(error)),
-        })?;
-        let live = version.filter(|version| version.is_live(self.at));
+        let live = self.read(key)?.filter(|version| version.is_live(self.at));
         live.map(|version| Ok((self.open(key, version.body)?, version.ts))).transpose()
     }
 

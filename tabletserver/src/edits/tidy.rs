@@ -4,8 +4,9 @@
 
 use super::dialects::{dialect_of, stopped};
 use super::limits::{TIDY_EVERY, TIDY_REST_FACTOR, TIDY_WALKS_APART_MS};
-use super::queue::{self, Call};
+use super::queue::Call;
 use super::stored::{TabletRows, scope};
+use super::task;
 use crate::request::{Node, from_file};
 use crate::routes::TableInfo;
 use crate::tablets::TabletHandle;
@@ -71,7 +72,9 @@ async fn walk_if_due(node: &Arc<Node>, table: &Arc<TableInfo>, tablet: &Arc<Tabl
     let walked =
         walked.inspect_err(|error| tracing::debug!(tablet = %tablet.id, %error, "a tidy walk ended early"));
     let (seen, due_ms) = walked.map_or((None, None), |due_ms| (Some(seen), due_ms));
-    let (ended_ms, (least_ms, most_ms)) = (node.clock.now_ms(), TIDY_WALKS_APART_MS.into_inner());
+    let apart_ms = dialect_of(node, table).ok().and_then(|dialect| dialect.tidy_pause_ms());
+    let (ended_ms, (least_ms, most_ms)) =
+        (node.clock.now_ms(), apart_ms.unwrap_or(TIDY_WALKS_APART_MS).into_inner());
     let pause_ms = (ended_ms.saturating_sub(now_ms) * u64::from(TIDY_REST_FACTOR)).clamp(least_ms, most_ms);
     *walks.last() = Walk { next_ms: ended_ms + pause_ms, seen, due_ms };
 }
@@ -90,16 +93,18 @@ async fn walk(
         let (began, parts) = (Instant::now(), (Arc::clone(node), Arc::clone(&table), Arc::clone(tablet)));
         let tidied = from_file(move || step(&parts.0, &parts.1, &parts.2, &from)).await??;
         let rest = began.elapsed() * TIDY_REST_FACTOR;
-        let calls = tidied.edits.into_iter().map(|edit| {
-            let call = Call { edits: Arc::new([edit]), bytes: 0, level: None, deadline: node.deadline(0) };
-            queue::run(node, (&table, tablet), call)
-        });
+        let calls = tidied
+            .edits
+            .into_iter()
+            .map(|edit| task::run(node, (&table, tablet), Call::of_server(node, Arc::new([edit]))));
         try_join_all(calls).await?;
         if !node.routes.is_current() {
             return Err(ApiError::new(Reason::Unavailable, "no master confirms the rules of the table"));
         }
         (place, due_ms) = (tidied.next, due_ms.into_iter().chain(tidied.due_ms).min());
-        tokio::time::sleep(rest).await;
+        if !tidied.is_urgent {
+            tokio::time::sleep(rest).await;
+        }
     }
     Ok(due_ms)
 }

@@ -8,6 +8,7 @@ use crate::tablets::TabletHandle;
 use ebla_kernel::key::is_large;
 use ebla_kernel::limits::{RANGE_TOMBSTONES_PER_TABLET_MAX, SEALED_OP_BYTES};
 use ebla_kernel::meta::{Eviction, TableKind};
+use ebla_kernel::op::Token;
 use ebla_kernel::op::{Action, Op};
 use ebla_kernel::room::row::ROOM_BIT_BYTES;
 use ebla_kernel::shape::Shape;
@@ -24,6 +25,16 @@ impl Node {
         &self,
         tablet: &TabletHandle,
         write: &CheckedWrite,
+    ) -> Result<Option<Reserved>, ApiError> {
+        self.admit_as(tablet, write, false)
+    }
+
+    /// The same. A write that `only_shrinks` rows counts as deletes.
+    pub(crate) fn admit_as(
+        &self,
+        tablet: &TabletHandle,
+        write: &CheckedWrite,
+        only_shrinks: bool,
     ) -> Result<Option<Reserved>, ApiError> {
         let ops = &write.ops;
         if tablet.kind == TableKind::Durable {
@@ -45,13 +56,13 @@ impl Node {
                 large.map(adds_row).max() == Some(false)
             };
             self.disk
-                .check(ops.iter().any(adds_row))
+                .check(!only_shrinks && ops.iter().any(adds_row))
                 .or_else(|full| if frees_space() { self.disk.check(false) } else { Err(full) })?;
         }
         check_range_tombstones(tablet, ops)?;
         match tablet.kind {
             TableKind::Durable => Ok(None),
-            TableKind::Memory => self.reserve_memory(tablet, write).map(Some),
+            TableKind::Memory => self.reserve_memory(tablet, write, only_shrinks).map(Some),
         }
     }
 
@@ -73,12 +84,17 @@ impl Node {
 
     /// Reserves memory for the rows that a write adds. Deletes continue a little above the limit: they
     /// free memory.
-    fn reserve_memory(&self, tablet: &TabletHandle, write: &CheckedWrite) -> Result<Reserved, ApiError> {
+    fn reserve_memory(
+        &self,
+        tablet: &TabletHandle,
+        write: &CheckedWrite,
+        only_shrinks: bool,
+    ) -> Result<Reserved, ApiError> {
         let CheckedWrite { table: info, ops, token, calls, .. } = write;
         let table = self.memory.tables().add(tablet.table);
         let (bytes, adds) = added_bytes(ops);
         let sealing = if info.encrypted { (ops.len() * SEALED_OP_BYTES) as u64 } else { 0 };
-        let bytes = bytes + sealing;
+        let (bytes, adds) = (bytes + sealing, adds && !only_shrinks);
         let limit = table.limit().unwrap_or(u64::MAX);
         if !adds && table.takes_deletes() {
             return Ok(table.reserve_anyway(bytes));
@@ -86,7 +102,10 @@ impl Node {
         // One that was named here is another at its next try, and could not keep its place. Calls that were put
         // together come alone then.
         let named_by_client = (*calls == 1 && !self.tokens.made(*token)).then_some(*token);
-        if let Some(reserved) = table.reserve(named_by_client, bytes) {
+        // The batches of an editor share one place, so that eviction makes space for a large one.
+        let of_editor =
+            (info.shape == Shape::Dialect).then_some(Token { issued_ms: 0, seq: tablet.id.0, ..*token });
+        if let Some(reserved) = table.reserve(named_by_client.or(of_editor), bytes) {
             return Ok(reserved);
         }
         self.meters.memory_refused();

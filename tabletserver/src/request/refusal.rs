@@ -183,6 +183,9 @@ pub fn wrong_shape(table: &TableInfo) -> ApiError {
         Shape::Series { .. } => {
             format!("use `ebla series query {name} SERIES` and `ebla series write {name} SERIES VALUE`")
         }
+        Shape::Dialect if table.definitions.is_hashed() => {
+            format!("connect a client to a port that serves it, as with `--redis {name}=HOST:PORT`")
+        }
         Shape::Dialect => {
             format!(
                 "use `ebla get {name} KEY` and `ebla set {name} KEY VALUE --column FAMILY:NAME` for wide rows, and `ebla file` for files"

@@ -48,6 +48,7 @@ use ebla_proto::v1::split_service_server::SplitServiceServer;
 use ebla_proto::v1::subscription_service_server::SubscriptionServiceServer;
 use ebla_proto::v1::transaction_service_server::TransactionServiceServer;
 use ebla_proto::v1::verify_service_server::VerifyServiceServer;
+use ebla_proto::v1::wait_service_server::WaitServiceServer;
 use ebla_proto::v1::watch_service_server::WatchServiceServer;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -115,7 +116,9 @@ impl Services {
         let kv = KvServiceServer::new(Kv { node: Arc::clone(&node), tickets })
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
-        let edit = EditServiceServer::new(Edit { node: Arc::clone(&node), watches: Arc::clone(&watches) })
+        let edit = Arc::new(Edit { node: Arc::clone(&node), watches: Arc::clone(&watches) });
+        let wait = WaitServiceServer::from_arc(Arc::clone(&edit));
+        let edit = EditServiceServer::from_arc(edit)
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
         let transaction = TransactionServiceServer::new(Transaction { node: Arc::clone(&node) })
@@ -160,6 +163,7 @@ impl Services {
         let route = RouteServiceServer::new(Route::new(Arc::clone(&node)));
         let others = super::edit::handed_services(node)
             .add_service(edit)
+            .add_service(wait)
             .add_service(transaction)
             .add_service(transaction_peer)
             .add_service(changes)

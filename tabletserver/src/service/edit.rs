@@ -1,12 +1,17 @@
-//! `EditService`: a pipe whose frames can carry edits, and watches of tables with a dialect.
+//! `EditService`: a pipe whose frames can carry edits, and watches of tables with a dialect. `WaitService`: edits
+//! that wait for rows.
 
 use super::pipe::Pipe;
-use crate::edits::{CheckedEdits, check_watch};
+use crate::edits::{CheckedEdits, check_watch, wait};
 use crate::request::Node;
 use crate::watch::{self, Kind, Watches};
 use ebla_proto::access::Caller;
+use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::edit_service_server::EditService;
-use ebla_proto::v1::{EditFrame, TransactionFrame, WatchEditsRequest, WatchResponse};
+use ebla_proto::v1::wait_service_server::WaitService;
+use ebla_proto::v1::{
+    EditFrame, EditRequest, EditResponse, TransactionFrame, WatchEditsRequest, WatchResponse,
+};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use std::sync::Arc;
@@ -46,6 +51,27 @@ impl EditService for Edit {
         let watch = watch.unwrap_or_default();
         let range = check_watch(&self.node, &caller, &dialect, &watch)?;
         let responses = watch::watch(&self.watches, &watch, Kind::Edits(range)).await?;
+        Ok(Response::new(responses.map(|response| response.map_err(Status::from)).boxed()))
+    }
+}
+
+#[tonic::async_trait]
+impl WaitService for Edit {
+    type WaitEditStream = BoxStream<'static, Result<EditResponse, Status>>;
+
+    async fn wait_edit(
+        &self,
+        request: Request<Streaming<EditRequest>>,
+    ) -> Result<Response<Self::WaitEditStream>, Status> {
+        let (caller, mut requests) = (Caller::of(&request)?, request.into_inner());
+        let first = requests.message().await?.unwrap_or_default();
+        caller.check_knows(&first.table)?;
+        if first.edits.len() != 1 || first.ack.is_some() {
+            let hint = "a call that waits has one edit and no level: correct the client";
+            return Err(ApiError::new(Reason::BadRequest, hint).into());
+        }
+        let edit = CheckedEdits::new(&self.node, &caller, first)?;
+        let responses = wait(Arc::clone(&self.node), edit, async move { drop(requests.message().await) })?;
         Ok(Response::new(responses.map(|response| response.map_err(Status::from)).boxed()))
     }
 }

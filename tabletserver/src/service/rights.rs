@@ -31,7 +31,9 @@ pub(super) fn narrow(node: &Node, caller: &Caller, map: &mut RouteMap) {
         return;
     }
     let routes = node.routes.now();
-    caller.narrow(map, |id| routes.table_of(TableId(id)).map(|info| info.table.name.clone()));
+    caller.narrow(map, |id| {
+        routes.table_of(TableId(id)).map(|info| (info.table.name.clone(), info.definitions.is_hashed()))
+    });
 }
 
 /// Whether the caller may know which requests come to some keys of a table.

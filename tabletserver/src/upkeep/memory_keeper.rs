@@ -11,6 +11,7 @@
 //! the keeper saw it. Followers remove nothing on their own. To find cold rows, the keeper looks at one
 //! stretch of the table after the other, like the hand of a clock, and evicts the coldest rows there.
 
+use crate::edits;
 use crate::limits;
 use crate::pipeline::{Answered, Ask, Reply, Request};
 use crate::request::Node;
@@ -24,12 +25,16 @@ use ebla_kernel::ids::{TableId, TabletId};
 use ebla_kernel::meta::{Eviction, is_system_name};
 use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Op};
 use ebla_kernel::range::KeyRange;
+use ebla_kernel::shape::Shape;
 use ebla_kernel::tablet::{Answer, Patience};
+use futures::FutureExt as _;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 use tracing::error;
 
 /// The keeper of tables in memory.
@@ -38,6 +43,8 @@ pub struct MemoryKeeper {
     pub node: Arc<Node>,
     /// Set when the server stops.
     pub stop: Arc<AtomicBool>,
+    /// Runs the evictions of dialects.
+    pub runtime: Handle,
 }
 
 /// Where the hand of a table stands, and what is on its way out.
@@ -47,6 +54,8 @@ struct Hand {
     asked: u64,
     /// Bytes of rows that are evicted, and take space until the floor has passed their ends.
     freeing: VecDeque<(Hlc, u64)>,
+    /// Evictions of a dialect that are under way.
+    edits: Vec<JoinHandle<Vec<(Hlc, u64)>>>,
     answers: mpsc::UnboundedReceiver<Answered>,
     answer_to: mpsc::UnboundedSender<Answered>,
 }
@@ -54,7 +63,7 @@ struct Hand {
 impl Default for Hand {
     fn default() -> Self {
         let (answer_to, answers) = mpsc::unbounded_channel();
-        Self { next: Bytes::new(), asked: 0, freeing: VecDeque::new(), answers, answer_to }
+        Self { next: Bytes::new(), asked: 0, freeing: VecDeque::new(), edits: Vec::new(), answers, answer_to }
     }
 }
 
@@ -77,6 +86,8 @@ impl Hand {
                 | Answer::Transaction(_) => {}
             }
         }
+        let done = self.edits.extract_if(.., |task| task.is_finished());
+        self.freeing.extend(done.filter_map(|task| task.now_or_never()?.ok()).flatten());
         self.freeing.retain(|(ts, _)| *ts > floor);
     }
 }
@@ -106,7 +117,7 @@ impl MemoryKeeper {
                 self.collect(info, &table, short > 0);
                 // An eviction on one copy would be undone by the versions that the next one takes in.
                 if info.table.restoring_job_id == 0 {
-                    self.evict(id, &table, short, hand);
+                    self.evict(info, &table, short, hand);
                 }
             }
         }
@@ -160,11 +171,14 @@ impl MemoryKeeper {
     }
 
     /// Removes the coldest rows of what is led here while the table takes too much.
-    fn evict(&self, id: TableId, table: &MemoryTable, short: u64, hand: &mut Hand) {
-        hand.take_answers(self.node.floors.floor(id));
+    fn evict(&self, info: &Arc<TableInfo>, table: &MemoryTable, short: u64, hand: &mut Hand) {
+        hand.take_answers(self.node.floors.floor(info.id));
         let Some(limit) = table.limit().filter(|_| table.eviction() != Eviction::None) else { return };
         let used = table.used();
-        if hand.asked > 0 || (used <= part(limit, limits::MEMORY_EVICT_ABOVE) && short == 0) {
+        if hand.asked > 0
+            || !hand.edits.is_empty()
+            || (used <= part(limit, limits::MEMORY_EVICT_ABOVE) && short == 0)
+        {
             return;
         }
         let aim = part(limit, limits::MEMORY_EVICT_TO).min(limit.saturating_sub(short));
@@ -178,7 +192,7 @@ impl MemoryKeeper {
             if hand.asked >= wanted {
                 break;
             }
-            match self.coldest(id, hand, wanted - hand.asked) {
+            match self.coldest(info, hand, wanted - hand.asked) {
                 Ok(rows) => {
                     hand.asked += rows.iter().map(|(_, row)| row.bytes).sum::<u64>();
                     for (tablet, row) in rows {
@@ -195,22 +209,33 @@ impl MemoryKeeper {
                 }
             }
         }
-        self.ask(found, hand);
+        if info.shape == Shape::Dialect { self.ask_dialect(info, found, hand) } else { self.ask(found, hand) }
+    }
+
+    fn ask_dialect(&self, info: &Arc<TableInfo>, found: BTreeMap<TabletId, Vec<Evictable>>, hand: &mut Hand) {
+        hand.asked = 0;
+        let _entered = self.runtime.enter();
+        for (tablet, rows) in found {
+            let Some(tablet) = self.node.directory.load().tablet(tablet).cloned() else { continue };
+            let (node, info) = (Arc::clone(&self.node), Arc::clone(info));
+            hand.edits.push(tokio::spawn(async move { edits::evict(&node, (&info, &tablet), &rows).await }));
+        }
     }
 
     /// The coldest rows of the next stretch of what is led here, up to `wanted` bytes of them.
     fn coldest(
         &self,
-        id: TableId,
+        info: &TableInfo,
         hand: &mut Hand,
         wanted: u64,
     ) -> Result<Vec<(Arc<TabletHandle>, Evictable)>, crate::store::StoreError> {
         let range = KeyRange::new(hand.next.clone(), None).unwrap_or_else(|_| KeyRange::all());
-        let (rows, next) = self.node.memory.sample(id, &range, limits::MEMORY_SAMPLE_VERSIONS)?;
+        let (mut rows, next) = self.node.memory.sample(info.id, &range, limits::MEMORY_SAMPLE_VERSIONS)?;
+        rows.retain(|row| info.shape != Shape::Dialect || edits::is_evictable(&self.node, info, &row.key));
         let is_all = range.start().is_empty() && next.is_none();
         hand.next = next.unwrap_or_default();
         let directory = self.node.directory.load();
-        let tablets = directory.table(id);
+        let tablets = directory.table(info.id);
         let led = |row: Evictable| {
             let tablet = tablets?.find(&row.key).filter(|tablet| tablet.serving().is_some())?;
             Some((Arc::clone(tablet), row))

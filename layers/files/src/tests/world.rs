@@ -164,7 +164,11 @@ impl State {
             assert!(self.rows.0 == before.0, "b9");
         }
         self.check();
-        Ok(v1::EditResponse { results: vec![v1::EditResult { answer, error: None }], ts, unknown: false })
+        Ok(v1::EditResponse {
+            results: vec![v1::EditResult { answer, error: None }],
+            ts,
+            ..Default::default()
+        })
     }
 
     pub fn run(&mut self, edit: Box<dyn RowEdit>, mut rows: Snapshot) -> Option<Bytes> {

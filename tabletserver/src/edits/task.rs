@@ -1,0 +1,284 @@
+//! The task that runs the calls of a tablet through its editor. It exists only while calls run or wait.
+
+use super::commit::{Outcome, commit};
+use super::dialects::stopped;
+use super::limits::WAITERS_CHECKED_EVERY;
+use super::messages::publish;
+use super::queue::{Call, Class, Queue, Queued, Ran, Reply};
+use super::stored::{TabletRows, scope};
+use crate::request::{Node, from_file, stopping};
+use crate::routes::TableInfo;
+use crate::store::short_scan::Files;
+use crate::tablets::TabletHandle;
+use ebla_kernel::edit::{self, Answers, Editor, Message, Stop, WaiterId, WouldWait};
+use ebla_kernel::ids::Pos;
+use ebla_kernel::tablet::Refusal;
+use ebla_proto::error::{ApiError, Reason};
+use futures::FutureExt as _;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tokio::sync::oneshot;
+
+/// Runs the first edits of a call.
+pub(super) async fn run(
+    node: &Arc<Node>,
+    (table, tablet): (&Arc<TableInfo>, &Arc<TabletHandle>),
+    mut call: Call,
+) -> Result<Ran, ApiError> {
+    let (queue, mut is_warm) = (tablet.extensions.get::<Queue>(), false);
+    loop {
+        if call.wait.is_some() {
+            if node.stopping.load(Ordering::Relaxed) {
+                return Err(stopping());
+            }
+            node.check_serving(table, tablet, tablet.range.start())?;
+            call.deadline = node.deadline(0);
+        }
+        let (replier, reply) = oneshot::channel();
+        if queue.push(Queued { call: call.clone(), table: Arc::clone(table), is_warm, replier })? {
+            let task = Task { node: Arc::clone(node), tablet: Arc::clone(tablet), queue: Arc::clone(&queue) };
+            node.spawn(task.run());
+        }
+        // A server that ends drops its editors. Their calls may have taken effect.
+        let lost = |_| Reply::Ran(Ran::unknown(vec![Ok(bytes::Bytes::new()); call.count]));
+        match reply.await.unwrap_or_else(lost) {
+            Reply::Ran(ran) => return Ok(ran),
+            // The first edit may fit alone, or else free some space.
+            Reply::Refused(ApiError { reason: Reason::MemoryLimit | Reason::DiskFull, .. })
+                if !call.class.frees_space
+                    && call.edits.first().is_some_and(|edit| edit.runs_when_full()) =>
+            {
+                call.class.frees_space = std::mem::replace(&mut call.count, 1) == 1;
+            }
+            Reply::Refused(error) => return Err(error),
+            Reply::Again => {}
+            // Here the rows of many calls load in parallel.
+            Reply::Cold => {
+                let (node, table, tablet) = (Arc::clone(node), Arc::clone(table), Arc::clone(tablet));
+                let edits = Arc::clone(&call.edits);
+                let warm = from_file(move || {
+                    let now = node.clock.now();
+                    let mut rows = TabletRows::new(&node, &tablet, now, Files::Read).for_warming();
+                    edit::read(&edits, scope(&table, &tablet, now.ms()), &mut rows).ok();
+                });
+                warm.await?;
+                is_warm = true;
+            }
+        }
+    }
+}
+
+#[derive(Clone)]
+struct Task {
+    node: Arc<Node>,
+    tablet: Arc<TabletHandle>,
+    queue: Arc<Queue>,
+}
+
+/// A task that panics or is cancelled leaves the queue to the next one.
+struct Running<'a>(&'a Queue);
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        self.0.abandon();
+    }
+}
+
+/// A call that has run, and what its edits publish after the commit.
+struct Held {
+    queued: Queued,
+    messages: Vec<(usize, Message)>,
+}
+
+/// An editor and its calls.
+struct Work {
+    editor: Editor<Held>,
+    /// That of the open batch, if it has a call.
+    class: Option<Class>,
+    parked: BTreeMap<WaiterId, Queued>,
+    /// A call that has woken others, with its answers so far. It continues after them.
+    paused: Option<(Held, Answers)>,
+}
+
+impl Work {
+    /// The next call for the open batch, with its answers so far.
+    fn next(&mut self, queue: &Queue) -> Option<(Held, Answers)> {
+        let fresh = |queued| (Held { queued, messages: Vec::new() }, Answers::new());
+        if self.editor.is_full() {
+            return None;
+        }
+        if self.class.is_none_or(|class| class == Class::default())
+            && let Some(mut woken) = self.editor.next_woken().and_then(|id| self.parked.remove(&id))
+        {
+            (woken.is_warm, woken.call.class) = (true, Class::default());
+            return Some(fresh(woken));
+        }
+        self.paused.take().or_else(|| queue.pop(self.class).map(fresh))
+    }
+
+    /// Answers all calls after a batch that did not commit.
+    fn end(mut self, outcome: &Outcome) {
+        let ended = self.editor.end();
+        for (held, answers) in ended.in_flight {
+            held.queued.reply(match outcome {
+                Outcome::Refused(error) => Reply::Refused(error.clone()),
+                Outcome::Overtaken => Reply::Again,
+                Outcome::Unknown | Outcome::Committed(..) => Reply::Ran(Ran::unknown(answers)),
+            });
+        }
+        let open = ended.open.into_iter().map(|held| held.queued);
+        self.parked.into_values().chain(open).for_each(|queued| queued.reply(Reply::Again));
+    }
+}
+
+impl Task {
+    /// Runs one editor after the other, until no call waits.
+    async fn run(self) {
+        let (running, mut follows) = (Running(&self.queue), self.queue.take_follows());
+        loop {
+            follows = match self.begin(follows).await {
+                Ok(follows) => self.edit(Editor::new(follows)).await,
+                Err(error) => {
+                    while let Some(queued) = self.queue.pop(None) {
+                        queued.reply(Reply::Refused(error.clone()));
+                    }
+                    None
+                }
+            };
+            if self.queue.rest(follows) {
+                return std::mem::forget(running);
+            }
+        }
+    }
+
+    /// The position up to which all writes are in the store.
+    async fn begin(&self, known: Option<Pos>) -> Result<Pos, ApiError> {
+        let epoch =
+            self.tablet.serving().ok_or_else(|| self.node.refusal(&self.tablet, Refusal::NotLeader))?;
+        if let Some(known) = known.filter(|known| known.epoch == epoch) {
+            return Ok(known);
+        }
+        self.node.barrier(&self.tablet).await?;
+        Ok(Pos::new(epoch, self.tablet.applied_seq()))
+    }
+
+    /// Runs an editor until it is idle, and gives its position. Gives none if a batch did not commit.
+    async fn edit(&self, editor: Editor<Held>) -> Option<Pos> {
+        let mut work = Box::new(Work { editor, class: None, parked: BTreeMap::new(), paused: None });
+        let mut in_flight = None;
+        loop {
+            work = self.fill(work).await?;
+            if let Some(submission) = work.editor.submit() {
+                let class = work.class.take().unwrap_or_default();
+                in_flight = Some(commit(&self.node, &self.tablet, submission, class).boxed());
+            }
+            let outcome = match &mut in_flight {
+                Some(committing) => tokio::select! {
+                    biased;
+                    outcome = committing => outcome,
+                    () = self.queue.arrived.notified(), if !work.editor.is_full() => continue,
+                },
+                None if work.parked.is_empty() => return Some(work.editor.follows()),
+                None if self.still_leads(work.editor.follows()) => {
+                    tokio::time::timeout(WAITERS_CHECKED_EVERY, self.queue.arrived.notified()).await.ok();
+                    continue;
+                }
+                None => Outcome::Overtaken,
+            };
+            in_flight = None;
+            let Outcome::Committed(pos, ts) = outcome else {
+                work.end(&outcome);
+                return None;
+            };
+            for (Held { queued, messages }, answers) in work.editor.committed(pos) {
+                let deliveries = publish(&self.node, &queued.table.table.name, messages);
+                queued.reply(Reply::Ran(Ran { answers, ts: Some(ts), deliveries }));
+            }
+        }
+    }
+
+    fn still_leads(&self, follows: Pos) -> bool {
+        self.tablet.serving() == Some(follows.epoch)
+            && self.tablet.may_answer(&self.node.leases)
+            && !self.node.stopping.load(Ordering::Relaxed)
+    }
+
+    /// Adds calls to the open batch. Gives the work back, unless a thread that had it has failed.
+    async fn fill(&self, mut work: Box<Work>) -> Option<Box<Work>> {
+        for id in self.queue.take_ended_waits() {
+            if let Some(queued) = work.parked.remove(&id) {
+                work.editor.forget(id);
+                queued.reply(Reply::Again);
+            }
+        }
+        while let Some((held, answers)) = work.next(&self.queue) {
+            let Queued { call, replier, .. } = &held.queued;
+            if call.wait.is_some() && replier.is_closed() {
+                continue;
+            }
+            if call.wait.is_none() && answers.is_empty() && self.node.clock.tick() > call.deadline {
+                let hint = "the write waited too long for earlier ones; nothing was written: try again";
+                held.queued.reply(Reply::Refused(ApiError::new(Reason::TimedOut, hint)));
+                continue;
+            }
+            if let Some((held, answers)) = self.take(&mut work, held, answers, Files::NotRead) {
+                let task = self.clone();
+                let run = move || {
+                    task.take(&mut work, held, answers, Files::Read);
+                    work
+                };
+                work = from_file(run).await.ok()?;
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        if let Some((held, answers)) = work.paused.take() {
+            work.editor.hold(held, answers);
+        }
+        Some(work)
+    }
+
+    /// Runs the next edits of a call. Gives it back if it needs a thread that may wait.
+    fn take(
+        &self,
+        work: &mut Work,
+        mut held: Held,
+        mut answers: Answers,
+        files: Files,
+    ) -> Option<(Held, Answers)> {
+        let (Queued { call, table, is_warm, .. }, now, done) =
+            (&held.queued, self.node.clock.now(), answers.len());
+        let edits = &call.edits[done..call.count];
+        let keys = edits.iter().map(|edit| &edit.key()[..]);
+        let preloaded = self.queue.preloader.load(&self.node.reader, &self.tablet, keys);
+        let mut rows = TabletRows::new(&self.node, &self.tablet, now, files).with(preloaded, call.class);
+        let mut scope = scope(table, &self.tablet, now.ms());
+        scope.is_outdated = !self.node.routes.confirms(table);
+        let wait = call.wait.as_ref().filter(|wait| !wait.has_ended.load(Ordering::Relaxed));
+        match (work.editor.run_or_wait(edits, wait.map(|wait| wait.id), scope, &mut rows), wait) {
+            (Ok(step), Some(wait)) if step.answers.is_empty() => {
+                wait.parked.notify_one();
+                work.parked.insert(wait.id, held.queued);
+            }
+            (Ok(step), _) => {
+                work.class = Some(call.class);
+                held.messages.extend(step.messages.into_iter().map(|(edit, message)| (done + edit, message)));
+                if done == 0 {
+                    answers = step.answers
+                } else {
+                    answers.extend(step.answers)
+                }
+                if step.has_woken && answers.len() < call.count && edit::has_room(&answers) {
+                    work.paused = Some((held, answers));
+                } else {
+                    work.editor.hold(held, answers);
+                }
+            }
+            (Err(WouldWait), _) if files == Files::NotRead && *is_warm => return Some((held, answers)),
+            (Err(WouldWait), _) if done > 0 => work.editor.hold(held, answers),
+            (Err(WouldWait), _) if *is_warm => held.queued.reply(Reply::Refused(stopped(Stop::WouldWait))),
+            (Err(WouldWait), _) => held.queued.reply(Reply::Cold),
+        }
+        None
+    }
+}

@@ -1,0 +1,67 @@
+//! A call whose edit waits for rows. It ends with its stream.
+
+use super::call::CheckedEdits;
+use super::limits::{WAITER_UNIT_BYTES, WAITERS_MAX};
+use super::queue::{Queue, Wait};
+use crate::request::Node;
+use ebla_kernel::edit::WaiterId;
+use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::v1::EditResponse;
+use futures::{FutureExt as _, Stream, StreamExt as _, stream};
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tokio::sync::{Notify, Semaphore};
+
+/// An extension of the [`Node`].
+struct Waits {
+    next_id: AtomicU64,
+    places: Arc<Semaphore>,
+}
+
+impl Default for Waits {
+    fn default() -> Self {
+        Self { next_id: AtomicU64::new(0), places: Arc::new(Semaphore::new(WAITERS_MAX)) }
+    }
+}
+
+/// Dropping it ends the wait.
+struct Waiting(Arc<Queue>, Arc<Wait>);
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        self.0.end_wait(&self.1);
+    }
+}
+
+/// The responses of `WaitEdit`. After `give_up`, the edit runs without waiting.
+///
+/// # Errors
+/// `LIMIT_REACHED` if too many edits wait.
+pub fn wait(
+    node: Arc<Node>,
+    edit: CheckedEdits,
+    give_up: impl Future<Output = ()>,
+) -> Result<impl Stream<Item = Result<EditResponse, ApiError>>, ApiError> {
+    let waits = node.extensions.get::<Waits>();
+    let units = u32::try_from(1 + edit.bytes() / WAITER_UNIT_BYTES).unwrap_or(u32::MAX);
+    let place = Arc::clone(&waits.places).try_acquire_many_owned(units).map_err(|_| {
+        let hint = format!("at most {WAITERS_MAX} calls can wait at one server: use fewer, or add servers");
+        ApiError::new(Reason::LimitReached, hint)
+    })?;
+    let id = WaiterId(waits.next_id.fetch_add(1, Ordering::Relaxed));
+    let wait = Arc::new(Wait { id, parked: Notify::new(), has_ended: AtomicBool::new(false) });
+    let (waiting, noticed) = (Waiting(edit.queue(), Arc::clone(&wait)), Arc::clone(&wait));
+    let outcome = async move {
+        let (_place, mut running) = (place, pin!(edit.write_or_wait(&node, Some(wait))));
+        tokio::select! {
+            biased;
+            outcome = &mut running => return outcome,
+            () = give_up => drop(waiting),
+        }
+        running.await
+    };
+    let outcome = outcome.shared();
+    let notice = async move { noticed.parked.notified().map(|()| Ok(EditResponse::default())).await };
+    Ok(stream::once(notice).take_until(outcome.clone()).chain(stream::once(outcome)))
+}
