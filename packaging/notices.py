@@ -26,6 +26,7 @@ UNUSED_LICENCES = {"rocksdb/COPYING", "zstd/COPYING"}
 SOURCES_WITH_NOTICES = {
     "librocksdb-sys": ["rocksdb/include/rocksdb/db.h", "rocksdb/util/xxhash.h", "rocksdb/util/xxph3.h"],
     "libsqlite3-sys": ["sqlite3/sqlite3.h"],
+    "luau0-src": ["luau/VM/include/lua.h"],
     "lz4-sys": ["liblz4/lib/xxhash.c"],
     # The licence of protobuf, whose well-known types are compiled in.
     "protox": ["tests/data/google/unittest_no_field_presence.proto"],

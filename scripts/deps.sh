@@ -13,7 +13,7 @@ if [ "${1:-}" = deb ] || [ "${1:-}" = check ]; then
     needed="$needed dpkg-dev help2man python3"
 fi
 if [ "${1:-}" = test ] || [ "${1:-}" = check ]; then
-    needed="$needed ca-certificates iproute2 jq mount postgresql"
+    needed="$needed ca-certificates iproute2 jq mount postgresql redis-tools"
     # Python and Node.js often come from elsewhere.
     python3 -c 'import ensurepip, venv' 2>/dev/null || needed="$needed python3 python3-venv"
 fi

@@ -79,7 +79,7 @@ impl Table {
             Shape::Log { lanes, .. } => Layout::Log { lanes },
             Shape::Dialect => Layout::Wide(
                 Families::of(&stored)
-                    .map_err(|_| crate::error::unsupported("a query of a bucket of files"))?
+                    .map_err(|_| crate::error::unsupported("a query of a bucket of files or a Redis table"))?
                     .iter()
                     .map(family)
                     .collect(),

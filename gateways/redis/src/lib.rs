@@ -1,0 +1,30 @@
+//! The port for Redis clients. It keeps what belongs to a connection, and sends all other commands to their leader.
+//!
+//! It shows its caller's token, and the servers decide rights. `layers/redis` has the protocol and the commands.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `port.rs`, `peer.rs` | what the connections of a port share; what they know of each other |
+//! | `socket.rs`, `session/` | the buffers of a connection; its commands |
+//! | `hub.rs` | the subscriptions of a token |
+//! | `table.rs` | calls to the leaders of a table |
+//! | `import/` | `ebla redis import` |
+//! | `limits.rs` | bounds, each with its reason |
+
+mod hub;
+pub mod import;
+mod limits;
+mod peer;
+mod port;
+mod session;
+mod socket;
+mod table;
+
+pub use port::{Account, Settings, start};
+pub use table::RedisTable;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,48 @@
+//! The bounds of a Redis port, each with its reason.
+
+use std::time::Duration;
+
+/// Connections of a port, as in Redis's default configuration.
+pub const CLIENTS_MAX: usize = 10_000;
+
+/// Memory of the buffers of all connections of a port.
+pub const BUFFERS_BYTES_MAX: usize = 256 << 20;
+
+/// Buffers of a connection that count for no budget, and that it keeps while it is idle.
+pub const OWN_BUFFER_BYTES: usize = 16 << 10;
+
+/// Bytes that a read asks for at least.
+pub const READ_BYTES: usize = 4 << 10;
+
+/// Commands that wait while their connection is blocked or does not read. Clients send a whole pipeline before they read.
+pub const UNREAD_BYTES_MAX: usize = 128 << 20;
+
+/// Unsent replies at which a connection runs no further command.
+pub const UNSENT_BYTES_MAX: usize = 1 << 20;
+
+/// Unsent messages at which a subscriber is closed. Publishers must not wait for it.
+pub const MAIL_BYTES_MAX: usize = 8 << 20;
+
+/// How long the check of a token serves new connections. The servers check each command anyway.
+pub const TOKEN_CHECK_KEPT: Duration = Duration::from_secs(1);
+
+/// How long a subscription waits for the cluster, as other commands do.
+pub const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Pause before a hub connects again.
+pub const HUB_PAUSE: Duration = Duration::from_millis(200);
+
+/// How often a hub renews its patterns. A table in memory forgets them when it loses all copies.
+pub const PATTERNS_RENEWED_EVERY: Duration = Duration::from_secs(10);
+
+/// Keys or members that an import reads or writes at a time.
+pub const IMPORT_BATCH: usize = 500;
+
+/// How long an import waits for the other server.
+pub const IMPORT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Keys that an import names as left out. It counts the others.
+pub const IMPORT_NAMED: usize = 100;
+
+/// When TCP begins to probe an idle connection.
+pub const KEEPALIVE: Duration = Duration::from_secs(60);

@@ -1,0 +1,279 @@
+//! One connection. Commands that have arrived together go to the leader as one call. A command of the port first waits for
+//! those before it.
+//!
+//! | File | Commands |
+//! |---|---|
+//! | `connection.rs` | `AUTH`, `HELLO` and others of one connection; which function runs a command of the port |
+//! | `transaction.rs` | `MULTI`, `EXEC` and `WATCH`; scripts in a table with slots |
+//! | `pubsub.rs`, `clients.rs` | subscriptions; `CLIENT` |
+//! | `about.rs` | `INFO`, `CONFIG`, `COMMAND` and `CLUSTER` |
+
+mod about;
+mod clients;
+mod connection;
+mod pubsub;
+mod transaction;
+
+use crate::hub::Rooms;
+use crate::limits::UNSENT_BYTES_MAX;
+use crate::peer::Peer;
+use crate::port::{Account, Gateway};
+use crate::socket::Socket;
+use crate::table::{RedisTable, failed, refusal};
+use ebla_gateway::StopSignal;
+use ebla_redis::protocol::{Refusal, Reply, is};
+use ebla_redis::{Call, Lost, Outcome, Pipeline, Request};
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::task::JoinSet;
+use transaction::Transaction;
+
+type Answer = Result<Reply, Refusal>;
+
+/// What `CLIENT REPLY` has set.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Replies {
+    On,
+    Off,
+    /// Those of so many commands are left out.
+    Skipped(u8),
+}
+
+pub(crate) struct Session {
+    socket: Socket,
+    gateway: Arc<Gateway>,
+    peer: Arc<Peer>,
+    /// None until the cluster has accepted the caller.
+    account: Option<Arc<Account>>,
+    table: Option<Arc<RedisTable>>,
+    rooms: Option<Arc<Rooms>>,
+    pipeline: Pipeline,
+    transaction: Transaction,
+    replies: Replies,
+    last_command: Option<&'static str>,
+    is_closing: bool,
+    /// Tells the peer when its token ends.
+    token_watch: JoinSet<()>,
+    _stop_watch: JoinSet<()>,
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.leave_all();
+        self.gateway.forget(&self.peer);
+    }
+}
+
+impl Session {
+    pub(crate) fn new(socket: Socket, gateway: Arc<Gateway>, peer: Arc<Peer>, mut stop: StopSignal) -> Self {
+        let told = Arc::clone(&peer);
+        let _stop_watch = JoinSet::from_iter([async move {
+            stop.requested().await;
+            told.state().is_stopping = true;
+            told.news.notify_one();
+        }]);
+        let (account, table, rooms, pipeline, transaction, last_command, token_watch) = Default::default();
+        Self {
+            socket,
+            gateway,
+            peer,
+            account,
+            table,
+            rooms,
+            pipeline,
+            transaction,
+            replies: Replies::On,
+            last_command,
+            is_closing: false,
+            token_watch,
+            _stop_watch,
+        }
+    }
+
+    pub(crate) async fn run(&mut self) -> io::Result<()> {
+        // If the cluster requires a token, the first command says so.
+        Box::pin(self.log_in(None)).await.ok();
+        loop {
+            self.take_arrived().await?;
+            self.exchange_state();
+            if self.is_closing {
+                return self.socket.close().await;
+            }
+            self.socket.flush().await?;
+            tokio::select! {
+                biased;
+                is_open = self.socket.fill() => self.is_closing = !is_open?,
+                () = self.peer.news.notified() => {}
+            }
+        }
+    }
+
+    /// Shows others what it does, and takes its messages.
+    fn exchange_state(&mut self) {
+        let mut state = self.peer.state();
+        (state.db, state.resp, state.queued) =
+            (self.pipeline.db, self.pipeline.resp, self.transaction.queued());
+        state.last_command =
+            self.last_command.take().map(|name| (name, Instant::now())).or(state.last_command);
+        state.take_mail(&mut self.socket.output);
+        self.is_closing |= state.is_stopping;
+        self.socket.kept_bytes = self.transaction.bytes() + state.name.len();
+    }
+
+    async fn take_arrived(&mut self) -> io::Result<()> {
+        while !self.is_closing {
+            match self.socket.next_command() {
+                Ok(None) => break,
+                // No web page can send commands.
+                Ok(Some(words))
+                    if ["post", "host:"].iter().any(|word| is(Request::name_in(&words), word)) =>
+                {
+                    return Err(io::Error::other("a client has sent HTTP to the Redis port"));
+                }
+                Ok(Some(words)) => self.take(Request::new(words)).await?,
+                Err(fault) => {
+                    self.drain().await?;
+                    self.reply(Err(fault));
+                    self.is_closing = true;
+                }
+            }
+        }
+        self.drain().await
+    }
+
+    async fn take(&mut self, request: Result<Request, Refusal>) -> io::Result<()> {
+        self.last_command = request.as_ref().ok().map(|request| request.command.name);
+        let is_plain =
+            self.transaction.queued().is_none() && self.replies == Replies::On && !self.only_listens();
+        match (request, &self.table) {
+            (Ok(request), Some(table))
+                if is_plain && !request.command.is_local() && !transaction::needs_script(table, &request) =>
+            {
+                self.pipeline.push(request, table.has_slots);
+                if self.pipeline.is_full() { self.drain().await } else { Ok(()) }
+            }
+            (request, _) => Box::pin(self.take_alone(request)).await,
+        }
+    }
+
+    /// Runs a command after all earlier ones have their replies.
+    async fn take_alone(&mut self, request: Result<Request, Refusal>) -> io::Result<()> {
+        self.drain().await?;
+        self.exchange_state();
+        if self.is_closing {
+            return Ok(());
+        }
+        if self.replies != Replies::On || self.socket.output.len() >= UNSENT_BYTES_MAX {
+            self.socket.flush().await?;
+        }
+        let start = self.socket.output.len();
+        let is_pushed = request.as_ref().is_ok_and(|request| request.command.name.ends_with("subscribe"));
+        match self.admit(request).await {
+            Err(refusal) => {
+                self.transaction.fail();
+                self.reply(Err(refusal));
+            }
+            Ok(request) if self.transaction.takes(&request) => {
+                let queued = self.transaction.push(request);
+                self.reply(queued);
+            }
+            Ok(request) if request.command.name == "exec" => Box::pin(self.exec()).await?,
+            Ok(request) if request.command.is_local() => Box::pin(self.run_local(&request)).await,
+            Ok(request) => {
+                let request = Box::pin(self.with_script(request)).await;
+                self.forward(request).await?;
+            }
+        }
+        if self.replies != Replies::On && !is_pushed {
+            self.socket.output.truncate(start);
+        }
+        if let Replies::Skipped(count) = self.replies {
+            self.replies = if count > 1 { Replies::Skipped(count - 1) } else { Replies::On };
+        }
+        Ok(())
+    }
+
+    fn reply(&mut self, answer: Answer) {
+        answer.unwrap_or_else(Reply::Error).write(self.pipeline.resp, &mut self.socket.output);
+    }
+
+    async fn table(&mut self) -> Result<Arc<RedisTable>, Refusal> {
+        if let Some(table) = &self.table {
+            return Ok(Arc::clone(table));
+        }
+        let account = self.account.as_ref().ok_or(connection::NO_AUTH)?;
+        let table = Box::pin(async {
+            RedisTable::open(account.client.get().await?, &self.gateway.settings.table).await
+        });
+        let table = table.await.map_err(refusal)?;
+        Ok(Arc::clone(self.table.insert(Arc::new(table))))
+    }
+
+    /// The reply of the leader to a command of the port itself.
+    async fn ask(&mut self, db: u8, words: &[&[u8]]) -> Answer {
+        match Box::pin(self.table().await?.ask(db, Request::of(words)?)).await.map_err(refusal)? {
+            Reply::Error(refusal) => Err(refusal),
+            reply => Ok(reply),
+        }
+    }
+
+    /// Sends one command to the leader. Its reply is the end of the output.
+    async fn forward(&mut self, request: Result<Request, Refusal>) -> io::Result<()> {
+        match (request, self.table().await) {
+            (Ok(request), Ok(table)) => self.pipeline.push(request, table.has_slots),
+            (Err(refusal), _) | (_, Err(refusal)) => self.reply(Err(refusal)),
+        }
+        self.drain().await
+    }
+
+    /// Gets the replies to all commands of the pipeline.
+    async fn drain(&mut self) -> io::Result<()> {
+        while let Some((call, table)) = self.pipeline.next_call().zip(self.table.clone()) {
+            if call.wait_ms.is_some() || self.socket.output.len() >= UNSENT_BYTES_MAX {
+                self.socket.flush().await?;
+            }
+            let outcome = match call.wait_ms {
+                Some(timeout_ms) => Box::pin(self.block(&table, call, timeout_ms)).await?,
+                None => table.send(call).await.unwrap_or_else(failed),
+            };
+            if let Err(Lost) = self.pipeline.take(outcome, &mut self.socket.output) {
+                self.socket.close().await?;
+                return Err(io::Error::other("the outcome of a write is unknown"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets a command wait at its leader. If the client disconnects, it stops waiting.
+    async fn block(&mut self, table: &RedisTable, call: Call, timeout_ms: u64) -> io::Result<Outcome> {
+        self.exchange_state();
+        let (peer, socket) = (&self.peer, &mut self.socket);
+        let is_interrupted =
+            || Some(peer.state()).is_some_and(|state| state.unblocked.is_some() || state.is_stopping);
+        let interrupted = async {
+            while !is_interrupted() {
+                peer.news.notified().await;
+            }
+        };
+        let timeout = if timeout_ms == 0 { Duration::MAX } else { Duration::from_millis(timeout_ms) };
+        let give_up = async { _ = tokio::time::timeout(timeout, interrupted).await };
+        let disconnected = async {
+            while socket.fill().await? {}
+            Err(io::ErrorKind::UnexpectedEof.into())
+        };
+        let outcome = tokio::select! {
+            outcome = table.wait(call, give_up, || peer.state().is_blocked = true) => outcome.unwrap_or_else(failed),
+            lost = disconnected => return lost,
+        };
+        let mut state = peer.state();
+        state.is_blocked = false;
+        Ok(match state.unblocked.take() {
+            _ if !outcome.is_blocked() => outcome,
+            Some(true) => Outcome::Refused(Refusal::of("UNBLOCKED client unblocked via CLIENT UNBLOCK")),
+            // Its timeout has not passed, so it connects to another port.
+            None if state.is_stopping => Outcome::Unknown,
+            Some(false) | None => outcome,
+        })
+    }
+}

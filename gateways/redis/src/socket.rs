@@ -1,0 +1,101 @@
+//! The buffers of a connection. Large ones count for the budget of the port.
+
+use crate::limits::{OWN_BUFFER_BYTES, READ_BYTES, UNREAD_BYTES_MAX};
+use ebla_gateway::{Budget, Connection, Reservation};
+use ebla_redis::protocol::{Parser, Refusal};
+use std::future::poll_fn;
+use std::io;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncReadExt as _, AsyncWrite as _, AsyncWriteExt as _};
+
+pub(crate) struct Socket {
+    pub output: Vec<u8>,
+    /// Bytes that the session keeps, such as those of an open transaction.
+    pub kept_bytes: usize,
+    /// It has not authenticated, and may use little memory.
+    pub is_stranger: bool,
+    connection: Connection,
+    input: Vec<u8>,
+    parsed: usize,
+    parser: Parser,
+    budget: Budget,
+    reserved: Reservation,
+}
+
+impl Socket {
+    pub(crate) fn new(connection: Connection, budget: Budget) -> Self {
+        let (output, input, parser) = Default::default();
+        Self {
+            output,
+            kept_bytes: 0,
+            is_stranger: true,
+            connection,
+            input,
+            parsed: 0,
+            parser,
+            budget,
+            reserved: None,
+        }
+    }
+
+    /// The next command that has arrived.
+    pub(crate) fn next_command(&mut self) -> Result<Option<Vec<u8>>, Refusal> {
+        let mut rest = &self.input[self.parsed..];
+        let command = self.parser.next(&mut rest, self.is_stranger);
+        self.parsed = self.input.len() - rest.len();
+        command
+    }
+
+    /// Reads more input. False at its end. Cancel safe.
+    pub(crate) async fn fill(&mut self) -> io::Result<bool> {
+        poll_fn(|context| self.poll_fill(context)).await
+    }
+
+    fn poll_fill(&mut self, context: &mut Context<'_>) -> Poll<io::Result<bool>> {
+        if 2 * self.parsed > self.input.len() {
+            self.input.drain(..std::mem::take(&mut self.parsed));
+            self.input.shrink_to(OWN_BUFFER_BYTES);
+        }
+        self.input.reserve(READ_BYTES.max(self.parser.bytes().min(OWN_BUFFER_BYTES)));
+        self.account()?;
+        pin!(self.connection.read_buf(&mut self.input)).poll(context).map_ok(|bytes| bytes > 0)
+    }
+
+    fn account(&mut self) -> io::Result<()> {
+        if self.input.len() - self.parsed > UNREAD_BYTES_MAX {
+            return Err(io::Error::other("the client sends commands and reads no replies"));
+        }
+        let bytes = (self.input.len() + self.parser.bytes() + self.output.len() + self.kept_bytes)
+            .saturating_sub(OWN_BUFFER_BYTES);
+        if bytes == 0 {
+            self.reserved = None;
+        }
+        self.budget.reserve(&mut self.reserved, bytes).map_err(io::Error::other)
+    }
+
+    /// Sends all output. It reads meanwhile, because a client may read only after it has sent its whole pipeline.
+    pub(crate) async fn flush(&mut self) -> io::Result<()> {
+        let mut sent = 0;
+        let write = |context: &mut Context<'_>| {
+            while sent < self.output.len() {
+                match Pin::new(&mut self.connection).poll_write(context, &self.output[sent..])? {
+                    Poll::Ready(0) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                    Poll::Ready(bytes) => sent += bytes,
+                    Poll::Pending if !self.is_stranger && ready!(self.poll_fill(context))? => {}
+                    Poll::Pending => return Poll::Pending,
+                }
+            }
+            Pin::new(&mut self.connection).poll_flush(context)
+        };
+        poll_fn(write).await?;
+        self.output.clear();
+        self.output.shrink_to(OWN_BUFFER_BYTES);
+        Ok(())
+    }
+
+    pub(crate) async fn close(&mut self) -> io::Result<()> {
+        self.flush().await?;
+        self.connection.shutdown().await
+    }
+}

@@ -1,0 +1,180 @@
+//! Calls to the leaders of a Redis table.
+
+use bytes::Bytes;
+use ebla_client::{Client, Error, Reason, v1};
+use ebla_proto::definition::{definitions, to_wire};
+use ebla_redis::protocol::{Refusal, Reply, err};
+use ebla_redis::{Call, DIALECT, Events, Outcome, Pipeline, Request, Settings};
+
+/// A Redis table, with the rights of a client.
+#[derive(Clone, Debug)]
+pub struct RedisTable {
+    pub(crate) client: Client,
+    pub(crate) name: String,
+    pub(crate) has_slots: bool,
+}
+
+impl RedisTable {
+    /// Creates a table. An empty `zone` leaves the place of leaders open.
+    ///
+    /// # Errors
+    /// As [`ebla_client::Admin::create_defined_table`].
+    pub async fn create(
+        client: &Client,
+        mut request: v1::CreateTableRequest,
+        has_slots: bool,
+        zone: &str,
+    ) -> Result<v1::Table, Error> {
+        let spec = request.spec.get_or_insert_default();
+        if spec.encrypted {
+            let hint =
+                "a Redis table cannot be encrypted, because its members stand in keys: leave --encrypt out";
+            return Err(Error::new(Reason::BadRequest, hint));
+        }
+        spec.set_shape(v1::TableShape::Dialect);
+        if spec.retention_ms == 0 {
+            spec.retention_ms = Settings::RETENTION_MS;
+        }
+        let (leader_zone, definitions) =
+            (zone.to_owned(), Settings::definitions(has_slots).iter().map(to_wire).collect());
+        client
+            .admin()
+            .create_defined_table(v1::CreateDefinedTableRequest {
+                table: Some(request),
+                leader_zone,
+                definitions,
+            })
+            .await
+    }
+
+    /// Finds a table.
+    ///
+    /// # Errors
+    /// `TABLE_NOT_FOUND`, `WRONG_SHAPE`.
+    pub async fn open(client: Client, name: &str) -> Result<Self, Error> {
+        let none = |reason| {
+            Error::new(
+                reason,
+                format!(
+                    "there is no Redis table {name:?}: create one with `ebla table create --shape redis`"
+                ),
+            )
+        };
+        let table = client.cached_table(name).await;
+        let table = table.map_err(|error| {
+            if error.reason() == Reason::TableNotFound { none(error.reason()) } else { error }
+        })?;
+        let Settings { has_slots, .. } =
+            Settings::of(&definitions(&table)).ok_or_else(|| none(Reason::WrongShape))?;
+        Ok(Self { client, name: name.to_owned(), has_slots })
+    }
+
+    /// Runs one command that needs no connection. It does not block.
+    ///
+    /// # Errors
+    /// Those of the cluster, and an error reply.
+    pub async fn call(&self, db: u8, words: &[Bytes]) -> Result<Reply, Error> {
+        let reply = match Request::of(words) {
+            Ok(request) if request.command.is_local() => {
+                Reply::Error(err("this command needs a connection: use a Redis client"))
+            }
+            Ok(request) => self.ask(db, request).await?,
+            Err(refusal) => Reply::Error(refusal),
+        };
+        let Reply::Error(Refusal(text)) = reply else { return Ok(reply) };
+        let is_in_memory = self
+            .client
+            .cached_table(&self.name)
+            .await?
+            .spec
+            .is_some_and(|spec| spec.kind() == v1::TableKind::Memory);
+        let reason = match text.split(' ').next() {
+            Some("NOPERM") => Reason::PermissionDenied,
+            Some("OOM") if is_in_memory => Reason::MemoryLimit,
+            Some("OOM") => Reason::DiskFull,
+            Some("LOADING") => Reason::Unavailable,
+            _ => Reason::BadRequest,
+        };
+        Err(Error::new(reason, text))
+    }
+
+    pub(crate) async fn ask(&self, db: u8, request: Request) -> Result<Reply, Error> {
+        Ok(self.run(db, vec![request]).await?.pop().into())
+    }
+
+    /// Runs commands in order, and gives their replies in RESP2.
+    pub(crate) async fn run(&self, db: u8, requests: Vec<Request>) -> Result<Vec<Reply>, Error> {
+        let (mut pipeline, mut out) = (Pipeline::default(), Vec::new());
+        pipeline.db = db;
+        requests.into_iter().for_each(|request| pipeline.push(request, self.has_slots));
+        while let Some(call) = pipeline.next_call() {
+            pipeline
+                .take(self.send(call).await?, &mut out)
+                .expect("an unknown outcome is an error of the call");
+        }
+        let mut rest = &out[..];
+        Ok(std::iter::from_fn(|| Reply::read(&mut rest).ok()).collect())
+    }
+
+    pub(crate) async fn send(&self, call: Call) -> Result<Outcome, Error> {
+        if let ([edit], true) = (&call.edits[..], call.is_read) {
+            let (answer, _) =
+                self.client.edit_one((&self.name, &call.key), (DIALECT.name, edit), true).await?;
+            return Ok(Outcome::Ran(vec![Ok(answer)], Vec::new()));
+        }
+        self.client.edit(self.request(call)).await.map(ran)
+    }
+
+    /// As [`Client::edit_waiting`].
+    pub(crate) async fn wait(
+        &self,
+        call: Call,
+        give_up: impl Future<Output = ()>,
+        waits: impl FnMut(),
+    ) -> Result<Outcome, Error> {
+        self.client.edit_waiting(self.request(call), give_up, waits).await.map(ran)
+    }
+
+    fn request(&self, Call { key, edits, is_read, .. }: Call) -> v1::EditRequest {
+        let (table, dialect) = (self.name.clone(), DIALECT.name.to_owned());
+        v1::EditRequest { table, dialect, key, edits, reads_only: is_read, ..Default::default() }
+    }
+
+    pub(crate) async fn set_events(&self, events: Events) -> Result<(), Error> {
+        let admin = self.client.admin();
+        let definition = Some(to_wire(&events.definition(&definitions(&admin.table(&self.name).await?))));
+        admin
+            .define(v1::DefineRequest { table: self.name.clone(), definition, remove: false })
+            .await
+            .map(drop)
+    }
+}
+
+fn ran(response: v1::EditResponse) -> Outcome {
+    let answer =
+        |result: v1::EditResult| result.error.map_or(Ok(result.answer), |error| Err(refusal(error.into())));
+    Outcome::Ran(response.results.into_iter().map(answer).collect(), response.delivered)
+}
+
+/// The outcome of a call that has failed. A revoked token closes its connections, too.
+pub(crate) fn failed(error: Error) -> Outcome {
+    if error.is_definite() && error.reason() != Reason::Unauthenticated {
+        Outcome::Refused(refusal(error))
+    } else {
+        Outcome::Unknown
+    }
+}
+
+/// Libraries retry after `LOADING`. Other errors end some workers.
+pub(crate) fn refusal(error: Error) -> Refusal {
+    let code = match error.reason() {
+        Reason::MemoryLimit | Reason::DiskFull => "OOM ",
+        Reason::PermissionDenied => "NOPERM ",
+        Reason::TimedOut | Reason::TableRestoring => "LOADING ",
+        _ if error.is_retryable() => "LOADING ",
+        // The dialect has given it a code.
+        _ if error.message().bytes().take(3).all(|byte| byte.is_ascii_uppercase()) => "",
+        _ => "ERR ",
+    };
+    Refusal(format!("{code}{}", error.message()).into())
+}

@@ -1,0 +1,38 @@
+//! Known bugs of Redis tables. Only unit tests can seed one.
+
+/// A rule that is left out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Bug {
+    /// Any cold row is evicted (r1).
+    MemberEvictedAlone,
+    /// The next id is not stored (r1).
+    IdUsedTwice,
+    /// The owner keeps the old name (r1).
+    RenameForgetsOwner,
+    /// The owner goes before its last member (r2).
+    OwnerDeletedFirst,
+    /// A read hides an expired key, and does not delete it (r3).
+    ReadExpiresAlone,
+    /// A change of a member leaves an equal head as it is (r4).
+    HeadNotRewritten,
+    /// A page of a scan ends after its count, and the next one begins with the next hash (r5).
+    PageEndsWithinHash,
+    /// Commands of scripts are not checked (r6).
+    ScriptSkipsRights,
+    /// A call without an answer is repeated (r7).
+    UnknownSentAgain,
+}
+
+#[cfg(test)]
+thread_local! {
+    pub(crate) static SEEDED: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
+}
+
+impl Bug {
+    pub(crate) fn is_seeded(self) -> bool {
+        #[cfg(test)]
+        return SEEDED.get() == Some(self);
+        #[cfg(not(test))]
+        false
+    }
+}

@@ -1,0 +1,165 @@
+//! Requests and answers between port and leader.
+//!
+//! ```text
+//! edit   := flags (1) · database (1) · slot (2) · packed arguments
+//! answer := a reply in the client's protocol | 00 00 | 01 · timeout · packed arguments | 02 · slot · reply
+//! ```
+
+use crate::commands::Command;
+use crate::limits::{ARGUMENTS_MAX, COMMAND_BYTES_MAX};
+use crate::protocol::{Refusal, Resp, err, packed};
+use crate::store::keys::Slot;
+use bytes::Bytes;
+use smallvec::SmallVec;
+
+pub(crate) type ArgList<'a> = SmallVec<[&'a [u8]; 8]>;
+
+pub(crate) fn arguments(packed: &[u8]) -> ArgList<'_> {
+    packed::unpack(packed).take(ARGUMENTS_MAX).collect()
+}
+
+/// A known command with the right number of arguments.
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// What it calls.
+    pub command: &'static Command,
+    pub(crate) packed: Vec<u8>,
+    pub(crate) slot: Slot,
+}
+
+impl Request {
+    /// Takes a command from the parser.
+    ///
+    /// # Errors
+    /// If it is unknown, not offered or too long, or has the wrong number of arguments.
+    pub fn new(packed: Vec<u8>) -> Result<Self, Refusal> {
+        if packed.is_empty() {
+            return Err(Self::too_long());
+        }
+        let command = Command::of_client(&arguments(&packed))?;
+        Ok(Self { command, packed, slot: Slot(0) })
+    }
+
+    /// The same from words. They may be those of an internal command.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn of(words: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Result<Self, Refusal> {
+        let packed = packed::pack(words);
+        let command = Command::find(&arguments(&packed))?;
+        (packed.len() <= COMMAND_BYTES_MAX)
+            .then_some(Self { command, packed, slot: Slot(0) })
+            .ok_or_else(Self::too_long)
+    }
+
+    /// `EXEC` of these commands. `watches` are the replies of the leader to `WATCH`, joined.
+    ///
+    /// # Errors
+    /// If it is too long.
+    pub fn transaction(watches: &[u8], commands: &[Self]) -> Result<Self, Refusal> {
+        if commands.len() + 2 > ARGUMENTS_MAX {
+            return Err(Self::too_long());
+        }
+        Self::of(
+            [b"transaction", watches].into_iter().chain(commands.iter().map(|command| &command.packed[..])),
+        )
+    }
+
+    /// The refusal of a command or transaction above the limits.
+    #[must_use]
+    pub fn too_long() -> Refusal {
+        err(format!(
+            "a command or transaction may have {} MiB and {ARGUMENTS_MAX} arguments: split it",
+            COMMAND_BYTES_MAX >> 20
+        ))
+    }
+
+    /// The first word of a command from the parser.
+    #[must_use]
+    pub fn name_in(packed: &[u8]) -> &[u8] {
+        packed::unpack(packed).next().unwrap_or_default()
+    }
+
+    /// Its words, beginning with the name of the command.
+    #[must_use]
+    pub fn args(&self) -> impl std::ops::Deref<Target = [&[u8]]> {
+        arguments(&self.packed)
+    }
+
+    /// Their length.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.packed.len()
+    }
+}
+
+/// What an edit says beside its arguments.
+#[derive(Clone, Copy)]
+pub(crate) struct Header {
+    pub resp: Resp,
+    pub db: u8,
+    pub slot: Slot,
+    pub is_read: bool,
+    /// The command has blocked before.
+    pub is_blocked: bool,
+    /// It is a `GET` that travels alone, and its key is that of the head.
+    pub is_get: bool,
+}
+
+impl Header {
+    pub(crate) fn encode(self, packed: &[u8]) -> Bytes {
+        let flags = [self.is_get, self.is_blocked, self.is_read, self.resp == Resp::Three];
+        let flags = flags.into_iter().fold(0, |all, flag| all << 1 | u8::from(flag));
+        [&[flags, self.db], &self.slot.0.to_be_bytes(), packed].concat().into()
+    }
+
+    pub(crate) fn decode(edit: &[u8]) -> Option<(Self, &[u8])> {
+        let [flags @ ..16, db @ ..crate::limits::DATABASES, high, low, ref packed @ ..] = *edit else {
+            return None;
+        };
+        let [is_get, is_blocked, is_read, is_three] = [8, 4, 2, 1].map(|bit| flags & bit != 0);
+        let (resp, slot) = (
+            if is_three { Resp::Three } else { Resp::Two },
+            Slot(u16::from_be_bytes([high, low]).min(Slot::SHARED.0)),
+        );
+        Some((Self { resp, db, slot, is_read, is_blocked, is_get }, packed))
+    }
+
+    /// The stored key that finds its tablet.
+    pub(crate) fn key(self, packed: &[u8]) -> Bytes {
+        match self.is_get.then(|| packed::unpack(packed).nth(1)).flatten() {
+            Some(name) => self.slot.head(self.db, name),
+            None => Bytes::from_static(self.slot.prefix()),
+        }
+    }
+}
+
+/// An answer that is not yet a reply. No reply begins as these do.
+pub(crate) enum Interim<'a> {
+    /// A read has to run as a write, or the other way round.
+    Again,
+    /// The timeout, and the command that waits.
+    Blocked(u64, &'a [u8]),
+    /// The first slot of the next tablet, and the reply for this one.
+    Partial(Slot, &'a [u8]),
+}
+
+impl<'a> Interim<'a> {
+    pub(crate) fn encode(&self) -> Bytes {
+        match *self {
+            Self::Again => packed::record(&[0, 0], &[]),
+            Self::Blocked(timeout_ms, command) => packed::record(&[1, timeout_ms], command),
+            Self::Partial(next, reply) => packed::record(&[2, next.0.into()], reply),
+        }
+        .into()
+    }
+
+    pub(crate) fn decode(answer: &'a [u8]) -> Option<Self> {
+        match packed::read_record(answer)? {
+            ([0, _], _) => Some(Self::Again),
+            ([1, timeout_ms], command) => Some(Self::Blocked(timeout_ms, command)),
+            ([2, next], reply) => Some(Self::Partial(Slot(next as u16), reply)),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Redis tables: a table that behaves like one Redis 7.0 server. Every command is an edit of a row group.
+//!
+//! ```text
+//!   bytes ─▶ Parser ─▶ Request ─▶ Pipeline ══ edits ══▶ DIALECT ─▶ commands ─▶ store ─▶ rows
+//!                  at the port                              at the leader
+//! ```
+//!
+//! The crate does no I/O. `gateways/redis` has the port.
+//!
+//! - (r1) A key has exactly the members that its commands left.
+//! - (r2) At rest, every member and page belongs to a head.
+//! - (r3) No command sees an expired key, and none that was seen expired returns.
+//! - (r4) `EXEC` fails if a watched key has changed.
+//! - (r5) A full `SCAN` returns every key that was there throughout.
+//! - (r6) A token reaches no name outside of its places.
+//! - (r7) The port never repeats a write whose outcome is unknown.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `protocol/` | requests, replies, and Redis's numbers and patterns |
+//! | `store/` | how keys and their members are rows |
+//! | `commands/` | what each command does |
+//! | `script/` | Lua and its libraries |
+//! | `leader/` | the dialect: edits, expiry and eviction |
+//! | `table.rs` | the settings of a table |
+//! | `edit.rs` | requests and answers between port and leader |
+//! | `pipeline.rs` | which commands of a connection travel together, and what follows an answer |
+//! | `limits.rs`, `bug.rs` | bounds, each with its reason; the bugs that `tests/` seeds |
+
+mod bug;
+mod commands;
+mod edit;
+mod leader;
+pub mod limits;
+mod pipeline;
+pub mod protocol;
+mod script;
+mod store;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub use commands::{Command, database};
+pub use edit::Request;
+pub use leader::DIALECT;
+pub use pipeline::{Call, Lost, Outcome, Pipeline};
+pub use store::channels::Topic;
+pub use store::keys::Slot;
+pub use table::{Events, Settings};

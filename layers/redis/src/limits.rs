@@ -1,0 +1,108 @@
+//! The bounds of Redis tables, each with its reason.
+
+use std::time::Duration;
+
+/// As in Redis's default configuration.
+pub const DATABASES: u8 = 16;
+
+/// Longest key. With its prefix it is about as long as the key of an ordinary row.
+pub const REDIS_KEY_BYTES_MAX: usize = 4_088;
+
+/// Longest string or member. Two of them fit one edit.
+pub const REDIS_VALUE_BYTES_MAX: usize = (8 << 20) - 1_024;
+
+/// Longest command or transaction: what one edit may change.
+pub const COMMAND_BYTES_MAX: usize = 16 << 20;
+
+/// Most arguments of a command. Each takes 16 bytes at the leader, however short it is.
+pub const ARGUMENTS_MAX: usize = 1 << 20;
+
+/// Longest inline command, as in Redis.
+pub const INLINE_BYTES_MAX: usize = 64 << 10;
+
+/// Longest command before `AUTH`. It has space for a token.
+pub const STRANGER_BYTES_MAX: usize = 4 << 10;
+
+/// Longest reply. It fits one message from the leader.
+pub const REPLY_BYTES_MAX: usize = 30 << 20;
+
+/// Deepest nesting of a reply, and of the tables that scripts encode or decode. It bounds the stack.
+pub const NESTING_MAX: usize = 200;
+
+/// Memory of the members that one command holds at once.
+pub const HELD_BYTES_MAX: usize = 256 << 20;
+
+/// What a held member counts beside its bytes.
+pub const HELD_OVERHEAD_BYTES: usize = 64;
+
+/// Rows and members that an edit handles on a thread that must not wait: about a millisecond.
+pub const AT_ONCE_WORK_MAX: usize = 4_096;
+
+/// Commands in one call. Their rows can still be read without another thread.
+pub const CALL_COMMANDS_MAX: usize = 128;
+
+/// Bytes at which a call takes no further command. The leader's batch closes there.
+pub const CALL_BYTES_MAX: usize = 1 << 20;
+
+/// Size of a page, and of the members that are packed into a head. Each change rewrites one page for each level.
+pub const PAGE_BYTES: usize = 2 << 10;
+
+/// What an element counts in a page at least; a child counts twice as much. Pages are searched in order.
+pub const ELEMENT_BYTES_MIN: usize = 16;
+
+/// Bytes of a child's first key that its parent keeps.
+pub const SEPARATOR_BYTES_MAX: usize = 64;
+
+/// A longer member stands in the key of its row by its SHA-256.
+pub const PLAIN_MEMBER_BYTES_MAX: usize = 1_024;
+
+/// Rows or elements that a long walk reads at a time.
+pub const CHUNK_ROWS: usize = 256;
+
+/// Rows among which a random one is chosen. A single one would favour those after a gap of hashes.
+pub const SAMPLE_ROWS: usize = 16;
+
+/// Keys up to which `DBSIZE` counts. Their hashes then give the rest within one percent.
+pub const COUNTED_KEYS_MAX: usize = 100_000;
+
+/// Rows that a step of the tidy walk reads or deletes. `FLUSHDB` deletes as many without a range tombstone.
+pub const TIDY_ROWS: usize = 1_000;
+
+/// Longest pause between two tidy walks.
+pub const TIDY_PAUSE_MS_MAX: u64 = 10_000;
+
+/// Rows of members that an eviction deletes. The tidy walk deletes the others.
+pub const EVICTED_ROWS_MAX: usize = 10_000;
+
+/// About what a row takes in memory beside its bytes.
+pub const ROW_MEMORY_BYTES: usize = 200;
+
+/// Time of the scripts of one edit. Writes behind them must not reach their timeout of 10 s.
+pub const SCRIPT_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Their time on a thread that must not wait. They then start again on another one.
+pub const SCRIPT_AT_ONCE_MAX: Duration = Duration::from_millis(10);
+
+/// Memory of a running script, and bytes of all stored ones.
+pub const SCRIPT_MEMORY_MAX: usize = 64 << 20;
+
+/// Stack of a running script. A thread has 2 MiB, and the script's commands and libraries need some too.
+pub const SCRIPT_STACK_BYTES: usize = 512 << 10;
+
+/// Stack of the compiler, which follows 1,000 levels of nesting.
+pub const COMPILER_STACK_BYTES: usize = 16 << 20;
+
+/// Longest script. Nothing interrupts the compiler.
+pub const SCRIPT_BYTES_MAX: usize = 1 << 20;
+
+/// Stored scripts of a table. A program that builds a script for each call must not fill the table.
+pub const SCRIPTS_MAX: u64 = 10_000;
+
+/// Memory that a thread's interpreter keeps for compiled scripts.
+pub const INTERPRETER_BYTES_KEPT: usize = 8 << 20;
+
+/// Subscribed patterns of a table. Each message is matched against all of them.
+pub const PATTERNS_MAX: usize = 1_000;
+
+/// How long a pattern stays after its port last entered it.
+pub const PATTERN_KEPT_MS: u64 = 60_000;

@@ -1,0 +1,62 @@
+//! Numbers as varints, and lists of byte strings with a varint length before each.
+
+pub(crate) fn put_number(out: &mut Vec<u8>, mut number: u64) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
+
+#[inline]
+pub(crate) fn take_number(rest: &mut &[u8]) -> Option<u64> {
+    let (mut number, mut shift) = (0, 0);
+    loop {
+        let byte = *rest.split_off_first()?;
+        number |= u64::from(byte & 0x7f).checked_shl(shift)?;
+        if byte < 0x80 {
+            return Some(number);
+        }
+        shift += 7;
+    }
+}
+
+/// Numbers, and then any bytes.
+pub(crate) fn record(numbers: &[u64], tail: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(4 * numbers.len() + tail.len());
+    numbers.iter().for_each(|number| put_number(&mut out, *number));
+    out.extend_from_slice(tail);
+    out
+}
+
+#[inline]
+pub(crate) fn read_record<const N: usize>(mut bytes: &[u8]) -> Option<([u64; N], &[u8])> {
+    let mut numbers = [0; N];
+    for number in &mut numbers {
+        *number = take_number(&mut bytes)?;
+    }
+    Some((numbers, bytes))
+}
+
+pub(crate) fn put(out: &mut Vec<u8>, item: &[u8]) {
+    out.reserve(item.len() + 4);
+    put_number(out, item.len() as u64);
+    out.extend_from_slice(item);
+}
+
+#[inline]
+pub(crate) fn take<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = usize::try_from(take_number(rest)?).ok()?;
+    rest.split_off(..length)
+}
+
+pub(crate) fn pack(items: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec<u8> {
+    let mut out = Vec::new();
+    items.into_iter().for_each(|item| put(&mut out, item.as_ref()));
+    out
+}
+
+/// It ends at the first malformed item.
+pub(crate) fn unpack(mut packed: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || take(&mut packed))
+}

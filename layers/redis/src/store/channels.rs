@@ -1,0 +1,131 @@
+//! Messages, patterns and keyspace events. Channels and patterns are rooms.
+//!
+//! Ports enter the patterns of their subscribers in one row. The leader matches each message against them.
+
+use super::context::{Context, Result};
+use super::keys::{self, PATTERNS};
+use crate::limits::{PATTERN_KEPT_MS, PATTERNS_MAX};
+use crate::protocol::{Args, Refusal, Reply, err, matches, packed};
+use bytes::Bytes;
+use ebla_kernel::access::{Action, Keys};
+use ebla_kernel::edit::Message;
+use ebla_kernel::limits::{ROOM_MESSAGE_BYTES_MAX, ROOM_NAME_BYTES_MAX, TABLE_NAME_BYTES_MAX};
+use std::collections::BTreeMap;
+
+/// What a connection subscribes to.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Topic {
+    /// With `SUBSCRIBE`.
+    Channel,
+    /// With `PSUBSCRIBE`.
+    Pattern,
+    /// With `SSUBSCRIBE`. It is the channel of the same name.
+    Shard,
+}
+
+impl Topic {
+    /// Its room after `TABLE/`. That of a pattern begins as all of its channels do, so the same rights cover it.
+    ///
+    /// # Errors
+    /// If the name is too long.
+    pub fn room(self, name: &[u8]) -> std::result::Result<Bytes, Refusal> {
+        let literal = name.split(|byte| b"*?[\\\0".contains(byte)).next().unwrap_or_default();
+        let room = if self == Self::Pattern { [literal, b"\0", name].concat() } else { name.to_vec() };
+        let most = ROOM_NAME_BYTES_MAX - TABLE_NAME_BYTES_MAX - 1;
+        let too_long = || err(format!("a channel or pattern may take {most} bytes: shorten it"));
+        (room.len() <= most).then(|| room.into()).ok_or_else(too_long)
+    }
+
+    /// What its subscribers get for a message of its room.
+    #[must_use]
+    pub fn message(self, name: &[u8], mut body: &[u8]) -> Option<Reply> {
+        Some(Reply::Push(match self {
+            Self::Channel => vec!["message".into(), name.into(), body.into()],
+            Self::Shard => vec!["smessage".into(), name.into(), body.into()],
+            Self::Pattern => {
+                let channel = packed::take(&mut body).filter(|channel| matches(name, channel))?;
+                vec!["pmessage".into(), name.into(), channel.into(), body.into()]
+            }
+        }))
+    }
+}
+
+/// The patterns of a row that have not expired, each with its end.
+fn live(row: &[u8], now_ms: u64) -> impl Iterator<Item = (&[u8], u64)> {
+    let all = packed::unpack(row).filter_map(packed::read_record);
+    all.filter_map(move |([until_ms], pattern)| (until_ms > now_ms).then_some((pattern, until_ms)))
+}
+
+impl Context<'_, '_> {
+    /// Publishes the message of a client.
+    pub(crate) fn publish(&mut self, topic: Topic, channel: &[u8], body: &[u8]) -> Result<()> {
+        self.require(Action::Room, Keys::One(&topic.room(channel)?))?;
+        let most = ROOM_MESSAGE_BYTES_MAX - ROOM_NAME_BYTES_MAX;
+        if body.len() > most {
+            return Err(err(format!("a message may have {most} bytes: store it, and publish its key")).into());
+        }
+        self.send(topic, channel, body, !self.is_nested())
+    }
+
+    /// Publishes a keyspace event about the key of a head, if the table has its class.
+    pub(crate) fn notify(&mut self, key: &[u8], class: u8, event: &str) -> Result<()> {
+        if !self.table.events.has(class) {
+            return Ok(());
+        }
+        let ((db, name), event) = (keys::place(key), event.as_bytes());
+        for (letter, kind, subject, body) in
+            [(b'K', "keyspace", name, event), (b'E', "keyevent", event, name)]
+        {
+            if self.table.events.has(letter) {
+                self.send(
+                    Topic::Channel,
+                    &[format!("__{kind}@{db}__:").as_bytes(), subject].concat(),
+                    body,
+                    false,
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, topic: Topic, channel: &[u8], body: &[u8], is_counted: bool) -> Result<()> {
+        if let Ok(room) = topic.room(channel) {
+            self.rows.publish(Message { room, body: Bytes::copy_from_slice(body), is_counted })?;
+        }
+        if topic == Topic::Shard || !self.has_shared_rows() {
+            return Ok(());
+        }
+        for (pattern, _) in live(&self.get(&PATTERNS)?.unwrap_or_default(), self.now_ms) {
+            if self.fits(pattern, channel)? {
+                let body = [&packed::pack([channel])[..], body].concat().into();
+                self.rows.publish(Message { room: Topic::Pattern.room(pattern)?, body, is_counted })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Matches a pattern, and counts the work of its worst case.
+    pub(crate) fn fits(&mut self, pattern: &[u8], name: &[u8]) -> Result<bool> {
+        self.spend(pattern.len() * name.len() / self.table.page_bytes)?;
+        Ok(matches(pattern, name))
+    }
+
+    /// Enters patterns, or renews them.
+    pub(crate) fn enter_patterns(&mut self, patterns: Args<'_>) -> Result<()> {
+        let row = self.get(&PATTERNS)?.unwrap_or_default();
+        let mut all: BTreeMap<_, _> = live(&row, self.now_ms).collect();
+        for pattern in patterns {
+            self.require(Action::Room, Keys::One(&Topic::Pattern.room(pattern)?))?;
+            all.insert(pattern, self.now_ms + PATTERN_KEPT_MS);
+            if all.len() > PATTERNS_MAX {
+                return Err(
+                    err(format!("a table may have {PATTERNS_MAX} patterns: subscribe to channels")).into()
+                );
+            }
+        }
+        self.put(
+            PATTERNS,
+            packed::pack(all.into_iter().map(|(pattern, until_ms)| packed::record(&[until_ms], pattern))),
+        )
+    }
+}

@@ -1,0 +1,190 @@
+//! What a command sees: the rows, the time, the rights of its caller, and its budgets.
+
+use super::keys::Slot;
+use crate::limits::{AT_ONCE_WORK_MAX, CHUNK_ROWS, HELD_BYTES_MAX, HELD_OVERHEAD_BYTES};
+use crate::protocol::{Refusal, Resp};
+use crate::table::Settings;
+use bytes::Bytes;
+use ebla_kernel::access::{Action, Keys};
+use ebla_kernel::edit::{Demand, Fault, Order, Permits, Rows, Stop};
+use ebla_kernel::range::KeyRange;
+use std::hash::{BuildHasher as _, RandomState};
+use std::time::Instant;
+
+pub(crate) type Result<T> = std::result::Result<T, Fail>;
+
+/// Why a command has no ordinary reply.
+#[derive(Debug)]
+pub(crate) enum Fail {
+    /// An error reply. Earlier changes of the edit stay, as in Redis.
+    Refused(Refusal),
+    /// The whole edit is undone.
+    Stopped(Stop),
+    /// A read has to run as a write, or `WATCH` as a read.
+    Again,
+    /// It has nothing to return yet: its timeout in milliseconds, and the packed command that waits.
+    Blocked(u64, Vec<u8>),
+}
+
+impl From<Refusal> for Fail {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<Stop> for Fail {
+    fn from(stop: Stop) -> Self {
+        Self::Stopped(stop)
+    }
+}
+
+/// Undoes the edit. The client gets the text as an error.
+pub(crate) fn undone(why: impl Into<String>) -> Fail {
+    Stop::bad_request(why).into()
+}
+
+pub(crate) fn damaged() -> Fail {
+    let hint = "a row of the key is damaged, or has the format of a later release: run `ebla tablet verify`";
+    Stop::Failed(Fault::Corrupt, hint.to_owned()).into()
+}
+
+pub(crate) fn random_below(end: u64) -> u64 {
+    RandomState::new().hash_one(0) % end.max(1)
+}
+
+/// How a command was called.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Mode {
+    Alone,
+    /// It has blocked before.
+    Blocked,
+    Transaction,
+    Script,
+}
+
+pub(crate) type Cx<'c, 'a, 'r> = &'c mut Context<'a, 'r>;
+
+pub(crate) struct Context<'a, 'r> {
+    pub rows: &'a mut Rows<'r>,
+    pub table: Settings,
+    /// None allows everything.
+    pub permits: Option<&'a Permits>,
+    pub slot: Slot,
+    pub db: u8,
+    pub resp: Resp,
+    pub mode: Mode,
+    /// The edit cannot change rows.
+    pub is_read: bool,
+    /// It stands still during an edit.
+    pub now_ms: u64,
+    /// When the first script of the edit began.
+    pub scripts_began: Option<Instant>,
+    work: usize,
+    held_bytes: usize,
+}
+
+impl<'a, 'r> Context<'a, 'r> {
+    /// For a write with all rights.
+    pub(crate) fn new(rows: &'a mut Rows<'r>, table: Settings, slot: Slot) -> Self {
+        let (now_ms, resp, mode) = (rows.scope().now_ms, Resp::Two, Mode::Alone);
+        Self {
+            rows,
+            table,
+            permits: None,
+            slot,
+            db: 0,
+            resp,
+            mode,
+            is_read: false,
+            now_ms,
+            scripts_began: None,
+            work: 0,
+            held_bytes: 0,
+        }
+    }
+
+    pub(crate) fn is_nested(&self) -> bool {
+        matches!(self.mode, Mode::Transaction | Mode::Script)
+    }
+
+    /// Whether the edit reaches the rows of scripts and patterns.
+    pub(crate) fn has_shared_rows(&self) -> bool {
+        !self.table.has_slots || self.slot == Slot::SHARED
+    }
+
+    pub(crate) fn may_list(&self, name: &[u8]) -> bool {
+        self.permits.is_none_or(|permits| permits(Action::Read, Keys::One(name), Demand::Optional))
+    }
+
+    pub(crate) fn require(&self, action: Action, keys: Keys<'_>) -> Result<()> {
+        if self.permits.is_none_or(|permits| permits(action, keys, Demand::Required)) {
+            return Ok(());
+        }
+        Err(Fail::Refused(match (action, keys) {
+            (Action::Room, _) => Refusal::NO_CHANNEL,
+            (_, Keys::One(_)) => {
+                Refusal::of("NOPERM this user has no permissions to access one of the keys used as arguments")
+            }
+            _ => Refusal(
+                format!("NOPERM this command needs the right `{}` for the whole table", action.name()).into(),
+            ),
+        }))
+    }
+
+    /// Moves much work to a thread that may wait.
+    pub(crate) fn spend(&mut self, work: usize) -> Result<()> {
+        self.work = self.work.saturating_add(work);
+        if self.work > AT_ONCE_WORK_MAX && !self.rows.may_wait() {
+            Err(Stop::WouldWait.into())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Counts members that the command keeps in memory.
+    pub(crate) fn hold(&mut self, members: usize, bytes: usize) -> Result<()> {
+        self.held_bytes = members.saturating_mul(HELD_OVERHEAD_BYTES).saturating_add(self.held_bytes + bytes);
+        if self.held_bytes > HELD_BYTES_MAX {
+            return Err(undone(format!(
+                "the command needs more than {} MiB: read in parts, as with SCAN",
+                HELD_BYTES_MAX >> 20
+            )));
+        }
+        self.spend(members + bytes / self.table.page_bytes)
+    }
+
+    /// The command has dropped all that it held.
+    pub(crate) fn release(&mut self) {
+        self.held_bytes = 0;
+    }
+
+    pub(crate) fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>> {
+        self.spend(1)?;
+        Ok(self.rows.get(key)?)
+    }
+
+    pub(crate) fn put(&mut self, key: Bytes, value: impl Into<Bytes>) -> Result<()> {
+        self.spend(1)?;
+        Ok(self.rows.put(key, value.into(), None)?)
+    }
+
+    /// Visits the rows of a range until `visit` returns false. It expects to need about `wanted`.
+    pub(crate) fn scan(
+        &mut self,
+        range: KeyRange,
+        wanted: usize,
+        mut visit: impl FnMut(&mut Self, Bytes, Bytes) -> Result<bool>,
+    ) -> Result<()> {
+        let (mut rest, mut count) = (Some(range), wanted.clamp(1, CHUNK_ROWS));
+        while let Some(range) = rest {
+            let chunk = self.rows.scan(&range, Order::Forward, count)?;
+            for (key, value) in chunk.rows {
+                if !visit(self, key, value)? {
+                    return Ok(());
+                }
+            }
+            (rest, count) = (chunk.rest, CHUNK_ROWS.min(2 * count));
+        }
+        Ok(())
+    }
+}

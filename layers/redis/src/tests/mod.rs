@@ -1,0 +1,14 @@
+//! Tests of pipeline and dialect together, on a store in memory.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `world.rs` | one tablet and its editor |
+//! | `generator.rs`, `oracle.rs` | seeded commands from `commands.txt`; their comparison with Redis |
+//! | `invariants.rs` | r1 to r7, and their seeded bugs |
+//! | `properties.rs` | the tree against a vector; arbitrary input |
+
+mod generator;
+mod invariants;
+mod oracle;
+mod properties;
+mod world;
