@@ -5,13 +5,14 @@ import { openCells } from '/console/cells.js'
 import { attempt, choice, field, make, show } from '/console/dom.js'
 import { openFiles } from '/console/files.js'
 import { openLog } from '/console/log.js'
+import { openRedis } from '/console/redis.js'
 import { openSeries } from '/console/series.js'
 import { noTable } from '/console/tables.js'
 import { openTable } from '/console/typed.js'
 
 export const title = 'Data'
 
-const PARTS = { files: openFiles, log: openLog, series: openSeries, wide: openCells }
+const PARTS = { files: openFiles, log: openLog, redis: openRedis, series: openSeries, wide: openCells }
 
 export function open(place, _, fields) {
   const only = choice('table', [], '', () => {

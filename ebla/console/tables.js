@@ -10,6 +10,7 @@ const SHAPES = {
   rows: 'rows: key-value',
   wide: 'wide: column families',
   files: 'files: a bucket',
+  redis: 'redis: keys for Redis clients',
   log: 'log: messages in topics',
   series: 'series: time series',
   crdt: 'crdt: every copy accepts writes, even when partitioned',

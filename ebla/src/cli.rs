@@ -22,6 +22,7 @@ mod log;
 mod lost;
 mod masters;
 mod module;
+mod redis;
 mod replica;
 mod restarts;
 mod room;
@@ -57,6 +58,7 @@ pub use log::{AppendLog, ConsumeLog, GetResult, LoadLog, Log, LogGroupName, LogN
 pub use lost::{DiscardLost, ListLost, Lost, LostRecord, ReplayLost};
 pub use masters::{Masters, RebuildMasters};
 pub use module::{LoadModule, Module};
+pub use redis::{ImportRedis, Redis};
 pub use replica::{CreateReplica, Replica, ReplicaDir, ReplicaRange, ReplicaRow, Side, SyncReplica};
 pub use restarts::Restarts;
 pub use room::{ListRooms, PublishRoom, Room, RoomName, SubscribeRooms};
@@ -178,6 +180,9 @@ pub enum Command {
     /// List and control the feeds that maintain indexes, materialized views and migrations
     #[command(subcommand)]
     Feed(Feed),
+    /// Run commands on Redis tables, and import keys from Redis
+    #[command(subcommand)]
+    Redis(Redis),
     /// Run SQL statements, or open a shell
     Sql(Sql),
     /// List, describe, split, merge, move, verify and recover tablets, and transfer leadership

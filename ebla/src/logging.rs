@@ -30,6 +30,7 @@ pub fn start(cli: &Cli) {
         | Command::Schema(_)
         | Command::Search(_)
         | Command::Feed(_)
+        | Command::Redis(_)
         | Command::Sql(_)
         | Command::Status(_)
         | Command::Table(_)

@@ -395,7 +395,7 @@ impl Notation {
 
     /// Bytes of a marked object: as hexadecimal digits when they are not UTF-8 or would be taken
     /// for such digits, or with everything escaped that a reader takes for an escape.
-    fn marked_text(&self, bytes: &[u8]) -> String {
+    pub fn marked_text(&self, bytes: &[u8]) -> String {
         if !self.hex {
             return escape(bytes);
         }

@@ -22,6 +22,9 @@ pub struct Web {
     /// Host names of the S3 port besides localhost; BUCKET.NAME then addresses a bucket
     #[arg(long, value_delimiter = ',', value_parser = domain, value_name = "NAME,...", requires = "s3")]
     pub s3_domains: Vec<String>,
+    /// Serve Redis's protocol for a table at this address; the default table is `redis`; may be repeated
+    #[arg(long, value_name = "[TABLE=]HOST:PORT")]
+    pub redis: Vec<String>,
 }
 
 fn domain(text: &str) -> Result<String, &'static str> {
@@ -33,6 +36,11 @@ fn domain(text: &str) -> Result<String, &'static str> {
 }
 
 impl Web {
+    /// The table and the address of each Redis port.
+    pub fn redis_ports(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.redis.iter().map(|port| port.split_once('=').unwrap_or(("redis", port)))
+    }
+
     /// The origins that may call: those of the flag, and the advertised address of the server that listens on
     /// `listen`. The server also answers to their host names.
     pub fn origins(&self, listen: Option<&str>) -> Vec<String> {

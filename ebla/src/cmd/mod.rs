@@ -45,6 +45,7 @@ mod rebuild;
 mod rebuild_start;
 mod reconfigure;
 mod recover;
+mod redis;
 mod replica;
 mod restart_check;
 mod room;
@@ -100,6 +101,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Worker(args) => Box::pin(roles::run_worker(&global, args)),
         Command::Schema(command) => Box::pin(schema::run(&global, command)),
         Command::Search(command) => Box::pin(search::run(&global, command)),
+        Command::Redis(command) => Box::pin(redis::run(&global, command)),
         Command::Feed(command) => Box::pin(feed::run(&global, command)),
         Command::Sql(args) => Box::pin(sql::run(&global, args)),
         Command::Family(command) => Box::pin(family::run(&global, command)),

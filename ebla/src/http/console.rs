@@ -74,6 +74,7 @@ static FILES: &[(&str, &str)] = &[
     ("tables.js", include_str!("../../console/tables.js")),
     ("tablet.js", include_str!("../../console/tablet.js")),
     ("tokens.js", include_str!("../../console/tokens.js")),
+    ("redis.js", include_str!("../../console/redis.js")),
     ("transactions.js", include_str!("../../console/transactions.js")),
     ("typed.js", include_str!("../../console/typed.js")),
     ("upload.js", include_str!("../../console/upload.js")),

@@ -25,7 +25,7 @@ pub async fn wide_table(client: &Client, name: &str, names_cells: bool) -> anyho
             );
             Err(Error::new(Reason::WrongShape, hint).into())
         }
-        Shape::Dialect => Ok(Some(client.wide(name))),
+        Shape::Dialect => Ok(super::redis::refuse(client, name).await.map(|()| Some(client.wide(name)))?),
         _ if names_cells => {
             Err(Failure::usage(format!("table {name:?} is not wide: leave columns and versions out")).into())
         }

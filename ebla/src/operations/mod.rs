@@ -29,7 +29,7 @@
 //! | `commit.rs`, `transaction.rs` | a transaction as JSON; prepared transactions and row locks |
 //! | `files.rs` | the files and uploads of buckets |
 //! | `log.rs`, `series.rs`, `points.rs`, `rooms.rs` | logs; time series; their points as JSON; rooms |
-//! | `replica.rs` | offline replicas |
+//! | `replica.rs`, `redis.rs` | offline replicas; commands of Redis tables |
 //! | `schema.rs`, `sql.rs`, `graphql.rs` | schemas and typed values; statements and workers; GraphQL |
 //! | `feed.rs`, `search.rs`, `migration.rs` | feeds; full-text search; migrations |
 
@@ -54,6 +54,7 @@ pub mod load;
 pub mod log;
 pub mod migration;
 pub mod points;
+pub mod redis;
 mod replica;
 pub mod rooms;
 mod route;
@@ -114,6 +115,7 @@ pub static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         series::routes,
         rooms::routes,
         replica::routes,
+        redis::routes,
     ];
     groups.into_iter().flat_map(|routes| routes()).collect()
 });

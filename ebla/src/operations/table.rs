@@ -248,6 +248,7 @@ impl From<v1::TableKey> for TableKey {
 
 /// Refuses a command for rows if its table is a bucket.
 pub async fn refuse_bucket(client: &Client, table: &str) -> Result<(), Error> {
+    super::redis::refuse(client, table).await?;
     if !is_bucket(&*client.cached_table(table).await?) {
         return Ok(());
     }

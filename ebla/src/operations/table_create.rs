@@ -14,6 +14,8 @@ use ebla_kernel::meta::{BadTable, TableKind, TableSpec};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert;
 use ebla_proto::shape::shape;
+use ebla_redis::Slot;
+use ebla_redis_port::RedisTable;
 use ebla_wide::{Families, WideClient as _};
 use std::ffi::OsString;
 use std::time::Duration;
@@ -110,6 +112,9 @@ pub struct ShapeFlags {
     /// Let the cells of a wide table have times between milliseconds
     #[arg(long)]
     pub micros: bool,
+    /// Let a Redis table follow the rules of Redis Cluster, so that it can split; --split-at then takes slots
+    #[arg(long)]
+    pub hash_slots: bool,
     /// How long a bucket keeps an idle upload, so that it can resume; default: 24h
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub keep_uploads: Option<Duration>,
@@ -140,6 +145,8 @@ pub enum Shape {
     Crdt,
     /// A bucket of files.
     Files,
+    /// Keys for Redis clients.
+    Redis,
 }
 
 /// What a table does when too few in-sync copies are left.
@@ -184,6 +191,11 @@ pub async fn create(context: &Context, args: &CreateTable) -> anyhow::Result<Des
         }
         _ if args.shape.shape == Shape::Files => {
             context.client.create_bucket(request, zone.unwrap_or_default(), args.shape.keep_uploads).await?
+        }
+        _ if args.shape.shape == Shape::Redis => {
+            let request = v1::CreateTableRequest { split_keys: first_slots(args)?, ..request };
+            RedisTable::create(&context.client, request, args.shape.hash_slots, zone.unwrap_or_default())
+                .await?
         }
         (Some(slashes), _) => admin.create_table_together(request, slashes, zone.unwrap_or_default()).await?,
         (None, Some(zone)) => admin.create_table_in_zone(request, zone).await?,
@@ -235,13 +247,20 @@ pub fn check(args: &CreateTable) -> anyhow::Result<()> {
     if args.shape.micros && args.shape.shape != Shape::Wide {
         return Err(Failure::usage("--micros is for wide tables: give --shape wide, or leave it out").into());
     }
+    if args.shape.hash_slots && args.shape.shape != Shape::Redis {
+        return Err(
+            Failure::usage("--hash-slots is for Redis tables: give --shape redis, or leave it out").into()
+        );
+    }
     check_bucket(args)?;
     let default = match args.shape.shape {
         Shape::Crdt => {
             let shape = ebla_kernel::shape::Shape::CRDT;
             TableSpec { shape, ack: AckLevel::Local, ..TableSpec::default() }
         }
-        Shape::Rows | Shape::Wide | Shape::Log | Shape::Series | Shape::Files => TableSpec::default(),
+        Shape::Rows | Shape::Wide | Shape::Log | Shape::Series | Shape::Files | Shape::Redis => {
+            TableSpec::default()
+        }
     };
     let kind = match args.kind {
         Kind::Durable => TableKind::Durable,
@@ -274,6 +293,18 @@ pub fn check(args: &CreateTable) -> anyhow::Result<()> {
         ..memory
     };
     Ok(spec.check().map_err(|error| Failure::usage(error.to_string()))?)
+}
+
+/// The split keys of a Redis table.
+fn first_slots(args: &CreateTable) -> Result<Vec<bytes::Bytes>, Failure> {
+    let slot = |text: &OsString| {
+        text.to_str()?.parse().ok().filter(|slot| args.shape.hash_slots && *slot < Slot::COUNT)
+    };
+    let slots = args.split_at.iter().map(slot).collect::<Option<std::collections::BTreeSet<_>>>();
+    let slots = slots.ok_or_else(|| {
+        Failure::usage("a Redis table splits at slots: give --hash-slots, and numbers up to 16383")
+    })?;
+    Ok(slots.into_iter().map(|slot| Slot(slot).prefix().into()).collect())
 }
 
 fn check_bucket(args: &CreateTable) -> Result<(), Failure> {
@@ -331,7 +362,7 @@ fn check_created(asked: &v1::TableSpec, table: &v1::Table) -> anyhow::Result<()>
 fn shape_to_wire(flags: &ShapeFlags) -> v1::TableSpec {
     let shape = match flags.shape {
         Shape::Rows => v1::TableShape::Rows,
-        Shape::Wide | Shape::Files => v1::TableShape::Dialect,
+        Shape::Wide | Shape::Files | Shape::Redis => v1::TableShape::Dialect,
         Shape::Log => v1::TableShape::Log,
         Shape::Series => v1::TableShape::Series,
         Shape::Crdt => v1::TableShape::Crdt,

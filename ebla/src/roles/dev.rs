@@ -16,6 +16,7 @@ use super::bigtable::Gateway;
 use super::dev_http::{self, Door};
 use super::dev_plan::{self, Plan};
 use super::dev_protection::Protection;
+use super::redis::RedisPorts;
 use super::role::{warn_if_open, warn_if_wildcard};
 use super::s3::S3Port;
 use super::worker::{Worker, bind};
@@ -66,7 +67,7 @@ async fn run_plan(
         protection: protection.of_roles(),
         keys: master_keys(&args.master_keys),
         accepts_loss: args.accept_loss,
-        dialects: vec![ebla_wide::DIALECT, ebla_files::DIALECT],
+        dialects: vec![ebla_wide::DIALECT, ebla_files::DIALECT, ebla_redis::DIALECT],
         hooks: super::worker::hooks(),
         network: None,
     };
@@ -83,6 +84,8 @@ async fn run_plan(
         .ok()
         .and_then(|text| text.lines().next().map(str::to_owned));
     let s3 = S3Port::start(&args.web, &reach, token.clone()).await?;
+    let redis = RedisPorts::start(&args.web, &reach).await?;
+    let tables = super::redis::create_tables(&args.web, &reach, token.clone());
     let postgres =
         args.queries.postgres.as_deref().map(bind).transpose()?.or_else(|| bind(POSTGRES_DEFAULT).ok());
     let cluster = tokio::select! {
@@ -122,6 +125,7 @@ async fn run_plan(
             if !cluster.until_ready().await {
                 warn_not_ready(&endpoint, &protection);
             }
+            tables.await;
             // The next announcement warns if it fails too.
             worker.announce(false).await.ok();
             pages.set_ready(true);
@@ -140,7 +144,7 @@ async fn run_plan(
     };
     // Requests in flight need the cluster.
     let stopping = async {
-        tokio::join!(gateway.stop(), s3.stop());
+        tokio::join!(gateway.stop(), s3.stop(), redis.stop());
         if let Some(web) = web {
             web.stop().await;
         }

@@ -3,7 +3,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `bigtable.rs` | the Bigtable gateway, within a server or alone |
-//! | `s3.rs` | the S3 port of any server |
+//! | `s3.rs`, `redis.rs` | the S3 port and the Redis ports of any server |
 //! | `role.rs` | `ebla master` and `ebla tabletserver` |
 //! | `dev.rs`, `dev_http.rs` | `ebla dev`; its HTTP port |
 //! | `dev_plan.rs`, `dev_protection.rs` | its roles and their ports; its certificates and tokens |
@@ -14,6 +14,7 @@ mod dev;
 mod dev_http;
 mod dev_plan;
 mod dev_protection;
+mod redis;
 mod role;
 mod s3;
 mod worker;

@@ -1,6 +1,7 @@
 //! `ebla master` and `ebla tabletserver`: one role until a signal or its death.
 
 use super::bigtable::Gateway;
+use super::redis::RedisPorts;
 use super::s3::S3Port;
 use crate::again::Died;
 use crate::cli::{Advertised, Compression, Global, Master as MasterArgs, Tabletserver};
@@ -178,8 +179,9 @@ pub async fn run_master(global: &Global, args: MasterArgs) -> anyhow::Result<Exi
         apps: args.web.http_apps.clone(),
         zone,
     };
-    let s3 = S3Port::start(&args.web, &http, own_token).await?;
-    run(async { Ok(Master::start(config).await?) }, (args.http.as_deref(), None), s3, http).await
+    let ports =
+        (S3Port::start(&args.web, &http, own_token).await?, RedisPorts::start(&args.web, &http).await?);
+    run(async { Ok(Master::start(config).await?) }, (args.http.as_deref(), None), ports, http).await
 }
 
 /// By default a tablet server takes one in so many bytes of the memory. The rest is for the page cache, which holds
@@ -225,7 +227,7 @@ pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Re
         subscriptions_max: args.subscriptions_max,
         tls,
         keys: master_keys(&args.master_keys),
-        dialects: vec![ebla_wide::DIALECT, ebla_files::DIALECT],
+        dialects: vec![ebla_wide::DIALECT, ebla_files::DIALECT, ebla_redis::DIALECT],
         hooks: super::worker::hooks(),
         ..ebla_tabletserver::Config::new(args.masters, args.listen, args.data_dir)
     };
@@ -240,7 +242,7 @@ pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Re
     run(
         async { Ok(TabletServer::start(config).await?) },
         (args.http.as_deref(), args.bigtable.as_deref()),
-        S3Port::start(&args.web, &http, own_token).await?,
+        (S3Port::start(&args.web, &http, own_token).await?, RedisPorts::start(&args.web, &http).await?),
         http,
     )
     .await
@@ -269,7 +271,7 @@ pub fn warn_if_open(address: SocketAddr) {
 async fn run<R: Role>(
     start: impl Future<Output = anyhow::Result<R>>,
     (address, bigtable): (Option<&str>, Option<&str>),
-    s3: S3Port,
+    (s3, redis): (S3Port, RedisPorts),
     http: http::Settings,
 ) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen()?;
@@ -311,7 +313,7 @@ async fn run<R: Role>(
     // Probes get answers while the role hands its work over. Requests in flight then end at other servers.
     let stopping = async {
         let stopped = role.stop().await;
-        tokio::join!(gateway.stop(), s3.stop());
+        tokio::join!(gateway.stop(), s3.stop(), redis.stop());
         web.stop().await;
         stopped
     };

@@ -1,5 +1,6 @@
 //! A worker: runs SQL, feeds and search, and keeps no rows. It is `ebla worker`, or a part of `ebla dev`.
 
+use super::redis::RedisPorts;
 use super::role::{warn_if_open, warn_if_wildcard};
 use super::s3::S3Port;
 use crate::cli::{self, AuthMode, Global, Queries, Work};
@@ -296,6 +297,7 @@ pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode>
     }
     let token = token(global)?;
     let s3 = S3Port::start(&args.web, &cluster, token.clone()).await?;
+    let redis = RedisPorts::start(&args.web, &cluster).await?;
     let worker = Worker::start(Plan {
         listener,
         advertised: args.advertise.map_or_else(|| listen.clone(), |advertised| advertised.of(&listen)),
@@ -326,7 +328,7 @@ pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode>
     pages.set_ready(false);
     // Masters also forget a silent worker.
     worker.announce(true).await.ok();
-    tokio::join!(worker.stop(), s3.stop());
+    tokio::join!(worker.stop(), s3.stop(), redis.stop());
     web.stop().await;
     ended.map(|()| ExitCode::SUCCESS)
 }
