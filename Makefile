@@ -30,7 +30,7 @@ BENCHES = $(addprefix bench-,backup files logs memory ops peers rooms search ser
 .PHONY: help deps run build quick fix doc deb released instructions
 .PHONY: test test-deps test-rust test-clients upgrade-test
 .PHONY: check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-browser check-sdk
-.PHONY: bench bench-meta bench-replicas bench-zones $(BENCHES)
+.PHONY: bench bench-meta bench-redis bench-replicas bench-zones $(BENCHES)
 .PHONY: sim sim-mutants sql-mutants chaos chaos-bin pairs matrix storm partitions backups
 
 help: ## list the targets
@@ -149,6 +149,10 @@ bench-wide: ## measure wide rows and the Bigtable port beside ordinary rows; ARG
 $(BENCHES): bench-%: deps
 	cargo build --locked --release --bin ebla --bin ebla-bench
 	ulimit -Sn $$(ulimit -Hn); "$(TARGET_DIR)/release/ebla-bench" $* --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
+
+bench-redis: deps ## measure Redis tables beside redis-server, which must be installed, and kvrocks; ARGS="--only disk"
+	cargo build --locked --release --bin ebla
+	python3 bench/redis_peers.py --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
 bench-meta: deps ## measure the metadata core with 1,000 servers and 1,000,000 tablets
 	cargo build --locked --release --bin ebla-bench

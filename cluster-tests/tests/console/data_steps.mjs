@@ -157,6 +157,21 @@ export function dataSteps({ address, alter, call, look, press, refuse, until }) 
       match(await outcome, /cancelled/)
       await page.getByText('No running statements.').waitFor()
     },
+    async 'the keys of a Redis table are listed with their values'(page) {
+      await call('POST', 'tables', { name: 'sessions', shape: 'redis' })
+      const keys = { hash: ['hset', 'name', '<b>Ann'], stream: ['xadd', '1-1', 'job', 'mail'], text: ['setex', '900', 'dark'] }
+      for (const [key, [command, ...rest]] of Object.entries(keys)) await call('POST', 'tables/sessions/redis', { command: [command, key, ...rest] })
+      await open(page, 'table=sessions')
+      for (const [key, row] of [['text', 'dark'], ['stream', '1-1 job mail'], ['hash', 'name <b>Ann']]) {
+        await press(page, key)
+        await page.getByRole('row', { name: row }).waitFor()
+      }
+      await look(page, 'redis')
+      await page.getByLabel('Pattern').fill('none*')
+      await press(page, 'Show')
+      await page.getByText('No keys found.').waitFor()
+      await call('DELETE', 'tables/sessions')
+    },
     async 'the overview leaves out system tables'(page) {
       await alter(page, 'heat/history*', history => {
         const rates = reads => ({ reads_per_s: history.times.map(() => reads), writes_per_s: history.times.map(() => 0) })

@@ -82,6 +82,7 @@ matrix! {
     Series       [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     NoPrefix]
     Wide         [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
     Files        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
+    Redis        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
     Typed        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
     Index        [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoWorker   OK     OK]
     View         [OK      OK       OK     OK      OK      OK      Lags      OK     OK       NoWorker   OK     NoPrefix]

@@ -5,16 +5,19 @@
 //! | `rows.rs` | rows on disk, in memory, in a `crdt` table, and with a schema |
 //! | `shapes.rs` | logs, series, wide rows and files |
 //! | `derived.rs` | indexes, materialized views and search |
+//! | `redis.rs` | Redis tables |
 //! | `replica.rs` | offline replicas |
 //! | `transactions.rs` | rows that transactions write across tablets |
 
 mod derived;
+mod redis;
 mod replica;
 mod rows;
 mod shapes;
 mod transactions;
 
 pub use derived::{Index, Search, View};
+pub use redis::Redis;
 pub use replica::Replica;
 pub use rows::{Crdt, Memory, Rows, Typed};
 pub use shapes::{Files, Log, Series, Wide};

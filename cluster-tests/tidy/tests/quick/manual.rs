@@ -92,10 +92,11 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 147] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 154] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
+    ("ARGUMENTS_MAX", "a Redis table"),
     ("ARRAY_DIMENSIONS_MAX", "dimensions of an array literal"),
     ("BACKUP_KEEP_MAX", "a schedule"),
     ("BACKUP_TEXT_BYTES_MAX", "URL and name of a backup"),
@@ -104,6 +105,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 147] = [
     ("BATCH_OPS_MAX", "operations in a batch"),
     ("CALL_EDITS_MAX", "edits in one call"),
     ("CHAIN_MAX", "backups in a chain: a full one and those that add to it"),
+    ("CLIENTS_MAX", "a Redis table"),
     ("CLOCK_OFFSET_MS_MAX", "timestamp of a read"),
     ("CHECKS_MAX", "reads and checks of a transaction"),
     ("COLUMNS_MAX", "a statement"),
@@ -181,6 +183,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 147] = [
     ("PARTS_MAX", "tablets of a batch or transaction"),
     ("PART_BYTES_MIN", "a request at the S3 port"),
     ("PATH_BYTES_MAX", "path of a file"),
+    ("PATTERNS_MAX", "a Redis table"),
     ("PATTERN_BYTES_MAX", "a filter"),
     ("PAYLOAD_BYTES_MAX", "notifications of a transaction"),
     ("PLAN_NODES_MAX", "a statement with its views expanded"),
@@ -195,6 +198,8 @@ const LIMITS_IN_ERRORS: [(&str, &str); 147] = [
     ("QUEUED_MAX", "waiting statements"),
     ("RANGE_TOMBSTONES_PER_TABLET_MAX", "range deletes of more than 1,000 rows each"),
     ("READ_POINTS_MAX", "samples in an answer to Prometheus"),
+    ("REDIS_KEY_BYTES_MAX", "a Redis table"),
+    ("REDIS_VALUE_BYTES_MAX", "a Redis table"),
     ("REGION_BYTES_MAX", "a request at the S3 port"),
     ("RELATIONS_MAX", "a statement with its views expanded"),
     ("REPLICAS_MAX", "copies of a tablet"),
@@ -208,6 +213,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 147] = [
     ("RULE_PARTS_MAX", "families"),
     ("RUN_POINTS_MAX", "points of a series in one operation"),
     ("SAVEPOINTS_MAX", "savepoints of a transaction"),
+    ("SCRIPTS_MAX", "a Redis table"),
     ("SCRIPT_BYTES_MAX", "a script for `ebla sql`"),
     ("SERIES_BLOCK_MS_MIN", "`block_ms` of a series table"),
     ("SERIES_NAME_BYTES_BEFORE_THIRD_MAX", "name of a series"),
@@ -234,6 +240,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 147] = [
     ("UPLOADS_MAX", "resumable uploads of one path"),
     ("USER_SOCKETS_MAX", "connected replicas"),
     ("VALUE_BYTES_MAX", "value"),
+    ("WAITERS_MAX", "edits that wait at one server"),
     ("WHOLE_ROW_BYTES_MAX", "a row that a Go client reads at the Bigtable port"),
     ("WORKERS_MAX", "workers"),
     // Users cannot exceed these.

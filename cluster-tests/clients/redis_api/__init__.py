@@ -1,0 +1,1 @@
+"""Redis tables, with redis-py and the libraries on it."""

@@ -1,0 +1,83 @@
+"""Counters, locks, blocking pops and a job queue, while leaders change and die."""
+
+from contextlib import suppress
+
+import redis
+import rq
+
+from harness import Cluster, free_addresses, meanwhile, shared, spawn, wait
+
+from .ports import blocked, connect, send
+
+
+class Replicated(Cluster):
+    def __init__(self):
+        (self.address,) = free_addresses(1)
+        super().__init__(workers=1, worker_flags=["--redis", self.address])
+        self.ebla("table", "create", "redis", "--shape", "redis")
+        self.settle()
+
+    def tablet(self):
+        return self.ebla("tablet", "list", "redis")[0]
+
+    def fail_over(self):
+        leader = self.tablet()["leader"]
+        (address,) = [server["address"] for server in self.ebla("server", "list") if server["id"] == leader]
+        self.kill(address)
+        wait(lambda: self.tablet()["leader"] not in (leader, None))
+        self.start_server(address)
+        self.settle()
+
+
+def test_a_blocked_command_follows_a_handover():
+    cluster = shared(Replicated)
+    client, waiter = connect(cluster.address), send(cluster.address, b"blpop handed 0\r\n")
+    blocked(client, 1)
+    tablet = cluster.tablet()
+    cluster.ebla("tablet", "transfer-leader", tablet["id"], "--to", tablet["leader"] % 3 + 1)
+    assert client.lpush("handed", "job") == 1 and waiter.recv(99).endswith(b"job\r\n")
+    assert client.wait(1, 0) == 1
+
+
+def test_no_acknowledged_write_is_lost_or_repeated():
+    cluster = shared(Replicated)
+    client, sent, acknowledged = connect(cluster.address), [], set()
+    lock, watcher, sha = client.lock("lock"), client.pipeline(), client.script_load("return 7")
+    assert lock.acquire() and watcher.watch("lock")
+
+    def produce():
+        sent.append(len(sent))
+        with suppress(redis.ConnectionError):
+            client.pipeline().lpush("jobs", sent[-1]).incr("count").execute()
+            acknowledged.add(sent[-1])
+
+    def consume():
+        with suppress(redis.ConnectionError):
+            client.blmove("jobs", "done", 1, "RIGHT", "RIGHT")
+
+    with meanwhile(consume):
+        with meanwhile(produce):
+            for _ in range(2):
+                wait(lambda before=len(acknowledged): len(acknowledged) > before + 20)
+                cluster.fail_over()
+        wait(lambda: not client.llen("jobs"))
+    done = [int(job) for job in client.lrange("done", 0, -1)]
+    assert done == sorted(set(done)) and acknowledged <= set(done) and int(client.get("count")) == len(done)
+    watcher.multi()
+    assert watcher.evalsha(sha, 0).execute() == [7]
+    assert not client.lock("lock").acquire(blocking=False) and lock.owned()
+
+
+def test_an_rq_worker_continues_after_a_failover():
+    cluster = shared(Replicated)
+    queue = rq.Queue(connection=connect(cluster.address))
+    spawn(["rq", "worker", "--url", f"redis://{cluster.address}"], f"{cluster.place}/rq.log")
+
+    def work():
+        jobs = [queue.enqueue("operator.mul", number, 2) for number in range(1, 6)]
+        assert [wait(job.return_value) for job in jobs] == [2, 4, 6, 8, 10]
+        blocked(queue.connection, 1)
+
+    work()
+    cluster.fail_over()
+    work()
