@@ -41,19 +41,22 @@ def test_a_blocked_command_follows_a_handover():
 
 def test_no_acknowledged_write_is_lost_or_repeated():
     cluster = shared(Replicated)
-    client, sent, acknowledged = connect(cluster.address), [], set()
+    client, sent, acknowledged, done, counts = connect(cluster.address), [], set(), [], []
     lock, watcher, sha = client.lock("lock"), client.pipeline(), client.script_load("return 7")
     assert lock.acquire() and watcher.watch("lock")
 
     def produce():
         sent.append(len(sent))
         with suppress(redis.ConnectionError):
-            client.pipeline().lpush("jobs", sent[-1]).incr("count").execute()
+            client.lpush("jobs", sent[-1])
             acknowledged.add(sent[-1])
 
     def consume():
-        with suppress(redis.ConnectionError):
-            client.blmove("jobs", "done", 1, "RIGHT", "RIGHT")
+        # These commands have receipts, so their connection stays open.
+        with suppress(redis.BusyLoadingError):
+            if job := client.brpop("jobs", 1):
+                done.append(int(job[1]))
+                counts.extend(client.pipeline().incr("count").execute())
 
     with meanwhile(consume):
         with meanwhile(produce):
@@ -61,8 +64,7 @@ def test_no_acknowledged_write_is_lost_or_repeated():
                 wait(lambda before=len(acknowledged): len(acknowledged) > before + 20)
                 cluster.fail_over()
         wait(lambda: not client.llen("jobs"))
-    done = [int(job) for job in client.lrange("done", 0, -1)]
-    assert done == sorted(set(done)) and acknowledged <= set(done) and int(client.get("count")) == len(done)
+    assert done == sorted(set(done)) and acknowledged <= set(done) and counts == list(range(1, len(counts) + 1))
     watcher.multi()
     assert watcher.evalsha(sha, 0).execute() == [7]
     assert not client.lock("lock").acquire(blocking=False) and lock.owned()

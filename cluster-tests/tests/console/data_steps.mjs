@@ -170,7 +170,6 @@ export function dataSteps({ address, alter, call, look, press, refuse, until }) 
       await page.getByLabel('Pattern').fill('none*')
       await press(page, 'Show')
       await page.getByText('No keys found.').waitFor()
-      await call('DELETE', 'tables/sessions')
     },
     async 'the overview leaves out system tables'(page) {
       await alter(page, 'heat/history*', history => {

@@ -12,6 +12,7 @@ pub struct RedisTable {
     pub(crate) client: Client,
     pub(crate) name: String,
     pub(crate) has_slots: bool,
+    pub(crate) is_in_memory: bool,
 }
 
 impl RedisTable {
@@ -66,7 +67,8 @@ impl RedisTable {
         })?;
         let Settings { has_slots, .. } =
             Settings::of(&definitions(&table)).ok_or_else(|| none(Reason::WrongShape))?;
-        Ok(Self { client, name: name.to_owned(), has_slots })
+        let is_in_memory = table.spec.is_some_and(|spec| spec.kind() == v1::TableKind::Memory);
+        Ok(Self { client, name: name.to_owned(), has_slots, is_in_memory })
     }
 
     /// Runs one command that needs no connection. It does not block.
@@ -82,15 +84,9 @@ impl RedisTable {
             Err(refusal) => Reply::Error(refusal),
         };
         let Reply::Error(Refusal(text)) = reply else { return Ok(reply) };
-        let is_in_memory = self
-            .client
-            .cached_table(&self.name)
-            .await?
-            .spec
-            .is_some_and(|spec| spec.kind() == v1::TableKind::Memory);
         let reason = match text.split(' ').next() {
             Some("NOPERM") => Reason::PermissionDenied,
-            Some("OOM") if is_in_memory => Reason::MemoryLimit,
+            Some("OOM") if self.is_in_memory => Reason::MemoryLimit,
             Some("OOM") => Reason::DiskFull,
             Some("LOADING") => Reason::Unavailable,
             _ => Reason::BadRequest,

@@ -21,6 +21,8 @@ pub(crate) enum Bug {
     ScriptSkipsRights,
     /// A call without an answer is repeated (r7).
     UnknownSentAgain,
+    /// A command runs although it has a receipt (r7).
+    ReceiptIgnored,
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Requests and answers between port and leader.
 //!
 //! ```text
-//! edit   := flags (1) · database (1) · slot (2) · packed arguments
-//! answer := a reply in the client's protocol | 00 00 | 01 · timeout · packed arguments | 02 · slot · reply
+//! edit   := flags (1) · database (1) · slot (2) · ticket, if any · packed arguments
+//! answer := a reply in the client's protocol | 00 00 | 01 · timeout · packed arguments | 02 · slot · reply | 03 00
 //! ```
 
 use crate::commands::Command;
@@ -93,6 +93,15 @@ impl Request {
     }
 }
 
+/// Names a command for its receipt.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Ticket {
+    /// Random.
+    pub connection: [u64; 2],
+    /// It rises with each command.
+    pub number: u64,
+}
+
 /// What an edit says beside its arguments.
 #[derive(Clone, Copy)]
 pub(crate) struct Header {
@@ -104,17 +113,24 @@ pub(crate) struct Header {
     pub is_blocked: bool,
     /// It is a `GET` that travels alone, and its key is that of the head.
     pub is_get: bool,
+    pub ticket: Option<Ticket>,
 }
 
 impl Header {
     pub(crate) fn encode(self, packed: &[u8]) -> Bytes {
-        let flags = [self.is_get, self.is_blocked, self.is_read, self.resp == Resp::Three];
+        let flags =
+            [self.ticket.is_some(), self.is_get, self.is_blocked, self.is_read, self.resp == Resp::Three];
         let flags = flags.into_iter().fold(0, |all, flag| all << 1 | u8::from(flag));
-        [&[flags, self.db], &self.slot.0.to_be_bytes(), packed].concat().into()
+        let ticket = self
+            .ticket
+            .map(|Ticket { connection: [high, low], number }| packed::record(&[high, low, number], &[]));
+        [&[flags, self.db], &self.slot.0.to_be_bytes(), &ticket.unwrap_or_default()[..], packed]
+            .concat()
+            .into()
     }
 
     pub(crate) fn decode(edit: &[u8]) -> Option<(Self, &[u8])> {
-        let [flags @ ..16, db @ ..crate::limits::DATABASES, high, low, ref packed @ ..] = *edit else {
+        let [flags @ ..32, db @ ..crate::limits::DATABASES, high, low, ref packed @ ..] = *edit else {
             return None;
         };
         let [is_get, is_blocked, is_read, is_three] = [8, 4, 2, 1].map(|bit| flags & bit != 0);
@@ -122,7 +138,12 @@ impl Header {
             if is_three { Resp::Three } else { Resp::Two },
             Slot(u16::from_be_bytes([high, low]).min(Slot::SHARED.0)),
         );
-        Some((Self { resp, db, slot, is_read, is_blocked, is_get }, packed))
+        let header = Self { resp, db, slot, is_read, is_blocked, is_get, ticket: None };
+        if flags < 16 {
+            return Some((header, packed));
+        }
+        let ([high, low, number], packed) = packed::read_record(packed)?;
+        Some((Self { ticket: Some(Ticket { connection: [high, low], number }), ..header }, packed))
     }
 
     /// The stored key that finds its tablet.
@@ -142,11 +163,14 @@ pub(crate) enum Interim<'a> {
     Blocked(u64, &'a [u8]),
     /// The first slot of the next tablet, and the reply for this one.
     Partial(Slot, &'a [u8]),
+    /// The command has run, and its receipt lacks the reply.
+    Forgotten,
 }
 
 impl<'a> Interim<'a> {
     pub(crate) fn encode(&self) -> Bytes {
         match *self {
+            Self::Forgotten => packed::record(&[3, 0], &[]),
             Self::Again => packed::record(&[0, 0], &[]),
             Self::Blocked(timeout_ms, command) => packed::record(&[1, timeout_ms], command),
             Self::Partial(next, reply) => packed::record(&[2, next.0.into()], reply),
@@ -159,6 +183,7 @@ impl<'a> Interim<'a> {
             ([0, _], _) => Some(Self::Again),
             ([1, timeout_ms], command) => Some(Self::Blocked(timeout_ms, command)),
             ([2, next], reply) => Some(Self::Partial(Slot(next as u16), reply)),
+            ([3, _], _) => Some(Self::Forgotten),
             _ => None,
         }
     }

@@ -13,7 +13,7 @@
 //! - (r4) `EXEC` fails if a watched key has changed.
 //! - (r5) A full `SCAN` returns every key that was there throughout.
 //! - (r6) A token reaches no name outside of its places.
-//! - (r7) The port never repeats a write whose outcome is unknown.
+//! - (r7) A write whose outcome is unknown never runs twice.
 //!
 //! | File | What it holds |
 //! |---|---|

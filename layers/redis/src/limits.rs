@@ -41,6 +41,9 @@ pub const AT_ONCE_WORK_MAX: usize = 4_096;
 /// Commands in one call. Their rows can still be read without another thread.
 pub const CALL_COMMANDS_MAX: usize = 128;
 
+/// Scripts in one call. The leader answers only when all of them have run.
+pub const CALL_SCRIPTS_MAX: usize = 16;
+
 /// Bytes at which a call takes no further command. The leader's batch closes there.
 pub const CALL_BYTES_MAX: usize = 1 << 20;
 
@@ -77,10 +80,10 @@ pub const EVICTED_ROWS_MAX: usize = 10_000;
 /// About what a row takes in memory beside its bytes.
 pub const ROW_MEMORY_BYTES: usize = 200;
 
-/// Time of the scripts of one edit. Writes behind them must not reach their timeout of 10 s.
+/// Time of a script or transaction. Writes behind them must not reach their timeout of 10 s.
 pub const SCRIPT_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Their time on a thread that must not wait. They then start again on another one.
+/// Time of a script on a thread that must not wait. It then starts again on another one.
 pub const SCRIPT_AT_ONCE_MAX: Duration = Duration::from_millis(10);
 
 /// Memory of a running script, and bytes of all stored ones.
@@ -106,3 +109,12 @@ pub const PATTERNS_MAX: usize = 1_000;
 
 /// How long a pattern stays after its port last entered it.
 pub const PATTERN_KEPT_MS: u64 = 60_000;
+
+/// Longest reply that a receipt keeps. Each is written once more.
+pub const RECEIPT_BYTES_MAX: usize = 256 << 10;
+
+/// How long a receipt stays. A port asks for it within a few timeouts of 10 s.
+pub const RECEIPT_KEPT_MS: u64 = 120_000;
+
+/// How often a port asks for the outcome of one command.
+pub const INQUIRIES_MAX: u8 = 2;

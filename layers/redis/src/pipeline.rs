@@ -1,8 +1,8 @@
 //! The commands of a connection on their way to the leader. One call is under way at a time, which keeps their order.
 
 use crate::bug::Bug;
-use crate::edit::{Header, Interim, Request};
-use crate::limits::{CALL_BYTES_MAX, CALL_COMMANDS_MAX};
+use crate::edit::{Header, Interim, Request, Ticket};
+use crate::limits::{CALL_BYTES_MAX, CALL_COMMANDS_MAX, CALL_SCRIPTS_MAX, INQUIRIES_MAX, REPLY_BYTES_MAX};
 use crate::protocol::{Refusal, Reply, Resp};
 use crate::store::random_below;
 use bytes::Bytes;
@@ -63,15 +63,29 @@ pub struct Pipeline {
     pub resp: Resp,
     requests: VecDeque<Request>,
     retry: Retry,
-    /// The replies of earlier tablets to the first command.
-    parts: Vec<Reply>,
+    /// The joined replies of earlier tablets to the first command.
+    earlier: Option<Reply>,
     /// The most commands for the next call, if a leader has run only a few.
     window: Option<usize>,
     /// The commands of the last call, and whether they only read.
     sent: (usize, bool),
+    /// That of the first command; none if it uses no receipts.
+    ticket: Option<Ticket>,
+    /// How often the outcome of the first command was unknown.
+    inquiries: u8,
 }
 
 impl Pipeline {
+    /// From now on it asks the next leader for the outcome of a blocking command, transaction or script that travelled alone.
+    pub fn use_receipts(&mut self, random: [u64; 2]) {
+        self.ticket = Some(Ticket { connection: random, number: 0 });
+    }
+
+    /// That of the call which is under way.
+    fn sent_ticket(&self) -> Option<Ticket> {
+        self.ticket.filter(|_| self.sent == (1, false) && self.requests[0].command.has_receipt())
+    }
+
     /// Adds a command for a table with or without slots.
     pub fn push(&mut self, mut request: Request, has_slots: bool) {
         if has_slots {
@@ -92,7 +106,8 @@ impl Pipeline {
     pub fn next_call(&mut self) -> Option<Call> {
         let (first, mut bytes) = (self.requests.front()?, 0);
         let ends_call = |request: &Request| {
-            bytes += request.bytes();
+            bytes += request.bytes()
+                + usize::from(request.command.is_script()) * CALL_BYTES_MAX / CALL_SCRIPTS_MAX;
             bytes >= CALL_BYTES_MAX || request.command.ends_call()
         };
         let count = self.requests.iter().position(ends_call).map_or(self.requests.len(), |last| last + 1);
@@ -100,6 +115,8 @@ impl Pipeline {
         let is_read = self.retry == Retry::None && requests.clone().all(|request| request.command.is_read());
         let wait_ms = if let Retry::Waiting(timeout_ms) = self.retry { Some(timeout_ms) } else { None };
         let (is_blocked, is_get) = (wait_ms.is_some(), is_read && count == 1 && first.command.name == "get");
+        self.sent = (requests.len(), is_read);
+        let ticket = self.sent_ticket();
         let header = |request: &Request| Header {
             resp: self.resp,
             db: self.db,
@@ -107,29 +124,33 @@ impl Pipeline {
             is_read,
             is_blocked,
             is_get,
+            ticket,
         };
         let (key, edits) = (
             header(first).key(&first.packed),
             requests.map(|request| header(request).encode(&request.packed)),
         );
-        self.sent = (edits.len(), is_read);
         Some(Call { key, edits: edits.collect(), is_read, wait_ms })
     }
 
     /// Appends the replies that a call has brought.
     ///
     /// # Errors
-    /// [`Lost`]. The pipeline is empty then.
+    /// [`Lost`]. The pipeline must not be used again.
     pub fn take(&mut self, outcome: Outcome, out: &mut Vec<u8>) -> Result<(), Lost> {
         let ((count, was_read), retry) = (self.sent, std::mem::take(&mut self.retry));
         let (answers, delivered) = match outcome {
-            Outcome::Ran(answers, delivered) => (answers, delivered),
-            Outcome::Refused(refusal) => (vec![Err(refusal); count], Vec::new()),
-            Outcome::Unknown if Bug::UnknownSentAgain.is_seeded() => return Ok(()),
-            Outcome::Unknown => {
-                *self = Self::default();
-                return Err(Lost);
+            Outcome::Unknown if self.sent_ticket().is_some() && self.inquiries < INQUIRIES_MAX => {
+                (self.retry, self.inquiries) = (retry, self.inquiries + 1);
+                return Ok(());
             }
+            Outcome::Unknown if Bug::UnknownSentAgain.is_seeded() => return Ok(()),
+            // A failed inquiry says nothing about the first try.
+            Outcome::Ran(answers, delivered) if self.inquiries == 0 || answers.iter().all(Result::is_ok) => {
+                (answers, delivered)
+            }
+            Outcome::Refused(refusal) if self.inquiries == 0 => (vec![Err(refusal); count], Vec::new()),
+            Outcome::Ran(..) | Outcome::Refused(_) | Outcome::Unknown => return Err(Lost),
         };
         self.window =
             (answers.len() < self.requests.len()).then(|| CALL_COMMANDS_MAX.min(2 * answers.len() + 1));
@@ -140,31 +161,37 @@ impl Pipeline {
                     Reply::NullArray.write(self.resp, out)
                 }
                 // Only reads can follow it in its call, and those run again.
-                (Some(interim), _) => {
-                    self.prepare_retry(&interim, was_read);
-                    break;
-                }
+                (Some(interim), _) => return self.prepare_retry(&interim, was_read),
                 (None, Some(&subscribers @ 1..)) => Reply::from(subscribers).write(self.resp, out),
-                (None, _) if self.parts.is_empty() => out.extend_from_slice(&answer),
-                (None, _) => self.parts.drain(..).fold(decode(&answer), merge).write(self.resp, out),
+                (None, _) if self.earlier.is_none() => out.extend_from_slice(&answer),
+                (None, _) => merge(decode(&answer), self.earlier.take().into()).write(self.resp, out),
             }
             self.requests.pop_front();
+            self.inquiries = 0;
+            self.ticket.iter_mut().for_each(|ticket| ticket.number += 1);
         }
         Ok(())
     }
 
-    fn prepare_retry(&mut self, interim: &Interim<'_>, was_read: bool) {
-        let Some(first) = self.requests.front_mut() else { return };
+    fn prepare_retry(&mut self, interim: &Interim<'_>, was_read: bool) -> Result<(), Lost> {
+        let first = self.requests.front_mut().ok_or(Lost)?;
         match *interim {
+            Interim::Forgotten => return Err(Lost),
             Interim::Again => self.retry = if was_read { Retry::AsWrite } else { Retry::None },
             Interim::Blocked(timeout_ms, command) => {
                 (self.retry, first.packed) = (Retry::Waiting(timeout_ms), command.to_vec())
             }
             Interim::Partial(next, reply) => {
                 first.slot = next;
-                self.parts.push(decode(reply));
+                self.earlier = Some(match merge(decode(reply), self.earlier.take().into()) {
+                    all if all.size() > REPLY_BYTES_MAX => {
+                        Reply::Error(crate::protocol::err("there are too many keys: use SCAN"))
+                    }
+                    all => all,
+                });
             }
         }
+        Ok(())
     }
 }
 
@@ -178,6 +205,6 @@ fn merge(last: Reply, earlier: Reply) -> Reply {
         (Reply::Integer(a), Reply::Integer(b)) => Reply::Integer(a + b),
         (Reply::Array(a), Reply::Array(b)) => Reply::array(a.into_iter().chain(b)),
         (Reply::Bulk(_), key @ Reply::Bulk(_)) if random_below(2) == 0 => key,
-        (Reply::Null, reply) | (reply, _) => reply,
+        (_, reply @ Reply::Error(_)) | (Reply::Null, reply) | (reply, _) => reply,
     }
 }

@@ -8,6 +8,9 @@ pub const QUEUE_CALLS_MAX: usize = 16_384;
 /// Bytes of those calls: a few of the largest.
 pub const QUEUE_BYTES_MAX: usize = 64 << 20;
 
+/// How long an editor runs calls before it attends to its batches. Slow edits would otherwise hold back the answers of others.
+pub const FILL_MS_MAX: u64 = 20;
+
 /// Calls that wait for rows at one server. Each has a stream, which takes a few KiB.
 pub const WAITERS_MAX: usize = 50_000;
 

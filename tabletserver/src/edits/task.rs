@@ -2,7 +2,7 @@
 
 use super::commit::{Outcome, commit};
 use super::dialects::stopped;
-use super::limits::WAITERS_CHECKED_EVERY;
+use super::limits::{FILL_MS_MAX, WAITERS_CHECKED_EVERY};
 use super::messages::publish;
 use super::queue::{Call, Class, Queue, Queued, Ran, Reply};
 use super::stored::{TabletRows, scope};
@@ -89,6 +89,8 @@ impl Drop for Running<'_> {
 struct Held {
     queued: Queued,
     messages: Vec<(usize, Message)>,
+    /// It ran because of another call, which a refusal of the batch may be about.
+    was_woken: bool,
 }
 
 /// An editor and its calls.
@@ -104,7 +106,7 @@ struct Work {
 impl Work {
     /// The next call for the open batch, with its answers so far.
     fn next(&mut self, queue: &Queue) -> Option<(Held, Answers)> {
-        let fresh = |queued| (Held { queued, messages: Vec::new() }, Answers::new());
+        let fresh = |queued, was_woken| (Held { queued, messages: Vec::new(), was_woken }, Answers::new());
         if self.editor.is_full() {
             return None;
         }
@@ -112,9 +114,9 @@ impl Work {
             && let Some(mut woken) = self.editor.next_woken().and_then(|id| self.parked.remove(&id))
         {
             (woken.is_warm, woken.call.class) = (true, Class::default());
-            return Some(fresh(woken));
+            return Some(fresh(woken, true));
         }
-        self.paused.take().or_else(|| queue.pop(self.class).map(fresh))
+        self.paused.take().or_else(|| queue.pop(self.class).map(|queued| fresh(queued, false)))
     }
 
     /// Answers all calls after a batch that did not commit.
@@ -122,6 +124,7 @@ impl Work {
         let ended = self.editor.end();
         for (held, answers) in ended.in_flight {
             held.queued.reply(match outcome {
+                Outcome::Refused(_) if held.was_woken => Reply::Again,
                 Outcome::Refused(error) => Reply::Refused(error.clone()),
                 Outcome::Overtaken => Reply::Again,
                 Outcome::Unknown | Outcome::Committed(..) => Reply::Ran(Ran::unknown(answers)),
@@ -212,6 +215,7 @@ impl Task {
                 queued.reply(Reply::Again);
             }
         }
+        let until = self.node.clock.tick().plus_ms(FILL_MS_MAX);
         while let Some((held, answers)) = work.next(&self.queue) {
             let Queued { call, replier, .. } = &held.queued;
             if call.wait.is_some() && replier.is_closed() {
@@ -231,6 +235,10 @@ impl Task {
                 work = from_file(run).await.ok()?;
             }
             tokio::task::coop::consume_budget().await;
+            if self.node.clock.tick() > until {
+                self.queue.arrived.notify_one();
+                break;
+            }
         }
         if let Some((held, answers)) = work.paused.take() {
             work.editor.hold(held, answers);

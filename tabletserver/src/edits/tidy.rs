@@ -38,13 +38,20 @@ impl Walks {
     }
 }
 
-/// Walks the tablets that are due, one at a time, for ever.
+/// Walks the tablets that are due, for ever. Tables that may evict do not wait for the long walks of others.
 pub async fn keep_tidy(node: Arc<Node>) {
+    tokio::join!(walk_in_turn(Arc::clone(&node), true), walk_in_turn(node, false));
+}
+
+async fn walk_in_turn(node: Arc<Node>, are_hashed: bool) {
     loop {
         tokio::time::sleep(TIDY_EVERY).await;
         let tables: Vec<_> =
             node.routes.now().tables().filter(|table| table.shape == Shape::Dialect).cloned().collect();
-        for table in tables.iter().filter(|table| table.table.restoring_job_id == 0) {
+        for table in tables
+            .iter()
+            .filter(|table| table.table.restoring_job_id == 0 && table.definitions.is_hashed() == are_hashed)
+        {
             let directory = node.directory.load_full();
             let here = directory.table(table.id).into_iter().flat_map(|tablets| tablets.iter());
             let led: Vec<_> = here.filter(|tablet| tablet.serving().is_some()).map(Arc::downgrade).collect();

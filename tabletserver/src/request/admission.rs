@@ -94,9 +94,11 @@ impl Node {
         let table = self.memory.tables().add(tablet.table);
         let (bytes, adds) = added_bytes(ops);
         let sealing = if info.encrypted { (ops.len() * SEALED_OP_BYTES) as u64 } else { 0 };
+        // Rewrites may have used up the allowance, and then only deletes lead back below it.
+        let is_exempt = !adds && info.shape == Shape::Dialect;
         let (bytes, adds) = (bytes + sealing, adds && !only_shrinks);
         let limit = table.limit().unwrap_or(u64::MAX);
-        if !adds && table.takes_deletes() {
+        if is_exempt || !adds && table.takes_deletes() {
             return Ok(table.reserve_anyway(bytes));
         }
         // One that was named here is another at its next try, and could not keep its place. Calls that were put

@@ -73,7 +73,7 @@ pub(super) fn command(action: &str, args: Args<'_>) -> Answer {
             command if !command.takes(words.len()) => {
                 return Err(err("Invalid number of arguments specified for command"));
             }
-            command if command.keys(words).next().is_some() || command.name.starts_with("eval") => {
+            command if command.keys(words).next().is_some() || command.is_script() => {
                 Reply::array(command.keys(words))
             }
             _ => return Err(err("The command has no key arguments")),

@@ -95,8 +95,14 @@ impl Session {
 
     async fn reset(&mut self) -> Reply {
         self.leave_all();
-        (self.account, self.table, self.pipeline, self.transaction, self.peer.state().name) =
-            Default::default();
+        (
+            self.account,
+            self.table,
+            self.pipeline.db,
+            self.pipeline.resp,
+            self.transaction,
+            self.peer.state().name,
+        ) = Default::default();
         (self.replies, self.socket.is_stranger) = (Replies::On, true);
         self.log_in(None).await.ok();
         Reply::status("RESET")

@@ -73,7 +73,7 @@ impl Session {
             told.state().is_stopping = true;
             told.news.notify_one();
         }]);
-        let (account, table, rooms, pipeline, transaction, last_command, token_watch) = Default::default();
+        let (account, table, rooms, transaction, last_command, token_watch) = Default::default();
         Self {
             socket,
             gateway,
@@ -81,7 +81,7 @@ impl Session {
             account,
             table,
             rooms,
-            pipeline,
+            pipeline: Pipeline::default(),
             transaction,
             replies: Replies::On,
             last_command,
@@ -207,6 +207,10 @@ impl Session {
             RedisTable::open(account.client.get().await?, &self.gateway.settings.table).await
         });
         let table = table.await.map_err(refusal)?;
+        // Receipts would take the place of keys in memory.
+        if !table.is_in_memory {
+            self.pipeline.use_receipts(rand::random());
+        }
         Ok(Arc::clone(self.table.insert(Arc::new(table))))
     }
 

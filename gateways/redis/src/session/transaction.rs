@@ -67,7 +67,7 @@ impl Transaction {
 
 /// Whether the leader of a command's slot may lack the stored scripts.
 pub(super) fn needs_script(table: &RedisTable, request: &Request) -> bool {
-    table.has_slots && request.command.name.starts_with("eval")
+    table.has_slots && request.command.is_script()
 }
 
 impl Session {

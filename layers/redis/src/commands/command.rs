@@ -125,6 +125,17 @@ impl Command {
         self.has(BLOCKS | EVERYWHERE)
     }
 
+    /// Whether it is worth a receipt. Job queues rest on these commands, and a plain write would take twice the rows.
+    pub(crate) fn has_receipt(&self) -> bool {
+        self.has(BLOCKS) || self.name == "transaction" || self.is_script()
+    }
+
+    /// Whether it runs a script.
+    #[must_use]
+    pub fn is_script(&self) -> bool {
+        self.name.starts_with("eval")
+    }
+
     /// The keys among its words. Where their number is malformed, the command refuses before it touches one.
     pub fn keys<'a>(&self, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let (target, keys, step) = match self.keys {
@@ -188,7 +199,8 @@ impl Command {
         }
         if self.has(GROWS) {
             args.iter().try_for_each(|argument| check_length(argument.len()))?;
-            if cx.rows.is_full() {
+            // A worker that waits to move a job must not end because a producer has filled the table.
+            if cx.rows.is_full() && !self.has(BLOCKS) {
                 return Err(undone(Refusal::FULL.0));
             }
         }

@@ -8,6 +8,7 @@ use crate::store::sorted::score_in;
 use crate::store::{Cx, Kind, Result, damaged, random_below};
 use ebla_kernel::access::{Action, Keys};
 use ebla_kernel::range::KeyRange;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// As in Redis, any number is a cursor.
@@ -78,13 +79,26 @@ pub(super) fn keys(cx: Cx, args: Args<'_>) -> Result<Reply> {
     Ok(Reply::Array(Filter { pattern: args[1], ..Filter::ALL }.names(cx, from)?.0))
 }
 
+/// Beyond a limit, it takes the keys for evenly spread over the cursors. A slot with many keys is estimated apart.
 pub(super) fn dbsize(cx: Cx, _: Args<'_>) -> Result<Reply> {
-    let (Range { start, end }, mut count) = (cursors(cx), 0_u64);
-    let next = cx.list(start, COUNTED_KEYS_MAX, |_, _| {
-        count += 1;
-        Ok(())
-    })?;
-    Ok(next.map_or(count, |next| (count as f64 * (end - start) as f64 / (next - start) as f64) as u64).into())
+    let (Range { mut start, end }, mut total) = (cursors(cx), 0);
+    while start < end {
+        let mut counts = BTreeMap::<u16, u64>::new();
+        let next = cx.list(start, COUNTED_KEYS_MAX, |_, head| {
+            *counts.entry(Slot::of_row(&head.key).unwrap_or_default().0.0).or_default() += 1;
+            Ok(())
+        })?;
+        let (next, mut count) = (next.unwrap_or(end), counts.values().sum::<u64>());
+        total += count;
+        let (last, mut upto) = (((next - 1) >> 32) as u16, end);
+        if counts.values().any(|own| *own > count / 10) {
+            count = counts.get(&last).copied().unwrap_or(0);
+            (start, upto) = (first_cursor(Slot(last)), first_cursor(Slot(last + 1)));
+        }
+        total += (count as f64 * (upto - next) as f64 / (next - start) as f64) as u64;
+        start = upto;
+    }
+    Ok(total.into())
 }
 
 pub(super) fn randomkey(cx: Cx, _: Args<'_>) -> Result<Reply> {
@@ -143,6 +157,7 @@ pub(super) fn flush(cx: Cx, args: Args<'_>, db: Option<u8>) -> Result<Reply> {
 
 /// Deletes few rows one by one: a test suite flushes more often than a tablet can have range tombstones.
 pub(super) fn delete_all(cx: Cx, range: &KeyRange) -> Result<()> {
+    cx.has_effect = true;
     let mut deleted = 0;
     cx.scan(range.clone(), TIDY_ROWS, |cx, key, _| {
         deleted += 1;

@@ -120,7 +120,8 @@ pub(super) fn getrange(cx: Cx, args: Args<'_>) -> Result<Reply> {
     };
     let part =
         value.get(place(first)..value.len().min(place(last) + 1)).filter(|_| first >= 0 || first <= last);
-    Ok(value.slice_ref(part.unwrap_or_default()).into())
+    // A slice would keep the whole value in memory until the transaction ends.
+    Ok(part.unwrap_or_default().into())
 }
 
 pub(super) fn setrange(cx: Cx, args: Args<'_>) -> Result<Reply> {

@@ -2,8 +2,10 @@
 //!
 //! | File | What it holds |
 //! |---|---|
+//! | `receipt.rs` | runs a command at most once |
 //! | `upkeep.rs` | expiry, eviction, and the rows of deleted keys |
 
+mod receipt;
 mod upkeep;
 
 use crate::bug::Bug;
@@ -12,7 +14,7 @@ use crate::edit::{Header, Interim, arguments};
 use crate::limits::{REPLY_BYTES_MAX, TIDY_PAUSE_MS_MAX};
 use crate::protocol::Reply;
 use crate::store::keys::{self, Slot};
-use crate::store::{self, Context, Fail, Head, Mode, undone};
+use crate::store::{self, Context, Cx, Fail, Head, Mode, undone};
 use crate::table::{REDIS, Settings};
 use bytes::Bytes;
 use ebla_kernel::access::{Action, Keys};
@@ -120,16 +122,16 @@ impl Edit {
         Ok(Box::new(Self { table, header, key: header.key(packed), packed: edit.slice_ref(packed), permits }))
     }
 
-    fn answer(&self, rows: &mut Rows<'_>) -> store::Result<Bytes> {
+    fn answer(&self, cx: Cx) -> store::Result<Bytes> {
         let (Header { resp, db, slot, is_read, is_blocked, .. }, args) =
             (self.header, arguments(&self.packed));
-        let (command, mut cx) = (Command::find(&args)?, Context::new(rows, self.table, slot));
+        let command = Command::find(&args)?;
         if is_read && !command.is_read() || slot == Slot::SHARED && command.has(flags::EVERYWHERE) {
             return Err(malformed().into());
         }
-        (cx.resp, cx.db, cx.is_read, cx.permits) = (resp, db, is_read, self.permits.as_ref());
+        (cx.resp, cx.db, cx.is_read) = (resp, db, is_read);
         cx.mode = if is_blocked { Mode::Blocked } else { Mode::Alone };
-        let reply = command.call(&mut cx, &args)?;
+        let reply = command.call(cx, &args)?;
         check_reply(reply.size())?;
         let continues = command.has(flags::EVERYWHERE) && !matches!(reply, Reply::Error(_));
         Ok(match continues.then(|| cx.next_tablet()).flatten() {
@@ -157,7 +159,13 @@ impl RowEdit for Edit {
     }
 
     fn run(&self, rows: &mut Rows<'_>) -> Result<Bytes, Stop> {
-        match self.answer(rows) {
+        let cx = &mut Context::new(rows, self.table, self.header.slot);
+        cx.permits = self.permits.as_ref();
+        let answer = match self.header.ticket {
+            Some(ticket) => receipt::once(cx, ticket, |cx| self.answer(cx)),
+            None => self.answer(cx),
+        };
+        match answer {
             Err(Fail::Again) => Ok(Interim::Again.encode()),
             Err(Fail::Blocked(timeout_ms, command)) => Ok(Interim::Blocked(timeout_ms, &command).encode()),
             answer => answer.map_err(stop),

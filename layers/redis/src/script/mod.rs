@@ -19,7 +19,7 @@ mod values;
 use crate::commands::{Command, flags};
 use crate::limits::{SCRIPT_AT_ONCE_MAX, SCRIPT_BYTES_MAX, SCRIPT_MEMORY_MAX, SCRIPT_TIME_MAX};
 use crate::protocol::{Args, Refusal, Reply, Resp, err, text};
-use crate::store::{Cx, Fail, Mode, Result, undone};
+use crate::store::{Cx, Fail, Mode, Result, too_slow, undone};
 use ebla_kernel::edit::Stop;
 use interpreter::{Ending, Interpreter};
 use mlua::{Function, Lua, MultiValue};
@@ -68,7 +68,7 @@ impl<'a> Script<'a> {
         let (may_write, is_last_try) =
             (self.writes.unwrap_or(!is_read_only), cx.rows.may_wait() && !cx.rows.is_warming());
         let time = if is_last_try { SCRIPT_TIME_MAX } else { SCRIPT_AT_ONCE_MAX };
-        let deadline = *cx.scripts_began.get_or_insert_with(Instant::now) + time;
+        let deadline = *cx.began.get_or_insert_with(Instant::now) + time;
         let (outer, mut stopped) = ((cx.mode, cx.resp, cx.db), None);
         let host = |lua: &Lua, resp: Resp, args: MultiValue| {
             (cx.mode, cx.resp) = (Mode::Script, resp);
@@ -90,9 +90,7 @@ impl<'a> Script<'a> {
             Ending::Raised(error, line) => {
                 Err(Refusal(format!("{error} script: {}, on @user_script:{line}.", self.sha).into()).into())
             }
-            Ending::OutOfTime if is_last_try => {
-                Err(undone(format!("the script ran for {time:?}, and was undone: do less in one call")))
-            }
+            Ending::OutOfTime if is_last_try => Err(too_slow()),
             Ending::OutOfTime => Err(Stop::WouldWait.into()),
         }
     }
@@ -110,7 +108,10 @@ fn call(cx: Cx, args: Args<'_>, may_write: bool) -> Result<Reply> {
         Some(command) if !may_write && !command.is_read() => {
             "Write commands are not allowed from read-only scripts."
         }
-        Some(command) => return command.call(cx, args),
+        Some(command) => {
+            let reply = command.call(cx, args)?;
+            return cx.hold(0, reply.size()).map(|()| reply);
+        }
     };
     Err(err(complaint).into())
 }

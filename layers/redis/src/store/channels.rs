@@ -89,6 +89,7 @@ impl Context<'_, '_> {
     }
 
     fn send(&mut self, topic: Topic, channel: &[u8], body: &[u8], is_counted: bool) -> Result<()> {
+        self.has_effect = true;
         if let Ok(room) = topic.room(channel) {
             self.rows.publish(Message { room, body: Bytes::copy_from_slice(body), is_counted })?;
         }

@@ -1,7 +1,7 @@
 //! What a command sees: the rows, the time, the rights of its caller, and its budgets.
 
 use super::keys::Slot;
-use crate::limits::{AT_ONCE_WORK_MAX, CHUNK_ROWS, HELD_BYTES_MAX, HELD_OVERHEAD_BYTES};
+use crate::limits::{AT_ONCE_WORK_MAX, CHUNK_ROWS, HELD_BYTES_MAX, HELD_OVERHEAD_BYTES, SCRIPT_TIME_MAX};
 use crate::protocol::{Refusal, Resp};
 use crate::table::Settings;
 use bytes::Bytes;
@@ -43,6 +43,11 @@ pub(crate) fn undone(why: impl Into<String>) -> Fail {
     Stop::bad_request(why).into()
 }
 
+pub(crate) fn too_slow() -> Fail {
+    let seconds = SCRIPT_TIME_MAX.as_secs();
+    undone(format!("the script or transaction ran for {seconds} s, and was undone: do less in one call"))
+}
+
 pub(crate) fn damaged() -> Fail {
     let hint = "a row of the key is damaged, or has the format of a later release: run `ebla tablet verify`";
     Stop::Failed(Fault::Corrupt, hint.to_owned()).into()
@@ -77,8 +82,10 @@ pub(crate) struct Context<'a, 'r> {
     pub is_read: bool,
     /// It stands still during an edit.
     pub now_ms: u64,
-    /// When the first script of the edit began.
-    pub scripts_began: Option<Instant>,
+    /// When the first script or the long work of the edit began.
+    pub began: Option<Instant>,
+    /// The edit has changed a key or published a message.
+    pub has_effect: bool,
     work: usize,
     held_bytes: usize,
 }
@@ -97,7 +104,8 @@ impl<'a, 'r> Context<'a, 'r> {
             mode,
             is_read: false,
             now_ms,
-            scripts_began: None,
+            began: None,
+            has_effect: false,
             work: 0,
             held_bytes: 0,
         }
@@ -131,11 +139,16 @@ impl<'a, 'r> Context<'a, 'r> {
         }))
     }
 
-    /// Moves much work to a thread that may wait.
+    /// Moves much work to a thread that may wait, and bounds the time of a transaction.
     pub(crate) fn spend(&mut self, work: usize) -> Result<()> {
         self.work = self.work.saturating_add(work);
-        if self.work > AT_ONCE_WORK_MAX && !self.rows.may_wait() {
+        if self.work <= AT_ONCE_WORK_MAX {
+            Ok(())
+        } else if !self.rows.may_wait() || self.is_nested() && self.rows.is_warming() {
             Err(Stop::WouldWait.into())
+        } else if self.is_nested() && self.began.get_or_insert_with(Instant::now).elapsed() > SCRIPT_TIME_MAX
+        {
+            Err(too_slow())
         } else {
             Ok(())
         }
@@ -165,6 +178,7 @@ impl<'a, 'r> Context<'a, 'r> {
 
     pub(crate) fn put(&mut self, key: Bytes, value: impl Into<Bytes>) -> Result<()> {
         self.spend(1)?;
+        self.has_effect = true;
         Ok(self.rows.put(key, value.into(), None)?)
     }
 

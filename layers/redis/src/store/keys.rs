@@ -6,6 +6,7 @@
 //! member  := slot · 03 · id · 'm' · hash (4) · member · '.'     a long one: SHA-256 · '#'
 //! page    := slot · 03 · id · 'p' · number (8)
 //! last id := slot · 04
+//! receipt := slot · 05 · connection (16) · '.'
 //! script  := 00 · 's' · SHA-1        their number and bytes := 00 · 's'        patterns := 00 · 'p'
 //! slot    := two bytes from 1 to 128 · 00
 //! ```
@@ -21,6 +22,7 @@ pub(crate) const HEAD: u8 = 1;
 pub(crate) const OWNER: u8 = 2;
 const PART: u8 = 3;
 const LAST_ID: u8 = 4;
+const RECEIPT: u8 = 5;
 
 pub(crate) const SCRIPTS: Bytes = Bytes::from_static(b"\0s");
 pub(crate) const PATTERNS: Bytes = Bytes::from_static(b"\0p");
@@ -108,6 +110,10 @@ impl Slot {
 
     pub(crate) fn page(self, id: u64, number: u64) -> Bytes {
         [self.prefix(), &[PART], &id.to_be_bytes(), b"p", &number.to_be_bytes()].concat().into()
+    }
+
+    pub(crate) fn receipt(self, [high, low]: [u64; 2]) -> Bytes {
+        [self.prefix(), &[RECEIPT], &high.to_be_bytes(), &low.to_be_bytes(), b"."].concat().into()
     }
 
     pub(crate) fn last_id(self) -> Bytes {

@@ -92,6 +92,7 @@ impl Context<'_, '_> {
     }
 
     pub(crate) fn delete(&mut self, key: &Bytes, class: u8, event: &str) -> Result<()> {
+        self.has_effect = true;
         self.rows.delete(key.clone())?;
         self.notify(key, class, event)
     }

@@ -28,7 +28,7 @@ pub(crate) mod sorted;
 pub(crate) mod stream;
 mod tree;
 
-pub(crate) use context::{Context, Cx, Fail, Mode, Result, damaged, random_below, undone};
+pub(crate) use context::{Context, Cx, Fail, Mode, Result, damaged, random_below, too_slow, undone};
 pub(crate) use head::{Head, Kind};
 pub(crate) use keyspace::WRONG_TYPE;
 

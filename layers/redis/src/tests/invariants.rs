@@ -4,7 +4,7 @@ use super::world::{TINY_PAGES, World, request};
 use crate::bug::{Bug, SEEDED};
 use crate::protocol::Reply;
 use crate::store::keys::hash;
-use crate::{Outcome, Request};
+use crate::{Outcome, Pipeline, Request};
 use ebla_kernel::access::Keys;
 use ebla_kernel::edit::TableDialect as _;
 use ebla_kernel::hlc::Hlc;
@@ -146,15 +146,23 @@ fn r6_a_token_reaches_no_name_outside_of_its_places() {
 
 #[test]
 fn r7_a_write_whose_outcome_is_unknown_is_not_repeated() {
-    check(&[Bug::UnknownSentAgain], |world| {
-        let mut random = SplitMix64(7);
-        (1..=100).all(|sent| {
-            world.pipeline.push(request("incr n"), false);
+    check(&[Bug::UnknownSentAgain, Bug::ReceiptIgnored], |world| {
+        let (mut random, script) = (SplitMix64(7), r#"eval "return redis.call('incr', 'n')" 0"#);
+        world.pipeline.use_receipts([0, 0]);
+        (1..=200).all(|sent| {
+            let (mut out, has_receipt, mut losses) = (Vec::new(), sent % 2 == 0, random.draw() % 4);
+            let is_answered = losses == 0 || has_receipt && losses < 3;
+            world.pipeline.push(request(if has_receipt { script } else { "incr n" }), false);
             while let Some(call) = world.pipeline.next_call() {
-                let outcome = Some(world.serve(&call)).filter(|_| !random.draw().is_multiple_of(5));
-                world.pipeline.take(outcome.unwrap_or(Outcome::Unknown), &mut Vec::new()).ok();
+                let outcome = Some(world.serve(&call)).filter(|_| losses == 0).unwrap_or(Outcome::Unknown);
+                losses = losses.saturating_sub(1);
+                if world.pipeline.take(outcome, &mut out).is_err() {
+                    world.pipeline = Pipeline::default();
+                    world.pipeline.use_receipts([0, sent]);
+                }
             }
-            world.call("incrby n 0") == Reply::Integer(sent)
+            is_answered == (out == format!(":{sent}\r\n").as_bytes())
+                && world.call("incrby n 0") == sent.into()
         })
     });
 }
