@@ -9,7 +9,7 @@ import tempfile
 import time
 from collections.abc import Callable
 
-import redis  # type: ignore[import-not-found]
+import redis
 
 import ebla
 

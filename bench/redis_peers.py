@@ -8,7 +8,7 @@ import statistics
 import subprocess
 import tempfile
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -61,7 +61,8 @@ class Bench:
         process = self.stack.enter_context(subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.STDOUT))
         self.stack.callback(process.kill)
         for _ in range(300):
-            if subprocess.run(["redis-cli", "-e", "-p", str(port), "get", "a"], capture_output=True).returncode == 0:
+            with suppress(subprocess.CalledProcessError):
+                run("redis-cli", "-e", "-p", port, "get", "a")
                 return Server(name, port, process.pid)
             time.sleep(0.1)
         raise SystemExit(f"{name} does not answer: try {' '.join(words)}")

@@ -61,7 +61,8 @@ def test_no_acknowledged_write_is_lost_or_repeated():
     with meanwhile(consume):
         with meanwhile(produce):
             for _ in range(2):
-                wait(lambda before=len(acknowledged): len(acknowledged) > before + 20)
+                goal = len(acknowledged) + 20
+                wait(lambda goal=goal: len(acknowledged) > goal)
                 cluster.fail_over()
         wait(lambda: not client.llen("jobs"))
     assert done == sorted(set(done)) and acknowledged <= set(done) and counts == list(range(1, len(counts) + 1))

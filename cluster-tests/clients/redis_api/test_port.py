@@ -27,6 +27,10 @@ CONVERSATIONS = [
     "set t 1 ex 100;ttl t;getex t px 7000;ttl t;expire t 5 gt;setex t 9 2;set t 3 keepttl;ttl t;cluster slots",
     "script kill;function list;command getkeys mset a 1 b 2;pubsub numsub z;xread block 5 streams s $",
     "zadd z 1 a 2 b 3 c;zrange z [b [c bylex;client reply off;subscribe a;unsubscribe;client reply on",
+    # Faults that Kvrocks had: 161, 167, 168, 170, 171, 172, 174, 254 and 1651.
+    "setrange e 0 '';exists e;set f ' 1';incr f;incrbyfloat f 1;hset h a '1 ';hincrby h a 1;getrange f -9 -8",
+    "rpush l a b;rpoplpush l f;linsert l before x y;ltrim l -999999999999 0;lrange l 0 -1;zremrangebyrank z 2 0",
+    "sadd s m m n;smove s f m;srem s m m;scard s;zcard z;subscribe a;psubscribe b;punsubscribe b;unsubscribe",
     "ping;*1\r\n$-5",
     "*2000000000000",
     "set 'a",
@@ -74,7 +78,19 @@ def test_waiters_are_served_in_order_after_whole_transactions(port):
     assert client.pipeline(transaction=False).lpush("q", "a", "b").llen("q").execute() == [2, 0]
     assert [waiter.recv(99) for waiter in waiters[:2]] == [b"$1\r\na\r\n", b"$1\r\nb\r\n"]
     (last,) = [peer["id"] for peer in client.client_list() if peer["flags"] == "b"]
-    assert client.client_unblock(last, error=True) and waiters[2].recv(99).startswith(b"-UNBLOCKED")
+    waiters[2].sendall(b"quit\r\n")
+    assert client.client_unblock(last, error=True)
+    assert waiters[2].makefile("rb").read().endswith(b"CLIENT UNBLOCK\r\n+OK\r\n")
+
+
+def test_each_blocked_read_of_a_pipeline_has_one_reply(port):
+    """Kvrocks 831 and 3338."""
+    client = port.table()
+    client.xgroup_create("s", "g", mkstream=True)
+    readers = [send(port.address, b"xreadgroup group g c count 1 block 0 streams s >\n" * 9 + b"quit\n") for _ in "abc"]
+    ids = [client.xadd("s", {"a": 1}) for _ in range(27)]
+    replies = b"".join(reader.makefile("rb").read() for reader in readers)
+    assert [replies.count(entry + b"\r") for entry in ids] == [1] * 27 and b"*-1" not in replies
 
 
 @pytest.mark.parametrize(
@@ -86,9 +102,8 @@ def test_waiters_are_served_in_order_after_whole_transactions(port):
         "local t = {string.rep('x', 1e6)} for n = 1, 50 do t = {t, t} end return t",
         "local t = {string.rep('x', 1e6)} for n = 1, 12 do t = {t, t} end cmsgpack.pack(t)",
         "return " + "{function() return " * 5000,
-        "local function f() string.gsub('a', 'a', f) end f()",
     ],
-    ids=["time", "memory", "writes", "reply", "library", "nesting", "stack"],
+    ids=["time", "memory", "writes", "reply", "library", "nesting"],
 )
 def test_a_script_past_a_limit_is_undone(port, script):
     client = port.table()
@@ -109,6 +124,8 @@ def test_a_script_keeps_its_writes_after_an_error_and_leaves_nothing_in_the_sand
         with pytest.raises(redis.ResponseError):
             client.eval(f"redis.call('incr', 'n') {script}", 0)
     assert int(client.get("n")) == len(scripts)
+    with pytest.raises(redis.ResponseError):
+        client.eval("local function f() string.gsub('a', 'a', f) end f()", 0)
     assert b"stack limit" in transcript(port.address, b"eval 'local t = {} t[1] = t return t' 0\r\n")
 
 

@@ -46,3 +46,9 @@ pub const IMPORT_NAMED: usize = 100;
 
 /// When TCP begins to probe an idle connection.
 pub const KEEPALIVE: Duration = Duration::from_secs(60);
+
+/// How long a connection asks for the outcome of a command. Its receipt stays much longer.
+pub const INQUIRY_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Pause before it asks. The first tries may still go to the leader that has died.
+pub const INQUIRY_PAUSE: Duration = Duration::from_millis(50);

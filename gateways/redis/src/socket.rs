@@ -15,6 +15,8 @@ pub(crate) struct Socket {
     pub kept_bytes: usize,
     /// It has not authenticated, and may use little memory.
     pub is_stranger: bool,
+    /// Input has come since the parser last ran out of it, as during a flush or a blocked command.
+    pub has_input: bool,
     connection: Connection,
     input: Vec<u8>,
     parsed: usize,
@@ -30,6 +32,7 @@ impl Socket {
             output,
             kept_bytes: 0,
             is_stranger: true,
+            has_input: false,
             connection,
             input,
             parsed: 0,
@@ -44,6 +47,7 @@ impl Socket {
         let mut rest = &self.input[self.parsed..];
         let command = self.parser.next(&mut rest, self.is_stranger);
         self.parsed = self.input.len() - rest.len();
+        self.has_input = !matches!(command, Ok(None));
         command
     }
 
@@ -59,7 +63,9 @@ impl Socket {
         }
         self.input.reserve(READ_BYTES.max(self.parser.bytes().min(OWN_BUFFER_BYTES)));
         self.account()?;
-        pin!(self.connection.read_buf(&mut self.input)).poll(context).map_ok(|bytes| bytes > 0)
+        let is_open = ready!(pin!(self.connection.read_buf(&mut self.input)).poll(context))? > 0;
+        self.has_input |= is_open;
+        Poll::Ready(Ok(is_open))
     }
 
     fn account(&mut self) -> io::Result<()> {

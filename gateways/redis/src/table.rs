@@ -152,15 +152,6 @@ fn ran(response: v1::EditResponse) -> Outcome {
     Outcome::Ran(response.results.into_iter().map(answer).collect(), response.delivered)
 }
 
-/// The outcome of a call that has failed. A revoked token closes its connections, too.
-pub(crate) fn failed(error: Error) -> Outcome {
-    if error.is_definite() && error.reason() != Reason::Unauthenticated {
-        Outcome::Refused(refusal(error))
-    } else {
-        Outcome::Unknown
-    }
-}
-
 /// Libraries retry after `LOADING`. Other errors end some workers.
 pub(crate) fn refusal(error: Error) -> Refusal {
     let code = match error.reason() {

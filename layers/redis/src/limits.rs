@@ -50,8 +50,11 @@ pub const CALL_BYTES_MAX: usize = 1 << 20;
 /// Size of a page, and of the members that are packed into a head. Each change rewrites one page for each level.
 pub const PAGE_BYTES: usize = 2 << 10;
 
-/// What an element counts in a page at least; a child counts twice as much. Pages are searched in order.
+/// What an element counts in a page at least. So a page has up to 128, as Redis's small collections do.
 pub const ELEMENT_BYTES_MIN: usize = 16;
+
+/// The same for a child. Each change reads all children on its path.
+pub const CHILD_BYTES_MIN: usize = 64;
 
 /// Bytes of a child's first key that its parent keeps.
 pub const SEPARATOR_BYTES_MAX: usize = 64;
@@ -115,6 +118,3 @@ pub const RECEIPT_BYTES_MAX: usize = 256 << 10;
 
 /// How long a receipt stays. A port asks for it within a few timeouts of 10 s.
 pub const RECEIPT_KEPT_MS: u64 = 120_000;
-
-/// How often a port asks for the outcome of one command.
-pub const INQUIRIES_MAX: u8 = 2;

@@ -2,7 +2,7 @@
 
 use crate::bug::Bug;
 use crate::edit::{Header, Interim, Request, Ticket};
-use crate::limits::{CALL_BYTES_MAX, CALL_COMMANDS_MAX, CALL_SCRIPTS_MAX, INQUIRIES_MAX, REPLY_BYTES_MAX};
+use crate::limits::{CALL_BYTES_MAX, CALL_COMMANDS_MAX, CALL_SCRIPTS_MAX, REPLY_BYTES_MAX};
 use crate::protocol::{Refusal, Reply, Resp};
 use crate::store::random_below;
 use bytes::Bytes;
@@ -71,8 +71,8 @@ pub struct Pipeline {
     sent: (usize, bool),
     /// That of the first command; none if it uses no receipts.
     ticket: Option<Ticket>,
-    /// How often the outcome of the first command was unknown.
-    inquiries: u8,
+    /// The first command may have run.
+    is_in_doubt: bool,
 }
 
 impl Pipeline {
@@ -140,16 +140,16 @@ impl Pipeline {
     pub fn take(&mut self, outcome: Outcome, out: &mut Vec<u8>) -> Result<(), Lost> {
         let ((count, was_read), retry) = (self.sent, std::mem::take(&mut self.retry));
         let (answers, delivered) = match outcome {
-            Outcome::Unknown if self.sent_ticket().is_some() && self.inquiries < INQUIRIES_MAX => {
-                (self.retry, self.inquiries) = (retry, self.inquiries + 1);
+            Outcome::Unknown if self.sent_ticket().is_some() => {
+                (self.retry, self.is_in_doubt) = (retry, true);
                 return Ok(());
             }
             Outcome::Unknown if Bug::UnknownSentAgain.is_seeded() => return Ok(()),
             // A failed inquiry says nothing about the first try.
-            Outcome::Ran(answers, delivered) if self.inquiries == 0 || answers.iter().all(Result::is_ok) => {
+            Outcome::Ran(answers, delivered) if !self.is_in_doubt || answers.iter().all(Result::is_ok) => {
                 (answers, delivered)
             }
-            Outcome::Refused(refusal) if self.inquiries == 0 => (vec![Err(refusal); count], Vec::new()),
+            Outcome::Refused(refusal) if !self.is_in_doubt => (vec![Err(refusal); count], Vec::new()),
             Outcome::Ran(..) | Outcome::Refused(_) | Outcome::Unknown => return Err(Lost),
         };
         self.window =
@@ -167,7 +167,7 @@ impl Pipeline {
                 (None, _) => merge(decode(&answer), self.earlier.take().into()).write(self.resp, out),
             }
             self.requests.pop_front();
-            self.inquiries = 0;
+            self.is_in_doubt = false;
             self.ticket.iter_mut().for_each(|ticket| ticket.number += 1);
         }
         Ok(())

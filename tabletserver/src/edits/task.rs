@@ -194,7 +194,7 @@ impl Task {
                 work.end(&outcome);
                 return None;
             };
-            for (Held { queued, messages }, answers) in work.editor.committed(pos) {
+            for (Held { queued, messages, .. }, answers) in work.editor.committed(pos) {
                 let deliveries = publish(&self.node, &queued.table.table.name, messages);
                 queued.reply(Reply::Ran(Ran { answers, ts: Some(ts), deliveries }));
             }

@@ -15,14 +15,15 @@ mod pubsub;
 mod transaction;
 
 use crate::hub::Rooms;
-use crate::limits::UNSENT_BYTES_MAX;
+use crate::limits::{INQUIRY_PAUSE, INQUIRY_TIMEOUT, UNSENT_BYTES_MAX};
 use crate::peer::Peer;
 use crate::port::{Account, Gateway};
 use crate::socket::Socket;
-use crate::table::{RedisTable, failed, refusal};
+use crate::table::{RedisTable, refusal};
+use ebla_client::{Error, Reason};
 use ebla_gateway::StopSignal;
 use ebla_redis::protocol::{Refusal, Reply, is};
-use ebla_redis::{Call, Lost, Outcome, Pipeline, Request};
+use ebla_redis::{Call, Outcome, Pipeline, Request};
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -38,6 +39,26 @@ enum Replies {
     Off,
     /// Those of so many commands are left out.
     Skipped(u8),
+}
+
+/// How long calls have had no known outcome.
+#[derive(Default)]
+struct Doubt {
+    since: Option<Instant>,
+}
+
+impl Doubt {
+    /// The outcome of a call; none if the connection must close.
+    fn judge(&mut self, sent: Result<Outcome, Error>) -> Option<Outcome> {
+        let since = self.since.take();
+        match sent {
+            Ok(outcome) => Some(outcome),
+            Err(error) if error.reason() == Reason::Unauthenticated => None,
+            Err(error) if error.is_definite() => Some(Outcome::Refused(refusal(error))),
+            Err(_) => (self.since.insert(since.unwrap_or_else(Instant::now)).elapsed() < INQUIRY_TIMEOUT)
+                .then_some(Outcome::Unknown),
+        }
+    }
 }
 
 pub(crate) struct Session {
@@ -101,6 +122,9 @@ impl Session {
                 return self.socket.close().await;
             }
             self.socket.flush().await?;
+            if self.socket.has_input {
+                continue;
+            }
             tokio::select! {
                 biased;
                 is_open = self.socket.fill() => self.is_closing = !is_open?,
@@ -233,24 +257,35 @@ impl Session {
 
     /// Gets the replies to all commands of the pipeline.
     async fn drain(&mut self) -> io::Result<()> {
+        let mut doubt = Doubt::default();
         while let Some((call, table)) = self.pipeline.next_call().zip(self.table.clone()) {
             if call.wait_ms.is_some() || self.socket.output.len() >= UNSENT_BYTES_MAX {
                 self.socket.flush().await?;
             }
-            let outcome = match call.wait_ms {
-                Some(timeout_ms) => Box::pin(self.block(&table, call, timeout_ms)).await?,
-                None => table.send(call).await.unwrap_or_else(failed),
+            let sent = match call.wait_ms {
+                Some(timeout_ms) => Box::pin(self.block(&table, call, timeout_ms, &mut doubt)).await?,
+                None => table.send(call).await,
             };
-            if let Err(Lost) = self.pipeline.take(outcome, &mut self.socket.output) {
+            let outcome = doubt.judge(sent);
+            if outcome.is_none_or(|outcome| self.pipeline.take(outcome, &mut self.socket.output).is_err()) {
                 self.socket.close().await?;
-                return Err(io::Error::other("the outcome of a write is unknown"));
+                return Err(io::Error::other("the outcome of a write is unknown, or the token has ended"));
+            }
+            if doubt.since.is_some() {
+                Box::pin(tokio::time::sleep(INQUIRY_PAUSE)).await;
             }
         }
         Ok(())
     }
 
     /// Lets a command wait at its leader. If the client disconnects, it stops waiting.
-    async fn block(&mut self, table: &RedisTable, call: Call, timeout_ms: u64) -> io::Result<Outcome> {
+    async fn block(
+        &mut self,
+        table: &RedisTable,
+        call: Call,
+        timeout_ms: u64,
+        doubt: &mut Doubt,
+    ) -> io::Result<Result<Outcome, Error>> {
         self.exchange_state();
         let (peer, socket) = (&self.peer, &mut self.socket);
         let is_interrupted =
@@ -266,17 +301,18 @@ impl Session {
             while socket.fill().await? {}
             Err(io::ErrorKind::UnexpectedEof.into())
         };
+        let waits = || (peer.state().is_blocked, doubt.since) = (true, None);
         let outcome = tokio::select! {
-            outcome = table.wait(call, give_up, || peer.state().is_blocked = true) => outcome.unwrap_or_else(failed),
+            outcome = table.wait(call, give_up, waits) => outcome,
             lost = disconnected => return lost,
         };
         let mut state = peer.state();
         state.is_blocked = false;
         Ok(match state.unblocked.take() {
-            _ if !outcome.is_blocked() => outcome,
-            Some(true) => Outcome::Refused(Refusal::of("UNBLOCKED client unblocked via CLIENT UNBLOCK")),
+            _ if !outcome.as_ref().is_ok_and(Outcome::is_blocked) => outcome,
+            Some(true) => Ok(Outcome::Refused(Refusal::of("UNBLOCKED client unblocked via CLIENT UNBLOCK"))),
             // Its timeout has not passed, so it connects to another port.
-            None if state.is_stopping => Outcome::Unknown,
+            None if state.is_stopping => return Err(io::Error::other("the port stops")),
             Some(false) | None => outcome,
         })
     }

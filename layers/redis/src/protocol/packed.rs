@@ -1,5 +1,9 @@
 //! Numbers as varints, and lists of byte strings with a varint length before each.
 
+pub(crate) fn number_bytes(number: u64) -> usize {
+    (number | 1).ilog2() as usize / 7 + 1
+}
+
 pub(crate) fn put_number(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
@@ -8,8 +12,13 @@ pub(crate) fn put_number(out: &mut Vec<u8>, mut number: u64) {
     out.push(number as u8);
 }
 
-#[inline]
+/// Pages are mostly numbers of one byte.
+#[inline(always)]
 pub(crate) fn take_number(rest: &mut &[u8]) -> Option<u64> {
+    if let [small @ ..0x80, more @ ..] = *rest {
+        *rest = more;
+        return Some((*small).into());
+    }
     let (mut number, mut shift) = (0, 0);
     loop {
         let byte = *rest.split_off_first()?;
@@ -44,7 +53,7 @@ pub(crate) fn put(out: &mut Vec<u8>, item: &[u8]) {
     out.extend_from_slice(item);
 }
 
-#[inline]
+#[inline(always)]
 pub(crate) fn take<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = usize::try_from(take_number(rest)?).ok()?;
     rest.split_off(..length)

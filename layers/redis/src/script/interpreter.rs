@@ -94,9 +94,9 @@ local function describe(why)
   return {text, line}
 end
 
-return function(script, call)
+return function(script, call, random)
   host, resp = call, 2
-  seed(0)
+  seed(random)
   local ok, result = xpcall(script, describe)
   return ok, result, resp
 end
@@ -220,7 +220,7 @@ impl Interpreter {
             self.set_inputs([("KEYS", keys), ("ARGV", argv)])?;
             let host = scope.create_function_mut(|lua, (version, args)| host(lua, resp(version), args))?;
             self.deadline.set(Deadline::At(deadline, stack_place()));
-            self.runner.call((script, host))
+            self.runner.call((script, host, crate::store::random_below(1 << 31)))
         });
         self.retire_if_large();
         if matches!(self.deadline.replace(Deadline::None), Deadline::Passed) {

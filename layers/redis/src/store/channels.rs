@@ -64,6 +64,9 @@ impl Context<'_, '_> {
         if body.len() > most {
             return Err(err(format!("a message may have {most} bytes: store it, and publish its key")).into());
         }
+        if self.is_nested() && topic == Topic::Channel {
+            self.published.extend(packed::pack([channel, body]));
+        }
         self.send(topic, channel, body, !self.is_nested())
     }
 

@@ -86,6 +86,8 @@ pub(crate) struct Context<'a, 'r> {
     pub began: Option<Instant>,
     /// The edit has changed a key or published a message.
     pub has_effect: bool,
+    /// The channels and messages of its `PUBLISH` commands, packed.
+    pub published: Vec<u8>,
     work: usize,
     held_bytes: usize,
 }
@@ -106,6 +108,7 @@ impl<'a, 'r> Context<'a, 'r> {
             now_ms,
             began: None,
             has_effect: false,
+            published: Vec::new(),
             work: 0,
             held_bytes: 0,
         }

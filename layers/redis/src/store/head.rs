@@ -109,7 +109,15 @@ impl Head {
             stream_state.len() as u64,
         ];
         let numbers = if self.kind == Kind::String { &numbers[..2] } else { &numbers };
-        [&packed::record(numbers, stream_state)[..], body].concat().into()
+        let mut row = Vec::with_capacity(
+            numbers.iter().copied().map(packed::number_bytes).sum::<usize>()
+                + stream_state.len()
+                + body.len(),
+        );
+        numbers.iter().for_each(|number| packed::put_number(&mut row, *number));
+        row.extend_from_slice(stream_state);
+        row.extend_from_slice(body);
+        row.into()
     }
 
     pub(crate) fn name(&self) -> &[u8] {

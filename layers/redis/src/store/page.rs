@@ -5,7 +5,7 @@
 //! child := start of its first key → page number · elements below it
 //! ```
 
-use crate::limits::ELEMENT_BYTES_MIN;
+use crate::limits::{CHILD_BYTES_MIN, ELEMENT_BYTES_MIN};
 use crate::protocol::packed;
 use std::ops::Range;
 
@@ -25,7 +25,7 @@ impl Entry<'_> {
     }
 
     fn weight(&self, level: u8) -> usize {
-        weight(self.key, self.value).max(ELEMENT_BYTES_MIN << level.min(1))
+        weight(self.key, self.value).max(if level == 0 { 0 } else { CHILD_BYTES_MIN })
     }
 }
 

@@ -31,7 +31,7 @@ impl Head {
     pub(crate) fn seek(&self, cx: Cx, key: &[u8]) -> Result<(u64, Option<Bytes>)> {
         let (mut page, mut rank) = (self.body.clone(), 0_u64);
         while level(&page) > 0 {
-            let children: SmallVec<[Entry<'_>; 64]> = entries(&page).collect();
+            let children: SmallVec<[Entry<'_>; 32]> = entries(&page).collect();
             let (mut low, mut high) = (0, children.len());
             while high - low > 1 {
                 let middle = low.midpoint(high);
@@ -191,7 +191,10 @@ impl Head {
             let (number, first) =
                 (kept.unwrap_or(self.last_page), entries(&piece).next().ok_or_else(damaged)?.key);
             packed::put(parent, &first[..first.len().min(SEPARATOR_BYTES_MAX)]);
-            packed::put(parent, &packed::record(&[number, page::count(&piece)], &[]));
+            let count = page::count(&piece);
+            parent.push((packed::number_bytes(number) + packed::number_bytes(count)) as u8);
+            packed::put_number(parent, number);
+            packed::put_number(parent, count);
             if unchanged != Some(at) {
                 cx.put(cx.slot.page(id, number), piece)?;
             }

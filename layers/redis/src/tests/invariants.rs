@@ -151,7 +151,7 @@ fn r7_a_write_whose_outcome_is_unknown_is_not_repeated() {
         world.pipeline.use_receipts([0, 0]);
         (1..=200).all(|sent| {
             let (mut out, has_receipt, mut losses) = (Vec::new(), sent % 2 == 0, random.draw() % 4);
-            let is_answered = losses == 0 || has_receipt && losses < 3;
+            let is_answered = losses == 0 || has_receipt;
             world.pipeline.push(request(if has_receipt { script } else { "incr n" }), false);
             while let Some(call) = world.pipeline.next_call() {
                 let outcome = Some(world.serve(&call)).filter(|_| losses == 0).unwrap_or(Outcome::Unknown);

@@ -210,9 +210,9 @@ fn arities_and_keys_are_those_of_redis() {
     for command in Command::all()
         .filter(|it| !["spublish", "ssubscribe", "sunsubscribe", "function|flush"].contains(&it.name))
     {
-        assert_eq!(
-            facts(&command.info()),
-            facts(&server.connect().call(&format!("command info {}", command.name)).items()[0])
-        );
+        let theirs = server.connect().call(&format!("command info {}", command.name)).items()[0].clone();
+        let is_barred = theirs.items()[2].items().contains(&Reply::status("noscript"));
+        assert!(command.is_local() || is_barred == command.has(flags::NO_SCRIPT), "{}", command.name);
+        assert_eq!(facts(&command.info()), facts(&theirs));
     }
 }
