@@ -1,22 +1,31 @@
 //! Publishes the messages of edits that have committed.
 
 use crate::request::Node;
-use crate::rooms::{Publication, Publisher, Rooms};
+use bytes::Bytes;
 use ebla_kernel::edit::Message;
 use ebla_proto::error::ApiError;
 use ebla_proto::v1::PublishResponse;
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::Instant;
 use tokio::sync::oneshot;
+
+/// Takes the number of subscribers that a message has reached.
+pub type Count = oneshot::Sender<Result<PublishResponse, ApiError>>;
+
+/// What edits need of rooms.
+pub trait Publish: Send + Sync + 'static {
+    /// Publishes a message without waiting.
+    fn send(self: Arc<Self>, room: Bytes, message: Bytes, count: Option<Count>);
+}
 
 /// An extension of the [`Node`]: the way to its rooms.
 #[derive(Default)]
-pub struct Outlet(OnceLock<Weak<Rooms>>);
+pub struct Outlet(OnceLock<Weak<dyn Publish>>);
 
 impl Outlet {
     /// Connects it, at the start.
-    pub fn set(&self, rooms: &Arc<Rooms>) {
-        self.0.get_or_init(|| Arc::downgrade(rooms));
+    pub fn set(&self, rooms: &Arc<impl Publish>) {
+        let rooms = Arc::downgrade(rooms);
+        self.0.get_or_init(|| rooms);
     }
 }
 
@@ -33,24 +42,10 @@ pub(super) fn publish(node: &Node, table: &str, messages: Vec<(usize, Message)>)
     let mut deliveries = Deliveries::default();
     let rooms = messages.first().and_then(|_| node.extensions.get::<Outlet>().0.get()?.upgrade());
     let Some(rooms) = rooms else { return deliveries };
-    let deadline = Instant::now() + rooms.timeout(0);
     for (edit, Message { room, body, is_counted }) in messages {
-        let publisher = if is_counted {
-            let (to, count) = oneshot::channel();
-            deliveries.0.push((edit, count));
-            Publisher::Once(to)
-        } else {
-            Publisher::Nobody
-        };
-        let room = room_of(table, &room).into();
-        rooms.publish(Publication {
-            room,
-            message: body,
-            is_row_change: false,
-            sealed_in: None,
-            publisher,
-            deadline,
-        });
+        let (to, count) = is_counted.then(oneshot::channel).unzip();
+        deliveries.0.extend(count.map(|count| (edit, count)));
+        Arc::clone(&rooms).send(room_of(table, &room).into(), body, to);
     }
     deliveries
 }

@@ -43,6 +43,6 @@ pub use dialects::Dialects;
 pub use events::{check_watch, group_events};
 pub use eviction::{evict, is_evictable};
 pub use get::EditTarget;
-pub use messages::Outlet;
+pub use messages::{Count, Outlet, Publish};
 pub use tidy::keep_tidy;
 pub use wait::wait;

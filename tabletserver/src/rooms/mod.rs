@@ -22,11 +22,13 @@
 //! | `who.rs` | counts the subscribers of a room |
 //! | `link.rs` | streams to other servers |
 //! | `changes.rs` | publishes the changes of tables with `--publish-changes` |
+//! | `outlet.rs` | takes the messages that edits publish |
 
 mod bits;
 mod changes;
 mod link;
 mod members;
+mod outlet;
 mod publish;
 mod registry;
 mod seqs;

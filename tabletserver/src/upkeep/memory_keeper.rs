@@ -27,14 +27,12 @@ use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Op};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
 use ebla_kernel::tablet::{Answer, Patience};
-use futures::FutureExt as _;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
+use tokio::sync::{mpsc, oneshot};
 use tracing::error;
 
 /// The keeper of tables in memory.
@@ -55,7 +53,7 @@ struct Hand {
     /// Bytes of rows that are evicted, and take space until the floor has passed their ends.
     freeing: VecDeque<(Hlc, u64)>,
     /// Evictions of a dialect that are under way.
-    edits: Vec<JoinHandle<Vec<(Hlc, u64)>>>,
+    edits: Vec<oneshot::Receiver<Vec<(Hlc, u64)>>>,
     answers: mpsc::UnboundedReceiver<Answered>,
     answer_to: mpsc::UnboundedSender<Answered>,
 }
@@ -86,8 +84,10 @@ impl Hand {
                 | Answer::Transaction(_) => {}
             }
         }
-        let done = self.edits.extract_if(.., |task| task.is_finished());
-        self.freeing.extend(done.filter_map(|task| task.now_or_never()?.ok()).flatten());
+        self.edits.retain_mut(|edit| {
+            edit.try_recv().map(|freed| self.freeing.extend(freed))
+                == Err(oneshot::error::TryRecvError::Empty)
+        });
         self.freeing.retain(|(ts, _)| *ts > floor);
     }
 }
@@ -218,7 +218,11 @@ impl MemoryKeeper {
         for (tablet, rows) in found {
             let Some(tablet) = self.node.directory.load().tablet(tablet).cloned() else { continue };
             let (node, info) = (Arc::clone(&self.node), Arc::clone(info));
-            hand.edits.push(tokio::spawn(async move { edits::evict(&node, (&info, &tablet), &rows).await }));
+            let (done, freed) = oneshot::channel();
+            hand.edits.push(freed);
+            self.node.spawn(async move {
+                done.send(edits::evict(&node, (&info, &tablet), &rows).await).ok();
+            });
         }
     }
 

@@ -1,0 +1,22 @@
+//! Takes the messages that edits publish.
+
+use super::{Publication, Publisher, Rooms};
+use crate::edits::{Count, Publish};
+use bytes::Bytes;
+use std::sync::Arc;
+use std::time::Instant;
+
+impl Publish for Rooms {
+    fn send(self: Arc<Self>, room: Bytes, message: Bytes, count: Option<Count>) {
+        let publisher = count.map_or(Publisher::Nobody, Publisher::Once);
+        let deadline = Instant::now() + self.timeout(0);
+        self.publish(Publication {
+            room,
+            message,
+            is_row_change: false,
+            sealed_in: None,
+            publisher,
+            deadline,
+        });
+    }
+}
