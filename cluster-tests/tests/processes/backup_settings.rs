@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 use std::collections::BTreeSet;
 
 /// Name, flags of `table create`, and flags of `table set`. Each value differs from the default.
-const TABLES: [(&str, &str, &str); 9] = [
+const TABLES: [(&str, &str, &str); 10] = [
     (
         "rows",
         "--shape rows --replicas 2 --min-in-sync 2 --policy degraded --ack copies=2 --retention 3h --split-size 77MiB \
@@ -26,6 +26,7 @@ const TABLES: [(&str, &str, &str); 9] = [
     ),
     ("groups", "--together 2 --replicas 1 --split-at a/b/c", ""),
     ("wide", "--shape wide --micros --replicas 1 --split-at m", ""),
+    ("redis", "--shape redis --hash-slots --replicas 1", ""),
     ("files", "--shape files --keep-uploads 2h --replicas 1 --split-at m", ""),
     ("series", "--shape series --replicas 1 --keep 30d --leader-zone server-1", ""),
     ("crdt", "--shape crdt --replicas 2 --rejoin-within 9d --spread zone --leader-zone server-2", ""),
