@@ -34,7 +34,8 @@ pub(crate) fn type_name(kind: &Type) -> String {
 }
 
 pub(crate) fn is_ordered(kind: &Type) -> bool {
-    scalar(kind) != OPAQUE && !kind.is_json() || matches!(kind, Type::Bytea | Type::Interval | Type::Inet)
+    scalar(kind) != OPAQUE && !kind.is_json()
+        || matches!(kind, Type::Bytea | Type::Interval | Type::Inet | Type::Enum(_))
 }
 
 /// None if it cannot be filtered.

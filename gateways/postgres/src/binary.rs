@@ -6,6 +6,7 @@ use crate::wire::{Body, invalid_binary, put_sized, refusal, utf8};
 use bytes::BufMut as _;
 use ebla_client::Error;
 use ebla_pgtypes::containers::dimension_count;
+use ebla_pgtypes::enums::element_oid;
 use ebla_pgtypes::limits::{ARRAY_DIMENSIONS_MAX, NAME_BYTES_MAX};
 use ebla_pgtypes::time::{DAY, POSTGRES_EPOCH};
 use ebla_pgtypes::types::{column_oid, oid_of, type_of_oid};
@@ -27,7 +28,7 @@ pub(crate) fn size_of_type(kind: &Type) -> i16 {
     match kind {
         Type::Boolean | Type::Byte => 1,
         Type::Smallint => 2,
-        Type::Integer | Type::Real | Type::Date => 4,
+        Type::Integer | Type::Real | Type::Date | Type::Enum(_) => 4,
         Type::Oid | Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace => 4,
         Type::Bigint | Type::Double | Type::Time | Type::Timestamp | Type::Timestamptz => 8,
         Type::Interval | Type::Uuid => 16,
@@ -169,9 +170,12 @@ fn cast(value: &Datum<'_>, from: &Type, to: &Type) -> Result<Value, Error> {
 
 /// The text of a parameter that has this OID.
 pub(crate) fn text_of(bytes: &[u8], oid: u32) -> Result<String, Error> {
-    let kind = type_of_oid(oid).ok_or_else(|| no_binary(oid))?;
     let mut body = Body(bytes);
-    let text = read_text(&mut body, &kind)?;
+    let text = match element_oid(oid) {
+        Some(element) if element == oid => read_text(&mut body, &Type::Text)?,
+        Some(element) => read_array(&mut body, element)?,
+        None => read_text(&mut body, &type_of_oid(oid).ok_or_else(|| no_binary(oid))?)?,
+    };
     if body.0.is_empty() { Ok(text) } else { Err(invalid_binary()) }
 }
 

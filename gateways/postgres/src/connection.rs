@@ -9,6 +9,7 @@ use crate::wire::{Body, Wire, malformed, put_text, refusal, utf8};
 use bytes::{BufMut as _, Bytes};
 use ebla_client::Error;
 use ebla_gateway::{Reservation, StopSignal};
+use ebla_pgtypes::enums::element_oid;
 use ebla_pgtypes::types::{oid_of, type_of_oid};
 use ebla_schema::Column;
 use ebla_sql::{Answer, Cursor, Grouping, Prepared, Session, Status, blocking_if, sqlstate};
@@ -351,7 +352,7 @@ impl Connection<'_> {
             self.wire.attend(self.session.parse(sql)).await.map_err(|error| placed(error, sql))?;
         let (_memory, types) = (
             self.wire.reserve(name.len() + TREE_BYTES_PER_BYTE * (sql.len() + given.len()))?,
-            given.iter().copied().map(type_of_oid).collect(),
+            self.wire.attend(self.session.types_of(&given)).await?,
         );
         let prepared = match statements.pop() {
             Some(_) if !statements.is_empty() => {
@@ -405,7 +406,7 @@ impl Connection<'_> {
         }
         let text = |place: usize, bytes| {
             let oid = parsed.oids[place];
-            if type_of_oid(oid).is_none() && !self.session.is_lenient() {
+            if type_of_oid(oid).is_none() && element_oid(oid).is_none() && !self.session.is_lenient() {
                 Err(refusal(
                     "0A000",
                     format!("a parameter of type {oid} is not supported: leave its type open"),

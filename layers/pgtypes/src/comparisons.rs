@@ -5,7 +5,7 @@ use ebla_schema::{Datum, Type};
 use std::cmp::Ordering;
 
 /// Each type compares with every type of its group.
-const GROUPS: [&[&str]; 17] = [
+const GROUPS: [&[&str]; 18] = [
     &["int2", "int4", "int8"],
     &["float4", "float8"],
     &["date", "timestamp", "timestamptz"],
@@ -22,6 +22,7 @@ const GROUPS: [&[&str]; 17] = [
     &["jsonb"],
     &["oid"],
     &["anyarray"],
+    &["anyenum"],
     &["record"],
 ];
 

@@ -8,7 +8,7 @@
 //! | `real`, `double` | `Double`. A `real` is exact in 32 bits |
 //! | `Decimal` | `Decimal`. It is a `numeric` whose values all have one scale, and passes for one as an argument |
 //! | `Numeric` | `Text`, as PostgreSQL prints it |
-//! | strings, `uuid`, `Unknown` | `Text`. A UUID has lower case and hyphens |
+//! | strings, enums, `uuid`, `Unknown` | `Text`. A UUID has lower case and hyphens |
 //! | `json`, `jsonb` | `Text`, any valid JSON. Each function normalizes the `jsonb` that it reads |
 //! | dates, timestamps | `Date`, `Timestamp`. The smallest and the largest number are the infinities |
 //! | arrays, records, structs | `List` |
@@ -23,6 +23,7 @@
 //! | `call.rs`, `context.rs` | the arguments of a call; what it knows of its session |
 //! | `comparisons.rs`, `aggregates/` | the comparison operators; aggregate and window functions |
 //! | `numbers/`, `time/`, `strings/`, `json/`, `containers/`, `objects/` | one family of types each, with its functions |
+//! | `enums.rs` | enumerated types |
 //! | `session.rs` | the functions that read or change the session |
 //! | `effects.rs` | sequences, advisory locks and other functions that act outside of their statement |
 //! | `error.rs`, `limits.rs` | errors; every bound with its reason |
@@ -34,6 +35,7 @@ mod comparisons;
 pub mod containers;
 mod context;
 pub mod effects;
+pub mod enums;
 mod error;
 pub mod json;
 pub mod limits;

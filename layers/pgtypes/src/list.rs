@@ -16,6 +16,7 @@ static LIST: LazyLock<Vec<Function>> = LazyLock::new(|| {
         containers::functions(),
         session::functions(),
         crate::effects::functions(),
+        crate::enums::functions(),
         objects::functions(),
         aggregates::functions(),
     ];

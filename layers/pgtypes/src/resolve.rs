@@ -175,9 +175,8 @@ impl Candidate {
                 (Pattern::Array, Type::Array(_)) => elements.push(kind.element().clone()),
                 (Pattern::CompatibleArray, Type::Array(_)) => compatibles.push(kind.element().clone()),
                 (Pattern::NonArray, Type::Array(_)) => return None,
-                (Pattern::Element | Pattern::NonArray, _) | (Pattern::Array, Type::Unknown) => {
-                    elements.push(kind.clone())
-                }
+                (Pattern::Element | Pattern::NonArray | Pattern::Enum, _)
+                | (Pattern::Array, Type::Unknown) => elements.push(kind.clone()),
                 (Pattern::Compatible, _) | (Pattern::CompatibleArray, Type::Unknown) => {
                     compatibles.push(kind.clone())
                 }
@@ -197,6 +196,9 @@ impl Candidate {
             Some(_) => Some(common_type(&elements, "argument").ok()?),
             None => None,
         };
+        if self.patterns.contains(&&Pattern::Enum) && !matches!(element, Some(Type::Enum(_))) {
+            return None;
+        }
         Some(Polymorphs { element, compatible: common_type(&compatibles, "argument").ok()? })
     }
 
@@ -219,7 +221,7 @@ impl Candidate {
             Pattern::Any if *given == Type::Unknown => Ok(Type::Text),
             Pattern::Record if *given == Type::Unknown => Ok(Type::Record(Box::default())),
             Pattern::Any | Pattern::Record => Ok(given.clone()),
-            Pattern::Element | Pattern::NonArray => element.clone().ok_or_else(open),
+            Pattern::Element | Pattern::NonArray | Pattern::Enum => element.clone().ok_or_else(open),
             Pattern::Array => array(element.as_ref().ok_or_else(open)?, given),
             Pattern::Compatible => Ok(compatible.clone()),
             Pattern::CompatibleArray => array(&compatible, given),

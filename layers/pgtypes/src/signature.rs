@@ -37,6 +37,8 @@ pub enum Pattern {
     Element,
     /// `anynonarray`.
     NonArray,
+    /// `anyenum`.
+    Enum,
     /// `anyarray`.
     Array,
     /// `anycompatible`.
@@ -61,6 +63,7 @@ impl Pattern {
             "record" => Self::Record,
             "anyelement" => Self::Element,
             "anynonarray" => Self::NonArray,
+            "anyenum" => Self::Enum,
             "anyarray" => Self::Array,
             "anycompatible" => Self::Compatible,
             "anycompatiblearray" => Self::CompatibleArray,
@@ -76,7 +79,7 @@ impl Pattern {
             Self::Exact(kind) => category(kind),
             Self::Missing(category) => *category,
             Self::Any | Self::Record | Self::Element | Self::NonArray | Self::Array => 'P',
-            Self::Compatible | Self::CompatibleArray => 'P',
+            Self::Enum | Self::Compatible | Self::CompatibleArray => 'P',
         }
     }
 

@@ -125,6 +125,7 @@ pub fn sql_name(kind: &Type) -> String {
     match kind {
         Type::Array(element) => sql_name(element) + "[]",
         Type::Record(_) => "record".to_owned(),
+        Type::Enum(kind) => crate::strings::quote_ident(kind.name()).into(),
         _ => entry_of(kind).map_or_else(|| kind.name(), |entry| entry.sql_name.to_owned()),
     }
 }
@@ -134,6 +135,7 @@ pub fn sql_name(kind: &Type) -> String {
 pub fn oid_of(kind: &Type) -> u32 {
     let oids = |kind: &Type| match kind {
         Type::Record(_) => RECORD,
+        Type::Enum(kind) => crate::enums::oids(kind),
         _ => entry_of(kind).map_or(JSON, |entry| [entry.oid, entry.array_oid]),
     };
     match kind {
@@ -166,6 +168,7 @@ pub fn type_of_oid(oid: u32) -> Option<Type> {
 pub fn category(kind: &Type) -> char {
     match kind {
         Type::Array(_) => 'A',
+        Type::Enum(_) => 'E',
         _ => entry_of(kind).map_or('P', |entry| entry.category),
     }
 }

@@ -1,5 +1,6 @@
 //! Columns and their types.
 
+use crate::enums::Enum;
 use crate::upgrade::StoredColumn;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, HashMap};
@@ -80,6 +81,8 @@ pub enum Type {
     Oidvector,
     /// An IP address with an optional prefix length.
     Inet,
+    /// One of a list of labels.
+    Enum(Enum),
 }
 
 /// A column, or a field of a struct.
@@ -208,6 +211,7 @@ impl Type {
             Self::Char => "char",
             Self::Uuid => "uuid",
             Self::Inet => "inet",
+            Self::Enum(kind) => kind.name(),
             Self::Jsonb => "jsonb",
             Self::Unknown => "unknown",
             Self::Name => "name",
@@ -266,7 +270,14 @@ impl Type {
         if let Self::Array(element) = self { element.element() } else { self }
     }
 
-    pub(crate) fn element_mut(&mut self) -> &mut Self {
+    /// The enum that it is, or that its elements are.
+    #[must_use]
+    pub fn enumeration(&self) -> Option<&Enum> {
+        if let Self::Enum(kind) = self.element() { Some(kind) } else { None }
+    }
+
+    /// As [`Self::element`], to change it.
+    pub fn element_mut(&mut self) -> &mut Self {
         match self {
             Self::Array(element) => element.element_mut(),
             other => other,
@@ -292,6 +303,7 @@ impl Type {
             Self::Name => "a string of at most 63 bytes",
             Self::Byte => "one character",
             Self::Int2vector | Self::Oidvector => "whole numbers with spaces between them",
+            Self::Enum(kind) => &format!("one of {}", kind.list()),
             Self::Inet => "an IP address such as 192.0.2.1",
             Self::Uuid => "a UUID such as 123e4567-e89b-12d3-a456-426614174000",
             Self::Smallint => "a whole number of 16 bits",
@@ -326,6 +338,7 @@ impl fmt::Display for Type {
             Self::Decimal(digits, scale) => write!(f, "decimal({digits},{scale})"),
             Self::Array(element) => write!(f, "{element}[]"),
             Self::Struct(fields) => write!(f, "struct({fields})"),
+            Self::Enum(kind) => kind.fmt(f),
             Self::Numeric => f.write_str("numeric"),
             simple => f.write_str(&simple.name()),
         }
@@ -336,9 +349,8 @@ impl fmt::Display for Fields {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (place, column @ Column { name, not_null, .. }) in self.iter().enumerate() {
             let kind = column.declared_type();
-            let quote = if !name.is_empty() && name.chars().all(is_in_word) { "" } else { "\"" };
             let (comma, rule) = (if place > 0 { ", " } else { "" }, if *not_null { " not null" } else { "" });
-            write!(f, "{comma}{quote}{}{quote} {kind}{rule}", name.replace('"', "\"\""))?;
+            write!(f, "{comma}{} {kind}{rule}", quoted_name(name))?;
         }
         Ok(())
     }
@@ -346,4 +358,10 @@ impl fmt::Display for Fields {
 
 pub(crate) fn is_in_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
+}
+
+/// A name as a declaration has it.
+pub(crate) fn quoted_name(name: &str) -> String {
+    let quote = if !name.is_empty() && name.chars().all(is_in_word) { "" } else { "\"" };
+    format!("{quote}{}{quote}", name.replace('"', "\"\""))
 }

@@ -72,6 +72,7 @@ impl<'a> Datum<'a> {
             | Type::Int2vector
             | Type::Oidvector
             | Type::Unknown => Self::Text(text.into()),
+            Type::Enum(kind) => kind.position(text).map(|_| Self::Text(text.into()))?,
             Type::Inet => Self::Text(crate::Inet::parse(text)?.to_string().into()),
             Type::Uuid => Self::Text(uuid::Uuid::try_parse(text).ok()?.to_string().into()),
             Type::Numeric => Self::Text(numeric::canonical(text)?.into()),

@@ -1,6 +1,7 @@
 //! Parses declarations such as `id bigint not null, tags text[], address struct(city text)`.
 
 use crate::column::{Column, Fields, Type, is_in_word};
+use crate::enums::Enum;
 use crate::limits::{DEPTH_MAX, DIGITS_MAX, FIELDS_MAX};
 use crate::modifier::interval_fields;
 use crate::upgrade::DECIMAL_DEFAULT;
@@ -59,15 +60,33 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn name(&mut self) -> Result<String, String> {
+    /// The text within these quotes, if they follow. A doubled quote stands for one.
+    fn quoted(&mut self, quote: &str) -> Result<Option<String>, String> {
         let mut parts = Vec::new();
         self.rest = self.rest.trim_start();
-        while let Some(quoted) = self.rest.strip_prefix('"') {
-            let (part, rest) = quoted.split_once('"').ok_or("a quote is not closed")?;
+        while let Some(quoted) = self.rest.strip_prefix(quote) {
+            let (part, rest) = quoted.split_once(quote).ok_or("a quote is not closed")?;
             parts.push(part);
             self.rest = rest;
         }
-        let name = if parts.is_empty() { self.word().to_owned() } else { parts.join("\"") };
+        Ok((!parts.is_empty()).then(|| parts.join(quote)))
+    }
+
+    /// `mood('sad', 'happy')`.
+    fn enumeration(&mut self) -> Result<Enum, String> {
+        let (name, mut labels) = (self.name().map_err(|_| "expected the name of the enum")?, Vec::new());
+        self.expect("(")?;
+        while !self.sign(")") {
+            if !labels.is_empty() {
+                self.expect(",")?;
+            }
+            labels.push(self.quoted("'")?.ok_or("expected a label in single quotes")?);
+        }
+        Enum::new(name, labels)
+    }
+
+    fn name(&mut self) -> Result<String, String> {
+        let name = self.quoted("\"")?.unwrap_or_else(|| self.word().to_owned());
         if name.is_empty() { Err("expected the name of a column".to_owned()) } else { Ok(name) }
     }
 
@@ -81,6 +100,7 @@ impl<'a> Parser<'a> {
                 self.expect(close)?;
                 (Type::Struct(Box::new(fields)), None)
             }
+            "enum" => (Type::Enum(self.enumeration()?), None),
             word => self.scalar(word)?,
         };
         while self.sign("[]") {

@@ -186,6 +186,7 @@ fn fitting<'a>(
         Type::Text | Type::Varchar | Type::Char | Type::Int2vector | Type::Oidvector | Type::Unknown => {
             string(json).map(Datum::Text)
         }
+        Type::Enum(kind) => string(json).filter(|label| kind.position(label).is_some()).map(Datum::Text),
         Type::Boolean => json.parse().ok().map(Datum::Boolean),
         Type::Real | Type::Double if matches!(json, r#""NaN""# | r#""Infinity""# | r#""-Infinity""#) => {
             Datum::parse(json.trim_matches('"'), kind)

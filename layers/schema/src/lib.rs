@@ -19,7 +19,7 @@
 //! | `column.rs`, `declare.rs` | columns and their types; the text that declares them |
 //! | `datum.rs`, `decimal.rs`, `numeric.rs` | one value and its text; exact numbers of a fixed scale, and of any |
 //! | `modifier.rs`, `upgrade.rs` | lengths and precisions of types; the types that need cluster version 4 |
-//! | `inet.rs` | network addresses |
+//! | `inet.rs`, `enums.rs` | network addresses; enumerated types |
 //! | `key.rs` | columns within the key |
 //! | `json.rs`, `misfit.rs` | JSON values; what does not fit |
 //! | `message.rs`, `protobuf.rs`, `record.rs` | the columns of a message type; protobuf values; their wire format |
@@ -39,6 +39,7 @@ mod copy;
 mod datum;
 mod decimal;
 mod declare;
+mod enums;
 mod evolve;
 mod inet;
 mod infer;
@@ -66,6 +67,7 @@ pub use columnar::ColumnSink;
 pub use copy::{Unread, copy_field};
 pub use datum::{Datum, object};
 pub use decimal::Decimal;
+pub use enums::Enum;
 pub use inet::Inet;
 pub use infer::infer;
 pub use json::members;

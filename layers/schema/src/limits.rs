@@ -27,6 +27,9 @@ pub(crate) const LENGTH_MAX: i64 = 10 << 20;
 /// Bytes of a `name`, as in PostgreSQL.
 pub(crate) const NAME_BYTES_MAX: usize = 63;
 
+/// Labels of an enum. They are searched in order, and each column of the type stores them.
+pub(crate) const LABELS_MAX: usize = 1_000;
+
 /// Microseconds of an interval. Queries hold them as nanoseconds in 64 bits.
 pub(crate) const INTERVAL_US_MAX: i64 = i64::MAX / 1_000;
 

@@ -104,6 +104,7 @@ fn decode(bytes: &[u8], kind: &Type) -> Option<Datum<'static>> {
         | Type::Name
         | Type::Byte
         | Type::Uuid
+        | Type::Enum(_)
         | Type::Int2vector
         | Type::Oidvector
         | Type::Unknown

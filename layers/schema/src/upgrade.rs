@@ -73,7 +73,7 @@ impl Type {
             Self::Real => Self::Double,
             Self::Numeric => DECIMAL_DEFAULT,
             Self::Varchar | Self::Char | Self::Uuid | Self::Name | Self::Byte | Self::Unknown => Self::Text,
-            Self::Int2vector | Self::Oidvector | Self::Inet => Self::Text,
+            Self::Int2vector | Self::Oidvector | Self::Inet | Self::Enum(_) => Self::Text,
             Self::Jsonb | Self::Map(..) => Self::Json,
             Self::Array(element) => Self::Array(Box::new(element.basic())),
             Self::Struct(fields) | Self::Record(fields) => {
@@ -97,6 +97,7 @@ impl Fields {
     pub(crate) fn differ_from_basic(&self) -> bool {
         self.iter().any(|column| match column.kind.element() {
             Type::Struct(fields) => fields.differ_from_basic(),
+            Type::Enum(_) => true,
             kind => matches!(kind, Type::Real | Type::Numeric | Type::Char | Type::Interval | Type::Inet),
         })
     }

@@ -38,7 +38,7 @@ const CLOSED: [(&str, &str); 4] = [
     ("sum", "float4 float8 numeric interval"),
     (
         "min max",
-        "int2 int4 int8 oid float4 float8 numeric date time timestamp timestamptz interval text bpchar inet anyarray",
+        "int2 int4 int8 oid float4 float8 numeric date time timestamp timestamptz interval text bpchar inet anyarray anyenum",
     ),
     ("bool_and bool_or every", "bool"),
     ("bit_and bit_or bit_xor", "int2 int4 int8 bit"),

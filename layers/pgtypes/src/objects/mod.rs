@@ -40,7 +40,7 @@ pub struct Catalog {
     /// None unless the statement has loaded them.
     pub relations: Option<Relations>,
     /// Reads the name of a type with the parser of SQL.
-    pub parse_type: Option<fn(&str) -> Result<Type>>,
+    pub parse_type: Option<fn(&str, &Self) -> Result<Type>>,
 }
 
 impl Catalog {

@@ -2,10 +2,11 @@
 
 use super::information::check_database;
 use super::names::{self, Namespace};
+use super::types::TypeRow;
 use super::{DATABASE, TABLESPACE, text};
 use crate::strings::quote_ident;
 use crate::{Body, Call, Context, Error, Function, Result, Value};
-use ebla_schema::{Column, Datum};
+use ebla_schema::{Column, Datum, Enum};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::LazyLock;
 
@@ -132,9 +133,20 @@ pub struct Relations {
     pub constraint_comments: BTreeMap<u32, String>,
     /// By table and number. The table itself has the number 0.
     pub attributes: BTreeMap<(u32, usize), Attribute>,
+    /// The enums, by name.
+    pub enums: BTreeMap<String, Enum>,
+    /// Those and their array types, by OID.
+    pub types: BTreeMap<u32, TypeRow>,
 }
 
 impl Relations {
+    /// No relations yet, and these types.
+    #[must_use]
+    pub fn with_enums(enums: BTreeMap<String, Enum>) -> Self {
+        let types = enums.values().flat_map(TypeRow::of_enum).map(|row| (row.oid, row)).collect();
+        Self { enums, types, ..Self::default() }
+    }
+
     /// Adds a relation whose OID is not yet in use.
     pub fn insert(&mut self, relation: Relation) {
         self.by_name.entry((relation.schema, relation.name.clone())).or_insert(relation.oid);
@@ -192,6 +204,7 @@ pub fn are_read_by(function: &str) -> bool {
     static NAMES: LazyLock<HashSet<String>> =
         LazyLock::new(|| functions().into_iter().map(|function| function.signature.name).collect());
     matches!(function, "regclass" | "to_regclass" | "nextval" | "currval" | "setval")
+        || matches!(function, "regtype" | "to_regtype" | "format_type" | "pg_type_is_visible" | "pg_typeof")
         || NAMES.contains(function)
 }
 

@@ -91,7 +91,7 @@ fn of_oid(oid: u32) -> Option<&'static Routine> {
 /// The OIDs and names that `regproc` knows. Drivers tell arrays by the name of their input function.
 fn named() -> impl Iterator<Item = (u32, &'static str)> {
     let functions = all().iter().filter(|routine| !routine.function.signature.is_operator());
-    let inputs = types::all().map(|row| row.physical.input);
+    let inputs = types::all().map(|row| row.physical.input).chain([types::ENUM.input]);
     inputs.chain(functions.map(|routine| (routine.oid, routine.function.signature.name.as_str())))
 }
 

@@ -2,10 +2,11 @@
 
 use super::names::{self, Namespace};
 use super::values::NO_OBJECT;
-use super::{refuse_built_in, text, vectors, visible_if};
+use super::{refuse_built_in, text, vectors};
+use crate::strings::quote_ident;
 use crate::types::{TYPES, oid_of, type_of_oid};
-use crate::{Call, Context, Error, Function, Pattern, Result, Value};
-use ebla_schema::{Datum, Type};
+use crate::{Call, Context, Error, Function, Pattern, Result, Value, enums};
+use ebla_schema::{Datum, Enum, Type};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
@@ -77,20 +78,23 @@ const PHYSICAL: &[(u32, Physical)] = &[
     (2283, physical(4, 'i', 'p', (2312, "anyelement_in"))),
     (2776, physical(4, 'i', 'p', (2777, "anynonarray_in"))),
     (2950, physical(16, 'c', 'p', (2952, "uuid_in"))),
+    (3500, physical(4, 'i', 'p', (3504, "anyenum_in"))),
     (3802, physical(-1, 'i', 'x', (3806, "jsonb_in"))),
     (4089, physical(4, 'i', 'p', (4084, "regnamespacein"))),
     (5077, physical(4, 'i', 'p', (5086, "anycompatible_in"))),
     (5078, physical(-1, 'd', 'x', (5088, "anycompatiblearray_in"))),
 ];
+pub(super) const ENUM: Physical = physical(4, 'i', 'p', (3506, "enum_in"));
 const ARRAY_INPUT: (u32, &str) = (750, "array_in");
 
 /// The pseudo-types of signatures: their OID, that of their array, and their name in SQL.
-static PSEUDO: [(Pattern, u32, u32, &str); 7] = [
+static PSEUDO: [(Pattern, u32, u32, &str); 8] = [
     (Pattern::Record, 2249, 2287, "record"),
     (Pattern::Any, 2276, 0, "\"any\""),
     (Pattern::Array, 2277, 0, "anyarray"),
     (Pattern::Element, 2283, 0, "anyelement"),
     (Pattern::NonArray, 2776, 0, "anynonarray"),
+    (Pattern::Enum, 3500, 0, "anyenum"),
     (Pattern::Compatible, 5077, 0, "anycompatible"),
     (Pattern::CompatibleArray, 5078, 0, "anycompatiblearray"),
 ];
@@ -138,6 +142,30 @@ impl TypeRow {
         })
     }
 
+    /// The rows of an enum and of its array type.
+    pub(super) fn of_enum(kind: &Enum) -> impl Iterator<Item = Self> + use<> {
+        let ([oid, array], name, sql_name) =
+            (enums::oids(kind), kind.name().into(), quote_ident(kind.name()).into());
+        let row =
+            Self { oid, name, sql_name, category: 'E', element: 0, array, collation: 0, physical: ENUM };
+        row.array_row().into_iter().chain([row])
+    }
+
+    /// Its schema.
+    #[must_use]
+    pub fn schema(&self) -> Namespace {
+        enums::element_oid(self.oid).map_or(Namespace::CATALOG, |_| Namespace::PUBLIC)
+    }
+
+    fn is_visible(&self, context: &Context) -> bool {
+        Namespace::path(context).any(|schema| schema == self.schema())
+    }
+
+    /// The shortest name that finds it.
+    pub(super) fn shown(&self, context: &Context) -> String {
+        if self.is_visible(context) { self.sql_name.clone() } else { format!("public.{}", self.sql_name) }
+    }
+
     fn array_row(&self) -> Option<Self> {
         (self.array != 0).then(|| Self {
             oid: self.array,
@@ -172,6 +200,15 @@ pub fn of_oid(oid: u32) -> Option<&'static TypeRow> {
     ROWS.get(&oid)
 }
 
+/// The same, including enums.
+pub(super) fn look_up(oid: u32, context: &Context) -> Result<Option<&TypeRow>> {
+    Ok(if enums::element_oid(oid).is_some() {
+        context.catalog.loaded()?.types.get(&oid)
+    } else {
+        of_oid(oid)
+    })
+}
+
 /// The type of a parameter or a result. None if Ebla lacks it.
 pub(super) fn of_pattern(pattern: &Pattern) -> Option<&'static TypeRow> {
     match pattern {
@@ -188,24 +225,25 @@ pub(super) fn find(source: &str, context: &Context) -> Result<u32> {
     }
     let parse =
         context.catalog.parse_type.ok_or_else(|| Error::unsupported("a lookup of a type in this place"))?;
-    Ok(oid_of(&parse(source)?))
+    Ok(oid_of(&parse(source, &context.catalog)?))
 }
 
 pub(super) fn functions() -> Vec<Function> {
     vec![
         Function::scalar("format_type(oid, int4) text", format_type).called_on_null(),
         Function::scalar("pg_type_is_visible(oid) bool", |call| {
-            Ok(visible_if(of_oid(call.oid(0)?).is_some()))
+            let row = look_up(call.oid(0)?, call.context)?;
+            Ok(row.map_or(Datum::Null, |row| Datum::Boolean(row.is_visible(call.context))))
         }),
     ]
 }
 
 fn format_type(call: &Call<'_>) -> Result<Value> {
     let Ok(oid) = call.oid(0) else { return Ok(Datum::Null) };
-    let Some(row) = of_oid(oid) else {
+    let Some(row) = look_up(oid, call.context)? else {
         return refuse_built_in(oid).map(|()| text(if oid == 0 { NO_OBJECT } else { "???" }));
     };
-    let mut name = row.sql_name.clone();
+    let mut name = row.shown(call.context);
     let (Some(kind), Ok(Ok(modifier))) = (type_of_oid(oid), call.integer(1).map(i32::try_from)) else {
         return Ok(text(name));
     };

@@ -72,7 +72,7 @@ pub(crate) fn output<'a>(value: &'a Datum<'_>, kind: &Type, context: &Context) -
     let name = match kind {
         _ if oid == 0 => Some(NO_OBJECT.to_owned()),
         Type::Regclass => context.catalog.loaded()?.name(oid, context),
-        Type::Regtype => types::of_oid(oid).map(|row| row.sql_name.clone()),
+        Type::Regtype => types::look_up(oid, context)?.map(|row| row.shown(context)),
         Type::Regproc => routines::name(oid),
         _ => Namespace::of_oid(oid).map(|schema| schema.name.to_owned()),
     };

@@ -5,7 +5,7 @@ use crate::objects::names::truncated;
 use crate::objects::types::MODIFIER_HEADER;
 use crate::types::sql_name;
 use crate::values::is_space;
-use crate::{Context, Error, Result, Value};
+use crate::{Context, Error, Result, Value, enums};
 use ebla_schema::{Datum, Type};
 use std::borrow::Cow;
 use uuid::Uuid;
@@ -23,6 +23,7 @@ pub(crate) fn input(source: &str, kind: &Type, _: &Context) -> Result<Value> {
             Some(digits) => codecs::from_hex(digits)?,
             None => codecs::from_escapes(source)?,
         }),
+        Type::Enum(kind) => enums::position(kind, source).map(|_| text(source))?,
         Type::Name => text(truncated(source)),
         Type::Byte => from_byte(to_byte(source)),
         _ => text(source),
@@ -78,6 +79,9 @@ pub(crate) fn sort_key(value: &Datum<'_>, kind: &Type, key: &mut Vec<u8>) -> Res
     match (value, kind) {
         (Datum::Boolean(value), _) => key.push((*value).into()),
         (Datum::Text(string), Type::Inet) => key.extend(network::parse(string)?.ordered()),
+        (Datum::Text(label), Type::Enum(kind)) => {
+            key.extend((enums::position(kind, label)? as u32).to_be_bytes())
+        }
         (Datum::Text(string), Type::Byte) => key.push(to_byte(string)),
         (Datum::Text(string), Type::Char) => terminated(unpadded(string).as_bytes(), key),
         (Datum::Text(string), _) => terminated(string.as_bytes(), key),

@@ -263,8 +263,8 @@ impl Binder<'_> {
             };
             let item = place.and_then(|place| rows.items.get(place)).ok_or_else(lost)?;
             let value = match column.kind.element() {
-                // A whole row follows the columns of its table.
-                Type::Record(_) => item.value.clone(),
+                // A whole row follows the columns of its table, and an enum its labels.
+                Type::Record(_) | Type::Enum(_) => item.value.clone(),
                 _ => self.as_stored(item.value.clone(), &column.kind)?,
             };
             if view.inputs.is_empty() {

@@ -5,7 +5,7 @@ use crate::arrays::{batch, datums};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::optimizer::trees;
 use crate::parameters;
-use crate::syntax::{bare, row_type, string_of, type_of, unqualified};
+use crate::syntax::{bare, string_of, type_among, type_of, unqualified, user_type};
 use crate::typed::Typed;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::simplify::SimplifyContext;
@@ -94,7 +94,7 @@ impl Binder<'_> {
     }
 
     pub(super) fn typed_string(&self, literal: &TypedString) -> Result<Typed> {
-        let (kind, modifier) = type_of(&literal.data_type)?;
+        let (kind, modifier) = self.type_of(&literal.data_type)?;
         // Unlike a cast, `char 'abc'` has no default length.
         let modifier = modifier
             .filter(|_| !matches!(literal.data_type, DataType::Char(None) | DataType::Character(None)));
@@ -144,7 +144,7 @@ impl Binder<'_> {
             return self.construct(&LACKING_ALIAS, vec![oid], Type::Text);
         }
         refuse_if(self.table_of_type(to).is_some(), "a cast to the row type of a table")?;
-        let (kind, modifier) = type_of(to)?;
+        let (kind, modifier) = self.type_of(to)?;
         let value = match (bare(expr), &kind) {
             (ast::Expr::Array(array), Type::Array(element)) => self.array(array, Some(element))?,
             _ => self.expr(expr)?,
@@ -168,11 +168,16 @@ impl Binder<'_> {
 
     /// The table or view that has this row type.
     pub(super) fn table_of_type(&self, kind: &DataType) -> Option<String> {
-        row_type(kind).filter(|name| self.run.relations.get(name).is_some_and(Result::is_ok))
+        let is_table = |name: &String| self.run.relations.get(name).is_some_and(Result::is_ok);
+        user_type(kind).filter(|name| is_table(name) && self.run.enum_of_tables(name).is_none())
+    }
+
+    fn type_of(&self, data_type: &DataType) -> Result<(Type, Option<i32>)> {
+        type_among(data_type, |name| self.run.enumeration(name))
     }
 
     pub(super) fn try_cast(&mut self, expr: &ast::Expr, to: &DataType) -> Result<Typed> {
-        let ((kind, modifier), value) = (type_of(to)?, self.expr(expr)?);
+        let ((kind, modifier), value) = (self.type_of(to)?, self.expr(expr)?);
         let value = self.construct(&constructs::TRY_CAST, vec![self.typer.known(value)?], kind)?;
         self.typer.modify(value, modifier, true)
     }

@@ -1,14 +1,12 @@
 //! The names of result columns.
 
-use crate::syntax::{folded, type_of, unqualified};
+use crate::syntax::{folded, type_of, unqualified, user_type};
 use datafusion::sql::sqlparser::ast::{AccessExpr, BinaryOperator, DataType, Expr, TrimWhereField};
 use ebla_pgtypes::types::{TYPES, base};
 
 /// The name of a column without `AS`. `subquery` names the column of the last scalar subquery in it.
 pub(super) fn column_name(expr: &Expr, subquery: &str) -> String {
-    own_name(expr, subquery)
-        .or_else(|| fallback(expr).map(str::to_owned))
-        .unwrap_or_else(|| "?column?".to_owned())
+    own_name(expr, subquery).or_else(|| fallback(expr)).unwrap_or_else(|| "?column?".to_owned())
 }
 
 /// A name that a cast or a `CASE` around the expression keeps.
@@ -61,20 +59,21 @@ pub(super) fn function_of(expr: &Expr) -> Option<&'static str> {
     })
 }
 
-fn fallback(expr: &Expr) -> Option<&'static str> {
+fn fallback(expr: &Expr) -> Option<String> {
     match expr {
         Expr::Nested(expr) | Expr::Collate { expr, .. } | Expr::CompoundFieldAccess { root: expr, .. } => {
             fallback(expr)
         }
         Expr::Cast { data_type, .. } => type_name(data_type),
         Expr::TypedString(literal) => type_name(&literal.data_type),
-        Expr::Interval(_) => Some("interval"),
-        Expr::Case { .. } => Some("case"),
+        Expr::Interval(_) => Some("interval".to_owned()),
+        Expr::Case { .. } => Some("case".to_owned()),
         _ => None,
     }
 }
 
-fn type_name(name: &DataType) -> Option<&'static str> {
-    let kind = base(type_of(name).ok()?.0.element());
-    TYPES.iter().find(|entry| entry.kind == kind).map(|entry| entry.name)
+fn type_name(name: &DataType) -> Option<String> {
+    let Ok((kind, _)) = type_of(name) else { return user_type(name) };
+    let kind = base(kind.element());
+    TYPES.iter().find(|entry| entry.kind == kind).map(|entry| entry.name.to_owned())
 }

@@ -38,7 +38,12 @@ fn take_definitions(alias: Option<&mut TableAlias>) -> Result<Type> {
     };
     let (mut columns, mut names) = (Vec::new(), HashSet::new());
     for definition in &mut alias.filter(|alias| !alias.columns.is_empty()).ok_or_else(missing)?.columns {
-        let (kind, modifier) = type_of(&definition.data_type.take().ok_or_else(missing)?)?;
+        let data_type = definition.data_type.take().ok_or_else(missing)?;
+        refuse_if(
+            crate::syntax::user_type(&data_type).is_some(),
+            "in a column definition list, a type that is not built in",
+        )?;
+        let (kind, modifier) = type_of(&data_type)?;
         let mut column = Column::new(folded(&definition.name), kind);
         if !names.insert(column.name.clone()) {
             return Err(bad_query("42701", format!("column {:?} is defined twice: rename one", column.name)));

@@ -6,7 +6,7 @@ use crate::governor::lock;
 use crate::run::Run;
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::routines::{self, Routine};
-use ebla_pgtypes::objects::types::{self, C_COLLATION, DEFAULT_COLLATION, TypeRow};
+use ebla_pgtypes::objects::types::{C_COLLATION, DEFAULT_COLLATION, TypeRow};
 use ebla_pgtypes::objects::{DATABASE, ROLE, TABLESPACE, UTF8};
 use ebla_pgtypes::session::{NAME, Session as _};
 use ebla_pgtypes::types::{TYPES, is_preferred, type_of_oid};
@@ -41,7 +41,6 @@ pub(super) fn rows<'a>(table: &str, run: &'a Run) -> Objects<'a> {
             Some(ms) => facts! { name: name, setting: ms.to_string(), unit: "ms" },
             None => facts! { name: name, setting: value },
         })),
-        "pg_type" => Box::new(types::all().map(data_type)),
         "pg_proc" => Box::new(routines::all().iter().filter(move |it| !is_operator(it)).map(function)),
         "pg_operator" => Box::new(routines::all().iter().filter(move |it| is_operator(it)).map(operator)),
         "pg_cursors" => Box::new(run.caller.iter().flat_map(|caller| caller.cursors.all()).map(|cursor| {
@@ -90,11 +89,15 @@ fn collations() -> impl Iterator<Item = Facts> {
     })
 }
 
-fn data_type(row: &TypeRow) -> Facts {
-    let (physical, is_pseudo) = (row.physical, matches!(row.category, 'P' | 'X'));
+pub(super) fn data_type(row @ TypeRow { physical, .. }: &TypeRow) -> Facts {
+    let kind = match row.category {
+        'P' | 'X' => 'p',
+        'E' => 'e',
+        _ => 'b',
+    };
     facts! {
-        oid: row.oid, typname: row.name, typnamespace: CATALOG, typowner: ROLE, typisdefined: true,
-        typtype: if is_pseudo { 'p' } else { 'b' }, typcategory: row.category,
+        oid: row.oid, typname: row.name, typnamespace: row.schema().oid, typowner: ROLE, typisdefined: true,
+        typtype: kind, typcategory: row.category,
         typispreferred: type_of_oid(row.oid).is_some_and(|kind| is_preferred(&kind)),
         typdelim: ',', typelem: row.element, typarray: row.array, typtypmod: -1, typcollation: row.collation,
         typlen: physical.length, typbyval: physical.is_by_value(), typalign: physical.alignment,

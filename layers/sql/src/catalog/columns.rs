@@ -2,7 +2,6 @@
 
 use super::facts::{Facts, facts};
 use ebla_pgtypes::containers::dimension_count;
-use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Attribute, Kind, Relation, Relations};
 use ebla_pgtypes::objects::types::{self, MODIFIER_HEADER, TypeRow};
 use ebla_pgtypes::session::NAME;
@@ -19,10 +18,14 @@ const STRING_BYTES: i64 = 1 << 30;
 const LOW_HALF: i64 = 0xffff;
 
 /// The columns with their numbers and types.
-pub(super) fn typed(relation: &Relation) -> impl Iterator<Item = (usize, &Column, &'static TypeRow)> {
+pub(super) fn typed<'a>(
+    relation: &'a Relation,
+    all: &'a Relations,
+) -> impl Iterator<Item = (usize, &'a Column, &'a TypeRow)> {
+    let row = |oid| all.types.get(&oid).or(types::of_oid(oid));
     (1..)
         .zip(&relation.columns)
-        .filter_map(|(number, column)| Some((number, column, types::of_oid(column_oid(column))?)))
+        .filter_map(move |(number, column)| Some((number, column, row(column_oid(column))?)))
 }
 
 fn modifier(column: &Column) -> i64 {
@@ -34,8 +37,8 @@ fn is_table(relation: &Relation) -> bool {
 }
 
 /// The rows of `pg_attribute`.
-pub(super) fn attributes(relation: &Relation, all: &Relations) -> impl Iterator<Item = Facts> {
-    typed(relation).map(|(number, column, kind)| {
+pub(super) fn attributes<'a>(relation: &'a Relation, all: &'a Relations) -> impl Iterator<Item = Facts> {
+    typed(relation, all).map(|(number, column, kind)| {
         let Attribute { default, is_always, .. } = all.attributes.get(&(relation.oid, number)).cloned().unwrap_or_default();
         facts! {
             attrelid: relation.oid, attname: column.name, attnum: number, atttypid: kind.oid,
@@ -50,14 +53,14 @@ pub(super) fn attributes(relation: &Relation, all: &Relations) -> impl Iterator<
 }
 
 /// The rows of `information_schema.columns`.
-pub(super) fn standard(relation: &Relation, all: &Relations) -> impl Iterator<Item = Facts> {
-    typed(relation).map(|(number, column, kind)| {
+pub(super) fn standard<'a>(relation: &'a Relation, all: &'a Relations) -> impl Iterator<Item = Facts> {
+    typed(relation, all).map(|(number, column, kind)| {
         let Attribute { default, is_always, .. } = all.attributes.get(&(relation.oid, number)).cloned().unwrap_or_default();
         sizes(column).and(facts! {
             table_catalog: NAME, table_schema: relation.schema.name, table_name: relation.name,
             column_name: column.name, ordinal_position: number, dtd_identifier: number.to_string(),
-            data_type: if kind.category == 'A' { "ARRAY" } else { &kind.sql_name },
-            udt_catalog: NAME, udt_schema: Namespace::CATALOG.name, udt_name: kind.name,
+            data_type: match kind.category { 'A' => "ARRAY", 'E' => "USER-DEFINED", _ => &kind.sql_name },
+            udt_catalog: NAME, udt_schema: kind.schema().name, udt_name: kind.name,
             is_nullable: !(column.not_null && is_table(relation)), is_updatable: is_table(relation),
             is_self_referencing: false, is_identity: is_always.is_some(), identity_cycle: false, is_generated: "NEVER",
             identity_generation: is_always.map(|is_always| if is_always { "ALWAYS" } else { "BY DEFAULT" }),

@@ -2,7 +2,7 @@
 
 use super::facts::{Facts, Objects, facts};
 use super::load::free_oid;
-use crate::rules::expressions::{next_value, qualified};
+use crate::rules::expressions::{next_value, qualified, with_qualified_types};
 use crate::rules::{Action, Constraint, Deferral, ForeignKey, Rule, Rules, Target};
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Attribute, PUBLIC_COMMENT, Relation, Relations};
@@ -48,6 +48,9 @@ fn foreign_text(columns: &[String], key: &ForeignKey, schema: &str) -> String {
 /// As `pg_get_constraintdef` gives it.
 fn text(Constraint { columns, rule, is_valid, .. }: &Constraint, qualifies: bool, is_pretty: bool) -> String {
     let text = match rule {
+        Rule::Check(condition) if qualifies && !is_pretty => {
+            format!("CHECK ({})", with_qualified_types(condition))
+        }
         Rule::Check(condition) if is_pretty => {
             format!("CHECK ({})", crate::rules::expressions::pretty(condition))
         }
@@ -97,7 +100,8 @@ pub(super) fn add(all: &mut Relations, rules: &AllRules, qualifies: bool) {
             (attribute.comment, attribute.is_always) =
                 (rules.comments.get(name).cloned(), rules.identities.get(name).copied());
             let default = rules.defaults.get(name).filter(|_| attribute.is_always.is_none());
-            attribute.default = default.map(|text| if qualifies { qualified(text) } else { text.clone() });
+            attribute.default = default
+                .map(|text| if qualifies { qualified(&with_qualified_types(text)) } else { text.clone() });
         }
         if let Some((owner, column)) = rules.sequence.as_ref().and_then(|sequence| sequence.owner.as_ref())
             && let Some(key) = all

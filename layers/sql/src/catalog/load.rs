@@ -5,6 +5,7 @@ use super::types::parse_type;
 use super::views::qualified_text;
 use crate::derived::index;
 use crate::derived::materialized::Materialized;
+use crate::rules::expressions::with_qualified_types;
 use crate::rules::{self, Rules};
 use crate::syntax::{type_of, unqualified};
 use crate::table::Table;
@@ -24,9 +25,9 @@ const GROUP: u32 = 4;
 /// Bits of a name's hash. Drivers read OIDs as signed integers.
 const HASH_BITS: u32 = 28;
 
-/// Whether values of a type are read and printed as names of relations.
+/// Whether values of a type are read and printed as names of relations or enums.
 pub(crate) fn names_relations(kind: &Type) -> bool {
-    *kind.element() == Type::Regclass
+    matches!(kind.element(), Type::Regclass | Type::Regtype)
 }
 
 /// Whether a function or a cast of the query needs the relations.
@@ -55,9 +56,9 @@ pub(crate) fn qualified_catalog(tables: &[v1::TableSummary]) -> Arc<Catalog> {
 }
 
 fn relations(tables: &[v1::TableSummary], qualifies: bool) -> Relations {
-    let mut all = Relations::default();
+    let mut all = Relations::with_enums(super::enums::all(tables));
     super::TABLES.iter().for_each(|table| all.insert(table.clone()));
-    tables.iter().for_each(|summary| add_table(&mut all, summary));
+    tables.iter().for_each(|summary| add_table(&mut all, summary, qualifies));
     constraints::add(&mut all, &rules(tables), qualifies);
     let (plain, materialized): (Vec<_>, Vec<_>) =
         (View::all(tables).collect(), Materialized::all(tables).collect());
@@ -103,9 +104,12 @@ fn add(all: &mut Relations, oid: Option<u32>, name: String, columns: Vec<Column>
 }
 
 /// Adds a table and its indexes, unless SQL cannot read it.
-fn add_table(all: &mut Relations, summary: &v1::TableSummary) {
+fn add_table(all: &mut Relations, summary: &v1::TableSummary, qualifies: bool) {
     let Some(stored) = &summary.table else { return };
     let (Ok(table), oid) = (Table::of(Arc::new(stored.clone())), oid_of(stored)) else { return };
+    if table.rules.is_type {
+        return;
+    }
     let key: Vec<_> = table.key_columns().into_iter().map(str::to_owned).collect();
     let primary = (!key.is_empty()).then(|| {
         (Some(oid + 1), table.key_name(), key, rules::Index { is_unique: true, ..Default::default() })
@@ -128,7 +132,10 @@ fn add_table(all: &mut Relations, summary: &v1::TableSummary) {
         },
     };
     add(all, Some(oid), table.name.clone(), table.visible().cloned().collect(), kind);
-    for (key_oid, name, names, index) in indexes {
+    for (key_oid, name, names, mut index) in indexes {
+        for text in index.expressions.iter_mut().chain(&mut index.predicate).filter(|_| qualifies) {
+            *text = with_qualified_types(text);
+        }
         let (columns, index) = described(&table, &names, index);
         add(
             all,

@@ -11,12 +11,14 @@
 //! | `built_in.rs` | rows about types, functions, schemas and the like |
 //! | `relations.rs`, `columns.rs` | rows about tables, views and indexes; about their columns |
 //! | `constraints.rs` | constraints, defaults, sequences and comments |
+//! | `enums.rs` | enumerated types |
 //! | `views.rs` | the dependencies of views, and their text for `pg_dump` |
 //! | `types.rs` | the modifiers of types; reads their names |
 
 mod built_in;
 mod columns;
 mod constraints;
+pub(crate) mod enums;
 mod facts;
 pub(crate) mod load;
 pub(crate) mod long_names;

@@ -58,6 +58,7 @@ impl Outline {
         let inputs: BTreeMap<_, _> =
             views.iter().map(|view| (view.name.clone(), inputs(view).unwrap_or_default())).collect();
         let stored: Vec<_> = Materialized::all(listed).collect();
+        let enums = super::enums::all(listed);
         for View { name, columns, .. } in views.iter().chain(&stored) {
             let (mut open, mut read) = (vec![name], BTreeSet::new());
             while let Some(name) = open.pop() {
@@ -65,7 +66,7 @@ impl Outline {
                     open.extend(inputs.get(name).into_iter().flatten());
                 }
             }
-            read.retain(|name| !inputs.contains_key(name));
+            read.retain(|name| !inputs.contains_key(name) && !enums.contains_key(name));
             let (materialized, tables) =
                 read.into_iter().partition(|name| stored.iter().any(|view| view.name == *name));
             all.push(Self {
@@ -82,7 +83,7 @@ impl Outline {
     fn of_table(stored: &v1::Table) -> Option<Self> {
         let table = Table::of(Arc::new(stored.clone()))
             .ok()
-            .filter(|it| it.has_rows() && it.rules.sequence.is_none())?;
+            .filter(|it| it.has_rows() && it.rules.sequence.is_none() && !it.rules.is_type)?;
         let rules = Rules::clone(&table.rules).for_name(&table.name);
         let foreign_keys = rules.foreign_keys().map(|(constraint, key)| ForeignKey {
             columns: constraint.columns.clone(),

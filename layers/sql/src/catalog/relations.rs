@@ -1,12 +1,12 @@
 //! The rows about tables, views and indexes.
 
-use super::built_in::BTREE;
+use super::built_in::{BTREE, data_type};
 use super::constraints::{self, AllRules};
 use super::facts::{Facts, Objects, facts};
-use super::{columns, views};
+use super::{columns, enums, views};
 use crate::rules::{Rule, Rules};
-use ebla_pgtypes::objects::ROLE;
 use ebla_pgtypes::objects::relations::{Index, Kind, Relation, Relations};
+use ebla_pgtypes::objects::{ROLE, types};
 use ebla_pgtypes::session::NAME;
 
 /// PostgreSQL's built-in relations are views from this OID on.
@@ -20,6 +20,8 @@ pub(super) fn rows<'a>(table: &str, relations: &'a Relations, rules: &'a AllRule
     Some(match table {
         "pg_class" => Box::new(relations.all().map(|relation| class(relation, rules.get(&relation.oid)))),
         "pg_attribute" => Box::new(relations.all().flat_map(|it| columns::attributes(it, relations))),
+        "pg_type" => Box::new(types::all().map(data_type).chain(relations.types.values().map(data_type))),
+        "pg_enum" => Box::new(enums::labels(&relations.enums)),
         "pg_tables" => Box::new(of_kinds("r").map(summary)),
         "pg_views" | "views" => Box::new(of_kinds("v").map(summary)),
         "pg_matviews" => Box::new(of_kinds("m").map(summary)),
@@ -31,7 +33,7 @@ pub(super) fn rows<'a>(table: &str, relations: &'a Relations, rules: &'a AllRule
         ),
         "tables" => Box::new(of_kinds("rv").map(summary)),
         "columns" => Box::new(of_kinds("rv").flat_map(|it| columns::standard(it, relations))),
-        "pg_index" | "pg_indexes" => Box::new(indexes().map(index)),
+        "pg_index" | "pg_indexes" => Box::new(indexes().map(|it| index(it, relations))),
         _ => return constraints::rows(table, relations, rules),
     })
 }
@@ -86,7 +88,7 @@ fn summary(relation: &Relation) -> Facts {
     }
 }
 
-fn index((relation, index): (&Relation, &Index)) -> Facts {
+fn index((relation, index): (&Relation, &Index), all: &Relations) -> Facts {
     let (width, zeros) = (index.key.len(), vec![0; index.key.len()]);
     let order = |options: &str| {
         [" DESC NULLS LAST", " NULLS FIRST", " DESC"].iter().position(|it| options.ends_with(it))
@@ -106,7 +108,7 @@ fn index((relation, index): (&Relation, &Index)) -> Facts {
         indisready: true, indislive: true, indkey: index.key, indclass: zeros, indoption: orders,
         indnullsnotdistinct: index.nulls_are_equal, indpred: index.predicate,
         indexprs: (!expressions.is_empty()).then(|| expressions.join(", ")),
-        indcollation: columns::typed(relation).map(|(.., kind)| kind.collation).collect::<Vec<_>>(),
+        indcollation: columns::typed(relation, all).map(|(.., kind)| kind.collation).collect::<Vec<_>>(),
         schemaname: relation.schema.name, tablename: index.table_name, indexname: relation.name,
         indexdef: relation.index_definition(false),
     }

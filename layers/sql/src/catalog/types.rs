@@ -1,8 +1,9 @@
 //! The modifiers of decimals, and the parser of type names.
 
 use crate::error::{Result, bad_query, sqlstate};
-use crate::syntax::type_of;
+use crate::syntax::type_among;
 use datafusion::sql::sqlparser::ast::{Expr, SelectItem, Statement};
+use ebla_pgtypes::objects::Catalog;
 use ebla_pgtypes::objects::types::MODIFIER_HEADER;
 use ebla_schema::Type;
 
@@ -16,8 +17,8 @@ pub(crate) fn modifier(kind: &Type) -> i64 {
 }
 
 /// The type that the input of `regtype` names.
-pub(super) fn parse_type(name: &str) -> ebla_pgtypes::Result<Type> {
-    target_of_cast(name).map_err(|failure| {
+pub(super) fn parse_type(name: &str, catalog: &Catalog) -> ebla_pgtypes::Result<Type> {
+    target_of_cast(name, catalog).map_err(|failure| {
         let known = ["42601", "42704", "3F000", "22023", "22P02"];
         let state = known.into_iter().find(|state| *state == sqlstate(&failure.0));
         ebla_pgtypes::Error::new(state.unwrap_or("0A000"), failure.0.message())
@@ -25,7 +26,7 @@ pub(super) fn parse_type(name: &str) -> ebla_pgtypes::Result<Type> {
 }
 
 /// The name is parsed within a statement, so that it has the grammar and the limits of one.
-fn target_of_cast(name: &str) -> Result<Type> {
+fn target_of_cast(name: &str, catalog: &Catalog) -> Result<Type> {
     if let [statement] = &crate::parse(&format!("SELECT CAST(NULL AS {name}\n)"))?[..]
         && let Statement::Query(query) = &*statement.tree
         && let Some(select) = query.body.as_select()
@@ -33,7 +34,7 @@ fn target_of_cast(name: &str) -> Result<Type> {
         // A type has at most one list of modifiers, and must not close the cast.
         && name.split_once(')').is_none_or(|(before, after)| before.contains('(') && !after.contains(')'))
     {
-        return Ok(type_of(data_type)?.0);
+        return Ok(type_among(data_type, |name| catalog.relations.as_ref()?.enums.get(name).cloned())?.0);
     }
     Err(bad_query("42601", "invalid type name: give one type, as in a cast"))
 }

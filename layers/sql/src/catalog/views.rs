@@ -3,7 +3,7 @@
 use super::constraints::CLASSES;
 use super::facts::{Facts, facts};
 use crate::error::Result;
-use crate::syntax::{folded, references, select, table_factor, unqualified};
+use crate::syntax::{folded, references, rename_type, select, table_factor, unqualified};
 use crate::view::{Inputs, View};
 use datafusion::sql::sqlparser::ast::{
     Expr, Ident, ObjectName, Query, SelectItem, Spanned as _, TableAlias, TableFactor, VisitMut as _,
@@ -68,6 +68,11 @@ struct Qualifier<'a> {
 
 impl VisitorMut for Qualifier<'_> {
     type Break = Infallible;
+
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
+        rename_type(expr, |name| format!("public.{}", quote_ident(name)));
+        ControlFlow::Continue(())
+    }
 
     fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Infallible> {
         if let TableFactor::Table { name, alias, args: None, .. } = factor

@@ -80,7 +80,7 @@ pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()>
         "a view whose text does not read back the same",
     )?;
     rename_columns(&mut view.columns, &create.columns)?;
-    let table = run.tables().next().cloned().filter(|_| run.relations.len() == 1);
+    let table = run.tables().next().cloned().filter(|_| run.relations.values().flatten().count() == 1);
     let table = table.ok_or_else(|| unsupported("a materialized view of anything but one table"))?;
     let options = if let CreateTableOptions::With(options) = &create.options { &options[..] } else { &[] };
     let options = options.iter().map(|option| match option {

@@ -116,7 +116,7 @@ fn is_reusable(run: &Run, query: &Query) -> bool {
         && given.literal_style.as_ref().is_none_or(|style| style == settings.style())
         && query.locks.is_empty()
         && query.fetch.as_ref().is_none_or(|fetch| !fetch.with_ties)
-        && run.catalog.relations.is_none()
+        && run.listed.is_none()
         && !settings.is_on(LENIENT)
 }
 

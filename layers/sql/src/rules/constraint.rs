@@ -136,6 +136,15 @@ impl Constraint {
         if let Rule::Foreign(key) = &self.rule { Some(key) } else { None }
     }
 
+    /// Those of its expressions.
+    pub(crate) fn texts(&mut self) -> Vec<&mut String> {
+        match &mut self.rule {
+            Rule::Check(condition) => vec![condition],
+            Rule::Index(index) => index.expressions.iter_mut().chain(&mut index.predicate).collect(),
+            Rule::Foreign(_) => Vec::new(),
+        }
+    }
+
     /// False for what `CREATE INDEX` has made.
     pub(crate) fn is_declared(&self) -> bool {
         self.index().is_none_or(|index| index.is_constraint)

@@ -2,7 +2,7 @@
 
 use crate::error::{Result, bad_query, refuse_if};
 use crate::fragment::layout::HIDDEN;
-use crate::syntax::{bare, folded, string_of, unqualified};
+use crate::syntax::{bare, folded, rename_type, string_of, unqualified};
 use crate::write::definitions::no_column;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
@@ -78,6 +78,22 @@ pub(crate) fn qualified(default: &str) -> String {
     })
 }
 
+/// An expression in which `rename` gives the text for each enum.
+pub(crate) fn with_type_names(text: &str, rename: impl Fn(&str) -> String) -> String {
+    let (Ok(mut expr), mut has_enum) = (parse(text), false) else { return text.to_owned() };
+    _ = visit(&mut expr, &mut |node| {
+        has_enum |= rename_type(node, &rename);
+        lower_type(node);
+        Ok(())
+    });
+    if has_enum { expr.to_string() } else { text.to_owned() }
+}
+
+/// An expression whose types mean the same with any `search_path`.
+pub(crate) fn with_qualified_types(text: &str) -> String {
+    with_type_names(text, |name| format!("public.{}", quote_ident(name)))
+}
+
 /// Prints expressions over the columns of one table.
 pub(crate) struct Printer<'a> {
     pub(crate) table: &'a str,
@@ -127,6 +143,7 @@ impl<'a> Printer<'a> {
         {
             *node = Expr::Identifier(column.clone());
         }
+        rename_type(node, |name| quote_ident(name).into());
         match node {
             Expr::Identifier(name) => self.column(name)?,
             Expr::CompoundIdentifier(parts) => self.column(&mut parts[0])?,

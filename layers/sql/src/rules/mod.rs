@@ -46,6 +46,8 @@ pub(crate) struct Rules {
     pub(crate) referrers: Vec<Referrer>,
     /// Set if it is one.
     pub(crate) sequence: Option<Sequence>,
+    /// Whether it stands for the enum of its column.
+    pub(crate) is_type: bool,
 }
 
 fn content(table: &v1::Table) -> Option<&str> {

@@ -174,9 +174,11 @@ impl Run {
             return known.clone();
         }
         let found = match self.reading.stored(name).await {
-            Ok(table) => {
-                self.reading.decode(table).map(|table| Relation::Table(self.reading.confined(table)))
-            }
+            Ok(table) => match self.reading.decode(table) {
+                // The binder looks for enums in the list.
+                Ok(table) if table.rules.is_type => self.listed().await.map(|_| Err(no_relation(name)))?,
+                table => table.map(|table| Relation::Table(self.reading.confined(table))),
+            },
             Err(Failure(error))
                 if matches!(
                     error.reason(),
@@ -221,7 +223,7 @@ impl Run {
             let name = reference.table();
             if catalog::has(&reference) {
                 needs_relations |= catalog::lists_relations(&reference);
-            } else {
+            } else if self.enum_of_tables(name).is_none() {
                 match self.relation(name).await {
                     Ok(Relation::View(view)) => open.extend(references(&*view.query()?)?),
                     Err(failure) if !self.relations.contains_key(name) => return Err(failure),
@@ -229,6 +231,7 @@ impl Run {
                 }
             }
         }
+        self.refresh_parameter_types();
         needs_relations |=
             self.tables().flat_map(|table| &table.columns).any(|it| catalog::load::names_relations(&it.kind));
         if needs_relations && self.catalog.relations.is_none() {
@@ -246,8 +249,16 @@ impl Run {
             self.catalog = catalog::load::catalog(Some(self.listed().await?));
         }
         let context = self.context();
-        (0..self.parameters.values.len())
-            .try_for_each(|index| self.parameters.value(index, &context).map(drop))
+        let check = |all: &Parameters| {
+            (0..all.values.len()).try_for_each(|index| all.value(index, &context).map(drop))
+        };
+        if self.parameters.types.iter().any(|kind| kind.enumeration().is_some())
+            && check(&self.parameters).is_err()
+        {
+            self.listed().await?;
+            self.refresh_parameter_types();
+        }
+        check(&self.parameters)
     }
 
     /// The stored tables that it has found.

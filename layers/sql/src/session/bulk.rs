@@ -121,7 +121,9 @@ async fn run_definition(run: &mut Run, statement: &Statement) -> Result<Answer> 
         }
     }
     // Deferred checks name tables and constraints, which these may change.
-    if matches!(ddl, Some(Ddl::Alter { .. })) || matches!(*statement.tree, ast::Statement::Drop { .. }) {
+    if matches!(ddl, Some(Ddl::Alter { .. } | Ddl::AlterEnum { .. }))
+        || matches!(*statement.tree, ast::Statement::Drop { .. })
+    {
         run.check_deferred(true).await?;
     }
     if let (Some(&Command::CreateAs { if_not_exists, with_data }), ast::Statement::Insert(insert)) =

@@ -1,6 +1,7 @@
 //! The implicit transactions and notifications of a connection, and a session's row in `pg_stat_activity`.
 
 use super::Session;
+use crate::catalog::enums;
 use crate::effects::activity::Activity;
 use crate::limits::SCHEMA_PROBE_TIMEOUT;
 use crate::prepared::Prepared;
@@ -10,6 +11,9 @@ use crate::transaction::Status;
 use crate::write::{definitions, is_write, written_table};
 use datafusion::sql::sqlparser::ast::Statement;
 use ebla_client::{Error, Shape, v1};
+use ebla_pgtypes::enums::element_oid;
+use ebla_pgtypes::types::{array_of, oid_of, type_of_oid};
+use ebla_schema::Type;
 use std::sync::Arc;
 use tokio::time::timeout;
 
@@ -74,6 +78,20 @@ impl Session {
                 self.state.caller.backend.advisory.lock().await.release(of_transaction).await;
             }
         }
+    }
+
+    /// The types of the OIDs that a client has declared for its parameters. Only an enum needs a master.
+    ///
+    /// # Errors
+    /// If no master answers.
+    pub async fn types_of(&self, declared: &[u32]) -> Result<Vec<Option<Type>>, Error> {
+        let mut named = Vec::new();
+        if declared.iter().any(|oid| element_oid(*oid).is_some()) {
+            let all = enums::all(Box::pin(self.begin().listed()).await?).into_values().map(Type::Enum);
+            named.extend(all.flat_map(|kind| [kind.clone(), array_of(kind)]));
+        }
+        let find = |&oid| type_of_oid(oid).or_else(|| named.iter().find(|kind| oid_of(kind) == oid).cloned());
+        Ok(declared.iter().map(find).collect())
     }
 
     /// Whether it listens on a channel.

@@ -248,7 +248,14 @@ fn fetch(parser: &mut Parser<'_>, returns_rows: bool) -> Result<Command> {
 
 fn prepare(parser: &mut Parser<'_>) -> Result<(Statement, Command)> {
     let name = name(parser)?;
-    let types = enclosed(parser, |parser| Ok(Some(type_of(&parser.parse_data_type()?)?.0)))?;
+    let types = enclosed(parser, |parser| {
+        let data_type = parser.parse_data_type()?;
+        refuse_if(
+            super::user_type(&data_type).is_some(),
+            "a cast in the statement gives any type, but this one in the list of PREPARE",
+        )?;
+        Ok(Some(type_of(&data_type)?.0))
+    })?;
     expect(parser, "as")?;
     Ok((query_or_write(parser)?, Command::Prepare { name, types }))
 }

@@ -46,7 +46,7 @@ pub(crate) use nodes::{
     bare, folded, is_default, own, parts, select, string_of, table_factor, table_name, unqualified,
 };
 pub(crate) use operators::{DISTINCT, SYMMETRIC, VARIADIC};
-pub(crate) use types::{is_lacking_type, row_type, type_of};
+pub(crate) use types::{is_lacking_type, no_type, rename_type, type_among, type_of, user_type};
 
 use crate::error::{Failure, Result, too_complex};
 use crate::governor::memory;

@@ -1,13 +1,13 @@
 //! The names that a query uses, before it is bound.
 
 use super::walk::visit_expressions;
-use super::{folded, row_type, string_of, unqualified};
+use super::{folded, string_of, unqualified, user_type};
 use crate::error::Result;
 use datafusion::common::TableReference;
 use datafusion::sql::planner::object_name_to_table_reference;
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Query, TableFactor,
-    TableFunctionArgs, Visit as _, Visitor,
+    TableFunctionArgs, TypedString, Visit as _, Visitor,
 };
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::convert::Infallible;
@@ -37,7 +37,7 @@ pub(crate) fn identifiers(query: &Query) -> HashSet<String> {
     names
 }
 
-/// The tables and views that it reads, searches or uses as types.
+/// The tables and views that it reads, searches or uses as types, and the enums that it names.
 pub(crate) fn tables(query: &Query) -> Result<Vec<TableReference>> {
     let mut found = Factors::default();
     let ControlFlow::Continue(()) = query.visit(&mut found);
@@ -96,8 +96,8 @@ impl Visitor for Factors {
     }
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Infallible> {
-        if let Expr::Cast { data_type, .. } = expr {
-            self.others.extend(row_type(data_type));
+        if let Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) = expr {
+            self.others.extend(user_type(data_type));
         }
         ControlFlow::Continue(())
     }

@@ -60,7 +60,7 @@ const ALTERNATIVES: &[(&str, &str)] = &[
     ),
     ("extension", "gen_random_uuid() and search() are built in, but an extension"),
     ("role|user|group|policy|GRANT", "`ebla token create` grants rights, but a role"),
-    ("type|domain", "a CHECK restricts values, but a type of your own"),
+    ("domain", "a CHECK restricts values, but a domain"),
 ];
 
 /// Refuses those before they are parsed.
@@ -83,8 +83,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     (
         "EDGE create|alter|drop access|aggregate|cast|collation|constraint|conversion|database|default|domain|event|\
       extension|foreign|function|group|language|large|operator|owned|policy|procedure|publication|recursive|role|\
-      routine|rule|schema|server|statistics|subscription|system|tablespace|text|transform|trigger|type|\
-      user",
+      routine|rule|schema|server|statistics|subscription|system|tablespace|text|transform|trigger|user",
         "this statement",
     ),
     ("EDGE create or replace aggregate|function|procedure|recursive|rule|trigger", "this statement"),

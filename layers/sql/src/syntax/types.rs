@@ -1,12 +1,13 @@
 //! The names of types, and their modifiers as PostgreSQL's `atttypmod` encodes them.
 
 use super::{parts, table_name};
-use crate::error::{Result, bad_query, unsupported};
+use crate::error::{Failure, Result, bad_query, unsupported};
 use datafusion::sql::sqlparser::ast::{
-    ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, IntervalFields, ObjectName, TimezoneInfo,
+    ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, Expr, Ident, IntervalFields, ObjectName,
+    TimezoneInfo, TypedString,
 };
 use ebla_pgtypes::types::{array_of, named, sql_name};
-use ebla_schema::Type;
+use ebla_schema::{Enum, Type};
 
 /// PostgreSQL's types that Ebla lacks.
 const LACKING: &str = "aclitem bigserial bit box cid cidr circle cstring datemultirange daterange \
@@ -66,20 +67,43 @@ pub(crate) fn type_of(data_type: &DataType) -> Result<Modified> {
             return Ok((if let Type::Array(_) = kind { kind } else { array_of(kind) }, modifier));
         }
         Name::Custom(name, arguments) => return custom(name, arguments),
-        _ => return undefined(data_type),
+        _ => return Err(no_type(data_type)),
     };
     modified(kind, &arguments)
 }
 
-/// The table whose row type a name may stand for, also as the element of an array.
-pub(crate) fn row_type(data_type: &DataType) -> Option<String> {
+/// As [`type_of`], with the enums that a function finds by name.
+pub(crate) fn type_among(data_type: &DataType, find: impl FnOnce(&str) -> Option<Enum>) -> Result<Modified> {
+    type_of(data_type).or_else(|failure| {
+        let kind = Type::Enum(user_type(data_type).and_then(|name| find(&name)).ok_or(failure)?);
+        Ok((if let DataType::Array(_) = data_type { array_of(kind) } else { kind }, None))
+    })
+}
+
+/// The enum or the table that a name may stand for, also as the element of an array.
+pub(crate) fn user_type(data_type: &DataType) -> Option<String> {
     match data_type {
-        DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => row_type(element),
-        DataType::Custom(name, _) if type_of(data_type).is_err_and(|why| why.is("42704")) => {
+        DataType::Array(
+            ArrayElemTypeDef::SquareBracket(element, _) | ArrayElemTypeDef::Qualified(element, _),
+        ) => user_type(element),
+        DataType::Custom(name, arguments)
+            if arguments.is_empty() && type_of(data_type).is_err_and(|why| why.is("42704")) =>
+        {
             table_name(name).ok()
         }
         _ => None,
     }
+}
+
+/// Replaces the [`user_type`] of a cast or a literal by SQL text, for printing. Tells whether it has one.
+pub(crate) fn rename_type(expr: &mut Expr, text: impl Fn(&str) -> String) -> bool {
+    let (Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. })) = expr else {
+        return false;
+    };
+    let Some(name) = user_type(data_type) else { return false };
+    let brackets = if let DataType::Array(_) = data_type { "[]" } else { "" };
+    *data_type = DataType::Custom(vec![Ident::new(text(&name) + brackets)].into(), Vec::new());
+    true
 }
 
 /// Whether only PostgreSQL has a type of this name.
@@ -87,8 +111,8 @@ pub(crate) fn is_lacking_type(name: &str) -> bool {
     LACKING.split(' ').any(|it| it == name)
 }
 
-fn undefined<T>(name: impl std::fmt::Display) -> Result<T> {
-    Err(bad_query("42704", format!("type \"{name}\" does not exist: see the types in docs/sql.md")))
+pub(crate) fn no_type(name: impl std::fmt::Display) -> Failure {
+    bad_query("42704", format!("type \"{name}\" does not exist: see the types in docs/sql.md"))
 }
 
 fn signed(number: u64) -> i64 {
@@ -147,7 +171,7 @@ fn custom(path: &ObjectName, arguments: &[String]) -> Result<Modified> {
         ["nchar"] if arguments.is_empty() => return modified(Type::Char, &[1]),
         ["nchar"] => "bpchar",
         [name] | ["pg_catalog", name] => name,
-        ["public", _] => return undefined(path),
+        ["public", _] => return Err(no_type(path)),
         [schema, _] if schema != "information_schema" => {
             return Err(bad_query("3F000", format!("schema {schema:?} does not exist: leave it out")));
         }
@@ -159,7 +183,7 @@ fn custom(path: &ObjectName, arguments: &[String]) -> Result<Modified> {
         _ if is_lacking_type(element) => {
             return Err(unsupported(format!("the type {name}")));
         }
-        _ => return undefined(name),
+        _ => return Err(no_type(name)),
     };
     let numbers = arguments.iter().map(|text| text.parse()).collect::<Result<Vec<_>, _>>();
     let numbers = numbers.map_err(|_| bad_query("22P02", "a type modifier is no integer: give digits"))?;

@@ -1,7 +1,7 @@
 //! Comparisons, and keys for sorting, grouping and joining.
 //!
 //! Arrow compares most types as PostgreSQL does. A float, `numeric`, `char`, interval, `jsonb`, array or record is
-//! compared by its key.
+//! compared by its key. An enum needs that only for its order, so indexes serve its equality.
 
 use super::casts::digits;
 use super::routine::Action;
@@ -29,6 +29,7 @@ impl Typer {
             | Type::Char
             | Type::Byte
             | Type::Inet
+            | Type::Enum(_)
             | Type::Interval
             | Type::Json
             | Type::Jsonb => Type::Bytea,
@@ -41,7 +42,7 @@ impl Typer {
     /// The operands of `left = right` as keys of one Arrow type. For `IN` and `IS DISTINCT FROM`.
     pub(crate) fn equality_keys(&self, left: Typed, right: Typed) -> Result<(Expr, Expr)> {
         let operands = self.bind("=", vec![left, right], &[])?.arguments;
-        self.keys(&operands[0], &operands[1])
+        self.keys(&operands[0], Operator::Eq, &operands[1])
     }
 
     /// A comparison as DataFusion's operator, which joins, ranges and indexes know.
@@ -63,12 +64,15 @@ impl Typer {
         if is_date(0) != is_date(1) && !is_join && self.narrowest(left, right).is_none() {
             return Ok(None);
         }
-        let (left, right) = self.keys(left, right)?;
+        let (left, right) = self.keys(left, operator, right)?;
         Ok(Some(Typed::new(binary_expr(left, operator, right), Type::Boolean)))
     }
 
-    fn keys(&self, left: &Typed, right: &Typed) -> Result<(Expr, Expr)> {
+    fn keys(&self, left: &Typed, operator: Operator, right: &Typed) -> Result<(Expr, Expr)> {
         let common = match (&left.kind, &right.kind) {
+            (Type::Enum(_), _) if matches!(operator, Operator::Eq | Operator::NotEq) => {
+                return Ok((left.expr.clone(), right.expr.clone()));
+            }
             (a, b) if a == b => a.clone(),
             (Type::Name, _) | (_, Type::Name) => Type::Text,
             (a @ Type::Decimal(..), b @ Type::Decimal(..)) => {

@@ -1,16 +1,19 @@
-//! The grammar of tables, sequences and comments. sqlparser lacks many of the clauses that migrations and dumps use.
+//! The grammar of tables, sequences, enums and comments. sqlparser lacks many of the clauses that migrations and dumps use.
 //!
 //! | File | What it holds |
 //! |---|---|
 //! | `tree.rs` | the parsed statements |
-//! | `columns.rs`, `constraints.rs`, `sequences.rs` | the clauses of each |
+//! | `columns.rs`, `constraints.rs`, `enums.rs`, `sequences.rs` | the clauses of each |
 
 mod columns;
 mod constraints;
+mod enums;
 mod sequences;
 mod tree;
 
-pub(crate) use tree::{ColumnChange, Ddl, NewColumn, NewConstraint, NewRule, SequenceOption, Step, Subject};
+pub(crate) use tree::{
+    ColumnChange, Ddl, EnumChange, NewColumn, NewConstraint, NewRule, SequenceOption, Step, Subject,
+};
 
 use super::commands::{eat, enclosed, expect, expected, is_create_as, is_next, list};
 use super::dialect::Grammar;
@@ -30,6 +33,7 @@ impl Definition {
         let begins = |first, second| is_next(parser, 0, first) && is_next(parser, 1, second);
         let is_ours = begins("create", "table|unlogged|sequence") && !is_create_as(parser, 1)
             || begins("alter", "table|index|sequence|view|materialized|schema")
+            || begins("create|alter", "type")
             || begins("comment", "on")
             || begins("set", "constraints");
         if !is_ours {
@@ -90,7 +94,11 @@ impl Syntax<'_> {
     }
 
     fn statement(self, parser: &mut Parser<'_>) -> Result<Ddl> {
-        if eat(parser, "create") {
+        if eat(parser, "create type") {
+            self.create_type(parser)
+        } else if eat(parser, "alter type") {
+            self.alter_type(parser)
+        } else if eat(parser, "create") {
             self.create(parser)
         } else if eat(parser, "alter schema public owner to") {
             name(parser).map(|_| Ddl::SchemaOwner)
@@ -224,7 +232,9 @@ mod tests {
     use proptest::sample::select;
     use proptest::test_runner::{Config, RngSeed};
 
-    const STARTS: [&str; 5] = [
+    const STARTS: [&str; 7] = [
+        "CREATE TYPE e AS ENUM",
+        "ALTER TYPE e ADD VALUE",
         "CREATE TABLE t (a int",
         "ALTER TABLE t",
         "ALTER SEQUENCE s",

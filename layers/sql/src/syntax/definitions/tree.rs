@@ -21,6 +21,14 @@ pub(crate) enum Ddl {
         if_exists: bool,
         steps: Vec<Step>,
     },
+    CreateEnum {
+        name: String,
+        labels: Vec<String>,
+    },
+    AlterEnum {
+        name: String,
+        change: EnumChange,
+    },
     /// An empty text removes it.
     Comment {
         table: String,
@@ -34,6 +42,20 @@ pub(crate) enum Ddl {
         names: Vec<String>,
         is_deferred: bool,
     },
+}
+
+pub(crate) enum EnumChange {
+    /// Without a neighbor, it comes last.
+    Add {
+        label: String,
+        if_not_exists: bool,
+        neighbor: Option<String>,
+        is_after: bool,
+    },
+    RenameLabel(String, String),
+    Rename(String),
+    /// It has no effect.
+    Owner,
 }
 
 /// What a comment describes.

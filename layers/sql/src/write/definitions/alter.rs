@@ -39,6 +39,8 @@ pub(super) struct Alteration {
 pub(super) enum Source {
     /// An expression over the old row.
     Computed(Box<Expr>),
+    /// The same for the labels of an enum, as text. The expression cannot name the new type.
+    Labels(Box<Expr>),
     /// A new column, with its default.
     Added(Option<String>),
 }

@@ -69,7 +69,7 @@ pub(crate) async fn is_empty(run: &Run, table: &Table) -> Result<bool> {
 }
 
 impl Alteration {
-    fn describe(&self, schema: &Schema, table: &mut v1::Table) {
+    pub(super) fn describe(&self, schema: &Schema, table: &mut v1::Table) {
         set_definition(table, (SCHEMA, SCHEMA), Some(schema.definition().content));
         self.rules.store(table);
     }
@@ -145,7 +145,7 @@ impl Alteration {
     }
 
     /// The table as the other steps have left it, frozen if its rows matter.
-    async fn current(&self, run: &mut Run, reads_rows: bool) -> Result<Arc<Table>> {
+    pub(super) async fn current(&self, run: &mut Run, reads_rows: bool) -> Result<Arc<Table>> {
         if reads_rows {
             check_kind(
                 &*run.table(&self.name).await?,
@@ -193,14 +193,14 @@ impl Alteration {
     /// The columns of a new row, and the expressions that compute them from an old one.
     fn conversion(&self, old: &Table) -> (Vec<Column>, Vec<SelectItem>) {
         let value = |column: &Column| match self.sources.get(&column.name) {
-            Some(Source::Computed(expr)) => expr.clone(),
-            Some(Source::Added(_)) => Box::new(Expr::value(Value::Null)),
-            None => reference(&column.name),
+            Some(Source::Computed(expr)) => (column.clone(), expr.clone()),
+            Some(Source::Labels(expr)) => (Column::new(&column.name, column.kind.basic()), expr.clone()),
+            Some(Source::Added(_)) => (column.clone(), Box::new(Expr::value(Value::Null))),
+            None => (column.clone(), reference(&column.name)),
         };
         let keeps_keys = self.key.is_empty() && old.key_pattern().is_none();
         let key = keeps_keys.then(|| (Column::new("_key", Type::Bytea), reference(KEY_BYTES)));
-        let columns =
-            self.columns.iter().chain(old.column("_expires")).map(|column| (column.clone(), value(column)));
+        let columns = self.columns.iter().chain(old.column("_expires")).map(value);
         columns.chain(key).map(|(column, expr)| (column, SelectItem::UnnamedExpr(*expr))).unzip()
     }
 

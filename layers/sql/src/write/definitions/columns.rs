@@ -4,15 +4,15 @@ use super::alter::{Alteration, Source};
 use super::drop::{Dependents, needs};
 use super::tables::{column_type, stored_column};
 use super::views::reads_column;
-use super::{check_column_name, check_distinct, free_name, invalid, no_column, sequences};
+use super::{check_column_name, check_distinct, enums, free_name, invalid, no_column, sequences};
 use crate::binder::Purpose;
 use crate::derived::index::Index;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::rules::Rules;
 use crate::rules::expressions::{self, Printer, next_value, sequence_of};
-use crate::rules::{Rule, Rules};
 use crate::run::Run;
 use crate::syntax::definitions::{ColumnChange, NewColumn, SequenceOption};
-use crate::syntax::{bare, string_of};
+use crate::syntax::{bare, string_of, user_type};
 use crate::view::View;
 use crate::write::defaults;
 use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident, Value};
@@ -26,8 +26,12 @@ pub(super) fn reference(column: &str) -> Box<Expr> {
     Box::new(Expr::Identifier(Ident::with_quote('"', column)))
 }
 
-fn declared(name: String, data_type: &DataType) -> Result<Column> {
-    let (kind, modifier) = column_type(data_type)?;
+async fn declared(run: &mut Run, name: String, data_type: &DataType) -> Result<Column> {
+    let named = match user_type(data_type) {
+        Some(name) => enums::locked(run, &name).await?,
+        None => None,
+    };
+    let (kind, modifier) = column_type(data_type, named)?;
     stored_column(name, kind, modifier)
 }
 
@@ -75,7 +79,7 @@ impl Alteration {
             return Ok(());
         }
         check_column_name(&name)?;
-        self.columns.push(declared(name.clone(), &data_type)?);
+        self.columns.push(declared(run, name.clone(), &data_type).await?);
         check_distinct(&self.columns)?;
         for change in changes {
             self.change_column(run, &name, change).await?;
@@ -187,7 +191,7 @@ impl Alteration {
         using: Option<Box<Expr>>,
     ) -> Result<()> {
         let (name, old) = (self.columns[place].name.clone(), &self.columns[place]);
-        let mut new = declared(name.clone(), &data_type)?;
+        let mut new = declared(run, name.clone(), &data_type).await?;
         new.not_null = old.not_null;
         self.check_unused(run, &name).await?;
         refuse_if(self.sources.contains_key(&name), "a second type for one column")?;
@@ -207,7 +211,7 @@ impl Alteration {
     }
 
     /// Views and feeds store names and types. Only an index follows a change.
-    async fn check_unused(&self, run: &mut Run, name: &String) -> Result<()> {
+    pub(super) async fn check_unused(&self, run: &mut Run, name: &String) -> Result<()> {
         let Some(table) = &self.old else { return Ok(()) };
         let mut feeds = table.stored.iter().flat_map(Feed::all);
         let feed = feeds
@@ -243,12 +247,7 @@ impl Alteration {
         let mut printer = Printer { renamed: Some((old, new)), ..Printer::new(&table, &self.columns) };
         for constraint in &mut self.rules.constraints {
             rename(&mut constraint.columns);
-            let texts = match &mut constraint.rule {
-                Rule::Check(condition) => vec![condition],
-                Rule::Index(index) => index.expressions.iter_mut().chain(&mut index.predicate).collect(),
-                Rule::Foreign(_) => Vec::new(),
-            };
-            for text in texts {
+            for text in constraint.texts() {
                 *text = printer.print(&expressions::parse(text)?)?;
             }
         }

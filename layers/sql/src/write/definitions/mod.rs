@@ -8,6 +8,7 @@
 //! | `columns.rs`, `constraints.rs` | their steps |
 //! | `build.rs`, `create_as.rs` | checks or rewrites the rows; `CREATE TABLE AS` |
 //! | `indexes.rs`, `sequences.rs`, `rename.rs` | `CREATE INDEX`; sequences; `RENAME TO` |
+//! | `enums.rs` | enumerated types |
 //! | `views.rs` | `CREATE VIEW`, and the columns that a view reads |
 //! | `drop.rs` | `DROP`, with `RESTRICT` or `CASCADE` |
 
@@ -17,6 +18,7 @@ mod columns;
 mod constraints;
 mod create_as;
 mod drop;
+mod enums;
 mod indexes;
 mod rename;
 pub(super) mod sequences;
@@ -69,6 +71,10 @@ pub(crate) fn run_ddl(run: &mut Run, statement: Ddl) -> BoxFuture<'_, Result<Ans
             Ddl::Comment { table, subject, text } => {
                 comment(run, &table, subject, text).await.map(|()| "COMMENT")
             }
+            Ddl::CreateEnum { name, labels } => {
+                enums::create(run, name, labels).await.map(|()| "CREATE TYPE")
+            }
+            Ddl::AlterEnum { name, change } => enums::alter(run, &name, &change).await.map(|()| "ALTER TYPE"),
             Ddl::SchemaOwner => Ok("ALTER SCHEMA"),
             Ddl::SetConstraints { names, is_deferred } => {
                 set_constraints(run, names, is_deferred).await.map(|()| "SET CONSTRAINTS")
@@ -148,6 +154,12 @@ pub(crate) fn run(run: &mut Run, statement: Statement) -> BoxFuture<'_, Result<A
                 statements::create_view(run, create).await.map(|()| "CREATE MATERIALIZED VIEW")
             }
             Statement::CreateView(create) => views::create(run, create).await.map(|()| "CREATE VIEW"),
+            Statement::Drop { object_type: ObjectType::Type, if_exists, names, cascade, .. } => {
+                for name in names {
+                    enums::remove(run, &table_name(&name)?, if_exists, cascade).await?;
+                }
+                Ok("DROP TYPE")
+            }
             Statement::Drop {
                 object_type,
                 if_exists,
@@ -166,7 +178,9 @@ pub(crate) fn run(run: &mut Run, statement: Statement) -> BoxFuture<'_, Result<A
                     ObjectType::Index => Object::Index,
                     ObjectType::Sequence => Object::Sequence,
                     _ => {
-                        return Err(unsupported("DROP of anything but tables, views, indexes and sequences"));
+                        return Err(unsupported(
+                            "DROP of anything but tables, views, indexes, sequences and types",
+                        ));
                     }
                 };
                 let names = names

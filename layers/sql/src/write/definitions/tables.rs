@@ -6,7 +6,7 @@ use crate::engine::Engine;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::rules::Rules;
 use crate::run::Run;
-use crate::syntax::{folded, type_of};
+use crate::syntax::{folded, type_among};
 use crate::table::Table;
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, SqlOption, Value};
 use ebla_client::v1;
@@ -14,15 +14,15 @@ use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_pgtypes::containers::dimension_count;
 use ebla_pgtypes::types::{array_of, base, sql_name};
 use ebla_proto::definition::to_wire;
-use ebla_schema::{Column, Fields, Schema, Type, has_exact_types};
+use ebla_schema::{Column, Enum, Fields, Schema, Type, has_exact_types};
 use std::sync::Arc;
 
-/// A column has the dimensions that it declares.
-pub(super) fn column_type(data_type: &DataType) -> Result<(Type, Option<i32>)> {
+/// A column has the dimensions that it declares. `named` is the enum that it names, if any.
+pub(super) fn column_type(data_type: &DataType, named: Option<Enum>) -> Result<(Type, Option<i32>)> {
     let DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) = data_type else {
-        return type_of(data_type);
+        return type_among(data_type, |_| named);
     };
-    column_type(element).map(|(kind, modifier)| (array_of(kind), modifier))
+    column_type(element, named).map(|(kind, modifier)| (array_of(kind), modifier))
 }
 
 pub(super) fn stored_column(name: String, kind: Type, modifier: Option<i32>) -> Result<Column> {

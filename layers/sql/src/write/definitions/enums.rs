@@ -1,0 +1,241 @@
+//! Creates, changes and drops [enumerated types](crate::catalog::enums). A change reaches all copies in one commit.
+
+use super::alter::{self, Alteration, Source};
+use super::constraints::{link, needed_by};
+use super::drop::{Dependents, needs};
+use super::{check_name, is_taken, require_finalized};
+use crate::catalog::enums::{all, is_type, uses};
+use crate::error::{Failure, Result, bad_query, failure, refuse_if, unsupported};
+use crate::rules::expressions::{parse, with_type_names};
+use crate::rules::{Constraint, Rules};
+use crate::run::Run;
+use crate::syntax::definitions::{EnumChange, Step};
+use crate::syntax::{is_lacking_type, no_type};
+use crate::view::View;
+use ebla_client::{Reason, v1};
+use ebla_feed::{Feed, Kind};
+use ebla_pgtypes::enums::oids;
+use ebla_pgtypes::strings::{quote_ident, quote_literal};
+use ebla_pgtypes::types::{named, sql_name};
+use ebla_schema::{Column, Enum, Schema, Type};
+use std::collections::BTreeSet;
+
+fn checked(name: String, labels: Vec<String>) -> Result<Enum> {
+    let repeats = labels.iter().collect::<BTreeSet<_>>().len() < labels.len();
+    Enum::new(name, labels).map_err(|why| bad_query(if repeats { "23505" } else { "54000" }, why))
+}
+
+async fn check_free(run: &mut Run, new: &Enum) -> Result<()> {
+    let name = new.name();
+    check_name(name)?;
+    refuse_if(named(name).is_some() || is_lacking_type(name), "an enum with the name of a built-in type")?;
+    if is_taken(run, name).await? || all(run.listed().await?).values().any(|other| oids(other) == oids(new)) {
+        return Err(bad_query("42710", format!("type \"{name}\" already exists: choose another name")));
+    }
+    Ok(())
+}
+
+pub(super) async fn create(run: &mut Run, name: String, labels: Vec<String>) -> Result<()> {
+    let kind = checked(name.clone(), labels)?;
+    check_free(run, &kind).await?;
+    let schema = Schema::json([Column::new("label", Type::Enum(kind))].into_iter().collect());
+    let table =
+        Alteration { rules: Rules { is_type: true, ..Rules::new(&name) }, name, ..Alteration::default() };
+    table.create(run, schema, None).await.map(drop)
+}
+
+/// The current form of an enum. Other transactions wait to change it, or to give it to a column.
+pub(super) async fn locked(run: &mut Run, name: &str) -> Result<Option<Enum>> {
+    if uses(run.listed().await?).iter().any(|(table, _)| table.name == name && is_type(table)) {
+        run.lock_table(name).await?;
+    }
+    Ok(all(run.listed().await?).remove(name))
+}
+
+fn has(column: &Column, name: &str) -> bool {
+    column.kind.enumeration().is_some_and(|kind| kind.name() == name)
+}
+
+/// The tables with a column of an enum, including its own. The worker looks for those that the caller may not know.
+async fn users(run: &mut Run, name: &str) -> Result<BTreeSet<String>> {
+    let among = |listed: &[v1::TableSummary]| -> BTreeSet<_> {
+        uses(listed)
+            .iter()
+            .filter(|(_, kind)| kind.name() == name)
+            .map(|(table, _)| table.name.clone())
+            .collect()
+    };
+    require_finalized(run).await?;
+    let mut all = run.engine.feeds.client().await?.admin().list_tables().await?;
+    run.reading.uncommitted.draft.show_in(&mut all);
+    let known = among(run.listed().await?);
+    if among(&all).is_subset(&known) {
+        return Ok(known);
+    }
+    let hint = format!("a table without a right of this token has the type {name:?}: use another token");
+    Err(failure(Reason::PermissionDenied, "42501", hint))
+}
+
+fn changed(old: &Enum, change: &EnumChange) -> Result<Enum> {
+    let (mut name, mut labels) = (old.name(), old.labels().to_vec());
+    let position = |label: &String| {
+        let missing = || bad_query("22023", format!("{label:?} is not an existing enum label: see pg_enum"));
+        old.position(label).ok_or_else(missing)
+    };
+    let check_new = |label: &String| match old.position(label) {
+        Some(_) => Err(bad_query("42710", format!("enum label {label:?} already exists: choose another"))),
+        None => Ok(label.clone()),
+    };
+    match change {
+        EnumChange::Add { label, if_not_exists: true, .. } if labels.contains(label) => {}
+        EnumChange::Add { label, neighbor, is_after, .. } => {
+            let (label, index) = (check_new(label)?, neighbor.as_ref().map_or(Ok(labels.len()), position)?);
+            labels.insert(index + usize::from(*is_after), label);
+        }
+        EnumChange::RenameLabel(from, to) => {
+            let index = position(from)?;
+            labels[index] = check_new(to)?;
+        }
+        EnumChange::Rename(new) => name = new,
+        EnumChange::Owner => {}
+    }
+    checked(name.to_owned(), labels)
+}
+
+fn read_by(view: &str) -> Failure {
+    unsupported(format!("unless {view:?} is dropped first, this change of a type that it reads"))
+}
+
+pub(super) async fn alter(run: &mut Run, name: &str, change: &EnumChange) -> Result<()> {
+    let old = locked(run, name).await?.ok_or_else(|| no_type(name))?;
+    let new = changed(&old, change)?;
+    if let EnumChange::Rename(_) = change {
+        check_free(run, &new).await?;
+    } else if new == old {
+        return Ok(());
+    }
+    if !matches!(change, EnumChange::Add { .. })
+        && let Some(view) = View::all(run.listed().await?).find(|view| needs(view, &[name.to_owned()].into()))
+    {
+        return Err(read_by(&view.name));
+    }
+    let mut links = BTreeSet::new();
+    for user in users(run, name).await? {
+        let mut table = Alteration::of(run.table(&user).await?)?;
+        links.extend(table.rules.links());
+        table.follow_enum(run, (name, &new), change).await?;
+        table.store_enum(run, &new).await?;
+    }
+    // Both sides of a foreign key have the new type by now.
+    for pair in &links {
+        link(run, pair).await?;
+    }
+    Ok(())
+}
+
+impl Alteration {
+    async fn follow_enum(
+        &mut self,
+        run: &mut Run,
+        (name, new): (&str, &Enum),
+        change: &EnumChange,
+    ) -> Result<()> {
+        for place in 0..self.columns.len() {
+            if !has(&self.columns[place], name) {
+                continue;
+            }
+            let column = self.columns[place].name.clone();
+            // Its groups store the positions of labels.
+            let reads = |feed: &Feed| feed.spec.sink == Kind::View && feed.spec.fields.contains(&column);
+            if let Some(feed) = self.old.iter().flat_map(|old| Feed::all(old.record())).find(reads) {
+                return Err(read_by(&feed.name()));
+            }
+            if !matches!(change, EnumChange::Add { .. }) {
+                self.check_unused(run, &column).await?;
+            }
+            if let (EnumChange::RenameLabel(from, to), false) = (change, self.rules.is_type) {
+                self.rename_label(place, from, to)?;
+            }
+            *self.columns[place].kind.element_mut() = Type::Enum(new.clone());
+        }
+        let Rules { defaults, constraints, .. } = &mut self.rules;
+        for text in defaults.values_mut().chain(constraints.iter_mut().flat_map(Constraint::texts)) {
+            *text = with_type_names(text, |used| {
+                quote_ident(if used == name { new.name() } else { used }).into()
+            });
+        }
+        Ok(())
+    }
+
+    /// Rows store labels, so this is a rewrite.
+    fn rename_label(&mut self, place: usize, from: &str, to: &str) -> Result<()> {
+        let (Column { name, kind, .. }, rules) = (&self.columns[place], &mut self.rules);
+        let (column, [old, new]) = (quote_ident(name), [from, to].map(quote_literal));
+        let mentions = |text: &mut String| text.contains(from) || from.contains(['\'', '"', '\\']);
+        let mut constraints = rules.constraints.iter_mut().filter(|it| it.columns.contains(name));
+        let mut is_needed =
+            constraints.any(|it| it.foreign_key().is_some() || it.texts().into_iter().any(mentions));
+        if let Some(default) = rules.defaults.get_mut(name) {
+            match default.strip_suffix(&format!("::{}", sql_name(kind))) {
+                Some(label) if label == old => default.replace_range(..old.len(), &new),
+                _ => is_needed |= mentions(default),
+            }
+        }
+        refuse_if(
+            is_needed || rules.referrers.iter().any(|it| it.columns.contains(name)),
+            "a new name for a label that a foreign key or a stored expression uses",
+        )?;
+        let labels = match kind {
+            Type::Array(_) => format!("array_replace({column}::text[], {old}, {new})"),
+            _ => format!("CASE {column} WHEN {old} THEN {new} ELSE {column}::text END"),
+        };
+        self.sources.insert(name.clone(), Source::Labels(Box::new(parse(&labels)?)));
+        self.rewrites = true;
+        Ok(())
+    }
+
+    async fn store_enum(mut self, run: &mut Run, new: &Enum) -> Result<()> {
+        if self.rewrites {
+            return self.change(run).await;
+        }
+        let (mut schema, old) = (self.schema(run).await?, self.current(run, false).await?);
+        old.schema.iter().for_each(|old| schema.succeed(old, false));
+        if self.rules.is_type {
+            new.name().clone_into(&mut self.rules.table);
+        }
+        run.edit(old.record(), |table| {
+            table.name.clone_from(&self.rules.table);
+            self.describe(&schema, table);
+        });
+        Ok(())
+    }
+}
+
+/// `CASCADE` drops the columns and the views that have the type.
+pub(super) async fn remove(run: &mut Run, name: &str, if_exists: bool, cascades: bool) -> Result<()> {
+    if locked(run, name).await?.is_none() {
+        return if if_exists { Ok(()) } else { Err(no_type(name)) };
+    }
+    let (users, mut views) = (users(run, name).await?, Dependents::default());
+    run.drafts = true;
+    views.complete(run, &[name.to_owned()].into(), cascades).await?;
+    views.remove(run).await?;
+    for user in users {
+        let table = run.table(&user).await?;
+        if table.rules.is_type {
+            run.discard(table.record(), false);
+        } else if cascades {
+            let step = |it: &Column| Step::Drop {
+                is_constraint: false,
+                if_exists: false,
+                name: it.name.clone(),
+                cascades,
+            };
+            let steps = table.visible().filter(|it| has(it, name)).map(step).collect();
+            alter::table(run, &user, steps).await?;
+        } else {
+            return Err(needed_by("a column", &user));
+        }
+    }
+    Ok(())
+}
