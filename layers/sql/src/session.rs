@@ -445,8 +445,7 @@ impl Session {
             .filter(|at| *at > 0)
             .or(self.state.snapshot().and_then(|snapshot| snapshot.get()).map(|ts| ts.0))
             .unwrap_or(0);
-        let uncommitted =
-            self.state.transaction.as_ref().map(|open| Arc::clone(&open.changes)).unwrap_or_default();
+        let uncommitted = Arc::clone(self.state.changes());
         let summary = v1::QuerySummary { ts, ..Default::default() }.into();
         let read_set = self.state.transaction.as_ref().map(|open| Arc::clone(&open.reads));
         let reading = Reading {
@@ -537,7 +536,7 @@ impl Session {
                     locker,
                     scope: Scope::Transaction,
                 };
-                commit.run(&mut self.progress).await?;
+                commit.run_in_session(&mut self.state.temporary, &mut self.progress).await?;
                 Ok(self.state.finish(true, *chain))
             }
             ast::Statement::CreateView(_) | ast::Statement::CreateIndex(_) | ast::Statement::Drop { .. } => {

@@ -3,6 +3,7 @@
 use crate::arrays::Row;
 use crate::derived::materialized::Stamp;
 use crate::derived::totals::Total;
+use crate::draft::temporary::OnCommit;
 use crate::error::{Failure, Result};
 use crate::fragment::layout::{Family, HIDDEN, KEY_BYTES, Layout};
 use crate::rules::Rules;
@@ -228,6 +229,10 @@ impl Table {
     /// Whether it is read by ranges of [`KEY_BYTES`], and in their order.
     pub(crate) fn has_keys(&self) -> bool {
         self.has_rows() || (matches!(self.layout, Layout::Wide(_)) && self.columns[1].name == KEY_BYTES)
+    }
+
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.stored.as_deref().and_then(OnCommit::of).is_some()
     }
 
     pub(crate) fn is_encrypted(&self) -> bool {

@@ -106,6 +106,8 @@ pub(crate) struct State {
     pub(crate) caller: Caller,
     /// None in an implicit transaction.
     pub(crate) transaction: Option<Transaction>,
+    /// What each transaction begins with: a draft of the temporary tables.
+    pub(crate) temporary: Arc<Changes>,
     /// When the transaction began, whether it is implicit or not.
     began: Option<Instant>,
     /// Whether the advisory locks of a transaction are yet to be released, and whether all are.
@@ -122,6 +124,11 @@ impl State {
 
     pub(crate) fn settings(&self) -> Settings {
         self.caller.settings.current()
+    }
+
+    /// What only this session sees.
+    pub(crate) fn changes(&self) -> &Arc<Changes> {
+        self.transaction.as_ref().map_or(&self.temporary, |open| &open.changes)
     }
 
     pub(crate) fn savepoint_count(&self) -> usize {
@@ -145,7 +152,10 @@ impl State {
 
     fn begin(&mut self) {
         self.began.get_or_insert_with(Instant::now);
-        self.transaction.get_or_insert_default();
+        self.transaction.get_or_insert_with(|| Transaction {
+            changes: Arc::clone(&self.temporary),
+            ..Transaction::default()
+        });
     }
 
     /// Ends the transaction, whether it is implicit or not.
@@ -226,7 +236,7 @@ impl State {
         Ok(Some(Answer::done(command)))
     }
 
-    /// A session keeps no plans or temporary tables.
+    /// A session keeps no plans.
     fn discard(&mut self, object: DiscardObject) -> Result<&'static str> {
         if let (DiscardObject::ALL | DiscardObject::SEQUENCES, Ok(mut drawn)) =
             (object, self.caller.backend.drawn.try_lock())
@@ -239,12 +249,19 @@ impl State {
                 self.caller.settings.reset_all();
                 self.caller.settings.end(true);
                 self.caller.backend.channels.request(Request::Unlisten(None))?;
-                self.is_discarded = true;
+                (self.is_discarded, self.temporary) = (true, Arc::default());
                 "DISCARD ALL"
             }
             DiscardObject::PLANS => "DISCARD PLANS",
             DiscardObject::SEQUENCES => "DISCARD SEQUENCES",
-            DiscardObject::TEMP => "DISCARD TEMP",
+            DiscardObject::TEMP => {
+                refuse_if(
+                    self.transaction.is_some() && self.changes().draft.has_temporary(),
+                    "within BEGIN, DISCARD TEMP",
+                )?;
+                self.temporary = Arc::default();
+                "DISCARD TEMP"
+            }
         })
     }
 

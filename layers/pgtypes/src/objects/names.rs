@@ -21,8 +21,15 @@ impl Namespace {
     pub const PUBLIC: Self = Self { oid: 2_200, name: "public" };
     /// The views of the SQL standard.
     pub const INFORMATION: Self = Self { oid: 13_000, name: "information_schema" };
+    /// The schema of a session's temporary tables.
+    pub const TEMPORARY: Self = Self { oid: 13_001, name: "pg_temp_1" };
     /// All schemas.
-    pub const ALL: [Self; 3] = [Self::CATALOG, Self::PUBLIC, Self::INFORMATION];
+    pub const ALL: [Self; 4] = [Self::CATALOG, Self::PUBLIC, Self::INFORMATION, Self::TEMPORARY];
+
+    /// Temporary tables share their names with `public`.
+    pub(super) fn of_names(self) -> Self {
+        if self == Self::TEMPORARY { Self::PUBLIC } else { self }
+    }
 
     pub(super) fn named(name: &str) -> Result<Self> {
         let found = Self::ALL.into_iter().find(|schema| schema.name == name);

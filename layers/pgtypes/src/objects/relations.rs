@@ -103,8 +103,9 @@ impl Relation {
     #[must_use]
     pub fn index_definition(&self, is_pretty: bool) -> Option<String> {
         let index = self.index()?;
+        let prefix = if self.schema == Namespace::TEMPORARY { "pg_temp." } else { "public." };
         let (unique, schema) =
-            (if index.is_unique { "UNIQUE " } else { "" }, if is_pretty { "" } else { "public." });
+            (if index.is_unique { "UNIQUE " } else { "" }, if is_pretty { "" } else { prefix });
         let (name, table) = (quote_ident(&self.name), quote_ident(&index.table_name));
         let items =
             index.items.iter().map(|(key, options)| format!("{key}{options}")).collect::<Vec<_>>().join(", ");
@@ -149,7 +150,7 @@ impl Relations {
 
     /// Adds a relation whose OID is not yet in use.
     pub fn insert(&mut self, relation: Relation) {
-        self.by_name.entry((relation.schema, relation.name.clone())).or_insert(relation.oid);
+        self.by_name.entry((relation.schema.of_names(), relation.name.clone())).or_insert(relation.oid);
         self.by_oid.insert(relation.oid, relation);
     }
 
@@ -167,7 +168,7 @@ impl Relations {
     /// The relation that has this name.
     #[must_use]
     pub fn in_schema(&self, schema: Namespace, name: &str) -> Option<&Relation> {
-        self.get(*self.by_name.get(&(schema, name.to_owned()))?)
+        self.get(*self.by_name.get(&(schema.of_names(), name.to_owned()))?)
     }
 
     fn named(&self, schema: Option<Namespace>, name: &str, context: &Context) -> Option<&Relation> {

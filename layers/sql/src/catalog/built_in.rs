@@ -35,7 +35,11 @@ pub(super) fn rows<'a>(table: &str, run: &'a Run) -> Objects<'a> {
             oid: ROLE, rolname: NAME, rolinherit: true, rolcanlogin: true, rolconnlimit: -1,
             usesysid: ROLE, usename: NAME,
         }),
-        "pg_namespace" | "schemata" => Box::new(Namespace::ALL.into_iter().map(schema)),
+        "pg_namespace" | "schemata" => {
+            let exists =
+                |it: &Namespace| *it != Namespace::TEMPORARY || run.reading.uncommitted.draft.has_temporary();
+            Box::new(Namespace::ALL.into_iter().filter(exists).map(schema))
+        }
         "pg_collation" => Box::new(collations()),
         "pg_settings" => Box::new(settings.all().map(|(name, value)| match settings.milliseconds(name) {
             Some(ms) => facts! { name: name, setting: ms.to_string(), unit: "ms" },

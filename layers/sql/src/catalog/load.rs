@@ -71,7 +71,13 @@ fn relations(tables: &[v1::TableSummary], qualifies: bool) -> Relations {
     for (views, kind) in [(plain, Kind::View as fn(_) -> _), (materialized, Kind::Materialized)] {
         for view in views {
             let qualified = qualifies.then(|| qualified_text(&view, &current).ok()).flatten();
-            add(&mut all, None, view.name, view.columns, kind(qualified.unwrap_or(view.sql)));
+            add(
+                &mut all,
+                None,
+                (Namespace::PUBLIC, view.name),
+                view.columns,
+                kind(qualified.unwrap_or(view.sql)),
+            );
         }
     }
     all
@@ -96,11 +102,17 @@ pub(super) fn free_oid(name: &str, is_taken: impl Fn(u32) -> bool) -> u32 {
     oid
 }
 
-fn add(all: &mut Relations, oid: Option<u32>, name: String, columns: Vec<Column>, kind: Kind) {
+fn add(
+    all: &mut Relations,
+    oid: Option<u32>,
+    (schema, name): (Namespace, String),
+    columns: Vec<Column>,
+    kind: Kind,
+) {
     let oid = oid
         .filter(|oid| all.get(*oid).is_none())
         .unwrap_or_else(|| free_oid(&name, |oid| all.get(oid).is_some()));
-    all.insert(Relation { oid, schema: Namespace::PUBLIC, name, columns, kind });
+    all.insert(Relation { oid, schema, name, columns, kind });
 }
 
 /// Adds a table and its indexes, unless SQL cannot read it.
@@ -131,7 +143,8 @@ fn add_table(all: &mut Relations, summary: &v1::TableSummary, qualifies: bool) {
             has_index: !indexes.is_empty(),
         },
     };
-    add(all, Some(oid), table.name.clone(), table.visible().cloned().collect(), kind);
+    let schema = if table.is_temporary() { Namespace::TEMPORARY } else { Namespace::PUBLIC };
+    add(all, Some(oid), (schema, table.name.clone()), table.visible().cloned().collect(), kind);
     for (key_oid, name, names, mut index) in indexes {
         for text in index.expressions.iter_mut().chain(&mut index.predicate).filter(|_| qualifies) {
             *text = with_qualified_types(text);
@@ -140,7 +153,7 @@ fn add_table(all: &mut Relations, summary: &v1::TableSummary, qualifies: bool) {
         add(
             all,
             key_oid,
-            name,
+            (schema, name),
             columns,
             Kind::Index(Index { table: oid, is_primary: key_oid.is_some(), ..index }),
         );

@@ -72,6 +72,7 @@ pub(crate) fn has(reference: &TableReference) -> bool {
 pub(crate) fn is_reserved(reference: &TableReference) -> bool {
     let schema = reference.schema().unwrap_or(Namespace::CATALOG.name);
     schema == Namespace::INFORMATION.name
+        || schema.starts_with("pg_temp")
         || (schema == Namespace::CATALOG.name && reference.table().starts_with("pg_"))
 }
 

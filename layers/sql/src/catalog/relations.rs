@@ -5,6 +5,7 @@ use super::constraints::{self, AllRules};
 use super::facts::{Facts, Objects, facts};
 use super::{columns, enums, views};
 use crate::rules::{Rule, Rules};
+use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Index, Kind, Relation, Relations};
 use ebla_pgtypes::objects::{ROLE, types};
 use ebla_pgtypes::session::NAME;
@@ -69,7 +70,8 @@ fn class(relation: &Relation, rules: Option<&Rules>) -> Facts {
     };
     own.and(facts! {
         oid: relation.oid, relname: relation.name, relnamespace: relation.schema.oid, relowner: ROLE,
-        relkind: relkind(relation), relnatts: relation.columns.len(), relpersistence: 'p', relispopulated: true,
+        relkind: relkind(relation), relnatts: relation.columns.len(), relispopulated: true,
+        relpersistence: if relation.schema == Namespace::TEMPORARY { 't' } else { 'p' },
         relchecks: checks, relhastriggers: has_triggers,
     })
 }
@@ -77,12 +79,13 @@ fn class(relation: &Relation, rules: Option<&Rules>) -> Facts {
 /// What the system views show of a table or a view.
 fn summary(relation: &Relation) -> Facts {
     let (name, schema, query) = (&relation.name, relation.schema.name, relation.query());
+    let table_type = if relation.schema == Namespace::TEMPORARY { "LOCAL TEMPORARY" } else { "BASE TABLE" };
     facts! {
         schemaname: schema, tablename: name, viewname: name, matviewname: name, definition: query,
         tableowner: NAME, viewowner: NAME, matviewowner: NAME, ispopulated: true,
         hasindexes: matches!(relation.kind, Kind::Table { has_index: true, .. }),
         table_catalog: NAME, table_schema: schema, table_name: name, view_definition: query,
-        table_type: if query.is_some() { "VIEW" } else { "BASE TABLE" }, check_option: "NONE",
+        table_type: if query.is_some() { "VIEW" } else { table_type }, check_option: "NONE",
         is_insertable_into: query.is_none(), is_typed: false, is_updatable: false,
         is_trigger_updatable: false, is_trigger_deletable: false, is_trigger_insertable_into: false,
     }

@@ -46,12 +46,24 @@ pub(crate) async fn create_index(
             &format!("an index on a column of type {}", column.kind.name()),
         )?;
     }
-    let name = match &create.name {
-        Some(name) => table_name(name)?,
+    build_index(run, table, index, create.name.as_ref().map(table_name).transpose()?, create.if_not_exists)
+        .await
+}
+
+/// For an index that is known to be valid.
+pub(crate) async fn build_index(
+    run: &mut Run,
+    table: &Table,
+    index: Index,
+    name: Option<String>,
+    if_not_exists: bool,
+) -> Result<()> {
+    let name = match name {
+        Some(name) => name,
         None => free_name(run, &format!("{}_{}_idx", table.title(), index.columns.join("_"))).await?,
     };
     let spec = Spec::new(Kind::Index, &index, index.evaluator(run, table)?.fields);
-    build(run, table, &name, spec, create.if_not_exists).await
+    build(run, table, &name, spec, if_not_exists).await
 }
 
 /// `stem` in the characters of table names, with a number if that is taken.
@@ -82,6 +94,7 @@ pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()>
     rename_columns(&mut view.columns, &create.columns)?;
     let table = run.tables().next().cloned().filter(|_| run.relations.values().flatten().count() == 1);
     let table = table.ok_or_else(|| unsupported("a materialized view of anything but one table"))?;
+    refuse_if(table.is_temporary(), "a materialized view of a temporary table")?;
     let options = if let CreateTableOptions::With(options) = &create.options { &options[..] } else { &[] };
     let options = options.iter().map(|option| match option {
         SqlOption::KeyValue { key, value } => Some((key, value)),

@@ -10,11 +10,13 @@
 //! | `loader.rs` | writes rows and entries outside of the commit |
 //! | `publish.rs` | the command for the masters |
 //! | `redo.rs` | the writes that follow that command, and their recovery |
+//! | `temporary.rs` | temporary tables |
 
 mod lease;
 pub(crate) mod loader;
 pub(crate) mod publish;
 pub(crate) mod redo;
+pub(crate) mod temporary;
 
 use crate::error::{Failure, Result, failure};
 use crate::limits::PENDING_POLL;
@@ -31,12 +33,13 @@ use ebla_kernel::meta::draft_of;
 use lease::Lease;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use temporary::OnCommit;
 
 /// By the id of each table.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Draft(BTreeMap<u32, Drafted>);
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Drafted {
     /// As the masters have it.
     stored: Arc<v1::Table>,
@@ -44,6 +47,9 @@ struct Drafted {
     wanted: Option<Arc<v1::Table>>,
     /// Whether a private table has taken its place.
     is_replaced: bool,
+    is_temporary: bool,
+    /// Whether an earlier transaction has made this temporary table. A rollback needs its stored rows.
+    is_committed: bool,
     lease: Option<Arc<Lease>>,
 }
 
@@ -85,7 +91,7 @@ impl Draft {
         self.named(name).map_or(name, |(drafted, _)| &drafted.stored.name)
     }
 
-    /// Whether the transaction has made a table.
+    /// Whether the transaction has made a table, or it is temporary.
     pub(crate) fn is_private(&self, name: &str) -> bool {
         draft_of(self.stored_name(name)).is_some()
     }
@@ -120,7 +126,7 @@ impl Draft {
     fn entry(&mut self, table: &v1::Table) -> &mut Drafted {
         self.0.entry(table.id).or_insert_with(|| {
             let stored = Arc::new(table.clone());
-            Drafted { wanted: Some(Arc::clone(&stored)), stored, is_replaced: false, lease: None }
+            Drafted { wanted: Some(Arc::clone(&stored)), stored, ..Drafted::default() }
         })
     }
 }
@@ -130,6 +136,9 @@ impl Reading {
     pub(crate) async fn stored(&self, name: &str) -> Result<Arc<v1::Table>> {
         let draft = &self.uncommitted.draft;
         match draft.named(name) {
+            Some((drafted, wanted)) if drafted.is_temporary => {
+                self.check_hides_nothing(name).await.map(|()| Arc::clone(wanted))
+            }
             Some((_, wanted)) => Ok(Arc::clone(wanted)),
             None if draft.has(name) || draft_of(name).is_some() => Err(missing(name)),
             None => loop {
@@ -231,6 +240,7 @@ impl Run {
         self.change(|changes| {
             let drafted = Arc::make_mut(&mut changes.draft).entry(&stored);
             (drafted.wanted, drafted.lease) = (Some(Arc::clone(&wanted)), Some(lease));
+            drafted.is_temporary = OnCommit::of(&wanted).is_some();
         });
         self.reading.decode(wanted)
     }

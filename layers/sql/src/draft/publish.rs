@@ -24,9 +24,9 @@ impl Changes {
     /// table needs the checks of a commit, so its rows stay.
     pub(crate) async fn flush(&mut self, client: &Client, held: &mut Held) -> Result<()> {
         let (draft, mut private) = (Arc::clone(&self.draft), Vec::new());
-        for (name, wanted) in
-            draft.outcomes().filter(|(name, _)| draft_of(name).is_some() && self.has_rows_of(name))
-        {
+        let new =
+            draft.0.values().filter(|it| !it.is_committed).map(|it| (&*it.stored.name, it.wanted.as_ref()));
+        for (name, wanted) in new.filter(|(name, _)| draft_of(name).is_some() && self.has_rows_of(name)) {
             private.extend(
                 wanted
                     .map(|wanted| Rules::of(wanted).map(|rules| (name, wanted, rules.links())))
@@ -40,15 +40,21 @@ impl Changes {
         for (name, wanted, _) in private {
             // A plain write would wait for the locks.
             held.unlock_table(name).await;
-            let ops = self.forget(name).unconditional(client, name).await?;
-            write(client, (name, wanted), ops).await.map_err(|(error, _)| error)?;
-            let now = client.now(name).await?;
-            Arc::make_mut(&mut self.draft)
-                .entry(wanted)
-                .wanted
-                .iter_mut()
-                .for_each(|it| set_rewritten(Arc::make_mut(it), now, are_new));
+            self.store_private(client, (name, wanted), are_new).await?;
         }
+        Ok(())
+    }
+
+    pub(super) async fn store_private(
+        &mut self,
+        client: &Client,
+        (name, wanted): (&str, &v1::Table),
+        is_new: bool,
+    ) -> Result<()> {
+        let ops = self.forget(name).unconditional(client, name).await?;
+        write(client, (name, wanted), ops).await.map_err(|(error, _)| error)?;
+        let (now, drafted) = (client.now(name).await?, Arc::make_mut(&mut self.draft).entry(wanted));
+        drafted.wanted.iter_mut().for_each(|it| set_rewritten(Arc::make_mut(it), now, is_new));
         Ok(())
     }
 }

@@ -34,6 +34,12 @@ pub(crate) struct Backend {
     pub(crate) activity: OnceLock<Arc<activity::Activity>>,
 }
 
+impl Backend {
+    pub(crate) fn has_connection(&self) -> bool {
+        self.activity.get().is_some_and(|it| it.has_connection())
+    }
+}
+
 /// Runs the effects of one statement.
 #[derive(Clone, Debug)]
 pub(crate) struct Actor {
@@ -50,7 +56,7 @@ impl Actor {
             Effect::NextValue(_) | Effect::CurrentValue(_) | Effect::SetValue(..) | Effect::Signal { .. }
         );
         refuse_if(
-            needs_connection && !self.backend.activity.get().is_some_and(|it| it.has_connection()),
+            needs_connection && !self.backend.has_connection(),
             "this function outside of the Postgres port",
         )?;
         let nothing = |()| Datum::Text("".into());

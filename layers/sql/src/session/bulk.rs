@@ -8,7 +8,6 @@ use crate::locks::Locker;
 use crate::parameters::Parameters;
 use crate::prepared::Prepared;
 use crate::run::Run;
-use crate::settings::PARTIAL;
 use crate::syntax::Statement;
 use crate::syntax::commands::Command;
 use crate::syntax::definitions::Ddl;
@@ -59,11 +58,11 @@ impl Session {
         let scope = self.scope();
         let input =
             self.input.take().filter(|input| input.columns == write.inserted()).ok_or_else(changed)?;
-        if scope != Scope::Transaction && run.reading.settings.is_on(PARTIAL) {
+        if scope != Scope::Transaction && write.is_partial(&run) {
             return write.copy_in_parts(&mut run, input, &mut self.progress).await;
         }
         let rows = write.read_all(&mut run, input).await?;
-        if scope != Scope::Transaction && !run.drafts {
+        if scope != Scope::Transaction && !run.drafts && !write.table().is_temporary() {
             let copied = write.copy(&mut run, &rows, false).await?;
             match self.keep(self.begin(), copied, locker, Scope::OptimisticStatement).await {
                 Err(failure) if failure.is(CONFLICT) => {}
@@ -86,7 +85,7 @@ impl Session {
         loop {
             let mut run = Run {
                 locker: Some(locker.clone()),
-                drafts: self.state.transaction.is_some(),
+                drafts: self.state.transaction.is_some() || self.state.temporary.draft.has_temporary(),
                 ..self.begin()
             };
             let answer = match run_definition(&mut run, statement).await {
@@ -126,10 +125,12 @@ async fn run_definition(run: &mut Run, statement: &Statement) -> Result<Answer> 
     {
         run.check_deferred(true).await?;
     }
-    if let (Some(&Command::CreateAs { if_not_exists, with_data }), ast::Statement::Insert(insert)) =
-        (statement.command(), &*statement.tree)
+    if let (
+        Some(&Command::CreateAs { if_not_exists, with_data, temporary }),
+        ast::Statement::Insert(insert),
+    ) = (statement.command(), &*statement.tree)
     {
-        return definitions::create_as(run, insert, if_not_exists, with_data).await;
+        return definitions::create_as(run, insert, temporary, if_not_exists, with_data).await;
     }
     // A definition stores its text, so it can have no parameters.
     run.parameters = Parameters::default();

@@ -136,10 +136,9 @@ impl Session {
     }
 
     async fn has_transactions(&self, table: Option<String>) -> bool {
-        let is_drafted = |name: &String| {
-            self.state.transaction.as_ref().is_some_and(|open| open.changes.draft.is_private(name))
+        let Some(name) = table.filter(|name| !self.state.changes().draft.is_private(name)) else {
+            return true;
         };
-        let Some(name) = table.filter(|name| !is_drafted(name)) else { return true };
         let spec = self.client.cached_table(&name).await.ok().and_then(|table| table.spec);
         spec.is_none_or(|spec| {
             ebla_proto::shape::shape(&spec) == Shape::Rows && spec.kind() != v1::TableKind::Memory

@@ -27,9 +27,8 @@ impl Session {
     fn allows_fast_path(&self) -> bool {
         let settings = self.state.settings();
         let reads_present = settings.at() == 0 && self.ago_ms == 0 && !settings.is_on(BOUNDED);
-        let has_draft = self.state.transaction.as_ref().is_some_and(|open| !open.changes.draft.is_empty());
         settings.is_on(FAST_PATH)
-            && !has_draft
+            && self.state.changes().draft.is_empty()
             && self.confinement.is_none()
             && self.table_parameter.is_none()
             && reads_present

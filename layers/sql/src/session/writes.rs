@@ -72,7 +72,7 @@ impl Session {
         locker: &Locker,
         scope: Scope,
     ) -> Result<Option<Answer>> {
-        if scope != Scope::Transaction && run.reading.settings.is_on(PARTIAL) {
+        if scope != Scope::Transaction && write.is_partial(&run) {
             return write.in_parts(&mut run, &mut self.progress).await.map(Some);
         }
         let (began, locks) = (Instant::now(), scope != Scope::OptimisticStatement);
@@ -111,7 +111,9 @@ impl Session {
             return Ok(answer);
         }
         changes.draft = Arc::clone(&run.reading.uncommitted.draft);
-        Commit { changes: &changes, reading: &run.reading, locker, scope }.run(&mut self.progress).await?;
+        Commit { changes: &changes, reading: &run.reading, locker, scope }
+            .run_in_session(&mut self.state.temporary, &mut self.progress)
+            .await?;
         Ok(answer.with_statistics(&run.reading))
     }
 }

@@ -4,9 +4,12 @@ use super::copy::{self, CopyOptions};
 use super::definitions::Definition;
 use super::keywords::{is_among, is_name};
 use super::{folded, own, select, type_of};
+use crate::draft::temporary::OnCommit;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::write::is_write;
-use datafusion::sql::sqlparser::ast::{Ident, ObjectName, Query, SelectItem, Statement, TableObject};
+use datafusion::sql::sqlparser::ast::{
+    Expr, Ident, ObjectName, Query, SelectItem, SetExpr, Statement, TableObject,
+};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use ebla_pgtypes::objects::names::truncated;
@@ -48,6 +51,8 @@ pub enum Command {
         if_not_exists: bool,
         /// False for `WITH NO DATA`.
         with_data: bool,
+        /// None for a permanent table.
+        temporary: Option<OnCommit>,
     },
     /// A statement about tables, sequences or comments.
     Define(Definition),
@@ -95,7 +100,7 @@ pub(super) fn parse(parser: &mut Parser<'_>) -> Result<(Statement, Option<Comman
     }
     if !is_next(parser, 0, "analyse|analyze|close|copy|create|declare|execute|fetch|lock|move|prepare|vacuum")
     {
-        return Ok((parser.parse_statement()?, None));
+        return select_into(parser.parse_statement()?);
     }
     let (tree, command) = match parser.next_token().to_string().to_ascii_lowercase().as_str() {
         "analyse" | "analyze" => (NO_TREE, maintenance(parser, "ANALYZE", &["verbose"])?),
@@ -271,22 +276,65 @@ pub(super) fn is_create_as(parser: &Parser<'_>, ahead: usize) -> bool {
     let (mut tokens, mut depth) = ((parser.index()..).map(|place| &parser.token_at(place).token), 0);
     let ends = |token: &&Token| {
         depth += i32::from(**token == Token::LParen) - i32::from(**token == Token::RParen);
-        **token == Token::EOF || depth == 0 && is_among(token, "as|on|using|with")
+        **token == Token::EOF || depth == 0 && is_among(token, "as|using|with")
     };
-    is_next(parser, ahead + usize::from(is_next(parser, ahead, "unlogged")), "table")
-        && tokens.find(ends).is_some_and(|end| is_among(end, "as"))
+    is_table(parser, ahead) && tokens.find(ends).is_some_and(|end| is_among(end, "as"))
+}
+
+/// Whether `TABLE` follows, after the words of [`persistence`].
+pub(super) fn is_table(parser: &Parser<'_>, ahead: usize) -> bool {
+    let words = (ahead..).take_while(|place| is_next(parser, *place, "global|local|temp|temporary|unlogged"));
+    is_next(parser, ahead + words.count(), "table")
+}
+
+/// Whether the table is temporary. `UNLOGGED` only permits a loss.
+pub(super) fn persistence(parser: &mut Parser<'_>) -> bool {
+    !eat(parser, "unlogged") && (eat(parser, "global|local temp|temporary") || eat(parser, "temp|temporary"))
+}
+
+pub(super) fn on_commit(parser: &mut Parser<'_>, is_temporary: bool) -> Result<Option<OnCommit>> {
+    if !eat(parser, "on commit") {
+        Ok(is_temporary.then_some(OnCommit::PreserveRows))
+    } else if !is_temporary {
+        Err(bad_query("42P16", "only a temporary table has ON COMMIT: add TEMPORARY"))
+    } else if eat(parser, "drop") {
+        Ok(Some(OnCommit::Drop))
+    } else if eat(parser, "delete rows") {
+        Ok(Some(OnCommit::DeleteRows))
+    } else {
+        expect(parser, "preserve rows").map(|()| Some(OnCommit::PreserveRows))
+    }
+}
+
+/// Turns `SELECT INTO` into `CREATE TABLE AS`.
+fn select_into(tree: Statement) -> Result<(Statement, Option<Command>)> {
+    let Statement::Query(mut query) = tree else { return Ok((tree, None)) };
+    let mut first = &mut *query.body;
+    while let SetExpr::SetOperation { left, .. } = first {
+        first = left;
+    }
+    let into = if let SetExpr::Select(select) = first { select.into.take() } else { None };
+    let Some(into) = into else { return Ok((Statement::Query(query), None)) };
+    let name = match &into.targets[..] {
+        [Expr::Identifier(name)] => vec![name.clone()],
+        [Expr::CompoundIdentifier(parts)] => parts.clone(),
+        _ => return Err(bad_query("42601", "INTO creates one table: give its name")),
+    };
+    let temporary = into.temporary.then_some(OnCommit::PreserveRows);
+    let command = Command::CreateAs { if_not_exists: false, with_data: true, temporary };
+    Ok((insert(name.into(), Vec::new(), Some(query)), Some(command)))
 }
 
 fn create_as(parser: &mut Parser<'_>) -> Result<(Statement, Command)> {
-    eat(parser, "unlogged");
+    let is_temporary = persistence(parser);
     expect(parser, "table")?;
     let (if_not_exists, table) = (eat(parser, "if not exists"), parser.parse_object_name(false)?);
-    let columns = enclosed(parser, identifier)?;
+    let (columns, temporary) = (enclosed(parser, identifier)?, on_commit(parser, is_temporary)?);
     expect(parser, "as")?;
     refuse_if(eat(parser, "execute"), "CREATE TABLE AS EXECUTE")?;
     let tree = insert(table, columns, Some(parser.parse_query()?));
     let with_data = eat(parser, "with data") || !eat(parser, "with no data");
-    Ok((tree, Command::CreateAs { if_not_exists, with_data }))
+    Ok((tree, Command::CreateAs { if_not_exists, with_data, temporary }))
 }
 
 fn maintenance(parser: &mut Parser<'_>, tag: &'static str, flags: &[&str]) -> Result<Command> {

@@ -1,6 +1,6 @@
 //! Builds and reads nodes of the syntax tree.
 
-use crate::error::{Result, bad_query};
+use crate::error::{Result, bad_query, unsupported};
 use datafusion::sql::sqlparser::ast::{
     Expr, Ident, ObjectName, Query, SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins, Value,
 };
@@ -57,6 +57,9 @@ pub(crate) fn unqualified(name: &ObjectName) -> String {
 /// The name of a user's table or view.
 pub(crate) fn table_name(name: &ObjectName) -> Result<String> {
     match parts(name).into_iter().nth_back(1).filter(|schema| schema != "public") {
+        Some(schema) if schema.starts_with("pg_temp") => {
+            Err(unsupported("a schema in the name of a temporary table"))
+        }
         Some(schema) => Err(bad_query(
             "3F000",
             format!("tables are in the schema public, not {schema:?}: quote a name that has a dot"),

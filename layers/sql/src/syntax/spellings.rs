@@ -87,7 +87,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
         "this statement",
     ),
     ("EDGE create or replace aggregate|function|procedure|recursive|rule|trigger", "this statement"),
-    ("EDGE create global|local|temp|temporary", "a temporary object"),
+    ("EDGE create global|local|temp|temporary ... view|sequence NAME", "a temporary view or sequence"),
     ("EDGE set ... xml|from option|current", "this form of SET"),
     ("EDGE prepare|commit|rollback transaction|prepared STRING", "two-phase commit"),
     ("with|no data EDGE", "WITH [NO] DATA"),

@@ -214,7 +214,15 @@ impl Changes {
         earlier
     }
 
-    pub(super) fn truncate(&mut self, table: &str) {
+    /// The same for several.
+    pub(crate) fn take_tables<'a>(&mut self, names: impl Iterator<Item = &'a str>) -> Self {
+        let (rows, bytes) = (self.rows, self.bytes);
+        let take = |name: &str| self.has_rows_of(name).then(|| (name.to_owned(), self.forget(name)));
+        let tables = names.filter_map(take).collect();
+        Self { tables, rows: rows - self.rows, bytes: bytes - self.bytes, ..Self::default() }
+    }
+
+    pub(crate) fn truncate(&mut self, table: &str) {
         self.forget(table);
         self.tables.insert(table.to_owned(), TableChanges { is_truncated: true, ..TableChanges::default() });
         self.rows += 1;

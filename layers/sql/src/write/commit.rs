@@ -7,7 +7,7 @@ use crate::locks::{Held, Locker, lacks_transactions};
 use crate::read::Reading;
 use ebla_client::{Client, Error, Outcome, ReadSet, Reason, WriteOptions, v1};
 use ebla_kernel::limits::BATCH_OPS_MAX;
-
+use ebla_kernel::meta::draft_of;
 use ebla_proto::convert::op_to_wire;
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub(crate) struct Commit<'a> {
 
 impl<'a> Commit<'a> {
     /// It releases the locks, whatever its result. Without writes and locks it validates nothing.
-    pub(crate) fn run(self, progress: &'a mut Progress) -> BoxFuture<'a, Result<()>> {
+    pub(super) fn run(self, progress: &'a mut Progress) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let mut held = self.locker.locks.take().await;
             if !self.changes.draft.is_empty() {
@@ -122,7 +122,7 @@ impl<'a> Commit<'a> {
         if let Some(reads) = read_set {
             reads.identify_tables(&mut validation).await;
         }
-        request.parts.extend(validation);
+        request.parts.extend(validation.into_iter().filter(|part| draft_of(&part.table).is_none()));
         Ok(request)
     }
 

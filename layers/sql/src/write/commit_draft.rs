@@ -9,13 +9,35 @@ use crate::limits::{LARGE_COMMIT_TIMEOUT, REDO_KEYS_BYTES_MAX, REDO_ROWS_MAX};
 use crate::locks::Held;
 use crate::rules::Rules;
 use ebla_client::{Shape, v1};
-use ebla_kernel::meta::draft_of;
 use ebla_proto::convert::op_to_wire;
 use ebla_proto::definition::definitions;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Commit<'_> {
+    /// Also commits the `temporary` tables of its session. They are dropped if it cannot store their rows.
+    pub(crate) async fn run_in_session(
+        self,
+        temporary: &mut Arc<Changes>,
+        progress: &mut Progress,
+    ) -> Result<()> {
+        if !self.changes.draft.has_temporary() {
+            return self.run(progress).await;
+        }
+        Box::pin(async move {
+            let mut permanent = self.changes.clone();
+            let own = permanent.take_temporary();
+            for (name, _) in own.draft.outcomes() {
+                self.locker.locks.held().await.unlock_table(name).await;
+            }
+            Commit { changes: &permanent, ..self }.run(progress).await?;
+            (*temporary, progress.may_have_defined) = (Arc::default(), true);
+            *temporary = Arc::new(own.commit_temporary(&self.reading.client).await?);
+            Ok(())
+        })
+        .await
+    }
+
     pub(super) async fn run_with_draft(&self, mut held: Held, progress: &mut Progress) -> Result<()> {
         let (client, mut rest) = (&self.reading.client, self.changes.clone());
         rest.flush(client, &mut held).await?;
@@ -66,8 +88,7 @@ impl Commit<'_> {
 
     /// Validates the reads and the locked rows. The locks cover the time until the tables are marked.
     async fn validate(&self, held: &mut Held) -> Result<()> {
-        let mut validation = Commit { changes: &Changes::default(), ..*self }.request(held).await?;
-        validation.parts.retain(|part| draft_of(&part.table).is_none());
+        let validation = Commit { changes: &Changes::default(), ..*self }.request(held).await?;
         if !validation.parts.is_empty() {
             self.reading.client.commit(validation).await?.committed()?;
         }

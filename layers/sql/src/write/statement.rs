@@ -296,7 +296,13 @@ impl Write {
         &self.target.0
     }
 
+    /// Whether it writes several batches outside of `BEGIN`. No server knows the constraints of a temporary table.
+    pub(crate) fn is_partial(&self, run: &Run) -> bool {
+        run.reading.settings.is_on(crate::settings::PARTIAL) && !self.table().is_temporary()
+    }
+
     /// Whether it may change a reference, or must read entries. Only locks keep those from changing meanwhile.
+    /// A temporary table needs the checks that come with locks, because its commit has none.
     pub(crate) fn needs_locks(&self) -> bool {
         let rules = &self.target.0.rules;
         let mut linked = rules
@@ -304,6 +310,7 @@ impl Write {
             .flat_map(|(it, _)| &it.columns)
             .chain(rules.referrers.iter().flat_map(|it| &it.columns));
         linked.any(|name| self.assigned().iter().any(|column| column.name == *name))
+            || self.table().is_temporary()
             || match &self.kind {
                 Kind::Insert(insert) => {
                     rules.foreign_keys().next().is_some() || !insert.arbiters.uniques.is_empty()

@@ -12,10 +12,12 @@ mod sequences;
 mod tree;
 
 pub(crate) use tree::{
-    ColumnChange, Ddl, EnumChange, NewColumn, NewConstraint, NewRule, SequenceOption, Step, Subject,
+    ColumnChange, Ddl, EnumChange, Included, NewColumn, NewConstraint, NewRule, SequenceOption, Step, Subject,
 };
 
-use super::commands::{eat, enclosed, expect, expected, is_create_as, is_next, list};
+use super::commands::{
+    eat, enclosed, expect, expected, is_create_as, is_next, is_table, list, on_commit, persistence,
+};
 use super::dialect::Grammar;
 use super::{RECURSION_MAX, folded, table_name};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
@@ -31,7 +33,9 @@ impl Definition {
     /// The statement of a parser that has read nothing yet, if it has this grammar.
     pub(super) fn take(parser: &mut Parser<'_>) -> Result<Option<Self>> {
         let begins = |first, second| is_next(parser, 0, first) && is_next(parser, 1, second);
-        let is_ours = begins("create", "table|unlogged|sequence") && !is_create_as(parser, 1)
+        let creates =
+            begins("create", "unlogged|sequence") || is_next(parser, 0, "create") && is_table(parser, 1);
+        let is_ours = creates && !is_create_as(parser, 1)
             || begins("alter", "table|index|sequence|view|materialized|schema")
             || begins("create|alter", "type")
             || begins("comment", "on")
@@ -115,9 +119,8 @@ impl Syntax<'_> {
         }
     }
 
-    /// `UNLOGGED` only permits a loss.
     fn create(self, parser: &mut Parser<'_>) -> Result<Ddl> {
-        eat(parser, "unlogged");
+        let is_temporary = persistence(parser);
         let is_sequence = eat(parser, "sequence") || expect(parser, "table").map(|()| false)?;
         let if_not_exists = eat(parser, "if not exists");
         let name = self.resolve(&parser.parse_object_name(false)?, "3F000")?;
@@ -125,24 +128,47 @@ impl Syntax<'_> {
             return Ok(Ddl::CreateSequence { name, if_not_exists, options: self.sequence_options(parser)? });
         }
         refuse_if(parser.consume_tokens(&[Token::LParen, Token::RParen]), "a table without columns")?;
-        let steps = enclosed(parser, |parser| self.element(parser))?;
+        let steps =
+            enclosed(
+                parser,
+                |parser| if eat(parser, "like") { self.like(parser) } else { self.element(parser) },
+            )?;
         let options = if eat(parser, "with") {
             enclosed(parser, |parser| Ok(parser.parse_sql_option()?))?
         } else {
             Vec::new()
         };
+        let temporary = on_commit(parser, is_temporary)?;
         refuse_if(
-            is_next(parser, 0, "as|inherits|like|of|on|partition|tablespace|using"),
+            is_next(parser, 0, "as|inherits|like|of|partition|tablespace|using"),
             "this form of CREATE TABLE",
         )?;
         if steps.is_empty() {
             return expected(parser, "a list of columns");
         }
-        Ok(Ddl::CreateTable { name, if_not_exists, steps, options })
+        Ok(Ddl::CreateTable { name, if_not_exists, steps, options, temporary })
+    }
+
+    fn like(self, parser: &mut Parser<'_>) -> Result<Step> {
+        let (source, mut included) = (self.relation(parser)?, Vec::new());
+        while let includes = eat(parser, "including")
+            && (includes || eat(parser, "excluding"))
+        {
+            for (_, part) in
+                Included::ALL.into_iter().filter(|(word, _)| is_next(parser, 0, &format!("all|{word}")))
+            {
+                included.retain(|other| *other != part);
+                included.extend(includes.then_some(part));
+            }
+            expect(
+                parser,
+                "all|comments|compression|constraints|defaults|generated|identity|indexes|statistics|storage",
+            )?;
+        }
+        Ok(Step::Like(source, included))
     }
 
     fn element(self, parser: &mut Parser<'_>) -> Result<Step> {
-        refuse_if(is_next(parser, 0, "like"), "CREATE TABLE with LIKE")?;
         match self.table_constraint(parser)? {
             Some(constraint) => Ok(Step::AddConstraint(constraint)),
             None => self.column(parser).map(Step::AddColumn),

@@ -1,5 +1,6 @@
 //! Parsed statements about tables, sequences and comments. Their names are folded.
 
+use crate::draft::temporary::OnCommit;
 use crate::rules::{Actions, Deferral, Index};
 use datafusion::sql::sqlparser::ast::{DataType, Expr, SqlOption};
 
@@ -9,6 +10,7 @@ pub(crate) enum Ddl {
         if_not_exists: bool,
         steps: Vec<Step>,
         options: Vec<SqlOption>,
+        temporary: Option<OnCommit>,
     },
     CreateSequence {
         name: String,
@@ -68,6 +70,7 @@ pub(crate) enum Subject {
 /// One change of a relation.
 pub(crate) enum Step {
     AddColumn(NewColumn),
+    Like(String, Vec<Included>),
     Column(String, ColumnChange),
     AddConstraint(NewConstraint),
     Drop {
@@ -82,6 +85,26 @@ pub(crate) enum Step {
     /// This and the next one are the only step of their statement.
     Rename(String),
     Sequence(Vec<SequenceOption>),
+}
+
+/// What `LIKE` copies beside the columns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Included {
+    Comments,
+    Constraints,
+    Defaults,
+    Identity,
+    Indexes,
+}
+
+impl Included {
+    pub(super) const ALL: [(&str, Self); 5] = [
+        ("comments", Self::Comments),
+        ("constraints", Self::Constraints),
+        ("defaults", Self::Defaults),
+        ("identity", Self::Identity),
+        ("indexes", Self::Indexes),
+    ];
 }
 
 pub(crate) struct NewColumn {

@@ -3,6 +3,9 @@
 use super::drop::Dependents;
 use super::tables::{adapt, key_pattern, row_groups, schema};
 use super::{check_name, exists, is_taken, require_finalized};
+use crate::derived::index::Index;
+use crate::derived::statements::build_index;
+use crate::draft::temporary::OnCommit;
 use crate::error::{Result, SQLSTATE, bad_query, refuse_if, unsupported};
 use crate::rules::Rules;
 use crate::run::Run;
@@ -26,6 +29,9 @@ pub(super) struct Alteration {
     /// The columns of its primary key.
     pub(super) key: Vec<String>,
     pub(super) rules: Rules,
+    pub(super) temporary: Option<OnCommit>,
+    /// Those that `LIKE` adds to a new table.
+    pub(super) indexes: Vec<Index>,
     /// Where the values of a column come from, unless it keeps them.
     pub(super) sources: BTreeMap<String, Source>,
     /// Each with whether it has `CASCADE`.
@@ -51,7 +57,7 @@ fn pass(step: &Step) -> u8 {
         Step::Drop { .. }
         | Step::Column(_, ColumnChange::Default(None) | ColumnChange::DropIdentity { .. }) => 0,
         Step::Column(_, ColumnChange::Type(..)) => 1,
-        Step::AddColumn(_) => 2,
+        Step::AddColumn(_) | Step::Like(..) => 2,
         Step::Column(..) => 3,
         Step::AddConstraint(NewConstraint { rule: NewRule::PrimaryKey, .. }) => 4,
         Step::AddConstraint(NewConstraint { rule: NewRule::Index(_) | NewRule::Check(_), .. }) => 5,
@@ -74,28 +80,23 @@ pub(super) fn misfit(key: &[u8], misfit: &Misfit) -> crate::error::Failure {
 
 pub(super) async fn create(
     run: &mut Run,
-    name: String,
+    mut table: Alteration,
     steps: Vec<Step>,
     options: &[SqlOption],
     if_not_exists: bool,
 ) -> Result<()> {
-    check_name(&name)?;
-    if is_taken(run, &name).await? {
-        return if if_not_exists { Ok(()) } else { Err(exists(&name)) };
-    }
-    if let Some(child) = Rules::children(run.listed().await?, &name).next() {
-        return Err(bad_query(
-            "2BP01",
-            format!("table {child:?} still refers to a dropped table {name:?}: drop that foreign key first"),
-        ));
-    }
-    let mut table = Alteration { rules: Rules::new(&name), name, ..Alteration::default() };
     table.apply(run, steps).await?;
     let (groups, mut schema) = (row_groups(options, table.key.len())?, table.schema(run).await?);
+    run.drafts |= table.temporary.is_some() || !table.indexes.is_empty();
     // Release 0.3.0 ignored the name of a primary key.
     let needs_rules = !Rules { key_name: None, ..table.rules.clone() }.is_empty();
     if run.drafts || needs_rules || table.rules.key_name.is_some() && super::is_finalized(run).await? {
-        return table.create(run, schema, groups).await.map(drop);
+        let indexes = std::mem::take(&mut table.indexes);
+        let created = table.create(run, schema, groups).await?;
+        for index in indexes {
+            build_index(run, &*run.table(created.title()).await?, index, None, false).await?;
+        }
+        return Ok(());
     }
     adapt(run, &mut schema, None).await?;
     let request = v1::CreateDefinedTableRequest {
@@ -128,6 +129,34 @@ pub(super) async fn table(run: &mut Run, name: &str, steps: Vec<Step>) -> Result
 }
 
 impl Alteration {
+    /// A table without columns yet. None if it exists and may.
+    pub(super) async fn of_new(
+        run: &mut Run,
+        name: String,
+        temporary: Option<OnCommit>,
+        if_not_exists: bool,
+    ) -> Result<Option<Self>> {
+        check_name(&name)?;
+        let has_connection = run.caller.as_ref().is_some_and(|caller| caller.backend.has_connection());
+        refuse_if(temporary.is_some() && !has_connection, "a temporary table outside of the Postgres port")?;
+        if is_taken(run, &name).await? {
+            refuse_if(
+                temporary.is_some() != run.reading.uncommitted.draft.is_temporary(&name),
+                "one name for a temporary table and a permanent one",
+            )?;
+            return if if_not_exists { Ok(None) } else { Err(exists(&name)) };
+        }
+        if let Some(child) = Rules::children(run.listed().await?, &name).next() {
+            return Err(bad_query(
+                "2BP01",
+                format!(
+                    "table {child:?} still refers to a dropped table {name:?}: drop that foreign key first"
+                ),
+            ));
+        }
+        Ok(Some(Self { rules: Rules::new(&name), name, temporary, ..Self::default() }))
+    }
+
     pub(super) fn of(table: Arc<Table>) -> Result<Self> {
         let schema = table.schema.as_ref().filter(|schema| schema.message().is_none());
         let schema = schema.ok_or_else(|| unsupported("ALTER TABLE without a JSON schema"))?;
@@ -136,6 +165,7 @@ impl Alteration {
             columns: schema.fields().to_vec(),
             key: table.key_columns().into_iter().map(str::to_owned).collect(),
             rules: Rules::clone(&table.rules).for_name(table.title()),
+            temporary: OnCommit::of(table.record()),
             old: Some(table),
             ..Self::default()
         })
@@ -159,6 +189,7 @@ impl Alteration {
         for step in all {
             match step {
                 Step::AddColumn(column) => self.add_column(run, column).await?,
+                Step::Like(source, included) => self.copy_from(run, &source, &included).await?,
                 Step::Column(name, change) => self.change_column(run, &name, change).await?,
                 Step::AddConstraint(constraint) => self.add_constraint(run, constraint).await?,
                 Step::Drop { is_constraint: false, if_exists: true, name, .. }

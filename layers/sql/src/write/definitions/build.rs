@@ -8,6 +8,7 @@ use super::require_finalized;
 use crate::binder::Purpose;
 use crate::draft::loader::Loader;
 use crate::draft::set_definition;
+use crate::draft::temporary::OnCommit;
 use crate::error::{CONFLICT, Result, failure, refuse_if};
 use crate::fragment::layout::KEY_BYTES;
 use crate::limits::{BATCH_BYTES, BATCH_ROWS, GETS_AT_ONCE, KNOWN_PARENTS_MAX};
@@ -72,6 +73,7 @@ impl Alteration {
     pub(super) fn describe(&self, schema: &Schema, table: &mut v1::Table) {
         set_definition(table, (SCHEMA, SCHEMA), Some(schema.definition().content));
         self.rules.store(table);
+        OnCommit::store(self.temporary, table);
     }
 
     fn is_new(&self, constraint: &Constraint) -> bool {

@@ -142,7 +142,7 @@ impl Alteration {
     }
 
     /// The sequence of an identity column.
-    fn identity(&self, name: &str) -> Result<&str> {
+    pub(super) fn identity(&self, name: &str) -> Result<&str> {
         let default = self.rules.defaults.get(name).filter(|_| self.rules.identities.contains_key(name));
         let missing =
             || bad_query("55000", format!("column {name:?} is no identity column: use ADD GENERATED"));
@@ -177,7 +177,7 @@ impl Alteration {
             }
         };
         options.push(SequenceOption::Owner(Some((self.name.clone(), name.clone()))));
-        sequences::create(run, &sequence, kind.clone(), &options).await?;
+        sequences::create(run, &sequence, kind.clone(), &options, self.temporary).await?;
         self.rules.defaults.insert(name.clone(), next_value(&sequence));
         self.rules.identities.extend(is_always.map(|is_always| (name.clone(), is_always)));
         Ok(())

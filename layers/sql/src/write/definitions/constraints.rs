@@ -2,6 +2,7 @@
 
 use super::alter::Alteration;
 use super::{Object, check_distinct, exists, free_name, invalid, no_column, object, require_finalized};
+use crate::draft::temporary::OnCommit;
 use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::limits::{CONSTRAINTS_MAX, INDEX_COLUMNS_MAX};
 use crate::rules::expressions::Printer;
@@ -96,7 +97,12 @@ impl Alteration {
                 return Ok(());
             }
             // As in PostgreSQL, a new table gets one index for equal keys.
-            NewRule::Index(_) if self.old.is_none() && name.is_none() && self.is_unique(&columns) => {
+            NewRule::Index(index)
+                if index.is_constraint
+                    && self.old.is_none()
+                    && name.is_none()
+                    && self.is_unique(&columns) =>
+            {
                 return Ok(());
             }
             NewRule::Index(index) => {
@@ -139,7 +145,8 @@ impl Alteration {
     }
 
     fn is_unique(&self, columns: &[String]) -> bool {
-        self.key == columns || self.rules.uniques().any(|(unique, _)| unique.columns == columns)
+        self.key == columns
+            || self.rules.uniques().any(|(unique, index)| index.is_constraint && unique.columns == columns)
     }
 
     /// Freezes the parent of a new foreign key, and gives the columns that it refers to.
@@ -236,6 +243,7 @@ pub(super) async fn link(run: &mut Run, (child, parent): &(String, String)) -> R
             if let Rule::Foreign(key) = rule
                 && key.parent == *parent
             {
+                check_persistence(&table, &referred, key)?;
                 let target = key.target.insert(target((&table, columns), (&referred, &key.parent_columns))?);
                 let unique = if let Target::Unique(id, _) = target { Some(*id) } else { None };
                 let (name, columns) = (name.clone(), key.parent_columns.clone());
@@ -267,6 +275,18 @@ pub(super) async fn link(run: &mut Run, (child, parent): &(String, String)) -> R
         rules.referrers.sort_by(|a, b| a.child.cmp(&b.child));
     };
     run.edit_rules(parent, update).await
+}
+
+/// The commit of temporary tables checks no reference.
+fn check_persistence(child: &Table, parent: &Table, key: &ForeignKey) -> Result<()> {
+    if child.is_temporary() != parent.is_temporary() {
+        return Err(invalid("a foreign key links a temporary table with a permanent one: remove it"));
+    }
+    let differ = OnCommit::of(child.record()) != OnCommit::of(parent.record());
+    refuse_if(
+        child.is_temporary() && (differ || key.actions.deferral != Deferral::Never),
+        "a foreign key between temporary tables that is deferrable, or joins two kinds of ON COMMIT,",
+    )
 }
 
 /// Types of one class have the same encoding for equal values.

@@ -1,9 +1,11 @@
 //! `CREATE TABLE AS` fills a private table, so it is atomic for any number of rows.
 
-use super::tables::create_for;
+use super::alter::Alteration;
+use super::tables::schema_for;
 use crate::answer::Answer;
 use crate::binder::{Planned, Purpose};
 use crate::draft::loader::Loader;
+use crate::draft::temporary::OnCommit;
 use crate::error::{Result, bad_query, unsupported};
 use crate::run::Run;
 use crate::syntax::{table_name, unqualified};
@@ -16,6 +18,7 @@ use futures::TryStreamExt as _;
 pub(crate) async fn create_as(
     run: &mut Run,
     insert: &ast::Insert,
+    temporary: Option<OnCommit>,
     if_not_exists: bool,
     with_data: bool,
 ) -> Result<Answer> {
@@ -31,9 +34,11 @@ pub(crate) async fn create_as(
     }
     columns.iter_mut().zip(&insert.columns).for_each(|(column, name)| column.name = unqualified(name));
     let (mut rows, mut answer) = (batches(run, plan).await?, Answer::done("CREATE TABLE AS"));
-    if let Some(table) =
-        create_for(run, table_name(name)?, columns.clone(), if_not_exists).await?.filter(|_| with_data)
-    {
+    let Some(new) = Alteration::of_new(run, table_name(name)?, temporary, if_not_exists).await? else {
+        return Ok(answer);
+    };
+    let table = new.create(run, schema_for(columns.clone())?, None).await?;
+    if with_data {
         let (mut loader, target) = (Loader::of_rows(run, &table, |_| true)?, Target(table));
         while let Some(rows) = rows.try_next().await? {
             let rows = rows.into_iter().map(|row| Ok(target.inserted(&columns, row)?.change.row));

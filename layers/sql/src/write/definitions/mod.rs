@@ -5,7 +5,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `alter.rs`, `tables.rs` | `CREATE TABLE` and `ALTER TABLE`; the schema of a table |
-//! | `columns.rs`, `constraints.rs` | their steps |
+//! | `columns.rs`, `constraints.rs`, `like.rs` | their steps |
 //! | `build.rs`, `create_as.rs` | checks or rewrites the rows; `CREATE TABLE AS` |
 //! | `indexes.rs`, `sequences.rs`, `rename.rs` | `CREATE INDEX`; sequences; `RENAME TO` |
 //! | `enums.rs` | enumerated types |
@@ -20,6 +20,7 @@ mod create_as;
 mod drop;
 mod enums;
 mod indexes;
+mod like;
 mod rename;
 pub(super) mod sequences;
 mod tables;
@@ -53,13 +54,16 @@ use std::collections::HashSet;
 pub(crate) fn run_ddl(run: &mut Run, statement: Ddl) -> BoxFuture<'_, Result<Answer>> {
     Box::pin(async move {
         let command = match statement {
-            Ddl::CreateTable { name, if_not_exists, steps, options } => {
-                alter::create(run, name, steps, &options, if_not_exists).await.map(|()| "CREATE TABLE")
+            Ddl::CreateTable { name, if_not_exists, steps, options, temporary } => {
+                if let Some(table) = alter::Alteration::of_new(run, name, temporary, if_not_exists).await? {
+                    alter::create(run, table, steps, &options, if_not_exists).await?;
+                }
+                Ok("CREATE TABLE")
             }
             Ddl::CreateSequence { name, if_not_exists, options } => {
                 if !(if_not_exists && is_taken(run, &name).await?) {
                     sequences::check_owner(run, &options).await?;
-                    sequences::create(run, &name, Type::Bigint, &options).await?;
+                    sequences::create(run, &name, Type::Bigint, &options, None).await?;
                 }
                 Ok("CREATE SEQUENCE")
             }
@@ -186,7 +190,7 @@ pub(crate) fn run(run: &mut Run, statement: Statement) -> BoxFuture<'_, Result<A
                 let names = names
                     .iter()
                     .map(table_name)
-                    .filter(|name| name.is_ok() || !if_exists)
+                    .filter(|name| !(if_exists && name.as_ref().is_err_and(|why| why.is("3F000"))))
                     .collect::<Result<_>>()?;
                 let behavior =
                     cascade.then_some(DropBehavior::Cascade).or(restrict.then_some(DropBehavior::Restrict));

@@ -3,6 +3,7 @@
 use super::constraints::needed_by;
 use super::{check_name, exists, is_taken, no_column, require_finalized};
 use crate::draft::loader::Loader;
+use crate::draft::temporary::OnCommit;
 use crate::effects::sequences::{position, settings};
 use crate::error::{Result, changed};
 use crate::rules::Rules;
@@ -13,18 +14,29 @@ use crate::syntax::definitions::SequenceOption;
 use ebla_client::v1;
 use ebla_schema::Type;
 
-pub(super) async fn create(run: &mut Run, name: &str, kind: Type, options: &[SequenceOption]) -> Result<()> {
+/// That of a `temporary` table lives as long as the table.
+pub(super) async fn create(
+    run: &mut Run,
+    name: &str,
+    kind: Type,
+    options: &[SequenceOption],
+    temporary: Option<OnCommit>,
+) -> Result<()> {
     check_name(name)?;
     require_finalized(run).await?;
     let (sequence, position) = Sequence::new(kind, options)?;
     if is_taken(run, name).await? {
         return Err(exists(name));
     }
-    let model = v1::Table {
+    let mut model = v1::Table {
         name: name.to_owned(),
         definitions: vec![Position::schema().definition()],
         ..Default::default()
     };
+    OnCommit::store(
+        temporary.map(|it| if it == OnCommit::Drop { it } else { OnCommit::PreserveRows }),
+        &mut model,
+    );
     stage(run, model, sequence, position).await
 }
 

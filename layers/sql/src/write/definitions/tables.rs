@@ -1,13 +1,10 @@
 //! The schema of a table: its columns, its primary key and its row groups.
 
-use super::alter::Alteration;
-use super::{check_column_name, check_distinct, check_name, exists, invalid, is_taken, no_column};
+use super::{check_column_name, check_distinct, invalid, no_column};
 use crate::engine::Engine;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::rules::Rules;
 use crate::run::Run;
 use crate::syntax::{folded, type_among};
-use crate::table::Table;
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, SqlOption, Value};
 use ebla_client::v1;
 use ebla_kernel::shape::row_groups::RowGroups;
@@ -15,7 +12,6 @@ use ebla_pgtypes::containers::dimension_count;
 use ebla_pgtypes::types::{array_of, base, sql_name};
 use ebla_proto::definition::to_wire;
 use ebla_schema::{Column, Enum, Fields, Schema, Type, has_exact_types};
-use std::sync::Arc;
 
 /// A column has the dimensions that it declares. `named` is the enum that it names, if any.
 pub(super) fn column_type(data_type: &DataType, named: Option<Enum>) -> Result<(Type, Option<i32>)> {
@@ -120,25 +116,12 @@ pub(super) fn row_groups(list: &[SqlOption], key_columns: usize) -> Result<Optio
     Ok(Some(to_wire(&RowGroups::by_slashes(count).definition())))
 }
 
-/// Creates an empty table for the result of a query. None if it exists and may.
-pub(crate) async fn create_for(
-    run: &mut Run,
-    name: String,
-    result: Vec<Column>,
-    if_not_exists: bool,
-) -> Result<Option<Arc<Table>>> {
-    check_name(&name)?;
-    if is_taken(run, &name).await? {
-        return if if_not_exists { Ok(None) } else { Err(exists(&name)) };
-    }
+/// The schema for the result of a query.
+pub(super) fn schema_for(result: Vec<Column>) -> Result<Schema> {
     let column = |Column { name, kind, modifier, .. }| match kind.element() {
         // Without a modifier, its digits are only a bound.
         Type::Decimal(..) => stored_column(name, if modifier.is_some() { kind } else { base(&kind) }, None),
         _ => stored_column(name, kind, modifier),
     };
-    let columns = result.into_iter().map(column).collect::<Result<_>>()?;
-    Alteration { rules: Rules::new(&name), name, ..Alteration::default() }
-        .create(run, schema(columns, None)?, None)
-        .await
-        .map(Some)
+    schema(result.into_iter().map(column).collect::<Result<_>>()?, None)
 }
