@@ -211,16 +211,21 @@ fn read_text(body: &mut Body<'_>, kind: &Type) -> Result<String, Error> {
             format!("{months:+} months {days:+} days {us:+} microseconds")
         }
         Type::Array(element) => read_array(body, oid_of(element))?,
-        Type::Jsonb if body.take()? != [JSONB_VERSION] => return Err(invalid_binary()),
+        Type::Jsonb | Type::Jsonpath if body.take()? != [JSONB_VERSION] => return Err(invalid_binary()),
         Type::Name if body.0.len() >= NAME_BYTES => {
             return Err(refusal(
                 "42622",
                 format!("a name has fewer than {NAME_BYTES} bytes: send it as text"),
             ));
         }
-        Type::Text | Type::Varchar | Type::Char | Type::Name | Type::Unknown | Type::Json | Type::Jsonb => {
-            utf8(std::mem::take(&mut body.0))?.to_owned()
-        }
+        Type::Text
+        | Type::Varchar
+        | Type::Char
+        | Type::Name
+        | Type::Unknown
+        | Type::Json
+        | Type::Jsonb
+        | Type::Jsonpath => utf8(std::mem::take(&mut body.0))?.to_owned(),
         _ => output(&read_value(body, kind)?, kind)?.into_owned(),
     })
 }

@@ -20,6 +20,12 @@ pub const JSON_DEPTH_MAX: usize = 16_000;
 /// Levels of `jsonb`. Its functions are recursive, and run on the small stacks of leaders.
 pub const JSONB_DEPTH_MAX: usize = 500;
 
+/// Tokens of a `jsonpath`. Its evaluation recurses for each step and operator.
+pub const JSON_PATH_TOKENS_MAX: usize = 500;
+
+/// Nested parentheses, subscripts and signs in a `jsonpath`. Its parser recurses into them.
+pub const JSON_PATH_DEPTH_MAX: usize = 32;
+
 /// Size of a regular expression: its bytes plus its nodes, with repetitions written out. Each takes about 50 bytes.
 /// The expressions that a thread caches share the same bound.
 pub const REGEX_SIZE_MAX: usize = 250_000;

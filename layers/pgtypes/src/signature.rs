@@ -11,14 +11,13 @@ use crate::types::{category, is_preferred, named};
 use ebla_schema::{Column, Type};
 
 /// PostgreSQL's types that Ebla lacks, with their categories. Their overloads can make a call ambiguous.
-const MISSING: [(&str, char); 10] = [
+const MISSING: [(&str, char); 9] = [
     ("timetz", 'D'),
     ("money", 'N'),
     ("bit", 'V'),
     ("point", 'G'),
     ("tsvector", 'U'),
     ("pg_lsn", 'U'),
-    ("jsonpath", 'U'),
     ("macaddr", 'U'),
     ("void", 'P'),
     ("anyrange", 'P'),

@@ -40,7 +40,7 @@ pub fn output<'a>(value: &'a Datum<'_>, kind: &Type, context: &Context) -> Resul
 #[must_use]
 pub fn is_ordered(kind: &Type) -> bool {
     match kind {
-        Type::Json | Type::Map(..) => false,
+        Type::Json | Type::Jsonpath | Type::Map(..) => false,
         Type::Array(element) => is_ordered(element),
         Type::Record(fields) | Type::Struct(fields) => fields.iter().all(|field| is_ordered(&field.kind)),
         _ => true,

@@ -83,6 +83,8 @@ pub enum Type {
     Inet,
     /// One of a list of labels.
     Enum(Enum),
+    /// A path within JSON. Only queries have this type.
+    Jsonpath,
 }
 
 /// A column, or a field of a struct.
@@ -213,6 +215,7 @@ impl Type {
             Self::Inet => "inet",
             Self::Enum(kind) => kind.name(),
             Self::Jsonb => "jsonb",
+            Self::Jsonpath => "jsonpath",
             Self::Unknown => "unknown",
             Self::Name => "name",
             Self::Oid => "oid",
@@ -299,7 +302,7 @@ impl Type {
     #[must_use]
     pub fn expectation(&self) -> String {
         let form = match self {
-            Self::Text | Self::Varchar | Self::Char | Self::Unknown => "a string in UTF-8",
+            Self::Text | Self::Varchar | Self::Char | Self::Unknown | Self::Jsonpath => "a string in UTF-8",
             Self::Name => "a string of at most 63 bytes",
             Self::Byte => "one character",
             Self::Int2vector | Self::Oidvector => "whole numbers with spaces between them",

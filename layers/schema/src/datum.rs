@@ -71,6 +71,7 @@ impl<'a> Datum<'a> {
             | Type::Byte
             | Type::Int2vector
             | Type::Oidvector
+            | Type::Jsonpath
             | Type::Unknown => Self::Text(text.into()),
             Type::Enum(kind) => kind.position(text).map(|_| Self::Text(text.into()))?,
             Type::Inet => Self::Text(crate::Inet::parse(text)?.to_string().into()),

@@ -183,9 +183,13 @@ fn fitting<'a>(
         _ if json == "null" => Some(Datum::Null),
         Type::Jsonb if !fits_jsonb(json) => None,
         Type::Json | Type::Jsonb | Type::Map(..) => Some(Datum::Text(json.into())),
-        Type::Text | Type::Varchar | Type::Char | Type::Int2vector | Type::Oidvector | Type::Unknown => {
-            string(json).map(Datum::Text)
-        }
+        Type::Text
+        | Type::Varchar
+        | Type::Char
+        | Type::Int2vector
+        | Type::Oidvector
+        | Type::Jsonpath
+        | Type::Unknown => string(json).map(Datum::Text),
         Type::Enum(kind) => string(json).filter(|label| kind.position(label).is_some()).map(Datum::Text),
         Type::Boolean => json.parse().ok().map(Datum::Boolean),
         Type::Real | Type::Double if matches!(json, r#""NaN""# | r#""Infinity""# | r#""-Infinity""#) => {

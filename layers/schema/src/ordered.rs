@@ -107,6 +107,7 @@ fn decode(bytes: &[u8], kind: &Type) -> Option<Datum<'static>> {
         | Type::Enum(_)
         | Type::Int2vector
         | Type::Oidvector
+        | Type::Jsonpath
         | Type::Unknown
         | Type::Json
         | Type::Jsonb

@@ -73,7 +73,7 @@ impl Type {
             Self::Real => Self::Double,
             Self::Numeric => DECIMAL_DEFAULT,
             Self::Varchar | Self::Char | Self::Uuid | Self::Name | Self::Byte | Self::Unknown => Self::Text,
-            Self::Int2vector | Self::Oidvector | Self::Inet | Self::Enum(_) => Self::Text,
+            Self::Int2vector | Self::Oidvector | Self::Inet | Self::Enum(_) | Self::Jsonpath => Self::Text,
             Self::Jsonb | Self::Map(..) => Self::Json,
             Self::Array(element) => Self::Array(Box::new(element.basic())),
             Self::Struct(fields) | Self::Record(fields) => {

@@ -44,7 +44,7 @@ pub(crate) fn are_plainly_valid(types: &[Type], values: &[Option<String>], style
     let (context, mut bytes) = (Context { style: style.clone(), ..Context::default() }, 0);
     types.iter().zip(values).all(|(kind, text)| match (kind, text) {
         (Type::Text | Type::Varchar, _) | (_, None) => true,
-        (Type::Array(_) | Type::Struct(_) | Type::Json | Type::Jsonb, _) => false,
+        (Type::Array(_) | Type::Struct(_) | Type::Json | Type::Jsonb | Type::Jsonpath, _) => false,
         (_, Some(text)) => {
             bytes += text.len();
             bytes <= INLINE_TEXT_BYTES && input(text, kind, &context).is_ok()

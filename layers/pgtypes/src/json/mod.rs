@@ -8,10 +8,12 @@
 //! | `edit.rs` | functions that change a value |
 //! | `build.rs` | makes JSON from SQL values |
 //! | `records.rs` | makes records from JSON objects |
+//! | `path/` | `jsonpath` |
 
 mod build;
 mod edit;
 mod extract;
+mod path;
 mod records;
 mod scan;
 mod tree;
@@ -36,26 +38,23 @@ pub(crate) fn functions() -> Vec<Function> {
         .costly(),
     ];
     all.extend(
-        [build::functions(), edit::functions(), extract::functions(), records::functions(), refused()]
-            .into_iter()
-            .flatten(),
+        [
+            build::functions(),
+            edit::functions(),
+            extract::functions(),
+            path::functions(),
+            records::functions(),
+            refused(),
+        ]
+        .into_iter()
+        .flatten(),
     );
     all
 }
 
-/// Those that need `jsonpath` or a declared row type.
+/// Those that need a declared row type.
 fn refused() -> Vec<Function> {
-    const PARAMETERS: &str = "target jsonb, path jsonpath, vars jsonb = {}, silent bool = false";
-    let mut signatures = vec!["@?(jsonb, jsonpath) bool".to_owned(), "@@(jsonb, jsonpath) bool".to_owned()];
-    for (name, result) in [
-        ("exists", "bool"),
-        ("match", "bool"),
-        ("query", "jsonb"),
-        ("query_array", "jsonb"),
-        ("query_first", "jsonb"),
-    ] {
-        signatures.extend(["", "_tz"].map(|zone| format!("jsonb_path_{name}{zone}({PARAMETERS}) {result}")));
-    }
+    let mut signatures = Vec::new();
     for json in ["json", "jsonb"] {
         for rows in ["record", "recordset"] {
             signatures.push(format!("{json}_populate_{rows}(anyelement, {json}) anyelement"));
@@ -69,11 +68,17 @@ fn contains(call: &Call<'_>, whole: usize, part: usize) -> Result<Value> {
 }
 
 pub(crate) fn input(text: &str, kind: &Type, context: &Context) -> Result<Value> {
+    if *kind == Type::Jsonpath {
+        return path::input(text, context);
+    }
     scan::validate(text, kind)?;
     printed(text, kind, context).map(datum)
 }
 
 pub(crate) fn output<'a>(value: &'a Datum<'_>, kind: &Type, context: &Context) -> Result<Cow<'a, str>> {
+    if *kind == Type::Jsonpath {
+        return Err(Error::unsupported("a jsonpath as a result, or as text,"));
+    }
     printed(source(value)?, kind, context)
 }
 

@@ -14,6 +14,7 @@ const SHORT_NUMBER_BYTES: usize = 1000;
 
 pub(super) type Member<'a> = (Cow<'a, str>, Jsonb<'a>);
 
+#[derive(Clone)]
 pub(super) enum Jsonb<'a> {
     Null,
     String(Cow<'a, str>),

@@ -72,7 +72,7 @@ fn min_scale(value: &Numeric) -> i32 {
     zeros.map_or(0, |zeros| (value.scale - zeros as i32).max(0))
 }
 
-fn ceil(value: &Numeric) -> Result<Numeric> {
+pub(crate) fn ceil(value: &Numeric) -> Result<Numeric> {
     let whole = value.truncate(0);
     if whole < *value { whole.add(&Numeric::ONE) } else { Ok(whole) }
 }

@@ -80,6 +80,7 @@ const PHYSICAL: &[(u32, Physical)] = &[
     (2950, physical(16, 'c', 'p', (2952, "uuid_in"))),
     (3500, physical(4, 'i', 'p', (3504, "anyenum_in"))),
     (3802, physical(-1, 'i', 'x', (3806, "jsonb_in"))),
+    (4072, physical(-1, 'i', 'x', (4001, "jsonpath_in"))),
     (4089, physical(4, 'i', 'p', (4084, "regnamespacein"))),
     (5077, physical(4, 'i', 'p', (5086, "anycompatible_in"))),
     (5078, physical(-1, 'd', 'x', (5088, "anycompatiblearray_in"))),

@@ -98,6 +98,7 @@ impl WireRoutine {
 fn is_portable(kind: &Type) -> bool {
     match kind {
         Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace | Type::Record(_) => false,
+        Type::Jsonpath => false,
         Type::Decimal(digits, scale) => (1..=DIGITS_MAX).contains(digits) && scale <= digits,
         Type::Array(element) => is_portable(element),
         Type::Map(key, value) => is_portable(key) && is_portable(value),

@@ -67,8 +67,10 @@ impl Session {
             return Err(bad_query("42601", hint).into());
         }
         self.state.note_query();
-        // The statement checks a label, because its enum may have changed.
-        let assigned = |kind: &Type| kind.enumeration().map_or_else(|| kind.clone(), |_| kind.basic());
+        // The statement checks a label, because its enum may have changed. A path has no output function.
+        let assigned = |kind: &Type| {
+            if let Type::Enum(_) | Type::Jsonpath = kind.element() { kind.basic() } else { kind.clone() }
+        };
         let columns: Vec<_> =
             types.iter().zip(1..).map(|(kind, n)| Column::new(format!("${n}"), assigned(kind))).collect();
         let mut run = Run { parameters: execute.with_values(values), ..self.begin() };

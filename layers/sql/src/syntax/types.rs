@@ -11,7 +11,7 @@ use ebla_schema::{Enum, Type};
 
 /// PostgreSQL's types that Ebla lacks.
 const LACKING: &str = "aclitem bigserial bit box cid cidr circle cstring datemultirange daterange \
-    int4multirange int4range int8multirange int8range jsonpath line lseg macaddr macaddr8 money nummultirange numrange \
+    int4multirange int4range int8multirange int8range line lseg macaddr macaddr8 money nummultirange numrange \
     path pg_lsn pg_node_tree pg_snapshot point polygon record refcursor regcollation regconfig regdictionary \
     regoper regoperator regprocedure regrole serial serial2 serial4 serial8 smallserial tid timetz tsmultirange tsquery \
     tsrange tstzmultirange tstzrange tsvector txid_snapshot varbit void xid xid8 xml";

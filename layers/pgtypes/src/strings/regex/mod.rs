@@ -41,6 +41,11 @@ thread_local! {
     static CACHE: RefCell<Vec<Rc<Regex>>> = const { RefCell::new(Vec::new()) };
 }
 
+/// As `regexp_like`.
+pub(crate) fn regex_matches(text: &str, pattern: &str, flags: &str, context: &Context) -> Result<bool> {
+    Regex::cached(pattern, Options::from_flags(flags)?, context)?.is_match(text, context)
+}
+
 /// A range of bytes in the text.
 type Span = Range<usize>;
 
