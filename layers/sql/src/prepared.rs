@@ -9,11 +9,12 @@ use crate::parameters::{self, Parameters};
 use crate::run::Run;
 use crate::settings::LENIENT;
 use crate::syntax::commands::Command;
-use crate::syntax::{Statement, folded};
+use crate::syntax::{Statement, folded, string_of};
 use crate::write::{Parts, Write, is_write};
 use datafusion::sql::sqlparser::ast::{self, Query};
 use ebla_client::Error;
 use ebla_pgtypes::Style;
+use ebla_pgtypes::strings::parse_boolean;
 use ebla_pgtypes::types::{array_of, base};
 use ebla_schema::{Column, Type};
 use std::sync::Arc;
@@ -154,8 +155,18 @@ pub(crate) fn explained(statement: &ast::Statement) -> Result<Option<(Box<Query>
     let ast::Statement::Query(query) = &**statement else {
         return Err(unsupported("EXPLAIN of anything but a query"));
     };
-    let is_other =
-        options.iter().flatten().any(|option| folded(&option.name) != "analyze" || option.arg.is_some());
-    refuse_if(is_other || format.is_some(), "an option of EXPLAIN other than ANALYZE")?;
-    Ok(Some((query.clone(), *analyze || options.is_some())))
+    refuse_if(format.is_some(), "this form of EXPLAIN")?;
+    let mut analyzes = *analyze;
+    for ast::UtilityOption { name, arg } in options.iter().flatten() {
+        let value =
+            arg.as_ref().map_or("on".to_owned(), |it| string_of(it).unwrap_or_else(|| it.to_string()));
+        match (&*folded(name), parse_boolean(&value)) {
+            ("analyze", Some(is_on)) => analyzes = is_on,
+            // They choose details of PostgreSQL's plans.
+            ("buffers" | "costs" | "settings" | "summary" | "timing" | "verbose" | "wal", Some(_)) => {}
+            ("format", _) if value.eq_ignore_ascii_case("text") => {}
+            _ => return Err(unsupported(format!("the option {name} {value} of EXPLAIN"))),
+        }
+    }
+    Ok(Some((query.clone(), analyzes)))
 }

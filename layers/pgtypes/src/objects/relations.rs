@@ -65,6 +65,8 @@ pub struct Index {
     pub is_primary: bool,
     /// Whether it is unique.
     pub is_unique: bool,
+    /// Whether its method is `gin`, and not `btree`.
+    pub is_gin: bool,
     /// `NULLS NOT DISTINCT`.
     pub nulls_are_equal: bool,
     /// The text of each key, and what follows it.
@@ -109,11 +111,12 @@ impl Relation {
         let (name, table) = (quote_ident(&self.name), quote_ident(&index.table_name));
         let items =
             index.items.iter().map(|(key, options)| format!("{key}{options}")).collect::<Vec<_>>().join(", ");
+        let method = if index.is_gin { "gin" } else { "btree" };
         let nulls = if index.nulls_are_equal { " NULLS NOT DISTINCT" } else { "" };
         let predicate =
             index.predicate.as_ref().map(|predicate| format!(" WHERE {predicate}")).unwrap_or_default();
         Some(format!(
-            "CREATE {unique}INDEX {name} ON {schema}{table} USING btree ({items}){nulls}{predicate}"
+            "CREATE {unique}INDEX {name} ON {schema}{table} USING {method} ({items}){nulls}{predicate}"
         ))
     }
 

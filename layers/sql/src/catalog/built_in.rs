@@ -14,6 +14,7 @@ use ebla_pgtypes::{Body, Coercion, Volatility, declared_coercion};
 
 /// OIDs as in PostgreSQL.
 pub(super) const BTREE: u32 = 403;
+pub(super) const GIN: u32 = 2_742;
 const CATALOG: u32 = Namespace::CATALOG.oid;
 const INTERNAL: u32 = 12;
 const FIRST_CAST: u32 = 10_000;
@@ -24,7 +25,11 @@ pub(super) fn rows<'a>(table: &str, run: &'a Run) -> Objects<'a> {
     let one = |facts: Facts| Box::new(std::iter::once(facts));
     let is_operator = |routine: &Routine| routine.function.signature.is_operator();
     match table {
-        "pg_am" => one(facts! { oid: BTREE, amname: "btree", amtype: 'i' }),
+        "pg_am" => Box::new(
+            [(BTREE, "btree"), (GIN, "gin")]
+                .into_iter()
+                .map(|(oid, name)| facts! { oid: oid, amname: name, amtype: 'i' }),
+        ),
         "pg_language" => one(facts! { oid: INTERNAL, lanname: "internal", lanowner: ROLE }),
         "pg_tablespace" => one(facts! { oid: TABLESPACE, spcname: "pg_default", spcowner: ROLE }),
         "pg_database" => one(facts! {

@@ -162,7 +162,8 @@ fn add_table(all: &mut Relations, summary: &v1::TableSummary, qualifies: bool) {
 
 /// The columns of an index, and the rest of its description.
 fn described(table: &Table, names: &[String], index: rules::Index) -> (Vec<Column>, Index) {
-    let rules::Index { is_unique, nulls_are_equal, mut expressions, predicate, mut options, .. } = index;
+    let rules::Index { is_unique, is_gin, nulls_are_equal, mut expressions, predicate, mut options, .. } =
+        index;
     if expressions.is_empty() {
         expressions = names.iter().map(|name| quote_ident(name).into_owned()).collect();
     }
@@ -183,5 +184,8 @@ fn described(table: &Table, names: &[String], index: rules::Index) -> (Vec<Colum
     };
     let (key, columns) = expressions.iter_mut().map(numbered).unzip();
     let (table_name, items) = (table.name.clone(), expressions.into_iter().zip(options).collect());
-    (columns, Index { table_name, key, is_unique, nulls_are_equal, items, predicate, ..Index::default() })
+    (
+        columns,
+        Index { table_name, key, is_unique, is_gin, nulls_are_equal, items, predicate, ..Index::default() },
+    )
 }

@@ -1,6 +1,6 @@
 //! The rows about tables, views and indexes.
 
-use super::built_in::{BTREE, data_type};
+use super::built_in::{BTREE, GIN, data_type};
 use super::constraints::{self, AllRules};
 use super::facts::{Facts, Objects, facts};
 use super::{columns, enums, views};
@@ -64,7 +64,9 @@ fn class(relation: &Relation, rules: Option<&Rules>) -> Facts {
         }
         Kind::Materialized(_) => facts! { reltuples: -1, relhasrules: true, relreplident: 'd' },
         Kind::View(_) => facts! { reltuples: -1, relhasrules: true, relreplident: 'n' },
-        Kind::Index(_) => facts! { reltuples: 0, relam: BTREE, relreplident: 'n' },
+        Kind::Index(Index { is_gin, .. }) => {
+            facts! { reltuples: 0, relam: if is_gin { GIN } else { BTREE }, relreplident: 'n' }
+        }
         Kind::Sequence => facts! { reltuples: 1, relreplident: 'n' },
         Kind::System => facts! { reltuples: -1, relreplident: 'n' },
     };

@@ -41,6 +41,9 @@ pub(crate) struct Index {
     pub(crate) predicate: Option<String>,
     /// What follows each key, such as ` DESC`. Only the catalog reads it.
     pub(crate) options: Vec<String>,
+    /// `USING gin`.
+    #[serde(default)]
+    pub(crate) is_gin: bool,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]

@@ -11,6 +11,7 @@ use crate::syntax::definitions::{NewConstraint, NewRule, Step};
 use crate::syntax::{bare, folded, table_name, unqualified};
 use datafusion::sql::sqlparser::ast::{CreateIndex, Expr, IndexColumn, IndexType};
 use ebla_proto::definition::definitions;
+use ebla_schema::Type;
 
 /// What follows a key, as PostgreSQL prints it.
 fn options(IndexColumn { column, operator_class }: &IndexColumn) -> String {
@@ -40,7 +41,8 @@ pub(super) async fn create(run: &mut Run, create: CreateIndex) -> Result<()> {
         "this form of CREATE INDEX",
     )?;
     let is_ordinary = matches!(create.using, None | Some(IndexType::BTree | IndexType::Hash));
-    refuse_if(!is_ordinary, "this kind of index (for text, see `ebla search set`)")?;
+    let is_gin = create.using == Some(IndexType::GIN) && !create.unique;
+    refuse_if(!is_ordinary && !is_gin, "this kind of index (for text, see `ebla search set`)")?;
     let indexed = table_name(&create.table_name)?;
     // A new feed would make a rewrite fail.
     while !run.drafts && run.reading.stored(&indexed).await.is_ok_and(|it| definitions(&it).lease().is_some())
@@ -57,7 +59,13 @@ pub(super) async fn create(run: &mut Run, create: CreateIndex) -> Result<()> {
     let (options, labels): (_, Vec<_>) = create.columns.iter().map(|key| (options(key), label(key))).unzip();
     let is_plain = create.predicate.is_none()
         && create.columns.iter().all(|key| matches!(bare(&key.column.expr), Expr::Identifier(_)));
-    if is_plain && !create.unique {
+    let is_container =
+        |name: &String| table.column(name).is_some_and(|it| matches!(it.kind, Type::Jsonb | Type::Array(_)));
+    refuse_if(
+        is_gin && !(is_plain && labels.iter().all(is_container)),
+        "`ebla search set` indexes text, but a GIN index on anything other than jsonb and array columns",
+    )?;
+    if is_plain && !create.unique && !is_gin {
         return statements::create_index(
             run,
             &table,
@@ -85,10 +93,11 @@ pub(super) async fn create(run: &mut Run, create: CreateIndex) -> Result<()> {
             .collect::<Result<_>>()?,
         predicate: create.predicate.map(|predicate| printer.print(&predicate)).transpose()?,
         options,
+        is_gin,
     };
     if !create.unique {
         run.reading.note(format!(
-            "the index {name} speeds up no query, because it has an expression or a predicate"
+            "the index {name} speeds up no query, because it is a GIN index, or has an expression or a predicate"
         ));
     }
     let columns = if is_plain { labels } else { printer.used };
