@@ -172,12 +172,13 @@ impl Watcher {
         let mut changes = self.shared.raft.view().watch_changes();
         let mut role = self.shared.raft.view().watch_role();
         let mut cut_off_now = std::pin::pin!(until_cut_off(self.shared.raft.view().watch_role()));
-        let mut next = self.full();
+        let (mut next, mut last) = (self.full(), None);
         loop {
             if let Some(map) = &mut next.routes {
                 narrow(&self.shared, &self.caller, map);
             }
-            for message in route_messages(&self.request, next) {
+            let news = self.is_news(&next, &mut last).then(|| route_messages(&self.request, next));
+            for message in news.into_iter().flatten() {
                 if self.answers.send(Ok(message)).await.is_err() {
                     return;
                 }
@@ -201,6 +202,18 @@ impl Watcher {
                 },
             };
         }
+    }
+
+    /// A client has a watch for each of its tables, and needs no message for each change of all others. `last` is the
+    /// previous message without its version, if that had no tables, tablets or servers.
+    fn is_news(&self, message: &WatchRoutesResponse, last: &mut Option<RouteMap>) -> bool {
+        let only_adds =
+            !message.full && message.removed_table_ids.is_empty() && message.removed_tablet_ids.is_empty();
+        let is_empty =
+            |map: &&RouteMap| map.tables.is_empty() && map.tablets.is_empty() && map.servers.is_empty();
+        let empty = message.routes.as_ref().filter(is_empty).filter(|_| only_adds && !self.names.is_empty());
+        let previous = std::mem::replace(last, empty.map(|map| RouteMap { version: 0, ..map.clone() }));
+        last.is_none() || previous != *last
     }
 
     fn full(&self) -> WatchRoutesResponse {
