@@ -24,7 +24,7 @@ pub(crate) const END_OF_DAY: &str = "24:00:00";
 const CYCLE_DAYS: i64 = 146_097;
 
 /// PostgreSQL's dates, from 4714-11-24 BC to 5874897-12-31.
-const DAYS: std::ops::RangeInclusive<i32> = -2_440_588..=2_145_042_905;
+pub(crate) const DAYS: std::ops::RangeInclusive<i32> = -2_440_588..=2_145_042_905;
 
 /// A value. It may borrow from the bytes of its row.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -198,13 +198,17 @@ impl<'a> Datum<'a> {
         })
     }
 
+    /// Whether its text is JSON, for any type.
+    pub(crate) fn is_bare(&self) -> bool {
+        matches!(self, Self::Null | Self::Boolean(_) | Self::Integer(_) | Self::List(_))
+            || matches!(self, Self::Double(value) if value.is_finite())
+    }
+
     /// It as JSON. A decimal is a string, because most parsers would round a number.
     #[must_use]
     pub fn json(&self, kind: &Type) -> String {
-        let is_bare = matches!(self, Self::Null | Self::Boolean(_) | Self::Integer(_) | Self::List(_))
-            || matches!(self, Self::Double(value) if value.is_finite());
         let text = self.text(kind);
-        if is_bare || kind.is_json() {
+        if self.is_bare() || kind.is_json() {
             return text.into_owned();
         }
         let mut json = String::with_capacity(text.len() + 2);
@@ -213,7 +217,7 @@ impl<'a> Datum<'a> {
     }
 }
 
-fn push_quoted(json: &mut String, text: &str) {
+pub(crate) fn push_quoted(json: &mut String, text: &str) {
     // Without an early exit, the loop is vectorized.
     if text.bytes().fold(false, |found, byte| found | matches!(byte, ..b' ' | b'"' | b'\\')) {
         json.push_str(&serde_json::Value::from(text).to_string());

@@ -23,6 +23,7 @@
 //! | `key.rs` | columns within the key |
 //! | `json.rs`, `misfit.rs` | JSON values; what does not fit |
 //! | `message.rs`, `protobuf.rs`, `record.rs` | the columns of a message type; protobuf values; their wire format |
+//! | `plain.rs` | encodes JSON rows that need no check |
 //! | `columnar.rs` | decodes many protobuf values column by column |
 //! | `evolve.rs`, `client.rs` | compatible changes; sets a schema, and checks existing rows |
 //! | `ordered.rs`, `used.rs` | values as keys of indexes; the columns that feeds use |
@@ -51,6 +52,7 @@ mod misfit;
 mod modifier;
 mod numeric;
 mod ordered;
+mod plain;
 mod protobuf;
 mod record;
 mod schema;

@@ -276,8 +276,8 @@ pub(crate) const RECEIPT_KEPT: Duration = Duration::from_secs(240);
 /// How often a statement checks whether a table is still pending.
 pub(crate) const PENDING_POLL: Duration = Duration::from_millis(20);
 
-/// The batches of a partial `COPY` that are in flight.
-pub(crate) const COPY_BATCHES_AT_ONCE: usize = 4;
+/// The batches of a load that are in flight. They keep the servers busy during a sync.
+pub(crate) const COPY_BATCHES_AT_ONCE: usize = 8;
 
 /// Names and values of all settings of a session. Each savepoint can hold a copy.
 pub(crate) const SETTINGS_BYTES_MAX: usize = 64 << 10;

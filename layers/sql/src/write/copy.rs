@@ -19,7 +19,7 @@ use ebla_client::Error;
 use ebla_kernel::limits::BATCH_OPS_MAX;
 use ebla_kernel::transaction::limits::CHECKS_MAX;
 use ebla_pgtypes::time::interval_input;
-use ebla_pgtypes::{Call, Context, Value, cast, modify};
+use ebla_pgtypes::{Call, Context, Value, input, modify};
 use ebla_schema::{Column, Datum, Type};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -104,7 +104,10 @@ impl Write {
     ) -> Result<Copied> {
         let mut loader = Loader::of_rows(run, table, |_| true)?;
         while !edits.is_empty() {
-            loader.push(edits.into_iter().map(|edit| edit.change.row).collect()).await?;
+            let mut rows = edits.into_iter().map(|edit| edit.change.row);
+            while rows.len() > 0 {
+                loader.push(rows.by_ref().take(BATCH_OPS_MAX / 2).collect()).await?;
+            }
             let lines = input.next(run).await?;
             edits = self.edits_of(run, lines, context).await?;
         }
@@ -221,7 +224,8 @@ fn value_of(
 ) -> Result<Value> {
     let mut value = match kind {
         Type::Interval => interval_input(&text, *modifier, context)?,
-        _ => cast(&Datum::Text(text.into()), &Type::Unknown, kind, context)?,
+        Type::Text | Type::Varchar => Datum::Text(text.into()),
+        _ => input(&text, kind, context)?,
     };
     if *is_rectangular {
         let types = std::slice::from_ref(kind);

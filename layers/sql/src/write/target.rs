@@ -158,7 +158,26 @@ impl Target {
         })
     }
 
+    /// A new row with all columns in order. None leaves it, and any error, to the general encoder.
+    fn plain_row(&self, columns: &[Column], values: &Row) -> Option<v1::Row> {
+        let schema = self.0.schema.as_ref()?;
+        let (own, others) = values.split_at_checked(schema.fields().len())?;
+        let is_in_order =
+            schema.fields().iter().zip(columns).all(|(field, column)| field.name == column.name);
+        let value =
+            (is_in_order && others.iter().all(Datum::is_null)).then(|| schema.encode_plain(own))??.into();
+        let key = schema
+            .key()
+            .map_or_else(|| Some(generated_key()), |pattern| pattern.format(own).ok().map(Bytes::from))?;
+        ebla_kernel::op::check_key(&key).is_ok().then(|| v1::Row { key, value, ..v1::Row::default() })
+    }
+
     fn row(&self, old: Option<&v1::Row>, columns: &[Column], values: Row) -> Result<v1::Row> {
+        if old.is_none()
+            && let Some(row) = self.plain_row(columns, &values)
+        {
+            return Ok(row);
+        }
         let (mut key, mut value) = old.map(|old| (old.key.clone(), old.value.clone())).unzip();
         let (mut expires_ms, mut fields) = (old.map_or(0, |old| old.expires_ms), Vec::new());
         for (Column { name, .. }, new) in columns.iter().zip(values) {
@@ -188,6 +207,10 @@ impl Target {
     }
 }
 
+fn generated_key() -> Bytes {
+    uuid::Uuid::now_v7().to_string().into()
+}
+
 /// The key and the value of a typed row after some fields have changed.
 fn typed(
     schema: &Schema,
@@ -208,7 +231,7 @@ fn typed(
             fields.iter().for_each(|(place, value)| row[*place] = value.clone());
             pattern.format(&row).map_err(|misfit| refusal(misfit, "0A000"))?.into()
         }
-        None => key.unwrap_or_else(|| uuid::Uuid::now_v7().to_string().into()),
+        None => key.unwrap_or_else(generated_key),
     };
     let (read, misfit) = schema.row(Some(&key), &value);
     if let Some(misfit) = misfit {
