@@ -191,8 +191,12 @@ impl Planned {
 
     /// Its rows, if they are constants that depend on no timestamp.
     pub(crate) fn constant_rows(&self) -> Option<Vec<Row>> {
+        (self.volatility == Volatility::Immutable).then(|| self.folded_rows())?
+    }
+
+    /// The same for the timestamp with which it was bound.
+    pub(crate) fn folded_rows(&self) -> Option<Vec<Row>> {
         let rows = match &self.plan {
-            _ if self.volatility != Volatility::Immutable => return None,
             LogicalPlan::Values(node) => &node.values[..],
             LogicalPlan::Projection(node) if *node.input == trees::one_row() => {
                 std::slice::from_ref(&node.expr)

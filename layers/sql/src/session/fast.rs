@@ -128,16 +128,14 @@ impl Session {
         })
     }
 
-    /// None unless the newest stored rows are the whole answer.
+    /// None unless the newest stored rows, or one that the transaction has written, are the whole answer.
     async fn look_up(
         &mut self,
         lookup: &Lookup,
         types: &[Type],
         values: &[Option<String>],
     ) -> Result<Option<Answer>> {
-        let has_written =
-            self.state.transaction.as_ref().is_some_and(|open| open.changes.touch(&lookup.table.name));
-        if has_written || self.reports_timestamp || self.state.snapshot().is_some() {
+        if self.reports_timestamp || self.state.snapshot().is_some() {
             return Ok(None);
         }
         let context = &Context { style: self.state.settings().style().clone(), ..Context::default() };
@@ -145,12 +143,17 @@ impl Session {
         let Some((range, count)) = lookup.range(&arguments).zip(lookup.count(&arguments)) else {
             return Ok(None);
         };
+        let (changes, table) = (self.state.changes(), &lookup.table.name);
+        if changes.touch(table) && (range.only_key().is_none() || changes.is_truncated(table)) {
+            return Ok(None);
+        }
         let path = FastPath::new(Arc::clone(&lookup.table), false);
         let read = async {
             if range.only_key().is_some() {
                 let row = path.get(&self.client, range.start()).await?;
                 self.state.caller.clock.observe(row.as_ref().map_or(Hlc::MIN, |row| Hlc(row.ts)));
-                return lookup.result(row.as_slice());
+                let own = changes.get(table, range.start()).map(|it| (!it.deletes).then(|| it.row.clone()));
+                return lookup.result(own.unwrap_or(row).as_slice());
             }
             let run = &self.begin_on(Some(&path));
             let fetch = Fetch { run, path: &path, ranges: vec![range], is_reverse: lookup.is_reverse };

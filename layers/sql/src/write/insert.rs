@@ -16,6 +16,7 @@ use crate::table::Table;
 use bytes::Bytes;
 use datafusion::sql::sqlparser::ast::{Query, SetExpr};
 use ebla_client::v1::{self, LockMode};
+use ebla_pgtypes::Volatility;
 use ebla_schema::Column;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -102,8 +103,15 @@ impl Insert {
         if let Some(rows) = described.constant_rows() {
             return Ok((stream::iter([Ok(rows)]).boxed(), columns));
         }
-        let plan = run.plan(&self.source, Purpose::Insert(columns)).await?.plan;
-        Ok((batches(run, plan).await?, columns))
+        // Otherwise the fast path would bind it once more, only to learn that it needs the time.
+        if described.volatility != Volatility::Immutable {
+            Box::pin(run.choose_time()).await?;
+        }
+        let planned = run.plan(&self.source, Purpose::Insert(columns)).await?;
+        match planned.folded_rows() {
+            Some(rows) => Ok((stream::iter([Ok(rows)]).boxed(), columns)),
+            None => Ok((batches(run, planned.plan).await?, columns)),
+        }
     }
 
     pub(super) async fn describe(&self, run: &mut Run) -> Result<Planned> {
