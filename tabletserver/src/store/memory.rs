@@ -139,8 +139,12 @@ impl MemoryStore {
 
     /// Puts a version or a range tombstone into the list, and takes out what had its key.
     fn insert(&self, table: &MemoryTable, new: Held) -> Entry<'_, Held, ()> {
-        self.delete(table, new.stored_key());
         table.add(size(&new));
+        let entry = self.rows.get_or_insert(new.clone(), ());
+        if Arc::ptr_eq(&entry.key().0, &new.0) {
+            return entry;
+        }
+        self.delete(table, new.stored_key());
         self.rows.insert(new, ())
     }
 
