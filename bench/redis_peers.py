@@ -129,15 +129,15 @@ class Bench:
             print(f"{server.name}: {(server.resident_bytes() - before) // self.options.keys} bytes")
 
     def queue(self) -> None:
-        """Pushes and pops of one list on disk, which is never empty."""
-        server, batch = self.ebla(), 10_000
-        server.rate(WORKS["LPUSH"], batch, 1, 1)
-        for jobs in batch, 10 * self.options.keys:
+        """Pushes and pops of one list on disk, which is never empty, after many jobs and after few."""
+        servers, batch = [self.ebla(), self.ebla()], 10_000
+        for server, jobs in zip(servers, [10 * self.options.keys, batch], strict=True):
+            server.name = f"{jobs:,} jobs"
+            server.rate(WORKS["LPUSH"], batch, 1, 1)
             for _ in range(jobs // batch):
                 server.rate("lpush list" + f" {VALUE}" * 100, batch // 100, 1, 1)
                 server.rate("rpop list 100", batch // 100, 1, 1)
-            push, pop = (server.rate(WORKS[work], 3 * self.options.requests, 1, 1) for work in ("LPUSH", "RPOP"))
-            print(f"after {jobs:,} jobs: {push:,.0f} pushes/s, {pop:,.0f} pops/s", flush=True)
+        self.compare(servers, ["LPUSH", "RPOP"], [1], 1_000)
 
 
 def fill(server: Server, keys: int) -> None:
