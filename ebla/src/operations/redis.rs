@@ -50,9 +50,7 @@ pub async fn call(context: &Context, args: &CallRedis) -> anyhow::Result<RedisRe
     let words: Vec<_> = args.command.iter().map(|word| context.notation.argument(word)).collect();
     let reply = RedisTable::open(context.client.clone(), &args.table).await?.call(args.db, &words).await?;
     let binary = first_binary(&reply).map_or(&[][..], Reply::bytes);
-    // Text and hexadecimal digits could not be told apart within arrays.
-    let notation = Notation::default();
-    Ok(RedisReply { reply: json(&reply, notation, binary), marks: notation.mark(binary) })
+    Ok(RedisReply { reply: json(&reply, !binary.is_empty()), marks: Notation::default().mark(binary) })
 }
 
 fn first_binary(reply: &Reply) -> Option<&Reply> {
@@ -63,13 +61,14 @@ fn first_binary(reply: &Reply) -> Option<&Reply> {
     }
 }
 
-fn json(reply: &Reply, notation: Notation, binary: &[u8]) -> Json {
+/// The notation is always the default: within arrays, hexadecimal digits would look like text.
+fn json(reply: &Reply, escapes: bool) -> Json {
     match reply {
         Reply::Null | Reply::NullArray => Json::Null,
         Reply::Integer(number) => (*number).into(),
-        Reply::Array(items) => items.iter().map(|item| json(item, notation, binary)).collect(),
-        _ if binary.is_empty() => notation.text(reply.bytes()).into(),
-        _ => notation.marked_text(reply.bytes()).into(),
+        Reply::Array(items) => items.iter().map(|item| json(item, escapes)).collect(),
+        _ if !escapes => Notation::default().text(reply.bytes()).into(),
+        _ => Notation::default().marked_text(reply.bytes()).into(),
     }
 }
 
