@@ -61,6 +61,8 @@ pub(super) struct Scope<'a> {
     pub(super) is_lax: bool,
     /// Whether a step gives nothing for an item that it does not fit. Otherwise that is an error.
     ignores_structure: bool,
+    /// Whether errors in the data are suppressed.
+    pub(super) is_silent: bool,
     pub(super) context: &'a Context,
 }
 
@@ -95,7 +97,16 @@ impl<'a> Scope<'a> {
         is_lax: bool,
         context: &'a Context,
     ) -> Self {
-        Self { root, current: root, variables, length: 0, is_lax, ignores_structure: is_lax, context }
+        Self {
+            root,
+            current: root,
+            variables,
+            length: 0,
+            is_lax,
+            ignores_structure: is_lax,
+            is_silent: false,
+            context,
+        }
     }
 
     /// All items. If it `unwraps`, lax mode replaces arrays by their elements.
@@ -119,9 +130,9 @@ impl<'a> Scope<'a> {
             Start::Last => number(self.length - 1),
             Start::Variable(name) => Item::Part(self.variable(name)?),
             Start::Literal(value) => Item::Part(value),
-            Start::Predicate(predicate) => {
-                Item::Computed(self.holds(predicate)?.map_or(Jsonb::Null, Jsonb::Boolean))
-            }
+            Start::Predicate(predicate) => Item::Computed(
+                Self { is_silent: true, ..*self }.holds(predicate)?.map_or(Jsonb::Null, Jsonb::Boolean),
+            ),
             Start::Sign { is_minus, operand } => return self.sign((*is_minus, operand), steps, found),
             Start::Arithmetic(left, operation, right) => {
                 let (left, right) = (self.all(left, true)?, self.all(right, true)?);
@@ -210,7 +221,7 @@ impl<'a> Scope<'a> {
             }
             (Step::Descendants(first, last), _) => return self.descend((*first, *last), rest, item, found),
             (Step::Filter(predicate), _)
-                if Scope { current: &item, ..*self }.holds(predicate)? == Some(true) =>
+                if Scope { current: &item, is_silent: true, ..*self }.holds(predicate)? == Some(true) =>
             {
                 item
             }
@@ -272,7 +283,10 @@ impl<'a> Scope<'a> {
                 open.extend(children(&item).rev().map(|child| (child, level + 1)));
             }
             if level >= first || (first, last) == (DEEPEST, DEEPEST) && level > 0 && item.kind().is_scalar() {
-                scope.follow(rest, item, found)?;
+                // PostgreSQL forgets a suppressed error at the container itself.
+                let forgets = self.is_silent && level == 0 && !item.kind().is_scalar();
+                let result = scope.follow(rest, item, found);
+                if forgets { super::suppressed(result).map(drop) } else { result }?;
             }
         }
         Ok(())

@@ -73,10 +73,11 @@ fn evaluate<T>(
         Some(_) => return Err(invalid("\"vars\" is not an object: give the variables as its members")),
         None => None,
     };
-    let scope = Scope::new(root, variables.as_deref(), path.is_lax, call.context);
+    let mut scope = Scope::new(root, variables.as_deref(), path.is_lax, call.context);
+    scope.is_silent = is_silent(call);
     let mut found = Found::new(needs_one && path.is_lax);
     let ended = scope.evaluate(&path.expression, &mut found);
-    finish(&found.items, if is_silent(call) { suppressed(ended)?.is_some() } else { ended.map(|()| true)? })
+    finish(&found.items, if scope.is_silent { suppressed(ended)?.is_some() } else { ended.map(|()| true)? })
 }
 
 fn exists(call: &Call<'_>) -> Result<Value> {
