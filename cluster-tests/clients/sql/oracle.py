@@ -7,6 +7,7 @@ from psycopg.pq import DiagnosticField, ExecStatus
 
 # With these, Ebla declines what PostgreSQL can do.
 REFUSALS = {"0A000", "54000", "54001"}
+FIRST_USER_OID = 16_384
 DOUBLE_OID = 701
 
 
@@ -50,7 +51,8 @@ def outcome(connection, sql, values=(), oids=None, *, ordered=None, binary=False
     rows = [[cell(row, column) for column in places] for row in range(result.ntuples)]
     if not (is_ordered(sql) if ordered is None else ordered):
         rows.sort(key=repr)
-    columns = [(result.fname(column).decode(), result.ftype(column)) for column in places]
+    # Each system has its own OIDs for enums.
+    columns = [(result.fname(column).decode(), min(result.ftype(column), FIRST_USER_OID)) for column in places]
     return Answer(columns, rows, result.command_status.decode())
 
 

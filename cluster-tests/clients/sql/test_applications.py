@@ -101,6 +101,7 @@ class Customer(Base):
     id = sa.Column(sa.Integer, primary_key=True)
     email = sa.Column(sa.String(50), unique=True, comment="the login")
     since = sa.Column(sa.DateTime(True), server_default=sa.func.now())
+    tier = sa.Column(sa.Enum("silver", "gold", name="tier"), default="gold", server_default="silver")
     orders = orm.relationship("Order", passive_deletes="all")
 
 
@@ -161,6 +162,8 @@ SHOP = """CREATE TABLE people (id serial PRIMARY KEY, name varchar(9) NOT NULL U
         total numeric(8,2) DEFAULT 0 CHECK (total >= 0), state varchar(5) CHECK (state IN ('open', 'paid')), at timestamptz DEFAULT now());
     CREATE INDEX ON bills (who); CREATE UNIQUE INDEX ON people (lower(name)); COMMENT ON TABLE bills IS 'unpaid';
     CREATE VIEW totals AS SELECT name, sum(total) FROM people p JOIN bills ON who = p.id GROUP BY name; CREATE SEQUENCE spare;
+    CREATE TYPE "Rank" AS ENUM ('low', 'high'); CREATE INDEX ON people USING gin (tags);
+    ALTER TABLE people ADD rank "Rank" DEFAULT 'low' CHECK (rank < 'high'); CREATE VIEW top AS SELECT rank FROM people WHERE rank > 'low';
     INSERT INTO people (name) VALUES ('a'), (E'b\\t'); INSERT INTO bills (who, total) SELECT n % 2 + 1, n FROM generate_series(1, 300) n"""
 
 

@@ -45,6 +45,16 @@ SCRIPTS = {
         | SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = 'bare'::regclass AND attnum > 0
         | CREATE TABLE bad AS SELECT 1 / (id - 2) AS x FROM made | TABLE bad | CREATE TABLE bad AS SELECT 1 AS x, 2 AS x
         | CREATE TABLE bad (a, b) AS SELECT 1 | CREATE TABLE bad AS SELECT (1, 2) AS x | CREATE TABLE bad AS TABLE bad""",
+    "select_into": """SELECT 1 AS a INTO picked UNION SELECT 2 | TABLE picked | SELECT 1 AS a INTO TABLE public.picked
+        | SELECT * INTO TEMP few FROM picked WHERE a > 1 | TABLE few""",
+    "like": """CREATE TABLE model (id int GENERATED ALWAYS AS IDENTITY (START 5) PRIMARY KEY, s serial,
+        a varchar(2) UNIQUE DEFAULT 'x', n int CHECK (n > 0), j jsonb) | CREATE INDEX ON model (n)
+        | CREATE INDEX ON model USING gin (j jsonb_path_ops) | COMMENT ON COLUMN model.n IS 'count'
+        | CREATE TABLE like1 (x int, LIKE model, y int) | INSERT INTO like1 (id, s, n) VALUES (1, 1, 0) RETURNING *
+        | INSERT INTO like1 DEFAULT VALUES | CREATE TABLE like2 (LIKE model INCLUDING ALL) | INSERT INTO like2 (n) VALUES (1) RETURNING *
+        | INSERT INTO like2 (n) VALUES (1) | INSERT INTO like2 (a, n) VALUES ('y', 0) | SELECT col_description('like2'::regclass, 4)
+        | CREATE TABLE like3 (LIKE model INCLUDING ALL EXCLUDING INDEXES) | CREATE TABLE bad (n int, LIKE model)
+        | CREATE TABLE bad (LIKE nope) | SELECT indexdef FROM pg_indexes WHERE tablename LIKE 'like_'""",
     "writes_in_with": """CREATE TABLE w (id serial PRIMARY KEY, n numeric(4,1)) | CREATE TABLE ww (w int REFERENCES w)
         | WITH i AS (INSERT INTO w (n) VALUES (1), (2) RETURNING id) INSERT INTO ww TABLE i RETURNING *
         | WITH u (a, b) AS (UPDATE w SET n = n * 2 RETURNING *) SELECT b, n FROM u JOIN w ON id = a
@@ -102,3 +112,10 @@ def test_truncate_and_writers_wait_for_each_other(both):
 def test_a_savepoint_for_each_row(both):
     steps = [f"SAVEPOINT s{n}; INSERT INTO tried VALUES ({n})" + f"; ROLLBACK TO s{n}" * (n % 2) for n in range(100)]
     compare(both, ["CREATE TABLE tried (id int PRIMARY KEY)", "BEGIN", *steps, "ROLLBACK TO s50", "COMMIT", "TABLE tried"])
+
+
+def test_explain_runs_its_query_only_if_analyze_is_on(both):
+    db, query = both[0], "SELECT 1 / n FROM generate_series(0, 1) n"
+    assert db.execute(f"EXPLAIN (ANALYZE false, COSTS off, FORMAT TEXT) {query}").fetchall()
+    assert outcome(db, f"EXPLAIN (ANALYZE true, BUFFERS) {query}") == Failure("22012")
+    assert outcome(db, f"EXPLAIN (FORMAT JSON) {query}") == Failure("0A000")

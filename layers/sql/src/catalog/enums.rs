@@ -4,13 +4,14 @@
 //! table. Every other column has a copy of its type. So a caller also knows the types of the tables that it may know.
 
 use super::facts::{Facts, facts};
+use crate::error::Result;
 use crate::rules::Rules;
 use crate::run::Run;
 use ebla_client::v1;
 use ebla_pgtypes::enums::oids;
 use ebla_pgtypes::objects::FIRST_USER_OID;
 use ebla_proto::hooks::SCHEMA;
-use ebla_schema::{Enum, Schema};
+use ebla_schema::{Enum, Schema, Type};
 use std::collections::BTreeMap;
 
 /// The enum of each column that has one, with its table.
@@ -61,13 +62,15 @@ impl Run {
     }
 
     /// A label may have been added since the statement was prepared.
-    pub(crate) fn refresh_parameter_types(&mut self) {
+    pub(crate) async fn refresh_parameter_types(&mut self) -> Result<()> {
         for index in 0..self.parameters.types.len() {
-            if let Some(current) =
-                self.parameters.types[index].enumeration().and_then(|it| self.enumeration(it.name()))
-            {
-                *self.parameters.types[index].element_mut() = ebla_schema::Type::Enum(current);
+            let Some(old) = self.parameters.types[index].enumeration().cloned() else { continue };
+            if self.enum_of_tables(old.name()).is_none() {
+                Box::pin(self.listed()).await?;
             }
+            *self.parameters.types[index].element_mut() =
+                Type::Enum(self.enumeration(old.name()).unwrap_or(old));
         }
+        Ok(())
     }
 }

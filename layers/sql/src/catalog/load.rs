@@ -182,7 +182,15 @@ fn described(table: &Table, names: &[String], index: rules::Index) -> (Vec<Colum
         }
         (0, Column::new(name, Type::Text))
     };
-    let (key, columns) = expressions.iter_mut().map(numbered).unzip();
+    let (key, mut columns): (_, Vec<_>) = expressions.iter_mut().map(numbered).unzip();
+    // The keys of a GIN index are elements, or parts of documents, or hashes of their paths.
+    for (column, options) in columns.iter_mut().zip(&options).filter(|_| is_gin) {
+        column.kind = match &column.kind {
+            Type::Jsonb if options.contains("jsonb_path_ops") => Type::Integer,
+            Type::Jsonb => Type::Text,
+            array => array.element().clone(),
+        };
+    }
     let (table_name, items) = (table.name.clone(), expressions.into_iter().zip(options).collect());
     (
         columns,

@@ -231,7 +231,7 @@ impl Run {
                 }
             }
         }
-        self.refresh_parameter_types();
+        self.refresh_parameter_types().await?;
         needs_relations |=
             self.tables().flat_map(|table| &table.columns).any(|it| catalog::load::names_relations(&it.kind));
         if needs_relations && self.catalog.relations.is_none() {
@@ -255,8 +255,7 @@ impl Run {
         if self.parameters.types.iter().any(|kind| kind.enumeration().is_some())
             && check(&self.parameters).is_err()
         {
-            self.listed().await?;
-            self.refresh_parameter_types();
+            self.refresh_parameter_types().await?;
         }
         check(&self.parameters)
     }

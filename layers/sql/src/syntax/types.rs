@@ -73,10 +73,12 @@ pub(crate) fn type_of(data_type: &DataType) -> Result<Modified> {
 }
 
 /// As [`type_of`], with the enums that a function finds by name.
-pub(crate) fn type_among(data_type: &DataType, find: impl FnOnce(&str) -> Option<Enum>) -> Result<Modified> {
+pub(crate) fn type_among(data_type: &DataType, find: impl Fn(&str) -> Option<Enum>) -> Result<Modified> {
     type_of(data_type).or_else(|failure| {
-        let kind = Type::Enum(user_type(data_type).and_then(|name| find(&name)).ok_or(failure)?);
-        Ok((if let DataType::Array(_) = data_type { array_of(kind) } else { kind }, None))
+        let Some(name) = user_type(data_type) else { return Err(failure) };
+        let found = find(&name).or_else(|| find(name.strip_prefix('_')?)).ok_or(failure)?;
+        let is_array = matches!(data_type, DataType::Array(_)) || found.name() != name;
+        Ok((if is_array { array_of(Type::Enum(found)) } else { Type::Enum(found) }, None))
     })
 }
 

@@ -16,7 +16,7 @@ use ebla_schema::{Column, Enum, Fields, Schema, Type, has_exact_types};
 /// A column has the dimensions that it declares. `named` is the enum that it names, if any.
 pub(super) fn column_type(data_type: &DataType, named: Option<Enum>) -> Result<(Type, Option<i32>)> {
     let DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) = data_type else {
-        return type_among(data_type, |_| named);
+        return type_among(data_type, |_| named.clone());
     };
     column_type(element, named).map(|(kind, modifier)| (array_of(kind), modifier))
 }
