@@ -45,6 +45,8 @@ SCRIPTS = {
         | ALTER TABLE pets ALTER m DROP DEFAULT, ALTER m TYPE mood USING m::text::mood | COMMIT | SELECT m = past[1] FROM pets
         | DROP TYPE "Old" | DROP TYPE "Old" CASCADE | TABLE pets ORDER BY m | DROP TYPE "Old" | CREATE TYPE mood AS ENUM ()
         | CREATE TYPE pets AS ENUM () | CREATE TYPE twice AS ENUM ('a', 'a') | ALTER TABLE pets ALTER m TYPE text | DROP TYPE mood""",
+    "defaults": """ALTER TABLE pets DROP past, ALTER m TYPE text | DROP TYPE mood | ALTER TYPE mood RENAME TO "Old"
+        | INSERT INTO pets (id) VALUES (5) RETURNING m""",
     "catalog": """SELECT enumlabel, enumsortorder FROM pg_enum WHERE enumtypid = 'mood'::regtype | SELECT to_regclass('mood')
         | SELECT typname, typtype, typcategory, typlen, typinput, typelem::regtype, typnamespace FROM pg_type WHERE typname ~ 'mood'
         | SELECT data_type, udt_schema, udt_name, column_default FROM information_schema.columns WHERE table_name = 'pets'
@@ -89,6 +91,21 @@ def test_a_materialized_view_keeps_its_type_from_changing(pets):
     db.execute("CREATE MATERIALIZED VIEW moods AS SELECT m, count(*) FROM pets WHERE m >= 'ok'::mood GROUP BY m")
     assert db.execute("TABLE moods ORDER BY m").fetchall() == [("ok", 1), ("happy", 1)]
     assert outcome(db, "ALTER TYPE mood ADD VALUE 'new'") == Failure("0A000")
+
+
+def test_no_copy_of_a_type_stays_behind(dev):
+    first, second = (owned(dev.connect()) for _ in range(2))
+    first.execute(SETUP.replace(" | ", ";") + "; CREATE TEMP TABLE own AS TABLE pets")
+    second.execute("SET lock_timeout = 1")
+    for copy in "AS TABLE pets", "(LIKE pets)":
+        with first.transaction(force_rollback=True):
+            first.execute(f"CREATE TABLE cats {copy}")
+            assert outcome(second, "ALTER TYPE mood ADD VALUE 'new'") == Failure("55P03")
+    dev.ebla("sql", "ALTER TYPE mood ADD VALUE 'new'")
+    assert outcome(first, "TABLE own") == Failure("0A000")
+    dev.ebla("table", "create", "other")
+    dev.ebla("schema", "set", "other", "--columns", "m enum mood('grim')")
+    assert dev.refusal("sql", "ALTER TYPE mood ADD VALUE 'newer'")["reason"] == "SQL_UNSUPPORTED"
 
 
 def test_a_restored_table_has_its_type(dev):

@@ -64,3 +64,11 @@ def test_each_session_has_its_own_until_it_ends(dev):
         assert outcome(db, "TABLE t") == Failure("0A000")
         db.close()
     wait(lambda: not any("draft" in table["name"] for table in dev.ebla("table", "list", "--system")))
+
+
+def test_nothing_permanent_depends_on_it(dev):
+    db = owned(dev.connect())
+    db.execute("CREATE TEMP TABLE t (id serial)")
+    owned(dev.connect()).execute("CREATE TABLE p (id int); CREATE VIEW t AS TABLE p; CREATE VIEW v AS TABLE t")
+    assert outcome(db, "TABLE v") == outcome(db, "CREATE TABLE q (LIKE t INCLUDING ALL)") == Failure("0A000")
+    assert outcome(db, "CREATE SEQUENCE s OWNED BY t.id") == Failure("55000")

@@ -174,6 +174,9 @@ impl Binder<'_> {
             return Err(unsupported(format!("the catalog table {reference}")));
         }
         let rows = match found.cloned().ok_or_else(|| no_relation(&reference))?? {
+            Relation::Table(table) if table.is_temporary() && !self.inputs.is_empty() => {
+                return Err(unsupported("a temporary table with a name that a view reads"));
+            }
             Relation::Table(table) => return self.scan(table, range, alias),
             Relation::View(view) => self.view(&view)?,
             Relation::Materialized(feed) => {

@@ -143,7 +143,10 @@ impl Binder<'_> {
         {
             return self.construct(&LACKING_ALIAS, vec![oid], Type::Text);
         }
-        refuse_if(self.table_of_type(to).is_some(), "a cast to the row type of a table")?;
+        refuse_if(
+            self.table_of_type(to).is_some(),
+            "a cast to a row type, or in a stored expression to an enum that its table lacks,",
+        )?;
         let (kind, modifier) = self.type_of(to)?;
         let value = match (bare(expr), &kind) {
             (ast::Expr::Array(array), Type::Array(element)) => self.array(array, Some(element))?,

@@ -4,9 +4,10 @@
 //! table. Every other column has a copy of its type. So a caller also knows the types of the tables that it may know.
 
 use super::facts::{Facts, facts};
-use crate::error::Result;
+use crate::error::{Result, refuse_if};
 use crate::rules::Rules;
 use crate::run::Run;
+use crate::table::Table;
 use ebla_client::v1;
 use ebla_pgtypes::enums::oids;
 use ebla_pgtypes::objects::FIRST_USER_OID;
@@ -59,6 +60,18 @@ impl Run {
     pub(crate) fn enum_of_tables(&self, name: &str) -> Option<&Enum> {
         let columns = self.tables().flat_map(|table| &table.columns);
         columns.filter_map(|column| column.kind.enumeration()).find(|kind| kind.name() == name)
+    }
+
+    /// Another session cannot change the copies in a temporary table.
+    pub(crate) async fn check_enums(&mut self, table: &Table) -> Result<()> {
+        for copy in table.columns.iter().filter_map(|column| column.kind.enumeration()) {
+            let is_stale = all(self.listed().await?).get(copy.name()) != Some(copy);
+            refuse_if(
+                is_stale,
+                "DISCARD TEMP drops it, but a temporary table whose enum another session has changed",
+            )?;
+        }
+        Ok(())
     }
 
     /// A label may have been added since the statement was prepared.

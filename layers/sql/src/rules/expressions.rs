@@ -2,7 +2,7 @@
 
 use crate::error::{Result, bad_query, refuse_if};
 use crate::fragment::layout::HIDDEN;
-use crate::syntax::{bare, folded, rename_type, string_of, unqualified};
+use crate::syntax::{bare, folded, references, rename_type, select, string_of, unqualified};
 use crate::write::definitions::no_column;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
@@ -87,6 +87,14 @@ pub(crate) fn with_type_names(text: &str, rename: impl Fn(&str) -> String) -> St
         Ok(())
     });
     if has_enum { expr.to_string() } else { text.to_owned() }
+}
+
+/// Whether an expression names this enum.
+pub(crate) fn names_type(text: &str, name: &str) -> bool {
+    let query = parse(text).map(|expr| select(vec![SelectItem::UnnamedExpr(expr)], Vec::new(), None));
+    query
+        .and_then(|query| references::tables(&query))
+        .is_ok_and(|all| all.iter().any(|it| it.table() == name))
 }
 
 /// An expression whose types mean the same with any `search_path`.

@@ -100,6 +100,11 @@ impl Rules {
         }
     }
 
+    /// Those of all expressions.
+    pub(crate) fn texts(&mut self) -> impl Iterator<Item = &mut String> {
+        self.defaults.values_mut().chain(self.constraints.iter_mut().flat_map(Constraint::texts))
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         *self == Self::new(&self.table)
     }

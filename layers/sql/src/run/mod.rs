@@ -175,7 +175,13 @@ impl Run {
         }
         let found = match self.reading.stored(name).await {
             Ok(table) => match self.reading.decode(table) {
-                // The binder looks for enums in the list.
+                Ok(table) if table.is_temporary() => {
+                    Box::pin(self.check_enums(&table)).await.map(|()| Relation::Table(table))
+                }
+                Ok(table) if table.rules.is_type && self.enum_of_tables(name).is_some() => {
+                    Err(no_relation(name))
+                }
+                // The binder looks for other enums in the list.
                 Ok(table) if table.rules.is_type => self.listed().await.map(|_| Err(no_relation(name)))?,
                 table => table.map(|table| Relation::Table(self.reading.confined(table))),
             },
@@ -223,7 +229,7 @@ impl Run {
             let name = reference.table();
             if catalog::has(&reference) {
                 needs_relations |= catalog::lists_relations(&reference);
-            } else if self.enum_of_tables(name).is_none() {
+            } else if self.reading.fast_path.is_none() || self.enum_of_tables(name).is_none() {
                 match self.relation(name).await {
                     Ok(Relation::View(view)) => open.extend(references(&*view.query()?)?),
                     Err(failure) if !self.relations.contains_key(name) => return Err(failure),

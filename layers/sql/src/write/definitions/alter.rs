@@ -209,7 +209,7 @@ impl Alteration {
                 Step::Rename(_) | Step::Sequence(_) => return Err(unsupported("this form of ALTER TABLE")),
             }
         }
-        Ok(())
+        if self.temporary.is_some() { Ok(()) } else { super::sequences::check_permanent(run, &self.rules) }
     }
 
     /// Its keys keep their pattern, unless their columns change.

@@ -4,12 +4,12 @@ use super::alter::{Alteration, Source};
 use super::drop::{Dependents, needs};
 use super::tables::{column_type, stored_column};
 use super::views::reads_column;
-use super::{check_column_name, check_distinct, enums, free_name, invalid, no_column, sequences};
+use super::{check_column_name, check_distinct, free_name, invalid, no_column, sequences};
 use crate::binder::Purpose;
 use crate::derived::index::Index;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::rules::Rules;
 use crate::rules::expressions::{self, Printer, next_value, sequence_of};
+use crate::rules::{Constraint, Rules};
 use crate::run::Run;
 use crate::syntax::definitions::{ColumnChange, NewColumn, SequenceOption};
 use crate::syntax::{bare, string_of, user_type};
@@ -24,15 +24,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn reference(column: &str) -> Box<Expr> {
     Box::new(Expr::Identifier(Ident::with_quote('"', column)))
-}
-
-async fn declared(run: &mut Run, name: String, data_type: &DataType) -> Result<Column> {
-    let named = match user_type(data_type) {
-        Some(name) => enums::locked(run, &name).await?,
-        None => None,
-    };
-    let (kind, modifier) = column_type(data_type, named)?;
-    stored_column(name, kind, modifier)
 }
 
 /// Whether each stored value of a column is also one of the new type.
@@ -69,6 +60,15 @@ async fn default_text(run: &mut Run, expr: &Expr, column: &Column) -> Result<Opt
 }
 
 impl Alteration {
+    async fn declared(&self, run: &mut Run, name: String, data_type: &DataType) -> Result<Column> {
+        let named = match user_type(data_type) {
+            Some(name) => self.enumeration(run, &name).await?,
+            None => None,
+        };
+        let (kind, modifier) = column_type(data_type, named)?;
+        stored_column(name, kind, modifier)
+    }
+
     pub(super) fn place(&self, name: &str) -> Result<usize> {
         self.columns.iter().position(|column| column.name == name).ok_or_else(|| no_column(name))
     }
@@ -79,7 +79,7 @@ impl Alteration {
             return Ok(());
         }
         check_column_name(&name)?;
-        self.columns.push(declared(run, name.clone(), &data_type).await?);
+        self.columns.push(self.declared(run, name.clone(), &data_type).await?);
         check_distinct(&self.columns)?;
         for change in changes {
             self.change_column(run, &name, change).await?;
@@ -191,10 +191,16 @@ impl Alteration {
         using: Option<Box<Expr>>,
     ) -> Result<()> {
         let (name, old) = (self.columns[place].name.clone(), &self.columns[place]);
-        let mut new = declared(run, name.clone(), &data_type).await?;
+        let mut new = self.declared(run, name.clone(), &data_type).await?;
         new.not_null = old.not_null;
         self.check_unused(run, &name).await?;
         refuse_if(self.sources.contains_key(&name), "a second type for one column")?;
+        let is_gin =
+            |it: &Constraint| it.columns.contains(&name) && it.index().is_some_and(|index| index.is_gin);
+        refuse_if(
+            self.rules.constraints.iter().any(is_gin) && new.kind.basic() != old.kind.basic(),
+            "another type for a column of a GIN index",
+        )?;
         if using.is_some() || !widens(old, &new) {
             let expr = using.unwrap_or_else(|| reference(&name));
             Printer::new(&self.name, &self.columns).print(&expr)?;

@@ -37,6 +37,7 @@ pub(crate) async fn create_as(
     let Some(new) = Alteration::of_new(run, table_name(name)?, temporary, if_not_exists).await? else {
         return Ok(answer);
     };
+    new.adopt_enums(run, &mut columns).await?;
     let table = new.create(run, schema_for(columns.clone())?, None).await?;
     if with_data {
         let (mut loader, target) = (Loader::of_rows(run, &table, |_| true)?, Target(table));

@@ -6,8 +6,8 @@ use super::drop::{Dependents, needs};
 use super::{check_name, is_taken, require_finalized};
 use crate::catalog::enums::{all, is_type, uses};
 use crate::error::{Failure, Result, bad_query, failure, refuse_if, unsupported};
-use crate::rules::expressions::{parse, with_type_names};
-use crate::rules::{Constraint, Rules};
+use crate::rules::Rules;
+use crate::rules::expressions::{names_type, parse, with_type_names};
 use crate::run::Run;
 use crate::syntax::definitions::{EnumChange, Step};
 use crate::syntax::{is_lacking_type, no_type};
@@ -19,6 +19,8 @@ use ebla_pgtypes::strings::{quote_ident, quote_literal};
 use ebla_pgtypes::types::{named, sql_name};
 use ebla_schema::{Column, Enum, Schema, Type};
 use std::collections::BTreeSet;
+
+const USED_LABEL: &str = "a new name for a label that a foreign key or a stored expression uses";
 
 fn checked(name: String, labels: Vec<String>) -> Result<Enum> {
     let repeats = labels.iter().collect::<BTreeSet<_>>().len() < labels.len();
@@ -45,25 +47,38 @@ pub(super) async fn create(run: &mut Run, name: String, labels: Vec<String>) -> 
 }
 
 /// The current form of an enum. Other transactions wait to change it, or to give it to a column.
-pub(super) async fn locked(run: &mut Run, name: &str) -> Result<Option<Enum>> {
+async fn locked(run: &mut Run, name: &str) -> Result<Option<Enum>> {
     if uses(run.listed().await?).iter().any(|(table, _)| table.name == name && is_type(table)) {
         run.lock_table(name).await?;
     }
     Ok(all(run.listed().await?).remove(name))
 }
 
+/// Whether each value of a copy is one of the type.
+fn check_copy(copy: &Enum, current: &Enum) -> Result<()> {
+    let has_others = copy.labels().iter().any(|label| current.position(label).is_none());
+    refuse_if(
+        has_others,
+        &format!("before it is cast to text, a column with other labels than its type {:?}", copy.name()),
+    )
+}
+
 fn has(column: &Column, name: &str) -> bool {
     column.kind.enumeration().is_some_and(|kind| kind.name() == name)
 }
 
-/// The tables with a column of an enum, including its own. The worker looks for those that the caller may not know.
+/// The tables whose columns or expressions use an enum, including its own. The worker looks for those that the caller may not know.
 async fn users(run: &mut Run, name: &str) -> Result<BTreeSet<String>> {
     let among = |listed: &[v1::TableSummary]| -> BTreeSet<_> {
-        uses(listed)
+        let mut names: BTreeSet<_> = uses(listed)
             .iter()
             .filter(|(_, kind)| kind.name() == name)
             .map(|(table, _)| table.name.clone())
-            .collect()
+            .collect();
+        for (table, mut rules) in Rules::mentioning(listed, name) {
+            names.extend(rules.texts().any(|text| names_type(text, name)).then_some(table.name));
+        }
+        names
     };
     require_finalized(run).await?;
     let mut all = run.engine.feeds.client().await?.admin().list_tables().await?;
@@ -122,6 +137,8 @@ pub(super) async fn alter(run: &mut Run, name: &str, change: &EnumChange) -> Res
     let mut links = BTreeSet::new();
     for user in users(run, name).await? {
         let mut table = Alteration::of(run.table(&user).await?)?;
+        let copies = table.columns.iter().filter_map(|column| column.kind.enumeration());
+        copies.filter(|copy| copy.name() == name).try_for_each(|copy| check_copy(copy, &old))?;
         links.extend(table.rules.links());
         table.follow_enum(run, (name, &new), change).await?;
         table.store_enum(run, &new).await?;
@@ -134,6 +151,28 @@ pub(super) async fn alter(run: &mut Run, name: &str, change: &EnumChange) -> Res
 }
 
 impl Alteration {
+    /// The enum for a new column. A temporary table takes no lock, because it notices a change itself.
+    pub(super) async fn enumeration(&self, run: &mut Run, name: &str) -> Result<Option<Enum>> {
+        if self.temporary.is_some() {
+            Ok(all(run.listed().await?).remove(name))
+        } else {
+            locked(run, name).await
+        }
+    }
+
+    /// The same for columns that are copied from a table or a query.
+    pub(super) async fn adopt_enums(&self, run: &mut Run, columns: &mut [Column]) -> Result<()> {
+        for column in columns {
+            if let Type::Enum(copy) = column.kind.element_mut() {
+                let current =
+                    self.enumeration(run, copy.name()).await?.ok_or_else(|| no_type(copy.name()))?;
+                check_copy(copy, &current)?;
+                *copy = current;
+            }
+        }
+        Ok(())
+    }
+
     async fn follow_enum(
         &mut self,
         run: &mut Run,
@@ -158,8 +197,10 @@ impl Alteration {
             }
             *self.columns[place].kind.element_mut() = Type::Enum(new.clone());
         }
-        let Rules { defaults, constraints, .. } = &mut self.rules;
-        for text in defaults.values_mut().chain(constraints.iter_mut().flat_map(Constraint::texts)) {
+        for text in self.rules.texts() {
+            if let EnumChange::RenameLabel(from, _) = change {
+                refuse_if(text.contains(&*quote_literal(from)) && names_type(text, name), USED_LABEL)?;
+            }
             *text = with_type_names(text, |used| {
                 quote_ident(if used == name { new.name() } else { used }).into()
             });
@@ -181,10 +222,7 @@ impl Alteration {
                 _ => is_needed |= mentions(default),
             }
         }
-        refuse_if(
-            is_needed || rules.referrers.iter().any(|it| it.columns.contains(name)),
-            "a new name for a label that a foreign key or a stored expression uses",
-        )?;
+        refuse_if(is_needed || rules.referrers.iter().any(|it| it.columns.contains(name)), USED_LABEL)?;
         let labels = match kind {
             Type::Array(_) => format!("array_replace({column}::text[], {old}, {new})"),
             _ => format!("CASE {column} WHEN {old} THEN {new} ELSE {column}::text END"),
@@ -233,8 +271,11 @@ pub(super) async fn remove(run: &mut Run, name: &str, if_exists: bool, cascades:
             };
             let steps = table.visible().filter(|it| has(it, name)).map(step).collect();
             alter::table(run, &user, steps).await?;
+            let stays =
+                Rules::clone(&run.table(&user).await?.rules).texts().any(|text| names_type(text, name));
+            refuse_if(stays, &format!("CASCADE to a default or a constraint of table {user:?}"))?;
         } else {
-            return Err(needed_by("a column", &user));
+            return Err(needed_by("a column or an expression", &user));
         }
     }
     Ok(())

@@ -56,13 +56,19 @@ pub(super) async fn create(run: &mut Run, create: CreateIndex) -> Result<()> {
         }
         Relation::Materialized(_) => return Err(unsupported("an index on a materialized view")),
     };
-    let (options, labels): (_, Vec<_>) = create.columns.iter().map(|key| (options(key), label(key))).unzip();
+    let (options, labels): (Vec<_>, Vec<_>) =
+        create.columns.iter().map(|key| (options(key), label(key))).unzip();
     let is_plain = create.predicate.is_none()
         && create.columns.iter().all(|key| matches!(bare(&key.column.expr), Expr::Identifier(_)));
-    let is_container =
-        |name: &String| table.column(name).is_some_and(|it| matches!(it.kind, Type::Jsonb | Type::Array(_)));
+    let is_container = |(name, class): (&String, &String)| {
+        matches!(
+            (table.column(name).map(|it| &it.kind), class.trim()),
+            (Some(Type::Jsonb), "" | "jsonb_ops" | "jsonb_path_ops")
+                | (Some(Type::Array(_)), "" | "array_ops")
+        )
+    };
     refuse_if(
-        is_gin && !(is_plain && labels.iter().all(is_container)),
+        is_gin && !(is_plain && labels.iter().zip(&options).all(is_container)),
         "`ebla search set` indexes text, but a GIN index on anything other than jsonb and array columns",
     )?;
     if is_plain && !create.unique && !is_gin {

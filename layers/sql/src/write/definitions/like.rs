@@ -24,7 +24,8 @@ impl Alteration {
         if included.contains(&Included::Indexes) {
             self.indexes.extend(Index::all(&table).map(|(_, index)| index));
         }
-        let source = Self::of(table)?;
+        let mut source = Self::of(table)?;
+        self.adopt_enums(run, &mut source.columns).await?;
         self.columns.extend_from_slice(&source.columns);
         check_distinct(&self.columns)?;
         for Column { name, .. } in &source.columns {

@@ -62,7 +62,7 @@ pub(crate) fn run_ddl(run: &mut Run, statement: Ddl) -> BoxFuture<'_, Result<Ans
             }
             Ddl::CreateSequence { name, if_not_exists, options } => {
                 if !(if_not_exists && is_taken(run, &name).await?) {
-                    sequences::check_owner(run, &options).await?;
+                    sequences::check_owner(run, &name, &options).await?;
                     sequences::create(run, &name, Type::Bigint, &options, None).await?;
                 }
                 Ok("CREATE SEQUENCE")
@@ -96,7 +96,7 @@ async fn alter_relation(run: &mut Run, kind: Object, name: String, steps: Vec<St
             rename::relation(run, kind, name, new.clone()).await
         }
         (_, [Step::Sequence(options)]) => {
-            sequences::check_owner(run, options).await?;
+            sequences::check_owner(run, &name, options).await?;
             sequences::alter(run, &name, options).await
         }
         (Object::Table, _) => alter::table(run, &name, steps).await,

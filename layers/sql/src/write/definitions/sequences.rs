@@ -5,7 +5,7 @@ use super::{check_name, exists, is_taken, no_column, require_finalized};
 use crate::draft::loader::Loader;
 use crate::draft::temporary::OnCommit;
 use crate::effects::sequences::{position, settings};
-use crate::error::{Result, changed};
+use crate::error::{Result, bad_query, changed, refuse_if};
 use crate::rules::Rules;
 use crate::rules::expressions::next_value;
 use crate::rules::sequence::{KEY, Position, Sequence};
@@ -49,10 +49,17 @@ async fn stage(run: &mut Run, mut model: v1::Table, sequence: Sequence, position
 }
 
 /// Checks the column of `OWNED BY`.
-pub(super) async fn check_owner(run: &Run, options: &[SequenceOption]) -> Result<()> {
+pub(super) async fn check_owner(run: &Run, name: &str, options: &[SequenceOption]) -> Result<()> {
     for option in options {
         if let SequenceOption::Owner(Some((table, column))) = option {
             run.table(table).await?.column(column).ok_or_else(|| no_column(column))?;
+            let draft = &run.reading.uncommitted.draft;
+            if draft.is_temporary(name) != draft.is_temporary(table) {
+                return Err(bad_query(
+                    "55000",
+                    "only one of the sequence and its owner is temporary: name another owner",
+                ));
+            }
         }
     }
     Ok(())
@@ -84,6 +91,15 @@ pub(crate) async fn owned(run: &mut Run, table: &str, column: Option<&str>) -> R
             is_owner(rules.for_name(&stored.name).sequence?.owner?).then_some(stored.name)
         })
         .collect())
+}
+
+/// Refuses defaults that would outlast their sequences.
+pub(super) fn check_permanent(run: &Run, rules: &Rules) -> Result<()> {
+    let drafted = run.reading.uncommitted.draft.outcomes().filter_map(|(_, table)| table);
+    let mut calls =
+        drafted.filter(|table| OnCommit::of(table).is_some()).map(|table| next_value(&table.name));
+    let draws = calls.any(|call| rules.defaults.values().any(|default| default.contains(&call)));
+    refuse_if(draws, "a temporary sequence in a default of a permanent table")
 }
 
 /// Removes the defaults that draw from a sequence.
