@@ -169,7 +169,7 @@ SHOP = """CREATE TABLE people (id serial PRIMARY KEY, name varchar(9) NOT NULL U
 
 def test_a_dump_moves_in_and_out(servers):
     def dump(dsn):
-        return [line for line in run("pg_dump", "--no-owner", dsn).splitlines() if "restrict " not in line]
+        return [line for line in run("pg_dump", dsn).splitlines() if "restrict " not in line]
 
     def restore(dsn, text):
         run("psql", "-X", "-v", "ON_ERROR_STOP=1", dsn, input=text)
@@ -180,6 +180,7 @@ def test_a_dump_moves_in_and_out(servers):
     for target in ours, direct:
         restore(target, run("pg_dump", theirs))
     restore(back, "\n".join(dump(ours)))
+    restore(direct, "ALTER SCHEMA public OWNER TO postgres")
     assert dump(back) == dump(direct)
     archive = f"{directory()}/archive"
     run("pg_dump", "--format=custom", "--file", archive, ours)
@@ -199,3 +200,13 @@ def test_pgbench(dev):
     assert "processed: 80/80" in run("pgbench", "--client=4", "--transactions=20", url)
     columns = {"accounts": "abalance", "tellers": "tbalance", "branches": "bbalance", "history": "delta"}
     assert len(dev.rows(" UNION ".join(f"SELECT sum({c}) FROM pgbench_{t}" for t, c in columns.items()))) == 1
+
+
+def test_catalogs_have_the_names_of_the_connection(dev):
+    with dev.connect(user="a-b", dbname="shop") as db:
+        db.execute("CREATE TABLE t (id int); RESET session_authorization")
+        names = """SELECT current_user, tableowner, current_database(), table_catalog FROM pg_tables, information_schema.tables
+            JOIN pg_statio_all_tables ON relname = table_name WHERE relid = 'shop.public.t'::regclass"""
+        assert db.execute(names).fetchall() == [("a-b", "a-b", "shop", "shop")]
+        assert db.info.parameter_status("session_authorization") == "a-b"
+        assert "GRANT" not in run("pg_dump", db.info.dsn)

@@ -2,10 +2,15 @@
 
 use crate::wire::refusal;
 use ebla_client::Error;
+use ebla_pgtypes::session::{Login, NAME};
 use ebla_sql::Session;
 
 /// Applies `options`, and then the other parameters, which override them.
 pub(crate) fn configure(session: &mut Session, parameters: &[(&str, &str)]) -> Result<(), Error> {
+    let given =
+        |wanted| parameters.iter().find(|(name, value)| *name == wanted && !value.is_empty()).map(|it| it.1);
+    let user = given("user").unwrap_or(NAME);
+    session.log_in(Login { user, database: given("database").unwrap_or(user) });
     let mut words =
         parameters.iter().filter(|(name, _)| *name == "options").flat_map(|(_, text)| words(text));
     while let Some(mut word) = words.next() {

@@ -2,7 +2,7 @@
 
 use crate::limits::VALUE_BYTES_MAX;
 use crate::objects::Catalog;
-use crate::session::Session;
+use crate::session::{Login, Session};
 use crate::time::TimeStyle;
 use crate::{Error, Result};
 use std::sync::Arc;
@@ -114,6 +114,10 @@ pub struct Context {
 }
 
 impl Context {
+    pub(crate) fn login(&self) -> Login<'_> {
+        self.session.as_deref().map(Session::login).unwrap_or_default()
+    }
+
     /// A function calls this before its result grows far beyond its arguments.
     ///
     /// # Errors

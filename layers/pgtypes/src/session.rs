@@ -7,8 +7,32 @@ use ebla_schema::Datum;
 use std::fmt::Debug;
 use std::sync::LazyLock;
 
-/// The name of the only role and of the only database. Rights come from tokens.
+/// The name of the role and of the database, unless a client has given others.
 pub const NAME: &str = "ebla";
+
+/// What a session calls the only role and the only database. Rights come from tokens.
+#[derive(Clone, Copy, Debug)]
+pub struct Login<'a> {
+    /// `current_user`.
+    pub user: &'a str,
+    /// `current_database()`.
+    pub database: &'a str,
+}
+
+impl Default for Login<'_> {
+    fn default() -> Self {
+        Self { user: NAME, database: NAME }
+    }
+}
+
+impl Login<'_> {
+    /// The user as an access list has it.
+    #[must_use]
+    pub fn grantee(&self) -> String {
+        let is_plain = self.user.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+        if is_plain { self.user.to_owned() } else { format!("\"{}\"", self.user.replace('"', "\"\"")) }
+    }
+}
 
 const VERSION: &str = concat!("PostgreSQL 15.0 (Ebla ", env!("CARGO_PKG_VERSION"), ")");
 const CATALOG: &str = Namespace::CATALOG.name;
@@ -32,6 +56,9 @@ pub trait Session: Debug + Send + Sync {
 
     /// The number that stands for its process ID.
     fn id(&self) -> i32;
+
+    /// Its names.
+    fn login(&self) -> Login<'_>;
 }
 
 /// `current_setting` for a statement that may change settings while it runs.
@@ -42,9 +69,9 @@ pub(crate) fn functions() -> Vec<Function> {
     let stable = [
         Function::scalar("current_setting(text) text", current_setting).with(SettingUse::Reads),
         Function::scalar("current_setting(text, bool) text", current_setting).with(SettingUse::Reads),
-        Function::scalar("current_user() name", |_| Ok(text(NAME))),
-        Function::scalar("session_user() name", |_| Ok(text(NAME))),
-        Function::scalar("current_database() name", |_| Ok(text(NAME))),
+        Function::scalar("current_user() name", |call| Ok(text(call.context.login().user))),
+        Function::scalar("session_user() name", |call| Ok(text(call.context.login().user))),
+        Function::scalar("current_database() name", |call| Ok(text(call.context.login().database))),
         Function::scalar("current_schema() name", |call| {
             Ok(session(call)?.schemas().first().copied().map_or(Datum::Null, text))
         })

@@ -3,7 +3,6 @@
 use super::names::Namespace;
 use super::types::{C_COLLATION, DEFAULT_COLLATION};
 use super::{DATABASE, ROLE, TABLESPACE, UTF8, text, visible_if};
-use crate::session::NAME;
 use crate::{Call, Error, Function, Result, Value};
 use ebla_schema::Datum;
 
@@ -44,7 +43,7 @@ pub(super) fn functions() -> Vec<Function> {
             Ok(visible_if([DEFAULT_COLLATION, C_COLLATION].contains(&call.oid(0)?)))
         }),
         Function::scalar("pg_get_userbyid(oid) name", |call| match call.oid(0)? {
-            ROLE => Ok(text(NAME)),
+            ROLE => Ok(text(call.context.login().user)),
             oid => Ok(text(format!("unknown (OID={oid})"))),
         }),
         Function::scalar("pg_tablespace_location(oid) text", |call| match call.oid(0)? {
@@ -74,7 +73,7 @@ pub(super) fn functions() -> Vec<Function> {
         }));
         all.push(Function::scalar(&format!("has_database_privilege({subject}, text) bool"), |call| {
             has_privilege(call, &["connect", "create", "temp", "temporary"], |database| match database {
-                Datum::Text(name) => check_database(name).map(|()| true),
+                Datum::Text(name) => check_database(name, call).map(|()| true),
                 oid => Ok(is_oid(oid, DATABASE)),
             })
         }));
@@ -98,7 +97,7 @@ fn default_privileges(call: &Call<'_>) -> Result<Value> {
         "F" | "S" => ("", "U"),
         _ => return Err(Error::unsupported("this kind of object")),
     };
-    let owner = if call.oid(1)? == ROLE { NAME.to_owned() } else { call.oid(1)?.to_string() };
+    let owner = if call.oid(1)? == ROLE { call.context.login().grantee() } else { call.oid(1)?.to_string() };
     let granted = [("", of_public), (&owner, of_owner)].into_iter().filter(|(_, rights)| !rights.is_empty());
     Ok(Datum::List(granted.map(|(role, rights)| text(format!("{role}={rights}/{owner}"))).collect()))
 }
@@ -120,21 +119,26 @@ fn is_oid(value: &Datum<'_>, oid: u32) -> bool {
     *value == Datum::Integer(oid.into())
 }
 
-pub(super) fn check_database(name: &str) -> Result<()> {
-    if name != NAME {
+pub(super) fn check_database(name: &str, call: &Call<'_>) -> Result<()> {
+    if name != call.context.login().database {
         return Err(Error::new("3D000", format!("database {name:?} does not exist: use current_database()")));
     }
     Ok(())
 }
 
 /// The only role owns the database and its schemas. Tokens restrict access to tables.
-fn has_privilege(call: &Call<'_>, known: &[&str], exists: fn(&Datum<'_>) -> Result<bool>) -> Result<Value> {
+fn has_privilege(
+    call: &Call<'_>,
+    known: &[&str],
+    exists: impl Fn(&Datum<'_>) -> Result<bool>,
+) -> Result<Value> {
     let [role @ .., object, Datum::Text(privileges)] = call.arguments else { return Err(Error::mistyped()) };
+    let user = call.context.login().user;
     let is_owner = match role {
-        [Datum::Text(name)] if name != NAME && name != "public" => {
+        [Datum::Text(name)] if name != user && name != "public" => {
             return Err(Error::new("42704", format!("role {name:?} does not exist: use current_user")));
         }
-        [Datum::Text(name)] => name == NAME,
+        [Datum::Text(name)] => name == user,
         _ => role.iter().all(|oid| is_oid(oid, ROLE)),
     };
     let exists = exists(object)?;

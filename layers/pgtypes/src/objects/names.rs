@@ -1,7 +1,6 @@
 //! Qualified names, schemas and the search path.
 
 use crate::limits::NAME_BYTES_MAX;
-use crate::session::NAME;
 use crate::strings::identifier;
 use crate::{Context, Error, Result};
 
@@ -81,9 +80,11 @@ pub(super) fn parts(mut rest: &str) -> Result<Vec<String>> {
 }
 
 /// The schema, if it is given, and the name of an object.
-pub(super) fn qualified(text: &str) -> Result<(Option<Namespace>, String)> {
+pub(super) fn qualified(text: &str, context: &Context) -> Result<(Option<Namespace>, String)> {
     match &parts(text)?[..] {
-        [database, _, _] if database != NAME => Err(Error::unsupported("a reference to another database")),
+        [database, _, _] if database != context.login().database => {
+            Err(Error::unsupported("a reference to another database"))
+        }
         [.., schema, name] => Ok((Some(Namespace::named(schema)?), name.clone())),
         [name] => Ok((None, name.clone())),
         [] => Err(invalid()),

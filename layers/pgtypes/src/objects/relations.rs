@@ -180,7 +180,7 @@ impl Relations {
     }
 
     pub(super) fn find(&self, source: &str, context: &Context) -> Result<&Relation> {
-        let (schema, name) = names::qualified(source)?;
+        let (schema, name) = names::qualified(source, context)?;
         let found =
             [&name, names::truncated(&name)].into_iter().find_map(|name| self.named(schema, name, context));
         found.ok_or_else(|| Error::new("42P01", format!("relation {name:?} does not exist: see pg_class")))
@@ -310,7 +310,7 @@ fn size(call: &Call<'_>) -> Result<Value> {
 
 fn database_size(call: &Call<'_>) -> Result<Value> {
     match call.text(0) {
-        Ok(name) => check_database(name)?,
+        Ok(name) => check_database(name, call)?,
         Err(_) if call.oid(0)? == DATABASE => {}
         Err(_) => return Ok(Datum::Null),
     }

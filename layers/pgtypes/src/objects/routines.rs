@@ -95,8 +95,8 @@ fn named() -> impl Iterator<Item = (u32, &'static str)> {
     inputs.chain(functions.map(|routine| (routine.oid, routine.function.signature.name.as_str())))
 }
 
-pub(super) fn find(source: &str) -> Result<u32> {
-    let (None | Some(Namespace::CATALOG), name) = names::qualified(source)? else {
+pub(super) fn find(source: &str, context: &crate::Context) -> Result<u32> {
+    let (None | Some(Namespace::CATALOG), name) = names::qualified(source, context)? else {
         return Err(Error::new("42883", format!("function {source} does not exist: leave out the schema")));
     };
     match named().find(|known| known.1 == name) {

@@ -219,7 +219,7 @@ pub(super) fn of_pattern(pattern: &Pattern) -> Option<&'static TypeRow> {
 }
 
 pub(super) fn find(source: &str, context: &Context) -> Result<u32> {
-    if let Ok((None | Some(Namespace::CATALOG), name)) = names::qualified(source)
+    if let Ok((None | Some(Namespace::CATALOG), name)) = names::qualified(source, context)
         && let Some(pseudo) = all().find(|row| row.category == 'P' && row.name == name)
     {
         return Ok(pseudo.oid);

@@ -27,7 +27,7 @@ fn find(name: &str, kind: &Type, context: &Context) -> Result<u32> {
     match kind {
         Type::Regclass => Ok(context.catalog.loaded()?.find(name, context)?.oid),
         Type::Regtype => types::find(name, context),
-        Type::Regproc => routines::find(name),
+        Type::Regproc => routines::find(name, context),
         _ => match &names::parts(name)?[..] {
             [schema] => Ok(Namespace::named(schema)?.oid),
             _ => Err(names::invalid()),

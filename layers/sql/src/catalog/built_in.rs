@@ -8,7 +8,7 @@ use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::routines::{self, Routine};
 use ebla_pgtypes::objects::types::{C_COLLATION, DEFAULT_COLLATION, TypeRow};
 use ebla_pgtypes::objects::{DATABASE, ROLE, TABLESPACE, UTF8};
-use ebla_pgtypes::session::{NAME, Session as _};
+use ebla_pgtypes::session::{Login, Session as _};
 use ebla_pgtypes::types::{TYPES, is_preferred, type_of_oid};
 use ebla_pgtypes::{Body, Coercion, Volatility, declared_coercion};
 
@@ -33,17 +33,17 @@ pub(super) fn rows<'a>(table: &str, run: &'a Run) -> Objects<'a> {
         "pg_language" => one(facts! { oid: INTERNAL, lanname: "internal", lanowner: ROLE }),
         "pg_tablespace" => one(facts! { oid: TABLESPACE, spcname: "pg_default", spcowner: ROLE }),
         "pg_database" => one(facts! {
-            oid: DATABASE, datname: NAME, datdba: ROLE, encoding: UTF8, datlocprovider: 'c', datallowconn: true,
+            oid: DATABASE, datdba: ROLE, encoding: UTF8, datlocprovider: 'c', datallowconn: true,
             datconnlimit: -1, dattablespace: TABLESPACE, datcollate: "C", datctype: "C.UTF-8",
         }),
         "pg_roles" | "pg_user" => one(facts! {
-            oid: ROLE, rolname: NAME, rolinherit: true, rolcanlogin: true, rolconnlimit: -1,
-            usesysid: ROLE, usename: NAME,
+            oid: ROLE, rolinherit: true, rolcanlogin: true, rolconnlimit: -1,
+            usesysid: ROLE,
         }),
         "pg_namespace" | "schemata" => {
             let exists =
                 |it: &Namespace| *it != Namespace::TEMPORARY || run.reading.uncommitted.draft.has_temporary();
-            Box::new(Namespace::ALL.into_iter().filter(exists).map(schema))
+            Box::new(Namespace::ALL.into_iter().filter(exists).map(|it| schema(it, &login(run).grantee())))
         }
         "pg_collation" => Box::new(collations()),
         "pg_settings" => Box::new(settings.all().map(|(name, value)| match settings.milliseconds(name) {
@@ -70,20 +70,35 @@ pub(super) fn rows<'a>(table: &str, run: &'a Run) -> Objects<'a> {
     }
 }
 
-fn activity(Activity { settings, connected_us, report, .. }: &Activity) -> Facts {
-    let report = lock(report).clone();
+fn login(run: &Run) -> Login<'_> {
+    run.caller.as_ref().map(|caller| caller.settings.login()).unwrap_or_default()
+}
+
+/// What holds for all objects.
+pub(super) fn common(run: &Run) -> Facts {
+    let Login { user, database } = login(run);
     facts! {
-        datid: DATABASE, datname: NAME, pid: settings.id(), usesysid: ROLE, usename: NAME, leader_pid: (), client_port: (),
+        rolname: user, usename: user, schema_owner: user, tableowner: user, viewowner: user, matviewowner: user,
+        datname: database, catalog_name: database, table_catalog: database, udt_catalog: database,
+        constraint_catalog: database, unique_constraint_catalog: database, sequence_catalog: database,
+    }
+}
+
+fn activity(Activity { settings, connected_us, report, .. }: &Activity) -> Facts {
+    let (report, Login { user, database }) = (lock(report).clone(), settings.login());
+    facts! {
+        datid: DATABASE, datname: database, pid: settings.id(), usesysid: ROLE, usename: user, leader_pid: (), client_port: (),
         application_name: settings.setting("application_name").ok(), backend_type: "client backend",
         backend_start: connected_us, xact_start: report.transaction_us, query_start: report.query_us,
         state_change: report.changed_us, state: report.state, query: report.query,
     }
 }
 
-fn schema(Namespace { oid, name }: Namespace) -> Facts {
+fn schema(Namespace { oid, name }: Namespace, owner: &str) -> Facts {
     // With these rights, as in a new PostgreSQL database, `pg_dump` revokes none.
-    let rights = (oid == Namespace::PUBLIC.oid).then(|| [format!("{NAME}=UC/{NAME}"), format!("=U/{NAME}")]);
-    facts! { oid: oid, nspname: name, nspowner: ROLE, nspacl: rights, catalog_name: NAME, schema_name: name, schema_owner: NAME }
+    let rights =
+        (oid == Namespace::PUBLIC.oid).then(|| [format!("{owner}=UC/{owner}"), format!("=U/{owner}")]);
+    facts! { oid: oid, nspname: name, nspowner: ROLE, nspacl: rights, schema_name: name }
 }
 
 fn collations() -> impl Iterator<Item = Facts> {

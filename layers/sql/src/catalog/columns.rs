@@ -4,7 +4,6 @@ use super::facts::{Facts, facts};
 use ebla_pgtypes::containers::dimension_count;
 use ebla_pgtypes::objects::relations::{Attribute, Kind, Relation, Relations};
 use ebla_pgtypes::objects::types::{self, MODIFIER_HEADER, TypeRow};
-use ebla_pgtypes::session::NAME;
 use ebla_pgtypes::types::column_oid;
 use ebla_schema::{Column, Type};
 
@@ -57,10 +56,10 @@ pub(super) fn standard<'a>(relation: &'a Relation, all: &'a Relations) -> impl I
     typed(relation, all).map(|(number, column, kind)| {
         let Attribute { default, is_always, .. } = all.attributes.get(&(relation.oid, number)).cloned().unwrap_or_default();
         sizes(column).and(facts! {
-            table_catalog: NAME, table_schema: relation.schema.name, table_name: relation.name,
+            table_schema: relation.schema.name, table_name: relation.name,
             column_name: column.name, ordinal_position: number, dtd_identifier: number.to_string(),
             data_type: match kind.category { 'A' => "ARRAY", 'E' => "USER-DEFINED", _ => &kind.sql_name },
-            udt_catalog: NAME, udt_schema: kind.schema().name, udt_name: kind.name,
+            udt_schema: kind.schema().name, udt_name: kind.name,
             is_nullable: !(column.not_null && is_table(relation)), is_updatable: is_table(relation),
             is_self_referencing: false, is_identity: is_always.is_some(), identity_cycle: false, is_generated: "NEVER",
             identity_generation: is_always.map(|is_always| if is_always { "ALWAYS" } else { "BY DEFAULT" }),

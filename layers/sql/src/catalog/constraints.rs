@@ -6,7 +6,6 @@ use crate::rules::expressions::{next_value, qualified, with_qualified_types};
 use crate::rules::{Action, Constraint, Deferral, ForeignKey, Rule, Rules, Target};
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Attribute, PUBLIC_COMMENT, Relation, Relations};
-use ebla_pgtypes::session::NAME;
 use ebla_pgtypes::strings::quote_ident;
 use ebla_pgtypes::types::{oid_of, sql_name};
 use std::collections::BTreeMap;
@@ -174,11 +173,11 @@ impl Described<'_> {
             confupdtype: of_key(actions.on_update.letter()), confdeltype: of_key(actions.on_delete.letter()),
             confmatchtype: of_key(if is_full { 'f' } else { 's' }), condeferrable: may_defer, condeferred: defers,
             conbin: self.condition(), check_clause: self.condition().map(|condition| format!("({condition})")),
-            constraint_catalog: NAME, constraint_schema: schema, constraint_name: name, constraint_type: kind,
-            table_catalog: NAME, table_schema: schema, table_name: table.name, enforced: true,
+            constraint_schema: schema, constraint_name: name, constraint_type: kind,
+            table_schema: schema, table_name: table.name, enforced: true,
             is_deferrable: may_defer, initially_deferred: defers,
             nulls_distinct: own.and_then(Constraint::index).map(|index| !index.nulls_are_equal),
-            unique_constraint_catalog: NAME, unique_constraint_schema: schema,
+            unique_constraint_schema: schema,
             unique_constraint_name: self.index.map(|index| &index.name), match_option: if is_full { "FULL" } else { "NONE" },
             update_rule: actions.on_update.text(), delete_rule: actions.on_delete.text(),
         }
@@ -237,7 +236,7 @@ fn sequence((oid, rules): (&u32, &Rules)) -> Option<Facts> {
     Some(facts! {
         seqrelid: oid, seqtypid: oid_of(&it.kind), seqstart: it.start, seqincrement: it.increment, seqmax: it.max,
         seqmin: it.min, seqcache: it.cache, seqcycle: it.cycles,
-        sequence_catalog: NAME, sequence_schema: Namespace::PUBLIC.name, sequence_name: rules.table,
+        sequence_schema: Namespace::PUBLIC.name, sequence_name: rules.table,
         data_type: sql_name(&it.kind), start_value: it.start.to_string(), minimum_value: it.min.to_string(),
         maximum_value: it.max.to_string(), increment: it.increment.to_string(), cycle_option: it.cycles,
     }

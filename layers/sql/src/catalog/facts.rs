@@ -25,11 +25,13 @@ impl Facts {
         self
     }
 
-    pub(super) fn values_of(&self, table: &Relation) -> impl Iterator<Item = Value> {
-        table.columns.iter().map(|column| match self.0.iter().find(|fact| fact.0 == column.name) {
-            Some((_, fact)) => value(fact, &column.kind),
-            None if table.schema == Namespace::CATALOG => absent(&column.kind),
-            None => Datum::Null,
+    pub(super) fn values_of(&self, table: &Relation, common: &Self) -> impl Iterator<Item = Value> {
+        table.columns.iter().map(|column| {
+            match self.0.iter().chain(&common.0).find(|fact| fact.0 == column.name) {
+                Some((_, fact)) => value(fact, &column.kind),
+                None if table.schema == Namespace::CATALOG => absent(&column.kind),
+                None => Datum::Null,
+            }
         })
     }
 }

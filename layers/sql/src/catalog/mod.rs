@@ -86,8 +86,9 @@ pub(crate) fn table(reference: &TableReference, run: &Run) -> Option<Table> {
     let rules = load::rules(run.listed.as_deref().filter(|_| lists_relations(reference)).unwrap_or_default());
     let listed = run.catalog.relations.as_ref().and_then(|all| relations::rows(name, all, &rules));
     let facts = listed.unwrap_or_else(|| built_in::rows(name, run));
+    let common = built_in::common(run);
     let rows: Vec<_> = facts
-        .map(|facts| facts.values_of(table).chain([Datum::Integer(table.oid.into())]).collect())
+        .map(|facts| facts.values_of(table, &common).chain([Datum::Integer(table.oid.into())]).collect())
         .collect();
     let columns = columns.iter().cloned().chain([Column::new(TABLE_OID, Type::Oid)]).collect();
     Some(Table {

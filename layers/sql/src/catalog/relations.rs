@@ -8,7 +8,6 @@ use crate::rules::{Rule, Rules};
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Index, Kind, Relation, Relations};
 use ebla_pgtypes::objects::{ROLE, types};
-use ebla_pgtypes::session::NAME;
 
 /// PostgreSQL's built-in relations are views from this OID on.
 const FIRST_SYSTEM_VIEW: u32 = 12_000;
@@ -23,7 +22,7 @@ pub(super) fn rows<'a>(table: &str, relations: &'a Relations, rules: &'a AllRule
         "pg_attribute" => Box::new(relations.all().flat_map(|it| columns::attributes(it, relations))),
         "pg_type" => Box::new(types::all().map(data_type).chain(relations.types.values().map(data_type))),
         "pg_enum" => Box::new(enums::labels(&relations.enums)),
-        "pg_tables" => Box::new(of_kinds("r").map(summary)),
+        "pg_tables" | "pg_statio_all_tables" => Box::new(of_kinds("r").map(summary)),
         "pg_views" | "views" => Box::new(of_kinds("v").map(summary)),
         "pg_matviews" => Box::new(of_kinds("m").map(summary)),
         "pg_rewrite" => Box::new(of_kinds("vm").map(views::rule)),
@@ -84,9 +83,9 @@ fn summary(relation: &Relation) -> Facts {
     let table_type = if relation.schema == Namespace::TEMPORARY { "LOCAL TEMPORARY" } else { "BASE TABLE" };
     facts! {
         schemaname: schema, tablename: name, viewname: name, matviewname: name, definition: query,
-        tableowner: NAME, viewowner: NAME, matviewowner: NAME, ispopulated: true,
+        relid: relation.oid, relname: name, ispopulated: true,
         hasindexes: matches!(relation.kind, Kind::Table { has_index: true, .. }),
-        table_catalog: NAME, table_schema: schema, table_name: name, view_definition: query,
+        table_schema: schema, table_name: name, view_definition: query,
         table_type: if query.is_some() { "VIEW" } else { table_type }, check_option: "NONE",
         is_insertable_into: query.is_none(), is_typed: false, is_updatable: false,
         is_trigger_updatable: false, is_trigger_deletable: false, is_trigger_insertable_into: false,

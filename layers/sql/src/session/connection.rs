@@ -12,6 +12,7 @@ use crate::write::{definitions, is_write, written_table};
 use datafusion::sql::sqlparser::ast::Statement;
 use ebla_client::{Error, Shape, v1};
 use ebla_pgtypes::enums::element_oid;
+use ebla_pgtypes::session::Login;
 use ebla_pgtypes::types::{array_of, oid_of, type_of_oid};
 use ebla_schema::Type;
 use std::sync::Arc;
@@ -36,6 +37,11 @@ impl Session {
         caller.backend.activity.get_or_init(|| {
             self.engine.activities.add(token, Arc::clone(&caller.settings), self.canceller())
         });
+    }
+
+    /// Names its role and its database, before any setting is given.
+    pub fn log_in(&self, login: Login<'_>) {
+        self.state.caller.settings.log_in(login);
     }
 
     pub(super) fn activity(&self) -> Option<&Arc<Activity>> {

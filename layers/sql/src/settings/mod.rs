@@ -94,6 +94,9 @@ impl Settings {
         let style = &mut Arc::make_mut(&mut changed.0).style;
         let (name, value) = match known(name) {
             Some((name, _, Kind::Time)) => (name.to_owned(), style.time.set(name, value)?),
+            Some((name, _, kind @ Kind::Fixed(_))) => {
+                (name.to_owned(), kind.read(name, self.value(name), value)?)
+            }
             Some((name, default, kind)) => (name.to_owned(), kind.read(name, default, value)?),
             None => (known::custom(name)?, value.to_owned()),
         };

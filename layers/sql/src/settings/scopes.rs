@@ -2,9 +2,10 @@
 
 use super::known::known;
 use super::{DEFERRABLE, ISOLATION, READ_ONLY, Settings};
-use ebla_pgtypes::session::Session;
+use ebla_pgtypes::objects::names::truncated;
+use ebla_pgtypes::session::{Login, Session};
 use ebla_pgtypes::{Error, Result};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// The modes of a transaction, and the settings from which it takes them when it begins.
 const MODES: [(&str, &str); 3] = [
@@ -17,6 +18,8 @@ const MODES: [(&str, &str); 3] = [
 #[derive(Debug)]
 pub(crate) struct Shared {
     id: i32,
+    /// The user and the database.
+    login: OnceLock<[String; 2]>,
     scopes: Mutex<Scopes>,
 }
 
@@ -43,7 +46,7 @@ pub(crate) struct Saved {
 
 impl Default for Shared {
     fn default() -> Self {
-        Self { id: rand::random_range(1..=i32::MAX), scopes: Mutex::default() }
+        Self { id: rand::random_range(1..=i32::MAX), login: OnceLock::new(), scopes: Mutex::default() }
     }
 }
 
@@ -63,6 +66,13 @@ impl Shared {
         let settings = scopes.committed.with(name, value)?;
         scopes.begin(&settings);
         Ok(())
+    }
+
+    pub(crate) fn log_in(&self, Login { user, database }: Login<'_>) {
+        let [user, _] = self.login.get_or_init(|| [user, database].map(|name| truncated(name).to_owned()));
+        let scopes = &mut *self.scopes();
+        scopes.initial.put("session_authorization", user);
+        scopes.begin(&scopes.initial.clone());
     }
 
     /// Ends the transaction.
@@ -155,6 +165,10 @@ impl Session for Shared {
 
     fn schemas(&self) -> Vec<&'static str> {
         self.current().schemas()
+    }
+
+    fn login(&self) -> Login<'_> {
+        self.login.get().map(|[user, database]| Login { user, database }).unwrap_or_default()
     }
 
     fn id(&self) -> i32 {
