@@ -64,6 +64,10 @@ SCRIPTS = {
         | WITH d AS (DELETE FROM ww) SELECT 1 / 0 | WITH d AS (DELETE FROM ww) TABLE d | BEGIN
         | PREPARE d AS WITH d AS (DELETE FROM ww WHERE w = $1 RETURNING w) DELETE FROM w WHERE id IN (TABLE d) | EXECUTE d (1)
         | COMMIT | TABLE w | TABLE ww""",
+    "lock_and_refresh": """CREATE TABLE sold (id int) | LOCK sold | BEGIN | LOCK sold IN SHARE ROW EXCLUSIVE MODE NOWAIT
+        | INSERT INTO sold VALUES (1) | COMMIT | CREATE MATERIALIZED VIEW sums AS SELECT sum(id) FROM sold WITH NO DATA
+        | LOCK sold; INSERT INTO sold VALUES (2); REFRESH MATERIALIZED VIEW sums | TABLE sums | REFRESH MATERIALIZED VIEW sold
+        | SELECT hashtext(left('the key of an advisory löck', n)) FROM generate_series(0, 27) n""",
     "maintenance": """CREATE TABLE old (id int) | VACUUM FULL ANALYZE old | VACUUM (ANALYZE, VERBOSE off) old (id) | ANALYSE old
         | VACUUM nope | LOCK old IN ACCESS SHARE MODE | BEGIN | LOCK TABLE ONLY old IN ACCESS SHARE MODE NOWAIT | ANALYZE old
         | VACUUM | ROLLBACK | SELECT ('aé'::name)[n] FROM generate_series(-1, 64) n
@@ -119,3 +123,13 @@ def test_explain_runs_its_query_only_if_analyze_is_on(both):
     assert db.execute(f"EXPLAIN (ANALYZE false, COSTS off, FORMAT TEXT) {query}").fetchall()
     assert outcome(db, f"EXPLAIN (ANALYZE true, BUFFERS) {query}") == Failure("22012")
     assert outcome(db, f"EXPLAIN (FORMAT JSON) {query}") == Failure("0A000")
+
+
+def test_a_table_lock_excludes_writers_or_fails_the_commit(dev):
+    first, second = (owned(dev.connect()) for _ in range(2))
+    first.execute("CREATE TABLE t (id text PRIMARY KEY)")
+    first.execute("BEGIN; LOCK t; INSERT INTO t VALUES ('a')")
+    for sql in "LOCK t NOWAIT; SELECT 1", "SET LOCAL lock_timeout = 1; INSERT INTO t VALUES ('b')":
+        assert outcome(second, sql) == Failure("55P03")
+    dev.ebla("set", "t", "c", "{}")
+    assert outcome(first, "COMMIT") == Failure("40001")

@@ -1,6 +1,6 @@
 //! The row locks of a transaction. They can be lost, so its commit validates the versions that it has locked (x17).
 
-use crate::error::Result;
+use crate::error::{Result, unsupported};
 use bytes::Bytes;
 use ebla_client::v1::span_check::Test;
 use ebla_client::v1::{self, LockMode};
@@ -67,8 +67,8 @@ pub(crate) struct Locks(Mutex<Held>);
 pub(crate) struct Held {
     pub(crate) owner: Option<RowLocks>,
     rows: BTreeMap<(String, LockMode), BTreeMap<Bytes, Lock>>,
-    /// Each with the statement that locked it.
-    whole_tables: BTreeMap<String, u64>,
+    /// Each with the statement that locked it, and after `LOCK` with the timestamp of that.
+    whole_tables: BTreeMap<String, (u64, Option<Hlc>)>,
     /// No later statement has a lock.
     last_statement: u64,
 }
@@ -102,7 +102,8 @@ impl Locks {
                 owner.unlock(table, spans, *mode).await;
             }
         }
-        let released: Vec<_> = whole_tables.extract_if(.., |_, locked_by| *locked_by > statement).collect();
+        let released: Vec<_> =
+            whole_tables.extract_if(.., |_, (locked_by, _)| *locked_by > statement).collect();
         for (table, _) in released {
             if let Some(owner) = owner {
                 owner.unlock(&table, vec![KeyRange::all()], LockMode::Update).await;
@@ -153,6 +154,9 @@ impl Held {
         mut reads: ReadSet,
         is_expected: impl Fn(&str, &[u8], Hlc) -> bool,
     ) -> Result<Vec<v1::CommitPart>> {
+        for (table, ts) in self.whole_tables.iter().filter_map(|(table, (_, ts))| Some((table, (*ts)?))) {
+            reads.note_range(client, table, KeyRange::all(), ts).await?;
+        }
         let (mut parts, mut validated) = (reads.clone().into_parts(client).await, Vec::new());
         for ((table, mode), locks) in &self.rows {
             let mut part = v1::CommitPart { table: table.clone(), ..Default::default() };
@@ -260,7 +264,24 @@ impl Locker {
             locked => self.clock.observe(locked?.ts),
         };
         held.last_statement = self.statement;
-        held.whole_tables.entry(table.to_owned()).or_insert(self.statement);
+        held.whole_tables.entry(table.to_owned()).or_insert((self.statement, None));
+        Ok(())
+    }
+
+    /// The same for `LOCK`. A commit with writes fails if another transaction has written the table since.
+    pub(crate) async fn lock_table_explicitly(
+        &self,
+        client: &Client,
+        timeout: Option<Duration>,
+        table: &str,
+    ) -> Result<()> {
+        self.lock_table(client, timeout, table).await?;
+        let (now, mut held) = (client.now(table).await?, self.locks.held().await);
+        let (_, since) = held
+            .whole_tables
+            .get_mut(table)
+            .ok_or_else(|| unsupported("LOCK of a table without transactions"))?;
+        since.get_or_insert(self.clock.observe(now));
         Ok(())
     }
 

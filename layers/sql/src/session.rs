@@ -7,7 +7,7 @@
 //! | `bulk.rs` | `COPY FROM`, `TRUNCATE` and definitions |
 //! | `connection.rs` | implicit transactions, notifications and `pg_stat_activity` |
 //! | `generated.rs` | statements that a gateway generates |
-//! | `commands.rs` | cursors, the arguments of `EXECUTE`, and statements without an effect |
+//! | `commands.rs` | cursors, the arguments of `EXECUTE`, `LOCK` and maintenance |
 
 mod bulk;
 mod commands;
@@ -130,9 +130,14 @@ impl Session {
         refuse_if(is_control, "a transaction or setting outside of the Postgres port")?;
         let needs_connection = !matches!(
             statement.command(),
-            None | Some(Command::Define(_) | Command::CreateAs { .. } | Command::Maintain { .. })
+            None | Some(
+                Command::Define(_)
+                    | Command::CreateAs { .. }
+                    | Command::Maintain { .. }
+                    | Command::Refresh(_)
+            )
         );
-        refuse_if(needs_connection, "COPY, PREPARE or a cursor outside of the Postgres port")?;
+        refuse_if(needs_connection, "COPY, PREPARE, LOCK or a cursor outside of the Postgres port")?;
         (self.page, self.ago_ms, self.reports_timestamp) = (Page::of(&request)?, request.ago_ms, true);
         let at = self.page.as_ref().map(|page| page.ts).filter(|ts| *ts > 0).unwrap_or(request.at_ts);
         for (name, value) in [
@@ -512,6 +517,12 @@ impl Session {
             }
             _ if let Some(Command::Define(_) | Command::CreateAs { .. }) = prepared.statement.command() => {
                 self.define(&prepared.statement, locker).boxed().await
+            }
+            _ if let Some(Command::Lock { tables, waits }) = prepared.statement.command() => {
+                self.lock(tables, *waits, locker).boxed().await
+            }
+            _ if let Some(Command::Refresh(view)) = prepared.statement.command() => {
+                self.refresh(view).boxed().await
             }
             ast::Statement::Truncate(statement) => self.truncate(statement, locker).boxed().await,
             _ if is_write(statement) => self.write(prepared, locker).await,

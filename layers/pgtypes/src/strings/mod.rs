@@ -5,7 +5,7 @@
 //! | `values.rs` | input, output, casts, modifiers and sort keys |
 //! | `slices.rs` | functions that measure, search and cut strings |
 //! | `edits.rs` | functions that join, pad and replace |
-//! | `format.rs` | `format` |
+//! | `format.rs`, `hash.rs` | `format`; `hashtext` |
 //! | `identifiers.rs` | quotes and parses identifiers; quotes literals |
 //! | `unicode.rs`, `classes.rs` | case, normal forms and code points; character classes |
 //! | `binary.rs`, `codecs.rs` | bits, hashes and character sets; the text forms of bytes |
@@ -19,6 +19,7 @@ mod classes;
 mod codecs;
 mod edits;
 mod format;
+mod hash;
 mod identifiers;
 mod like;
 mod network;
@@ -52,6 +53,7 @@ pub(crate) fn functions() -> Vec<Function> {
         binary::functions(),
         edits::functions(),
         format::functions(),
+        hash::functions(),
         identifiers::functions(),
         like::functions(),
         network::functions(),

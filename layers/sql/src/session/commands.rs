@@ -1,12 +1,15 @@
-//! Cursors, the arguments of `EXECUTE`, and the statements that have no effect.
+//! Cursors, the arguments of `EXECUTE`, `LOCK` and maintenance.
 
 use super::Session;
 use crate::answer::Answer;
 use crate::binder::Purpose;
 use crate::cursor::{Cursor, Listing};
-use crate::error::{Failure, Result, bad_query, unsupported};
+use crate::derived::materialized::Materialized;
+use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
+use crate::locks::Locker;
 use crate::prepared::Prepared;
-use crate::run::Run;
+use crate::run::{Relation, Run};
+use crate::settings::LOCK_TIMEOUT;
 use crate::syntax::commands::Declaration;
 use crate::syntax::table_name;
 use crate::text::DEFAULTS;
@@ -16,6 +19,7 @@ use ebla_client::Error;
 use ebla_schema::{Column, Datum, Type};
 use futures::FutureExt as _;
 use std::convert::Infallible;
+use std::time::Duration;
 
 impl Session {
     /// Runs `DECLARE`, whose text is `sql`.
@@ -89,6 +93,36 @@ impl Session {
             row.iter().zip(&columns).map(text).collect()
         };
         Ok(self.terms(true).start(|_| work.boxed()).end().await?)
+    }
+
+    /// It takes no snapshot, so the next statement sees what the last holder wrote.
+    pub(super) async fn lock(&self, tables: &[ObjectName], waits: bool, locker: &Locker) -> Result<Answer> {
+        let mut run = self.state.transaction.as_ref().map(|_| self.begin()).ok_or_else(no_transaction)?;
+        let timeout = if waits { run.reading.settings.duration(LOCK_TIMEOUT) } else { Some(Duration::ZERO) };
+        for name in tables {
+            let Relation::Table(table) = run.relation(&table_name(name)?).await? else {
+                return Err(unsupported("LOCK of a view"));
+            };
+            locker.lock_table_explicitly(&self.client, timeout, &table.name).await?;
+        }
+        Ok(Answer::done("LOCK TABLE"))
+    }
+
+    /// Waits until a materialized view has all acknowledged writes.
+    pub(super) async fn refresh(&self, name: &ObjectName) -> Result<Answer> {
+        let mut run = self.begin();
+        let Relation::Materialized(view) = run.relation(&table_name(name)?).await? else {
+            return Err(unsupported("REFRESH of anything other than a materialized view"));
+        };
+        let is_ahead = self.state.changes().touch(&view.table.name) || self.state.snapshot().is_some();
+        refuse_if(is_ahead, "before COMMIT, REFRESH after a write to its table or with one snapshot")?;
+        if !Materialized::is_deferred(&run, &view) {
+            let (feeds, patience) = (&self.engine.feeds, run.reading.settings.timeout());
+            feeds
+                .reach(&self.client, &view, feeds.client().await?.now(&view.table.name).await?, patience)
+                .await?;
+        }
+        Ok(Answer::done("REFRESH MATERIALIZED VIEW"))
     }
 
     /// Servers collect garbage and count rows by themselves, and a snapshot needs no lock.

@@ -122,7 +122,8 @@ impl Session {
             (_, Statement::CreateIndex(create)) => create.unique,
             (_, Statement::CreateView(create)) => !create.materialized,
             (Some(Command::Maintain { tag: "VACUUM", .. }), _) => false,
-            (Some(Command::Define(_) | Command::CreateAs { .. }), _)
+            (Some(Command::Refresh(_)), _) => false,
+            (Some(Command::Define(_) | Command::CreateAs { .. } | Command::Lock { .. }), _)
             | (_, Statement::Drop { .. } | Statement::Truncate(_)) => true,
             (None | Some(Command::CopyFrom(_)), _) if is_write(tree) => {
                 self.has_transactions(written_table(tree)).await

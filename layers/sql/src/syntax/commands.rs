@@ -56,6 +56,15 @@ pub enum Command {
     },
     /// A statement about tables, sequences or comments.
     Define(Definition),
+    /// `LOCK` in a mode that excludes writers and itself.
+    Lock {
+        /// In the order of locking.
+        tables: Vec<ObjectName>,
+        /// False for `NOWAIT`.
+        waits: bool,
+    },
+    /// `REFRESH MATERIALIZED VIEW`.
+    Refresh(ObjectName),
     /// `VACUUM`, `ANALYZE`, or a `LOCK` that only reads. They have no effect.
     Maintain {
         /// Its command tag.
@@ -98,8 +107,11 @@ pub(super) fn parse(parser: &mut Parser<'_>) -> Result<(Statement, Option<Comman
     if let Some(definition) = Definition::take(parser)? {
         return Ok((NO_TREE, Some(Command::Define(definition))));
     }
-    if !is_next(parser, 0, "analyse|analyze|close|copy|create|declare|execute|fetch|lock|move|prepare|vacuum")
-    {
+    if !is_next(
+        parser,
+        0,
+        "analyse|analyze|close|copy|create|declare|execute|fetch|lock|move|prepare|refresh|vacuum",
+    ) {
         return select_into(parser.parse_statement()?);
     }
     let (tree, command) = match parser.next_token().to_string().to_ascii_lowercase().as_str() {
@@ -114,6 +126,7 @@ pub(super) fn parse(parser: &mut Parser<'_>) -> Result<(Statement, Option<Comman
         "execute" => execute(parser)?,
         word @ ("fetch" | "move") => (NO_TREE, fetch(parser, word == "fetch")?),
         "lock" => (NO_TREE, lock(parser)?),
+        "refresh" => (NO_TREE, refresh(parser)?),
         "prepare" => prepare(parser)?,
         _ => {
             parser.prev_token();
@@ -351,7 +364,22 @@ fn maintenance(parser: &mut Parser<'_>, tag: &'static str, flags: &[&str]) -> Re
 fn lock(parser: &mut Parser<'_>) -> Result<Command> {
     eat(parser, "table");
     let tables = list(parser, |parser| Ok(parser.parse_object_name(false)?))?;
-    refuse_if(!eat(parser, "in access share mode"), "SELECT FOR UPDATE locks rows, but this mode of LOCK")?;
-    eat(parser, "nowait");
-    Ok(Command::Maintain { tag: "LOCK TABLE", tables })
+    let only_reads = eat(parser, "in access share mode");
+    let mut exclusive =
+        ["in exclusive mode", "in access exclusive mode", "in share row exclusive mode"].into_iter();
+    refuse_if(is_next(parser, 0, "in") && !exclusive.any(|mode| eat(parser, mode)), "this mode of LOCK")?;
+    let waits = !eat(parser, "nowait");
+    Ok(if only_reads {
+        Command::Maintain { tag: "LOCK TABLE", tables }
+    } else {
+        Command::Lock { tables, waits }
+    })
+}
+
+fn refresh(parser: &mut Parser<'_>) -> Result<Command> {
+    expect(parser, "materialized view")?;
+    eat(parser, "concurrently");
+    let view = parser.parse_object_name(false)?;
+    eat(parser, "with data");
+    Ok(Command::Refresh(view))
 }

@@ -78,7 +78,6 @@ pub(super) fn check_offered(tokens: &[TokenWithSpan]) -> Result<()> {
 
 /// Patterns that mark a feature, and its name.
 const UNSUPPORTED: &[(&str, &str)] = &[
-    ("EDGE refresh", "materialized views update continuously, so REFRESH"),
     ("EDGE call|checkpoint|cluster|do|import|load|merge|reassign|reindex|security", "this statement"),
     (
         "EDGE create|alter|drop access|aggregate|cast|collation|constraint|conversion|database|default|domain|event|\
@@ -242,6 +241,13 @@ pub(super) fn respell(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
                 let (count, target) = super::conflicts::respell(rest)?;
                 result.extend(target.into_iter().map(placed));
                 place += count - 1;
+            }
+            // A materialized view is always populated.
+            word if is_among(word, "with")
+                && starts_with(tokens, "create materialized")
+                && (starts_with(rest, "with data EDGE") || starts_with(rest, "with no data EDGE")) =>
+            {
+                break;
             }
             // A transaction that only reads never has a conflict, so this mode changes nothing.
             word if has_modes && is_among(word, "deferrable") => {
