@@ -163,6 +163,7 @@ SHOP = """CREATE TABLE people (id serial PRIMARY KEY, name varchar(9) NOT NULL U
     CREATE INDEX ON bills (who); CREATE UNIQUE INDEX ON people (lower(name)); COMMENT ON TABLE bills IS 'unpaid';
     CREATE VIEW totals AS SELECT name, sum(total) FROM people p JOIN bills ON who = p.id GROUP BY name; CREATE SEQUENCE spare;
     CREATE TYPE "Rank" AS ENUM ('low', 'high'); CREATE INDEX ON people USING gin (tags);
+    ALTER TABLE bills ADD tax numeric GENERATED ALWAYS AS (total / 5) STORED;
     ALTER TABLE people ADD rank "Rank" DEFAULT 'low' CHECK (rank < 'high'); CREATE VIEW top AS SELECT rank FROM people WHERE rank > 'low';
     INSERT INTO people (name) VALUES ('a'), (E'b\\t'); INSERT INTO bills (who, total) SELECT n % 2 + 1, n FROM generate_series(1, 300) n"""
 

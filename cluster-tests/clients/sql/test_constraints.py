@@ -6,6 +6,15 @@ import pytest
 from .test_sessions import compare
 
 SCRIPTS = {
+    "generated": """CREATE TABLE g (id serial PRIMARY KEY, n int, half numeric(3,1) NOT NULL GENERATED ALWAYS AS (id + n / 2.0) STORED UNIQUE)
+        | INSERT INTO g VALUES (1, 1), (2, 5) RETURNING * | INSERT INTO g VALUES (3, 1, 9) | INSERT INTO g VALUES (3, 3, DEFAULT)
+        | INSERT INTO g VALUES (3, NULL) | INSERT INTO g VALUES (3, 999) | UPDATE g SET half = 1 | UPDATE g SET n = n + 1, half = DEFAULT
+        | UPDATE g SET id = 9 WHERE id = 1 RETURNING half | INSERT INTO g VALUES (2, 20) ON CONFLICT (id) DO UPDATE SET n = excluded.half
+        | ALTER TABLE g ADD t varchar(9) GENERATED ALWAYS AS ('#' || n::text) STORED | ALTER TABLE g RENAME n TO m | UPDATE g SET m = m + 2
+        | ALTER TABLE g ALTER m TYPE bigint | ALTER TABLE g ALTER t SET DEFAULT 'x' | ALTER TABLE g ADD x text GENERATED ALWAYS AS (t) STORED
+        | ALTER TABLE g ADD x int GENERATED ALWAYS AS (random()) STORED | ALTER TABLE g ADD x date GENERATED ALWAYS AS (m) STORED
+        | CREATE TABLE gg (LIKE g INCLUDING GENERATED) | INSERT INTO gg VALUES (1, 1) RETURNING * | ALTER TABLE g DROP half | TABLE g
+        | SELECT column_name, is_generated, column_default FROM information_schema.columns WHERE table_name = 'g'""",
     "unique": """CREATE TABLE u (id int PRIMARY KEY, a text UNIQUE, b int, c numeric, UNIQUE (b, c))
         | INSERT INTO u VALUES (1, 'x', 1, 1.0), (2, NULL, 1, NULL), (3, NULL, 1, NULL) | INSERT INTO u VALUES (4, 'x')
         | INSERT INTO u VALUES (4, 'y', 1, 1.00) | INSERT INTO u VALUES (4, 'y'), (5, 'y') | UPDATE u SET a = 'x' WHERE id = 2

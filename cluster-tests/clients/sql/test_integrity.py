@@ -141,3 +141,15 @@ def test_concurrent_writers_break_no_constraint_through_failovers_and_splits():
     db.execute("DELETE FROM teams")
     db.execute("INSERT INTO teams SELECT n::text, n FROM generate_series(0, 5) n")
     db.execute("DELETE FROM teams")
+
+
+def test_a_generated_column_holds_for_copy_and_key_value_writes(dev):
+    db = owned(dev.connect())
+    db.execute("CREATE TABLE t (id text PRIMARY KEY, twice int GENERATED ALWAYS AS (2 * n) STORED, n int)")
+    with db.cursor().copy("COPY t FROM STDIN") as copy:
+        copy.write("a\t1\n")
+    with db.cursor().copy("COPY t TO STDOUT") as copy:
+        assert [*copy.rows()] == [("a", "1")]
+    assert "the value 4" in dev.refusal("set", "t", "b", '{"n": 2}')["message"]
+    dev.ebla("set", "t", "b", '{"n": 2, "twice": 4}')
+    assert dev.rows("SELECT sum(twice) FROM t") == [[6]]

@@ -49,8 +49,7 @@ impl Connection<'_> {
             Command::Prepare { name, types } => self.prepare(name, types, call).await.map(|()| "PREPARE")?,
             Command::Execute(name) => return self.execute_named(name, call).await.map(Some),
             Command::CopyTo(options) => {
-                let query = self.session.prepare(call.prepared.statement.inner(), Vec::new());
-                let query = self.wire.attend(query).await?;
+                let query = self.wire.attend(self.session.copy_query(&call.prepared.statement)).await?;
                 let writer = copy::Writer::new(options, result_of(&query)?)?;
                 let answer = self.run(&query, &[]).await?;
                 &format!("COPY {}", copy::send(self.wire, &self.session, writer, answer).await?)

@@ -80,6 +80,8 @@ pub struct Index {
 pub struct Attribute {
     /// Its default, unless it is an identity column.
     pub default: Option<String>,
+    /// Whether that is the expression of a generated column.
+    pub is_generated: bool,
     /// Set for an identity column.
     pub is_always: Option<bool>,
     /// The OID of the sequence that it owns.

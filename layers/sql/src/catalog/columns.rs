@@ -38,12 +38,12 @@ fn is_table(relation: &Relation) -> bool {
 /// The rows of `pg_attribute`.
 pub(super) fn attributes<'a>(relation: &'a Relation, all: &'a Relations) -> impl Iterator<Item = Facts> {
     typed(relation, all).map(|(number, column, kind)| {
-        let Attribute { default, is_always, .. } = all.attributes.get(&(relation.oid, number)).cloned().unwrap_or_default();
+        let Attribute { default, is_always, is_generated, .. } = all.attributes.get(&(relation.oid, number)).cloned().unwrap_or_default();
         facts! {
             attrelid: relation.oid, attname: column.name, attnum: number, atttypid: kind.oid,
             atttypmod: modifier(column), attnotnull: column.not_null && is_table(relation),
             attndims: if kind.category == 'A' && is_table(relation) { dimension_count(&column.kind) } else { 0 },
-            attcollation: kind.collation, atthasdef: default.is_some(),
+            attcollation: kind.collation, atthasdef: default.is_some(), attgenerated: if is_generated { "s" } else { "" },
             attidentity: is_always.map_or("", |is_always| if is_always { "a" } else { "d" }),
             attlen: kind.physical.length, attbyval: kind.physical.is_by_value(), attalign: kind.physical.alignment,
             attstorage: kind.physical.storage, attstattarget: -1, attislocal: true,
@@ -54,16 +54,17 @@ pub(super) fn attributes<'a>(relation: &'a Relation, all: &'a Relations) -> impl
 /// The rows of `information_schema.columns`.
 pub(super) fn standard<'a>(relation: &'a Relation, all: &'a Relations) -> impl Iterator<Item = Facts> {
     typed(relation, all).map(|(number, column, kind)| {
-        let Attribute { default, is_always, .. } = all.attributes.get(&(relation.oid, number)).cloned().unwrap_or_default();
+        let Attribute { default, is_always, is_generated, .. } = all.attributes.get(&(relation.oid, number)).cloned().unwrap_or_default();
         sizes(column).and(facts! {
             table_schema: relation.schema.name, table_name: relation.name,
             column_name: column.name, ordinal_position: number, dtd_identifier: number.to_string(),
             data_type: match kind.category { 'A' => "ARRAY", 'E' => "USER-DEFINED", _ => &kind.sql_name },
             udt_schema: kind.schema().name, udt_name: kind.name,
             is_nullable: !(column.not_null && is_table(relation)), is_updatable: is_table(relation),
-            is_self_referencing: false, is_identity: is_always.is_some(), identity_cycle: false, is_generated: "NEVER",
+            is_self_referencing: false, is_identity: is_always.is_some(), identity_cycle: false,
             identity_generation: is_always.map(|is_always| if is_always { "ALWAYS" } else { "BY DEFAULT" }),
-            column_default: default,
+            is_generated: if is_generated { "ALWAYS" } else { "NEVER" },
+            column_default: default.as_ref().filter(|_| !is_generated), generation_expression: default.filter(|_| is_generated),
         })
     })
 }

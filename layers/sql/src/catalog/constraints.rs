@@ -53,7 +53,7 @@ fn text(Constraint { columns, rule, is_valid, .. }: &Constraint, qualifies: bool
         Rule::Check(condition) if is_pretty => {
             format!("CHECK ({})", crate::rules::expressions::pretty(condition))
         }
-        Rule::Check(condition) => format!("CHECK ({condition})"),
+        Rule::Check(condition) | Rule::Generated(condition) => format!("CHECK ({condition})"),
         Rule::Index(index) => format!(
             "UNIQUE {}({})",
             if index.nulls_are_equal { "NULLS NOT DISTINCT " } else { "" },
@@ -98,7 +98,9 @@ pub(super) fn add(all: &mut Relations, rules: &AllRules, qualifies: bool) {
             let attribute = all.attributes.entry((*oid, number)).or_default();
             (attribute.comment, attribute.is_always) =
                 (rules.comments.get(name).cloned(), rules.identities.get(name).copied());
-            let default = rules.defaults.get(name).filter(|_| attribute.is_always.is_none());
+            let generation = rules.generations().find(|(column, _)| *column == name).map(|(_, text)| text);
+            attribute.is_generated = generation.is_some();
+            let default = rules.defaults.get(name).filter(|_| attribute.is_always.is_none()).or(generation);
             attribute.default = default
                 .map(|text| if qualifies { qualified(&with_qualified_types(text)) } else { text.clone() });
         }
@@ -157,7 +159,7 @@ impl Described<'_> {
         let (letter, kind) = match own.map(|own| &own.rule) {
             None => ('p', "PRIMARY KEY"),
             Some(Rule::Index(_)) => ('u', "UNIQUE"),
-            Some(Rule::Check(_)) => ('c', "CHECK"),
+            Some(Rule::Check(_) | Rule::Generated(_)) => ('c', "CHECK"),
             Some(Rule::Foreign(_)) => ('f', "FOREIGN KEY"),
         };
         let (actions, is_full) = key.map(|key| (key.actions, key.is_full)).unwrap_or_default();

@@ -25,6 +25,8 @@ pub(crate) struct Constraint {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Rule {
     Check(String),
+    /// The first column of its constraint equals this expression over the others.
+    Generated(String),
     Index(Index),
     Foreign(ForeignKey),
 }
@@ -142,15 +144,20 @@ impl Constraint {
     /// Those of its expressions.
     pub(crate) fn texts(&mut self) -> Vec<&mut String> {
         match &mut self.rule {
-            Rule::Check(condition) => vec![condition],
+            Rule::Check(text) | Rule::Generated(text) => vec![text],
             Rule::Index(index) => index.expressions.iter_mut().chain(&mut index.predicate).collect(),
             Rule::Foreign(_) => Vec::new(),
         }
     }
 
-    /// False for what `CREATE INDEX` has made.
+    /// The name and the expression of a generated column.
+    pub(crate) fn generation(&self) -> Option<(&String, &String)> {
+        if let Rule::Generated(text) = &self.rule { Some((self.columns.first()?, text)) } else { None }
+    }
+
+    /// False for a generated column, and for what `CREATE INDEX` has made.
     pub(crate) fn is_declared(&self) -> bool {
-        self.index().is_none_or(|index| index.is_constraint)
+        self.generation().is_none() && self.index().is_none_or(|index| index.is_constraint)
     }
 
     pub(crate) fn has_entries(&self) -> bool {

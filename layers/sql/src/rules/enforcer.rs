@@ -7,6 +7,7 @@
 //!
 //! Values and keys have their ordered encoding. A long one is `02` and its SHA-256. Tables store this form, so it never changes.
 
+use super::generated::Generator;
 use super::{Constraint, Rule, Rules, Target};
 use crate::binder::Purpose;
 use crate::derived::evaluator::Evaluator;
@@ -48,6 +49,7 @@ pub(crate) struct Enforcer {
     schema: Arc<Schema>,
     rules: Arc<Rules>,
     compiled: Vec<Compiled>,
+    generators: Vec<Generator>,
     /// The places of the columns of each referrer.
     referred: Vec<Vec<usize>>,
 }
@@ -120,10 +122,16 @@ impl Enforcer {
             .constraints
             .iter()
             .filter(|it| wanted(it) && it.index().is_none_or(|index| index.is_unique));
+        let (generated, own): (Vec<_>, Vec<_>) = own.partition(|it| it.generation().is_some());
         let referrers = rules.referrers.iter().filter(|_| rules.table == table.title());
         Ok(Self {
             table: table.title().to_owned(),
+            generators: generated
+                .into_iter()
+                .map(|it| Generator::new(table, &schema, it))
+                .collect::<Result<_>>()?,
             compiled: own
+                .into_iter()
                 .map(|constraint| Compiled::new(table, &schema, constraint))
                 .collect::<Result<_>>()?,
             referred: referrers.map(|referrer| places(&schema, &referrer.columns)).collect::<Result<_>>()?,
@@ -142,10 +150,11 @@ impl Enforcer {
     }
 
     fn claims_of_batch(&self, rows: &[&v1::Row], are_new: bool) -> Result<Vec<Vec<Claim>>> {
-        if self.compiled.is_empty() && self.referred.is_empty() {
+        if self.compiled.is_empty() && self.generators.is_empty() && self.referred.is_empty() {
             return Ok(vec![Vec::new(); rows.len()]);
         }
         let decoded: Vec<_> = rows.iter().map(|row| self.schema.row(Some(&row.key), &row.value).0).collect();
+        self.generators.iter().filter(|_| are_new).try_for_each(|it| it.check(rows, &decoded))?;
         let mut all: Vec<_> = decoded.iter().map(|row| self.references_to(row)).collect();
         for compiled in self.compiled.iter().filter(|it| are_new || it.constraint.has_entries()) {
             let values = match &compiled.evaluator {
@@ -162,6 +171,14 @@ impl Enforcer {
             }
         }
         Ok(all)
+    }
+
+    /// The place and the value of each generated column of a row.
+    pub(crate) fn generate(&self, row: &v1::Row) -> Result<Vec<(usize, Datum<'static>)>> {
+        self.generators
+            .iter()
+            .map(|it| Ok((it.place, it.values(&[row])?.pop().unwrap_or_default())))
+            .collect()
     }
 
     fn references_to(&self, row: &[Datum<'_>]) -> Vec<Claim> {
@@ -215,7 +232,7 @@ impl Enforcer {
             Rule::Foreign(reference) if reference.is_full && is_new && nulls < values.len() => {
                 return Err(violated("23503", (&self.table, name), None));
             }
-            Rule::Check(_) | Rule::Index(_) | Rule::Foreign(_) => None,
+            Rule::Check(_) | Rule::Generated(_) | Rule::Index(_) | Rule::Foreign(_) => None,
         })
     }
 
@@ -260,7 +277,9 @@ impl Enforcer {
 
 impl Constraints for Enforcer {
     fn claims(&self, rows: &[v1::Row], are_new: bool) -> Result<Vec<Vec<Claim>>, ApiError> {
-        let is_long = rows.len() > BATCH_ROWS || self.compiled.iter().any(|it| it.evaluator.is_some());
+        let is_long = rows.len() > BATCH_ROWS
+            || !self.generators.is_empty()
+            || self.compiled.iter().any(|it| it.evaluator.is_some());
         Ok(blocking_if(is_long, || self.claims_of(&rows.iter().collect::<Vec<_>>(), are_new))?)
     }
 
@@ -307,6 +326,7 @@ impl Compiled {
 pub(crate) fn plan(table: &Table, constraint: &Constraint) -> Result<Option<(Evaluator, Vec<Type>)>> {
     let (condition, keys) = match &constraint.rule {
         Rule::Check(condition) => (format!("true, ({condition}) IS NOT FALSE"), &[][..]),
+        Rule::Generated(text) => ("true".to_owned(), std::slice::from_ref(text)),
         Rule::Index(index) if !index.expressions.is_empty() => {
             (format!("({}) IS TRUE", index.predicate.as_deref().unwrap_or("true")), &index.expressions[..])
         }

@@ -5,11 +5,13 @@
 //! | `constraint.rs` | the stored form of constraints |
 //! | `enforcer.rs` | what they need for a row; tablet servers run it too |
 //! | `expressions.rs` | the stored text of expressions |
+//! | `generated.rs` | generated columns |
 //! | `sequence.rs` | the settings of a sequence, which is a table of one row |
 
 mod constraint;
 pub(crate) mod enforcer;
 pub(crate) mod expressions;
+mod generated;
 pub(crate) mod sequence;
 
 pub(crate) use constraint::{
@@ -128,6 +130,20 @@ impl Rules {
         self.constraints.iter().find(|constraint| constraint.id == id)
     }
 
+    /// The generated columns, with their expressions.
+    pub(crate) fn generations(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.constraints.iter().filter_map(Constraint::generation)
+    }
+
+    pub(crate) fn is_generated(&self, column: &str) -> bool {
+        self.generations().any(|(name, _)| name == column)
+    }
+
+    /// What `DEFAULT` stands for. A generated column gets its value later.
+    pub(crate) fn default_of(&self, column: &str) -> Option<&str> {
+        self.defaults.get(column).map(String::as_str).or_else(|| self.is_generated(column).then_some("NULL"))
+    }
+
     pub(crate) fn uniques(&self) -> impl Iterator<Item = (&Constraint, &Index)> {
         self.constraints.iter().filter_map(|it| Some((it, it.index().filter(|index| index.is_unique)?)))
     }
@@ -140,7 +156,7 @@ impl Rules {
     pub(crate) fn references(&mut self, parent: &str) -> impl Iterator<Item = &mut ForeignKey> {
         self.constraints.iter_mut().filter_map(move |it| match &mut it.rule {
             Rule::Foreign(key) if key.parent == parent => Some(key),
-            Rule::Foreign(_) | Rule::Check(_) | Rule::Index(_) => None,
+            Rule::Foreign(_) | Rule::Check(_) | Rule::Generated(_) | Rule::Index(_) => None,
         })
     }
 

@@ -1,4 +1,4 @@
-//! `COPY FROM`, `TRUNCATE` and definitions.
+//! `COPY`, `TRUNCATE` and definitions.
 
 use super::Session;
 use crate::answer::Answer;
@@ -7,14 +7,16 @@ use crate::limits::DEFINITION_TRIES;
 use crate::locks::Locker;
 use crate::parameters::Parameters;
 use crate::prepared::Prepared;
-use crate::run::Run;
-use crate::syntax::Statement;
+use crate::run::{Relation, Run};
 use crate::syntax::commands::Command;
+use crate::syntax::copy::{CopyOptions, scan};
 use crate::syntax::definitions::Ddl;
+use crate::syntax::{Statement, table_name};
 use crate::write::changes::Changes;
 use crate::write::commit::Scope;
 use crate::write::copy::CopyInput;
 use crate::write::{Write, definitions, truncate};
+use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast;
 use ebla_client::Error;
 use ebla_schema::Column;
@@ -30,6 +32,24 @@ impl Session {
         run.check_writable()?;
         let write = Write::new(&mut run, (*prepared.statement.tree).clone()).boxed();
         Ok(self.terms(true).wait_for(write).await?.inserted().to_vec())
+    }
+
+    /// Prepares the query of a `COPY TO`. That of a whole table leaves out its generated columns.
+    ///
+    /// # Errors
+    /// As [`Self::prepare`].
+    pub async fn copy_query(&mut self, copy: &Statement) -> Result<Prepared, Error> {
+        let (mut query, mut run) = (copy.inner(), self.begin());
+        if let Some(Command::CopyTo(CopyOptions { whole_table: Some(name), .. })) = copy.command()
+            && let Ok(title) = table_name(name)
+            && !crate::catalog::has(&TableReference::bare(&*title))
+            && let Relation::Table(table) = self.terms(true).wait_for(run.relation(&title).boxed()).await?
+        {
+            let stored = table.visible().filter(|column| !table.rules.is_generated(&column.name));
+            query.tree =
+                scan(name.clone(), stored.map(|it| ast::Ident::with_quote('"', &it.name)).collect())?.into();
+        }
+        self.prepare(query, Vec::new()).await
     }
 
     /// Runs `COPY FROM`.

@@ -56,6 +56,8 @@ pub struct CopyOptions {
     pub force_not_null: Vec<String>,
     /// `FORCE_NULL`.
     pub force_null: Vec<String>,
+    /// The table, if it has no list of columns.
+    pub(crate) whole_table: Option<ObjectName>,
 }
 
 /// The value of an option.
@@ -68,12 +70,14 @@ pub(super) enum Argument {
 
 pub(super) fn parse(parser: &mut Parser<'_>) -> Result<(Statement, Command)> {
     let mut given = Vec::from_iter(eat(parser, "binary").then(|| format_option("binary")));
+    let mut whole_table = None;
     let (tree, is_from) = if parser.consume_token(&Token::LParen) {
         let tree = query_or_write(parser)?;
         parser.expect_token(&Token::RParen)?;
         (tree, false)
     } else {
         let (table, columns) = (parser.parse_object_name(false)?, enclosed(parser, identifier)?);
+        whole_table = columns.is_empty().then(|| table.clone());
         if eat(parser, "from") {
             (insert(table, columns, None), true)
         } else {
@@ -90,11 +94,11 @@ pub(super) fn parse(parser: &mut Parser<'_>) -> Result<(Statement, Command)> {
         given.push(option);
     }
     refuse_if(is_from && eat(parser, "where"), "WHERE in COPY")?;
-    let options = Given::new(given)?.options(is_from)?;
+    let options = CopyOptions { whole_table, ..Given::new(given)?.options(is_from)? };
     Ok((tree, if is_from { Command::CopyFrom(options) } else { Command::CopyTo(options) }))
 }
 
-fn scan(table: ObjectName, columns: Vec<Ident>) -> Result<Statement> {
+pub(crate) fn scan(table: ObjectName, columns: Vec<Ident>) -> Result<Statement> {
     if columns.iter().map(folded).collect::<HashSet<_>>().len() < columns.len() {
         return Err(bad_query("42701", "COPY names a column twice: remove one"));
     }
@@ -234,6 +238,7 @@ impl Given {
             force_quote: (!quotes_all).then(|| self.columns("force_quote")).transpose()?,
             force_not_null,
             force_null,
+            whole_table: None,
         };
         options.check_characters().map(|()| options)
     }

@@ -51,7 +51,7 @@ impl Insert {
         }
         let SetExpr::Values(values) = body else { return Ok(()) };
         for (place, Column { name, .. }) in self.columns.iter().enumerate() {
-            let (Some(default), count) = (table.rules.defaults.get(name), values.rows.len()) else {
+            let (Some(default), count) = (table.rules.default_of(name), values.rows.len()) else {
                 continue;
             };
             let cells: Vec<_> = values

@@ -129,7 +129,8 @@ impl Write {
                 let (rows, columns) = insert.rows(run).await?;
                 let mut given = columns
                     .iter()
-                    .filter(|column| !insert.overrides && !insert.defaulted.contains(&column.name));
+                    .filter(|column| !insert.defaulted.contains(&column.name))
+                    .filter(|column| !insert.overrides || self.table().rules.is_generated(&column.name));
                 given.try_for_each(|column| self.check_not_generated(&column.name))?;
                 (rows, columns)
             }

@@ -151,6 +151,10 @@ impl Write {
             table.columns.iter().any(|column| names.contains(&column.name) && is_hidden(column)),
             "RETURNING with both hidden columns and those of a joined table",
         )?;
+        refuse_if(
+            self.set().is_some() && table.rules.generations().next().is_some(),
+            "RETURNING the columns of a joined table, if the updated one has generated columns,",
+        )?;
         Ok(Some(columns))
     }
 
@@ -269,12 +273,18 @@ impl Write {
             Some(_) => return Err(unsupported("ON DUPLICATE KEY")),
         };
         let names_columns = !columns.is_empty();
-        let columns = if names_columns {
+        let mut columns = if names_columns {
             write.target.columns(columns.iter().map(unqualified))?
         } else {
             write.target.all_columns()
         };
         let is_copy = source.is_none() && overrides;
+        if is_copy
+            && columns.extract_if(.., |it| write.table().rules.is_generated(&it.name)).count() > 0
+            && names_columns
+        {
+            return Err(bad_query("42P10", "COPY names a generated column: remove it"));
+        }
         let source = source.unwrap_or_else(|| own("VALUES (DEFAULT)", Parser::parse_query));
         let mut insert = Insert {
             columns,
@@ -322,6 +332,9 @@ impl Write {
 
     /// Refuses a value for a column that is `GENERATED ALWAYS`.
     pub(super) fn check_not_generated(&self, column: &str) -> Result<()> {
+        if self.table().rules.is_generated(column) {
+            return Err(bad_query("428C9", format!("column {column:?} is generated: give DEFAULT")));
+        }
         if self.target.0.rules.identities.get(column) != Some(&true) {
             return Ok(());
         }
@@ -355,7 +368,7 @@ impl Write {
             match values
                 .get_mut(place)
                 .filter(|value| is_default(value))
-                .zip(self.target.0.rules.defaults.get(&name))
+                .zip(self.target.0.rules.default_of(&name))
             {
                 Some((value, default)) => **value = expressions::parse_default(default)?,
                 None => self.check_not_generated(&name)?,

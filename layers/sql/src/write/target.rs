@@ -160,7 +160,7 @@ impl Target {
 
     /// A new row with all columns in order. None leaves it, and any error, to the general encoder.
     fn plain_row(&self, columns: &[Column], values: &Row) -> Option<v1::Row> {
-        let schema = self.0.schema.as_ref()?;
+        let schema = self.0.schema.as_ref().filter(|_| self.0.rules.generations().next().is_none())?;
         let (own, others) = values.split_at_checked(schema.fields().len())?;
         let is_in_order =
             schema.fields().iter().zip(columns).all(|(field, column)| field.name == column.name);
@@ -192,7 +192,7 @@ impl Target {
             }
         }
         let (key, value) = match &self.0.schema {
-            Some(schema) => typed(schema, key, old, &fields)?,
+            Some(schema) => typed((&self.0, schema), key, old, &fields)?,
             None => {
                 key.zip(value).ok_or_else(|| failed("23502", "key and value must not be null: give both"))?
             }
@@ -213,7 +213,7 @@ fn generated_key() -> Bytes {
 
 /// The key and the value of a typed row after some fields have changed.
 fn typed(
-    schema: &Schema,
+    (table, schema): (&Table, &Schema),
     key: Option<Bytes>,
     old: Option<&v1::Row>,
     fields: &[(usize, Datum<'static>)],
@@ -223,9 +223,11 @@ fn typed(
             .refusal(old.map(|old| &old.key[..]))
             .with_fact(SQLSTATE, if misfit.is_missing() { "23502" } else { state })
     };
-    let value =
-        schema.encode(old.map(|old| &old.value[..]), fields).map_err(|misfit| refusal(misfit, "23514"))?;
-    let key = match schema.key() {
+    let encode = |base: Option<&v1::Row>, fields: &[_]| {
+        schema.encode(base.map(|row| &row.value[..]), fields).map_err(|misfit| refusal(misfit, "23514"))
+    };
+    let mut value = encode(old, fields)?;
+    let key: Bytes = match schema.key() {
         Some(pattern) => {
             let mut row = schema.row(key.as_deref(), &[]).0;
             fields.iter().for_each(|(place, value)| row[*place] = value.clone());
@@ -233,6 +235,10 @@ fn typed(
         }
         None => key.unwrap_or_else(generated_key),
     };
+    if table.rules.generations().next().is_some() {
+        let row = v1::Row { key: key.clone(), value: value.into(), ..v1::Row::default() };
+        value = encode(Some(&row), &table.enforcer()?.generate(&row)?)?;
+    }
     let (read, misfit) = schema.row(Some(&key), &value);
     if let Some(misfit) = misfit {
         let is_given = schema.message().is_none()

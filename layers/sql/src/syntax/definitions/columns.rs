@@ -1,6 +1,6 @@
 //! The definition of a column, and `ALTER COLUMN`.
 
-use super::{ColumnChange, NewColumn, Syntax, name};
+use super::{ColumnChange, NewColumn, NewConstraint, NewRule, Syntax, name};
 use crate::error::{Result, bad_query, refuse_if};
 use crate::syntax::commands::{eat, expect, expected, is_next};
 use crate::syntax::{type_of, unqualified};
@@ -71,6 +71,13 @@ impl Syntax<'_> {
             } else if eat(parser, "default") {
                 self.grammar.restrict_next();
                 column.changes.push(ColumnChange::Default(Some(Box::new(parser.parse_expr()?))));
+            } else if !is_next(parser, 3, "identity") && eat(parser, "generated always as") {
+                parser.expect_token(&Token::LParen)?;
+                let (rule, columns) =
+                    (NewRule::Generated(Box::new(parser.parse_expr()?)), vec![column.name.clone()]);
+                parser.expect_token(&Token::RParen)?;
+                expect(parser, "stored")?;
+                column.constraints.push(NewConstraint { name: None, columns, rule, is_valid: true });
             } else if eat(parser, "generated") {
                 column.changes.extend([ColumnChange::NotNull(true), self.identity(parser)?]);
             } else if let Some(constraint) = self.constraint(parser, label, Some(&column.name))? {
@@ -83,8 +90,7 @@ impl Syntax<'_> {
     }
 
     fn identity(self, parser: &mut Parser<'_>) -> Result<ColumnChange> {
-        let (is_always, (), mut options) = (is_always(parser)?, expect(parser, "as")?, Vec::new());
-        refuse_if(!eat(parser, "identity"), "a view computes columns, but a generated column")?;
+        let (is_always, (), mut options) = (is_always(parser)?, expect(parser, "as identity")?, Vec::new());
         if parser.consume_token(&Token::LParen) {
             options = self.sequence_options(parser)?;
             parser.expect_token(&Token::RParen)?;

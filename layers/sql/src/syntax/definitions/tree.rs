@@ -93,15 +93,17 @@ pub(crate) enum Included {
     Comments,
     Constraints,
     Defaults,
+    Generated,
     Identity,
     Indexes,
 }
 
 impl Included {
-    pub(super) const ALL: [(&str, Self); 5] = [
+    pub(super) const ALL: [(&str, Self); 6] = [
         ("comments", Self::Comments),
         ("constraints", Self::Constraints),
         ("defaults", Self::Defaults),
+        ("generated", Self::Generated),
         ("identity", Self::Identity),
         ("indexes", Self::Indexes),
     ];
@@ -141,6 +143,7 @@ pub(crate) enum NewRule {
     PrimaryKey,
     Index(Index),
     Check(Box<Expr>),
+    Generated(Box<Expr>),
     /// No columns stand for the parent's primary key.
     Foreign {
         parent: String,

@@ -209,6 +209,7 @@ impl Alteration {
                 Step::Rename(_) | Step::Sequence(_) => return Err(unsupported("this form of ALTER TABLE")),
             }
         }
+        self.rules.check_generations(&self.key)?;
         if self.temporary.is_some() { Ok(()) } else { super::sequences::check_permanent(run, &self.rules) }
     }
 

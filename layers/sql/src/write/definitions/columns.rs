@@ -193,6 +193,7 @@ impl Alteration {
         let (name, old) = (self.columns[place].name.clone(), &self.columns[place]);
         let mut new = self.declared(run, name.clone(), &data_type).await?;
         new.not_null = old.not_null;
+        self.rules.check_no_input(&name)?;
         self.check_unused(run, &name).await?;
         refuse_if(self.sources.contains_key(&name), "a second type for one column")?;
         let is_gin =
@@ -297,6 +298,7 @@ impl Alteration {
     }
 
     pub(super) async fn drop_column(&mut self, run: &mut Run, name: &String, cascades: bool) -> Result<()> {
+        self.rules.check_no_input(name)?;
         let column = self.columns.remove(self.place(name)?);
         self.dropped.push((column, cascades));
         self.rules.constraints.retain(|constraint| !constraint.columns.contains(name));

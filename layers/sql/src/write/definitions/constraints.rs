@@ -114,13 +114,20 @@ impl Alteration {
                 columns = printer.used;
                 (Rule::Check(condition), "check")
             }
+            NewRule::Generated(expr) => {
+                let mut printer = Printer::new(&self.name, &self.columns);
+                let text = printer.print(&expr)?;
+                columns.extend(printer.used);
+                self.rewrites = true;
+                (Rule::Generated(text), "generated")
+            }
             NewRule::Foreign { parent, columns: given, is_full, actions } => {
                 let parent_columns = self.parent_columns(run, &parent, given).await?;
                 (Rule::Foreign(ForeignKey { parent, parent_columns, is_full, actions, target: None }), "fkey")
             }
         };
         refuse_if(
-            label != "check" && columns.len() > INDEX_COLUMNS_MAX,
+            !matches!(label, "check" | "generated") && columns.len() > INDEX_COLUMNS_MAX,
             &format!("a key of more than {INDEX_COLUMNS_MAX} columns"),
         )?;
         refuse_if(
@@ -300,6 +307,10 @@ fn class(kind: &Type) -> &Type {
 
 fn target(child: (&Table, &[String]), (parent, names): (&Table, &[String])) -> Result<Target> {
     let columns = |(table, names): (&Table, &[String])| -> Result<Vec<Column>> {
+        refuse_if(
+            names.iter().any(|name| table.rules.is_generated(name)),
+            "a generated column in a foreign key",
+        )?;
         names
             .iter()
             .map(|name| table.visible().find(|it| it.name == *name).cloned().ok_or_else(|| no_column(name)))

@@ -36,13 +36,17 @@ impl Alteration {
                 NewConstraint { name: None, columns: source.key, rule: NewRule::PrimaryKey, is_valid: true };
             self.add_constraint(run, key).await?;
         }
-        for Constraint { name, columns, rule, style, comment, .. } in source.rules.constraints {
+        for Constraint { name, mut columns, rule, style, comment, .. } in source.rules.constraints {
             let (name, rule) = match rule {
                 Rule::Check(text) if included.contains(&Included::Constraints) => {
                     (Some(name), NewRule::Check(Box::new(parse(&text)?)))
                 }
                 Rule::Index(index) if included.contains(&Included::Indexes) => (None, NewRule::Index(index)),
-                Rule::Check(_) | Rule::Index(_) | Rule::Foreign(_) => continue,
+                Rule::Generated(text) if included.contains(&Included::Generated) => {
+                    columns.truncate(1);
+                    (None, NewRule::Generated(Box::new(parse(&text)?)))
+                }
+                Rule::Check(_) | Rule::Generated(_) | Rule::Index(_) | Rule::Foreign(_) => continue,
             };
             let place = self.rules.constraints.len();
             self.add_constraint(run, NewConstraint { name, columns, rule, is_valid: true }).await?;
