@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 154] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 158] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
@@ -149,10 +149,13 @@ const LIMITS_IN_ERRORS: [(&str, &str); 154] = [
     ("JWKS_BYTES_MAX", "download of a JWKS"),
     ("JSONB_DEPTH_MAX", "levels of JSON in SQL"),
     ("JSON_DEPTH_MAX", "levels of JSON in SQL"),
+    ("JSON_PATH_DEPTH_MAX", "a `jsonpath`"),
+    ("JSON_PATH_TOKENS_MAX", "a `jsonpath`"),
     ("KEYS_MAX", "a request at the S3 port"),
     ("KEYS_REMEMBERED_MAX", "keys that `ebla load` checks for repeats"),
     ("KEY_BYTES_MAX", "key"),
     ("KEY_DIGITS_MAX", "digits of a decimal, and of a number in a key"),
+    ("LABELS_MAX", "labels of an enum"),
     ("LABEL_BYTES_MAX", "what a filter makes of one cell"),
     ("LENGTH_MAX", "a type modifier"),
     ("LEVELS_MAX", "filter of a search"),
@@ -172,6 +175,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 154] = [
     ("META_BYTES_MAX", "content type and metadata of a file"),
     ("MUTATIONS_MAX", "one write to a wide row"),
     ("NAMED_MAX", "prepared statements, and portals, of a connection"),
+    ("NAME_BYTES_MAX", "labels of an enum"),
     ("NESTED_FIELDS_MAX", "a statement with its views expanded"),
     ("OPERATION_BYTES_MAX", "keys and values of a write to a `crdt` table"),
     ("OPLOG_GROUP_BYTES_MAX", ""),
