@@ -26,6 +26,11 @@ impl Default for Login<'_> {
 }
 
 impl Login<'_> {
+    /// The database keeps its default name as an alias.
+    pub(crate) fn is_database(&self, name: &str) -> bool {
+        [self.database, NAME].contains(&name)
+    }
+
     /// The user as an access list has it.
     #[must_use]
     pub fn grantee(&self) -> String {

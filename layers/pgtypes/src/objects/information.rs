@@ -120,7 +120,7 @@ fn is_oid(value: &Datum<'_>, oid: u32) -> bool {
 }
 
 pub(super) fn check_database(name: &str, call: &Call<'_>) -> Result<()> {
-    if name != call.context.login().database {
+    if !call.context.login().is_database(name) {
         return Err(Error::new("3D000", format!("database {name:?} does not exist: use current_database()")));
     }
     Ok(())

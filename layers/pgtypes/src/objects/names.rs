@@ -82,7 +82,7 @@ pub(super) fn parts(mut rest: &str) -> Result<Vec<String>> {
 /// The schema, if it is given, and the name of an object.
 pub(super) fn qualified(text: &str, context: &Context) -> Result<(Option<Namespace>, String)> {
     match &parts(text)?[..] {
-        [database, _, _] if database != context.login().database => {
+        [database, _, _] if !context.login().is_database(database) => {
             Err(Error::unsupported("a reference to another database"))
         }
         [.., schema, name] => Ok((Some(Namespace::named(schema)?), name.clone())),

@@ -8,7 +8,7 @@ use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::routines::{self, Routine};
 use ebla_pgtypes::objects::types::{C_COLLATION, DEFAULT_COLLATION, TypeRow};
 use ebla_pgtypes::objects::{DATABASE, ROLE, TABLESPACE, UTF8};
-use ebla_pgtypes::session::{Login, Session as _};
+use ebla_pgtypes::session::{Login, NAME, Session as _};
 use ebla_pgtypes::types::{TYPES, is_preferred, type_of_oid};
 use ebla_pgtypes::{Body, Coercion, Volatility, declared_coercion};
 
@@ -32,10 +32,7 @@ pub(super) fn rows<'a>(table: &str, run: &'a Run) -> Objects<'a> {
         ),
         "pg_language" => one(facts! { oid: INTERNAL, lanname: "internal", lanowner: ROLE }),
         "pg_tablespace" => one(facts! { oid: TABLESPACE, spcname: "pg_default", spcowner: ROLE }),
-        "pg_database" => one(facts! {
-            oid: DATABASE, datdba: ROLE, encoding: UTF8, datlocprovider: 'c', datallowconn: true,
-            datconnlimit: -1, dattablespace: TABLESPACE, datcollate: "C", datctype: "C.UTF-8",
-        }),
+        "pg_database" => Box::new(databases(login(run).database)),
         "pg_roles" | "pg_user" => one(facts! {
             oid: ROLE, rolinherit: true, rolcanlogin: true, rolconnlimit: -1,
             usesysid: ROLE,
@@ -74,12 +71,23 @@ fn login(run: &Run) -> Login<'_> {
     run.caller.as_ref().map(|caller| caller.settings.login()).unwrap_or_default()
 }
 
+/// The default name is always listed, because tools connect to `postgres` to check that their database exists.
+fn databases(current: &str) -> impl Iterator<Item = Facts> {
+    let names = std::iter::once(current).chain((current != NAME).then_some(NAME));
+    names.zip(DATABASE..).map(|(name, oid)| {
+        facts! {
+            oid: oid, datname: name, datdba: ROLE, encoding: UTF8, datlocprovider: 'c', datallowconn: true,
+            datconnlimit: -1, dattablespace: TABLESPACE, datcollate: "C", datctype: "C.UTF-8",
+        }
+    })
+}
+
 /// What holds for all objects.
 pub(super) fn common(run: &Run) -> Facts {
     let Login { user, database } = login(run);
     facts! {
         rolname: user, usename: user, schema_owner: user, tableowner: user, viewowner: user, matviewowner: user,
-        datname: database, catalog_name: database, table_catalog: database, udt_catalog: database,
+        catalog_name: database, table_catalog: database, udt_catalog: database,
         constraint_catalog: database, unique_constraint_catalog: database, sequence_catalog: database,
     }
 }
