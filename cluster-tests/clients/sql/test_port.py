@@ -32,7 +32,7 @@ class Port(unittest.TestCase):
 
     def psql(self, command):
         done = subprocess.run(
-            ["psql", "-XA", f"postgresql://{self.ebla.postgres}", "-c", command],
+            ["psql", "-XA", f"postgresql://ebla@{self.ebla.postgres}", "-c", command],
             check=False,
             capture_output=True,
             text=True,

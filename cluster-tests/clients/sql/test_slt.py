@@ -45,7 +45,10 @@ def is_expected(got, head, rows):
 def test_cases(file, dev):
     server, faults = shared(postgres), []
     server.execute(f'CREATE DATABASE "{file.stem}"')
-    with dev.connect() as ours, psycopg.connect(server.info.dsn, dbname=file.stem, autocommit=True) as theirs:
+    with (
+        dev.connect(user="ebla") as ours,
+        psycopg.connect(server.info.dsn, dbname=file.stem, autocommit=True) as theirs,
+    ):
         for is_ours, head, sql, rows in records(file):
             got = outcome(ours, sql, ordered=head == ["query"])
             expected = got if is_ours else outcome(theirs, sql, ordered=head == ["query"])
