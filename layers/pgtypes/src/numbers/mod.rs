@@ -31,7 +31,7 @@ use crate::{Call, Error, Function, Result, Value};
 pub(crate) use conversions::{cast, input, modify, output, sort_key};
 use ebla_schema::{Datum, Type};
 pub use numeric::Numeric;
-pub(crate) use numeric_functions::ceil;
+pub(crate) use numeric_functions::{ceil, floor};
 
 pub(crate) fn functions() -> Vec<Function> {
     let parts = [

@@ -33,7 +33,7 @@ pub(super) fn functions() -> Vec<Function> {
         }),
         Function::scalar(&one("ceil"), |call| unary(call, ceil)),
         Function::scalar(&one("ceiling"), |call| unary(call, ceil)),
-        Function::scalar(&one("floor"), |call| unary(call, |x| Ok(ceil(&x.negate())?.negate()))),
+        Function::scalar(&one("floor"), |call| unary(call, floor)),
         Function::scalar(&one("round"), |call| unary(call, |x| x.round(0))),
         Function::scalar(&one("trunc"), |call| unary(call, |x| Ok(x.truncate(0)))),
         Function::scalar("round(numeric, int4) numeric", |call| {
@@ -75,6 +75,10 @@ fn min_scale(value: &Numeric) -> i32 {
 pub(crate) fn ceil(value: &Numeric) -> Result<Numeric> {
     let whole = value.truncate(0);
     if whole < *value { whole.add(&Numeric::ONE) } else { Ok(whole) }
+}
+
+pub(crate) fn floor(value: &Numeric) -> Result<Numeric> {
+    Ok(ceil(&value.negate())?.negate())
 }
 
 /// Euclid's algorithm. The one of the library cannot be interrupted.

@@ -4,7 +4,7 @@ use super::tokens::{Token, malformed, tokenize};
 use super::tree::{DEEPEST, Expression, Operation, Path, Predicate, Start, Step};
 use crate::json::tree::Jsonb;
 use crate::limits::JSON_PATH_DEPTH_MAX;
-use crate::numbers::{Numeric, ceil};
+use crate::numbers::{Numeric, ceil, floor};
 use crate::strings::regex_matches;
 use crate::{Context, Error, Result};
 use ebla_schema::Type;
@@ -274,7 +274,7 @@ fn method(name: &str) -> Result<Step> {
         "double" => Step::Double,
         "abs" => Step::Numeric(|number| Ok(number.abs())),
         "ceiling" => Step::Numeric(ceil),
-        "floor" => Step::Numeric(|number| Ok(ceil(&number.negate())?.negate())),
+        "floor" => Step::Numeric(floor),
         "datetime" | "keyvalue" => return Err(Error::unsupported(format!("the jsonpath method {name}()"))),
         _ => return Err(malformed()),
     })
