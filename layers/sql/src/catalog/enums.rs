@@ -64,10 +64,11 @@ impl Run {
 
     /// Another session cannot change the copies in a temporary table.
     pub(crate) async fn check_enums(&mut self, table: &Table) -> Result<()> {
-        for copy in table.columns.iter().filter_map(|column| column.kind.enumeration()) {
-            let is_stale = all(self.listed().await?).get(copy.name()) != Some(copy);
+        let copies: Vec<_> = table.columns.iter().filter_map(|column| column.kind.enumeration()).collect();
+        if !copies.is_empty() {
+            let current = all(self.listed().await?);
             refuse_if(
-                is_stale,
+                copies.into_iter().any(|copy| current.get(copy.name()) != Some(copy)),
                 "DISCARD TEMP drops it, but a temporary table whose enum another session has changed",
             )?;
         }
