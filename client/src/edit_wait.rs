@@ -3,10 +3,9 @@
 use crate::channel::Lane;
 use crate::client::{Client, Tries};
 use crate::edit::{response, unknown};
-use crate::error::Error;
+use crate::error::{Error, was_not_sent};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::retry::Deadline;
-use crate::room::was_not_sent;
 use crate::silence::Unanswered;
 use ebla_proto::v1::pipe_answer::Answer;
 use ebla_proto::v1::wait_service_client::WaitServiceClient;

@@ -236,6 +236,18 @@ impl Error {
     }
 }
 
+/// Whether there was no connection to send a request by.
+pub(crate) fn was_not_sent(status: &Status) -> bool {
+    let mut source = std::error::Error::source(status);
+    while let Some(error) = source {
+        if error.is::<tonic::ConnectError>() {
+            return true;
+        }
+        source = error.source();
+    }
+    false
+}
+
 /// The end of the chain of causes, such as "Connection refused"; none without any.
 fn last_cause(status: &Status) -> Option<String> {
     let cause = std::error::Error::source(status)?;

@@ -9,7 +9,7 @@
 
 use crate::channel::Lane;
 use crate::client::{Client, Place};
-use crate::error::Error;
+use crate::error::{Error, was_not_sent};
 use crate::limits::{MESSAGE_BYTES_MAX, ROOMS_PER_REQUEST, SUBSCRIBE_REQUESTS_WAITING};
 use crate::retry::{Backoff, Deadline};
 use bytes::Bytes;
@@ -191,18 +191,6 @@ enum Nature {
     Question,
     /// It must not be carried out twice.
     Message,
-}
-
-/// Whether there was no connection to send a request by.
-pub(crate) fn was_not_sent(status: &tonic::Status) -> bool {
-    let mut source = std::error::Error::source(status);
-    while let Some(error) = source {
-        if error.is::<tonic::ConnectError>() {
-            return true;
-        }
-        source = error.source();
-    }
-    false
 }
 
 pub(crate) fn bad_room(bad: ebla_kernel::room::BadRoom) -> Error {
