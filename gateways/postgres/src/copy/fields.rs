@@ -38,10 +38,10 @@ impl<'a> Fields<'a> {
 
     /// At most one for each column. A value is NULL if it is spelled exactly so, before quotes and escapes.
     pub(super) fn split(&mut self, line: &[u8]) -> Result<Values, Error> {
-        let (mut rest, width) = (utf8(line)?.as_bytes(), self.force_null.len());
-        let mut values = Vec::with_capacity(width);
-        let mut has_more = false;
+        let (text, width) = (utf8(line)?, self.force_null.len());
+        let (mut rest, mut values, mut has_more) = (line, Vec::with_capacity(width), false);
         loop {
+            let start = line.len() - rest.len();
             self.value.clear();
             let spelled = if self.options.format == CopyFormat::Csv {
                 self.unquote(&mut rest)?
@@ -49,7 +49,10 @@ impl<'a> Fields<'a> {
                 self.unescape(&mut rest)
             };
             let is_null = spelled == self.options.null.as_bytes();
-            let value = if is_null { None } else { Some(utf8(&self.value)?) };
+            // Each quote or escape shortens a value. Without one, it is a part of the line, which is checked.
+            let plain =
+                text.get(start..start + spelled.len()).filter(|plain| plain.len() == self.value.len());
+            let value = if is_null { None } else { Some(plain.map_or_else(|| utf8(&self.value), Ok)?) };
             if values.len() < width {
                 values.push(value.map(str::to_owned))
             } else {
@@ -67,8 +70,7 @@ impl<'a> Fields<'a> {
 
     /// Copies the bytes before the delimiter or the `special` byte at once. Gives `rest` as it was.
     fn take_plain<'l>(&mut self, rest: &mut &'l [u8], special: u8) -> &'l [u8] {
-        let count =
-            rest.iter().take_while(|byte| **byte != special && **byte != self.options.delimiter).count();
+        let count = memchr::memchr2(special, self.options.delimiter, rest).unwrap_or(rest.len());
         self.value.extend_from_slice(&rest[..count]);
         std::mem::replace(rest, &rest[count..])
     }

@@ -61,8 +61,9 @@ impl<'a> Lines<'a> {
                     return Ok(Some(line));
                 }
                 _ => {
-                    let is_plain = |byte: &&u8| !matches!(byte, b'\\' | b'\r' | b'\n') && **byte != quote;
-                    self.scanned += rest[1..].iter().take_while(is_plain).count();
+                    let special = if is_csv { quote } else { b'\\' };
+                    self.scanned +=
+                        memchr::memchr3(special, b'\r', b'\n', &rest[1..]).unwrap_or(rest.len() - 1);
                 }
             }
             self.scanned += 1;
