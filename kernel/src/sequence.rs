@@ -116,11 +116,9 @@ pub fn sequence(
     evidence: &Evidence,
     chain_from: Option<Seq>,
 ) -> Result<Sequenced, Reject> {
-    // Most writes are one plain set, which needs no map of rows.
-    if let [Op { condition: None, action: Action::Set { key, value, ttl_ms } }] = ops {
-        let (body, expires_ms) = (Body::Value(value.clone()), expiry(ts, *ttl_ms));
-        let changes = vec![Change::Put { key: key.clone(), body, expires_ms }];
-        return Ok(Sequenced { changes, results: vec![OpResult::Done] });
+    // Most writes are one plain set, and most loads are sorted. They need no map of rows.
+    if let Some(changes) = ascending_sets(ops, ts) {
+        return Ok(Sequenced { changes, results: vec![OpResult::Done; ops.len()] });
     }
     if needs_evidence(ops) {
         recent.index();
@@ -150,6 +148,20 @@ pub fn sequence(
         }
     }
     Ok(Sequenced { changes: batch.into_changes(), results })
+}
+
+/// The changes of a batch that has only sets without conditions, in key order.
+fn ascending_sets(ops: &[Op], ts: Hlc) -> Option<Vec<Change>> {
+    if needs_evidence(ops) || !ops.is_sorted_by(|a, b| a.action.route_key() < b.action.route_key()) {
+        return None;
+    }
+    let mut changes = Vec::with_capacity(ops.len());
+    for op in ops {
+        let Op { condition: None, action: Action::Set { key, value, ttl_ms } } = op else { return None };
+        let (body, expires_ms) = (Body::Value(value.clone()), expiry(ts, *ttl_ms));
+        changes.push(Change::Put { key: key.clone(), body, expires_ms });
+    }
+    Some(changes)
 }
 
 /// When a row expires that is written at `ts`, milliseconds since 1970.
