@@ -198,6 +198,11 @@ impl Size {
         true
     }
 
+    /// Whether nothing was written since the last round.
+    pub fn has_rested(&self) -> bool {
+        !self.is_busy.swap(false, Ordering::Relaxed)
+    }
+
     /// Whether the numbers may be so far off that a count is worth its reads.
     fn is_worth_a_count(&self) -> bool {
         let (rows, doubt) = (self.rows.load(Ordering::Relaxed), self.doubt.load(Ordering::Relaxed));

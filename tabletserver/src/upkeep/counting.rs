@@ -3,7 +3,8 @@
 //!
 //! The janitor counts a small tablet after any write, and a large one after writes to a share of its rows. While writes
 //! go on that only replace rows, it waits for some rounds. A leader knows that from the row cache. A follower assumes
-//! it while its counts find the same number of rows, and then its writes change no number.
+//! it while its counts find the same number of rows, and then its writes change no number. The private table of a transaction
+//! is not counted while it is loaded, because its rows are new.
 //!
 //! A large tablet is sampled first, which takes the same time for any size. If the samples confirm its numbers, as they
 //! do after a load or a split, it is not counted. A count continues where it stopped, so that no tablet is too large for it.
@@ -15,7 +16,7 @@ use crate::store::scan::{Order, PageLimits, Projection, ScanSpec, Scanner};
 use crate::store::{Store, StoreError};
 use crate::tablets::TabletHandle;
 use ebla_kernel::ids::TabletId;
-use ebla_kernel::meta::TableKind;
+use ebla_kernel::meta::{TableKind, draft_of};
 use ebla_kernel::op::Body;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstones;
@@ -107,11 +108,17 @@ impl Counter {
         self.under_way.retain(|tablet, count| {
             directory.tablet(*tablet).is_some_and(|handle| handle.generation == count.generation)
         });
+        let routes = node.routes.now();
+        let is_loading = |handle: &TabletHandle| {
+            routes.table_of(handle.table).is_some_and(|it| draft_of(&it.table.name).is_some())
+                && !handle.size.has_rested()
+        };
         let mut due: VecDeque<&TabletHandle> = directory
             .tablets()
             .map(|handle| &**handle)
             .filter(|handle| {
-                self.under_way.contains_key(&handle.id) || handle.size.takes_count(handle.only_follows())
+                self.under_way.contains_key(&handle.id)
+                    || !is_loading(handle) && handle.size.takes_count(handle.only_follows())
             })
             .collect();
         due.make_contiguous().sort_unstable_by_key(|handle| handle.id);
