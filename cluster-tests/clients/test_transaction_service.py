@@ -7,6 +7,7 @@ import json
 import os
 import signal
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import grpc
@@ -53,6 +54,13 @@ class Servers(Dev):
         answer = self.call("Commit", parts=parts, **fields)
         assert answer.write.outcome == COMMITTED
         return answer
+
+    def stream(self, *parts, ends=True, secret=None, **fields):
+        """A commit with one chunk for each part."""
+        chunks = [module("transaction_pb2").CommitChunk(request={"parts": [one], **fields}) for one in parts]
+        chunks[-1].is_last = ends
+        send = module("transaction_pb2_grpc").TransactionServiceStub(self.channels[0]).CommitStream
+        return send(iter(chunks), TIMEOUT_S, [("authorization", f"Bearer {secret or self.secret}")])
 
     def lock(self, owner, *keys, table="u", **fields):
         return self.call("Lock", table=table, owner=owner, spans=[{"key": key} for key in keys], **fields)
@@ -162,8 +170,7 @@ BAD_PARTS = [
     ("BAD_REQUEST op 2", part("u", {})),
     ("BAD_REQUEST op 3", part("u", put(b"k"), put(b""))),
     ("BAD_REQUEST op 2", part("u", put(b"k\xffebla.large\xff"))),
-    ("BAD_REQUEST", part("u", *[put(b"k")] * 199_999)),
-    ("BAD_REQUEST", part("u", *[put(b"k", bytes(8 << 20))] * 2)),
+    ("LIMIT_REACHED", part("u", *[put(b"k", bytes(8 << 20))] * 2)),
     ("BAD_REQUEST", part("u", reads=[check(absent=True)] * 20_001)),
     ("BAD_REQUEST", part("u", checks=[check(if_value=bytes(5 << 20))])),
     ("BAD_REQUEST check 0", part("u", checks=[{"absent": True}])),
@@ -189,6 +196,27 @@ def test_a_bad_part_writes_nothing(db, reason, bad):
     keys = b"a/bad", b"z/bad"
     assert refusal(db.commit, part("t", *map(put, keys)), bad, token=token()) == reason
     assert not any(db.call("Get", table="t", key=key).found for key in keys)
+
+
+def test_a_streamed_commit_takes_effect_once_and_only_if_it_is_complete(db):
+    parts = part("u", add(b"streamed")), part("t", put(b"a/streamed"))
+    assert refusal(db.stream, *parts, ends=False) == "BAD_REQUEST"
+    assert refusal(db.stream, *parts, part("u", {**put(b"k"), "if_ts": 1})) == "CONDITION_FAILED op 2"
+    secret = db.ebla("token", "create", "streamer", "--allow", "write u")["secret"]
+    assert refusal(db.stream, *parts, secret=secret) == "PERMISSION_DENIED"
+    name = token()
+    assert [db.stream(*parts, token=name).write.results[0].counter for _ in range(2)] == [1, 1]
+    assert db.call("Get", table="t", key=b"a/streamed").found
+
+
+def test_streamed_commits_that_wait_for_a_row_leave_its_holder_a_slot(db):
+    owner, write = token(), functools.partial(db.stream, part("u", add(b"contended")), timeout_ms=60_000)
+    db.lock(owner, b"contended")
+    with ThreadPoolExecutor() as pool:
+        waiters = [pool.submit(write) for _ in range(2)]
+        wait(lambda: db.listed("waiters"))
+        assert write(owner=owner).write.results[0].counter == 1
+        assert {waiter.result().write.results[0].counter for waiter in waiters} == {2, 3}
 
 
 def test_a_commit_can_exceed_a_batch(db):

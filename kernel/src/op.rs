@@ -390,14 +390,6 @@ pub fn check_batch(ops: &[Op]) -> Result<(), BadRequest> {
     if ops.len() > BATCH_OPS_MAX {
         return Err(BadRequest::TooManyOps { ops: ops.len() });
     }
-    check_bytes(ops)
-}
-
-/// Checks any number of operations against the other limits of a batch.
-///
-/// # Errors
-/// The first limit that they exceed.
-pub fn check_bytes<'a>(ops: impl IntoIterator<Item = &'a Op>) -> Result<(), BadRequest> {
     let mut bytes = 0;
     for op in ops {
         bytes += check_op(op)?;

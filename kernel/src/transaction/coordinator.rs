@@ -7,8 +7,8 @@
 //! spans in key order, and tries again.
 
 use super::limits::{
-    ATTEMPT_BYTES_PER_MS, ATTEMPT_MS, ATTEMPT_OPS_PER_MS, CLEANUP_MS, PARTS_MAX, PIECES_MAX,
-    PLAIN_WRITE_PATIENCE_MS, RETRY_MS_MAX, RETRY_MS_MIN,
+    ATTEMPT_BYTES_PER_MS, ATTEMPT_MS, ATTEMPT_OPS_PER_MS, CHECKS_MAX, CLEANUP_MS, LOCKED_SPANS_MAX,
+    PART_BYTES, PARTS_AT_ONCE, PARTS_MAX, PIECES_MAX, PLAIN_WRITE_PATIENCE_MS, RETRY_MS_MAX, RETRY_MS_MIN,
 };
 use super::locks::{DeadlockDetector, Lock, Owner};
 use super::message::{Call, Decision, Method, Notice, Reply, Topic, Vote};
@@ -33,6 +33,23 @@ pub struct Transaction {
     pub owner: Owner,
     /// What it does in each table. The operation with the number 0 has the home key.
     pub tables: BTreeMap<TableId, Part>,
+}
+
+impl Transaction {
+    fn sum(&self, of: impl Fn(&Part) -> usize) -> usize {
+        self.tables.values().map(of).sum()
+    }
+
+    /// Its operations and checks beyond those of one batch.
+    fn excess(&self) -> usize {
+        self.sum(|part| part.ops.len()).saturating_sub(BATCH_OPS_MAX)
+            + self.sum(|part| part.checks.len()).saturating_sub(CHECKS_MAX)
+    }
+
+    fn work_ms(&self) -> u64 {
+        let items = self.sum(|part| part.ops.len() + part.checks.len());
+        (self.sum(Part::bytes) / ATTEMPT_BYTES_PER_MS + items / ATTEMPT_OPS_PER_MS) as u64
+    }
 }
 
 /// Messages that leave together.
@@ -128,6 +145,9 @@ impl Reaction {
 pub struct Coordinator<E> {
     transaction: Transaction,
     deadline: Tick,
+    /// The time of an attempt beyond that of a small one. It doubles whenever it was too short.
+    work_ms: u64,
+    attempt_ends: Tick,
     phase: Phase<E>,
     /// In key order. Each lies in one tablet, and no two have a key in common.
     parts: Vec<(Address, Part)>,
@@ -148,6 +168,8 @@ impl<E> Coordinator<E> {
     #[must_use]
     pub fn new(transaction: Transaction, deadline: Tick) -> Self {
         Self {
+            work_ms: transaction.work_ms(),
+            attempt_ends: deadline,
             transaction,
             deadline,
             phase: Phase::Idle,
@@ -190,7 +212,10 @@ impl<E> Coordinator<E> {
             Phase::Observing => self.observed(now, answers),
             Phase::Validating(was_observed) => self.validated(now, answers, was_observed),
             Phase::Beginning => match reply(first()) {
-                Ok(Reply::Begun(attempt)) => self.prepare(now, attempt),
+                Ok(Reply::Begun(attempt)) => {
+                    self.attempt = Some(attempt);
+                    self.prepare()
+                }
                 // The home may hold an undecided write with this token.
                 Ok(_) | Err(Ok(Answer::Unknown)) => self.finish(now, Ok(Answer::Unknown)),
                 Err(failure) => self.react(now, failure),
@@ -231,11 +256,12 @@ impl<E> Coordinator<E> {
         }
         self.parts.iter_mut().for_each(|(_, part)| part.level = part.level.max(Part::SAFE));
         let call = self.call(home, Method::Begin(self.transaction.token));
-        self.send(Phase::Beginning, vec![call], self.attempt_deadline(now))
+        self.attempt_ends = self.attempt_deadline(now);
+        self.send(Phase::Beginning, vec![call], self.attempt_ends)
     }
 
     fn divide(&self, map: TabletMap<'_>) -> Option<Vec<(Address, Part)>> {
-        let (mut parts, mut budget) = (Vec::new(), PIECES_MAX + self.ops().saturating_sub(BATCH_OPS_MAX));
+        let (mut parts, mut budget) = (Vec::new(), PIECES_MAX + self.transaction.excess());
         for (table, part) in &self.transaction.tables {
             let cuts = part.cuts(self.part_ops_max);
             let finer = |table, key: &[u8]| {
@@ -244,12 +270,8 @@ impl<E> Coordinator<E> {
             };
             parts.extend(part.divide(*table, &finer, &mut budget)?);
         }
-        let fit = parts.iter().all(|(_, part)| part.ops.len() <= BATCH_OPS_MAX);
+        let fit = parts.iter().all(|(_, part)| part.fits(BATCH_OPS_MAX));
         (fit && parts.len() <= PARTS_MAX).then_some(parts)
-    }
-
-    fn ops(&self) -> usize {
-        self.transaction.tables.values().map(|part| part.ops.len()).sum()
     }
 
     /// Without writes, each tablet validates at its own moment. So checks that can recur are observed first, and must
@@ -302,12 +324,19 @@ impl<E> Coordinator<E> {
         }
     }
 
-    fn prepare(&mut self, now: Tick, attempt: AttemptId) -> Step<E> {
-        self.attempt = Some(attempt.clone());
+    /// Calls the next participants that have not voted. Only a large transaction needs several rounds.
+    fn prepare(&mut self) -> Step<E> {
+        let attempt = self.attempt.as_ref().expect("the home has begun it");
         let others = self.parts.iter().enumerate().filter(|(index, _)| *index != self.home);
-        let calls =
-            others.map(|(index, (_, part))| self.call(index, Method::Prepare(attempt.clone(), part.clone())));
-        self.send(Phase::Preparing, calls.collect(), self.attempt_deadline(now))
+        let (mut calls, mut items, mut bytes) = (Vec::new(), 0, 0);
+        for (index, (_, part)) in others.skip(self.votes.len()) {
+            calls.push(self.call(index, Method::Prepare(attempt.clone(), part.clone())));
+            (items, bytes) = (items + part.ops.len() + part.checks.len(), bytes + part.bytes());
+            if (items / self.part_ops_max).max(bytes / PART_BYTES) >= PARTS_AT_ONCE {
+                break;
+            }
+        }
+        self.send(Phase::Preparing, calls, self.attempt_ends)
     }
 
     fn prepared(&mut self, now: Tick, answers: impl Iterator<Item = Result<Answer, E>>) -> Step<E> {
@@ -318,10 +347,9 @@ impl<E> Coordinator<E> {
         });
         match failure {
             Some(failure) => self.abort(now, failure),
-            None => {
-                assert_eq!(self.votes.len() + 1, self.parts.len(), "every participant has voted");
-                self.commit()
-            }
+            None if self.votes.len() + 1 == self.parts.len() => self.commit(),
+            None if now < self.attempt_ends => self.prepare(),
+            None => self.abort(now, Ok(Answer::Refused(Refusal::AttemptEnded))),
         }
     }
 
@@ -334,6 +362,9 @@ impl<E> Coordinator<E> {
     /// Ends an attempt that has certainly not committed. A participant whose vote was lost asks the home later.
     fn abort(&mut self, now: Tick, failure: Result<Answer, E>) -> Step<E> {
         let Some(attempt) = self.attempt.take() else { return self.react(now, failure) };
+        if now >= self.attempt_ends {
+            self.work_ms *= 2;
+        }
         let topic = Topic::Resolve(Decision::Aborted);
         let notice = |vote: Vote| Notice { attempt: attempt.clone(), prepare: vote.prepare, topic };
         let notices = self.votes.drain(..).map(notice).collect();
@@ -375,6 +406,10 @@ impl<E> Coordinator<E> {
             mutated!(transaction LocksUnordered) && self.transaction.token.seq.is_multiple_of(2);
         let index = if is_reversed { self.parts.len() - 1 - done } else { done };
         let mut locks: Vec<Lock> = self.parts[index].1.locks().collect();
+        // A lock for each row would take more memory than the rows.
+        if self.transaction.excess() > LOCKED_SPANS_MAX {
+            locks = Lock::covering(&locks).into_iter().collect();
+        }
         // The strongest mode comes first. Two owners that both upgrade would wait for each other.
         locks.sort_unstable_by(|a, b| (a.span.start(), b.mode).cmp(&(b.span.start(), a.mode)));
         let method = if self.seizes_at.is_some_and(|at| at <= now) { Method::Seize } else { Method::Lock };
@@ -419,9 +454,7 @@ impl<E> Coordinator<E> {
     }
 
     fn attempt_deadline(&self, now: Tick) -> Tick {
-        let bytes: usize = self.transaction.tables.values().map(Part::bytes).sum();
-        now.plus_ms(ATTEMPT_MS + (bytes / ATTEMPT_BYTES_PER_MS + self.ops() / ATTEMPT_OPS_PER_MS) as u64)
-            .min(self.deadline)
+        now.plus_ms(ATTEMPT_MS + self.work_ms).min(self.deadline)
     }
 
     fn call(&self, part: usize, method: Method) -> Call {

@@ -1,22 +1,37 @@
 //! The bounds of transactions, each with its reason.
 
-use crate::limits::BATCH_OPS_MAX;
+use crate::limits::{BATCH_OPS_MAX, CHANGE_FRAMING_BYTES};
 
-/// Operations of one transaction. Its bytes are those of one batch, and a request has room for their framing too.
-pub const TRANSACTION_OPS_MAX: usize = 200_000;
+/// The [size](size_of_writes) of one transaction. Its coordinator and all copies hold it in memory until it is resolved.
+pub const TRANSACTION_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Parts of one transaction: its tablets, and one more for each full batch in a tablet.
-/// Its commit record lists them, and one round calls them all.
+/// No transaction of that size has so many operations.
+pub const TRANSACTION_OPS_MAX: usize = TRANSACTION_BYTES_MAX / CHANGE_FRAMING_BYTES;
+
+/// The size of so many operations with so many bytes of keys and values.
+#[must_use]
+pub const fn size_of_writes(ops: usize, bytes: usize) -> usize {
+    ops * CHANGE_FRAMING_BYTES + bytes
+}
+
+/// Parts of one transaction: its tablets, and the further parts of what exceeds a batch. Its commit record lists them.
 pub const PARTS_MAX: usize = 1_000;
+
+/// The bytes of such a further part. Other writes of its server wait while it is sequenced.
+pub const PART_BYTES: usize = 2 * 1024 * 1024;
+
+/// The full parts that a transaction prepares at once, or resolves in one tablet. A larger burst would delay other
+/// writes, and push all followers out of the in-sync set.
+pub const PARTS_AT_ONCE: usize = 4;
 
 /// Spans of a read set. Clients join neighbours above that.
 pub const READ_SPANS_MAX: usize = 10_000;
 
-/// Reads and checks of one transaction: a full read set, and a check for each operation of a batch.
+/// Reads and checks of one request or part: a full read set, and a check for each operation of a batch.
 pub const CHECKS_MAX: usize = READ_SPANS_MAX + BATCH_OPS_MAX;
 
 /// Operations and checks of one transaction once its ranges are cut where tablets end. Each piece takes memory.
-/// The operations beyond one batch do not count.
+/// Those beyond one batch do not count.
 pub const PIECES_MAX: usize = 2 * (BATCH_OPS_MAX + CHECKS_MAX);
 
 /// The bytes of reads and checks. A prepare logs their spans beside a full batch, and a commit record the key of each part.

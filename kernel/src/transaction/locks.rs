@@ -88,6 +88,14 @@ pub struct Lock {
 }
 
 impl Lock {
+    /// One lock that conflicts with everything that these locks of a commit do.
+    pub(crate) fn covering(locks: &[Self]) -> Option<Self> {
+        locks
+            .iter()
+            .cloned()
+            .reduce(|all, lock| Self { span: all.span.hull(&lock.span), mode: all.mode.max(lock.mode) })
+    }
+
     /// The lock that an operation needs.
     #[must_use]
     pub fn of(op: &Op) -> Self {

@@ -1,10 +1,11 @@
 //! The operations and checks of a transaction, and how they are divided among tablets.
 
-use super::limits::SPAN_FRAMING_BYTES;
+use super::limits::{CHECKS_BYTES_MAX, CHECKS_MAX, PART_BYTES, SPAN_FRAMING_BYTES, size_of_writes};
 use super::locks::{Lock, Mode};
 use super::record::Address;
 use crate::hlc::Hlc;
 use crate::ids::{Epoch, TableId};
+use crate::limits::{BATCH_BYTES_MAX, KEY_BYTES_MAX};
 use crate::op::{AckLevel, Action, Condition, Op};
 use crate::range::KeyRange;
 use crate::sequence::Reject;
@@ -105,9 +106,28 @@ impl Part {
     /// Its bytes, for accounting.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        let value = |op: &Op| if let Action::Set { value, .. } = &op.action { value.len() } else { 0 };
-        let ops = self.ops.iter().map(|op| op.action.route_key().len() + value(op));
-        ops.chain(self.checks.iter().map(Check::bytes)).sum()
+        self.op_bytes() + self.check_bytes()
+    }
+
+    /// What it counts towards the limit of a transaction.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        size_of_writes(self.ops.len(), self.op_bytes())
+    }
+
+    fn op_bytes(&self) -> usize {
+        self.ops.iter().map(bytes_of).sum()
+    }
+
+    /// The bytes of its reads and checks.
+    #[must_use]
+    pub fn check_bytes(&self) -> usize {
+        self.checks.iter().map(Check::bytes).sum()
+    }
+
+    /// Whether a leader takes it in one call.
+    pub(super) fn fits(&self, ops_max: usize) -> bool {
+        self.ops.len() <= ops_max && self.op_bytes() <= BATCH_BYTES_MAX && self.checks.len() <= CHECKS_MAX
     }
 
     /// Whether all its spans lie in `range`.
@@ -127,22 +147,28 @@ impl Part {
         reject
     }
 
-    /// Rising keys between which it has at most `ops_max` operations, unless more than that touch one key.
+    /// None if it fits one log entry. Otherwise rising keys between which it has at most `ops_max` operations and checks,
+    /// and [`PART_BYTES`], unless one key has more.
     pub(super) fn cuts(&self, ops_max: usize) -> Vec<&Bytes> {
-        if self.ops.len() <= ops_max {
+        if self.fits(ops_max) && self.check_bytes() <= CHECKS_BYTES_MAX {
             return Vec::new();
         }
-        let mut keys: Vec<_> = self.ops.iter().filter_map(|op| op.action.key()).collect();
-        keys.sort_unstable();
+        let mut items: Vec<_> =
+            self.ops.iter().filter_map(|op| Some((op.action.key()?, bytes_of(op)))).collect();
         // A range may have a piece everywhere.
-        let room = ops_max.saturating_sub(self.ops.len() - keys.len());
-        let (mut cuts, mut count) = (Vec::new(), 0);
-        for equal in keys.chunk_by(PartialEq::eq) {
-            if count > 0 && count + equal.len() > room {
-                cuts.push(equal[0]);
-                count = 0;
+        let room = ops_max.saturating_sub(self.ops.len() - items.len());
+        items.extend(self.checks.iter().map(|check| (check.span.start(), check.bytes())));
+        items.sort_unstable();
+        let (mut cuts, mut count, mut bytes) = (Vec::new(), 0, 0);
+        for equal in items.chunk_by(|a, b| a.0 == b.0) {
+            let (key, more) = (equal[0].0, equal.iter().map(|(_, bytes)| bytes).sum::<usize>());
+            let is_full = count + equal.len() > room || bytes + more > PART_BYTES;
+            // A check can begin behind the longest key, and the piece of a range delete cannot.
+            if count > 0 && is_full && key.len() <= KEY_BYTES_MAX {
+                cuts.push(key);
+                (count, bytes) = (0, 0);
             }
-            count += equal.len();
+            (count, bytes) = (count + equal.len(), bytes + more);
         }
         cuts
     }
@@ -175,6 +201,15 @@ impl Part {
         let last = parts.remove(&None);
         Some(parts.into_values().chain(last).map(|part| (Address { table, key: part.key() }, part)).collect())
     }
+}
+
+fn bytes_of(Op { action, .. }: &Op) -> usize {
+    let rest = match action {
+        Action::Set { value, .. } | Action::Append { value, .. } => value.len(),
+        Action::DeleteRange { to, .. } => to.as_ref().map_or(0, Bytes::len),
+        Action::Delete { .. } | Action::Add { .. } | Action::Room { .. } => 0,
+    };
+    action.route_key().len() + rest
 }
 
 /// The pieces of a span, each with the end of its tablet.

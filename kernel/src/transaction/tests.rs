@@ -7,6 +7,7 @@ use crate::hlc::Hlc;
 use crate::ids::{Epoch, Seq, TableId, Tick};
 use crate::op::{Action, Body, Change, Op, Token};
 use crate::range::{KeyRange, RangeSet};
+use crate::tablet::{Answer, Refusal};
 use bytes::Bytes;
 use proptest::prelude::*;
 
@@ -102,6 +103,100 @@ fn a_large_part_is_cut_between_keys() {
     assert_eq!(part.cuts(2), ["b", "c", "e"]);
     part.push(7, Op { condition: None, action: Action::DeleteRange { from: "a".into(), to: None } });
     assert_eq!(part.cuts(4), ["b", "c"]);
+}
+
+fn sets(keys: &[&'static str], value_bytes: usize) -> Part {
+    let (mut part, value) = (Part::new(Part::SAFE), Bytes::from(vec![0; value_bytes]));
+    for (index, key) in keys.iter().copied().enumerate() {
+        let action = Action::Set { key: key.into(), value: value.clone(), ttl_ms: None };
+        part.push(index, Op { condition: None, action });
+    }
+    part
+}
+
+#[test]
+fn bytes_and_checks_beyond_one_entry_are_cut_too() {
+    assert!(sets(&["a", "b", "c"], 5 << 20).cuts(100).is_empty());
+    assert_eq!(sets(&["a", "b", "c"], 6 << 20).cuts(100), ["b", "c"]);
+    let check = |number| Check {
+        span: KeyRange::only(format!("{number:05}").as_bytes()),
+        test: Test::Exists,
+        index: None,
+    };
+    let part = Part { checks: (0..=limits::CHECKS_MAX).map(check).collect(), ..Part::new(Part::SAFE) };
+    assert_eq!(part.cuts(10_000), ["10000", "20000"]);
+}
+
+/// The keys in each round of a commit with seven parts, and the number of aborted prepares.
+fn rounds(conflicting: &str) -> Vec<(String, usize)> {
+    let mut coordinator = coordinator_of(sets(&["a", "b", "c", "d", "e", "f", "g"], 1)).with_parts_of(1);
+    let answer = |call: &Call| {
+        let Prepare { id, attempt, .. } = prepare(Hlc(1));
+        Ok(if call.to.key == conflicting {
+            Answer::Refused(Refusal::Conflict)
+        } else if let Method::Begin(_) = call.method {
+            Reply::Begun(attempt).into()
+        } else if let Method::Prepare(..) = call.method {
+            Reply::Prepared(Vote { prepare: id, seq: Seq(1), until: Hlc::MAX, results: Vec::new() }).into()
+        } else {
+            Answer::Unknown
+        })
+    };
+    let (mut rounds, mut answers) = (Vec::new(), Vec::new());
+    while let Step::Send(Round { calls, notices, .. }) = coordinator.step(NOW, &|_, _| None, answers) {
+        rounds.push((calls.iter().map(|call| char::from(call.to.key[0])).collect(), notices.len()));
+        answers = calls.iter().map(answer).collect();
+    }
+    rounds
+}
+
+#[test]
+fn many_parts_are_prepared_in_rounds_until_one_fails() {
+    assert_eq!(format!("{:?}", rounds("")), r#"[("a", 0), ("bcde", 0), ("fg", 0), ("a", 0)]"#);
+    assert_eq!(format!("{:?}", rounds("c")), r#"[("a", 0), ("bcde", 0), ("a", 3)]"#);
+    assert_eq!(format!("{:?}", rounds("g")), r#"[("a", 0), ("bcde", 0), ("fg", 0), ("a", 5)]"#);
+}
+
+/// The first call of the next round after these answers, with its deadline.
+fn next_call(coordinator: &mut Coordinator<()>, now: Tick, answer: Option<Answer>) -> Option<(Method, Tick)> {
+    let Step::Send(mut round) = coordinator.step(now, &|_, _| None, answer.into_iter().map(Ok).collect())
+    else {
+        return None;
+    };
+    Some((round.calls.remove(0).method, round.deadline))
+}
+
+fn coordinator_of(part: Part) -> Coordinator<()> {
+    Coordinator::new(
+        Transaction { token: TOKEN, owner: owner(1), tables: [(TableId(1), part)].into() },
+        Tick(60_000),
+    )
+}
+
+#[test]
+fn a_large_attempt_gets_more_time_after_a_timeout() {
+    let coordinator = &mut coordinator_of(sets(&["a", "b"], 8 << 20));
+    let (_, end) = next_call(coordinator, NOW, None).unwrap();
+    next_call(coordinator, NOW, Some(Reply::Begun(prepare(Hlc(1)).attempt).into()));
+    next_call(coordinator, end, Some(Answer::Unknown));
+    assert_eq!(next_call(coordinator, end, Some(Reply::Done.into())), None);
+    assert_eq!((end, next_call(coordinator, end, None).unwrap().1.ms_since(end)), (Tick(4_048), 6_096));
+}
+
+#[test]
+fn a_large_commit_queues_for_ranges() {
+    let mut part = Part::new(Part::SAFE);
+    for index in 0..30_000 {
+        part.push(
+            index,
+            Op { condition: None, action: Action::Add { key: format!("{index:05}").into(), delta: 1 } },
+        );
+    }
+    let coordinator = &mut coordinator_of(part);
+    next_call(coordinator, NOW, None);
+    let (method, _) = next_call(coordinator, NOW, Some(Answer::Refused(Refusal::Locked))).unwrap();
+    let span = KeyRange::only(b"00000").hull(&KeyRange::only(b"09999"));
+    assert_eq!(method, Method::Lock(vec![Lock { span, mode: Mode::Write }]));
 }
 
 fn prepare(ts: Hlc) -> Prepare {

@@ -300,6 +300,7 @@ pub static CALLS: &[Call] = &[
         Named(Write),
         "the written keys; `read` for reads and checks",
     ),
+    Call::new("/ebla.v1.TransactionService/CommitStream", Named(Write), "as `Commit`").listening(),
     Call::new("/ebla.v1.TransactionService/ListTransactions", Named(Operate), "lists the tables that it has"),
     Call::new("/ebla.v1.TransactionService/Lock", Named(Write), "the spans; `read`, too, for their rows"),
     Call::new("/ebla.v1.TransactionService/Pipe", EachNamed(Write), "as `Commit` and `Lock`")

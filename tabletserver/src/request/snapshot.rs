@@ -8,7 +8,7 @@ use crate::store::gc::ReadPin;
 use crate::tablets::TabletHandle;
 use ebla_kernel::hlc::{ClockError, Hlc};
 use ebla_kernel::ids::Seq;
-use ebla_kernel::limits::LEASE_MS;
+use ebla_kernel::limits::{LEASE_MS, REQUEST_TIMEOUT_MS_DEFAULT};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::tablet::{Answer, Refusal};
 use ebla_kernel::transaction::{Address, Call, Method, Owner};
@@ -19,6 +19,9 @@ use std::time::Duration;
 /// How long after its timestamp a scan waits for replication. A leader that is cut off has lost its lease by then. One
 /// whose copies only lag must still answer.
 const REPLICATION_PATIENCE_MS: u64 = 2 * LEASE_MS;
+
+/// How long a read waits for a prepare. Its client learns the cause before its own timeout, and can wait again.
+const PREPARE_PATIENCE_MS: u64 = REQUEST_TIMEOUT_MS_DEFAULT / 2;
 
 /// About one round of replication.
 const REPLICATION_POLL: Duration = Duration::from_millis(1);
@@ -81,7 +84,8 @@ impl Node {
     async fn reach_in_core(&self, tablet: &TabletHandle, span: &KeyRange, at: Hlc) -> Result<(), ApiError> {
         let to = Address { table: tablet.table, key: tablet.range.start().clone() };
         let call = Call { to, owner: Owner::default(), method: Method::Reach(span.clone(), at) };
-        reached(&self.call_core(tablet, call, self.deadline(0)).await?)
+        let timeout_ms = if is_in_doubt(tablet, span, at) { PREPARE_PATIENCE_MS } else { 0 };
+        reached(&self.call_core(tablet, call, self.deadline(timeout_ms)).await?)
     }
 
     /// Waits until every write that the tablet has accepted is in the store, or reverted. Prepares may stay open.
@@ -216,7 +220,8 @@ fn reached(answer: &Answer) -> Result<(), ApiError> {
         Answer::Reached => return Ok(()),
         Answer::Unknown => (Reason::TimedOut, "the read waited too long for writes in flight: try again"),
         Answer::Refused(Refusal::WaitTimedOut) => {
-            (Reason::TimedOut, "the read waited too long for a transaction: see `ebla transaction list`")
+            let hint = "the read waited too long for a transaction: see `ebla transaction list`";
+            return Err(ApiError::new(Reason::TimedOut, hint).with("waits_for", "transaction"));
         }
         Answer::Refused(Refusal::Busy) => {
             (Reason::Overloaded, "too many requests wait for transactions: see `ebla transaction list`")

@@ -4,11 +4,12 @@ use super::pipe::Pipe;
 use crate::request::Node;
 use crate::transactions::Transactions;
 use ebla_proto::access::Caller;
+use ebla_proto::error::ApiError;
 use ebla_proto::v1::transaction_service_server::TransactionService;
 use ebla_proto::v1::{
-    CommitRequest, CommitResponse, ListTransactionsRequest, ListTransactionsResponse, LockRequest,
-    LockResponse, ReadEntriesRequest, ReadEntriesResponse, RenewRequest, RenewResponse, TransactionFrame,
-    UnlockRequest, UnlockResponse,
+    CommitChunk, CommitRequest, CommitResponse, ListTransactionsRequest, ListTransactionsResponse,
+    LockRequest, LockResponse, ReadEntriesRequest, ReadEntriesResponse, RenewRequest, RenewResponse,
+    TransactionFrame, UnlockRequest, UnlockResponse,
 };
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -18,6 +19,20 @@ use tonic::{Request, Response, Status, Streaming};
 pub struct Transaction {
     /// The server behind it.
     pub node: Arc<Node>,
+}
+
+impl Transaction {
+    /// A client that disconnects must not leave its commit half done.
+    async fn detached(
+        &self,
+        commit: impl Future<Output = Result<CommitResponse, ApiError>> + Send + 'static,
+    ) -> Result<Response<CommitResponse>, Status> {
+        let (reply, answer) = oneshot::channel();
+        self.node.spawn(async move { drop(reply.send(commit.await)) });
+        // Without a reason, because that would say that nothing was written.
+        let lost = |_| Status::unavailable("the server has ended during the commit: ask for its outcome");
+        Ok(Response::new(answer.await.map_err(lost)??))
+    }
 }
 
 #[tonic::async_trait]
@@ -31,12 +46,15 @@ impl TransactionService for Transaction {
 
     async fn commit(&self, request: Request<CommitRequest>) -> Result<Response<CommitResponse>, Status> {
         let (node, caller, request) = (Arc::clone(&self.node), Caller::of(&request)?, request.into_inner());
-        let (reply, answer) = oneshot::channel();
-        // A client that disconnects must not leave its commit half done.
-        self.node.spawn(async move { drop(reply.send(node.commit(&caller, request).await)) });
-        // Without a reason, because that would say that nothing was written.
-        let lost = |_| Status::unavailable("the server has ended during the commit: ask for its outcome");
-        Ok(Response::new(answer.await.map_err(lost)??))
+        self.detached(async move { node.commit(&caller, request).await }).await
+    }
+
+    async fn commit_stream(
+        &self,
+        request: Request<Streaming<CommitChunk>>,
+    ) -> Result<Response<CommitResponse>, Status> {
+        let (transactions, caller) = (Transactions::of(&self.node), Caller::of(&request)?);
+        self.detached(async move { transactions.commit_stream(&caller, request.into_inner()).await }).await
     }
 
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {

@@ -25,6 +25,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::sync::SemaphorePermit;
 
 impl Node {
     /// Runs a client's commit. If the future is dropped, its rows stay locked until timeouts release them.
@@ -37,15 +38,27 @@ impl Node {
         request: v1::CommitRequest,
     ) -> Result<v1::CommitResponse, ApiError> {
         request::check_rights(caller, &request.parts)?;
-        let transactions = Transactions::of(self);
-        let response = transactions.commit(request).await;
-        transactions.state.usage.count(&response);
-        self.meters.count_refusal(response)
+        Transactions::of(self).commit(request, None).await
     }
 }
 
 impl Transactions {
-    async fn commit(&self, request: v1::CommitRequest) -> Result<v1::CommitResponse, ApiError> {
+    /// A streamed commit has a `slot`, and leaves the share of the memory to the others.
+    pub(super) async fn commit(
+        &self,
+        request: v1::CommitRequest,
+        slot: Option<SemaphorePermit<'_>>,
+    ) -> Result<v1::CommitResponse, ApiError> {
+        let response = self.coordinate(request, slot.is_some()).await;
+        self.state.usage.count(&response);
+        self.node.meters.count_refusal(response)
+    }
+
+    async fn coordinate(
+        &self,
+        request: v1::CommitRequest,
+        is_admitted: bool,
+    ) -> Result<v1::CommitResponse, ApiError> {
         let (node, v1::CommitRequest { parts, token, ack, timeout_ms, owner, nowait, is_batch }) =
             (&self.node, request);
         request::check_available(node)?;
@@ -54,7 +67,7 @@ impl Transactions {
         let ops = parts.iter().map(|part| part.ops.len()).sum();
         let schemas = request::check_schemas(node, &parts);
         let (parts, level) = (request::parts(parts)?, convert::ack(ack.as_ref())?);
-        let _buffered = self.state.usage.buffer(parts.values())?;
+        let _buffered = (!is_admitted).then(|| self.state.usage.buffer(parts.values())).transpose()?;
         let given = convert::token(token.as_ref())?.map(|token| check_token(token, node)).transpose()?;
         let made = node.tokens.make(&node.clock);
         let owner = match &owner {

@@ -1,16 +1,16 @@
 //! Adds the entries and checks of [constraints](ebla_kernel::constraint) to a commit. So no caller can bypass them.
 
 use super::Transactions;
-use super::request::{FIRST_CHECK, bad_request, table};
+use super::request::{FIRST_CHECK, bad_request, check_size, table};
 use crate::hooks::constraints_of;
 use crate::routes::TableInfo;
 use bytes::Bytes;
 use ebla_kernel::constraint::{Claim, Derived, Source, Writes, derive};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, Tick};
-use ebla_kernel::op::{self, Action, Condition};
+use ebla_kernel::op::{Action, Condition};
 use ebla_kernel::range::KeyRange;
-use ebla_kernel::transaction::limits::{CHECKS_BYTES_MAX, CHECKS_MAX, TRANSACTION_OPS_MAX};
+use ebla_kernel::transaction::limits::{CHECKS_MAX, size_of_writes};
 use ebla_kernel::transaction::{Check, Part, Test};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
@@ -169,19 +169,10 @@ impl Constrained {
         }
     }
 
+    /// The checks have their own limit, because a client cannot count them.
     fn check_size(&self) -> Result<(), ApiError> {
-        let checks = self.parts.values().flat_map(|part| &part.checks);
-        if self.ops() <= TRANSACTION_OPS_MAX
-            && checks.clone().count() <= CHECKS_MAX
-            && checks.map(Check::bytes).sum::<usize>() <= CHECKS_BYTES_MAX
-            && op::check_bytes(self.parts.values().flat_map(|part| &part.ops)).is_ok()
-        {
-            return Ok(());
-        }
-        let hint = format!(
-            "with its constraints, the transaction exceeds {TRANSACTION_OPS_MAX} operations, {CHECKS_MAX} checks or \
-             16 MiB; nothing was written: divide it"
-        );
-        Err(ApiError::new(Reason::LimitReached, hint))
+        let checks = |part: &Part| size_of_writes(part.checks.len(), part.check_bytes());
+        check_size(self.parts.values().map(Part::size).sum())?;
+        check_size(self.parts.values().map(checks).sum())
     }
 }

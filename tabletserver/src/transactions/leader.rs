@@ -44,7 +44,7 @@ impl Transactions {
             check_derived(&table, map_version)?;
         }
         if let Method::Prepare(_, part) = &call.method {
-            self.state.usage.hold_for_commit(&self.node, part.bytes()).await?;
+            self.state.usage.hold_prepare(&self.node, part.bytes()).await?;
         } else if let Method::Lock(locks) | Method::Seize(locks) = &call.method {
             self.state.usage.hold_for_commit(&self.node, locks.iter().map(Lock::bytes).sum()).await?;
         }

@@ -2,14 +2,27 @@
 
 use crate::mailbox::FrameLimits;
 use ebla_kernel::limits::KEY_BYTES_MAX;
+use ebla_kernel::transaction::limits::TRANSACTION_BYTES_MAX;
 use ebla_proto::message::{MESSAGE_BYTES, REQUEST_BYTES_MAX};
 use std::time::Duration;
 
 /// A bound of a span: the key that follows the longest key.
 pub const BOUND_BYTES_MAX: usize = KEY_BYTES_MAX + 1;
 
-/// The largest transaction, in borsh or as prepares. Both take more than its request.
-pub const TRANSACTION_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
+/// The calls that wait for one server. The largest takes more in borsh than in its request.
+pub const LINK_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
+
+/// The largest transaction with its conditions and checks, on the wire or as prepares.
+pub const COMMIT_BYTES_MAX: usize = 2 * TRANSACTION_BYTES_MAX;
+
+/// The locks of coordinators may exceed the share by so much, so that the holders of other locks can commit.
+pub const LOCK_RESERVE_BYTES: usize = 64 * 1024 * 1024;
+
+/// Streamed commits that a server coordinates at once. Each may exceed its share of the memory.
+pub const STREAMED_AT_ONCE: usize = 2;
+
+/// How long such a commit waits for its next chunk, while others may wait for it.
+pub const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The memory of an operation or a check beside its keys and value. A coordinator has it several times.
 pub const ITEM_BYTES: usize = 512;

@@ -2,7 +2,7 @@
 //!
 //! A call leaves only on a stream that its server has accepted. So a server that is down causes no unknown outcome.
 
-use super::limits::{ANSWER_GRACE_MS, FRAME, LINK_OPEN_TIMEOUT, LINK_RETRY_PAUSE, TRANSACTION_BYTES_MAX};
+use super::limits::{ANSWER_GRACE_MS, FRAME, LINK_BYTES_MAX, LINK_OPEN_TIMEOUT, LINK_RETRY_PAUSE};
 use super::message::{Message, encode};
 use crate::id_map::IdMap;
 use crate::mailbox::{Frames, Mailbox};
@@ -46,7 +46,7 @@ impl Links {
         if let Some((link, _)) = links.get(&server).filter(|(_, task)| !task.is_finished()) {
             return Arc::clone(link);
         }
-        let ((accepted, is_accepted), mailbox) = (watch::channel(false), Mailbox::new(TRANSACTION_BYTES_MAX));
+        let ((accepted, is_accepted), mailbox) = (watch::channel(false), Mailbox::new(LINK_BYTES_MAX));
         let link =
             Arc::new(Link { mailbox, is_accepted, next_id: AtomicU64::new(0), waiting: Mutex::default() });
         let task = node.spawn(Arc::clone(&link).keep(Arc::clone(node), server, accepted));
@@ -137,7 +137,7 @@ impl Link {
             messages,
         });
         let mut client = TransactionPeerServiceClient::new(connect_peer(&node, server).await?)
-            .max_decoding_message_size(TRANSACTION_BYTES_MAX);
+            .max_decoding_message_size(LINK_BYTES_MAX);
         Ok(client.relay(first.chain(frames.map_while(Result::ok))).await?.into_inner())
     }
 }

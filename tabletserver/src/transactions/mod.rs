@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `request.rs` | requests of clients: rights, limits, and their kernel types |
 //! | `commit.rs` | runs a coordinator, and puts its outcome into words of the wire |
+//! | `streamed.rs` | receives a large commit |
 //! | `constraints.rs`, `rows.rs` | adds what constraints need to a commit; reads old rows and entries |
 //! | `locks.rs` | the row locks of clients |
 //! | `delivery.rs` | finds the leader for a call or a notice |
@@ -31,6 +32,7 @@ mod message;
 mod peer;
 mod request;
 mod rows;
+mod streamed;
 mod usage;
 
 use crate::budget::MemoryShares;
@@ -47,6 +49,7 @@ pub struct Transactions {
 #[derive(Default)]
 struct State {
     links: link::Links,
+    slots: streamed::Slots,
     usage: usage::Usage,
 }
 

@@ -1,7 +1,7 @@
 //! `TransactionPeerService`: the calls and notices of other servers, and the drain before a drop.
 
 use super::Transactions;
-use super::limits::{FRAME, TRANSACTION_BYTES_MAX};
+use super::limits::{FRAME, LINK_BYTES_MAX};
 use super::message::{Answered, Message, encode};
 use super::request::bad_request;
 use crate::mailbox::{Frames, Mailbox};
@@ -33,7 +33,7 @@ impl TransactionPeerService for Transactions {
         self.node
             .peers
             .check_address(&greeting.ok_or_else(|| bad_request("begin the stream with a greeting"))?)?;
-        let (this, answers) = (self.clone(), Mailbox::new(TRANSACTION_BYTES_MAX));
+        let (this, answers) = (self.clone(), Mailbox::new(LINK_BYTES_MAX));
         let responses = Frames::new(Arc::clone(&answers), FRAME, |answers| RelayResponse { answers });
         self.node.spawn(async move { answers.end(this.take_frames(frames, &answers).await.err()) });
         Ok(Response::new(Box::pin(responses)))
@@ -56,7 +56,7 @@ impl Transactions {
     /// The service for other servers.
     #[must_use]
     pub fn peer_service(self) -> TransactionPeerServiceServer<Self> {
-        TransactionPeerServiceServer::new(self).max_decoding_message_size(TRANSACTION_BYTES_MAX)
+        TransactionPeerServiceServer::new(self).max_decoding_message_size(LINK_BYTES_MAX)
     }
 
     async fn take_frames(

@@ -10,10 +10,13 @@ use ebla_kernel::meta::{ClusterVersion, is_of_version_4, is_system_name};
 use ebla_kernel::op::{self, AckLevel, BadRequest, Condition, Op};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
-use ebla_kernel::transaction::limits::{CHECKS_BYTES_MAX, CHECKS_MAX, TRANSACTION_OPS_MAX};
+use ebla_kernel::transaction::limits::{
+    CHECKS_BYTES_MAX, CHECKS_MAX, TRANSACTION_BYTES_MAX, TRANSACTION_OPS_MAX,
+};
 use ebla_kernel::transaction::{Check, Owner, Part, Test};
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::message::REQUEST_BYTES_MAX;
 use ebla_proto::v1::span_check::Test as WireTest;
 use ebla_proto::v1::write_op::Op as WireOp;
 use ebla_proto::{convert, v1};
@@ -118,11 +121,6 @@ pub(super) fn parts(wire: Vec<v1::CommitPart>) -> Result<BTreeMap<String, Part>,
     if ops + spans == 0 {
         return Err(bad_request("the transaction is empty: give at least one operation or check"));
     }
-    if ops > TRANSACTION_OPS_MAX {
-        return Err(bad_request(format!(
-            "{ops} operations are above the limit of {TRANSACTION_OPS_MAX}: divide the transaction"
-        )));
-    }
     // The home logs only the results of one batch.
     if wire
         .iter()
@@ -147,12 +145,26 @@ pub(super) fn parts(wire: Vec<v1::CommitPart>) -> Result<BTreeMap<String, Part>,
             part.checks.push(check(wire, None)?);
         }
     }
-    if ops > 1 {
-        op::check_bytes(parts.values().flat_map(|part| &part.ops))?;
+    check_size(parts.values().map(Part::size).sum())?;
+    let compared =
+        |op: &Op| if let Some(Condition::ValueIs(value)) = &op.condition { value.len() } else { 0 };
+    if parts.values().flat_map(|part| &part.ops).map(compared).sum::<usize>() > REQUEST_BYTES_MAX {
+        return Err(bad_request("the values of the conditions exceed 32 MiB: compare timestamps instead"));
     }
-    let bytes = parts.values().flat_map(|part| &part.checks).map(Check::bytes).sum();
+    let bytes = parts.values().map(Part::check_bytes).sum();
     check_limit(bytes, CHECKS_BYTES_MAX, "bytes of reads and checks")?;
     Ok(parts)
+}
+
+pub(super) fn too_large() -> ApiError {
+    let hint = format!(
+        "the transaction exceeds {TRANSACTION_BYTES_MAX} bytes, including its constraints; nothing was written: divide it"
+    );
+    ApiError::new(Reason::LimitReached, hint)
+}
+
+pub(super) fn check_size(bytes: usize) -> Result<(), ApiError> {
+    if bytes <= TRANSACTION_BYTES_MAX { Ok(()) } else { Err(too_large()) }
 }
 
 pub(super) fn check_limit(count: usize, limit: usize, what: &str) -> Result<(), ApiError> {

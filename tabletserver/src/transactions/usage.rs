@@ -3,7 +3,7 @@
 //! Prepares and locks end inside the cores. So their memory is what the last survey has found, and everything that was
 //! admitted since. Only a new survey refuses.
 
-use super::limits::{GAUGES_EVERY, ITEM_BYTES, TRANSACTION_BYTES_MAX};
+use super::limits::{COMMIT_BYTES_MAX, GAUGES_EVERY, ITEM_BYTES, LOCK_RESERVE_BYTES};
 use crate::pipeline::Control;
 use crate::request::{Node, stopping};
 use crate::tablets::TabletHandle;
@@ -19,16 +19,48 @@ use tokio::sync::oneshot;
 /// The counts of one server. Memory is in bytes.
 #[derive(Default)]
 pub(super) struct Usage {
-    /// The limit of `buffered`, and that of `held`. One request may exceed it.
+    /// The limit of `buffered`, and that of `locks`. One request may exceed it.
     share: AtomicUsize,
     /// The commits that this server coordinates.
     buffered: AtomicUsize,
-    /// Prepares and locks, at most.
-    held: AtomicUsize,
-    recounting: tokio::sync::Mutex<()>,
+    locks: Held,
+    /// They count separately, so that a large commit keeps nobody from locking other rows.
+    prepares: Held,
     pub commits: AtomicU64,
     pub conflicts: AtomicU64,
     outcomes: Outcomes,
+}
+
+/// An upper bound of memory in the cores.
+#[derive(Default)]
+struct Held {
+    bytes: AtomicUsize,
+    recounting: tokio::sync::Mutex<()>,
+}
+
+/// How much of it a tablet has.
+type Measure = fn(&Tablet) -> usize;
+
+impl Held {
+    async fn add(&self, node: &Node, bytes: usize, limit: usize, measure: Measure) -> Result<(), ApiError> {
+        if self.bytes.load(Relaxed) > limit && Box::pin(self.recount(node, limit, measure)).await? > limit {
+            return Err(overloaded("row locks and prepared transactions"));
+        }
+        self.bytes.fetch_add(bytes, Relaxed);
+        Ok(())
+    }
+
+    /// Corrects the bound if it is still above `limit`, and gives it.
+    async fn recount(&self, node: &Node, limit: usize, measure: Measure) -> Result<usize, ApiError> {
+        let _alone = self.recounting.lock().await;
+        let before = self.bytes.load(Relaxed);
+        if before <= limit {
+            return Ok(before);
+        }
+        let found = survey(node, move |sum: &mut usize, _, tablet| *sum += measure(tablet)).await?;
+        self.bytes.fetch_add(found.wrapping_sub(before), Relaxed);
+        Ok(found)
+    }
 }
 
 struct Outcomes([Counter; 4]);
@@ -65,32 +97,17 @@ impl Usage {
 
     /// Admits locks of a client.
     pub async fn hold_for_client(&self, node: &Node, bytes: usize) -> Result<(), ApiError> {
-        self.hold(node, bytes, self.share.load(Relaxed)).await
+        self.locks.add(node, bytes, self.share.load(Relaxed), locked_bytes).await
     }
 
-    /// Admits a prepare, or locks of a coordinator. They have a reserve, so that the holders of locks can commit.
+    /// Admits locks of a coordinator.
     pub async fn hold_for_commit(&self, node: &Node, bytes: usize) -> Result<(), ApiError> {
-        self.hold(node, bytes, self.share.load(Relaxed) + TRANSACTION_BYTES_MAX).await
+        self.locks.add(node, bytes, self.share.load(Relaxed) + LOCK_RESERVE_BYTES, locked_bytes).await
     }
 
-    async fn hold(&self, node: &Node, bytes: usize, limit: usize) -> Result<(), ApiError> {
-        if self.held.load(Relaxed) > limit && Box::pin(self.recount(node, limit)).await? > limit {
-            return Err(overloaded("row locks and prepared transactions"));
-        }
-        self.held.fetch_add(bytes, Relaxed);
-        Ok(())
-    }
-
-    /// Corrects `held` if it is still above `limit`, and gives it.
-    async fn recount(&self, node: &Node, limit: usize) -> Result<usize, ApiError> {
-        let _alone = self.recounting.lock().await;
-        let before = self.held.load(Relaxed);
-        if before <= limit {
-            return Ok(before);
-        }
-        let found = survey(node, |sum: &mut usize, _, tablet| *sum += bytes_of(tablet)).await?;
-        self.held.fetch_add(found.wrapping_sub(before), Relaxed);
-        Ok(found)
+    /// Admits a prepare.
+    pub async fn hold_prepare(&self, node: &Node, bytes: usize) -> Result<(), ApiError> {
+        self.prepares.add(node, bytes, COMMIT_BYTES_MAX, prepared_bytes).await
     }
 
     /// Counts the outcome of a commit.
@@ -166,12 +183,15 @@ pub(super) fn tally(counts: &mut v1::TransactionCounts, tablet: &Tablet, now_ms:
     }
 }
 
-fn bytes_of(tablet: &Tablet) -> usize {
-    let locks = tablet.locks().map(|locks| locks.bytes() + locks.wanted_bytes());
-    tablet.records().prepares().map(|prepare| prepare.bytes()).chain(locks).sum()
+fn locked_bytes(tablet: &Tablet) -> usize {
+    tablet.locks().map_or(0, |locks| locks.bytes() + locks.wanted_bytes())
 }
 
-fn overloaded(what: &str) -> ApiError {
+fn prepared_bytes(tablet: &Tablet) -> usize {
+    tablet.records().prepares().map(|prepare| prepare.bytes()).sum()
+}
+
+pub(super) fn overloaded(what: &str) -> ApiError {
     let hint = format!(
         "{what} have used up their share of the server's memory: try again a little later, or raise --memory"
     );

@@ -237,7 +237,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 158] = [
     ("SYNONYMS_MAX", "synonyms"),
     ("SYNONYM_WORDS_MAX", "synonyms"),
     ("TOKEN_BYTES_MAX", "a JWT"),
-    ("TRANSACTION_OPS_MAX", "operations of a transaction"),
+    ("TRANSACTION_BYTES_MAX", "size of a transaction"),
     ("USER_GRANTS_MAX", "rights of a user, with all values of claims"),
     ("TRANSFERS_MAX", "transfers by HTTP, S3 and `FileService`"),
     ("UNSETTLED_WRITES_MAX", "pushed writes that are not settled"),

@@ -220,10 +220,14 @@ impl Tablet {
         if verdict == Err(Refusal::Conflict) || !self.has_locks() {
             return verdict;
         }
-        for lock in part.locks() {
-            match self.blocker(&lock) {
+        // The parts of a large transaction do not overlap, so this spares each row the comparison with all of them.
+        let locks: Vec<_> = part.locks().collect();
+        let Some(hull) = Lock::covering(&locks) else { return verdict };
+        let near: Vec<_> = self.records.prepares().filter(|prepare| prepare.blocks(&hull)).collect();
+        for lock in locks {
+            match near.iter().find(|prepare| prepare.blocks(&lock)) {
                 Some(_) if mutated!(transaction PrepareWaits) => return Err(PENDING),
-                Some(prepare) if self.is_in_doubt(prepare) => return Err(Refusal::InDoubt),
+                Some(prepare) if self.is_in_doubt(prepare.id.ts) => return Err(Refusal::InDoubt),
                 None if !state.locks.blocks(request.call.owner, &lock) => {}
                 Some(_) | None => return Err(Refusal::Locked),
             }

@@ -27,6 +27,7 @@ use crate::transaction::{Checkpoint, CommitRecord, LockTable, Notice, Prepared, 
 use calls::Parked;
 use home::Home;
 use participant::Inquiries;
+use std::collections::BTreeMap;
 
 /// What a leader keeps of transactions in memory.
 #[derive(Debug, Default)]
@@ -41,6 +42,8 @@ pub(super) struct Transactions {
     should_wake: bool,
     pub home: Home,
     inquiries: Inquiries,
+    /// The commit timestamps of the prepares that wait for earlier resolves of their transaction.
+    deferred: BTreeMap<Hlc, Hlc>,
     /// None while there is nothing to time out or repeat.
     pub timer: Option<Tick>,
 }
@@ -174,6 +177,7 @@ impl Tablet {
         state.locks.expire(now);
         state.should_wake = true;
         if leader.serving {
+            self.resolve_deferred(effects);
             self.inquire(now, effects);
             self.tick_home(now, effects);
             self.wake(context, effects);

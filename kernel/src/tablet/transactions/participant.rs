@@ -4,14 +4,14 @@ use super::calls::Answered;
 use crate::entry::WriteRecord;
 use crate::hlc::Hlc;
 use crate::ids::Tick;
-use crate::limits::CLOCK_OFFSET_MS_MAX;
+use crate::limits::{BATCH_OPS_MAX, CLOCK_OFFSET_MS_MAX};
 use crate::mutated;
 use crate::op::{Body, Change};
 use crate::range::RangeSet;
 use crate::sequence::{Sequenced, sequence};
 use crate::tablet::leader::Wait;
 use crate::tablet::{CallRequest, Context, Effect, Refusal, Tablet};
-use crate::transaction::limits::{PREPARES_MAX, RECOVERY_EVERY_MS};
+use crate::transaction::limits::{PARTS_AT_ONCE, PREPARES_MAX, RECOVERY_EVERY_MS};
 use crate::transaction::{AttemptId, Decision, Notice, Part, Prepare, PrepareId, Record, Reply, Topic, Vote};
 use std::sync::Arc;
 
@@ -68,8 +68,10 @@ impl Tablet {
             with_ttl,
         };
         self.append_record(ts, Record::Prepare(Box::new(prepare)), effects);
-        let (seq, results) =
-            (self.log.end().pos.seq, part.indexes.iter().copied().zip(write.results).collect());
+        // The home logs only the results of one batch.
+        let results =
+            part.indexes.iter().copied().zip(write.results).filter(|(index, _)| *index < BATCH_OPS_MAX);
+        let (seq, results) = (self.log.end().pos.seq, results.collect());
         let vote = Reply::Prepared(Vote { prepare: id, seq, until, results });
         if mutated!(transaction VoteBeforeSafe) {
             return Ok(Answered::Now(vote));
@@ -111,6 +113,9 @@ impl Tablet {
             return;
         }
         if let Some(prepare) = self.records.prepare(id.ts).filter(|prepare| prepare.id == *id).cloned() {
+            if self.defers(&prepare, decision) {
+                return;
+            }
             // An unclean election here may have lost a resolve, after which the home deleted its record.
             let is_suspect =
                 self.led().transactions.unclean > id.epoch && !mutated!(transaction OwnLossSilent);
@@ -130,6 +135,33 @@ impl Tablet {
         if is_safe || self.led().holds_lease(later) || mutated!(transaction ResolveWithoutLease) {
             effects
                 .push(Effect::Notify(Box::new(Notice { topic: Topic::Resolved { ts, is_safe }, ..notice })));
+        }
+    }
+
+    /// Whether a committed prepare waits for its turn. To the protocol, that is a notice that arrives late.
+    fn defers(&mut self, prepare: &Prepare, decision: Decision) -> bool {
+        if let Decision::Committed(ts) = decision
+            && !self.may_resolve(&prepare.attempt)
+        {
+            self.led().transactions.deferred.insert(prepare.id.ts, ts);
+        }
+        self.led().transactions.deferred.contains_key(&prepare.id.ts)
+    }
+
+    /// Below D, a degraded table has no stable entries to wait for.
+    fn may_resolve(&mut self, attempt: &AttemptId) -> bool {
+        let in_flight = self.records.resolving().filter(|(prepare, _)| prepare.attempt == *attempt).count();
+        in_flight < PARTS_AT_ONCE || self.led().is_below_min()
+    }
+
+    /// Resolves the committed prepares whose turn has come.
+    pub(super) fn resolve_deferred(&mut self, effects: &mut Vec<Effect>) {
+        for (id, ts) in std::mem::take(&mut self.led().transactions.deferred) {
+            if let Some(prepare) = self.records.prepare(id).cloned()
+                && !self.defers(&prepare, Decision::Committed(ts))
+            {
+                self.append_resolve(&prepare, Some(ts), Hlc::MIN, effects);
+            }
         }
     }
 
