@@ -140,7 +140,7 @@ impl Builder {
         if let Some(path) = self.remember {
             tokio::spawn(remembered::keep(path, shared.routes.watch_addresses()));
         }
-        Ok(Client { shared: Arc::new(shared), timeout: self.timeout })
+        Ok(Client { shared: Arc::new(shared), timeout: self.timeout, outwaits_commits: false })
     }
 
     /// A client that reaches no cluster, for code that only plans.
@@ -148,7 +148,7 @@ impl Builder {
     #[must_use]
     pub fn unconnected(self) -> Client {
         let shared = Shared::new(Endpoints::default(), Channels::new(Transport::default()), None);
-        Client { shared: Arc::new(shared), timeout: self.timeout }
+        Client { shared: Arc::new(shared), timeout: self.timeout, outwaits_commits: false }
     }
 }
 
@@ -157,6 +157,7 @@ impl Builder {
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
     pub(crate) timeout: Duration,
+    outwaits_commits: bool,
 }
 
 /// What the clones of a client share.
@@ -445,7 +446,19 @@ impl Client {
     /// The same client with another deadline per request.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
-        Self { shared: self.shared.clone(), timeout }
+        Self { timeout, ..self.clone() }
+    }
+
+    /// The same client, whose reads wait for prepared transactions beyond its timeout. Its caller must bound them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn outwaiting_commits(self) -> Self {
+        Self { outwaits_commits: true, ..self }
+    }
+
+    /// Whether the timeout of a read begins again after this error.
+    pub(crate) fn outwaits(&self, error: &Error) -> bool {
+        self.outwaits_commits && error.fact("waits_for") == Some("transaction")
     }
 
     /// A client for one caller of a gateway, with that caller's token. All such clients of this one share their
@@ -459,7 +472,7 @@ impl Client {
         let Shared { endpoints, channels, zone, .. } = &*self.shared;
         let is_user = token.and_then(claimed_expiry_ms).is_some();
         let shared = Shared::new(endpoints.clone(), channels.pooled_as(credential, is_user), zone.clone());
-        Ok(Self { shared: Arc::new(shared), timeout: self.timeout })
+        Ok(Self { shared: Arc::new(shared), ..*self })
     }
 
     /// Waits for the answer of one server, at most for the client's deadline.
@@ -690,6 +703,9 @@ impl Client {
                 return Err(Error::timed_out("the request", self.timeout, tries.behind.as_ref()));
             }
         };
+        if self.outwaits(&error) {
+            tries.deadline = Deadline::after(self.timeout);
+        }
         if tries.again(&self.shared, table, &error).await {
             return Ok(());
         }

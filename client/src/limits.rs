@@ -383,5 +383,8 @@ pub(crate) const LOCK_CALL_SPANS_MAX: usize = 500;
 /// Concurrent gets of locked rows that did not fit into the answer. So many share a frame.
 pub(crate) const LOCKED_ROW_READS: usize = 64;
 
+/// Rows that a scan may read in place of each such get. That still takes less time.
+pub(crate) const SCANNED_PER_LOCKED_ROW: u64 = 4;
+
 /// A commit leaves one part in this many of its timeout for the answer, so that `LOCKED` does not arrive too late.
 pub(crate) const COMMIT_ANSWER_SHARE: u64 = 10;

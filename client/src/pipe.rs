@@ -118,7 +118,7 @@ impl Service {
     }
 
     /// What a server has said instead of taking any call.
-    fn refusal(self, status: &Status) -> Option<Error> {
+    pub(crate) fn refusal(self, status: &Status) -> Option<Error> {
         if self == Self::Transaction && status.code() == Code::Unimplemented {
             let hint =
                 "transactions need release 0.4.0: upgrade all servers, then run `ebla upgrade finalize`";

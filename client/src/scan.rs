@@ -552,7 +552,7 @@ impl Reader {
                 Err(error) if !error.is_worth_a_retry() => return Err(error),
                 Err(error) => error,
             };
-            if progress {
+            if progress || self.job.client.outwaits(&error) {
                 tries = self.job.tries(Deadline::after(timeout));
             }
             if !tries.again(&self.job.client.shared, &self.job.table, &error).await {

@@ -198,7 +198,7 @@ impl Asked {
         {
             return Err(refusal);
         }
-        (self.write, self.spans_tablets) = (Arc::new(self.write.to_commit()?), Some(Box::new(refusal)));
+        (self.write, self.spans_tablets) = (Arc::new(self.write.to_commit()), Some(Box::new(refusal)));
         Ok(())
     }
 
@@ -413,7 +413,13 @@ impl Client {
         let call =
             asked.call(sent.tablet_id, whole_ms(deadline.at.saturating_duration_since(sent.at)).max(1));
         let row = (&asked.ticket.table[..], &asked.ticket.key);
-        let answer = match self.on_pipe(row, &sent, deadline, call).await {
+        let told = if let (Call::Commit(head), Some(chunks)) = (&call, &asked.write.chunks) {
+            let mut streamed = Box::pin(self.stream_commit(&sent.address, head, chunks.clone()));
+            Box::pin(self.while_leading(row, &sent, deadline, streamed.as_mut())).await
+        } else {
+            self.on_pipe(row, &sent, deadline, call).await
+        };
+        let answer = match told {
             Ok(Ok(answer)) => answer,
             Ok(Err(Failure::NotSent(error))) => return Err(NoOutcome::Refused(error)),
             Ok(Err(Failure::Lost(error))) | Err(Unanswered::Moved(error)) => {

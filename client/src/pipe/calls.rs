@@ -14,7 +14,9 @@ use crate::joined::Fate;
 use crate::limits::{
     COMMIT_ANSWER_SHARE, EDIT_INLINE_BYTES, GET_INLINE_BYTES, REQUEST_BYTES_MAX, WRITES_JOINED_MAX,
 };
+use crate::transaction::Chunks;
 use bytes::{Buf, BufMut};
+use ebla_kernel::limits::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
 use ebla_kernel::op::{AckLevel, Token};
 use ebla_proto::error::Reason;
 use ebla_proto::v1::write_op::Op;
@@ -100,6 +102,8 @@ pub(crate) struct WriteCall {
 pub(crate) struct EncodedWrite {
     bytes: Vec<u8>,
     ops_at: usize,
+    /// The parts of a large commit. `bytes` lacks them.
+    pub(crate) chunks: Option<Chunks>,
     pub(crate) scope: Scope,
     /// How many operations it has.
     pub(crate) count: usize,
@@ -137,6 +141,7 @@ impl EncodedWrite {
         Ok(Self {
             bytes,
             ops_at,
+            chunks: None,
             scope: Scope::Tablet,
             count: ops.len(),
             keys: if is_plain { ops.iter().filter_map(key_of).collect() } else { SmallVec::new() },
@@ -148,27 +153,27 @@ impl EncodedWrite {
     }
 
     /// Encodes a commit. Each try adds its token and timeout.
-    ///
-    /// # Errors
-    /// As [`Self::new`].
-    pub(crate) fn commit(request: v1::CommitRequest) -> Result<Self, Error> {
-        let request = v1::CommitRequest { token: None, timeout_ms: 0, ..request };
-        check_length(request.encoded_len() + WRITE_END_BYTES_MAX)?;
-        Ok(Self {
+    pub(crate) fn commit(request: v1::CommitRequest) -> Self {
+        let mut request = v1::CommitRequest { token: None, timeout_ms: 0, ..request };
+        let count = request.parts.iter().map(|part| part.ops.len()).sum();
+        let is_large = count > BATCH_OPS_MAX || request.encoded_len() > BATCH_BYTES_MAX;
+        let chunks = is_large.then(|| Chunks::of(std::mem::take(&mut request.parts)));
+        Self {
             bytes: request.encode_to_vec(),
             ops_at: 0,
+            chunks,
             scope: Scope::Transaction,
-            count: request.parts.iter().map(|part| part.ops.len()).sum(),
+            count,
             keys: SmallVec::new(),
             is_plain: false,
             has_adds: false,
             waits_for_copies: Some(true),
             fate: Fate::default(),
-        })
+        }
     }
 
     /// A write as the commit of a transaction.
-    pub(crate) fn to_commit(&self) -> Result<Self, Error> {
+    pub(crate) fn to_commit(&self) -> Self {
         let v1::WriteRequest { table, ops, ack, .. } =
             Message::decode(&self.bytes[..]).expect("it was encoded here");
         let parts = vec![v1::CommitPart { table, ops, ..v1::CommitPart::default() }];
@@ -182,7 +187,8 @@ impl EncodedWrite {
 
     /// The same write, whose fate is open again.
     pub(crate) fn for_another_try(&self) -> Self {
-        Self { bytes: self.bytes.clone(), keys: self.keys.clone(), fate: Fate::default(), ..*self }
+        let (bytes, chunks, keys) = (self.bytes.clone(), self.chunks.clone(), self.keys.clone());
+        Self { bytes, chunks, keys, fate: Fate::default(), ..*self }
     }
 
     fn ops(&self) -> &[u8] {

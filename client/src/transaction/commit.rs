@@ -23,7 +23,7 @@ impl Client {
     pub async fn commit(&self, request: v1::CommitRequest) -> Result<Outcome, Error> {
         let ticket = self.ticket_of(&request)?;
         let named = if request.token.is_some() { Named::ByCaller } else { Named::Here };
-        self.write_until_known(EncodedWrite::commit(request)?, ticket, named).await
+        self.write_until_known(EncodedWrite::commit(request), ticket, named).await
     }
 
     /// The ticket for the outcome of a commit. Its token is new unless the request has one.

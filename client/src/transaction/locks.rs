@@ -2,6 +2,7 @@
 
 use super::commit::{checked_keys, written_keys};
 use super::lease::{Lease, Notice};
+use super::locked_rows::scan_keys;
 use crate::client::{Client, Taker};
 use crate::error::Error;
 use crate::limits::{LOCK_CALL_SPANS_MAX, LOCKED_ROW_READS};
@@ -82,6 +83,8 @@ struct Grant {
     rows: BTreeMap<usize, Option<v1::GetResponse>>,
     ts: Hlc,
     epoch: u64,
+    /// Whether one range was locked in their place.
+    is_escalated: bool,
 }
 
 impl Client {
@@ -111,7 +114,7 @@ impl RowLocks {
         wait: LockWait,
     ) -> Result<Locked, Error> {
         let mut wish = Wish { table, mode, wait, with_rows: true };
-        let Grant { rows, ts, epoch } = loop {
+        let Grant { rows, ts, epoch, is_escalated } = loop {
             match self.take(&spans, wish).await {
                 Err(error) if wish.with_rows && error.reason() == Reason::PermissionDenied => {
                     wish.with_rows = false
@@ -121,10 +124,17 @@ impl RowLocks {
         };
         let (granted, client, spans) = (rows.keys().copied().collect(), &self.client, &spans);
         let rows = if wish.with_rows { rows } else { BTreeMap::new() };
+        // Only a lock of their whole range keeps a scan from waiting for other transactions.
+        let scanned = &if is_escalated && rows.len() > LOCKED_ROW_READS {
+            Box::pin(scan_keys(client, table, spans, ts)).await
+        } else {
+            Vec::new()
+        };
         let reads = rows.into_iter().map(|(index, row)| async move {
             match (spans[index].only_key(), row) {
                 (None, _) => Ok(None),
                 (Some(_), Some(row)) => Cell::from_wire(row),
+                (Some(_), None) if let Some(Some(cell)) = scanned.get(index) => Ok(cell.clone()),
                 (Some(key), None) => client.get_at(table, key.clone(), ts).await,
             }
         });
@@ -151,6 +161,7 @@ impl RowLocks {
                     self.unlock(wish.table, covered, wish.mode).await;
                     return Ok(Grant {
                         rows: (0..spans.len()).map(|index| (index, None)).collect(),
+                        is_escalated: true,
                         ..grant
                     });
                 }
@@ -318,7 +329,7 @@ impl<'a> Acquisition<'a> {
     }
 
     async fn take_all(&mut self) -> Result<Grant, Error> {
-        let mut grant = Grant { rows: BTreeMap::new(), ts: Hlc::MIN, epoch: u64::MAX };
+        let mut grant = Grant { rows: BTreeMap::new(), ts: Hlc::MIN, epoch: u64::MAX, is_escalated: false };
         let wanted = if let LockWait::Skip(limit) = self.wish.wait { limit } else { usize::MAX };
         while !self.queue.is_empty() && grant.rows.len() < wanted {
             let ((spans, mut rest), response) = self.take_next(wanted - grant.rows.len()).await?;

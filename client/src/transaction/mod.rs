@@ -6,15 +6,17 @@
 //! | `transact.rs` | runs a closure until it commits |
 //! | `read_set.rs`, `write_set.rs` | what a transaction has read, and what it will write |
 //! | `check.rs` | what a commit requires of other rows |
-//! | `commit.rs` | sends a commit |
-//! | `locks.rs`, `lease.rs` | takes row locks; renews and releases them |
+//! | `commit.rs`, `streamed.rs` | sends a commit; the same for a large one |
+//! | `locks.rs`, `lease.rs`, `locked_rows.rs` | takes row locks; renews and releases them; reads many of their rows |
 
 mod check;
 mod commit;
 mod lease;
+mod locked_rows;
 mod locks;
 mod open;
 mod read_set;
+mod streamed;
 mod transact;
 mod write_set;
 
@@ -22,3 +24,4 @@ pub use check::Check;
 pub use locks::{LockWait, Locked, RowLocks};
 pub use open::Transaction;
 pub use read_set::ReadSet;
+pub(crate) use streamed::Chunks;
