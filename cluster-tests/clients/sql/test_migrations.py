@@ -127,7 +127,7 @@ def test_an_application_runs_through_migrations(both):
     assert sorted(written) == [id for (id,) in db.execute("SELECT id::text FROM live ORDER BY 1")]
 
 
-def test_a_new_table_takes_more_than_a_commit(both):
+def test_the_rows_of_a_new_table_are_stored_before_the_commit(both):
     insert = "INSERT INTO large SELECT n, n, repeat('x', 300000) FROM generate_series({0}0, {0}9) n"
     steps = ["BEGIN", "CREATE TABLE large (id int PRIMARY KEY, n int UNIQUE, body text)", *map(insert.format, range(7))]
     steps += "UPDATE large SET n = -1 WHERE n = 1", "DELETE FROM large WHERE id = 2", "SAVEPOINT s", insert.format(8)

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, bail};
 use ebla_cluster_tests::cli::{Cli, exit};
-use ebla_cluster_tests::cluster::{Cluster, eventually};
+use ebla_cluster_tests::cluster::{Cluster, Node, eventually, free_addresses};
 use ebla_cluster_tests::process::Signal;
 use ebla_proto::v1::transaction_service_client::TransactionServiceClient;
 use ebla_proto::v1::{ListTransactionsRequest, TransactionCounts};
@@ -165,6 +165,27 @@ fn a_commit_record_follows_its_key_until_the_participant_returns() -> Result<()>
     scene.revive(PART)?;
     assert_eq!(scene.run(&["get", "part", "k"])?, "new");
     scene.wait_until_finished(GATE)
+}
+
+#[test]
+fn sql_waits_for_a_prepare_beyond_the_timeout_of_its_calls() -> Result<()> {
+    let (mut scene, place) = (Scene::start()?, tempfile::tempdir()?);
+    let mut worker = Node::worker(place.path(), &free_addresses(1)[0], &scene.cluster.master_endpoints());
+    worker.start()?;
+    scene.run(&["sql", "SELECT 1"])?;
+    scene.kill(HOME)?;
+    scene.revive(PART)?;
+    scene.run(&["set", "part", "later", "v"])?;
+    let queries = ["key = 'k'", "key < 'l'", "value <> 'v'"].map(|condition| {
+        let (cli, query) = (scene.cli.clone(), format!("SELECT value FROM part WHERE {condition}"));
+        spawn(move || cli.json(&["sql", &query, "--timeout", "60s"]))
+    });
+    sleep(Duration::from_secs(12));
+    scene.revive(HOME)?;
+    for query in queries {
+        assert_eq!(query.join().unwrap()["rows"], json!([["new"]]));
+    }
+    Ok(())
 }
 
 #[test]

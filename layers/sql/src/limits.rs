@@ -254,18 +254,30 @@ pub(crate) const SAVEPOINTS_MAX: usize = 10_000;
 pub(crate) const SAVEPOINT_BYTES_MAX: usize = 512 << 20;
 pub(crate) const CHANGE_BYTES: usize = 256;
 
-/// The timeout of a commit that has more rows than a batch.
-pub(crate) const LARGE_COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The peak memory of a written row beside its key and value: its edit, lock, change and operation.
+pub(crate) const WRITTEN_ROW_BYTES: usize = 768;
+
+/// The size of buffered writes from which those of private tables are stored before the commit.
+pub(crate) const FLUSH_BYTES: usize = 8 << 20;
+
+/// The size from which `COPY` rewrites an empty table. That takes bounded memory, and writes each row to the log once.
+pub(crate) const COPY_BUFFERED_BYTES: usize = 16 << 20;
+
+/// The timeout of a commit that exceeds a batch. Servers remember its token for five minutes.
+pub(crate) const LARGE_COMMIT_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// A row of a redo record.
 pub(crate) const REDO_CHUNK_BYTES: usize = 4 << 20;
 
 /// The rows of the largest one, and their keys. Its commit needs room to delete them.
-pub(crate) const REDO_ROWS_MAX: usize = 8;
+pub(crate) const REDO_ROWS_MAX: usize = 128;
 pub(crate) const REDO_KEYS_BYTES_MAX: usize = 64 * REDO_ROWS_MAX;
 
 /// How long workers leave a pending table to the session that has marked it.
 pub(crate) const REDO_PATIENCE: Duration = Duration::from_secs(2);
+
+/// They wait so much longer for each further row of its record, because a large commit takes time.
+pub(crate) const REDO_CHUNK_PATIENCE_MS: u64 = 1_000;
 
 /// How long the record of a transaction stays that has not marked its tables.
 pub(crate) const REDO_KEPT: Duration = Duration::from_secs(3_600);

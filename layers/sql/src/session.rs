@@ -95,7 +95,7 @@ impl Session {
         let (state, cancel, progress) = Default::default();
         Self {
             engine,
-            client,
+            client: client.outwaiting_commits(),
             state,
             cancel,
             progress,
@@ -190,6 +190,7 @@ impl Session {
     async fn settle(&mut self, locks: Option<Arc<Locks>>) {
         let Some(locks) = locks else { return };
         let open = self.state.transaction.as_ref().filter(|open| Arc::ptr_eq(&open.locks, &locks));
+        locks.shrink_memory(open.map_or(0, |open| open.changes.memory_with(0, 0)));
         locks.release_after(open.map_or(0, Transaction::last_valid_statement)).boxed().await;
         self.lock_expiry = locks.are_held().then(|| {
             SpawnedTask::spawn(async move {

@@ -42,16 +42,16 @@ pub(super) async fn write(
     (name, table): (&str, &v1::Table),
     ops: Vec<Op>,
 ) -> Result<(), (Error, Option<usize>)> {
-    let (options, mut start) = (surviving_failover(table), 0);
-    while start < ops.len() {
+    let (options, mut ops, mut start) = (surviving_failover(table), ops.into_iter(), 0);
+    while ops.len() > 0 {
         let mut bytes = 0;
         let fits = |Op { action, .. }: &&Op| {
             bytes += action.route_key().len()
                 + if let Action::Set { value, .. } = action { value.len() } else { 0 };
             bytes <= BATCH_BYTES_MAX / 2
         };
-        let count = ops[start..].iter().take(BATCH_OPS_MAX).take_while(fits).count().max(1);
-        let parts = client.write_split(name, batch(ops[start..][..count].to_vec()), options).await;
+        let count = ops.as_slice().iter().take(BATCH_OPS_MAX).take_while(fits).count().max(1);
+        let parts = client.write_split(name, batch(ops.by_ref().take(count)), options).await;
         for part in parts.map_err(|error| (error, None))? {
             if let Err(error) = part.result.and_then(Outcome::committed) {
                 let place =

@@ -7,7 +7,9 @@
 //! All calls here use the worker's own client. The masters check the caller's right to each table that they mark.
 
 use crate::error::Result;
-use crate::limits::{LARGE_COMMIT_TIMEOUT, REDO_CHUNK_BYTES, REDO_KEPT, REDO_PATIENCE};
+use crate::limits::{
+    LARGE_COMMIT_TIMEOUT, REDO_CHUNK_BYTES, REDO_CHUNK_PATIENCE_MS, REDO_KEPT, REDO_PATIENCE,
+};
 use bytes::Bytes;
 use ebla_client::{Action, Cause, Client, Condition, Error, Hlc, Outcome, Reason, Row, Scan, v1};
 use ebla_feed::Feeds;
@@ -156,6 +158,12 @@ async fn complete(feeds: &Feeds, id: &Bytes) -> Result<(), Error> {
     }
     let mut redo = Redo { client, table: "", id: id.clone(), chunks: Vec::new() };
     for table in REDO_TABLES.into_iter().filter(|_| uuid::Uuid::try_parse_ascii(id).is_ok()) {
+        if let [earlier @ .., last] =
+            &rows(client, table, Scan { keys_only: true, ..Scan::prefix(prefix(id)) }).await?[..]
+            && feeds.now().await?.ms() < last.ts.ms() + earlier.len() as u64 * REDO_CHUNK_PATIENCE_MS
+        {
+            return Ok(());
+        }
         let rows = rows(client, table, Scan::prefix(prefix(id))).await?;
         if !rows.is_empty() {
             (redo.table, redo.chunks) = (table, rows.iter().map(|row| (row.key.clone(), row.ts)).collect());

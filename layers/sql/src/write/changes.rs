@@ -4,14 +4,14 @@ use super::receipt::Receipt;
 use super::references::Deferred;
 use crate::draft::Draft;
 use crate::error::{Failure, Result, SQLSTATE, changed, failure};
-use crate::limits::CHANGE_BYTES;
+use crate::limits::{CHANGE_BYTES, FLUSH_BYTES, WRITTEN_ROW_BYTES};
 use bytes::Bytes;
 use ebla_client::{Action, Batch, Cause, Client, Condition, Error, Hlc, Reason, v1};
 use ebla_kernel::key::is_entry;
-use ebla_kernel::limits::BATCH_BYTES_MAX;
+use ebla_kernel::limits::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
 use ebla_kernel::op::Op;
 use ebla_kernel::range::KeyRange;
-use ebla_kernel::transaction::limits::TRANSACTION_OPS_MAX;
+use ebla_kernel::transaction::limits::{TRANSACTION_BYTES_MAX, size_of_writes};
 use ebla_schema::is_seeded;
 use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeMap;
@@ -77,7 +77,7 @@ pub(crate) async fn operations(client: &Client, table: &str, changes: Vec<&Chang
     Ok(changes.into_iter().map(operation).collect())
 }
 
-pub(crate) fn batch(operations: Vec<Op>) -> Batch {
+pub(crate) fn batch(operations: impl IntoIterator<Item = Op>) -> Batch {
     operations.into_iter().fold(Batch::new(), |batch, op| batch.op(op.condition, op.action))
 }
 
@@ -156,11 +156,21 @@ impl Changes {
         check_size(self.rows + rows, self.bytes + bytes)
     }
 
-    /// Whether they fill a quarter of a commit, and may have rows that private tables can take.
+    /// The memory that they need until their commit ends, with so many more.
+    pub(crate) fn memory_with(&self, rows: usize, bytes: usize) -> usize {
+        // The commit has a copy of each value.
+        (self.rows + rows) * WRITTEN_ROW_BYTES + 2 * (self.bytes + bytes)
+    }
+
+    pub(super) fn exceed_batch(&self) -> bool {
+        self.rows > BATCH_OPS_MAX || self.bytes > BATCH_BYTES_MAX
+    }
+
+    /// Whether they are large, and may have rows that private tables can take.
     pub(crate) fn need_flush(&self) -> bool {
         !self.draft.is_empty()
             && self.deferred.is_empty()
-            && check_size(4 * self.rows, 4 * self.bytes).is_err()
+            && size_of_writes(self.rows, self.bytes) > FLUSH_BYTES
     }
 
     pub(crate) fn has_rows_of(&self, table: &str) -> bool {
@@ -233,6 +243,11 @@ impl Changes {
         for (table, id) in later.table_ids {
             self.table_ids.entry(table).or_insert(id);
         }
+        if later.tables.keys().all(|table| !self.has_rows_of(table)) {
+            (self.rows, self.bytes) = (self.rows + later.rows, self.bytes + later.bytes);
+            self.tables.extend(later.tables);
+            return check_size(self.rows, self.bytes);
+        }
         for (table, changes) in later.tables {
             if changes.is_truncated {
                 self.truncate(&table);
@@ -245,11 +260,11 @@ impl Changes {
 
 /// Refuses changes that do not fit one commit.
 pub(super) fn check_size(rows: usize, bytes: usize) -> Result<()> {
-    if rows <= TRANSACTION_OPS_MAX && bytes <= BATCH_BYTES_MAX {
+    if size_of_writes(rows, bytes) <= TRANSACTION_BYTES_MAX {
         return Ok(());
     }
     let hint = format!(
-        "an atomic write has at most {TRANSACTION_OPS_MAX} rows and {BATCH_BYTES_MAX} bytes, and nothing was written: \
+        "an atomic write has at most {TRANSACTION_BYTES_MAX} bytes, and nothing was written: \
          change fewer rows, {PERMIT_PARTS}"
     );
     Err(failure(Reason::LimitReached, "54000", hint))

@@ -6,7 +6,7 @@ use crate::limits::{LARGE_COMMIT_TIMEOUT, RETRY_PAUSE_MAX};
 use crate::locks::{Held, Locker, lacks_transactions};
 use crate::read::Reading;
 use ebla_client::{Client, Error, Outcome, ReadSet, Reason, WriteOptions, v1};
-use ebla_kernel::limits::BATCH_OPS_MAX;
+use ebla_kernel::limits::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
 use ebla_kernel::meta::draft_of;
 use ebla_proto::convert::op_to_wire;
 use futures::future::BoxFuture;
@@ -133,7 +133,7 @@ impl<'a> Commit<'a> {
             && request.token.is_none()
             && request.parts.iter().all(|part| part.schema_version.is_none());
         let mut owner = held.owner.unwrap_or_else(|| client.row_locks());
-        if self.changes.rows > BATCH_OPS_MAX {
+        if self.changes.exceed_batch() {
             owner.set_timeout(LARGE_COMMIT_TIMEOUT);
         }
         let outcome = match owner.commit(request).await {
@@ -145,9 +145,9 @@ impl<'a> Commit<'a> {
                 if rows.is_truncated {
                     return Err(error.context("TRUNCATE"));
                 }
-                if self.changes.rows > BATCH_OPS_MAX {
+                if self.changes.exceed_batch() {
                     let hint = format!(
-                        "this table takes {BATCH_OPS_MAX} rows at once: change fewer rows, {PERMIT_PARTS}"
+                        "this table takes {BATCH_OPS_MAX} rows and {BATCH_BYTES_MAX} bytes at once: change fewer rows, {PERMIT_PARTS}"
                     );
                     return Err(Error::new(Reason::LimitReached, hint));
                 }

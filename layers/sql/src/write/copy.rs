@@ -12,12 +12,12 @@ use crate::catalog;
 use crate::draft::loader::Loader;
 use crate::error::{Failure, Result, failed};
 use crate::governor::{checkpoint, scratch};
-use crate::limits::{COPY_BATCHES_AT_ONCE, ENTRY_BYTES};
+use crate::limits::{COPY_BATCHES_AT_ONCE, COPY_BUFFERED_BYTES, ENTRY_BYTES};
 use crate::run::Run;
 use crate::table::Table;
 use ebla_client::Error;
 use ebla_kernel::limits::BATCH_OPS_MAX;
-use ebla_kernel::transaction::limits::CHECKS_MAX;
+use ebla_kernel::transaction::limits::size_of_writes;
 use ebla_pgtypes::time::interval_input;
 use ebla_pgtypes::{Call, Context, Value, input, modify};
 use ebla_schema::{Column, Datum, Type};
@@ -66,12 +66,11 @@ impl Write {
         if let Kind::Insert(insert) = &self.kind { &insert.columns } else { &[] }
     }
 
-    /// Reads all rows. If they do not fit the commit, they go straight into a private table that replaces an empty one.
+    /// Reads all rows. If they are many, they go straight into a private table that replaces an empty one.
     pub(crate) async fn read_all(&self, run: &mut Run, mut input: CopyInput) -> Result<Copied> {
         let (context, rules, mut all, mut bytes) =
             (self.context(run).await?, &self.target.0.rules, Vec::new(), 0);
-        let (entries, parents) =
-            (rules.constraints.iter().filter(|it| it.has_entries()).count(), rules.foreign_keys().count());
+        let entries = rules.constraints.iter().filter(|it| it.has_entries()).count();
         let mut may_load = true;
         while let lines = input.next(run).await?
             && !lines.is_empty()
@@ -80,8 +79,9 @@ impl Write {
             bytes += edits.iter().map(|edit| edit.change.bytes()).sum::<usize>();
             all.extend(edits);
             let (earlier, rows) = (Arc::clone(&run.reading.uncommitted), all.len() * (1 + entries));
-            let may_fit = earlier.check_room(rows, bytes + all.len() * entries * ENTRY_BYTES).is_ok()
-                && all.len() * parents <= CHECKS_MAX;
+            let with_entries = bytes + all.len() * entries * ENTRY_BYTES;
+            let may_fit = size_of_writes(rows, with_entries) <= COPY_BUFFERED_BYTES
+                && earlier.check_room(rows, with_entries).is_ok();
             let is_faster = all.len() > BATCH_OPS_MAX && earlier.draft.is_private(self.target.0.title());
             if (is_faster || !may_fit) && std::mem::take(&mut may_load) {
                 match build::replace_empty(run, &self.target.0).await {
@@ -91,6 +91,7 @@ impl Write {
                 }
             }
             earlier.check_room(rows, bytes)?;
+            super::reserve(run, rows, bytes)?;
         }
         Ok(Copied { edits: all, loaded: 0 })
     }

@@ -52,7 +52,6 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Query;
 use ebla_client::{Outcome, WriteOptions};
 use ebla_kernel::limits::BATCH_BYTES_MAX;
-use ebla_kernel::transaction::limits::TRANSACTION_OPS_MAX;
 use ebla_schema::Column;
 use futures::future::{BoxFuture, ready};
 use futures::stream::{self, BoxStream};
@@ -87,7 +86,17 @@ async fn assigned(
 }
 
 fn size(edits: &[Edit]) -> usize {
-    edits.iter().map(|edit| edit.change.row.value.len() + sizes::of_values(&edit.returned)).sum()
+    edits
+        .iter()
+        .map(|edit| edit.key().len() + edit.change.row.value.len() + sizes::of_values(&edit.returned))
+        .sum()
+}
+
+/// Fails unless so many edits of a statement fit one commit, and the memory of the worker.
+fn reserve(run: &Run, rows: usize, bytes: usize) -> Result<()> {
+    check_size(rows, bytes)?;
+    let memory = run.reading.uncommitted.memory_with(rows, bytes);
+    run.locker.as_ref().map_or(Ok(()), |locker| locker.locks.reserve(memory))
 }
 
 /// The edits of a statement, chunk by chunk.
@@ -162,8 +171,7 @@ impl Write {
             // Chunks arrive in any order. One call for all keys locks in key order, which avoids deadlocks.
             let mut proposed_bytes = size(&proposed);
             while locks
-                && proposed.len() < TRANSACTION_OPS_MAX
-                && proposed_bytes < BATCH_BYTES_MAX
+                && reserve(run, all.len() + proposed.len(), bytes + proposed_bytes).is_ok()
                 && let Some(more) = chunks.next(run).await?
             {
                 proposed_bytes += size(&more);
@@ -177,7 +185,7 @@ impl Write {
             let edits = edits?;
             bytes += size(&edits);
             all.extend(edits);
-            check_size(all.len(), bytes)?;
+            reserve(run, all.len(), bytes)?;
         }
         Ok(all)
     }
