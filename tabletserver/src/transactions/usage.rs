@@ -24,7 +24,7 @@ pub(super) struct Usage {
     /// The commits that this server coordinates.
     buffered: AtomicUsize,
     locks: Held,
-    /// They count separately, so that a large commit keeps nobody from locking other rows.
+    /// Prepares have their own limit, so clients can still lock other rows during a large commit.
     prepares: Held,
     pub commits: AtomicU64,
     pub conflicts: AtomicU64,
