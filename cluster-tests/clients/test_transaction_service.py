@@ -60,7 +60,7 @@ class Servers(Dev):
         chunks = [module("transaction_pb2").CommitChunk(request={"parts": [one], **fields}) for one in parts]
         chunks[-1].is_last = ends
         send = module("transaction_pb2_grpc").TransactionServiceStub(self.channels[0]).CommitStream
-        return send(iter(chunks), TIMEOUT_S, [("authorization", f"Bearer {secret or self.secret}")])
+        return send(iter(chunks), TIMEOUT_S, [("authorization", f"Bearer {secret or self.secret}")]).commit
 
     def lock(self, owner, *keys, table="u", **fields):
         return self.call("Lock", table=table, owner=owner, spans=[{"key": key} for key in keys], **fields)

@@ -47,7 +47,9 @@ impl Client {
         let channel = self.shared.channels.get(address, Lane::Scans).map_err(Failure::NotSent)?;
         let mut service = TransactionServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
         match service.commit_stream(futures::stream::iter(chunks.messages(head))).await {
-            Ok(response) => Ok(Answer::Transaction(response.into_inner().encode_to_vec().into())),
+            Ok(response) => Ok(Answer::Transaction(
+                response.into_inner().commit.unwrap_or_default().encode_to_vec().into(),
+            )),
             Err(status) if was_not_sent(&status) => Err(Failure::NotSent(Error::from(status).definite())),
             Err(status) => Err(Service::Transaction
                 .refusal(&status)

@@ -7,10 +7,11 @@ use ebla_proto::access::Caller;
 use ebla_proto::error::ApiError;
 use ebla_proto::v1::transaction_service_server::TransactionService;
 use ebla_proto::v1::{
-    CommitChunk, CommitRequest, CommitResponse, ListTransactionsRequest, ListTransactionsResponse,
-    LockRequest, LockResponse, ReadEntriesRequest, ReadEntriesResponse, RenewRequest, RenewResponse,
-    TransactionFrame, UnlockRequest, UnlockResponse,
+    CommitChunk, CommitRequest, CommitResponse, CommitStreamResponse, ListTransactionsRequest,
+    ListTransactionsResponse, LockRequest, LockResponse, ReadEntriesRequest, ReadEntriesResponse,
+    RenewRequest, RenewResponse, TransactionFrame, UnlockRequest, UnlockResponse,
 };
+use futures::TryStreamExt as _;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
@@ -52,9 +53,12 @@ impl TransactionService for Transaction {
     async fn commit_stream(
         &self,
         request: Request<Streaming<CommitChunk>>,
-    ) -> Result<Response<CommitResponse>, Status> {
+    ) -> Result<Response<CommitStreamResponse>, Status> {
         let (transactions, caller) = (Transactions::of(&self.node), Caller::of(&request)?);
-        self.detached(async move { transactions.commit_stream(&caller, request.into_inner()).await }).await
+        let chunks = Box::pin(request.into_inner().map_err(|status| ApiError::from_status(&status)));
+        let response =
+            self.detached(async move { transactions.commit_stream(&caller, chunks).await }).await?;
+        Ok(response.map(|commit| CommitStreamResponse { commit: Some(commit) }))
     }
 
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {

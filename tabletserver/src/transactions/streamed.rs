@@ -8,6 +8,8 @@ use ebla_kernel::transaction::limits::{CHECKS_MAX, TRANSACTION_OPS_MAX};
 use ebla_proto::access::Caller;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
+use futures::TryStreamExt as _;
+use futures::stream::BoxStream;
 use prost::Message as _;
 use std::future::poll_fn;
 use std::time::Duration;
@@ -15,7 +17,6 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{AcquireError, Semaphore, SemaphorePermit};
 use tokio::task::block_in_place;
 use tokio::time::timeout;
-use tonic::Streaming;
 
 pub(super) struct Slots {
     all: Semaphore,
@@ -38,7 +39,7 @@ impl Slots {
 
 struct Upload<'a> {
     caller: &'a Caller,
-    chunks: Streaming<v1::CommitChunk>,
+    chunks: BoxStream<'static, Result<v1::CommitChunk, ApiError>>,
     is_complete: bool,
     bytes: usize,
     /// Parts, operations and checks. Even an empty one takes memory.
@@ -47,12 +48,12 @@ struct Upload<'a> {
 
 impl Upload<'_> {
     async fn next(&mut self, patience: Duration) -> Result<v1::CommitRequest, ApiError> {
-        let Ok(chunk) = timeout(patience.min(CHUNK_TIMEOUT), self.chunks.message()).await else {
+        let Ok(chunk) = timeout(patience.min(CHUNK_TIMEOUT), self.chunks.try_next()).await else {
             let hint =
                 "the commit has not arrived in time; nothing was written: try again, or raise its timeout";
             return Err(ApiError::new(Reason::Unavailable, hint));
         };
-        let chunk = chunk.map_err(|status| ApiError::from_status(&status))?.unwrap_or_default();
+        let chunk = chunk?.unwrap_or_default();
         let request = chunk.request.filter(|request| !request.parts.is_empty()).ok_or_else(|| {
             bad_request("the commit is incomplete: give each chunk a part, and set `is_last` in the last one")
         })?;
@@ -76,7 +77,7 @@ impl Transactions {
     pub async fn commit_stream(
         &self,
         caller: &Caller,
-        chunks: Streaming<v1::CommitChunk>,
+        chunks: BoxStream<'static, Result<v1::CommitChunk, ApiError>>,
     ) -> Result<v1::CommitResponse, ApiError> {
         let mut upload = Upload { caller, chunks, is_complete: false, bytes: 0, items: 0 };
         let mut request = upload.next(CHUNK_TIMEOUT).await?;
