@@ -34,7 +34,7 @@ impl Job {
     /// # Errors
     /// `TABLE_NOT_FOUND`, and what a server says that no other try can change.
     pub(crate) async fn first_page(self, range: KeyRange) -> Result<First, Error> {
-        let deadline = Deadline::after(self.client.timeout);
+        let mut deadline = Deadline::after(self.client.timeout);
         let route = self.route(&range, deadline).await?;
         let (clip, after) = cut_at_tablet(&range, &route, self.scan.reverse);
         let is_short = after.is_none() || self.scan.limit.is_some_and(|limit| limit <= SHORT_SCAN_ROWS);
@@ -44,7 +44,7 @@ impl Job {
         let Some(sent) = found else {
             return Ok(self.by_streams(range, None));
         };
-        match self.ask_for_page(&sent, &clip, deadline).await? {
+        match self.ask_for_page(&sent, &clip, &mut deadline).await? {
             Some(answer) => self.take_first(answer, range, after),
             None => Ok(self.by_streams(range, Some(deadline))),
         }
@@ -55,15 +55,20 @@ impl Job {
         &self,
         sent: &Sent,
         clip: &KeyRange,
-        deadline: Deadline,
+        deadline: &mut Deadline,
     ) -> Result<Option<v1::ScanResponse>, Error> {
         let request = self.request(clip, self.scan.limit, self.scan.at);
         let client = &self.client;
         let call = pin!(client.shared.pipes.scan(&client.shared.channels, &sent.address, request));
-        match client.while_leading((&self.table, clip.start()), sent, deadline, call).await {
+        match client.while_leading((&self.table, clip.start()), sent, *deadline, call).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(error)) if !error.is_worth_a_retry() => Err(error),
-            Ok(Err(_)) => Ok(None),
+            Ok(Err(error)) => {
+                if client.outwaits(&error) {
+                    *deadline = Deadline::after(client.timeout);
+                }
+                Ok(None)
+            }
             Err(Unanswered::Moved(_)) => {
                 if sent.silence.is_some() {
                     client.shared.distances.lose(&sent.address);

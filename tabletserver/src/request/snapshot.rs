@@ -84,8 +84,12 @@ impl Node {
     async fn reach_in_core(&self, tablet: &TabletHandle, span: &KeyRange, at: Hlc) -> Result<(), ApiError> {
         let to = Address { table: tablet.table, key: tablet.range.start().clone() };
         let call = Call { to, owner: Owner::default(), method: Method::Reach(span.clone(), at) };
-        let timeout_ms = if is_in_doubt(tablet, span, at) { PREPARE_PATIENCE_MS } else { 0 };
-        reached(&self.call_core(tablet, call, self.deadline(timeout_ms)).await?)
+        let reach = || self.call_core(tablet, call.clone(), self.deadline(PREPARE_PATIENCE_MS));
+        match reach().await? {
+            // Writes in flight also get the second half of the timeout.
+            Answer::Unknown => reached(&reach().await?),
+            answer => reached(&answer),
+        }
     }
 
     /// Waits until every write that the tablet has accepted is in the store, or reverted. Prepares may stay open.
