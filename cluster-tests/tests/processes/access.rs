@@ -267,6 +267,9 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
             v1::DeleteFileRequest { bucket: name, path: "a".into(), ..Default::default() }.encode_to_vec()
         }
         "TransactionService.Commit" => commit.encode_to_vec(),
+        "TransactionService.CommitStream" => {
+            v1::CommitChunk { request: Some(commit), is_last: true }.encode_to_vec()
+        }
         "TransactionService.Pipe" => {
             let call = Some(v1::transaction_call::Call::Commit(commit));
             v1::TransactionFrame {
