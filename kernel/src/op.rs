@@ -219,6 +219,17 @@ pub enum Action {
 }
 
 impl Action {
+    /// The bytes of its keys and value, which count towards the limit of a batch.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let rest = match self {
+            Self::Set { value, .. } | Self::Append { value, .. } => value.len(),
+            Self::DeleteRange { to, .. } => to.as_ref().map_or(0, Bytes::len),
+            Self::Delete { .. } | Self::Add { .. } | Self::Room { .. } => 0,
+        };
+        self.route_key().len() + rest
+    }
+
     /// The one row that the action touches; none for a range, and for an append, whose row has no key yet.
     #[must_use]
     pub fn key(&self) -> Option<&Bytes> {
@@ -392,7 +403,8 @@ pub fn check_batch(ops: &[Op]) -> Result<(), BadRequest> {
     }
     let mut bytes = 0;
     for op in ops {
-        bytes += check_op(op)?;
+        check_op(op)?;
+        bytes += op.action.bytes();
     }
     if bytes > BATCH_BYTES_MAX {
         return Err(BadRequest::BatchTooLarge { bytes });
@@ -422,43 +434,32 @@ pub fn fits(ops: &[Op], range: &KeyRange) -> bool {
     }
 }
 
-/// Bytes that an operation brings, once it is known to be within the limits.
-fn check_op(op: &Op) -> Result<usize, BadRequest> {
+fn check_op(op: &Op) -> Result<(), BadRequest> {
     if let Some(key) = op.action.key() {
         check_key(key)?;
     }
-    let bytes = match &op.action {
-        Action::Set { key, value, ttl_ms } => {
-            if value.len() > VALUE_BYTES_MAX {
-                return Err(BadRequest::ValueTooLong { bytes: value.len() });
-            }
-            if *ttl_ms == Some(0) {
-                return Err(BadRequest::ZeroTtl);
-            }
-            key.len() + value.len()
+    match &op.action {
+        Action::Set { value, .. } if value.len() > VALUE_BYTES_MAX => {
+            Err(BadRequest::ValueTooLong { bytes: value.len() })
         }
-        Action::Delete { key, .. } | Action::Add { key, .. } | Action::Room { key, .. } => key.len(),
-        Action::DeleteRange { from, to } => check_delete_range(op, from, to.as_ref())?,
-        Action::Append { route, value, .. } => check_append(op, route, value)?,
-    };
-    Ok(bytes)
+        Action::Set { ttl_ms: Some(0), .. } => Err(BadRequest::ZeroTtl),
+        Action::Set { .. } | Action::Delete { .. } | Action::Add { .. } | Action::Room { .. } => Ok(()),
+        Action::DeleteRange { from, to } => check_delete_range(op, from, to.as_ref()),
+        Action::Append { route, value, .. } => check_append(op, route, value),
+    }
 }
 
-fn check_append(op: &Op, route: &Bytes, value: &Bytes) -> Result<usize, BadRequest> {
+fn check_append(op: &Op, route: &Bytes, value: &Bytes) -> Result<(), BadRequest> {
     if op.condition.is_some() {
         return Err(BadRequest::ConditionOnAppend);
     }
     check_key(route)?;
     // The routing key stands before the message.
     let message = value.len().saturating_sub(MESSAGE_HEADER_BYTES_MAX);
-    if message > VALUE_BYTES_MAX {
-        Err(BadRequest::ValueTooLong { bytes: message })
-    } else {
-        Ok(route.len() + value.len())
-    }
+    if message > VALUE_BYTES_MAX { Err(BadRequest::ValueTooLong { bytes: message }) } else { Ok(()) }
 }
 
-fn check_delete_range(op: &Op, from: &Bytes, to: Option<&Bytes>) -> Result<usize, BadRequest> {
+fn check_delete_range(op: &Op, from: &Bytes, to: Option<&Bytes>) -> Result<(), BadRequest> {
     if op.condition.is_some() {
         return Err(BadRequest::ConditionOnRange);
     }
@@ -470,7 +471,7 @@ fn check_delete_range(op: &Op, from: &Bytes, to: Option<&Bytes>) -> Result<usize
     if to.is_some_and(|to| to <= from) {
         return Err(BadRequest::InvertedRange);
     }
-    Ok(from.len() + to.map_or(0, Bytes::len))
+    Ok(())
 }
 
 /// The result of one operation of a batch.

@@ -116,7 +116,7 @@ impl Part {
     }
 
     fn op_bytes(&self) -> usize {
-        self.ops.iter().map(bytes_of).sum()
+        self.ops.iter().map(|op| op.action.bytes()).sum()
     }
 
     /// The bytes of its reads and checks.
@@ -154,7 +154,7 @@ impl Part {
             return Vec::new();
         }
         let mut items: Vec<_> =
-            self.ops.iter().filter_map(|op| Some((op.action.key()?, bytes_of(op)))).collect();
+            self.ops.iter().filter_map(|op| Some((op.action.key()?, op.action.bytes()))).collect();
         // A range may have a piece everywhere.
         let room = ops_max.saturating_sub(self.ops.len() - items.len());
         items.extend(self.checks.iter().map(|check| (check.span.start(), check.bytes())));
@@ -201,15 +201,6 @@ impl Part {
         let last = parts.remove(&None);
         Some(parts.into_values().chain(last).map(|part| (Address { table, key: part.key() }, part)).collect())
     }
-}
-
-fn bytes_of(Op { action, .. }: &Op) -> usize {
-    let rest = match action {
-        Action::Set { value, .. } | Action::Append { value, .. } => value.len(),
-        Action::DeleteRange { to, .. } => to.as_ref().map_or(0, Bytes::len),
-        Action::Delete { .. } | Action::Add { .. } | Action::Room { .. } => 0,
-    };
-    action.route_key().len() + rest
 }
 
 /// The pieces of a span, each with the end of its tablet.

@@ -45,9 +45,8 @@ pub(super) async fn write(
     let (options, mut ops, mut start) = (surviving_failover(table), ops.into_iter(), 0);
     while ops.len() > 0 {
         let mut bytes = 0;
-        let fits = |Op { action, .. }: &&Op| {
-            bytes += action.route_key().len()
-                + if let Action::Set { value, .. } = action { value.len() } else { 0 };
+        let fits = |op: &&Op| {
+            bytes += op.action.bytes();
             bytes <= BATCH_BYTES_MAX / 2
         };
         let count = ops.as_slice().iter().take(BATCH_OPS_MAX).take_while(fits).count().max(1);
