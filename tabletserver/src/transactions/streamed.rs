@@ -3,7 +3,7 @@
 use super::Transactions;
 use super::limits::{CHUNK_TIMEOUT, COMMIT_BYTES_MAX, STREAMED_AT_ONCE};
 use super::request::{bad_request, check_available, check_rights, too_large};
-use super::usage::overloaded;
+use super::usage::too_many_large_commits;
 use ebla_kernel::transaction::limits::{CHECKS_MAX, TRANSACTION_OPS_MAX};
 use ebla_proto::access::Caller;
 use ebla_proto::error::{ApiError, Reason};
@@ -87,7 +87,7 @@ impl Transactions {
         let Ok(Ok([_queueing, slot])) =
             timeout(Duration::from_millis(left_ms()), self.state.slots.take(&request)).await
         else {
-            return Err(overloaded("large commits"));
+            return Err(too_many_large_commits());
         };
         while !upload.is_complete {
             request.parts.extend(upload.next(Duration::from_millis(left_ms())).await?.parts);

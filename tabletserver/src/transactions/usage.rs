@@ -42,12 +42,19 @@ struct Held {
 type Measure = fn(&Tablet) -> usize;
 
 impl Held {
-    async fn add(&self, node: &Node, bytes: usize, limit: usize, measure: Measure) -> Result<(), ApiError> {
+    /// False if the limit is reached.
+    async fn try_add(
+        &self,
+        node: &Node,
+        bytes: usize,
+        limit: usize,
+        measure: Measure,
+    ) -> Result<bool, ApiError> {
         if self.bytes.load(Relaxed) > limit && Box::pin(self.recount(node, limit, measure)).await? > limit {
-            return Err(overloaded("row locks and prepared transactions"));
+            return Ok(false);
         }
         self.bytes.fetch_add(bytes, Relaxed);
-        Ok(())
+        Ok(true)
     }
 
     /// Corrects the bound if it is still above `limit`, and gives it.
@@ -97,17 +104,29 @@ impl Usage {
 
     /// Admits locks of a client.
     pub async fn hold_for_client(&self, node: &Node, bytes: usize) -> Result<(), ApiError> {
-        self.locks.add(node, bytes, self.share.load(Relaxed), locked_bytes).await
+        self.hold_locks(node, bytes, self.share.load(Relaxed)).await
     }
 
     /// Admits locks of a coordinator.
     pub async fn hold_for_commit(&self, node: &Node, bytes: usize) -> Result<(), ApiError> {
-        self.locks.add(node, bytes, self.share.load(Relaxed) + LOCK_RESERVE_BYTES, locked_bytes).await
+        self.hold_locks(node, bytes, self.share.load(Relaxed) + LOCK_RESERVE_BYTES).await
+    }
+
+    async fn hold_locks(&self, node: &Node, bytes: usize, limit: usize) -> Result<(), ApiError> {
+        if self.locks.try_add(node, bytes, limit, locked_bytes).await? {
+            Ok(())
+        } else {
+            Err(overloaded("row locks"))
+        }
     }
 
     /// Admits a prepare.
     pub async fn hold_prepare(&self, node: &Node, bytes: usize) -> Result<(), ApiError> {
-        self.prepares.add(node, bytes, COMMIT_BYTES_MAX, prepared_bytes).await
+        if self.prepares.try_add(node, bytes, COMMIT_BYTES_MAX, prepared_bytes).await? {
+            Ok(())
+        } else {
+            Err(too_many_large_commits())
+        }
     }
 
     /// Counts the outcome of a commit.
@@ -191,7 +210,13 @@ fn prepared_bytes(tablet: &Tablet) -> usize {
     tablet.records().prepares().map(|prepare| prepare.bytes()).sum()
 }
 
-pub(super) fn overloaded(what: &str) -> ApiError {
+pub(super) fn too_many_large_commits() -> ApiError {
+    let hint =
+        "the server is busy with large commits: try again a little later, or see `ebla transaction list`";
+    ApiError::new(Reason::Overloaded, hint)
+}
+
+fn overloaded(what: &str) -> ApiError {
     let hint = format!(
         "{what} have used up their share of the server's memory: try again a little later, or raise --memory"
     );
