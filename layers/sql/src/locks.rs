@@ -1,8 +1,7 @@
 //! The row locks of a transaction. They can be lost, so its commit validates the versions that it has locked (x17).
 
-use crate::error::{Result, failure, unsupported};
-use crate::governor;
-use crate::memory::Charge;
+use crate::error::{Result, unsupported};
+use crate::write::memory::WriteMemory;
 use bytes::Bytes;
 use ebla_client::v1::span_check::Test;
 use ebla_client::v1::{self, LockMode};
@@ -63,11 +62,7 @@ pub(crate) fn lacks_transactions(error: &Error) -> bool {
 }
 
 #[derive(Default)]
-pub(crate) struct Locks {
-    held: Mutex<Held>,
-    /// The memory of the transaction's writes, which lasts as long.
-    memory: std::sync::Mutex<Option<Charge>>,
-}
+pub(crate) struct Locks(Mutex<Held>);
 
 #[derive(Default)]
 pub(crate) struct Held {
@@ -88,25 +83,8 @@ struct Lock {
 }
 
 impl Locks {
-    /// Counts the transaction's writes in the memory of the worker.
-    pub(crate) fn reserve(&self, bytes: usize) -> Result<()> {
-        let mut charge = governor::lock(&self.memory);
-        let charge = charge.get_or_insert_with(|| Charge::to(&governor::memory().of_worker()));
-        charge.resize(bytes).map_err(|_| {
-            let hint = "the worker has no memory left for these writes: change fewer rows at once, or raise its --memory";
-            failure(Reason::LimitReached, "53200", hint)
-        })
-    }
-
-    /// Releases the memory of writes that have failed or were rolled back.
-    pub(crate) fn shrink_memory(&self, bytes: usize) {
-        if let Some(charge) = &mut *governor::lock(&self.memory) {
-            _ = charge.resize(bytes.min(charge.bytes()));
-        }
-    }
-
     pub(crate) fn are_held(&self) -> bool {
-        self.held.try_lock().ok().is_none_or(|held| held.owner.is_some())
+        self.0.try_lock().ok().is_none_or(|held| held.owner.is_some())
     }
 
     /// Releases the locks of later statements. Statements count from 1.
@@ -114,7 +92,7 @@ impl Locks {
         if statement == 0 {
             self.abandon().await;
         }
-        let Held { owner, rows, whole_tables, last_statement } = &mut *self.held.lock().await;
+        let Held { owner, rows, whole_tables, last_statement } = &mut *self.0.lock().await;
         if *last_statement <= statement {
             return;
         }
@@ -137,17 +115,17 @@ impl Locks {
 
     /// Releases all locks, and keeps the versions for the commit.
     pub(crate) async fn abandon(&self) {
-        if let Some(owner) = self.held.lock().await.owner.take() {
+        if let Some(owner) = self.0.lock().await.owner.take() {
             owner.release().await;
         }
     }
 
     pub(crate) async fn held(&self) -> MutexGuard<'_, Held> {
-        self.held.lock().await
+        self.0.lock().await
     }
 
     pub(crate) async fn take(&self) -> Held {
-        std::mem::take(&mut *self.held.lock().await)
+        std::mem::take(&mut *self.0.lock().await)
     }
 }
 
@@ -220,6 +198,7 @@ fn fit_one_commit(parts: &[v1::CommitPart]) -> bool {
 #[derive(Clone)]
 pub(crate) struct Locker {
     pub(crate) locks: Arc<Locks>,
+    pub(crate) memory: WriteMemory,
     /// Its number in the transaction.
     pub(crate) statement: u64,
     /// Set while it waits.
@@ -247,7 +226,7 @@ impl Locker {
             Wait::Fail => LockWait::Never,
         };
         let (mut held, spans) =
-            (self.locks.held.lock().await, asked.iter().map(|key| KeyRange::only(key)).collect());
+            (self.locks.0.lock().await, asked.iter().map(|key| KeyRange::only(key)).collect());
         self.idle.send_replace(true);
         let locked =
             held.owner.get_or_insert_with(|| client.row_locks()).lock(table, spans, mode, wait).await;
@@ -277,7 +256,7 @@ impl Locker {
         table: &str,
     ) -> Result<()> {
         let (mut held, wait) =
-            (self.locks.held.lock().await, LockWait::Until(timeout.map(|it| Instant::now() + it)));
+            (self.locks.0.lock().await, LockWait::Until(timeout.map(|it| Instant::now() + it)));
         let owner = held.owner.get_or_insert_with(|| client.row_locks());
         self.idle.send_replace(true);
         let locked = owner.lock(table, vec![KeyRange::all()], LockMode::Update, wait).await;
@@ -309,7 +288,7 @@ impl Locker {
     }
 
     pub(crate) async fn unlock(&self, table: &str, mode: LockMode, keys: Vec<Bytes>) {
-        let Held { owner: Some(owner), rows, .. } = &mut *self.locks.held.lock().await else { return };
+        let Held { owner: Some(owner), rows, .. } = &mut *self.locks.0.lock().await else { return };
         let locks = rows.entry((table.to_owned(), mode)).or_default();
         let spans = keys.iter().filter_map(|key| locks.remove(key).map(|_| KeyRange::only(key))).collect();
         owner.unlock(table, spans, mode).await;

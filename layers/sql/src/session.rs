@@ -190,7 +190,9 @@ impl Session {
     async fn settle(&mut self, locks: Option<Arc<Locks>>) {
         let Some(locks) = locks else { return };
         let open = self.state.transaction.as_ref().filter(|open| Arc::ptr_eq(&open.locks, &locks));
-        locks.shrink_memory(open.map_or(0, |open| open.changes.memory_with(0, 0)));
+        if let Some(open) = open {
+            open.release_memory();
+        }
         locks.release_after(open.map_or(0, Transaction::last_valid_statement)).boxed().await;
         self.lock_expiry = locks.are_held().then(|| {
             SpawnedTask::spawn(async move {
@@ -476,7 +478,8 @@ impl Session {
     async fn run_with_locks(&mut self, prepared: &Prepared, idle: Idle) -> Result<Answer> {
         let (open, clock) = (self.state.transaction.as_ref(), self.state.caller.clock.clone());
         let (locks, statement) = (self.locks().unwrap_or_default(), open.map_or(1, |open| open.statements));
-        let locker = Locker { locks, statement, idle, clock };
+        let memory = open.map(|open| open.memory.clone()).unwrap_or_default();
+        let locker = Locker { locks, memory, statement, idle, clock };
         let retries = open.is_none() && !self.state.settings().is_on(PARTIAL);
         loop {
             let answer = self.run(prepared, &locker).await;

@@ -18,6 +18,7 @@ use crate::read::read_set::Reads;
 use crate::settings::{Saved, Settings, Shared};
 use crate::syntax::folded;
 use crate::write::changes::Changes;
+use crate::write::memory::WriteMemory;
 use datafusion::sql::sqlparser::ast::{CloseCursor, DiscardObject, Ident, Statement};
 use ebla_client::{Hlc, Reason};
 use ebla_pgtypes::Context;
@@ -40,6 +41,7 @@ pub enum Status {
 pub(crate) struct Transaction {
     pub(crate) changes: Arc<Changes>,
     pub(crate) locks: Arc<Locks>,
+    pub(crate) memory: WriteMemory,
     /// A rollback to a savepoint keeps them, because the caller has seen the rows.
     pub(crate) reads: Arc<Reads>,
     /// Its queries and writes that are not rolled back. Each lock has the number of the one that took it.
@@ -316,6 +318,12 @@ impl Transaction {
     /// The last statement whose locks it still needs. An error releases those since the last savepoint.
     pub(crate) fn last_valid_statement(&self) -> u64 {
         if self.has_failed { self.savepoints.last().map_or(0, |it| it.statements) } else { self.statements }
+    }
+
+    /// Stops counting the writes that have failed or were rolled back.
+    pub(crate) fn release_memory(&self) {
+        let saved = self.savepoints.last().map_or(0, |it| it.changes.memory_with(0, 0));
+        self.memory.shrink_to(self.changes.memory_with(0, 0).max(saved));
     }
 
     /// Takes the newest savepoint of this name, and removes the later ones.

@@ -108,7 +108,7 @@ impl Session {
             if may_flush && all.need_flush() {
                 Box::pin(all.flush(&self.client, &mut *locker.locks.held().await)).await?;
             }
-            return locker.locks.reserve(all.memory_with(0, 0)).map(|()| answer);
+            return locker.memory.reserve(all.memory_with(0, 0)).map(|()| answer);
         }
         changes.draft = Arc::clone(&run.reading.uncommitted.draft);
         Commit { changes: &changes, reading: &run.reading, locker, scope }

@@ -12,7 +12,7 @@
 //! | `defaults.rs` | the values of defaults |
 //! | `enforce.rs`, `references.rs` | checks constraints and runs their actions; the checks of foreign keys |
 //! | `copy.rs`, `truncate.rs` | `COPY FROM`; `TRUNCATE` |
-//! | `locking.rs` | their row locks |
+//! | `locking.rs`, `memory.rs` | their row locks; the memory of their changes |
 //! | `changes.rs`, `commit.rs`, `commit_draft.rs` | conditional changes; their commit; the same with definitions |
 //! | `receipt.rs` | makes a transaction idempotent |
 //! | `definitions/` | `CREATE`, `ALTER` and `DROP` |
@@ -27,6 +27,7 @@ pub(crate) mod definitions;
 mod enforce;
 mod insert;
 mod locking;
+pub(crate) mod memory;
 pub(crate) mod receipt;
 mod references;
 mod statement;
@@ -96,7 +97,7 @@ fn size(edits: &[Edit]) -> usize {
 fn reserve(run: &Run, rows: usize, bytes: usize) -> Result<()> {
     check_size(rows, bytes)?;
     let memory = run.reading.uncommitted.memory_with(rows, bytes);
-    run.locker.as_ref().map_or(Ok(()), |locker| locker.locks.reserve(memory))
+    run.locker.as_ref().map_or(Ok(()), |locker| locker.memory.reserve(memory))
 }
 
 /// The edits of a statement, chunk by chunk.
