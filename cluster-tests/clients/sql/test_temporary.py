@@ -58,7 +58,8 @@ def test_each_session_has_its_own_until_it_ends(dev):
     for number, db in enumerate(sessions):
         db.execute(f"CREATE TEMP TABLE t AS SELECT {number} AS n")
     assert [db.execute("TABLE t").fetchone() for db in sessions] == [(0,), (1,)]
-    assert outcome(db, "CREATE VIEW v AS TABLE t") == Failure("0A000")
+    for statement in "CREATE VIEW v AS TABLE t", "TABLE public.t", "DELETE FROM public.t", "DROP TABLE IF EXISTS public.t":
+        assert outcome(db, statement) == Failure("0A000"), statement
     dev.ebla("sql", "CREATE TABLE t (n int)")
     for db in sessions:
         assert outcome(db, "TABLE t") == Failure("0A000")

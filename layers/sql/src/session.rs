@@ -500,6 +500,7 @@ impl Session {
     /// Only these statements run. The engine sees nothing but queries.
     async fn run(&mut self, prepared: &Prepared, locker: &Locker) -> Result<Answer> {
         let statement = &*prepared.statement.tree;
+        self.state.changes().draft.check_qualified_names(statement)?;
         if !self.state.settings().searches_public() {
             search_path::check_qualified(self.begin(), statement).await?;
         }

@@ -4,12 +4,15 @@
 //! Only one session sees its rows, so they need no atomic write. They are stored after the commit of the other tables.
 
 use super::{Draft, set_definition};
-use crate::error::{Result, unsupported};
+use crate::error::{Result, refuse_if, unsupported};
 use crate::read::Reading;
+use crate::syntax::parts;
 use crate::write::changes::Changes;
 use bytes::Bytes;
+use datafusion::sql::sqlparser::ast::{ObjectName, Statement, visit_relations};
 use ebla_client::{Client, Reason, v1};
 use ebla_kernel::definition::TABLE;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// The name of the definition that marks it. That is never stored.
@@ -43,6 +46,22 @@ impl Draft {
     /// Dropped ones count too.
     pub(crate) fn has_temporary(&self) -> bool {
         self.0.values().any(|it| it.is_temporary)
+    }
+
+    /// `public.t` never means a temporary table.
+    pub(crate) fn check_qualified_names(&self, statement: &Statement) -> Result<()> {
+        if !self.has_temporary() {
+            return Ok(());
+        }
+        let is_qualified = |name: &ObjectName| matches!(&parts(name)[..], [.., schema, table] if schema == "public" && self.is_temporary(table));
+        let visit = |name: &ObjectName| {
+            if is_qualified(name) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        let found = match statement {
+            Statement::Drop { names, .. } => names.iter().any(is_qualified),
+            _ => visit_relations(statement, visit).is_break(),
+        };
+        refuse_if(found, "a schema in the name of a temporary table")
     }
 }
 
