@@ -3,10 +3,11 @@
 import os
 import random
 import re
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness import Cluster, meanwhile, shared, wait
+from harness import Cluster, directory, meanwhile, shared, wait
 
 from .oracle import Failure, outcome
 from .test_isolation import owned
@@ -130,7 +131,11 @@ def test_an_application_runs_through_migrations(both):
 def test_the_rows_of_a_new_table_are_stored_before_the_commit(both):
     insert = "INSERT INTO large SELECT n, n, repeat('x', 300000) FROM generate_series({0}0, {0}9) n"
     steps = ["BEGIN", "CREATE TABLE large (id int PRIMARY KEY, n int UNIQUE, body text)", *map(insert.format, range(7))]
-    steps += "UPDATE large SET n = -1 WHERE n = 1", "DELETE FROM large WHERE id = 2", "SAVEPOINT s", insert.format(8)
+    compare(both, steps)
+    ebla = shared(Cluster)
+    tables = ebla.ebla("table", "list", "--system")
+    assert any("draft" in table["name"] and ebla.ebla("range", table["name"], "--limit", 1) for table in tables)
+    steps = "UPDATE large SET n = -1 WHERE n = 1", "DELETE FROM large WHERE id = 2", "SAVEPOINT s", insert.format(8)
     steps += "INSERT INTO large VALUES (2, 3)", "ROLLBACK TO s", "COMMIT", "INSERT INTO large VALUES (2, 1)"
     compare(both, [*steps, "SELECT id, n, length(body) FROM large"])
 
@@ -178,7 +183,12 @@ def test_another_worker_completes_the_writes_of_committed_definitions():
     db.pgconn.send_query(b"COMMIT")
     wait(lambda: any(table["name"] == "made" for table in ebla.ebla("table", "list")))
     ebla.kill(ebla.workers[0])
-    assert wait(lambda: ebla.rows("SELECT count(*) FROM versions")) == [[15000]]
+    with ThreadPoolExecutor() as pool:
+        backup = pool.submit(ebla.ebla, "backup", "create", "--to", target := f"file://{directory()}", "--wait")
+        assert wait(lambda: ebla.rows("SELECT count(*) FROM versions")) == [[15000]]
+        backup.result()
+    ebla.ebla("backup", "restore", "--from", target, "--table", "versions", "--as", "restored")
+    assert ebla.rows("SELECT count(*) FROM restored") == [[15000]]
     assert "versions_n_key" in ebla.refusal("sql", "INSERT INTO versions VALUES (0, 1)")["message"]
     assert ebla.rows("INSERT INTO versions VALUES (0, 0) RETURNING id") == [[0]]
 

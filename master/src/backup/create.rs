@@ -20,9 +20,9 @@ use ebla_kernel::backup::site::map_of;
 use ebla_kernel::backup::{Ended, Standing};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
-use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
+use ebla_kernel::limits::{BACKUP_PATIENCE_MS, CLOCK_OFFSET_MS_MAX};
 use ebla_kernel::meta::{
-    BackupJob, BackupStep, Command, Job, JobKind, MissingServers, Totals, encode_snapshot_without_keys,
+    BackupJob, BackupStep, Command, Job, JobKind, MissingServers, State, Totals, encode_snapshot_without_keys,
 };
 use ebla_kernel::plan::Size;
 use ebla_kernel::range::KeyRange;
@@ -61,7 +61,7 @@ async fn make(shared: &Shared, job: &Job, backup: &BackupJob, repository: &Repos
         probed.map_err(Stop::Failed)?;
     }
     failpoint!("backup.choose");
-    let (ts, missing) = choose(shared, job, backup).await?;
+    let (ts, missing) = life.during(repository, choose(shared, job, backup)).await?;
     failpoint!("backup.export");
     let exported = match backup.committed {
         true => None,
@@ -108,6 +108,17 @@ impl Life {
         repository.put_sign(&self.backup, &self.sign).await?;
         self.said = Instant::now();
         Ok(())
+    }
+
+    /// Writes signs of life until `work` ends.
+    async fn during<T>(&mut self, repository: &Repository, work: impl Future<Output = T>) -> T {
+        let mut work = std::pin::pin!(work);
+        loop {
+            match tokio::time::timeout(SIGN_EVERY, &mut work).await {
+                Ok(result) => return result,
+                Err(_) => self.go_on(repository).await,
+            }
+        }
     }
 
     /// Writes the next sign of life when it is time; after a failure it retries a little later.
@@ -157,9 +168,7 @@ async fn choose_now(shared: &Shared, job: &Job, backup: &BackupJob) -> Result<Ba
     if !ahead.is_empty() {
         return Err(Stop::Failed(clock_warnings::differ(shared, &ahead)));
     }
-    let ts = Hlc::new(shared.now_ms() + CLOCK_OFFSET_MS_MAX, 0);
-    // `ebla backup create` returns when it sees the timestamp. What its user does next must not be in the backup.
-    wait_past(shared, ts).await;
+    let ts = time_without_pending_writes(shared, job, backup).await?;
     match change(shared, job, BackupStep::choose(ts, missing)).await?.kind {
         JobKind::Backup(chosen) => Ok(chosen),
         JobKind::Split(_)
@@ -169,6 +178,28 @@ async fn choose_now(shared: &Shared, job: &Job, backup: &BackupJob) -> Result<Ba
         | JobKind::Transfer(_)
         | JobKind::Reconfigure(_) => Err(Stop::Elsewhere),
     }
+}
+
+/// While a table is pending, a backup would have the definitions of a transaction without its writes.
+async fn time_without_pending_writes(shared: &Shared, job: &Job, backup: &BackupJob) -> Result<Hlc, Stop> {
+    let began = Instant::now();
+    loop {
+        let ts = Hlc::new(shared.now_ms() + CLOCK_OFFSET_MS_MAX, 0);
+        // `ebla backup create` returns when it sees the timestamp. What its user does next must not be in the backup.
+        wait_past(shared, ts).await;
+        let Some(table) = pending_table(&shared.raft.view().state(), backup) else { return Ok(ts) };
+        let why =
+            format!("table {table} lacks the writes of a committed transaction: check that a worker runs");
+        if began.elapsed() > Duration::from_millis(BACKUP_PATIENCE_MS) {
+            return Err(Stop::Failed(why));
+        }
+        shared.backups.note(job.id, (0, 0), Some(&why));
+    }
+}
+
+fn pending_table(state: &State, backup: &BackupJob) -> Option<String> {
+    let mut tables = backup.wish.tables.iter().filter_map(|(id, _)| state.table(*id));
+    tables.find(|table| table.definitions.pending().is_some()).map(|table| table.name.clone())
 }
 
 /// Asks servers for part after part until they cover everything; the names of those that do.
