@@ -209,6 +209,11 @@ def test_a_streamed_commit_takes_effect_once_and_only_if_it_is_complete(db):
     assert db.call("Get", table="t", key=b"a/streamed").found
 
 
+def test_a_streamed_commit_above_the_limit_writes_nothing(db):
+    assert refusal(db.stream, *[part("u", put(b"huge/%d" % n, bytes(8 << 20))) for n in range(32)], timeout_ms=60_000) == "LIMIT_REACHED"
+    assert not db.call("Get", table="u", key=b"huge/0").found
+
+
 def test_streamed_commits_that_wait_for_a_row_leave_its_holder_a_slot(db):
     owner, write = token(), functools.partial(db.stream, part("u", add(b"contended")), timeout_ms=60_000)
     db.lock(owner, b"contended")

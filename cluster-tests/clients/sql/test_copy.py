@@ -142,13 +142,11 @@ def test_more_rows_than_a_batch_have_one_timestamp(both):
 
 
 def test_a_large_copy_fills_an_empty_table_or_adds_to_its_rows(dev):
-    db, lines = dev.connect(), [b"%d\t%s\n" % (id, b"x" * 200_000) for id in range(190)]
+    db, lines = dev.connect(), [b"%d\t%s\n" % (id, b"x" * 200_000) for id in range(175)]
     db.execute("CREATE TABLE wide (id int PRIMARY KEY, body text); SET statement_timeout = 0")
     assert (copy_in(db, "COPY wide FROM STDIN", *lines[:90], lines[0])[0], count(db, "wide")) == ("23505", 0)
     assert copy_in(db, "COPY wide FROM STDIN", *lines[:90]) == 90
-    assert (copy_in(db, "COPY wide FROM STDIN", *lines[90:175]), count(db, "wide")) == (85, 175)
-    db.execute("SET ebla.partial = on")
-    assert (copy_in(db, "COPY wide FROM STDIN", *lines[175:]), count(db, "wide")) == (15, 190)
+    assert (copy_in(db, "COPY wide FROM STDIN", *lines[90:]), count(db, "wide")) == (85, 175)
 
 
 def test_a_dump_restores_in_postgresql(dev):

@@ -1,10 +1,14 @@
 """Transactions that need many log entries are atomic, keep their constraints, and stay within their limits."""
 
+import contextlib
+import json
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import Cluster, wait
+from harness import Cluster, Dev, directory, end, master_key, spawn, wait
 
 from .oracle import Failure, outcome
+from .test_copy import copy_in
 from .test_isolation import owned
 from .test_sessions import compare
 
@@ -25,20 +29,61 @@ def test_a_failure_in_the_last_part_writes_nothing(dev):
     assert dev.rows(SUMMARY) == [[180, 1]]
 
 
+@contextlib.contextmanager
+def prepared_insert(ebla):
+    """Runs the body while the commit of `FILL` has open prepares. Gives the future of the insert."""
+    db = connect(ebla)
+    with ThreadPoolExecutor() as pool:
+        for _ in range(10):
+            insert = pool.submit(db.execute, FILL)
+            while not insert.done():
+                if ebla.ebla("transaction", "list")["prepared"] and not insert.done():
+                    yield insert
+                    return
+            insert.result()
+            db.execute("DELETE FROM wide")
+    raise AssertionError("each commit ended before its prepares were listed")
+
+
 def test_a_failover_between_its_prepares():
     ebla = Cluster(workers=1)
-    db = connect(ebla)
-    db.execute(WIDE)
+    ebla.ebla("sql", WIDE)
     ebla.settle()
     ebla.ebla("balancer", "pause")
     leader = ebla.ebla("tablet", "list", "wide")[0]["leader"]
     address = next(server["address"] for server in ebla.ebla("server", "list") if server["id"] == leader)
-    with ThreadPoolExecutor() as pool:
-        insert = pool.submit(db.execute, FILL)
-        wait(lambda: insert.done() or ebla.ebla("transaction", "list")["prepared"])
+    with prepared_insert(ebla) as insert:
         ebla.kill(address)
-        assert insert.result().rowcount == 180
-    assert ebla.rows(SUMMARY) == [[180, 1]]
+    assert (insert.result().rowcount, ebla.rows(SUMMARY)) == (180, [[180, 1]])
+
+
+def test_a_backup_a_split_and_a_watch_between_its_prepares(dev):
+    dev.ebla("sql", WIDE)
+    target, tablet = f"file://{directory()}", dev.ebla("tablet", "list", "wide")[0]["id"]
+    with prepared_insert(dev) as insert, ThreadPoolExecutor() as pool:
+        command = dev.line("-o", "jsonl", "watch", "wide", "--snapshot", "--timeout", "60s")
+        watch = spawn(command, f"{directory()}/log", stdout=subprocess.PIPE)
+        backup = pool.submit(dev.ebla, "backup", "create", "--to", target, "--wait")
+        wait(lambda: dev.ebla("tablet", "split", tablet, "--at", "0000000090", "--timeout", "60s"))
+        backup.result()
+    assert (insert.result().rowcount, dev.rows(SUMMARY)) == (180, [[180, 1]])
+    rows = (event for event in map(json.loads, watch.stdout) if "key" in event)
+    seen = {row["key"]: row["ts"] for row in (next(rows) for _ in range(180))}
+    assert (len(seen), len(set(seen.values()))) == (180, 1)
+    dev.ebla("backup", "restore", "--from", target, "--table", "wide", "--as", "copy")
+    assert dev.rows("SELECT count(*) FROM copy") in ([[0]], [[180]])
+
+
+def test_a_crash_between_the_prepares_of_an_encrypted_table():
+    ebla = Dev(*master_key())
+    ebla.typed("wide", "id int, body text", "{id}", "--encrypt")
+    with prepared_insert(ebla):
+        end(ebla.process)
+    ebla.start()
+    assert wait(lambda: ebla.rows(SUMMARY)) in ([[0, 0]], [[180, 1]])
+    # With a definition, the rows pass through an encrypted redo record.
+    connect(ebla).execute(f"BEGIN; CREATE TABLE beside (id int); DELETE FROM wide; {FILL}; COMMIT")
+    assert ebla.rows(f"{SUMMARY} WHERE length(body) = 200000") == [[180, 1]]
 
 
 def test_more_references_than_one_part_checks(both):
@@ -69,6 +114,9 @@ def test_writes_count_in_the_memory_of_their_worker():
     insert = "INSERT INTO plain SELECT n::text, repeat('x', 1000000) FROM generate_series({0}00, {0}69) n"
     first.execute(f"BEGIN; SAVEPOINT s; {insert.format(1)}")
     assert outcome(second, insert.format(2)) == Failure("53200")
+    first.execute("SAVEPOINT later")
+    assert outcome(first, "SELECT 1 / 0") == Failure("22012")
+    assert outcome(second, insert.format(2)) == Failure("53200")
     first.execute("ROLLBACK TO s")
     second.execute(f"BEGIN; {insert.format(2)}")
 
@@ -76,4 +124,9 @@ def test_writes_count_in_the_memory_of_their_worker():
 def test_the_limit(dev):
     dev.ebla("table", "create", "plain")
     insert = "INSERT INTO plain SELECT n::text, repeat('x', 1000000) FROM generate_series(1, 269) n"
-    assert (outcome(connect(dev), insert), dev.rows("SELECT count(*) FROM plain")) == (Failure("54000"), [[0]])
+    db, lines = connect(dev), [b"%d\t%s\n" % (key, b"x" * 1_000_000) for key in range(269)]
+    db.execute("INSERT INTO plain VALUES ('k', 'v')")
+    assert outcome(db, insert) == Failure("54000")
+    assert (copy_in(db, "COPY plain FROM STDIN", *lines)[0], dev.rows("SELECT count(*) FROM plain")) == ("54000", [[1]])
+    db.execute("SET ebla.partial = on")
+    assert copy_in(db, "COPY plain FROM STDIN", *lines) == 269
