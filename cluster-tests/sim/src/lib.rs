@@ -203,6 +203,7 @@ fn mix_in_transactions(seed: u64, profile: &mut Profile, per_mille: u64) {
             1 => profile.calm_down(Calm::Reshaping),
             2 => profile.elect_uncleanly(),
             3..=10 => profile.recover_quickly(),
+            11 => profile.enlarge_transactions(),
             _ => {}
         }
     }

@@ -407,6 +407,11 @@ impl Profile {
                 (self.wait_pm, self.patience_us) = (0, (SECOND_US, 5 * SECOND_US));
             }
             Bug::VoteBeforeSafe => self.ambushes(Target::Prepare),
+            Bug::CommitAfterFirstRound => self.enlarge_transactions(),
+            Bug::DeferredConfirmed => {
+                self.enlarge_transactions();
+                self.ambushes(Target::Resolve);
+            }
             Bug::DecisionBeforeSafe | Bug::AbortBeforeRevertSafe | Bug::RefusalAfterLostAnswer => {
                 self.ambushes(Target::Decision);
                 self.transactions.deadline_ms = (100, 1_000);

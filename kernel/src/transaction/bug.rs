@@ -26,6 +26,7 @@ bugs! {
     CheckBeforeSafe, "x2", "A transaction without writes commits before what it saw is safe.";
     ExpiryIgnored, "x3", "A transaction commits after a row that it read has expired.";
     VoteBeforeSafe, "x4", "A participant votes before its prepare is safe.";
+    CommitAfterFirstRound, "x4", "A large transaction commits with the votes of its first round.";
     ReadsUnlocked, "x5", "A prepare does not protect its reads.";
     SetIgnoresPrepare, "x5", "A plain write does not wait for a prepare.";
     CommitBelowPrepare, "x6", "The commit timestamp ignores the votes.";
@@ -39,6 +40,7 @@ bugs! {
     StaleParticipantAnswers, "x9", "A deposed participant reports on a prepare of a later epoch.";
     AnyPrepareCommits, "x10", "A prepare commits although the record does not list it.";
     ForgetBeforeSafe, "x11", "A commit record is deleted before its resolves are safe.";
+    DeferredConfirmed, "x11", "A participant confirms a resolve that it has only deferred.";
     RecordExpires, "x11", "A commit record is deleted after some time.";
     NoInquiry, "x11", "A participant never asks the home.";
     GetIgnoresPrepare, "x12", "A get does not wait for a prepare.";

@@ -348,6 +348,7 @@ impl<E> Coordinator<E> {
         match failure {
             Some(failure) => self.abort(now, failure),
             None if self.votes.len() + 1 == self.parts.len() => self.commit(),
+            None if mutated!(transaction CommitAfterFirstRound) => self.commit(),
             None if now < self.attempt_ends => self.prepare(),
             None => self.abort(now, Ok(Answer::Refused(Refusal::AttemptEnded))),
         }
@@ -405,11 +406,13 @@ impl<E> Coordinator<E> {
         let is_reversed =
             mutated!(transaction LocksUnordered) && self.transaction.token.seq.is_multiple_of(2);
         let index = if is_reversed { self.parts.len() - 1 - done } else { done };
-        let mut locks: Vec<Lock> = self.parts[index].1.locks().collect();
+        let locks = self.parts[index].1.locks();
         // A lock for each row would take more memory than the rows.
-        if self.transaction.excess() > LOCKED_SPANS_MAX {
-            locks = Lock::covering(&locks).into_iter().collect();
-        }
+        let mut locks: Vec<Lock> = if self.transaction.excess() > LOCKED_SPANS_MAX {
+            Lock::covering(locks).into_iter().collect()
+        } else {
+            locks.collect()
+        };
         // The strongest mode comes first. Two owners that both upgrade would wait for each other.
         locks.sort_unstable_by(|a, b| (a.span.start(), b.mode).cmp(&(b.span.start(), a.mode)));
         let method = if self.seizes_at.is_some_and(|at| at <= now) { Method::Seize } else { Method::Lock };

@@ -89,11 +89,8 @@ pub struct Lock {
 
 impl Lock {
     /// One lock that conflicts with everything that these locks of a commit do.
-    pub(crate) fn covering(locks: &[Self]) -> Option<Self> {
-        locks
-            .iter()
-            .cloned()
-            .reduce(|all, lock| Self { span: all.span.hull(&lock.span), mode: all.mode.max(lock.mode) })
+    pub(crate) fn covering(locks: impl Iterator<Item = Self>) -> Option<Self> {
+        locks.reduce(|all, lock| Self { span: all.span.hull(&lock.span), mode: all.mode.max(lock.mode) })
     }
 
     /// The lock that an operation needs.

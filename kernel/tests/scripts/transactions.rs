@@ -6,6 +6,7 @@
 //! tx 7 begin q1
 //! tx 7 commit q1 OPS [read=k]    with one vote, if it has begun; k was absent at the start of epoch 1
 //! tx 7 prepare q1 OPS [read=k] [sealed=yes]
+//! tx 8 prepare q1 OPS of=7       a further part of transaction 7
 //! tx 7 lock q1 k | unlock q1 | reach q1 k
 //! tx 7 inquire | resolved [safe]                 notices to the home
 //! tx 7 committed | aborted | lost                notices to the participant
@@ -35,7 +36,7 @@ pub struct Transactions {
 
 impl Transactions {
     pub(super) fn input(&mut self, copy: &Copy, rest: &str, ts: Hlc) -> Input {
-        let words = Words::of(rest, &["read", "sealed"]);
+        let words = Words::of(rest, &["read", "sealed", "of"]);
         let (id, verb) = (number(words.plain.first()).expect("a transaction"), words.plain[1]);
         match verb {
             "begin" | "prepare" => drop(self.began.insert(id, ts)),
@@ -63,7 +64,7 @@ impl Transactions {
     }
 
     fn call(&self, copy: &Copy, id: u64, words: &Words<'_>, ts: Hlc) -> Input {
-        let (attempt, prepare) = self.names(id).unzip();
+        let (attempt, prepare) = self.names(number(words.named.get("of")).unwrap_or(id)).unzip();
         let span = || KeyRange::only(words.plain[3].as_bytes());
         let vote = |prepare| Vote { prepare, seq: Seq(1), until: Hlc::MAX, results: Vec::new() };
         let votes = prepare.map(vote).into_iter().collect();

@@ -2,6 +2,7 @@
 
 use super::faults::{Calm, Style};
 use super::mail::{Caller, Event, Question, Request};
+use super::plan::LARGE_OPS;
 use crate::env::Env;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::tablet::{Answer, Refusal};
@@ -34,8 +35,9 @@ impl Coordinators {
 
     pub(super) fn begin(&mut self, env: &mut Env, client: Caller, transaction: Transaction) {
         let deadline = env.tick().plus_ms(env.rng.between(env.profile.transactions.deadline_ms));
-        // Some stand for large transactions, which have several parts in one tablet.
-        let part_ops = if transaction.token.seq % 4 == 3 { 1 } else { usize::MAX };
+        let is_large = transaction.tables.values().any(|part| part.ops.len() == LARGE_OPS);
+        // Some others also have several parts in one tablet.
+        let part_ops = if is_large || transaction.token.seq % 4 == 3 { 1 } else { usize::MAX };
         let core = Coordinator::new(transaction, deadline).with_parts_of(part_ops);
         self.step(env, Running { core, client, answers: Vec::new(), blocked: 0 });
     }

@@ -21,6 +21,8 @@ pub enum Style {
     Locking,
     /// It writes single rows, and reads nothing.
     Batch,
+    /// The same with so many rows that it prepares and resolves them in several rounds.
+    Large,
     /// It reads at a snapshot, and has that validated.
     ReadOnly,
 }
@@ -118,6 +120,12 @@ impl Profile {
         (self.tablets, self.keys) = (self.tablets + 1, self.keys + 2);
         // Otherwise most transactions would only conflict, or have their tokens purged.
         (self.think_us.1, self.client_skew_ms_max) = (self.think_us.1.max(40_000), 0);
+    }
+
+    /// Makes half of the transactions large, and gives each tablet enough rows for them.
+    pub fn enlarge_transactions(&mut self) {
+        self.transactions.styles = &[Style::Large, Style::Large, Style::Optimistic, Style::Locking];
+        (self.tablets, self.keys) = (2, 16);
     }
 
     /// Takes away every fault but clock offsets, and the plain writes, which break locks.

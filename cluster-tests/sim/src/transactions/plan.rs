@@ -6,7 +6,11 @@ use crate::workload::{counter_key, row_key};
 use bytes::Bytes;
 use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Op};
 use ebla_kernel::range::KeyRange;
+use ebla_kernel::transaction::limits::PARTS_AT_ONCE;
 use ebla_kernel::transaction::{Check, Mode, Part, Test};
+
+/// The operations of a large transaction. Each row is a part.
+pub(super) const LARGE_OPS: usize = 4 * PARTS_AT_ONCE;
 
 /// A transaction that has not run.
 #[derive(Debug)]
@@ -20,11 +24,16 @@ pub(super) struct Plan {
 impl Plan {
     pub(super) fn draw(env: &mut Env, style: Style) -> Self {
         let mut part = Part::new(if env.rng.chance(100) { AckLevel::InSync } else { Part::SAFE });
-        for index in 0..if style == Style::ReadOnly { 0 } else { 1 + env.rng.index(3) } {
+        let ops = match style {
+            Style::ReadOnly => 0,
+            Style::Large => LARGE_OPS,
+            Style::Optimistic | Style::Locking | Style::Batch => 1 + env.rng.index(3),
+        };
+        for index in 0..ops {
             part.push(index, draw_op(env, style));
         }
         let reads = match style {
-            Style::Batch => Vec::new(),
+            Style::Batch | Style::Large => Vec::new(),
             Style::Optimistic | Style::ReadOnly => {
                 (0..=env.rng.below(3)).map(|_| (draw_span(env), None)).collect()
             }

@@ -12,6 +12,7 @@ use crate::tablet::leader::{Wait, Waiter};
 use crate::tablet::{Answer, CallRequest, Context, Effect, Refusal, Tablet};
 use crate::transaction::limits::{LOCK_POLL_MS, TIMER_MS};
 use crate::transaction::{Lock, Method, Part, Reply, Validation};
+use std::cell::LazyCell;
 
 /// A call waits, and runs again later.
 pub(super) const PENDING: Refusal = Refusal::Rejected(Reject::Pending);
@@ -221,10 +222,10 @@ impl Tablet {
             return verdict;
         }
         // The parts of a large transaction do not overlap, so this spares each row the comparison with all of them.
-        let locks: Vec<_> = part.locks().collect();
-        let Some(hull) = Lock::covering(&locks) else { return verdict };
-        let near: Vec<_> = self.records.prepares().filter(|prepare| prepare.blocks(&hull)).collect();
-        for lock in locks {
+        let hull = LazyCell::new(|| Lock::covering(part.locks()));
+        let near: Vec<_> =
+            self.records.prepares().filter(|prepare| hull.iter().any(|hull| prepare.blocks(hull))).collect();
+        for lock in part.locks() {
             match near.iter().find(|prepare| prepare.blocks(&lock)) {
                 Some(_) if mutated!(transaction PrepareWaits) => return Err(PENDING),
                 Some(prepare) if self.is_in_doubt(prepare.id.ts) => return Err(Refusal::InDoubt),

@@ -114,6 +114,10 @@ impl Tablet {
         }
         if let Some(prepare) = self.records.prepare(id.ts).filter(|prepare| prepare.id == *id).cloned() {
             if self.defers(&prepare, decision) {
+                if let (Decision::Committed(ts), true) = (decision, mutated!(transaction DeferredConfirmed)) {
+                    let topic = Topic::Resolved { ts, is_safe: true };
+                    effects.push(Effect::Notify(Box::new(Notice { topic, ..notice })));
+                }
                 return;
             }
             // An unclean election here may have lost a resolve, after which the home deleted its record.
