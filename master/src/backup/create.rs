@@ -112,12 +112,15 @@ impl Life {
 
     /// Writes signs of life until `work` ends.
     async fn during<T>(&mut self, repository: &Repository, work: impl Future<Output = T>) -> T {
-        let mut work = std::pin::pin!(work);
-        loop {
-            match tokio::time::timeout(SIGN_EVERY, &mut work).await {
-                Ok(result) => return result,
-                Err(_) => self.go_on(repository).await,
+        let signs = async {
+            loop {
+                tokio::time::sleep(SIGN_EVERY).await;
+                self.go_on(repository).await;
             }
+        };
+        tokio::select! {
+            result = work => result,
+            never = signs => never,
         }
     }
 
@@ -163,12 +166,7 @@ async fn wait_past(shared: &Shared, ts: Hlc) {
 /// Chooses the timestamp. What is folded later is not in the backup, so copies first deliver their journals.
 /// The record names the servers that did not: a master that continues the backup cannot find them any more.
 async fn choose_now(shared: &Shared, job: &Job, backup: &BackupJob) -> Result<BackupJob, Stop> {
-    let missing = deliver(shared, backup).await;
-    let ahead = shared.liveness.clocks_too_far_ahead();
-    if !ahead.is_empty() {
-        return Err(Stop::Failed(clock_warnings::differ(shared, &ahead)));
-    }
-    let ts = time_without_pending_writes(shared, job, backup).await?;
+    let (ts, missing) = time_without_pending_writes(shared, job, backup).await?;
     match change(shared, job, BackupStep::choose(ts, missing)).await?.kind {
         JobKind::Backup(chosen) => Ok(chosen),
         JobKind::Split(_)
@@ -181,13 +179,24 @@ async fn choose_now(shared: &Shared, job: &Job, backup: &BackupJob) -> Result<Ba
 }
 
 /// While a table is pending, a backup would have the definitions of a transaction without its writes.
-async fn time_without_pending_writes(shared: &Shared, job: &Job, backup: &BackupJob) -> Result<Hlc, Stop> {
+async fn time_without_pending_writes(
+    shared: &Shared,
+    job: &Job,
+    backup: &BackupJob,
+) -> Result<(Hlc, MissingServers), Stop> {
     let began = Instant::now();
     loop {
+        let missing = deliver(shared, backup).await;
+        let ahead = shared.liveness.clocks_too_far_ahead();
+        if !ahead.is_empty() {
+            return Err(Stop::Failed(clock_warnings::differ(shared, &ahead)));
+        }
         let ts = Hlc::new(shared.now_ms() + CLOCK_OFFSET_MS_MAX, 0);
         // `ebla backup create` returns when it sees the timestamp. What its user does next must not be in the backup.
         wait_past(shared, ts).await;
-        let Some(table) = pending_table(&shared.raft.view().state(), backup) else { return Ok(ts) };
+        let Some(table) = pending_table(&shared.raft.view().state(), backup) else {
+            return Ok((ts, missing));
+        };
         let why =
             format!("table {table} lacks the writes of a committed transaction: check that a worker runs");
         if began.elapsed() > Duration::from_millis(BACKUP_PATIENCE_MS) {
