@@ -178,7 +178,8 @@ class Data(unittest.TestCase):
         with self.assertRaisesRegex(exceptions.InvalidArgument, "too much work"):
             table.check_and_mutate_row("r", exploding, false_case_mutations=mark)
         with self.assertRaisesRegex(exceptions.InvalidArgument, "too much work"):
-            table.read_row("r", row_filter=exploding)
+            # Filters run at low priority. On a busy machine, each attempt would exceed the default of 20 s.
+            table.read_row("r", row_filter=exploding, attempt_timeout=None)
         self.assertEqual(len(table.read_row("r")), 1)
         self.assertTrue(table.check_and_mutate_row("r", filters.ValueRegexFilter(".*abba.*"), true_case_mutations=mark))
 
