@@ -103,10 +103,21 @@ def test_an_error_names_its_constraint(both):
         with pytest.raises(psycopg.IntegrityError) as caught:
             db.execute(sql)
         found = caught.value.diag
-        return found.sqlstate, found.constraint_name, found.table_name, found.message_primary.partition(":")[0]
+        key = found.message_detail if found.sqlstate in ("23503", "23505") else None
+        return found.sqlstate, found.constraint_name, found.table_name, found.column_name, found.message_primary, key
 
-    create = "CREATE TABLE named (id int PRIMARY KEY, a int UNIQUE CHECK (a > 0), up int REFERENCES named)"
-    compare(both, [create, "INSERT INTO named VALUES (1, 1, NULL), (2, 2, 1)"])
-    inserts = [f"INSERT INTO named VALUES ({row})" for row in ("1", "3, 1", "3, 0", "3, 3, 4")]
-    for sql in *inserts, "DELETE FROM named WHERE id = 1":
+    steps = [
+        "CREATE TABLE named (id int PRIMARY KEY, a int UNIQUE CHECK (a > 0), up int REFERENCES named, s text, n int)",
+        "CREATE UNIQUE INDEX ON named (lower(s))",
+        "CREATE UNIQUE INDEX ON named (n) WHERE n > 0",
+        "INSERT INTO named VALUES (1, 1, NULL, 'a', 1), (2, 2, 1, 'b', 2), (5, 5, 1, 'e', 5)",
+        'CREATE TABLE paired (a text, "B" date, PRIMARY KEY ("B", a))',
+        "CREATE TABLE moved (up int DEFAULT 2 PRIMARY KEY REFERENCES named ON DELETE SET DEFAULT)",
+        "INSERT INTO moved VALUES (2), (5)",
+        pair := "INSERT INTO paired VALUES ('x/y, z', '2020-01-02')",
+    ]
+    compare(both, steps)
+    rows = "1", "NULL", "3, 1", "3, 0", "3, 3, 4", "3, 3, 1, 'A'", "3, 3, 1, 'c', 1"
+    inserts = [f"INSERT INTO named VALUES ({row})" for row in rows]
+    for sql in *inserts, pair, "UPDATE named SET id = 1 WHERE id = 2", *(f"DELETE FROM named WHERE id = {id}" for id in (1, 5)):
         assert error(both[0], sql) == error(both[1], sql)

@@ -189,11 +189,15 @@ impl Wire {
             (severity != "WARNING").then(|| (b'D', error.fact("detail").unwrap_or(error.reason().as_str())));
         let facts =
             [(b'P', "position"), (b'n', CONSTRAINT), (b't', "table"), (b'c', "field"), (b'R', "routine")];
-        let fields = [(b'S', severity), (b'V', severity), (b'C', sqlstate(error)), (b'M', error.message())];
+        let primary =
+            |hint| Some((error.message().strip_suffix(hint)?.strip_suffix(": ")?, Some((b'H', hint))));
+        let (message, hint) = error.fact("hint").and_then(primary).unwrap_or((error.message(), None));
+        let fields = [(b'S', severity), (b'V', severity), (b'C', sqlstate(error)), (b'M', message)];
         self.send(if detail.is_some() { b'E' } else { b'N' }, |out| {
             for (code, text) in fields
                 .into_iter()
                 .chain(detail)
+                .chain(hint)
                 .chain(facts.into_iter().filter_map(|(code, name)| Some((code, error.fact(name)?))))
             {
                 out.push(code);

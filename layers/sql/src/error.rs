@@ -101,6 +101,12 @@ impl Failure {
         sqlstate(&self.0) == state
     }
 
+    /// Begins the message with PostgreSQL's, because programs look for those words. Its port sends the rest as the hint.
+    pub(crate) fn with_primary(self, message: impl Display) -> Self {
+        let hint = self.0.message().to_owned();
+        Self(self.0.context(message).with_fact("hint", hint))
+    }
+
     pub(crate) fn in_column(self, name: &str) -> Self {
         Self(self.0.context(format!("column {name:?}")))
     }

@@ -4,10 +4,10 @@ use crate::arrays::Row;
 use crate::derived::materialized::Stamp;
 use crate::derived::totals::Total;
 use crate::draft::temporary::OnCommit;
-use crate::error::{Failure, Result};
+use crate::error::Result;
 use crate::fragment::layout::{Family, HIDDEN, KEY_BYTES, Layout};
 use crate::rules::Rules;
-use crate::rules::enforcer::{CONSTRAINT, Enforcer};
+use crate::rules::enforcer::Enforcer;
 use crate::typed::lists::has_nested_array;
 use ebla_client::{Client, Reason, Shape, v1};
 use ebla_feed::Feed;
@@ -195,21 +195,6 @@ impl Table {
     pub(crate) fn has_index(&self, name: &str) -> bool {
         self.key_pattern().is_some() && self.key_name() == name
             || self.rules.constraints.iter().any(|it| it.index().is_some() && it.name == name)
-    }
-
-    /// Adds its name to the error of a write, and that of its primary key to a duplicate.
-    pub(crate) fn naming_key(&self, failure: Failure) -> Failure {
-        match failure.0.fact(CONSTRAINT) {
-            None if failure.is("23505") => {
-                let error = failure.0.context(format!(
-                    "duplicate key value violates unique constraint \"{}\"",
-                    self.key_name()
-                ));
-                Failure(error.with_fact(CONSTRAINT, self.key_name()).with_fact("table", self.title()))
-            }
-            None if failure.is("23502") => Failure(failure.0.with_fact("table", self.title())),
-            _ => failure,
-        }
     }
 
     /// Whether a column is the whole key of a row.

@@ -8,11 +8,12 @@
 //! Values and keys have their ordered encoding. A long one is `02` and its SHA-256. Tables store this form, so it never changes.
 
 use super::generated::Generator;
+use super::violation::{EXISTS, Key, violated};
 use super::{Constraint, Rule, Rules, Target};
 use crate::binder::Purpose;
 use crate::derived::evaluator::Evaluator;
 use crate::engine::Engine;
-use crate::error::{Failure, Result, bad_query, failure, panicked, refuse_if, too_complex, unsupported};
+use crate::error::{Failure, Result, bad_query, panicked, refuse_if, too_complex, unsupported};
 use crate::governor::threads::blocking_if;
 use crate::limits::{BATCH_ROWS, CONSTRAINT_DEPTH_MAX, STACK_BYTES};
 use crate::optimizer::effects::lazy_value;
@@ -23,10 +24,9 @@ use crate::write::definitions::{invalid, no_column};
 use bytes::Bytes;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use ebla_client::{Client, Reason, v1};
+use ebla_client::{Client, v1};
 use ebla_kernel::constraint::{Claim, entries_of};
 use ebla_pgtypes::Context;
-use ebla_pgtypes::strings::quote_ident;
 use ebla_proto::error::ApiError;
 use ebla_proto::hooks::{Constraints, OpenConstraints};
 use ebla_schema::{Datum, Schema, Type};
@@ -86,31 +86,6 @@ fn encoded(value: &Datum<'_>, kind: &Type) -> Vec<u8> {
     } else {
         value.ordered(kind)
     }
-}
-
-/// A constraint does not hold. The messages begin as PostgreSQL's do, because programs look for those words.
-pub(crate) fn violated(state: &str, (table, name): (&str, &str), parent: Option<&str>) -> Failure {
-    let message = match (state, parent) {
-        ("23505", _) => format!(
-            "duplicate key value violates unique constraint \"{name}\": give another value, or use ON CONFLICT"
-        ),
-        ("23514", _) => format!(
-            "new row for relation \"{table}\" violates check constraint \"{name}\": correct its values"
-        ),
-        (_, None) => format!(
-            "insert or update on table \"{table}\" violates foreign key constraint \"{name}\": insert the parent first"
-        ),
-        (_, Some(parent)) => format!(
-            "update or delete on table \"{parent}\" violates foreign key constraint \"{name}\" on table \"{table}\": \
-             delete the children first"
-        ),
-    };
-    Failure(
-        failure(Reason::ConstraintViolated, state, message)
-            .0
-            .with_fact(CONSTRAINT, name)
-            .with_fact("table", table),
-    )
 }
 
 impl Enforcer {
@@ -240,11 +215,9 @@ impl Enforcer {
     pub(crate) fn failure(&self, claim: &Claim, row: Option<&v1::Row>) -> Failure {
         let own = self.rules.constraint(claim.id());
         let subject = (&*self.table, own.map_or("", |constraint| &constraint.name));
-        let columns = own
-            .filter(|it| it.index().is_none_or(|index| index.expressions.is_empty()))
-            .map(|it| &it.columns);
+        let columns = own.map(|it| &it.columns);
         let (failure, columns, verdict) = match claim {
-            Claim::Unique(_) => (violated("23505", subject, None), columns, "already exists".to_owned()),
+            Claim::Unique(_) => (violated("23505", subject, None), columns, EXISTS.to_owned()),
             Claim::Refers { parent, .. } => {
                 let parent = parent.as_ref().map_or("", |(table, _)| table);
                 (violated("23503", subject, None), columns, format!("is not present in table \"{parent}\""))
@@ -261,17 +234,20 @@ impl Enforcer {
             }
         };
         let Some((columns, row)) = columns.zip(row) else { return failure };
-        let (fields, row) = (self.schema.fields(), self.schema.row(Some(&row.key), &row.value).0);
-        let text = |place: usize| {
-            crate::text::output(&row[place], &fields[place].kind).ok().filter(|_| !row[place].is_null())
+        let key = match own.and_then(Constraint::index).filter(|index| !index.expressions.is_empty()) {
+            Some(index) => self.computed_key(claim.id(), &index.expressions, row),
+            None => Some(Key::of_columns(&self.schema, columns, (&row.key, &row.value))),
         };
-        let values: Vec<_> =
-            columns.iter().map(|name| fields.place(name).and_then(text).unwrap_or("null".into())).collect();
-        let names: Vec<_> = columns.iter().map(|name| quote_ident(name)).collect();
-        Failure(failure.0.with_fact(
-            "detail",
-            format!("Key ({})=({:.1000}) {verdict}.", names.join(", "), values.join(", ")),
-        ))
+        match key {
+            Some(key) => key.explain(failure, &verdict),
+            None => failure,
+        }
+    }
+
+    fn computed_key(&self, id: u64, expressions: &[String], row: &v1::Row) -> Option<Key> {
+        let compiled = self.compiled.iter().find(|it| it.constraint.id == id)?;
+        let values = compiled.evaluator.as_ref()?.values(&[row]).ok()?.pop()??;
+        Some(Key::new(expressions, values.iter().zip(&compiled.kinds)))
     }
 }
 

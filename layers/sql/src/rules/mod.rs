@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `constraint.rs` | the stored form of constraints |
 //! | `enforcer.rs` | what they need for a row; tablet servers run it too |
+//! | `violation.rs` | their errors |
 //! | `expressions.rs` | the stored text of expressions |
 //! | `generated.rs` | generated columns |
 //! | `sequence.rs` | the settings of a sequence, which is a table of one row |
@@ -13,6 +14,7 @@ pub(crate) mod enforcer;
 pub(crate) mod expressions;
 mod generated;
 pub(crate) mod sequence;
+pub(crate) mod violation;
 
 pub(crate) use constraint::{
     Action, Actions, Constraint, Deferral, ForeignKey, Index, Referrer, Rule, Target,

@@ -5,6 +5,7 @@ use super::references::Deferred;
 use crate::draft::Draft;
 use crate::error::{Failure, Result, SQLSTATE, changed, failure};
 use crate::limits::{CHANGE_BYTES, FLUSH_BYTES, WRITTEN_ROW_BYTES};
+use crate::rules::violation::DUPLICATE;
 use bytes::Bytes;
 use ebla_client::{Action, Batch, Cause, Client, Condition, Error, Hlc, Reason, v1};
 use ebla_kernel::key::is_entry;
@@ -50,9 +51,9 @@ impl Change {
 }
 
 pub(crate) fn duplicate(key: &[u8]) -> Failure {
-    let hint =
-        format!("duplicate key {:?}: give another key, or use ON CONFLICT", String::from_utf8_lossy(key));
-    failure(Reason::ConditionFailed, "23505", hint)
+    let key = String::from_utf8_lossy(key);
+    let hint = format!("duplicate key {key:?}: give another key, or use ON CONFLICT");
+    Failure(failure(Reason::ConditionFailed, "23505", hint).0.with_fact(DUPLICATE, key))
 }
 
 /// Servers count a time to live from the cluster's time, which may differ from the clock of this machine.

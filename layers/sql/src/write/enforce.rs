@@ -3,8 +3,9 @@
 //! Tablet servers enforce constraints at the commit. This makes a violation fail its own statement, and takes the locks
 //! that keep the commit from failing. What the caller may not lock or read is left to the commit.
 
-use super::changes::{Change, Changes, Expected};
+use super::changes::{Change, Changes, Expected, duplicate};
 use super::defaults;
+use super::locking::newly_taken;
 use super::references::{Reference, View};
 use super::target::{Edit, Target};
 use crate::error::Result;
@@ -182,9 +183,18 @@ impl Enforcement<'_> {
             self.update(&child, (referrer.id, action), rows, causes.into_iter().map(new_values).collect())
                 .await?
         };
-        self.changes.append(child.changes(&edits)?)?;
+        self.add_caused(&child, &edits).await.map_err(|failure| child.0.naming_key(failure))?;
         self.caused.push_back((child.0, edits));
         Ok(())
+    }
+
+    /// An action can change the primary key of a child. The new one must be free, or be left by another row.
+    async fn add_caused(&mut self, child: &Target, edits: &[Edit]) -> Result<()> {
+        let taken = self.view().lock(&child.0.name, newly_taken(edits), LockMode::NoKeyUpdate).await?;
+        match taken.iter().find(|(_, exists)| **exists) {
+            Some((key, _)) => Err(duplicate(key)),
+            None => self.changes.append(child.changes(edits)?),
+        }
     }
 
     /// Gives the columns of a foreign key these values, or their defaults.

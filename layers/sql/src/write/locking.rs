@@ -58,13 +58,18 @@ impl Write {
 
     /// Locks both keys of the rows that change their key. The new one must be free, or be left by another row.
     pub(super) async fn lock_new_keys(&self, run: &Run, edits: &[Edit]) -> Result<()> {
-        let moved: Vec<_> = edits.iter().filter(|edit| edit.leaves.is_some()).collect();
-        let left: HashSet<_> = moved.iter().map(|edit| edit.key()).collect();
-        let mut taken: Vec<_> = moved.iter().map(|edit| edit.change.row.key.clone()).collect();
-        taken.retain(|key| !left.contains(key));
-        self.lock(run, moved.iter().map(|edit| edit.key().clone()).collect(), LockMode::Update).await?;
+        let left = edits.iter().filter(|edit| edit.leaves.is_some()).map(|edit| edit.key().clone()).collect();
+        let taken = newly_taken(edits);
+        self.lock(run, left, LockMode::Update).await?;
         self.lock(run, taken.clone(), LockMode::NoKeyUpdate).await?;
         let rows = run.reading.newest(&self.target.0.name, taken).await?;
         rows.iter().flatten().next().map_or(Ok(()), |row| Err(key_taken(run, row)))
     }
+}
+
+/// The keys to which rows move, and which no other row leaves.
+pub(super) fn newly_taken(edits: &[Edit]) -> Vec<Bytes> {
+    let moved = edits.iter().filter(|edit| edit.leaves.is_some());
+    let left: HashSet<_> = moved.clone().map(Edit::key).collect();
+    moved.map(|edit| edit.change.row.key.clone()).filter(|key| !left.contains(key)).collect()
 }

@@ -194,7 +194,8 @@ impl Target {
         let (key, value) = match &self.0.schema {
             Some(schema) => typed((&self.0, schema), key, old, &fields)?,
             None => {
-                key.zip(value).ok_or_else(|| failed("23502", "key and value must not be null: give both"))?
+                let missing = |column| self.0.naming_null(failed("23502", "give both key and value"), column);
+                (key.ok_or_else(|| missing("key"))?, value.ok_or_else(|| missing("value"))?)
             }
         };
         refuse_if(
@@ -219,9 +220,12 @@ fn typed(
     fields: &[(usize, Datum<'static>)],
 ) -> Result<(Bytes, Bytes)> {
     let refusal = |misfit: Misfit, state| {
-        misfit
-            .refusal(old.map(|old| &old.key[..]))
-            .with_fact(SQLSTATE, if misfit.is_missing() { "23502" } else { state })
+        let error = misfit.refusal(old.map(|old| &old.key[..]));
+        if misfit.is_missing() {
+            table.naming_null(error.with_fact(SQLSTATE, "23502").into(), &misfit.field)
+        } else {
+            error.with_fact(SQLSTATE, state).into()
+        }
     };
     let encode = |base: Option<&v1::Row>, fields: &[_]| {
         schema.encode(base.map(|row| &row.value[..]), fields).map_err(|misfit| refusal(misfit, "23514"))
@@ -244,7 +248,7 @@ fn typed(
         let is_given = schema.message().is_none()
             && fields.iter().any(|(place, _)| schema.fields()[*place].name == misfit.field);
         // A value of the column's type can only be beyond a limit.
-        return Err(refusal(misfit, if is_given { "54000" } else { "23514" }).into());
+        return Err(refusal(misfit, if is_given { "54000" } else { "23514" }));
     }
     for (place, given) in fields {
         let column = &schema.fields()[*place];

@@ -1,0 +1,94 @@
+//! The errors of violated constraints. Frameworks parse their message and their detail.
+
+use super::enforcer::CONSTRAINT;
+use crate::error::{Failure, failure};
+use crate::table::Table;
+use ebla_client::Reason;
+use ebla_pgtypes::strings::quote_ident;
+use ebla_schema::{Datum, Schema, Type};
+
+pub(super) const EXISTS: &str = "already exists";
+
+/// The fact of an error that has the key of a duplicate row.
+pub(crate) const DUPLICATE: &str = "duplicate";
+
+/// A constraint does not hold.
+pub(super) fn violated(state: &str, (table, name): (&str, &str), parent: Option<&str>) -> Failure {
+    let (message, hint) = match (state, parent) {
+        ("23505", _) => (not_unique(name), "give another value, or use ON CONFLICT"),
+        ("23514", _) => (
+            format!("new row for relation \"{table}\" violates check constraint \"{name}\""),
+            "correct its values",
+        ),
+        (_, None) => (
+            format!("insert or update on table \"{table}\" violates foreign key constraint \"{name}\""),
+            "insert the parent first",
+        ),
+        (_, Some(parent)) => (
+            format!(
+                "update or delete on table \"{parent}\" violates foreign key constraint \"{name}\" on table \"{table}\""
+            ),
+            "delete the children first",
+        ),
+    };
+    let Failure(error) = failure(Reason::ConstraintViolated, state, hint).with_primary(message);
+    Failure(error.with_fact(CONSTRAINT, name).with_fact("table", table))
+}
+
+fn not_unique(constraint: &str) -> String {
+    format!("duplicate key value violates unique constraint \"{constraint}\"")
+}
+
+/// Names and their values, as in `(a, b)=(1, 2)`.
+pub(super) struct Key(String);
+
+impl Key {
+    pub(super) fn new<'a>(names: &[String], values: impl Iterator<Item = (&'a Datum<'a>, &'a Type)>) -> Self {
+        let values: Vec<_> = values
+            .map(|(value, kind)| {
+                crate::text::output(value, kind).ok().filter(|_| !value.is_null()).unwrap_or("null".into())
+            })
+            .collect();
+        Self(format!("({})=({:.1000})", names.join(", "), values.join(", ")))
+    }
+
+    pub(super) fn of_columns(
+        schema: &Schema,
+        columns: &[impl AsRef<str>],
+        (key, value): (&[u8], &[u8]),
+    ) -> Self {
+        let (fields, row) = (schema.fields(), schema.row(Some(key), value).0);
+        let names: Vec<_> = columns.iter().map(|name| quote_ident(name.as_ref()).into_owned()).collect();
+        let places = columns.iter().filter_map(|name| fields.place(name.as_ref()));
+        Self::new(&names, places.map(|place| (&row[place], &fields[place].kind)))
+    }
+
+    pub(super) fn explain(&self, failure: Failure, verdict: &str) -> Failure {
+        Failure(failure.0.with_fact("detail", format!("Key {} {verdict}.", self.0)))
+    }
+}
+
+impl Table {
+    /// Adds its primary key to the error of a duplicate.
+    pub(crate) fn naming_key(&self, mut failure: Failure) -> Failure {
+        if failure.0.fact(CONSTRAINT).is_some() || !failure.is("23505") {
+            return failure;
+        }
+        if let (Some(schema), Some(_), Some(key)) =
+            (&self.schema, self.key_pattern(), failure.0.fact(DUPLICATE))
+        {
+            failure =
+                Key::of_columns(schema, &self.key_columns(), (key.as_bytes(), &[])).explain(failure, EXISTS);
+        }
+        let Failure(error) = failure.with_primary(not_unique(&self.key_name()));
+        Failure(error.with_fact(CONSTRAINT, self.key_name()).with_fact("table", self.title()))
+    }
+
+    /// Adds the column to the error of a missing value.
+    pub(crate) fn naming_null(&self, failure: Failure, column: &str) -> Failure {
+        let table = self.title();
+        let message =
+            format!("null value in column \"{column}\" of relation \"{table}\" violates not-null constraint");
+        Failure(failure.with_primary(message).0.with_fact("table", table).with_fact("field", column))
+    }
+}
