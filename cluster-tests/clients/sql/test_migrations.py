@@ -14,6 +14,11 @@ from .test_isolation import owned
 from .test_sessions import compare
 
 SCRIPTS = {
+    "reflection": """BEGIN | CREATE SCHEMA IF NOT EXISTS "public" | CREATE TABLE priced (m numeric(9,2)) | COMMIT
+        | CREATE VIEW sums AS SELECT m, sum(m), max(m), m * 2 AS twice, m::numeric(5,1) AS short FROM priced GROUP BY m
+        | SELECT column_name::text, numeric_precision::int FROM information_schema.columns WHERE table_name = 'sums'
+        | SELECT attname, atttypmod FROM pg_attribute WHERE attrelid = 'sums'::regclass
+        | SELECT schemaname, relid::regclass::text, n_live_tup FROM pg_stat_user_tables WHERE relname IN ('priced', 'sums')""",
     "rollback": """BEGIN | CREATE TABLE r (id serial PRIMARY KEY, a text UNIQUE) | INSERT INTO r (a) VALUES ('x') | TABLE r
         | ROLLBACK | TABLE r | TABLE r_id_seq | BEGIN | CREATE TABLE r (id serial PRIMARY KEY, a text UNIQUE)
         | INSERT INTO r (a) VALUES ('x') | SAVEPOINT s | ALTER TABLE r ADD n int NOT NULL DEFAULT 7 | TABLE r | DROP TABLE r

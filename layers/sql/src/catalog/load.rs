@@ -69,7 +69,8 @@ fn relations(tables: &[v1::TableSummary], qualifies: bool) -> Relations {
         .map(|(name, columns)| (name.clone(), columns.iter().map(|column| column.name.clone()).collect()))
         .collect();
     for (views, kind) in [(plain, Kind::View as fn(_) -> _), (materialized, Kind::Materialized)] {
-        for view in views {
+        for mut view in views {
+            drop_bounds(&mut view);
             let qualified = qualifies.then(|| qualified_text(&view, &current).ok()).flatten();
             add(
                 &mut all,
@@ -81,6 +82,15 @@ fn relations(tables: &[v1::TableSummary], qualifies: bool) -> Relations {
         }
     }
     all
+}
+
+/// Without a modifier, the digits of a decimal are only a bound. Release 0.3.0 stored neither modifiers nor inputs.
+fn drop_bounds(view: &mut View) {
+    for column in view.columns.iter_mut().filter(|_| !view.inputs.is_empty()) {
+        if matches!(column.kind.element(), Type::Decimal(..)) {
+            column.modifier.get_or_insert(-1);
+        }
+    }
 }
 
 fn oid_of(table: &v1::Table) -> u32 {

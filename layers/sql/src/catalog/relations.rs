@@ -23,6 +23,7 @@ pub(super) fn rows<'a>(table: &str, relations: &'a Relations, rules: &'a AllRule
         "pg_type" => Box::new(types::all().map(data_type).chain(relations.types.values().map(data_type))),
         "pg_enum" => Box::new(enums::labels(&relations.enums)),
         "pg_tables" | "pg_statio_all_tables" => Box::new(of_kinds("r").map(summary)),
+        "pg_stat_user_tables" | "pg_statio_user_tables" => Box::new(of_kinds("rm").map(summary)),
         "pg_views" | "views" => Box::new(of_kinds("v").map(summary)),
         "pg_matviews" => Box::new(of_kinds("m").map(summary)),
         "pg_rewrite" => Box::new(of_kinds("vm").map(views::rule)),
@@ -80,10 +81,11 @@ fn class(relation: &Relation, rules: Option<&Rules>) -> Facts {
 /// What the system views show of a table or a view.
 fn summary(relation: &Relation) -> Facts {
     let (name, schema, query) = (&relation.name, relation.schema.name, relation.query());
+    let rows = if let Kind::Table { rows, .. } = relation.kind { Some(rows) } else { None };
     let table_type = if relation.schema == Namespace::TEMPORARY { "LOCAL TEMPORARY" } else { "BASE TABLE" };
     facts! {
         schemaname: schema, tablename: name, viewname: name, matviewname: name, definition: query,
-        relid: relation.oid, relname: name, ispopulated: true,
+        relid: relation.oid, relname: name, ispopulated: true, n_live_tup: rows,
         hasindexes: matches!(relation.kind, Kind::Table { has_index: true, .. }),
         table_schema: schema, table_name: name, view_definition: query,
         table_type: if query.is_some() { "VIEW" } else { table_type }, check_option: "NONE",

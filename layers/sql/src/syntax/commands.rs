@@ -65,7 +65,7 @@ pub enum Command {
     },
     /// `REFRESH MATERIALIZED VIEW`.
     Refresh(ObjectName),
-    /// `VACUUM`, `ANALYZE`, or a `LOCK` that only reads. They have no effect.
+    /// `VACUUM`, `ANALYZE`, a `LOCK` that only reads, or `CREATE SCHEMA IF NOT EXISTS public`. They have no effect.
     Maintain {
         /// Its command tag.
         tag: &'static str,
@@ -122,6 +122,7 @@ pub(super) fn parse(parser: &mut Parser<'_>) -> Result<(Statement, Option<Comman
         "close" if !is_next(parser, 0, "all") => (NO_TREE, Command::Close(name(parser)?)),
         "copy" => copy::parse(parser)?,
         "create" if is_create_as(parser, 0) => create_as(parser)?,
+        "create" if eat(parser, "schema") => (NO_TREE, create_schema(parser)?),
         "declare" => declare(parser)?,
         "execute" => execute(parser)?,
         word @ ("fetch" | "move") => (NO_TREE, fetch(parser, word == "fetch")?),
@@ -348,6 +349,12 @@ fn create_as(parser: &mut Parser<'_>) -> Result<(Statement, Command)> {
     let tree = insert(table, columns, Some(parser.parse_query()?));
     let with_data = eat(parser, "with data") || !eat(parser, "with no data");
     Ok((tree, Command::CreateAs { if_not_exists, with_data, temporary }))
+}
+
+fn create_schema(parser: &mut Parser<'_>) -> Result<Command> {
+    let exists = eat(parser, "if not exists") && name(parser).is_ok_and(|name| name == "public");
+    refuse_if(!exists, "CREATE SCHEMA")?;
+    Ok(Command::Maintain { tag: "CREATE SCHEMA", tables: Vec::new() })
 }
 
 fn maintenance(parser: &mut Parser<'_>, tag: &'static str, flags: &[&str]) -> Result<Command> {

@@ -67,6 +67,7 @@ const ALTERNATIVES: &[(&str, &str)] = &[
 pub(super) fn check_offered(tokens: &[TokenWithSpan]) -> Result<()> {
     let object = match tokens {
         _ if starts_with(tokens, "grant|revoke") => "GRANT",
+        _ if starts_with(tokens, "call|do") => "procedure",
         [_, _, _, object, ..] if starts_with(tokens, "create or replace") => unquoted(&object.token),
         [_, object, ..] if starts_with(tokens, "create|alter|drop") => unquoted(&object.token),
         _ => return Ok(()),
@@ -78,7 +79,8 @@ pub(super) fn check_offered(tokens: &[TokenWithSpan]) -> Result<()> {
 
 /// Patterns that mark a feature, and its name.
 const UNSUPPORTED: &[(&str, &str)] = &[
-    ("EDGE call|checkpoint|cluster|do|import|load|merge|reassign|reindex|security", "this statement"),
+    ("EDGE create schema", "a prefix of their names groups tables, but CREATE SCHEMA"),
+    ("EDGE checkpoint|cluster|import|load|merge|reassign|reindex|security", "this statement"),
     (
         "EDGE create|alter|drop access|aggregate|cast|collation|constraint|conversion|database|default|domain|event|\
       extension|foreign|function|group|language|large|operator|owned|policy|procedure|publication|recursive|role|\
