@@ -8,9 +8,9 @@ import subprocess
 import psycopg
 import pytest
 
-from harness import Cluster, postgres, shared, wait
+from harness import Cluster, directory, postgres, shared, wait
 
-from .oracle import outcome
+from .oracle import Failure, outcome
 from .test_isolation import owned
 from .test_sessions import VALUES, compare
 
@@ -159,7 +159,26 @@ def test_a_dump_restores_in_postgresql(dev):
         CREATE VIEW a_view (town) AS WITH whole AS (SELECT name FROM whole) SELECT upper(name) FROM whole;
         CREATE MATERIALIZED VIEW counted AS SELECT name, count(*) FROM "Towns" GROUP BY name;
         ALTER TABLE "Towns" ADD area numeric(5,1)""")
-    dump = subprocess.check_output(["pg_dump", "--no-owner", f"postgresql://{dev.postgres}"])
+    archive = f"{directory()}/dump"
+    subprocess.run(["pg_dump", "-Fd", "--jobs=2", "-f", archive, f"postgresql://{dev.postgres}"], check=True)
+    dump = subprocess.check_output(["pg_restore", "--no-owner", "-f", "-", archive])
     subprocess.run(["psql", "-q", "-v", "ON_ERROR_STOP=1", theirs.info.dsn], input=dump, check=True)
     tables = [f"TABLE {name}" for name in ('"Towns"', "whole", "a_view", "counted")]
     compare([ours, theirs], [*tables, "SELECT indexdef FROM pg_indexes WHERE schemaname = 'public'"])
+
+
+def test_another_session_reads_an_exported_snapshot(both):
+    compare(both, ["CREATE TABLE exported AS SELECT 1 AS n"])
+    first, second = both[0], owned(shared(Cluster).connect())
+    begin = "BEGIN ISOLATION LEVEL REPEATABLE READ"
+    first.execute(begin)
+    (name,) = first.execute("SELECT pg_export_snapshot()").fetchone()
+    (updated,) = second.execute("UPDATE exported SET n = 2 RETURNING now()").fetchone()
+    second.execute("SELECT pg_sleep(0.01)")
+    second.execute(f"{begin}; SET TRANSACTION SNAPSHOT '{name}'")
+    assert second.execute("SELECT n, pg_export_snapshot(), now() >= %s FROM exported", [updated]).fetchone() == (1, name, True)
+    assert first.execute("TABLE exported").fetchone() == (1,)
+    assert outcome(second, "UPDATE exported SET n = 3") == Failure("40001")
+    first.execute("COMMIT")
+    for before in ["BEGIN"], [begin], [begin, "SELECT 1"], [begin, "SAVEPOINT s"]:
+        compare(both, [*before, f"SET TRANSACTION SNAPSHOT '{2**63}'", "ROLLBACK"])

@@ -37,6 +37,8 @@ pub enum Effect {
     },
     /// Waits.
     Sleep(Duration),
+    /// `pg_export_snapshot`.
+    ExportSnapshot,
 }
 
 /// A lock whose meaning the application decides.
@@ -73,6 +75,7 @@ pub(crate) fn functions() -> Vec<Function> {
         Function::scalar("setval(regclass, int8) int8", set),
         Function::scalar("setval(regclass, int8, bool) int8", set),
         Function::scalar("pg_advisory_unlock_all() text", |call| apply(call, Effect::UnlockAll)),
+        Function::scalar("pg_export_snapshot() text", |call| apply(call, Effect::ExportSnapshot)),
         Function::scalar("pg_cancel_backend(int4) bool", signal::<false>),
         Function::scalar("pg_terminate_backend(int4) bool", signal::<true>),
         Function::scalar("pg_sleep(float8) text", |call| {

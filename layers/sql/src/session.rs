@@ -338,6 +338,12 @@ impl Session {
     }
 
     async fn dispatch(&mut self, prepared: &Prepared, values: &[Option<String>]) -> Result<Answer> {
+        if let ast::Statement::Set(ast::Set::SetTransaction { snapshot: Some(name), .. }) =
+            &*prepared.statement.tree
+        {
+            self.state.admit(&prepared.statement.tree)?;
+            return self.import_snapshot(name.value.clone().into_string().unwrap_or_default()).boxed().await;
+        }
         if let Some(answer) = self.state.control(&prepared.statement.tree)? {
             return Ok(answer);
         }
@@ -367,6 +373,11 @@ impl Session {
             }
             _ => self.until_interrupted(prepared, values, terms).await,
         }
+    }
+
+    async fn import_snapshot(&mut self, name: String) -> Result<Answer> {
+        let now = self.terms(true).wait_for(self.begin().time_of_cluster()).await?;
+        self.state.import_snapshot(&name, now).map(|()| Answer::done("SET"))
     }
 
     fn terms(&self, skips_queue: bool) -> Terms {

@@ -21,6 +21,7 @@ use crate::write::changes::Changes;
 use crate::write::memory::WriteMemory;
 use datafusion::sql::sqlparser::ast::{CloseCursor, DiscardObject, Ident, Statement};
 use ebla_client::{Hlc, Reason};
+use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
 use ebla_pgtypes::Context;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -80,10 +81,8 @@ pub(crate) struct Caller {
 impl Caller {
     /// The context of a statement that began with these settings, and reads at this time.
     pub(crate) fn context(&self, settings: &Settings, read_us: i64) -> Context {
-        // Timestamps have whole milliseconds. With a fraction, it could precede the last transaction.
-        let began = || read_us - self.age.as_millis() as i64 * 1_000;
         let (now, age_us) = match settings.at() {
-            0 => (*self.transaction_us.get_or_init(began), self.age.as_micros() as i64),
+            0 => (self.began_us(read_us), self.age.as_micros() as i64),
             _ => (read_us, 0),
         };
         Context {
@@ -94,6 +93,12 @@ impl Caller {
             interrupt: crate::governor::interrupt(),
             ..Context::default()
         }
+    }
+
+    /// The first call fixes the time of the transaction.
+    fn began_us(&self, read_us: i64) -> i64 {
+        // Timestamps have whole milliseconds. With a fraction, it could precede the last transaction.
+        *self.transaction_us.get_or_init(|| read_us - self.age.as_millis() as i64 * 1_000)
     }
 
     /// For a statement that is only described. It does not fix the time of the transaction.
@@ -236,6 +241,30 @@ impl State {
             _ => return Ok(None),
         };
         Ok(Some(Answer::done(command)))
+    }
+
+    /// `SET TRANSACTION SNAPSHOT`, at this time of the cluster.
+    pub(crate) fn import_snapshot(&mut self, name: &str, now: Hlc) -> Result<()> {
+        if self.transaction.as_ref().is_some_and(|open| {
+            open.statements > 0 || !open.savepoints.is_empty() || open.snapshot.get().is_some()
+        }) {
+            return Err(bad_query("25001", "the transaction has begun to read: set its snapshot first"));
+        }
+        let snapshot = self.snapshot().ok_or_else(|| {
+            bad_query(
+                "0A000",
+                "each statement has its own snapshot: begin with ISOLATION LEVEL REPEATABLE READ",
+            )
+        })?;
+        let is_past = |ts: &Hlc| (1..=now.ms() + CLOCK_OFFSET_MS_MAX).contains(&ts.ms());
+        let Some(ts) = name.parse().ok().map(Hlc).filter(is_past) else {
+            return Err(bad_query("22023", "this is no snapshot: give a result of pg_export_snapshot()"));
+        };
+        snapshot.get_or_init(|| ts);
+        self.note_query();
+        // `now()` is not the time of the export.
+        self.caller.began_us(now.ms().cast_signed() * 1_000);
+        Ok(())
     }
 
     /// A session keeps no plans.

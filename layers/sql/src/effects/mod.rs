@@ -17,7 +17,9 @@ use crate::error::{Result, panicked, refuse_if, sqlstate};
 use crate::governor::statement::Idle;
 use crate::limits::TURN;
 use crate::read::Reading;
+use crate::run::Run;
 use datafusion::common::runtime::SpawnedTask;
+use ebla_client::Hlc;
 use ebla_pgtypes::effects::{Effect, Effects};
 use ebla_pgtypes::{Interrupt, Value};
 use ebla_schema::Datum;
@@ -47,6 +49,7 @@ pub(crate) struct Actor {
     pub(crate) reading: Arc<Reading>,
     pub(crate) backend: Arc<Backend>,
     pub(crate) idle: Option<Idle>,
+    pub(crate) snapshot: Option<Arc<OnceLock<Hlc>>>,
 }
 
 impl Actor {
@@ -80,6 +83,13 @@ impl Actor {
             }
             Effect::Signal { id, terminates } => {
                 Ok(Datum::Boolean(self.engine.activities.signal(&self.backend, id, terminates)))
+            }
+            Effect::ExportSnapshot => {
+                let run = Run {
+                    snapshot: self.snapshot.clone(),
+                    ..Run::of(&self.engine, Arc::clone(&self.reading))
+                };
+                Ok(Datum::Text(run.export_snapshot().await?.0.to_string().into()))
             }
             Effect::Sleep(duration) => {
                 self.waiting(tokio::time::sleep(duration)).await;

@@ -344,7 +344,13 @@ impl Run {
     pub(crate) fn actor(&self) -> Option<Actor> {
         let (backend, idle) =
             (Arc::clone(&self.caller.as_ref()?.backend), self.locker.as_ref().map(|it| it.idle.clone()));
-        Some(Actor { engine: Arc::clone(&self.engine), reading: Arc::clone(&self.reading), backend, idle })
+        Some(Actor {
+            engine: Arc::clone(&self.engine),
+            reading: Arc::clone(&self.reading),
+            backend,
+            idle,
+            snapshot: self.snapshot.clone(),
+        })
     }
 
     /// What functions know of the session and the statement. The time is provisional until its tables have a timestamp.

@@ -62,6 +62,19 @@ impl Run {
         Ok(())
     }
 
+    /// The timestamp of its transaction's snapshot, or else of this statement.
+    pub(crate) async fn export_snapshot(&self) -> Result<Hlc> {
+        let ts =
+            if self.reading.at() == Hlc::MIN { self.time_of_cluster().await? } else { self.reading.at() };
+        Ok(self.snapshot.as_ref().map_or(ts, |snapshot| *snapshot.get_or_init(|| ts)))
+    }
+
+    /// Without any table, that is the wall clock.
+    pub(crate) async fn time_of_cluster(&self) -> Result<Hlc> {
+        let latest = self.time_of_all_tables().await?;
+        Ok(if latest == Hlc::MIN { Hlc::new(wall_ms(), 0) } else { latest })
+    }
+
     async fn time_of_all_tables(&self) -> Result<Hlc> {
         let client = &self.reading.client;
         let listed = client.admin().list_tables().await?;
