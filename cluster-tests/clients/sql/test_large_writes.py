@@ -129,4 +129,4 @@ def test_the_limit(dev):
     assert outcome(db, insert) == Failure("54000")
     assert (copy_in(db, "COPY plain FROM STDIN", *lines)[0], dev.rows("SELECT count(*) FROM plain")) == ("54000", [[1]])
     db.execute("SET ebla.partial = on")
-    assert copy_in(db, "COPY plain FROM STDIN", *lines) == 269
+    assert (copy_in(db, "COPY plain FROM STDIN", *lines), dev.rows("SELECT count(*) FROM plain")) == (269, [[270]])

@@ -138,8 +138,8 @@ def test_the_rows_of_a_new_table_are_stored_before_the_commit(both):
     steps = ["BEGIN", "CREATE TABLE large (id int PRIMARY KEY, n int UNIQUE, body text)", *map(insert.format, range(7))]
     compare(both, steps)
     ebla = shared(Cluster)
-    tables = ebla.ebla("table", "list", "--system")
-    assert any("draft" in table["name"] and ebla.ebla("range", table["name"], "--limit", 1) for table in tables)
+    (draft,) = (table["name"] for table in ebla.ebla("table", "list", "--system") if re.search("draft.*large", table["name"]))
+    assert ebla.ebla("range", draft, "--limit", 1)
     steps = "UPDATE large SET n = -1 WHERE n = 1", "DELETE FROM large WHERE id = 2", "SAVEPOINT s", insert.format(8)
     steps += "INSERT INTO large VALUES (2, 3)", "ROLLBACK TO s", "COMMIT", "INSERT INTO large VALUES (2, 1)"
     compare(both, [*steps, "SELECT id, n, length(body) FROM large"])
