@@ -119,5 +119,7 @@ def test_an_error_names_its_constraint(both):
     compare(both, steps)
     rows = "1", "NULL", "3, 1", "3, 0", "3, 3, 4", "3, 3, 1, 'A'", "3, 3, 1, 'c', 1"
     inserts = [f"INSERT INTO named VALUES ({row})" for row in rows]
-    for sql in *inserts, pair, "UPDATE named SET id = 1 WHERE id = 2", *(f"DELETE FROM named WHERE id = {id}" for id in (1, 5)):
+    deletes = [f"DELETE FROM named WHERE id = {id}" for id in (1, 5)]
+    alters = [f"ALTER TABLE named ALTER up SET NOT NULL{more}" for more in ("", ", ADD CHECK (n > 0)")]
+    for sql in *inserts, pair, "UPDATE named SET id = 1 WHERE id = 2", *deletes, *alters:
         assert error(both[0], sql) == error(both[1], sql)

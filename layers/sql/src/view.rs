@@ -6,7 +6,7 @@ use crate::settings::StoredStyle;
 use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, SelectItem, SetExpr, Statement};
 use ebla_client::v1;
 use ebla_pgtypes::Context;
-use ebla_schema::Column;
+use ebla_schema::{Column, Type};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashSet};
 
@@ -45,6 +45,13 @@ pub(crate) struct View {
 }
 
 impl View {
+    /// Without a modifier, the digits of a decimal are only a bound. Not for views of release 0.3.0, which stored none.
+    pub(crate) fn drop_bounds(&mut self) {
+        for column in self.columns.iter_mut().filter(|it| matches!(it.kind.element(), Type::Decimal(..))) {
+            column.modifier.get_or_insert(-1);
+        }
+    }
+
     pub(crate) fn all(tables: &[v1::TableSummary]) -> impl Iterator<Item = Self> {
         tables.iter().flat_map(|summary| &summary.table).flat_map(|table| {
             table.definitions.iter().filter(|definition| definition.kind == VIEW).filter_map(|definition| {

@@ -60,8 +60,9 @@ fn relations(tables: &[v1::TableSummary], qualifies: bool) -> Relations {
     super::TABLES.iter().for_each(|table| all.insert(table.clone()));
     tables.iter().for_each(|summary| add_table(&mut all, summary, qualifies));
     constraints::add(&mut all, &rules(tables), qualifies);
-    let (plain, materialized): (Vec<_>, Vec<_>) =
+    let (mut plain, materialized): (Vec<_>, Vec<_>) =
         (View::all(tables).collect(), Materialized::all(tables).collect());
+    plain.iter_mut().filter(|view| !view.inputs.is_empty()).for_each(View::drop_bounds);
     let stored =
         all.all().filter(|it| matches!(it.kind, Kind::Table { .. })).map(|it| (&it.name, &it.columns));
     let current: Inputs = (stored.chain(plain.iter().chain(&materialized).map(|it| (&it.name, &it.columns))))
@@ -69,8 +70,7 @@ fn relations(tables: &[v1::TableSummary], qualifies: bool) -> Relations {
         .map(|(name, columns)| (name.clone(), columns.iter().map(|column| column.name.clone()).collect()))
         .collect();
     for (views, kind) in [(plain, Kind::View as fn(_) -> _), (materialized, Kind::Materialized)] {
-        for mut view in views {
-            drop_bounds(&mut view);
+        for view in views {
             let qualified = qualifies.then(|| qualified_text(&view, &current).ok()).flatten();
             add(
                 &mut all,
@@ -82,15 +82,6 @@ fn relations(tables: &[v1::TableSummary], qualifies: bool) -> Relations {
         }
     }
     all
-}
-
-/// Without a modifier, the digits of a decimal are only a bound. Release 0.3.0 stored neither modifiers nor inputs.
-fn drop_bounds(view: &mut View) {
-    for column in view.columns.iter_mut().filter(|_| !view.inputs.is_empty()) {
-        if matches!(column.kind.element(), Type::Decimal(..)) {
-            column.modifier.get_or_insert(-1);
-        }
-    }
 }
 
 fn oid_of(table: &v1::Table) -> u32 {

@@ -84,7 +84,12 @@ impl Materialized {
     pub(crate) fn all(tables: &[v1::TableSummary]) -> impl Iterator<Item = View> + use<> {
         let feeds = Feed::listed(tables).into_iter().filter(|feed| feed.spec.sink == Kind::View);
         feeds.filter_map(|feed| {
-            Some(View { name: feed.name(), ..super::settings::<Self>(&feed.spec.settings).ok()?.as_view() })
+            let stored = super::settings::<Self>(&feed.spec.settings).ok()?;
+            let mut view = View { name: feed.name(), ..stored.as_view() };
+            if stored.stamp.is_some() {
+                view.drop_bounds();
+            }
+            Some(view)
         })
     }
 

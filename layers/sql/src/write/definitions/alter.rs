@@ -6,7 +6,7 @@ use super::{check_name, exists, is_taken, require_finalized};
 use crate::derived::index::Index;
 use crate::derived::statements::build_index;
 use crate::draft::temporary::OnCommit;
-use crate::error::{Result, SQLSTATE, bad_query, refuse_if, unsupported};
+use crate::error::{Failure, Result, SQLSTATE, bad_query, refuse_if, unsupported};
 use crate::rules::Rules;
 use crate::run::Run;
 use crate::syntax::definitions::{ColumnChange, NewConstraint, NewRule, Step};
@@ -74,8 +74,14 @@ fn is_online(step: &Step) -> bool {
         || matches!(step, Step::AddColumn(new) if new.constraints.is_empty() && new.changes.iter().all(is_plain))
 }
 
-pub(super) fn misfit(key: &[u8], misfit: &Misfit) -> crate::error::Failure {
-    misfit.refusal(Some(key)).with_fact(SQLSTATE, if misfit.is_missing() { "23502" } else { "23514" }).into()
+pub(super) fn misfit(table: &str, key: &[u8], misfit: &Misfit) -> Failure {
+    let failure =
+        |state| Failure(misfit.refusal(Some(key)).with_fact(SQLSTATE, state).with_fact("table", table));
+    if !misfit.is_missing() {
+        return failure("23514");
+    }
+    failure("23502")
+        .with_primary(format!("column \"{}\" of relation \"{table}\" contains null values", misfit.field))
 }
 
 pub(super) async fn create(
@@ -261,6 +267,6 @@ impl Alteration {
             .examples
             .first()
             .filter(|_| !report.is_set)
-            .map_or(Ok(()), |(key, first)| Err(misfit(key, first)))
+            .map_or(Ok(()), |(key, first)| Err(misfit(&self.name, key, first)))
     }
 }

@@ -181,7 +181,9 @@ impl Alteration {
         let mut scan = run.reading.client.scan(&table.name, Scan::all())?;
         while let Some(rows) = next_rows(&mut scan).await? {
             for row in rows.iter().filter(|_| self.rechecks) {
-                schema.check(Some(&row.key), &row.value).map_err(|first| misfit(&row.key, &first))?;
+                schema
+                    .check(Some(&row.key), &row.value)
+                    .map_err(|first| misfit(table.title(), &row.key, &first))?;
             }
             loader.push(rows).await?;
         }
