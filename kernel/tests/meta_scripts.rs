@@ -183,7 +183,7 @@ impl World {
             "create" => self.apply(create(&args)),
             "drop" => {
                 let table = self.state.table_named(args.text("table").unwrap()).unwrap().id;
-                self.apply(Command::DropTable { table, time_ms: 0 });
+                self.apply(Command::DropTable { table, time_ms: args.number("time") });
             }
             "set" => self.apply(set_table(&args, &self.state)),
             "balancer" => writeln!(self.out, "  paused: {}", self.state.balancer_paused()).unwrap(),
@@ -606,7 +606,7 @@ fn create(args: &Args) -> Command {
         min_in_sync: u8::try_from(args.number("d").max(1)).unwrap(),
         ..TableSpec::default()
     };
-    let (name, time_ms) = (args.text("table").unwrap().to_owned(), 0);
+    let (name, time_ms) = (args.text("table").unwrap().to_owned(), args.number("time"));
     let wrapped = || WrappedKey { number: 1, master: "m".to_owned(), bytes: vec![7; 80], created_ms: 0 };
     Command::create_table((name, time_ms), spec, tablets, args.text("encrypted").map(|_| wrapped()))
 }

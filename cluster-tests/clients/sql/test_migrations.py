@@ -1,8 +1,10 @@
 """Definitions change inside transactions, as in PostgreSQL."""
 
+import itertools
 import os
 import random
 import re
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -107,6 +109,13 @@ def test_generated_transactions(both):
             run(f"TABLE {table}")
 
 
+def test_the_precision_of_a_materialized_view(both):
+    for db in both:
+        db.execute("CREATE TABLE prices (m numeric(9,2))")
+        db.execute("CREATE MATERIALIZED VIEW totals AS SELECT m, sum(m) FROM prices GROUP BY m")
+    compare(both, ["SELECT attname, atttypmod FROM pg_attribute WHERE attrelid = 'totals'::regclass AND attnum > 0"])
+
+
 def test_an_application_runs_through_migrations(both):
     db, written = both[0], []
     db.execute("CREATE TABLE live (id serial PRIMARY KEY, n int)")
@@ -177,6 +186,24 @@ def test_a_killed_worker_leaves_the_old_table():
     assert ebla.rows("TABLE t ORDER BY id") == [[1, 1], [2, 1]]
     wait(lambda: not any("draft" in table["name"] for table in ebla.ebla("table", "list", "--system")))
     assert ebla.rows("SELECT tablename FROM pg_tables WHERE schemaname = 'public'") == [["t"]]
+
+
+def test_a_backup_has_whole_migrations():
+    ebla, numbers, target = Cluster(servers=1), itertools.count(1), f"file://{directory()}"
+    db = owned(ebla.connect())
+    db.execute("CREATE TABLE versions (id int PRIMARY KEY); CREATE TABLE head0 (id int)")
+
+    def migrate():
+        n = next(numbers)
+        db.execute(f"CREATE TABLE t{n} (id int); ALTER TABLE head{n - 1} RENAME TO head{n}; INSERT INTO versions VALUES ({n})")
+        time.sleep(0.2)
+
+    with meanwhile(migrate):
+        ebla.ebla("backup", "create", "--to", target, "--wait")
+    other = Cluster(servers=1)
+    tables = other.ebla("backup", "restore", "--from", target)["tables"]
+    versions = [n for (n,) in other.rows("TABLE versions")]
+    assert set(tables) == {"versions", f"head{len(versions)}", *(f"t{n}" for n in versions)}
 
 
 def test_another_worker_completes_the_writes_of_committed_definitions():

@@ -11,7 +11,7 @@ use super::revisions::{Alteration, Revision, Revisions};
 use super::spec::{TableSpec, is_system_name};
 use super::state::{State, Table};
 use super::tables::{change_keep, change_table, set_leader_zone};
-use crate::definition::{Definition, HOLD, LEASE, PENDING, TABLE};
+use crate::definition::{Definition, HOLD, LEASE, TABLE};
 use crate::hlc::Hlc;
 use crate::ids::TableId;
 use crate::shape::Shape;
@@ -35,7 +35,7 @@ impl Alteration {
             Self::Settings(_) | Self::Keep(_) | Self::LeaderZone(_) => None,
             // Workers move holds and leases often, and those say nothing about the rows.
             Self::Define { definition, .. }
-                if definition.kind == TABLE && [HOLD, LEASE, PENDING].contains(&&*definition.name) =>
+                if definition.kind == TABLE && [HOLD, LEASE].contains(&&*definition.name) =>
             {
                 return None;
             }
@@ -57,6 +57,7 @@ impl Revision {
             shape,
             leader_zone: table.leader_zone.clone(),
             definition: None,
+            name: None,
         }
     }
 }
@@ -88,6 +89,7 @@ impl Revisions {
         for revision in own.take_while(|revision| revision.until_ms >= ts.ms()).cloned() {
             table.spec = TableSpec { shape: revision.shape, ..revision.spec };
             table.leader_zone = revision.leader_zone;
+            table.name = revision.name.unwrap_or(table.name);
             match revision.definition {
                 Some(Definition { kind, name, version: 0, .. }) => table.definitions.remove(&kind, &name),
                 Some(definition) => table.definitions.set(definition),

@@ -7,6 +7,7 @@
 //!
 //! - The record of a backup holds the garbage floors from the moment it is there: none of its tables
 //!   forgets what is above its safe point. Only then is T chosen.
+//! - A backup of all tables lists them again when T is chosen. It needs another T if a table was dropped since.
 //! - Copies that take writes locally deliver them before T is chosen. The choice names the servers
 //!   that did not: their writes are not in the backup, and any master that continues it must say so.
 //! - One backup at a time. `Commit` is its commit point: a job that is cancelled before it never
@@ -23,8 +24,8 @@ use super::keys::{self, WrappedKey};
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
 use super::schedule;
-use super::spec::{TableSpec, check_table_name};
-use super::state::State;
+use super::spec::{TableSpec, check_table_name, is_system_name};
+use super::state::{State, Table};
 use super::tables::{Opens, drop_tables, insert_new, new_tables_fit};
 use super::tablet_changes::NewTablet;
 use crate::backup::import::is_whole;
@@ -297,6 +298,23 @@ impl State {
         self.jobs_running().find(|job| matches!(job.kind, JobKind::Backup(_)))
     }
 
+    /// The tables that the running backup has if it chooses `ts`, as in [`BackupWish::tables`].
+    #[must_use]
+    pub fn backup_tables(&self, backup: &BackupJob, ts: Hlc) -> Vec<(TableId, Hlc)> {
+        if !self.backs_up_all {
+            return backup.wish.tables.clone();
+        }
+        let existing = self.tables_for_backups().filter(|table| table.created_ms < ts.ms());
+        let mut tables: BTreeMap<_, _> = existing.map(|table| (table.id, Hlc::MIN)).collect();
+        tables.extend(backup.wish.tables.iter().copied().filter(|(id, _)| self.table(*id).is_some()));
+        tables.into_iter().collect()
+    }
+
+    /// All but system tables and unfinished restores.
+    pub fn tables_for_backups(&self) -> impl Iterator<Item = &Table> {
+        self.tables().filter(|table| !is_system_name(&table.name) && table.restoring.is_none())
+    }
+
     /// Backups and restores that ended, oldest first; the last some.
     pub fn backup_attempts(&self) -> impl Iterator<Item = &Job> {
         self.attempts.values()
@@ -369,6 +387,7 @@ pub(super) fn plan_backup(state: &mut State, wish: BackupWish, time_ms: u64) -> 
         }
     }
     schedule::note_start(state, &wish, time_ms);
+    state.backs_up_all = false;
     let totals = Totals { tables: wish.tables.len() as u64, ..Totals::default() };
     let missing = MissingServers::new();
     Ok(JobKind::Backup(BackupJob { ts: wish.at, wish, committed: false, totals, missing }))
@@ -439,8 +458,8 @@ pub(super) fn step_backup(
         return Err(Rejection::StaleAttempt(Box::new(job)));
     };
     match step {
-        BackupStep::Choose { ts } => choose(backup, ts, MissingServers::new()),
-        BackupStep::ChooseWithout { ts, missing } => choose(backup, ts, missing),
+        BackupStep::Choose { ts } => choose(state, backup, ts, MissingServers::new()),
+        BackupStep::ChooseWithout { ts, missing } => choose(state, backup, ts, missing),
         BackupStep::Commit { totals } if backup.ts.is_some() => {
             (backup.committed, backup.totals) = (true, totals);
         }
@@ -455,9 +474,13 @@ pub(super) fn step_backup(
 }
 
 /// The first choice stays: writes that were delivered later have later timestamps.
-fn choose(backup: &mut BackupJob, ts: Hlc, missing: MissingServers) {
-    if backup.ts.is_none() {
-        (backup.ts, backup.missing) = (Some(ts.max(backup.wish.safe)), missing);
+fn choose(state: &State, backup: &mut BackupJob, ts: Hlc, missing: MissingServers) {
+    let ts = ts.max(backup.wish.safe);
+    let lacks_table = state.backs_up_all && state.table_dropped_ms >= ts.ms();
+    if backup.ts.is_none() && !lacks_table {
+        backup.wish.tables = state.backup_tables(backup, ts);
+        backup.totals.tables = backup.wish.tables.len() as u64;
+        (backup.ts, backup.missing) = (Some(ts), missing);
     }
 }
 

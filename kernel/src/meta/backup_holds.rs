@@ -24,7 +24,8 @@ impl State {
         let running = self.backup_running().and_then(|job| {
             let JobKind::Backup(backup) = &job.kind else { return None };
             let tables = backup.wish.tables.iter().map(|(table, _)| *table).collect();
-            Some(BackupHold { ts: backup.wish.safe, tables: Some(tables) })
+            let are_final = backup.ts.is_some() || !self.backs_up_all;
+            Some(BackupHold { ts: backup.wish.safe, tables: are_final.then_some(tables) })
         });
         let hold = |schedule: &Schedule| {
             let ts = safe_point(now_ms, schedule.rhythm(), schedule.so_far())?;

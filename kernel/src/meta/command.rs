@@ -538,6 +538,7 @@ impl Command {
             }
             Self::AlterTable { .. }
             | Self::EditTables { .. }
+            | Self::StartJob { wish: Wish::BackupAll(_), .. }
             | Self::CreateJwksToken { .. }
             | Self::SetFetchedKeys { .. } => ClusterVersion::FOURTH,
             Self::DeclareDead { .. } | Self::ReportJournals(_) => ClusterVersion::THIRD,

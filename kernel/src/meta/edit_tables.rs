@@ -4,7 +4,7 @@ use super::alter::alter_table;
 use super::define::{check_change, check_room};
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
-use super::revisions::{Alteration, TableEdit};
+use super::revisions::{Alteration, Revision, TableEdit};
 use super::spec::{check_table_name, draft_of};
 use super::state::State;
 use super::tables::drop_table;
@@ -30,7 +30,13 @@ pub(super) fn edit_tables(
             // No backup has a draft.
             None => drop(drop_table(state, id, if is_draft { 0 } else { time_ms }, changes)?),
             Some(name) if name != table.name => {
-                table.created_ms = if is_draft { time_ms } else { table.created_ms };
+                if is_draft {
+                    table.created_ms = time_ms;
+                } else {
+                    let old =
+                        Revision { name: Some(table.name.clone()), ..Revision::of_settings(table, time_ms) };
+                    state.add_revision(old);
+                }
                 // Clients follow a table by its name, so only a whole map tells them that it has gone.
                 changes.all |= !is_draft;
                 changes.tables.insert(id);

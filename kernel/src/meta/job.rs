@@ -70,6 +70,8 @@ pub enum Wish {
     Backup(Box<BackupWish>),
     /// Bring tables back from files.
     Restore(Box<RestoreWish>),
+    /// As `Backup`, but of all tables that exist at its timestamp. Since format 15.
+    BackupAll(Box<BackupWish>),
 }
 
 impl Wish {
@@ -79,7 +81,7 @@ impl Wish {
         match self {
             Self::Split { tablet, .. } | Self::Move { tablet, .. } => vec![*tablet],
             Self::Merge { stays, comes } => vec![*stays, *comes],
-            Self::Backup(_) | Self::Restore(_) => Vec::new(),
+            Self::Backup(_) | Self::BackupAll(_) | Self::Restore(_) => Vec::new(),
         }
     }
 }
@@ -344,6 +346,9 @@ pub(super) fn start(
         Wish::Move { tablet, from, to } => replicas::plan_move(state, tablet, from, to, changes)?,
         Wish::Merge { stays, comes } => merge::plan(state, stays, comes)?,
         Wish::Backup(wish) => backup::plan_backup(state, *wish, time_ms)?,
+        Wish::BackupAll(wish) => {
+            backup::plan_backup(state, *wish, time_ms).inspect(|_| state.backs_up_all = true)?
+        }
         Wish::Restore(wish) => backup::plan_restore(state, *wish)?,
     };
     Ok(Reply::Job(Box::new(register(state, kind, origin, time_ms, changes))))
@@ -353,7 +358,7 @@ pub(super) fn start(
 fn check_wish(state: &State, wish: &Wish, origin: Origin) -> Result<(), Rejection> {
     check_open(state, wish)?;
     match wish {
-        Wish::Backup(_) | Wish::Restore(_) => Ok(()),
+        Wish::Backup(_) | Wish::BackupAll(_) | Wish::Restore(_) => Ok(()),
         Wish::Split { tablet, at } => split::check(state, *tablet, at),
         Wish::Move { tablet, from, to } => replicas::check_move(state, *tablet, *from, *to),
         Wish::Merge { stays, comes } => {

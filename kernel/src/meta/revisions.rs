@@ -50,6 +50,8 @@ pub struct Revision {
     pub(super) leader_zone: String,
     /// The definition that changed. Its version is 0 if it did not exist.
     pub(super) definition: Option<Definition>,
+    /// The old name, if the change was a rename.
+    pub(super) name: Option<String>,
 }
 
 /// The recent revisions of all tables.

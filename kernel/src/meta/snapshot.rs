@@ -136,6 +136,7 @@ fn read(mut body: &[u8], format: u8) -> std::io::Result<State> {
             state.revisions = BorshDeserialize::deserialize(&mut body)?;
             state.degraded_ms = BTreeMap::deserialize(&mut body)?;
             state.unclean_epochs = BTreeMap::deserialize(&mut body)?;
+            state.backs_up_all = bool::deserialize(&mut body)?;
         }
         while !body.is_empty() && !body.starts_with(&ISSUERS_MARK) {
             let (id, definitions) = BorshDeserialize::deserialize(&mut body)?;
@@ -194,6 +195,7 @@ fn body(state: &State, keys: &Keyring) -> Vec<u8> {
             put(&state.revisions, &mut body);
             put(&state.degraded_ms, &mut body);
             put(&state.unclean_epochs, &mut body);
+            put(&state.backs_up_all, &mut body);
         }
         for table in state.tables().filter(|table| !table.definitions.is_empty()) {
             put(&(table.id, &table.definitions), &mut body);

@@ -404,6 +404,9 @@ pub struct State {
     pub(super) degraded_ms: BTreeMap<TableId, u64>,
     #[borsh(skip)]
     pub(super) unclean_epochs: BTreeMap<TabletId, Epoch>,
+    /// Whether the latest backup is of all tables.
+    #[borsh(skip)]
+    pub(super) backs_up_all: bool,
     #[borsh(skip)]
     pub(super) index: Indexes,
 }

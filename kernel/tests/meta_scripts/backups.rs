@@ -35,6 +35,7 @@ pub fn command(name: &str, args: &Args, state: &State, now_ms: u64, new_table: O
             started_ms: now_ms,
             ended_ms: now_ms + 5,
         },
+        "backup" if args.text("all").is_some() => start(Wish::BackupAll(Box::new(backup_wish(args, state)))),
         "backup" => start(Wish::Backup(Box::new(backup_wish(args, state)))),
         "choose" => {
             let (table, servers) = (TableId(1), args.servers("without"));

@@ -12,7 +12,7 @@ use crate::service::{Shared, clock_warnings};
 use ebla_backup::limits::SIGN_EVERY;
 use ebla_backup::{
     ALGORITHM, BackupError, CreatedBy, Encryption, Manifest, Parent, Part, Repository, Sign, TableEntry,
-    TableSettings, format_of,
+    TableSettings, check_manifest, format_of,
 };
 use ebla_failpoints::failpoint;
 use ebla_kernel::backup::run::{BackupRun, DonePart, Order, PartId};
@@ -21,9 +21,7 @@ use ebla_kernel::backup::{Ended, Standing};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::limits::{BACKUP_PATIENCE_MS, CLOCK_OFFSET_MS_MAX};
-use ebla_kernel::meta::{
-    BackupJob, BackupStep, Command, Job, JobKind, MissingServers, State, Totals, encode_snapshot_without_keys,
-};
+use ebla_kernel::meta::{BackupJob, BackupStep, Command, Job, JobKind, Totals, encode_snapshot_without_keys};
 use ebla_kernel::plan::Size;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::v1::ExportRequest;
@@ -61,7 +59,7 @@ async fn make(shared: &Shared, job: &Job, backup: &BackupJob, repository: &Repos
         probed.map_err(Stop::Failed)?;
     }
     failpoint!("backup.choose");
-    let (ts, missing) = life.during(repository, choose(shared, job, backup)).await?;
+    let (ts, ref backup) = life.during(repository, choose(shared, job, backup)).await?;
     failpoint!("backup.export");
     let exported = match backup.committed {
         true => None,
@@ -72,7 +70,9 @@ async fn make(shared: &Shared, job: &Job, backup: &BackupJob, repository: &Repos
     parts.retain(|part| exported.as_ref().is_none_or(|exported| exported.contains(&part.name)));
     let backup = &apply_restarts(backup, &mut parts);
     let parts = chosen(backup, parts)?;
-    let manifest = manifest(shared, job, backup, (ts, &missing), parts)?;
+    let manifest = manifest(shared, job, backup, ts, parts)?;
+    // After a step of the clock, the earlier names of two tables can be equal. No restore would accept that.
+    check_manifest(&manifest)?;
     let totals = totals(&manifest);
     let snapshot = encode_snapshot_without_keys(&shared.raft.view().state());
     repository.put_metadata(&manifest.id, manifest.key_id(), snapshot).await?;
@@ -141,20 +141,27 @@ async fn change(shared: &Shared, job: &Job, step_to: BackupStep) -> Result<Job, 
     step(shared, Command::ChangeBackup { job: job.id, attempt: job.attempt, step: step_to }).await
 }
 
-/// The timestamp of the backup, and the servers that had not delivered everything by then. It is chosen only
+/// The timestamp of the backup, and its record with the final list of tables. The timestamp is chosen only
 /// now that the record holds the garbage floors. Every server was asked for its clock since the backup was
 /// asked for, and one that could not be asked is no further ahead than clocks may be: everything that was
 /// acknowledged before is below it.
-async fn choose(shared: &Shared, job: &Job, backup: &BackupJob) -> Result<(Hlc, MissingServers), Stop> {
-    // One of an earlier time has its timestamp from the start: it is not to have what is folded later.
-    let chosen = match backup.ts {
-        Some(_) => backup.clone(),
-        None => choose_now(shared, job, backup).await?,
-    };
-    let ts = chosen.ts.ok_or(Stop::Elsewhere)?;
-    // Another master may have chosen it, who knew a later time.
-    wait_past(shared, ts).await;
-    Ok((ts, chosen.missing))
+async fn choose(shared: &Shared, job: &Job, backup: &BackupJob) -> Result<(Hlc, BackupJob), Stop> {
+    let (mut backup, began) = (backup.clone(), Instant::now());
+    loop {
+        // One of an earlier time has its timestamp from the start: it is not to have what is folded later.
+        if let Some(ts) = backup.ts {
+            // Another master may have chosen it, who knew a later time.
+            wait_past(shared, ts).await;
+            return Ok((ts, backup));
+        }
+        match choose_now(shared, job, &backup).await? {
+            Ok(chosen) => backup = chosen,
+            Err(why) if began.elapsed() > Duration::from_millis(BACKUP_PATIENCE_MS) => {
+                return Err(Stop::Failed(why));
+            }
+            Err(why) => shared.backups.note(job.id, (0, 0), Some(&why)),
+        }
+    }
 }
 
 async fn wait_past(shared: &Shared, ts: Hlc) {
@@ -165,50 +172,38 @@ async fn wait_past(shared: &Shared, ts: Hlc) {
 
 /// Chooses the timestamp. What is folded later is not in the backup, so copies first deliver their journals.
 /// The record names the servers that did not: a master that continues the backup cannot find them any more.
-async fn choose_now(shared: &Shared, job: &Job, backup: &BackupJob) -> Result<BackupJob, Stop> {
-    let (ts, missing) = time_without_pending_writes(shared, job, backup).await?;
-    match change(shared, job, BackupStep::choose(ts, missing)).await?.kind {
-        JobKind::Backup(chosen) => Ok(chosen),
-        JobKind::Split(_)
-        | JobKind::Merge(_)
-        | JobKind::Move(_)
-        | JobKind::Restore(_)
-        | JobKind::Transfer(_)
-        | JobKind::Reconfigure(_) => Err(Stop::Elsewhere),
-    }
-}
-
-/// While a table is pending, a backup would have the definitions of a transaction without its writes.
-async fn time_without_pending_writes(
+/// The inner error tells why it needs a later timestamp.
+async fn choose_now(
     shared: &Shared,
     job: &Job,
     backup: &BackupJob,
-) -> Result<(Hlc, MissingServers), Stop> {
-    let began = Instant::now();
-    loop {
-        let missing = deliver(shared, backup).await;
-        let ahead = shared.liveness.clocks_too_far_ahead();
-        if !ahead.is_empty() {
-            return Err(Stop::Failed(clock_warnings::differ(shared, &ahead)));
-        }
-        let ts = Hlc::new(shared.now_ms() + CLOCK_OFFSET_MS_MAX, 0);
-        // `ebla backup create` returns when it sees the timestamp. What its user does next must not be in the backup.
-        wait_past(shared, ts).await;
-        let Some(table) = pending_table(&shared.raft.view().state(), backup) else {
-            return Ok((ts, missing));
-        };
-        let why =
-            format!("table {table} lacks the writes of a committed transaction: check that a worker runs");
-        if began.elapsed() > Duration::from_millis(BACKUP_PATIENCE_MS) {
-            return Err(Stop::Failed(why));
-        }
-        shared.backups.note(job.id, (0, 0), Some(&why));
+) -> Result<Result<BackupJob, String>, Stop> {
+    let missing = deliver(shared, backup).await;
+    let ahead = shared.liveness.clocks_too_far_ahead();
+    if !ahead.is_empty() {
+        return Err(Stop::Failed(clock_warnings::differ(shared, &ahead)));
     }
+    let ts = Hlc::new(shared.now_ms() + CLOCK_OFFSET_MS_MAX, 0);
+    // `ebla backup create` returns when it sees the timestamp. What its user does next must not be in the backup.
+    wait_past(shared, ts).await;
+    if let Err(why) = check_tables(shared, backup, ts).await {
+        return Ok(Err(why));
+    }
+    let JobKind::Backup(chosen) = change(shared, job, BackupStep::choose(ts, missing)).await?.kind else {
+        return Err(Stop::Elsewhere);
+    };
+    Ok(chosen
+        .ts
+        .map(|_| chosen)
+        .ok_or_else(|| "tables are being dropped: back up at a later time".to_owned()))
 }
 
-fn pending_table(state: &State, backup: &BackupJob) -> Option<String> {
-    let mut tables = backup.wish.tables.iter().filter_map(|(id, _)| state.table(*id));
-    tables.find(|table| table.definitions.pending().is_some()).map(|table| table.name.clone())
+async fn check_tables(shared: &Shared, backup: &BackupJob, ts: Hlc) -> Result<(), String> {
+    // A migration holds this lock from the choice of its time until its definitions are committed.
+    let _no_migration = shared.naming.lock().await;
+    let state = shared.raft.view().state();
+    let mut tables = state.backup_tables(backup, ts).into_iter().filter_map(|(id, _)| state.table(id));
+    tables.try_for_each(|table| table_at(shared, &state, table, ts).map(drop))
 }
 
 /// Asks servers for part after part until they cover everything; the names of those that do.
@@ -330,22 +325,23 @@ fn manifest(
     shared: &Shared,
     job: &Job,
     backup: &BackupJob,
-    (ts, missing): (Hlc, &MissingServers),
+    ts: Hlc,
     parts: Vec<Part>,
 ) -> Result<Manifest, Stop> {
-    let wish = &backup.wish;
+    let BackupJob { wish, missing, .. } = backup;
     let mut by_table: BTreeMap<u32, Vec<Part>> = BTreeMap::new();
     parts.into_iter().for_each(|part| by_table.entry(part.table).or_default().push(part));
     let state = shared.raft.view().state();
     let mut tables = Vec::new();
     for (id, since) in &wish.tables {
         let table = state.table(*id).ok_or_else(|| keys::dropped(*id))?;
+        let table = table_at(shared, &state, table, ts).map_err(Stop::Failed)?;
         tables.push(TableEntry {
             id: id.0,
             name: table.name.clone(),
             since_ts: since.0,
             encrypted: table.encrypted,
-            settings: TableSettings::of_table(&table_at(shared, &state, table, ts).map_err(Stop::Failed)?),
+            settings: TableSettings::of_table(&table),
             missing_servers: missing.get(id).into_iter().flatten().map(|server| server.0).collect(),
             parts: by_table.remove(&id.0).unwrap_or_default(),
         });

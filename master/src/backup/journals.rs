@@ -3,6 +3,7 @@
 
 use super::servers::{connected, fold_journals};
 use crate::service::Shared;
+use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{ServerId, TableId};
 use ebla_kernel::meta::{BackupJob, MissingServers, State};
 use std::collections::BTreeSet;
@@ -54,7 +55,7 @@ pub(super) async fn deliver(shared: &Shared, backup: &BackupJob) -> MissingServe
 /// The tables of a backup whose every copy takes writes, and the servers that have their copies.
 fn holders(state: &State, backup: &BackupJob) -> Holders {
     let is_crdt = |table: &TableId| state.table(*table).is_some_and(|table| table.spec.shape.is_crdt());
-    let tables = backup.wish.tables.iter().map(|(table, _)| *table).filter(is_crdt);
+    let tables = state.backup_tables(backup, Hlc::MAX).into_iter().map(|(table, _)| table).filter(is_crdt);
     let tablets = tables.flat_map(|table| state.tablets_of(table));
     let copies = tablets.flat_map(|tablet| tablet.replicas.iter().map(move |copy| (tablet.table, copy)));
     copies.filter(|(_, copy)| !copy.lost).map(|(table, copy)| (table, copy.server)).collect()

@@ -11,9 +11,10 @@ use ebla_backup::limits::CHAIN_MAX;
 use ebla_backup::{BackupError, Location, Manifest, Repository};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
+use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
 use ebla_kernel::meta::{
-    BackupWish, Command, Job, Origin, Rejection, Reply, RestoreWish, State, Table, Wish, check_table_name,
-    is_system_name,
+    BackupWish, ClusterVersion, Command, Job, Origin, Rejection, Reply, RestoreWish, State, Table, Wish,
+    check_table_name, is_system_name,
 };
 use ebla_kernel::range::KeyRange;
 use ebla_proto::convert::time_text;
@@ -56,7 +57,17 @@ pub(crate) async fn create_backup(
         scheduled,
     };
     let origin = if scheduled { Origin::Automatic } else { Origin::Operator };
-    begin(shared, Wish::Backup(Box::new(wish)), origin).await
+    let kind =
+        if request.tables.is_empty() && can_list_later(shared) { Wish::BackupAll } else { Wish::Backup };
+    begin(shared, kind(Box::new(wish)), origin).await
+}
+
+/// Whether a backup can list its tables at its timestamp. It must not wait for a drop that a wrong clock has dated.
+fn can_list_later(shared: &Shared) -> bool {
+    let now_ms = shared.now_ms();
+    let state = shared.raft.view().state();
+    state.cluster_version() >= ClusterVersion::FOURTH
+        && state.table_dropped_ms() <= now_ms + CLOCK_OFFSET_MS_MAX
 }
 
 async fn begin(shared: &Shared, wish: Wish, origin: Origin) -> Result<Job, ApiError> {
@@ -165,12 +176,11 @@ fn tables(
     at: Option<Hlc>,
 ) -> Result<Vec<(TableId, Hlc)>, ApiError> {
     let state = &*shared.raft.view().state();
-    let was_there = |table: &Table| at.is_none_or(|at| table.created_ms <= at.ms());
-    let all = || state.tables().filter(|table| !is_system_name(&table.name) && table.restoring.is_none());
+    let was_there = |table: &Table| at.is_none_or(|at| table.created_ms < at.ms());
     let wanted: Vec<&Table> = match names {
         [] => {
             check_drops(state, at)?;
-            all().filter(|table| was_there(table)).collect()
+            state.tables_for_backups().filter(|table| was_there(table)).collect()
         }
         names => {
             let known = names.iter().map(|name| {

@@ -33,7 +33,7 @@ pub(crate) async fn alter_table(
     Ok(reply)
 }
 
-/// A table as it was at `ts`, or why that is unknown.
+/// A table as it was at `ts`, or why no backup can have it.
 pub(super) fn table_at(shared: &Shared, state: &State, table: &Table, ts: Hlc) -> Result<Table, String> {
     let is_unrecorded = state.cluster_version() < ClusterVersion::FOURTH
         && table.definitions.iter().any(|definition| definition.kind != TABLE)
@@ -47,6 +47,13 @@ pub(super) fn table_at(shared: &Shared, state: &State, table: &Table, ts: Hlc) -
     }
     let earlier =
         state.revisions().undo(table.clone(), ts).and_then(|table| in_memory(shared).undo(table, ts));
+    if earlier.as_ref().is_some_and(|table| table.definitions.pending().is_some()) {
+        return Err(format!(
+            "at {}, table {} lacked the writes of a committed migration: check that a worker runs, and back it up at a later time",
+            time_text(ts.ms()),
+            table.name
+        ));
+    }
     earlier.ok_or_else(|| {
         format!(
             "the masters have discarded the definitions that table {} had at {}: back it up at a later time",

@@ -159,9 +159,12 @@ async fn why_not(client: &Client, table: &TableEntry) -> anyhow::Result<Option<S
     match client.admin().describe_table(&table.name).await {
         Ok(described) => {
             let id = described.table.and_then(|summary| summary.table).map(|table| table.id);
-            Ok((id != Some(table.id)).then(|| "it was dropped, and another table has its name".to_owned()))
+            Ok((id != Some(table.id))
+                .then(|| "it was dropped or renamed, and another table has its name".to_owned()))
         }
-        Err(error) if error.reason() == Reason::TableNotFound => Ok(Some("it was dropped".to_owned())),
+        Err(error) if error.reason() == Reason::TableNotFound => {
+            Ok(Some("it was dropped or renamed".to_owned()))
+        }
         Err(error) => Err(error.into()),
     }
 }
