@@ -96,8 +96,21 @@ impl Node {
         if tablet.is_prepared(&request.key) {
             self.reach(&tablet, &KeyRange::only(&request.key), self.present()?).await?;
         }
-        let version = self.version_at(&tablet, &request.key, Hlc::MAX).await?;
+        let version = self.leader_version_at(&tablet, &request.key, Hlc::MAX).await?;
         self.newest_response(&table, &tablet, &request.key, version)
+    }
+
+    /// As [`Self::version_at`], but tries the row cache first. It adds no row, so a large lock evicts none.
+    pub(crate) async fn leader_version_at(
+        &self,
+        tablet: &Arc<TabletHandle>,
+        key: &Bytes,
+        at: Hlc,
+    ) -> Result<Option<Version>, ApiError> {
+        match self.reader.cached_at(tablet, key, at) {
+            None => self.version_at(tablet, key, at).await,
+            cached => Ok(cached),
+        }
     }
 
     /// The version of a key at a timestamp; it may be a tombstone. Another thread waits if it is in a file.

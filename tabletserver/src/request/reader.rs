@@ -13,6 +13,7 @@ use ebla_kernel::meta::TableKind;
 use ebla_kernel::op::{Action, Op, Version};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::sequence::{Evidence, RangeEvidence, needs_evidence};
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -119,6 +120,13 @@ impl Reader {
         at: Hlc,
     ) -> Result<Option<Version>, Unread<StoreError>> {
         seen_at(tablet, (key, at), || self.store.get_in_memory(tablet.table, key, at))
+    }
+
+    /// The version of `key` at a timestamp, if it is in the row cache and not hidden.
+    pub(crate) fn cached_at(&self, tablet: &TabletHandle, key: &[u8], at: Hlc) -> Option<Version> {
+        let cached = || Ok::<_, Infallible>(self.cache.get(tablet.cached_as, key));
+        let Ok(newest) = seen_at(tablet, (key, at), cached);
+        newest.filter(|newest| newest.ts <= at)
     }
 
     /// The rows that the sequencer needs to run `ops`.

@@ -135,7 +135,7 @@ impl<'a> Holder<'a> {
         for index in granted {
             let mut row = v1::GetResponse::default();
             if let Some(key) = locks[*index].span.only_key() {
-                let version = node.version_at(tablet, key, at).await?;
+                let version = node.leader_version_at(tablet, key, at).await?;
                 node.note_read(tablet, key, version.as_ref());
                 row = node.get_response(tablet, key, version, at)?;
             }
