@@ -1,20 +1,21 @@
 //! What a reader needs beside the stored versions: range tombstones hide some, and prepares may still add some.
 
-use arc_swap::{ArcSwap, ArcSwapOption};
+use arc_swap::ArcSwap;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Seq;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstones;
 use ebla_kernel::transaction::Prepared;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
 
 /// The range tombstones and prepared writes of one copy.
 pub struct Overlay {
     /// Applied ones only.
     pub tombstones: ArcSwap<RangeTombstones>,
     has_prepares: AtomicBool,
-    prepared: ArcSwapOption<Prepared>,
+    /// Each transaction replaces it several times. A store to an `ArcSwap` would visit every thread.
+    prepared: RwLock<Option<Arc<Prepared>>>,
     forgotten: AtomicU64,
 }
 
@@ -24,7 +25,7 @@ impl Overlay {
         Self {
             tombstones: ArcSwap::from_pointee(tombstones),
             has_prepares: AtomicBool::new(false),
-            prepared: ArcSwapOption::empty(),
+            prepared: RwLock::default(),
             forgotten: AtomicU64::new(end.0),
         }
     }
@@ -33,7 +34,10 @@ impl Overlay {
     pub fn set_prepared(&self, prepared: Prepared, stable: Seq) {
         let has_prepares = !prepared.is_empty();
         self.forgotten.store(stable.0, Ordering::Release);
-        self.prepared.store(has_prepares.then(|| Arc::new(prepared)));
+        let prepared = has_prepares.then(|| Arc::new(prepared));
+        // Dropped outside of the lock, because a prepare can be large.
+        let _replaced =
+            std::mem::replace(&mut *self.prepared.write().unwrap_or_else(PoisonError::into_inner), prepared);
         self.has_prepares.store(has_prepares, Ordering::Release);
     }
 
@@ -42,15 +46,18 @@ impl Overlay {
         self.has_prepares.load(Ordering::Acquire)
     }
 
+    fn prepared(&self) -> Option<Arc<Prepared>> {
+        self.has_prepares().then(|| self.prepared.read().unwrap_or_else(PoisonError::into_inner).clone())?
+    }
+
     /// The timestamp of the oldest prepare that writes in `span`, and that no entry up to `upto` resolves.
     pub(super) fn oldest_prepare(&self, span: &KeyRange, upto: Seq) -> Option<Hlc> {
-        self.has_prepares().then(|| self.prepared.load().as_ref()?.oldest(span, upto))?
+        self.prepared()?.oldest(span, upto)
     }
 
     /// As [`Prepared::in_doubt`].
     pub(super) fn in_doubt(&self, span: &KeyRange, upto: Seq, at: Hlc) -> Vec<KeyRange> {
-        let prepared = self.has_prepares().then(|| self.prepared.load_full()).flatten();
-        prepared.map(|prepared| prepared.in_doubt(span, upto, at)).unwrap_or_default()
+        self.prepared().map(|prepared| prepared.in_doubt(span, upto, at)).unwrap_or_default()
     }
 
     /// Earlier calls of [`Self::oldest_prepare`] may have missed prepares that were resolved up to this entry.
