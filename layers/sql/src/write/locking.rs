@@ -4,7 +4,7 @@ use super::changes::Changes;
 use super::insert::key_taken;
 use super::statement::{Kind, Write};
 use super::target::Edit;
-use crate::binder::Purpose;
+use crate::binder::Planned;
 use crate::error::Result;
 use crate::limits::SCHEMA_PROBE_TIMEOUT;
 use crate::locks::{Granted, Request, Wait};
@@ -33,7 +33,7 @@ impl Write {
     }
 
     /// Locks the rows of an `UPDATE` or `DELETE`. Those that have changed since the snapshot are evaluated again.
-    pub(super) async fn lock_rows(&self, run: &mut Run, edits: Vec<Edit>) -> Result<Vec<Edit>> {
+    pub(super) async fn lock_rows(&self, run: &Run, planned: Planned, edits: Vec<Edit>) -> Result<Vec<Edit>> {
         let mode = if matches!(self.kind, Kind::Delete) { LockMode::Update } else { LockMode::NoKeyUpdate };
         let (table, mut outdated) = (&self.target.0.name, BTreeSet::new());
         for lock in self.lock(run, edits.iter().map(|edit| edit.key().clone()).collect(), mode).await? {
@@ -44,7 +44,6 @@ impl Write {
         if outdated.is_empty() {
             return Ok(edits);
         }
-        let planned = run.plan(&self.matching(None), Purpose::Change(self.assigned())).await?;
         let scan = planned.target.expect("the target of a write has rows");
         let mut newer = HashMap::new();
         for row in run.collect(run.with_newest(planned.plan, (table, &scan), &outdated).await?).await? {

@@ -41,7 +41,7 @@ pub(crate) use with::Parts;
 
 use crate::answer::Answer;
 use crate::arrays::{Row, rows};
-use crate::binder::Purpose;
+use crate::binder::{Planned, Purpose};
 use crate::error::{Result, changed, refuse_if};
 use crate::governor::sizes;
 use crate::limits::BATCH_ROWS;
@@ -106,6 +106,8 @@ struct Edits<'a> {
     /// Those for which its rows have values.
     columns: &'a [Column],
     chunks: BoxStream<'static, Result<Vec<Row>>>,
+    /// The query of an `UPDATE` or `DELETE`.
+    matching: Option<Planned>,
 }
 
 impl Edits<'_> {
@@ -130,7 +132,7 @@ impl Write {
 
     /// The edits that the statement proposes, or those of some `keys`.
     async fn edits(&self, run: &mut Run, keys: Option<&[Bytes]>) -> Result<Edits<'_>> {
-        let (rows, columns) = match &self.kind {
+        let (rows, columns, matching) = match &self.kind {
             Kind::Insert(insert) => {
                 // The fast path has one row, and binds the action once it knows whether that row exists.
                 if run.reading.fast_path.is_none() {
@@ -142,16 +144,19 @@ impl Write {
                     .filter(|column| !insert.defaulted.contains(&column.name))
                     .filter(|column| !insert.overrides || self.table().rules.is_generated(&column.name));
                 given.try_for_each(|column| self.check_not_generated(&column.name))?;
-                (rows, columns)
+                (rows, columns, None)
             }
-            Kind::Update(set) => (assigned(run, self.matching(keys), &set.columns).await?, &set.columns[..]),
-            Kind::Delete => (assigned(run, self.matching(keys), &[]).await?, &[][..]),
+            Kind::Update(_) | Kind::Delete => {
+                let planned = run.plan(&self.matching(keys), Purpose::Change(self.assigned())).await?;
+                (batches(run, planned.plan.clone()).await?, self.assigned(), Some(planned))
+            }
         };
         let rows = rows.map_ok(|rows| stream::iter(rows).map(Ok)).try_flatten();
         Ok(Edits {
             write: self,
             columns,
             chunks: rows.try_ready_chunks(BATCH_ROWS).map_err(|error| error.1).fuse().boxed(),
+            matching,
         })
     }
 
@@ -164,7 +169,7 @@ impl Write {
         }
     }
 
-    /// The edits that remain after [`Self::resolve`], if they fit one commit.
+    /// The edits that remain after [`Self::resolve`] and [`Self::lock_rows`], if they fit one commit.
     async fn resolved_edits(&self, run: &mut Run, locks: bool) -> Result<Vec<Edit>> {
         let (mut all, mut seen, mut bytes) = (Vec::new(), HashSet::new(), 0);
         let mut chunks = self.edits(run, None).await?;
@@ -188,7 +193,12 @@ impl Write {
             all.extend(edits);
             reserve(run, all.len(), bytes)?;
         }
-        Ok(all)
+        // Frees the memory of the operators before the wait for locks.
+        drop(chunks.chunks);
+        match chunks.matching.filter(|_| locks) {
+            Some(matching) => self.lock_rows(run, matching, all).await,
+            None => Ok(all),
+        }
     }
 
     /// All changes of the statement, after those of its `earlier` parts, and its answer if they are committed.
@@ -200,10 +210,7 @@ impl Write {
     ) -> BoxFuture<'a, Result<(Changes, Answer)>> {
         Box::pin(async move {
             run.rechecks = locks && !matches!(self.kind, Kind::Insert(_));
-            let mut all = self.resolved_edits(run, locks).await?;
-            if run.rechecks {
-                all = self.lock_rows(run, all).await?;
-            }
+            let all = self.resolved_edits(run, locks).await?;
             if locks {
                 self.lock_new_keys(run, &all).await?;
             }
