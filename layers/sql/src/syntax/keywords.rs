@@ -25,8 +25,9 @@ pub(super) fn unquoted(token: &Token) -> &str {
 
 /// Whether it is one of the `words`, which `|` separates.
 pub(super) fn is_among(token: &Token, words: &str) -> bool {
-    let text = unquoted(token);
-    !text.is_empty() && words.split('|').any(|word| word.eq_ignore_ascii_case(text))
+    let text = unquoted(token).as_bytes();
+    !text.is_empty()
+        && words.as_bytes().split(|byte| *byte == b'|').any(|word| word.eq_ignore_ascii_case(text))
 }
 
 fn is_word_outside(token: &Token, words: &Words) -> bool {

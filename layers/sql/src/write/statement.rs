@@ -179,7 +179,9 @@ impl Write {
             }) if order_by.is_empty() => {
                 let joined = from
                     .map(|(UpdateTableFromKind::BeforeSet(from) | UpdateTableFromKind::AfterSet(from))| from);
-                let write = Self::of_tables(run, [vec![table], joined.unwrap_or_default()].concat()).await?;
+                let write =
+                    Self::of_tables(run, [table].into_iter().chain(joined.unwrap_or_default()).collect())
+                        .await?;
                 Ok(Self {
                     kind: Kind::Update(write.assignments(assignments)?),
                     condition: selection,
@@ -432,8 +434,9 @@ impl Write {
             STORED.map(|name| if is_needed(name) { self.column(name) } else { Expr::value(Value::Null) });
         let assigned = self.set().map_or(&[][..], |set| &set.values);
         let returned = self.items.as_deref().filter(|_| self.joined_columns.is_some()).unwrap_or_default();
-        let items = [&stored.map(SelectItem::UnnamedExpr)[..], assigned, returned].concat();
-        select(items, from, and(self.condition.clone(), also))
+        let items =
+            stored.into_iter().map(SelectItem::UnnamedExpr).chain(assigned.iter().chain(returned).cloned());
+        select(items.collect(), from, and(self.condition.clone(), also))
     }
 
     /// The rows that an `UPDATE` or `DELETE` changes, among all or among some `keys`.
