@@ -253,8 +253,10 @@ impl Balancer {
             let shape = state.table(known.table).map(|table| table.spec.shape).unwrap_or_default();
             (address, state.name_of_table(known.table).to_owned(), shape)
         };
-        let found = suggest_split((&self.transport, &address), tablet, parts, by).await?;
         let refuse = |refusal, why: &str| Err(NotBegun { refusal, why: why.to_owned() });
+        let Some(found) = suggest_split((&self.transport, &address), tablet, parts, by).await? else {
+            return refuse(Refusal::TooEarly, "its leader is changing");
+        };
         match found.finding() {
             SplitFinding::Cut => Ok(self.start(Wish::Split { tablet, at: found.split_keys }).await?),
             SplitFinding::HotKey if matches!(shape, Shape::Series { .. }) => {

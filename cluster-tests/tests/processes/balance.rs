@@ -80,10 +80,14 @@ fn a_table_that_grows_is_split_and_spread_by_itself() -> Result<()> {
     ensure!(decisions.iter().any(|one| one["kind"] == "move" && one["tablet"].as_u64() > Some(0)));
     let jobs = cli.list(&["job", "list"]).context("jobs are listed")?;
     ensure!(jobs.iter().all(|job| job["by"] == "cluster"), "no operator did anything");
-    let id = cluster.tablets()[0]["id"].to_string();
-    let why = cli.json(&["balancer", "why", &id]);
-    let findings = why["findings"].as_array().context("there are findings")?;
-    ensure!(findings.iter().any(|one| one.to_string().contains("is split above 524288")), "{why}");
+    // Splits may still be under way, and replace the first tablet.
+    let why = || {
+        let id = cluster.tablets().first()?["id"].to_string();
+        Some(cli.run(&["balancer", "why", &id]).text())
+    };
+    let is_small = || why().is_some_and(|why| why.contains("is split above 524288"));
+    eventually("the first tablet is below the limit", EVEN_MAX, is_small)
+        .with_context(|| format!("{:?}", why()))?;
     let _ = cli.run(&["balancer", "why", "99999"]).expect(exit::NOT_FOUND);
     Ok(())
 }

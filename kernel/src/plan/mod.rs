@@ -76,7 +76,7 @@ pub enum Refusal {
     HotKey,
     /// The requests go along the keys, so that no cut would halve them.
     Wandering,
-    /// Too few requests were sampled so far.
+    /// The leader does not serve yet, or has sampled too few requests.
     TooEarly,
 }
 
