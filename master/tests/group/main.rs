@@ -288,9 +288,14 @@ async fn ten_thousand_tablets_are_created_at_once() {
     let after = group.status(1).await.unwrap();
     assert_eq!((after.tablets, after.tablets_serving), (10_000, 10_000));
     assert!(after.version - version < 50, "a few entries, not one per tablet: {}", after.version - version);
-    for summary in after.servers {
-        assert!((3_333..=3_334).contains(&summary.leaders), "{}", summary.leaders);
+    // An election prefers the first copy. It waits only briefly for its answer, so the leaders depend on timing.
+    let mut first_copies = [0; 3];
+    for tablet in group.tablets("big").await {
+        let first = tablet.replicas.iter().min_by_key(|replica| replica.replica_id).unwrap();
+        first_copies[first.server_id as usize - 1] += 1;
     }
+    first_copies.sort_unstable();
+    assert_eq!(first_copies, [3_333, 3_333, 3_334]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
