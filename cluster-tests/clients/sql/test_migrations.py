@@ -221,6 +221,9 @@ def test_another_worker_completes_the_writes_of_committed_definitions():
         backup.result()
     ebla.ebla("backup", "restore", "--from", target, "--table", "versions", "--as", "restored")
     assert ebla.rows("SELECT count(*) FROM restored") == [[15000]]
+    [[written]] = ebla.rows("SELECT min(_ts) FROM versions")
+    refusal = ebla.refusal("backup", "create", "--to", target, "--table", "versions", "--at", int(written) - 1)
+    assert "lacked the writes of a committed migration" in refusal["message"]
     assert "versions_n_key" in ebla.refusal("sql", "INSERT INTO versions VALUES (0, 1)")["message"]
     assert ebla.rows("INSERT INTO versions VALUES (0, 0) RETURNING id") == [[0]]
 

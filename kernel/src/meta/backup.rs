@@ -375,7 +375,12 @@ impl State {
 }
 
 /// The guard of a backup's start.
-pub(super) fn plan_backup(state: &mut State, wish: BackupWish, time_ms: u64) -> Result<JobKind, Rejection> {
+pub(super) fn plan_backup(
+    state: &mut State,
+    wish: BackupWish,
+    backs_up_all: bool,
+    time_ms: u64,
+) -> Result<JobKind, Rejection> {
     wish.check()?;
     if let Some(job) = state.backup_running() {
         return Err(Rejection::BackupRuns(Box::new(job.clone())));
@@ -387,7 +392,7 @@ pub(super) fn plan_backup(state: &mut State, wish: BackupWish, time_ms: u64) -> 
         }
     }
     schedule::note_start(state, &wish, time_ms);
-    state.backs_up_all = false;
+    state.backs_up_all = backs_up_all;
     let totals = Totals { tables: wish.tables.len() as u64, ..Totals::default() };
     let missing = MissingServers::new();
     Ok(JobKind::Backup(BackupJob { ts: wish.at, wish, committed: false, totals, missing }))

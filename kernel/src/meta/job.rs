@@ -345,10 +345,8 @@ pub(super) fn start(
         Wish::Split { tablet, at } => split::plan(state, tablet, &at)?,
         Wish::Move { tablet, from, to } => replicas::plan_move(state, tablet, from, to, changes)?,
         Wish::Merge { stays, comes } => merge::plan(state, stays, comes)?,
-        Wish::Backup(wish) => backup::plan_backup(state, *wish, time_ms)?,
-        Wish::BackupAll(wish) => {
-            backup::plan_backup(state, *wish, time_ms).inspect(|_| state.backs_up_all = true)?
-        }
+        Wish::Backup(wish) => backup::plan_backup(state, *wish, false, time_ms)?,
+        Wish::BackupAll(wish) => backup::plan_backup(state, *wish, true, time_ms)?,
         Wish::Restore(wish) => backup::plan_restore(state, *wish)?,
     };
     Ok(Reply::Job(Box::new(register(state, kind, origin, time_ms, changes))))

@@ -147,6 +147,13 @@ async fn change(shared: &Shared, job: &Job, step_to: BackupStep) -> Result<Job, 
 /// acknowledged before is below it.
 async fn choose(shared: &Shared, job: &Job, backup: &BackupJob) -> Result<(Hlc, BackupJob), Stop> {
     let (mut backup, began) = (backup.clone(), Instant::now());
+    let postpone = |why: String| {
+        if began.elapsed() > Duration::from_millis(BACKUP_PATIENCE_MS) {
+            return Err(Stop::Failed(why));
+        }
+        shared.backups.note(job.id, (0, 0), Some(&why));
+        Ok(())
+    };
     loop {
         // One of an earlier time has its timestamp from the start: it is not to have what is folded later.
         if let Some(ts) = backup.ts {
@@ -154,12 +161,20 @@ async fn choose(shared: &Shared, job: &Job, backup: &BackupJob) -> Result<(Hlc, 
             wait_past(shared, ts).await;
             return Ok((ts, backup));
         }
-        match choose_now(shared, job, &backup).await? {
-            Ok(chosen) => backup = chosen,
-            Err(why) if began.elapsed() > Duration::from_millis(BACKUP_PATIENCE_MS) => {
-                return Err(Stop::Failed(why));
-            }
-            Err(why) => shared.backups.note(job.id, (0, 0), Some(&why)),
+        // What is folded later is not in the backup, so copies first deliver their journals. The record names the
+        // servers that did not: a master that continues the backup cannot find them any more.
+        let missing = deliver(shared, &backup).await;
+        let ts = present(shared).await?;
+        if let Err(why) = check_tables(shared, &backup, ts).await {
+            postpone(why)?;
+            continue;
+        }
+        let JobKind::Backup(chosen) = change(shared, job, BackupStep::choose(ts, missing)).await?.kind else {
+            return Err(Stop::Elsewhere);
+        };
+        match chosen.ts {
+            Some(_) => backup = chosen,
+            None => postpone("tables are being dropped: back up at a later time".to_owned())?,
         }
     }
 }
@@ -170,15 +185,8 @@ async fn wait_past(shared: &Shared, ts: Hlc) {
     }
 }
 
-/// Chooses the timestamp. What is folded later is not in the backup, so copies first deliver their journals.
-/// The record names the servers that did not: a master that continues the backup cannot find them any more.
-/// The inner error tells why it needs a later timestamp.
-async fn choose_now(
-    shared: &Shared,
-    job: &Job,
-    backup: &BackupJob,
-) -> Result<Result<BackupJob, String>, Stop> {
-    let missing = deliver(shared, backup).await;
+/// A timestamp above all acknowledged writes.
+async fn present(shared: &Shared) -> Result<Hlc, Stop> {
     let ahead = shared.liveness.clocks_too_far_ahead();
     if !ahead.is_empty() {
         return Err(Stop::Failed(clock_warnings::differ(shared, &ahead)));
@@ -186,16 +194,7 @@ async fn choose_now(
     let ts = Hlc::new(shared.now_ms() + CLOCK_OFFSET_MS_MAX, 0);
     // `ebla backup create` returns when it sees the timestamp. What its user does next must not be in the backup.
     wait_past(shared, ts).await;
-    if let Err(why) = check_tables(shared, backup, ts).await {
-        return Ok(Err(why));
-    }
-    let JobKind::Backup(chosen) = change(shared, job, BackupStep::choose(ts, missing)).await?.kind else {
-        return Err(Stop::Elsewhere);
-    };
-    Ok(chosen
-        .ts
-        .map(|_| chosen)
-        .ok_or_else(|| "tables are being dropped: back up at a later time".to_owned()))
+    Ok(ts)
 }
 
 async fn check_tables(shared: &Shared, backup: &BackupJob, ts: Hlc) -> Result<(), String> {
