@@ -83,9 +83,10 @@ fn a_table_that_grows_is_split_and_spread_by_itself() -> Result<()> {
     // Splits may still be under way, and replace the first tablet.
     let why = || {
         let id = cluster.tablets().first()?["id"].to_string();
-        Some(cli.run(&["balancer", "why", &id]).text())
+        let why = cli.run(&["balancer", "why", &id, "-o", "json"]);
+        (why.code == exit::OK).then(|| why.json()["findings"].as_array().cloned())?
     };
-    let is_small = || why().is_some_and(|why| why.contains("is split above 524288"));
+    let is_small = || why().iter().flatten().any(|one| one.to_string().contains("is split above 524288"));
     eventually("the first tablet is below the limit", EVEN_MAX, is_small)
         .with_context(|| format!("{:?}", why()))?;
     let _ = cli.run(&["balancer", "why", "99999"]).expect(exit::NOT_FOUND);
