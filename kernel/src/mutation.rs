@@ -171,6 +171,8 @@ pub enum Mutation {
     ConditionsRestOnPending,
     /// What a delete range read is believed however old it is.
     StaleRangeAccepted,
+    /// A leader keeps the version that a pending write has replaced, after that write is settled.
+    SettledVersionsKept,
     /// A split is aborted after it was committed.
     AbortAfterCommit,
     /// A commit counts for any attempt.
@@ -315,7 +317,7 @@ impl Mutation {
     ];
 
     /// The seeded bugs that the simulator is to find, or not to find.
-    pub const ALL: [Self; 121] = [
+    pub const ALL: [Self; 122] = [
         Self::LowerEpochAccepted,
         Self::AnyIncarnationLeads,
         Self::SharedEpochResumed,
@@ -394,6 +396,7 @@ impl Mutation {
         Self::PurgeUnchecked,
         Self::ConditionsRestOnPending,
         Self::StaleRangeAccepted,
+        Self::SettledVersionsKept,
         Self::AbortAfterCommit,
         Self::CommitOfAnyAttempt,
         Self::CommitOfAnyEpoch,

@@ -295,11 +295,10 @@ impl Batch<'_> {
         if self.evidence.as_of < self.recent.forgotten() && !mutated!(StaleRangeAccepted) {
             return Err(Reject::ReadAgain);
         }
-        let start = range.start().clone();
-        let recent = self.recent.keys_from(start.clone());
-        let own = self.rows.range(start..).map(|(key, _)| key);
-        let written =
-            recent.take_while(|key| range.contains(key)).chain(own.take_while(|key| range.contains(key)));
+        // One key above the limit is enough to choose a range tombstone.
+        let recent = self.recent.live_keys(range).take(DELETE_RANGE_EXPANDED_ROWS_MAX + 1);
+        let own = self.rows.range(range.start().clone()..).map(|(key, _)| key);
+        let written = recent.chain(own.take_while(|key| range.contains(key)));
         Ok(read.keys.iter().filter(|key| range.contains(key)).chain(written).cloned().collect())
     }
 
@@ -554,6 +553,18 @@ mod tests {
         let evidence = Evidence { ranges, ..Evidence::default() };
         let done = run(&[set("c", "1"), delete_range("a", "d"), set("a", "2")], &recent, &evidence).unwrap();
         assert_eq!(puts(&done), ["a=2", "-b", "-c"]);
+    }
+
+    #[test]
+    fn trimming_a_queue_deletes_no_row_again() {
+        let mut recent = Recent::default();
+        let evidence = Evidence { ranges: vec![RangeEvidence::default()], ..Evidence::default() };
+        for seq in 1..10 {
+            let ops = [set(&format!("job{seq}"), "x"), delete_range("job", "k")];
+            let done = run(&ops, &recent, &evidence).unwrap();
+            assert_eq!(puts(&done), [format!("-job{seq}")]);
+            recent.note(Seq(seq), Hlc(seq), &done.changes, false);
+        }
     }
 
     #[test]

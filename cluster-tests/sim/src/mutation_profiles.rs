@@ -228,7 +228,7 @@ impl Profile {
                 self.log_entries_max = 5;
                 self.disk.flush_every_us = (5_000, 60_000);
             }
-            Mutation::ConditionsRestOnPending => {
+            Mutation::ConditionsRestOnPending | Mutation::SettledVersionsKept => {
                 self.copies(3, 2);
                 self.cuts();
                 self.waits();

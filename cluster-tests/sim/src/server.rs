@@ -774,6 +774,7 @@ impl Server {
             q: core.q(),
             serving: core.serving(),
             on_disk: self.disk.log.end(id).pos,
+            footprint: core.footprint(),
         }));
         effects.into_iter().for_each(|effect| self.execute(env, id, effect));
     }

@@ -80,6 +80,7 @@ impl Mutation {
             Self::PurgeUnchecked => "purged when nobody lacks it",
             Self::ConditionsRestOnPending => "conditions wait for pending",
             Self::StaleRangeAccepted => "ranges see every write",
+            Self::SettledVersionsKept => "memory follows what is in flight",
             Self::AbortAfterCommit => "m29",
             Self::CommitOfAnyAttempt => "m27",
             Self::CommitOfAnyEpoch => "m27",
@@ -215,6 +216,7 @@ impl Mutation {
             Self::PurgeUnchecked => &["d2", "pegasus-2284"],
             Self::ConditionsRestOnPending => &["d7"],
             Self::StaleRangeAccepted => &["d8"],
+            Self::SettledVersionsKept => &["I23"],
             Self::FollowerAppliesEarly
             | Self::CopiesRunAhead
             | Self::SafeEntriesCut

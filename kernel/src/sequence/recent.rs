@@ -2,17 +2,22 @@
 //!
 //! Many tablets get plain writes only, which look at no row. So writes wait in a list, and enter the index by key
 //! when an operation needs it.
+//!
+//! The index has the pending versions of a row, and at most one more, which their reverts would uncover (I23). So a
+//! row that is written without a pause takes no more memory than its writes in flight.
 
 use super::Reject;
 use crate::entry::RevertedRow;
 use crate::hlc::Hlc;
 use crate::ids::{Seq, Tick};
 use crate::limits::{RECENT_BYTES_MAX, RECENT_RESTING_BYTES, RECENT_RESTING_MS, RECENT_WRITES_MS};
+use crate::mutated;
 use crate::op::{Body, Cause, Change, Version};
 use crate::range::KeyRange;
 use bytes::Bytes;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 /// The changes of an entry that are not in the index.
 #[derive(Clone, Debug)]
@@ -29,8 +34,16 @@ struct RecentWrite {
     seq: Seq,
     version: Version,
     is_pending: bool,
-    /// What a pending write lies on, should it be reverted.
-    beneath: Option<Box<RecentWrite>>,
+}
+
+impl RecentWrite {
+    fn bytes(&self, key: &[u8]) -> usize {
+        key.len() + self.version.body.bytes()
+    }
+
+    fn is_delete(&self) -> bool {
+        matches!(self.version.body, Body::Tombstone(_))
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -38,6 +51,7 @@ struct RecentRange {
     seq: Seq,
     ts: Hlc,
     range: KeyRange,
+    bytes: usize,
     is_pending: bool,
 }
 
@@ -60,14 +74,22 @@ impl Found {
 /// Writes that were sequenced lately: all in flight, and for a while those that were applied.
 #[derive(Clone, Debug, Default)]
 pub struct Recent {
-    /// The index.
+    /// The index: the newest version of each row.
     rows: BTreeMap<Bytes, RecentWrite>,
-    ranges: Vec<RecentRange>,
+    /// Older versions, which only pending writes have replaced.
+    covered: BTreeMap<(Bytes, Seq), RecentWrite>,
+    /// Those pending writes, oldest first.
+    covering: VecDeque<(Bytes, Seq)>,
+    /// Oldest first.
+    ranges: VecDeque<RecentRange>,
     /// Later than all writes of the index, oldest first.
     listed: Vec<Listed>,
     forgotten: Seq,
     /// No write at or below is pending.
     settled: Seq,
+    /// The last entry that was noted.
+    last: Seq,
+    /// Keys and values of all versions and ranges.
     bytes: usize,
     /// When which position had been applied, for forgetting by age.
     marks: VecDeque<(Tick, Seq)>,
@@ -84,61 +106,103 @@ impl Recent {
     pub fn note(&mut self, seq: Seq, ts: Hlc, changes: &[Change], is_pending: bool) {
         let bytes = changes.iter().map(Change::bytes).sum();
         self.bytes += bytes;
+        self.last = seq;
         self.listed.push(Listed { seq, ts, changes: changes.to_vec(), bytes, is_pending });
     }
 
     /// Puts all writes into the index. Only then can rows be looked up.
     pub(crate) fn index(&mut self) {
-        for Listed { seq, ts, changes, is_pending, .. } in self.listed.drain(..) {
+        let mut listed = std::mem::take(&mut self.listed);
+        for Listed { seq, ts, changes, is_pending, .. } in listed.drain(..) {
             for change in changes {
+                let bytes = change.bytes();
                 match change {
                     Change::Put { key, body, expires_ms } => {
                         let version = Version { ts, body, expires_ms };
-                        put(&mut self.rows, key, RecentWrite { seq, version, is_pending, beneath: None });
+                        self.put(key, RecentWrite { seq, version, is_pending });
                     }
                     Change::RangeTombstone { from, to } => {
                         let range =
                             KeyRange::new(from, to).expect("a delete range was checked when it arrived");
-                        self.ranges.push(RecentRange { seq, ts, range, is_pending });
+                        self.ranges.push_back(RecentRange { seq, ts, range, bytes, is_pending });
                     }
                 }
             }
+        }
+        self.listed = listed;
+    }
+
+    /// Makes `write` the newest of its row.
+    fn put(&mut self, key: Bytes, write: RecentWrite) {
+        let (seq, is_final) = (write.seq, self.is_final(&write));
+        let (key, before) = match self.rows.entry(key) {
+            Entry::Vacant(place) => {
+                place.insert(write);
+                return;
+            }
+            Entry::Occupied(mut known) => (known.key().clone(), known.insert(write)),
+        };
+        if is_final {
+            self.drop_covered(&key, seq);
+        }
+        if is_final || before.seq == seq {
+            self.bytes -= before.bytes(&key);
+        } else {
+            self.covered.insert((key.clone(), before.seq), before);
+            self.covering.push_back((key, seq));
+        }
+    }
+
+    /// Whether `write` cannot be reverted.
+    fn is_final(&self, write: &RecentWrite) -> bool {
+        !write.is_pending || write.seq <= self.settled
+    }
+
+    /// Drops the versions of `key` below its final write at `seq`.
+    fn drop_covered(&mut self, key: &Bytes, seq: Seq) {
+        for (_, write) in self.covered.extract_if(below(key, seq), |_, _| true) {
+            self.bytes -= write.bytes(key);
         }
     }
 
     /// Tells that no write up to `upto` is pending any more.
     pub fn settled(&mut self, upto: Seq) {
         self.settled = upto.max(self.settled);
+        while let Some(write) = self.covering.pop_front_if(|(_, seq)| *seq <= upto) {
+            let (key, seq) = &write;
+            let is_newest = self.rows.get(key).is_some_and(|newest| newest.seq == *seq);
+            // Otherwise it was reverted, or a final write has replaced it.
+            if (is_newest || self.covered.contains_key(&write)) && !mutated!(SettledVersionsKept) {
+                self.drop_covered(key, *seq);
+            }
+        }
     }
 
     /// Reverts the changes of the pending write at `seq` to `rows`.
     pub fn revert(&mut self, seq: Seq, rows: &[RevertedRow]) {
         self.index();
         for row in rows {
-            match row {
-                RevertedRow::Row { key } => self.revert_row(seq, key),
-                RevertedRow::Range { .. } => self.ranges.retain(|range| range.seq != seq),
-            }
+            let freed = match row {
+                RevertedRow::Row { key } => self.take_version(key, seq).map_or(0, |write| write.bytes(key)),
+                RevertedRow::Range { .. } => {
+                    let from = self.ranges.partition_point(|range| range.seq < seq);
+                    let to = self.ranges.partition_point(|range| range.seq <= seq);
+                    self.ranges.drain(from..to).map(|range| range.bytes).sum::<usize>()
+                }
+            };
+            self.bytes -= freed;
         }
     }
 
-    fn revert_row(&mut self, seq: Seq, key: &Bytes) {
-        let Some(mut top) = self.rows.remove(key) else { return };
-        if top.seq == seq {
-            if let Some(beneath) = top.beneath {
-                self.rows.insert(key.clone(), *beneath);
-            }
-            return;
+    fn take_version(&mut self, key: &Bytes, seq: Seq) -> Option<RecentWrite> {
+        if self.rows.get(key)?.seq != seq {
+            return self.covered.remove(&(key.clone(), seq));
         }
-        let mut below = &mut top.beneath;
-        while let Some(write) = below {
-            if write.seq == seq {
-                *below = write.beneath.take();
-                break;
-            }
-            below = &mut below.as_mut().expect("it was there a line before").beneath;
+        let before = self.covered.range(below(key, seq)).next_back().map(|(place, _)| place.clone());
+        match before.and_then(|place| self.covered.remove(&place)) {
+            Some(uncovered) => self.rows.insert(key.clone(), uncovered),
+            None => self.rows.remove(key),
         }
-        self.rows.insert(key.clone(), top);
     }
 
     /// Tells that everything up to `applied` is in the store, and forgets what is old.
@@ -148,7 +212,9 @@ impl Recent {
             Some((at, seq)) if now.ms_since(*at) < RECENT_WRITES_MS / 4 => *seq = applied,
             Some(_) | None => self.marks.push_back((now, applied)),
         }
-        if self.bytes > RECENT_BYTES_MAX {
+        // Forgetting visits all writes, so it waits until a quarter of the entries can go.
+        let held = |upto: Seq| upto.0.saturating_sub(self.forgotten.0);
+        if self.bytes > RECENT_BYTES_MAX && held(applied) >= held(self.last) / 4 {
             self.forget(applied);
         }
         self.tick(now);
@@ -183,13 +249,30 @@ impl Recent {
         }
         self.forgotten = upto;
         self.rows.retain(|_, write| write.seq > upto);
+        self.covered.retain(|_, write| write.seq > upto);
         self.ranges.retain(|range| range.seq > upto);
         self.listed.retain(|listed| listed.seq > upto);
-        if self.listed.is_empty() {
-            self.listed.shrink_to_fit();
-        }
-        let indexed = self.rows.iter().map(|(key, write)| key.len() + write.version.body.bytes());
-        self.bytes = indexed.chain(self.listed.iter().map(|listed| listed.bytes)).sum();
+        self.listed.shrink_to(4 * self.listed.len());
+        self.covering.shrink_to(4 * self.covering.len());
+        self.ranges.shrink_to(4 * self.ranges.len());
+        self.bytes = self.count_bytes();
+    }
+
+    fn count_bytes(&self) -> usize {
+        let rows = self.rows.iter().map(|(key, write)| write.bytes(key));
+        let covered = self.covered.iter().map(|((key, _), write)| write.bytes(key));
+        let ranges = self.ranges.iter().map(|range| range.bytes);
+        rows.chain(covered).chain(ranges).chain(self.listed.iter().map(|listed| listed.bytes)).sum()
+    }
+
+    /// Keys and values of all versions and ranges.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// How many versions of the index are not the newest of their row.
+    pub(crate) fn covered_versions(&self) -> usize {
+        self.covered.len()
     }
 
     /// Everything at or below may be missing here.
@@ -197,10 +280,22 @@ impl Recent {
         self.forgotten
     }
 
-    /// The rows that were written, in key order from `start` on.
-    pub(super) fn keys_from(&self, start: Bytes) -> impl Iterator<Item = &Bytes> {
+    /// The rows of `span` that were written and may be live, in key order. A range delete must skip the others:
+    /// a new tombstone would keep them here, and the next range delete would find them again.
+    pub(super) fn live_keys<'a>(&'a self, span: &'a KeyRange) -> impl Iterator<Item = &'a Bytes> {
         assert!(self.listed.is_empty(), "all writes are in the index");
-        self.rows.range(start..).map(|(key, _)| key)
+        let rows = self.rows.range::<Bytes, _>(span.start()..).take_while(|(key, _)| span.contains(key));
+        rows.filter(move |(key, newest)| !self.stays_deleted(key, newest)).map(|(key, _)| key)
+    }
+
+    /// Whether a row is deleted, whichever of its pending writes are reverted.
+    fn stays_deleted(&self, key: &Bytes, newest: &RecentWrite) -> bool {
+        let covered = || self.covered.range(below(key, newest.seq)).map(|(_, write)| write);
+        let covers_deletes = || {
+            covered().next().is_some_and(|oldest| self.is_final(oldest))
+                && covered().all(RecentWrite::is_delete)
+        };
+        newest.is_delete() && (self.is_final(newest) || covers_deletes())
     }
 
     /// The newest write of each row of `span`, and the range tombstones over it, with their entries.
@@ -236,16 +331,9 @@ impl Recent {
     }
 }
 
-/// Makes `write` the newest of its row.
-fn put(rows: &mut BTreeMap<Bytes, RecentWrite>, key: Bytes, write: RecentWrite) {
-    let is_pending = write.is_pending;
-    match rows.entry(key) {
-        Entry::Vacant(place) => drop(place.insert(write)),
-        Entry::Occupied(mut known) => {
-            let before = known.insert(write);
-            known.get_mut().beneath = is_pending.then(|| Box::new(before));
-        }
-    }
+/// The places of the covered versions of `key` before the entry at `seq`.
+fn below(key: &Bytes, seq: Seq) -> Range<(Bytes, Seq)> {
+    (key.clone(), Seq(0))..(key.clone(), seq)
 }
 
 pub(super) fn tombstone(ts: Hlc) -> Version {
@@ -283,32 +371,107 @@ mod tests {
         recent.newest(&[row]).map(|found| (found.version.ts, found.pending))
     }
 
+    fn write(recent: &mut Recent, seq: u64, body: Body) {
+        recent.note(Seq(seq), Hlc(seq), &[Change::Put { key: key("n"), body, expires_ms: None }], true);
+        recent.index();
+    }
+
+    #[test]
+    fn a_hot_row_keeps_its_pending_versions_and_one_more() {
+        let mut recent = Recent::default();
+        for seq in 1..=50_000 {
+            write(&mut recent, seq, Body::Counter(0));
+            recent.settled(Seq(seq.saturating_sub(10)));
+        }
+        assert_eq!((recent.covered.len(), recent.covering.len(), recent.bytes), (10, 10, 11 * 9));
+        recent.settled(Seq(50_000));
+        recent.forget(Seq(50_000));
+        assert_eq!((recent.bytes, recent.covering.capacity(), recent.listed.capacity()), (0, 0, 0));
+    }
+
+    #[test]
+    fn a_long_queue_of_one_row_is_reverted_in_any_order() {
+        let mut recent = Recent::default();
+        (1..=50_000).for_each(|seq| write(&mut recent, seq, Body::Counter(0)));
+        recent.settled(Seq(1));
+        drop(recent.clone());
+        for seq in (2..=50_000).step_by(2).chain((3..50_000).step_by(2)) {
+            recent.revert(Seq(seq), &[RevertedRow::Row { key: key("n") }]);
+        }
+        recent.settled(Seq(50_001));
+        assert_eq!((look(&mut recent, b'n'), recent.bytes), (Some((Hlc(1), None)), 9));
+    }
+
+    #[test]
+    fn a_large_backlog_is_forgotten_in_few_passes() {
+        let (mut recent, value) = (Recent::default(), Bytes::from(vec![7; RECENT_BYTES_MAX]));
+        (1..=1_000).for_each(|seq| write(&mut recent, seq, Body::Value(value.clone())));
+        let mut passes = 0;
+        for seq in (1..=1_000).map(Seq) {
+            recent.settled(seq);
+            recent.applied(Tick(0), seq);
+            passes += usize::from(recent.forgotten == seq);
+        }
+        assert!(passes < 40 && recent.bytes == 0, "{passes} passes left {} bytes", recent.bytes);
+    }
+
     proptest! {
+        /// The model keeps every write that was neither reverted nor forgotten.
         #[test]
-        fn it_makes_no_difference_when_writes_enter_the_index(
-            steps in proptest::collection::vec((0..6_u8, 0..3_u8, 0..4_u64), 1..40),
+        fn the_index_answers_as_a_list_of_all_writes(
+            steps in proptest::collection::vec((0..8_u8, 0..3_u8, 0..6_u64), 1..60),
         ) {
             let (mut early, mut late) = (Recent::default(), Recent::default());
+            let mut model = BTreeMap::<Seq, (Change, bool)>::new();
             for (seq, (step, row, back)) in (1_u64..).zip(steps) {
                 let (key, before) = (Bytes::from(vec![row]), Seq(seq.saturating_sub(back)));
-                let put = [Change::Put { key: key.clone(), body: Body::Counter(0), expires_ms: None }];
-                let deletion = [Change::RangeTombstone { from: key.clone(), to: None }];
-                for recent in [&mut early, &mut late] {
-                    match step {
-                        0 | 1 => recent.note(Seq(seq), Hlc(seq), &put, step == 1),
-                        2 => recent.note(Seq(seq), Hlc(seq), &deletion, back == 0),
-                        3 => recent.revert(before, &[RevertedRow::Row { key: key.clone() }]),
-                        4 => recent.settled(before),
-                        _ => recent.forget(before),
+                let both = [&mut early, &mut late].into_iter();
+                if step <= 4 {
+                    let body = if step < 2 { Body::Counter(0) } else { Body::Tombstone(Cause::Deleted) };
+                    let change = match step {
+                        4 => Change::RangeTombstone { from: key.clone(), to: None },
+                        _ => Change::Put { key: key.clone(), body, expires_ms: None },
+                    };
+                    both.for_each(|it| it.note(Seq(seq), Hlc(seq), std::slice::from_ref(&change), back > 0));
+                    model.insert(Seq(seq), (change, back > 0));
+                } else if step > 5 {
+                    let forgotten = if step == 7 { before } else { Seq(0) };
+                    for recent in both {
+                        recent.settled(before);
+                        recent.forget(forgotten);
                     }
+                    model.range_mut(..=before).for_each(|(_, (_, is_pending))| *is_pending = false);
+                    model.retain(|seq, _| *seq > forgotten);
+                } else if let Some((change, true)) = model.get(&before).cloned() {
+                    both.for_each(|recent| recent.revert(before, &[RevertedRow::of(&change)]));
+                    model.remove(&before);
                 }
-                early.index();
-                // What lies beneath a reverted write may be remembered for longer.
-                let forgotten = Hlc(late.forgotten.0);
-                let is_kept = |(ts, _): &(Hlc, _)| *ts > forgotten;
-                let found = look(&mut late.clone(), row).filter(is_kept);
-                prop_assert_eq!(found, look(&mut early, row).filter(is_kept));
+                let newest = model.iter().rfind(|(_, (change, _))| match change {
+                    Change::Put { key: written, .. } => *written == key,
+                    Change::RangeTombstone { from, .. } => *from <= key,
+                });
+                let newest = newest.map(|(seq, (_, is_pending))| (Hlc(seq.0), is_pending.then_some(*seq)));
+                let pending = model.values().filter(|(_, is_pending)| *is_pending).count();
+                for recent in [&mut early, &mut late.clone()] {
+                    prop_assert_eq!(look(recent, row), newest);
+                    prop_assert_eq!(recent.bytes, recent.count_bytes());
+                    prop_assert!(recent.covered.len() <= pending);
+                }
             }
+        }
+    }
+
+    #[test]
+    fn a_row_may_be_live_while_a_revert_can_bring_it_back() {
+        let (mut recent, deleted) = (Recent::default(), || Body::Tombstone(Cause::Deleted));
+        let live = |recent: &Recent| recent.live_keys(&KeyRange::all()).count();
+        for (seq, body) in (1..).zip([deleted(), Body::Counter(0), deleted(), deleted()]) {
+            write(&mut recent, seq, body);
+            assert_eq!(live(&recent), 1);
+        }
+        for (settled, rows) in [(1, 1), (2, 1), (3, 0), (4, 0)] {
+            recent.settled(Seq(settled));
+            assert_eq!(live(&recent), rows);
         }
     }
 }

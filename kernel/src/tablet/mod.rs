@@ -42,6 +42,7 @@
 //! | `resume.rs` | what a copy does when its process starts while no master answers |
 //! | `truncate.rs` | what a cut of the log takes with it |
 //! | `token.rs`, `results.rs` | which writes the log holds, by the client's token; what their operations gave |
+//! | `footprint.rs` | what the core holds in memory, for the simulator |
 //! | `transactions/` | prepares, decisions and row locks |
 //! | `seal.rs` | the end of a tablet that is split or merged, and the cores of its successors |
 //!
@@ -64,6 +65,7 @@ mod effect;
 mod fence;
 mod fold;
 mod follower;
+mod footprint;
 mod input;
 mod leader;
 mod log_view;
@@ -84,6 +86,7 @@ pub mod truncate;
 mod write;
 
 pub use effect::{Answer, ApplyWhen, Effect, FenceAnswer, Proposal, Refusal, Stream, SuccessionProposal};
+pub use footprint::Footprint;
 pub use input::{
     Appointment, CallRequest, FoldRequest, Input, Membership, Patience, PeerInput, PeerMessage, PeerRun,
     WriteRequest,

@@ -71,6 +71,11 @@ impl PendingWrites {
         self.count
     }
 
+    /// How many rows and ranges they change.
+    pub(super) fn changes(&self) -> usize {
+        self.writes.values().flat_map(|write| &write.targets).map(|target| target.rows.len()).sum()
+    }
+
     /// The first write that no reader may see.
     pub(super) fn first(&self) -> Option<Seq> {
         self.writes.iter().find(|(_, write)| !write.is_settled).map(|(seq, _)| *seq)

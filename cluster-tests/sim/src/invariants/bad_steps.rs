@@ -6,7 +6,7 @@ use ebla_kernel::entry::{Entry, LogEnd, Payload, RevertTarget, WriteRecord};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{DiskGeneration, Epoch, Generation, Incarnation, Pos, ReplicaId, Seq, TabletId};
 use ebla_kernel::op::{AckLevel, Committed, Token};
-use ebla_kernel::tablet::FenceAnswer;
+use ebla_kernel::tablet::{FenceAnswer, Footprint};
 use std::rc::Rc;
 
 const TABLET: TabletId = TabletId(1);
@@ -96,6 +96,7 @@ fn view() -> CoreView {
         q: None,
         serving: None,
         on_disk: pos(2, 5),
+        footprint: Footprint::default(),
     }
 }
 
@@ -119,6 +120,15 @@ fn cores_that_go_back() {
     let restarted = CoreView { incarnation: Incarnation(2), on_disk: pos(2, 4), ..view() };
     let restarted = CoreView { durable: restarted.on_disk, applied: Seq(4), ..restarted };
     steps_rejected(&[view(), restarted], "I3");
+}
+
+#[test]
+fn cores_that_hold_more_than_is_in_flight() {
+    let hot =
+        Footprint { entries_in_flight: 1, pending_changes: 1, covered_versions: 2, ..Footprint::default() };
+    for footprint in [hot, Footprint { recent_bytes: 1, ..Footprint::default() }] {
+        steps_rejected(&[CoreView { footprint, ..view() }], "I23");
+    }
 }
 
 #[test]

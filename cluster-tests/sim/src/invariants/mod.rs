@@ -12,6 +12,7 @@
 //! | answers to clients | `linearizable`, `search`, `semantics`, `snapshots`, `sessions`, `tokens_once`, `truth_is_told`, `watches` |
 //! | transactions | `atomic`, `serializable` |
 //! | stored rows, backups | `rows_are_log`, `backups` |
+//! | memory | `bounded_memory` |
 //! | the judges themselves | `bad_histories`, `bad_steps`: histories that an invariant must reject; `ended_runs`: copies that never were |
 
 mod acked_durable;
@@ -19,6 +20,7 @@ mod acked_survives;
 mod acks_name_entries;
 mod atomic;
 mod backups;
+mod bounded_memory;
 mod epoch_has_acks;
 mod fence_is_final;
 mod followers_wait;
@@ -61,7 +63,7 @@ use ebla_kernel::ids::{Epoch, Generation, Incarnation, Pos, ReplicaId, Seq, Serv
 use ebla_kernel::meta::{Replica, State, Tablet};
 use ebla_kernel::op::{Change, Committed, Token};
 use ebla_kernel::range::KeyRange;
-use ebla_kernel::tablet::FenceAnswer;
+use ebla_kernel::tablet::{FenceAnswer, Footprint};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
@@ -252,6 +254,8 @@ pub struct CoreView {
     pub serving: Option<Epoch>,
     /// Durable end of the log on the disk.
     pub on_disk: Pos,
+    /// What it holds in memory.
+    pub footprint: Footprint,
 }
 
 /// What came of a simulation after everything was healed and had come to rest.
@@ -363,6 +367,7 @@ impl Watch {
             Box::new(known_copies::KnownCopies::default()),
             Box::new(removals::Removals::default()),
             Box::new(lost_is_kept::LostIsKept::default()),
+            Box::new(bounded_memory::BoundedMemory),
             Box::new(rows_are_log::RowsAreLog),
             Box::new(acked_survives::AckedSurvives),
             Box::new(truth_is_told::TruthIsTold),
