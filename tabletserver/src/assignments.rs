@@ -141,7 +141,10 @@ impl AssignedReplicas {
         }
         let assigned = assignments.assignments.iter().filter_map(read_assignment);
         // A copy whose data is gone is never made again under its old name (m16).
-        let assigned: Vec<Assigned> = assigned.filter(|assigned| !assigned.is_lost).collect();
+        let (lost, assigned): (Vec<Assigned>, Vec<Assigned>) = assigned.partition(|copy| copy.is_lost);
+        for copy in lost.into_iter().filter(|copy| copy.is_crdt) {
+            self.finish_lost(copy.table, copy.replica, copy.range);
+        }
         self.switch_committed(&assigned).await?;
         let gone = self.gone(&assignments, &assigned);
         if assignments.full {

@@ -105,10 +105,11 @@ macro_rules! groups {
     };
 }
 
-// `reshard` comes first: `clocks` leaves the tablets split, and after `damage` a `crdt` merge waits for the lost journal.
+// `clocks` leaves the tablets split, so `reshard` must not follow it. After `damage`, it shows that no merge waits
+// for a lost journal.
 groups! {
     retry_token_export         [retry token export]
-    reshard_damage_unclean     [reshard damage unclean]
+    damage_reshard_unclean     [damage reshard unclean]
     full_disk_failover_restore [full_disk failover restore]
     rollback_no_masters_clocks [rollback no_masters clocks]
 }

@@ -7,10 +7,12 @@
 use super::AssignedReplicas;
 use crate::backup::Imports;
 use crate::error::Error;
+use crate::journal_state::all::Finished;
 use crate::limits;
 use crate::pipeline::Control;
 use crate::tablets::{Directory, TabletHandle};
-use ebla_kernel::ids::TabletId;
+use ebla_kernel::ids::{ReplicaId, TableId, TabletId};
+use ebla_kernel::range::KeyRange;
 use std::pin::pin;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -50,6 +52,16 @@ impl AssignedReplicas {
             }
         });
         Ok(())
+    }
+
+    /// Counts a `crdt` copy as finished whose files were replaced, so that no merge waits for it. It does not while
+    /// any journal of the table is here: that of a parent or a successor could hold its writes.
+    pub(super) fn finish_lost(&self, table: TableId, copy: ReplicaId, range: KeyRange) {
+        // The records first: a copy leaves its journal before its record goes.
+        let has_no_copy = self.replicas.pick(|record| record.table == table).is_empty();
+        if has_no_copy && !self.node.journals.has_left_some_of(table) {
+            self.node.journals.finished().push(Finished::new(table, copy, range));
+        }
     }
 
     /// The journals here, for the masters. None while a copy is on its way out: its journal is then neither in
@@ -138,7 +150,6 @@ mod tests {
     use crate::resume::Resumption;
     use crate::shared_by_tests::{open_server_with, settings};
     use crossbeam::channel;
-    use ebla_kernel::ids::{ReplicaId, TableId};
     use ebla_proto::v1;
     use ebla_tiers::DEADLINE;
     use std::time::Duration;
@@ -147,10 +158,8 @@ mod tests {
 
     const TABLET: TabletId = TabletId(5);
 
-    /// Rows in flight find no space on a full disk, and the dropped table is what fills it.
-    #[tokio::test]
-    async fn orders_do_not_wait_for_rows_of_a_dropped_table() {
-        let dir = tempfile::tempdir().unwrap();
+    /// A server with one copy, of table 2, and the orders that its sequencer gets.
+    fn open(dir: &tempfile::TempDir) -> (Arc<AssignedReplicas>, channel::Receiver<Control>) {
         let settings = settings(dir.path());
         let opened = recovery::open(&settings).unwrap();
         let record = ReplicaRecord::blank(TABLET, TableId(2), ReplicaId(9));
@@ -171,10 +180,29 @@ mod tests {
         let (failed, _failures) = mpsc::unbounded_channel();
         let set =
             Arc::new(AssignedReplicas::new(target, Arc::new(resumption), opened.recovered, owed, failed));
+        (set, told)
+    }
 
+    #[tokio::test]
+    async fn a_lost_copy_is_finished_unless_a_journal_of_its_table_is_here() {
+        let dir = tempfile::tempdir().unwrap();
+        let (set, _told) = open(&dir);
+        set.node.journals.left().insert(TabletId(6), TableId(3));
+        for table in 2..=4 {
+            set.finish_lost(TableId(table), ReplicaId(7), KeyRange::all());
+        }
+        let finished: Vec<TableId> = set.node.journals.finished().iter().map(|copy| copy.table).collect();
+        assert_eq!(finished, [TableId(4)]);
+    }
+
+    /// Rows in flight find no space on a full disk, and the dropped table is what fills it.
+    #[tokio::test]
+    async fn orders_do_not_wait_for_rows_of_a_dropped_table() {
+        let dir = tempfile::tempdir().unwrap();
+        let (set, told) = open(&dir);
         let dropped = v1::Assignments { removed_tablet_ids: vec![TABLET.0], ..v1::Assignments::default() };
         timeout(DEADLINE, set.assign(dropped)).await.unwrap().unwrap();
-        let state = || opened.replicas.get(TABLET).map(|record| record.state);
+        let state = || set.replicas.get(TABLET).map(|record| record.state);
         let until = async |wanted: Option<ReplicaState>| {
             let reached = async {
                 while state() != wanted {

@@ -1,6 +1,8 @@
 //! Copies that are finished: they have left their servers, and nothing of their journals is open. The leaders
 //! of their keys hear of that and put it into their logs. So no merge waits for them any longer.
 //!
+//! A copy is also finished when its server has replaced its files. The masters name it at the registration.
+//!
 //! A server tells it out of memory. If it ends before, the tablets wait as they do for a copy that is cut off.
 
 use super::succession::leaders_of;
