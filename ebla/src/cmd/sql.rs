@@ -15,10 +15,6 @@ use serde_json::to_string;
 use std::io::{self, BufWriter, IsTerminal as _, Read as _, Write};
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::Duration;
-
-/// How long the command looks for the cluster. `--timeout` is for statements.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Longest script. It is split in memory.
 const SCRIPT_BYTES_MAX: u64 = 32 << 20;
@@ -37,7 +33,8 @@ pub async fn list_workers(global: &Global, wait: Wait) -> anyhow::Result<ExitCod
 
 /// Runs statements until one fails.
 pub async fn run(global: &Global, args: Sql) -> anyhow::Result<ExitCode> {
-    let client = connect(global, Wait { timeout: args.timeout.min(CONNECT_TIMEOUT) }).await?;
+    // `--timeout` is for statements, and does not prolong the search for the cluster.
+    let client = connect(global, Wait { timeout: args.timeout.min(Wait::default().timeout) }).await?;
     let script = match (&args.statement, args.file.as_deref()) {
         (Some(text), _) => text.clone(),
         (None, None) if io::stdin().is_terminal() => return shell(global.output, &client, &args).await,

@@ -9,16 +9,27 @@ use std::time::Duration;
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Wait {
     /// Request timeout, such as 2s or 500ms
-    #[arg(long, default_value = ANSWER_TIMEOUT, value_parser = parse::duration, value_name = "DURATION")]
+    #[arg(
+        long,
+        env = TIMEOUT_VARIABLE,
+        default_value = ANSWER_TIMEOUT,
+        value_parser = parse::duration,
+        value_name = "DURATION"
+    )]
     pub timeout: Duration,
 }
 
 /// Longest wait for an answer, unless `--timeout` says otherwise.
 const ANSWER_TIMEOUT: &str = "10s";
 
+/// Replaces [`ANSWER_TIMEOUT`].
+const TIMEOUT_VARIABLE: &str = "EBLA_TIMEOUT";
+
 impl Default for Wait {
     fn default() -> Self {
-        Self { timeout: parse::duration(ANSWER_TIMEOUT).expect("the default is a duration") }
+        let chosen = std::env::var(TIMEOUT_VARIABLE).ok().and_then(|text| parse::duration(&text).ok());
+        let default = parse::duration(ANSWER_TIMEOUT).expect("the default is a duration");
+        Self { timeout: chosen.unwrap_or(default) }
     }
 }
 

@@ -210,6 +210,8 @@ impl Route {
             })
         };
         let command = A::augment_args(Command::new("request").no_binary_name(true).disable_help_flag(true));
+        // The server's environment is no part of a request.
+        let command = command.mut_args(|arg| arg.env(None::<&'static str>));
         let call = Call { command, path_fields: Vec::new(), run: Box::new(run) };
         let content = Content::Json(SchemaGenerator::subschema_for::<R>);
         Self::of_call(address, id, call).responds(200, "Success.", &[content])

@@ -118,6 +118,16 @@ fn an_unreachable_cluster_exits_4_and_names_the_endpoint() {
 }
 
 #[test]
+fn the_timeout_comes_from_the_flag_or_else_the_environment() {
+    for (variable, flag, code) in [("soon", None, 2), ("soon", Some("--timeout=1s"), 4), ("1s", None, 4)] {
+        let mut get = Command::new(env!("CARGO_BIN_EXE_ebla"));
+        get.env_clear().env("EBLA_ENDPOINTS", dead_endpoint()).env("EBLA_TIMEOUT", variable);
+        let output = get.args(["get", "t", "k"]).args(flag).output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+    }
+}
+
+#[test]
 fn json_errors_have_three_fields() {
     let endpoint = dead_endpoint();
     let cases: [(&[&str], i32, &str); 3] = [
