@@ -1,8 +1,8 @@
 #!/bin/sh
 # Checks what differs from the commit BASE, including new files. `changed.sh --list` only prints the commands.
 #
-# BASE defaults to the point where the branch left its upstream, or else to HEAD. A touched crate gets clippy, its own
-# tests, and the tests of its feature. The crates that depend on it are left to `make check`.
+# BASE defaults to the point where the branch left its upstream, or else to HEAD. A touched crate gets its own tests,
+# and the tests of its feature. The crates that depend on it only get clippy.
 set -eu
 cd "$(dirname "$0")/.."
 mode=${1:-}
@@ -42,7 +42,7 @@ outer_tests() {
         kernel/*) echo tests ebla-sim ;;
         master/* | tabletserver/* | client/* | proto/*) echo processes copies:: splits:: ;;
         ebla/* | cluster-tests/src/* | libs/service/*) echo processes cli:: http:: ;;
-        Cargo.toml | Cargo.lock) echo make check-lint ;;
+        Cargo.toml | Cargo.lock) echo lint check-lint ;;
     esac
 }
 
@@ -53,7 +53,8 @@ own_checks() {
     dir=$(dirname "$1")
     while [ ! -e "$dir/Cargo.toml" ]; do dir=$(dirname "$dir"); done
     crate=$(awk -F '"' '/^name = / { print $2; exit }' "$dir/Cargo.toml")
-    echo lint "$crate"
+    # The whole workspace: a single crate has other features, and would need a cache of its own.
+    echo lint check-lint
     # Its tests are the whole suite.
     [ "$crate" = ebla-cluster-tests ] || echo tests "$crate"
 }
@@ -71,12 +72,8 @@ run() {
     [ "$mode" = --list ] || "$@"
 }
 
-lint() {
-    cargo clippy --locked --all-targets "$@" -- --deny warnings
-}
-
 [ -n "$files" ] || echo "changed: nothing differs from $base: give another commit, such as BASE=HEAD~1"
-run lint --package= lint
+run lint "" "${MAKE:-make}"
 run tests --package= cargo test --locked --quiet
 run processes "" cargo test --locked --workspace --test processes --
 run crossing "" cargo test --locked --workspace --test crossing --
