@@ -60,7 +60,7 @@ fn built(what: &[&str]) -> PathBuf {
             cargo.env_remove(name);
         }
     }
-    let status = cargo.current_dir(env!("CARGO_MANIFEST_DIR")).status().expect("cargo can be started");
+    let status = cargo.current_dir(ebla_tiers::crate_dir()).status().expect("cargo can be started");
     assert!(status.success(), "cannot build {what:?}: mend the errors above, or set {BINARY_VARIABLE}");
     profile.to_owned()
 }

@@ -4,7 +4,7 @@
 use crate::binary;
 use crate::cluster::{eventually, free_addresses};
 use anyhow::{Context as _, Result};
-use ebla_tiers::DEADLINE;
+use ebla_tiers::{DEADLINE, size};
 use serde_json::Value;
 use std::fmt;
 use std::io::{BufRead as _, BufReader, Read, Write as _};
@@ -103,6 +103,7 @@ impl Cli {
             .args(args)
             .args(needs_timeout.then(|| format!("--timeout={}s", DEADLINE.as_secs() / 2)))
             .env("EBLA_ENDPOINTS", &self.endpoints)
+            .env("EBLA_TIMEOUT", default_timeout())
             .envs(self.environment.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -169,6 +170,11 @@ impl Cli {
     }
 }
 
+/// The timeout of a command that names none. Only the full tiers check that the product's default suffices.
+fn default_timeout() -> String {
+    format!("{}s", size(DEADLINE.as_secs() / 2, 10))
+}
+
 /// Delivers all bytes of a pipe once the command has ended.
 fn collect(mut pipe: impl Read + Send + 'static) -> Receiver<Vec<u8>> {
     let (sender, receiver) = mpsc::channel();
@@ -203,6 +209,7 @@ impl Cli {
         let mut child = Command::new(program)
             .args(args)
             .env("EBLA_ENDPOINTS", &self.endpoints)
+            .env("EBLA_TIMEOUT", default_timeout())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())

@@ -6,7 +6,6 @@
 //! | [`cluster`] | puts masters and tablet servers together |
 //! | [`cli`], [`observe`] | calls commands and reads their JSON; asks a cluster how it is |
 //! | [`small_disk`] | a file system that a test can fill |
-//! | [`substring`] | a fast search in files and traffic |
 //! | [`privilege`] | skips what only root may do, but never in CI |
 //! | [`preload`] | libraries that shift a server's clock, move its ports or hold its compactions |
 //! | [`backups`] | steps that tests of backups share |
@@ -36,5 +35,4 @@ pub mod preload;
 pub mod privilege;
 pub mod process;
 pub mod small_disk;
-pub mod substring;
 pub mod writers;

@@ -29,6 +29,11 @@ pub fn id_in(record: &Json) -> Result<u64> {
 }
 
 impl Cli {
+    /// Stops the balancer, for a test that relies on where leaders are. Repairs continue.
+    pub fn pause_balancer(&self) {
+        let _ = self.run(&["balancer", "pause"]).expect(exit::OK);
+    }
+
     /// Every tablet; none when no master answers.
     #[must_use]
     pub fn tablets(&self) -> Vec<Json> {
@@ -146,16 +151,19 @@ impl Cluster {
         (0..self.servers.len()).map(|at| self.id_of(at)).collect()
     }
 
-    /// Which of `servers` leads a tablet.
+    /// Which of `servers` leads a tablet. It waits for an election that is under way.
     ///
     /// # Errors
     /// When none does, or no master answers.
     pub fn leader_of(&self, tablet: u64) -> Result<usize> {
-        let tablets = self.tablets();
-        let described = tablets.iter().find(|one| one["id"].as_u64() == Some(tablet));
-        let leader = described.and_then(|one| one["leader"].as_u64()).context("the tablet is led")?;
+        let mut leader = None;
+        eventually("the tablet is led", DEADLINE, || {
+            let described = self.tablets().into_iter().find(|one| one["id"] == tablet);
+            leader = described.and_then(|one| one["leader"].as_u64());
+            leader > Some(0)
+        })?;
         let servers = self.cli().list(&["server", "list"]).context("the servers are listed")?;
-        let known = servers.iter().find(|server| server["id"].as_u64() == Some(leader));
+        let known = servers.iter().find(|server| server["id"].as_u64() == leader);
         let address = known.and_then(|server| server["address"].as_str()).context("the leader is known")?;
         self.servers.iter().position(|node| node.address == address).context("it is one of ours")
     }
@@ -202,15 +210,19 @@ impl Cluster {
         self.cli().wait_until_whole(copies, without).with_context(|| self.log_tails())
     }
 
-    /// Lets the copies on `server` lead every tablet.
+    /// Lets the copies on `server` lead every tablet, and pauses the balancer, which would undo that.
     pub fn let_lead(&self, server: u64) {
+        self.cli().pause_balancer();
         for tablet in self.tablets() {
             if tablet["leader"].as_u64() != Some(server) {
                 let (id, to) = (tablet["id"].to_string(), server.to_string());
                 // A copy that has just restarted can still leave the in-sync set for a moment.
                 let is_led = || {
                     let output = self.cli().run(&["tablet", "transfer-leader", &id, "--to", &to]);
-                    !output.stderr.contains("is not in sync") && output.expect(exit::OK).code == exit::OK
+                    // A failover may have chosen it since the list was read.
+                    let leads_already = output.stderr.contains("already leads");
+                    let is_behind = output.stderr.contains("is not in sync");
+                    leads_already || (!is_behind && output.expect(exit::OK).code == exit::OK)
                 };
                 eventually("the copy is in sync", WHOLE_MAX, is_led).expect("it catches up");
             }

@@ -9,7 +9,7 @@ use std::process::Command;
 /// # Errors
 /// When there is no C compiler, or it fails.
 pub fn build(name: &str, place: &Path) -> Result<(&'static str, String)> {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/preload/{name}.c"));
+    let source = ebla_tiers::crate_dir().join(format!("tests/preload/{name}.c"));
     let library = place.join(format!("{name}.so"));
     let built =
         Command::new("cc").args(["-shared", "-fPIC", "-O1", "-o"]).args([&library, &source]).status()?;

@@ -11,17 +11,23 @@ from typing import Any
 
 import psycopg
 
+from .tiers import size
 from .waiting import TIMEOUT_S
 
 EBLA = os.environ["EBLA_BIN"]
 DEADLINE = "--timeout", f"{TIMEOUT_S}s"
 
-# The default timeout of these commands is too short for a busy machine. A search without --fresh keeps its default,
+# The default timeout of these commands is too short at full size. A search without --fresh keeps its default,
 # because it must not wait for a rebuild.
 PATIENT = re.compile(
     r"(add|backup|balancer|bootstrap|delete(-range)?|family|feed|file (?!link)|get|load|log|module|outcome|range|room"
     r"|schema|series|server list|set|table|tablet|token|transaction commit)\b|search (set|drop|query .*--fresh)"
 )
+
+
+def environment() -> dict[str, str]:
+    """The environment of a command. Only the full tiers check that the product's default timeout suffices."""
+    return {**os.environ, "EBLA_TIMEOUT": f"{size(TIMEOUT_S // 2, 10)}s"}
 
 
 class Client:
@@ -39,14 +45,17 @@ class Client:
 
     def output(self, *arguments: object) -> bytes:
         """The raw output of a command that must succeed."""
-        done = subprocess.run(self.line(*arguments), check=False, capture_output=True)
+        done = subprocess.run(self.line(*arguments), check=False, capture_output=True, env=environment())
         assert done.returncode == 0, done.stderr
         return done.stdout
 
     def run(self, *arguments: object, **options: Any) -> subprocess.CompletedProcess[str]:
         """Runs a command that prints JSON, and may fail."""
-        command = self.line("-o", "json", *arguments)
-        return subprocess.run(command, check=False, capture_output=True, text=True, **options)
+        return self.execute(self.line("-o", "json", *arguments), **options)
+
+    @staticmethod
+    def execute(command: Sequence[str], **options: Any) -> subprocess.CompletedProcess[str]:
+        return subprocess.run(command, check=False, capture_output=True, text=True, env=environment(), **options)
 
     def ebla(self, *arguments: object, **options: Any) -> Any:
         """The result of a command that must succeed."""

@@ -4,7 +4,6 @@ import contextlib
 import json
 import shutil
 import socket
-import subprocess
 import threading
 import time
 import unittest
@@ -32,9 +31,7 @@ class Device(Client):
         return [EBLA, "-o", "json", *self.flags, "replica", command, self.dir, *map(str, arguments)]
 
     def run(self, *arguments, **options):
-        return subprocess.run(
-            self.line(*arguments), check=False, capture_output=True, text=True, timeout=TIMEOUT_S, **options
-        )
+        return self.execute(self.line(*arguments), timeout=TIMEOUT_S, **options)
 
     def with_timeout(self, arguments):
         """Local commands take none."""

@@ -65,8 +65,7 @@ fn upgrade() -> Result<()> {
 
 #[test]
 fn the_manual_has_the_guarantees_of_every_kind() {
-    let page =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/data-model.md")).unwrap();
+    let page = std::fs::read_to_string(ebla_tiers::crate_dir().join("../docs/data-model.md")).unwrap();
     let section = page.split("\n## ").find(|section| section.starts_with("Guarantees")).unwrap_or_default();
     for kind in KINDS {
         let mut titles = section.lines().filter_map(|row| row.split('|').nth(1));

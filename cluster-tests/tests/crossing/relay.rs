@@ -1,7 +1,7 @@
 //! A TCP proxy that delivers a chosen request and loses its answer.
 
 use anyhow::Result;
-use ebla_cluster_tests::substring::contains;
+use memchr::memmem;
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -72,7 +72,7 @@ impl Trap {
     }
 
     fn inspect(&self, unmasked: &[u8], connection: &Arc<Connection>) {
-        if contains(unmasked, &self.marker) && self.caught.set(Arc::clone(connection)).is_ok() {
+        if memmem::find(unmasked, &self.marker).is_some() && self.caught.set(Arc::clone(connection)).is_ok() {
             connection.is_muted.store(true, Ordering::SeqCst);
         }
     }

@@ -5,8 +5,8 @@ use anyhow::{Result, ensure};
 use ebla_bucket::{ACCESS_KEY, Bucket, Instance, SECRET_KEY, other_authority};
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::Dev;
-use ebla_cluster_tests::substring::contains;
 use ebla_tiers::limit;
+use memchr::memmem;
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -140,7 +140,11 @@ fn check_secrecy(cluster: &mut Dev, target: &Path) -> Result<()> {
         for file in files(dir) {
             let bytes = fs::read(&file).unwrap_or_default();
             count += bytes.len();
-            ensure!(!contains(&bytes, SECRET_KEY.as_bytes()), "{} holds a secret", file.display());
+            ensure!(
+                memmem::find(&bytes, SECRET_KEY.as_bytes()).is_none(),
+                "{} holds a secret",
+                file.display()
+            );
         }
         ensure!(count > 0, "nothing was looked at in {}", dir.display());
     }

@@ -266,10 +266,10 @@ fn a_bucket_that_fails_every_third_request_loses_nothing() -> Result<()> {
     Ok(())
 }
 
-/// Kills a cluster in the middle of a backup, which takes some seconds.
-fn kill_within(cluster: &mut Dev, to: &str, is_within: impl Fn() -> bool) -> Result<Json> {
+/// Kills a cluster in the middle of a backup.
+fn kill_within(cluster: &mut Dev, to: &str, rate: &str, is_within: impl Fn() -> bool) -> Result<Json> {
     let cli = cluster.node.cli();
-    let begun = cli.json(&["backup", "create", "--to", to, "--table", "big", "--rate", "3MiB/s"]);
+    let begun = cli.json(&["backup", "create", "--to", to, "--table", "big", "--rate", rate]);
     eventually("something is on its way", DEADLINE, is_within)?;
     cluster.node.process().kill()?;
     Ok(begun)
@@ -296,7 +296,8 @@ fn what_a_killed_backup_has_left_goes_when_it_is_wanted() -> Result<()> {
     for to in [url(&dir), bucket.url("killed")] {
         let is_bucket = to.starts_with("s3:");
         let within = || if is_bucket { !bucket.open_uploads().is_empty() } else { unfinished(&dir) > 0 };
-        let begun = kill_within(&mut cluster, &to, within)?;
+        // It must last until its cancel. At a much lower rate, files are too small for an upload in parts.
+        let begun = kill_within(&mut cluster, &to, "256KiB/s", within)?;
         // The backup may still run: it gave a sign of life a moment ago.
         let kept = alone.run(&["backup", "prune", "--to", &to, "--yes", "-o", "json"]).expect(exit::OK);
         ensure!(kept.json()["state"] == "clean" && kept.json()["kept"][0] == begun["id"], "{kept}");
@@ -313,7 +314,7 @@ fn what_a_killed_backup_has_left_goes_when_it_is_wanted() -> Result<()> {
         })?;
 
         // Another backup dies, and its cluster is down.
-        kill_within(&mut cluster, &to, within)?;
+        kill_within(&mut cluster, &to, "3MiB/s", within)?;
         let gone = alone.json(&["backup", "prune", "--to", &to, "--min-age", "0s", "--yes"]);
         ensure!(gone["state"] == "removed" && gone["uploads"].as_u64() > Some(0) && !within(), "{gone}");
         ensure!(alone.json(&["backup", "list", "--to", &to]) == serde_json::json!([]));

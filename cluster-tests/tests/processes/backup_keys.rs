@@ -89,7 +89,7 @@ fn a_new_key_begins_a_new_chain() -> Result<()> {
 #[test]
 fn an_older_chain_with_two_keys_is_restored_with_both() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/backup-two-keys.tar.gz");
+    let archive = ebla_tiers::crate_dir().join("tests/data/backup-two-keys.tar.gz");
     let target = dir.path().join("target");
     let tar =
         Command::new("tar").args(["--no-same-owner", "-xzf"]).arg(archive).arg("-C").arg(dir.path()).status();

@@ -8,9 +8,9 @@ use ebla_cluster_tests::backups::{json, rows, ts_of, url};
 use ebla_cluster_tests::cli::{Cli, Output, exit};
 use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
 use ebla_cluster_tests::process::Signal;
-use ebla_cluster_tests::substring::contains;
 use ebla_tiers::{DEADLINE, size};
 use futures::{StreamExt as _, TryStreamExt as _};
+use memchr::memmem;
 use serde_json::Value as Json;
 use std::path::Path;
 use std::time::Duration;
@@ -73,8 +73,8 @@ async fn what_is_refused_says_why_and_leaves_nothing() -> Result<()> {
     let to = url(place.path());
     let run = |args: &[&str]| block_in_place(|| cli.run(args));
 
-    // So slow that it runs for long.
-    let slow = json(&cli, &["backup", "create", "--to", &to, "--rate", "1KiB/s"]);
+    // At this rate it outlasts the deadline.
+    let slow = json(&cli, &["backup", "create", "--to", &to, "--rate", "100/s"]);
     let second = run(&["backup", "create", "--to", &to]).expect(exit::FAILED);
     let (id, job) = (text(&slow, "id")?.to_owned(), slow["job"].to_string());
     ensure!(second.stderr.contains(&id), "{} does not name {id}", second.stderr);
@@ -285,7 +285,7 @@ async fn encrypted_backups_lie_in_a_bucket_that_fails_now_and_then() -> Result<(
     check_same((&client, "t"), (&client, "u"), ts_of(&made)?).await?;
     let stored: Vec<Vec<u8>> =
         files(place.path()).iter().filter_map(|file| std::fs::read(file).ok()).collect();
-    let shows = |text: &[u8]| stored.iter().any(|file| contains(file, text));
+    let shows = |text: &[u8]| stored.iter().any(|file| memmem::find(file, text).is_some());
     ensure!(
         !shows(b"value 1999") && !shows(bucket.environment()[1].1.as_bytes()),
         "a secret lies in the bucket"

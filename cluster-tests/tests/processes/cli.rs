@@ -4,6 +4,7 @@
 use anyhow::Result;
 use ebla_cluster_tests::cli::{Cli, Output, exit};
 use ebla_cluster_tests::cluster::{Dev, eventually, free_addresses};
+use ebla_cluster_tests::observe::servers_in;
 use ebla_cluster_tests::process::{Process, Signal};
 use ebla_tiers::{DEADLINE, limit, size};
 use serde_json::{Value, json};
@@ -17,11 +18,24 @@ fn create_table(dev: &Dev, table: &str) -> Cli {
     cli
 }
 
-/// A cluster of the test's own, with the table `t`.
+/// A cluster of the test's own, with the table `t` and a paused balancer.
 fn start() -> Result<(Dev, Cli)> {
     let dev = Dev::start(&[])?;
+    dev.cli().pause_balancer();
     let cli = create_table(&dev, "t");
     Ok((dev, cli))
+}
+
+/// The tablets of `t`, at a moment when each is led and has three copies in sync.
+fn settled_tablets(cli: &Cli) -> Result<Vec<Value>> {
+    let is_settled =
+        |tablet: &Value| tablet["leader"].as_u64() > Some(0) && servers_in(tablet, "in_sync").len() == 3;
+    let mut tablets = Vec::new();
+    eventually("no failover is under way", DEADLINE, || {
+        tablets = cli.list(&["tablet", "list", "t"]).expect("tablets can be listed");
+        tablets.iter().all(is_settled)
+    })?;
+    Ok(tablets)
 }
 
 /// The shared cluster, with a table of the test's own.
@@ -61,7 +75,7 @@ fn shape(output: &str) -> String {
 fn the_first_session_of_the_readme_runs() -> Result<()> {
     let dev = Dev::start(&[])?;
     let cli = dev.node.cli();
-    let readme = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../README.md"))?;
+    let readme = fs::read_to_string(ebla_tiers::crate_dir().join("../README.md"))?;
     let blocks = readme.split("```console\n").skip(1).filter_map(|rest| rest.split("```").next());
     // Commands for two terminals stand side by side.
     let lines = blocks.filter(|block| !block.contains("  $ ")).flat_map(str::lines);
@@ -338,12 +352,11 @@ fn lists_have_their_fields() -> Result<()> {
         "rows_estimate",
         "bytes",
     ];
-    let tablets = cli.json(&["tablet", "list", "t"]);
-    let tablets = tablets.as_array().expect("a list is an array");
+    let tablets = settled_tablets(&cli)?;
     let bounds: Vec<_> = tablets.iter().map(|tablet| (&tablet["start"], &tablet["end"])).collect();
     assert_eq!(bounds.len(), 3);
     assert_eq!((bounds[0].0, bounds[0].1, bounds[2].1), (&json!(""), &json!("h"), &json!("")));
-    for tablet in tablets {
+    for tablet in &tablets {
         has_fields(tablet, &wanted);
         let copies = tablet["replicas"].as_array().expect("a list of servers");
         assert_eq!(copies.len(), 3);
@@ -358,19 +371,21 @@ fn lists_have_their_fields() -> Result<()> {
     };
     eventually("the tablet list counts the row", DEADLINE, counted)?;
     let id = tablets[0]["id"].to_string();
-    has_fields(&cli.json(&["tablet", "describe", &id]), &wanted);
+    eventually("the description has all fields", DEADLINE, || {
+        let described = cli.json(&["tablet", "describe", &id]);
+        wanted.iter().all(|field| !described[*field].is_null())
+    })?;
     let _ = cli.run(&["tablet", "describe", "999999"]).expect(exit::NOT_FOUND);
 
-    let servers = cli.json(&["server", "list"]);
-    let servers = servers.as_array().expect("a list is an array");
-    assert_eq!(servers.len(), 3);
-    for server in servers {
-        has_fields(server, &["id", "address", "state", "tablets", "leaders"]);
-        assert_eq!(server["state"], "up");
-        assert!(!server["zone"].is_null());
-    }
-    let leaders: u64 = servers.iter().filter_map(|server| server["leaders"].as_u64()).sum();
-    assert_eq!(leaders, 3);
+    eventually("all servers are up, and lead three tablets", DEADLINE, || {
+        let servers = cli.list(&["server", "list"]).expect("servers can be listed");
+        assert_eq!(servers.len(), 3);
+        for server in &servers {
+            has_fields(server, &["id", "address", "state", "tablets", "leaders", "zone"]);
+        }
+        let leaders: u64 = servers.iter().filter_map(|server| server["leaders"].as_u64()).sum();
+        leaders == 3 && servers.iter().all(|server| server["state"] == "up")
+    })?;
     let _ = cli.run(&["status"]).expect(exit::OK);
     let _ = cli.json(&["status"]);
     Ok(())
@@ -398,7 +413,7 @@ fn copies_are_read_and_led() -> Result<()> {
         let _ = cli.run_with_input(&load, b"a\t1\n").expect(exit::USAGE).saying(&["2 to 3"]);
     }
 
-    let tablet = cli.json(&["tablet", "list", "t"])[0].clone();
+    let tablet = settled_tablets(&cli)?.remove(0);
     let (id, leads) = (tablet["id"].to_string(), tablet["leader"].to_string());
     let transfer = |to: &str| cli.run(&["tablet", "transfer-leader", &id, "--to", to, "-o", "json"]);
     let _ = transfer(&leads).expect(exit::FAILED).saying(&["leads tablet"]);

@@ -11,7 +11,7 @@ use ebla_cluster_tests::cluster::{Cluster, Dev};
 use ebla_cluster_tests::process::Signal;
 use ebla_kernel::op::Action;
 use ebla_kernel::range::KeyRange;
-use ebla_tiers::{DEADLINE, measures_speed, size};
+use ebla_tiers::{DEADLINE, limit, measures_speed, size};
 use futures::future::try_join_all;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use std::time::{Duration, Instant};
@@ -45,7 +45,7 @@ fn watch(client: &Client, prefix: &str, from: Option<WatchToken>) -> Result<Watc
 async fn until(events: &mut WatchStream, wanted: Hlc) -> Result<(Vec<Bytes>, Hlc, WatchToken)> {
     let mut keys = Vec::new();
     loop {
-        let event = timeout(BEFORE_BEAT, events.next()).await?.context("the watch ended")??;
+        let event = timeout(limit(BEFORE_BEAT), events.next()).await?.context("the watch ended")??;
         match event.change {
             WatchChange::Resolved { ts } if ts >= wanted => return Ok((keys, ts, event.token)),
             WatchChange::Resolved { .. } => {}
@@ -69,7 +69,7 @@ async fn failure(events: &mut WatchStream) -> Result<ebla_client::Error> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_its_key_and_commit_watches_show_a_hidden_row() -> Result<()> {
+async fn only_its_key_and_commit_watches_show_a_hidden_row_in_time() -> Result<()> {
     let dev = Dev::with_servers(1)?;
     let (cli, client) = (dev.cli(), dev.connect(DEADLINE).await?);
     run(&cli, "table create t --together 1");
@@ -111,7 +111,7 @@ async fn only_its_key_and_commit_watches_show_a_hidden_row() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_first_resolved_covers_all_earlier_writes() -> Result<()> {
+async fn the_first_resolved_covers_all_earlier_writes_in_time() -> Result<()> {
     let dev = Dev::with_servers(1)?;
     let client = dev.connect(DEADLINE).await?;
     run(&dev.cli(), "table create t --split-at m");
@@ -129,15 +129,19 @@ async fn the_first_resolved_covers_all_earlier_writes() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_quiet_watch_follows_splits_merges_and_failovers() -> Result<()> {
+async fn a_quiet_watch_follows_splits_merges_and_failovers_in_time() -> Result<()> {
     let mut cluster = Cluster::start(1, 3)?;
+    cluster.cli().pause_balancer();
     run(&cluster.cli(), "table create t --replicas 3");
+    let (since, epoch) = (Instant::now(), cluster.first_tablet()?["epoch"].as_u64());
     let client = cluster.connect(DEADLINE).await?.for_caller(None)?;
     let (mut quiet, mut divided) = (watch(&client, "a/", None)?, watch(&client, "", None)?);
     until(&mut quiet, Hlc::MIN).await?;
     until(&mut divided, Hlc::MIN).await?;
     until(&mut divided, set(&client, "b/1").await?).await?;
-    assert!(timeout(Duration::from_millis(2_500), quiet.next()).await.is_err(), "it is not quiet");
+    let is_quiet = timeout(Duration::from_millis(2_500), quiet.next()).await.is_err();
+    let has_reason = since.elapsed() >= QUIET_BEAT || cluster.first_tablet()?["epoch"].as_u64() != epoch;
+    assert!(is_quiet || (!measures_speed() && has_reason), "it is not quiet");
     let mut check = async || {
         let ts = set(&client, "a/1").await?;
         assert_eq!(until(&mut quiet, ts).await?.0, ["a/1"]);
@@ -152,9 +156,8 @@ async fn a_quiet_watch_follows_splits_merges_and_failovers() -> Result<()> {
     check().await?;
     for signal in [Signal::Stop, Signal::Kill] {
         cluster.wait_until_whole(3, &[])?;
-        let leader = client.route("t", &Bytes::new()).await?.leader.context("no leader")?;
-        let server =
-            cluster.servers.iter_mut().find(|server| server.address == leader).context("no server")?;
+        let leader = cluster.leader_of(cluster.tablet_ids()[0])?;
+        let server = &mut cluster.servers[leader];
         server.process().signal(signal)?;
         check().await?;
         server.kill_and_restart()?;

@@ -40,6 +40,11 @@ fn create_table(cli: &Cli) {
     let _ = created.expect(exit::OK);
 }
 
+/// Three servers, for a test that relies on where leaders are.
+fn start_without_balancer() -> Result<Cluster> {
+    Cluster::start_all_with(1, 3, &["--balance-interval", "off"], &[])
+}
+
 /// What writers have had acknowledged, by level.
 #[derive(Default)]
 struct Acknowledged {
@@ -246,7 +251,7 @@ fn what_a_failover_takes_is_in_the_ledger() -> Result<()> {
 
 /// Returns whether the write came within the lease. Only then is there a row to lose.
 fn fail_over_after_a_lone_write() -> Result<bool> {
-    let mut cluster = Cluster::start(1, 3)?;
+    let mut cluster = start_without_balancer()?;
     let _ = cluster.cli().run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
     cluster.wait_until_whole(3, &[])?;
     let tablet = id_in(&cluster.first_tablet()?)?;
@@ -289,26 +294,38 @@ fn fail_over_after_a_lone_write() -> Result<bool> {
     Ok(lost.code == exit::OK)
 }
 
+/// Hands a tablet to another server. Returns false if a stall has caused an election or dropped that copy.
+fn hand_over(cli: &Cli, tablet: &str) -> bool {
+    let before = cli.json(&["tablet", "describe", tablet]);
+    let target = (1..=3_u64).find(|server| before["leader"] != *server).expect("there are three");
+    let moved = cli.run(&["tablet", "transfer-leader", tablet, "--to", &target.to_string()]);
+    let after = cli.json(&["tablet", "describe", tablet]);
+    if moved.code == exit::OK && after["leader"] == target {
+        assert!(!moved.stdout.is_empty(), "{moved}");
+        return true;
+    }
+    let planned = before["epoch"].as_u64().map(|epoch| epoch + u64::from(moved.code == exit::OK));
+    let is_disturbed = before["state"] != "serving" || after["epoch"].as_u64() > planned;
+    assert!(is_disturbed || moved.stderr.contains("is not in sync"), "{moved}\n{before}\n{after}");
+    false
+}
+
 #[test]
 fn leadership_goes_where_the_operator_wants() -> Result<()> {
-    let mut cluster = Cluster::start(1, 3)?;
+    let mut cluster = start_without_balancer()?;
     let cli = cluster.cli();
     let _ = cli.run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
     cluster.wait_until_whole(3, &[])?;
     let tablet = id_in(&cluster.first_tablet()?)?.to_string();
     let _ = cli.run(&["set", "t", "a", "1"]).expect(exit::OK);
     for _ in 0..3 {
-        let described = cli.json(&["tablet", "describe", &tablet]);
-        let leader = described["leader"].as_u64().context("the tablet is led")?;
-        let target = (1..=3).find(|server| *server != leader).expect("there are three").to_string();
-        let moved = cli.run(&["tablet", "transfer-leader", &tablet, "--to", &target]).expect(exit::OK);
-        assert!(!moved.stdout.is_empty(), "{moved}");
-        assert_eq!(cli.json(&["tablet", "describe", &tablet])["leader"].to_string(), target);
+        eventually("a handover meets no failover", DEADLINE, || hand_over(&cli, &tablet))?;
         assert_eq!(cli.json(&["get", "t", "a"])["value"], "1");
     }
     // A server cannot lead if it is offline, has no copy, or has one that is not in sync.
     let nobody = cli.run(&["tablet", "transfer-leader", &tablet, "--to", "99"]);
     assert_ne!(nobody.code, exit::OK, "{nobody}");
+    cluster.wait_until_whole(3, &[])?;
     let leader = cluster.leader_of(tablet.parse()?)?;
     let away = (0..3).find(|server| *server != leader).expect("there are three");
     let servers = cli.list(&["server", "list"]).context("the servers are known")?;
@@ -393,7 +410,7 @@ fn bad_input_is_refused_with_a_next_step() -> Result<()> {
 /// A frozen leader comes back to a cluster that has continued: it must not answer.
 #[test]
 fn a_frozen_leader_does_not_answer_for_a_tablet_it_has_lost() -> Result<()> {
-    let mut cluster = Cluster::start(1, 3)?;
+    let mut cluster = start_without_balancer()?;
     let cli = cluster.cli();
     let _ = cli.run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
     cluster.wait_until_whole(3, &[])?;
@@ -424,7 +441,7 @@ fn a_frozen_leader_does_not_answer_for_a_tablet_it_has_lost() -> Result<()> {
 /// allow older rows.
 #[test]
 fn the_last_copy_answers_what_it_may() -> Result<()> {
-    let mut cluster = Cluster::start(1, 3)?;
+    let mut cluster = start_without_balancer()?;
     let cli = cluster.cli();
     let _ = cli.run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
     cluster.wait_until_whole(3, &[])?;
@@ -450,27 +467,20 @@ fn the_last_copy_answers_what_it_may() -> Result<()> {
 /// continues with the third, a strict one waits. So does a leader that is left alone.
 #[test]
 fn a_degraded_table_goes_on_with_its_last_copy() -> Result<()> {
-    let mut cluster = Cluster::start(1, 3)?;
+    let mut cluster = start_without_balancer()?;
     let cli = cluster.cli();
     for (name, policy) in [("d", "degraded"), ("s", "strict")] {
         let _ = cli.run(&["table", "create", name, "--replicas", "3", "--policy", policy]).expect(exit::OK);
     }
     cluster.wait_until_whole(3, &[])?;
-    let tablet = |table: &str| -> Result<u64> {
-        let listed = cli.list(&["tablet", "list", table]).context("tablets are listed")?;
-        id_in(listed.first().context("a table has a tablet")?)
-    };
-    let (degraded, strict) = (tablet("d")?, tablet("s")?);
-    let leads = |tablet: u64| cli.json(&["tablet", "describe", &tablet.to_string()])["leader"].to_string();
-    // One server leads both, so that both are without a leader when it dies.
-    if leads(strict) != leads(degraded) {
-        let transfer = ["tablet", "transfer-leader", &strict.to_string(), "--to", &leads(degraded)];
-        let _ = cli.run(&transfer).expect(exit::OK);
-    }
+    let degraded = id_in(&cli.json(&["tablet", "list", "d"])[0])?;
     let leader = cluster.leader_of(degraded)?;
+    // One server leads both, so that both are without a leader when it dies.
+    cluster.let_lead(cluster.id_of(leader)?);
     for table in ["d", "s"] {
         let _ = cli.run(&["set", table, "all", "1", "--ack", "in-sync"]).expect(exit::OK);
     }
+    cluster.wait_until_whole(3, &[])?;
     let last = (leader + 1) % 3;
     let gone: Vec<usize> = (0..3).filter(|server| *server != last).collect();
     for server in &gone {

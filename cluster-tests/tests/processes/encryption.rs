@@ -6,8 +6,8 @@ use ebla_bucket::Bucket;
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
 use ebla_cluster_tests::load::{Load, Shape};
-use ebla_cluster_tests::substring::contains;
 use ebla_tiers::{DEADLINE, size};
+use memchr::memmem;
 use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -48,7 +48,7 @@ fn holds(dir: &Path, value: &[u8]) -> bool {
     while let Some(path) = open.pop() {
         if path.is_dir() {
             open.extend(fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()));
-        } else if fs::read(&path).is_ok_and(|file| contains(&file, piece)) {
+        } else if fs::read(&path).is_ok_and(|file| memmem::find(&file, piece).is_some()) {
             return true;
         }
     }

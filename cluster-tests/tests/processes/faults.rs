@@ -8,11 +8,11 @@ use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, Dev, Node, eventually, free_addresses};
 use ebla_cluster_tests::process::Signal;
 use ebla_cluster_tests::small_disk::SmallDisk;
-use ebla_cluster_tests::substring::contains;
 use ebla_cluster_tests::writers::{Progress, pace};
 use ebla_proto::v1::GetRoutesRequest;
 use ebla_proto::v1::route_service_client::RouteServiceClient;
 use ebla_tiers::{DEADLINE, limit, size};
+use memchr::memmem;
 use std::cell::RefCell;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -351,7 +351,7 @@ fn damage_in_the_log_never_gives_a_wrong_row() -> Result<()> {
     let logs: Vec<_> = files_below(&dev.node.data_dir)?
         .into_iter()
         .filter(|path| path.extension().is_some_and(|extension| extension == "raftlog"))
-        .filter(|path| fs::read(path).is_ok_and(|bytes| contains(&bytes, b"value of ")))
+        .filter(|path| fs::read(path).is_ok_and(|bytes| memmem::find(&bytes, b"value of ").is_some()))
         .collect();
     assert!(!logs.is_empty(), "no log file holds the rows");
     for log in &logs {

@@ -110,7 +110,7 @@ fn a_cluster_is_used_by_http() -> Result<()> {
 
 /// Everything that docs/http.md shows for a shell.
 fn the_session_of_the_manual_runs(address: &str) -> Result<()> {
-    let manual = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/http.md"))?;
+    let manual = fs::read_to_string(ebla_tiers::crate_dir().join("../docs/http.md"))?;
     let shown = manual.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let shown = shown.collect::<String>().replace("127.0.0.1:7480", address);
     let script = format!("set -eu\ncurl() {{ command curl --fail --silent --show-error \"$@\"; }}\n{shown}");

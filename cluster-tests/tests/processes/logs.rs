@@ -23,7 +23,7 @@ use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::task::{JoinHandle, block_in_place};
 use tokio::time::{sleep, timeout};
 
@@ -387,34 +387,57 @@ async fn hear(consumer: &mut Consumer) -> Result<Consumed> {
     Ok(heard.context("the consumer has ended")??)
 }
 
-/// A consumer that is too slow writes nothing, and one that was offline for too long is told so.
+/// The next event, or none once the awaited message may have expired.
+async fn hear_before(consumer: &mut Consumer, expiry: Instant) -> Result<Option<Consumed>> {
+    let heard = tokio::time::timeout_at(expiry.into(), hear(consumer)).await.ok().transpose()?;
+    Ok(heard.filter(|_| Instant::now() < expiry))
+}
+
 async fn late_and_expired(dev: &Dev, cli: &Cli) -> Result<()> {
-    let _ = cli.run(&["table", "create", "brief", "--shape", "log", "--keep", "5s"]).expect(exit::OK);
     let client = Client::builder().endpoints([&dev.node.address]).timeout(DEADLINE).connect().await?;
-    let refused = client.append("brief", "a\0b", "", "x").await.map_err(|error| error.reason());
+    fill_a_lane(&client, cli).await?;
+    let mut keep_s = 5;
+    while !consume_late(&client, cli, keep_s).await? {
+        keep_s *= 2;
+        ensure!(keep_s < DEADLINE.as_secs(), "no message arrives before it expires");
+    }
+    lost_the_oldest(&client, cli).await
+}
+
+/// A consumer that is too slow writes nothing, and one that was offline for too long is told so. Returns false if
+/// a message has expired before its delivery.
+async fn consume_late(client: &Client, cli: &Cli, keep_s: u64) -> Result<bool> {
+    let (name, keep) = (format!("brief{keep_s}"), format!("{keep_s}s"));
+    let table = name.as_str();
+    let _ = cli.run(&["table", "create", table, "--shape", "log", "--keep", &keep]).expect(exit::OK);
+    let refused = client.append(table, "a\0b", "", "x").await.map_err(|error| error.reason());
     ensure!(refused == Err(Reason::BadRequest), "{refused:?}");
 
-    fill_a_lane(&client, cli).await?;
-    client.append("brief", "t", "", "slow").await?.committed()?;
+    let expiry = Instant::now() + Duration::from_secs(keep_s);
+    client.append(table, "t", "", "slow").await?.committed()?;
     let options = ConsumeOptions { redeliver_after: Some(Duration::from_millis(300)), messages_max: None };
-    let mut consumer = client.consume("brief", "t", "g", options)?;
-    let Consumed::Message(slow) = hear(&mut consumer).await? else { anyhow::bail!("a gap") };
+    let mut consumer = client.consume(table, "t", "g", options)?;
+    let Some(heard) = hear_before(&mut consumer, expiry).await? else { return Ok(false) };
+    let Consumed::Message(slow) = heard else { anyhow::bail!("a gap") };
     eventually("the message is with others", DEADLINE, || slow.is_taken())?;
     let late = slow.ack_with(Results::new().set("late", "1")).await.map_err(|error| error.reason());
     ensure!(late == Err(Reason::LaneTaken), "{late:?}");
-    ensure!(client.log_result("brief", "t", "", "late").await?.is_none(), "nothing was written");
+    ensure!(client.log_result(table, "t", "", "late").await?.is_none(), "nothing was written");
     consumer.close().await;
 
-    let read = || cli.json(&["log", "read", "brief", "--topic", "t"]);
+    let read = || cli.json(&["log", "read", table, "--topic", "t"]);
     eventually("the message has expired", DEADLINE, || read() == json!([]))?;
-    client.append("brief", "t", "", "fresh").await?.committed()?;
-    let mut consumer = client.consume("brief", "t", "g", ConsumeOptions::default())?;
-    ensure!(matches!(hear(&mut consumer).await?, Consumed::Gap { lane: 0, .. }), "the gap is told first");
-    let Consumed::Message(fresh) = hear(&mut consumer).await? else { anyhow::bail!("another gap") };
+    let expiry = Instant::now() + Duration::from_secs(keep_s);
+    client.append(table, "t", "", "fresh").await?.committed()?;
+    let mut consumer = client.consume(table, "t", "g", ConsumeOptions::default())?;
+    let Some(heard) = hear_before(&mut consumer, expiry).await? else { return Ok(false) };
+    ensure!(matches!(heard, Consumed::Gap { lane: 0, .. }), "the gap is told first");
+    let Some(heard) = hear_before(&mut consumer, expiry).await? else { return Ok(false) };
+    let Consumed::Message(fresh) = heard else { anyhow::bail!("another gap") };
     ensure!(fresh.message.value == "fresh", "{fresh:?}");
     fresh.ack().await?;
     consumer.close().await;
-    lost_the_oldest(&client, cli).await
+    Ok(true)
 }
 
 /// A lane gets twice what it may keep, of which a group has had the first message only.

@@ -87,6 +87,7 @@ fn what_makes_no_sense_is_refused_with_the_way_out() -> Result<()> {
 fn rows_outlive_two_servers_but_not_all_and_serve_in_time() -> Result<()> {
     let mut cluster = Cluster::start(1, 3)?;
     let cli = cluster.cli();
+    cli.pause_balancer();
     let _ = cli.run(&["table", "create", "m", "--kind", "memory", "--split-at", "00500"]).expect(exit::OK);
     load(&cli, 1_000);
     // The last write to each tablet waits for all copies, so every copy has the earlier writes, too.
@@ -194,7 +195,7 @@ fn a_cluster_in_one_process_comes_back_empty_in_time() -> Result<()> {
 async fn tablets_split_merge_and_move_under_load() -> Result<()> {
     let dev = Dev::with_servers(4)?;
     let cli = dev.cli();
-    let _ = cli.run(&["balancer", "pause"]).expect(exit::OK);
+    cli.pause_balancer();
     let _ = cli.run(&["table", "create", "t", "--kind", "memory"]).expect(exit::OK);
     let client = dev.connect(DEADLINE).await?;
     let writers = Writers::start(&client, (0..8).map(mixed_level)).and_scan(&client);
@@ -373,12 +374,13 @@ fn a_limit_is_changed_while_the_table_is_used() -> Result<()> {
 async fn copies_with_another_history_are_built_anew() -> Result<()> {
     let mut cluster = Cluster::start(1, 3)?;
     let cli = cluster.cli();
+    cli.pause_balancer();
     let _ = cli.run(&["table", "create", "m", "--kind", "memory"]).expect(exit::OK);
     let _ = cli.run(&["set", "m", "kept", "by all", "--ack", "in-sync"]).expect(exit::OK);
-    eventually("three copies are in sync", DEADLINE, || copies_in_sync(&cli) == 3)?;
     let client = cluster.connect(DEADLINE).await?;
     let _ = client.get("m", "kept").await?;
     let tablet = cluster.first_tablet()?["id"].as_u64().context("an id")?;
+    eventually("three copies are in sync", DEADLINE, || copies_in_sync(&cli) == 3)?;
     let leader = cluster.leader_of(tablet)?;
     let last = (leader + 1) % 3;
     let others: Vec<usize> = (0..3).filter(|server| *server != last).collect();

@@ -281,7 +281,7 @@ fn statements(folder: &Path) -> Result<BTreeSet<String>> {
 
 #[test]
 fn the_protos_have_every_call_and_field_of_every_release() -> Result<()> {
-    let present = statements(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto/proto/ebla/v1"))?;
+    let present = statements(&ebla_tiers::crate_dir().join("../proto/proto/ebla/v1"))?;
     for release in releases()? {
         let place = tempfile::tempdir()?;
         release.unpack("proto", place.path())?;

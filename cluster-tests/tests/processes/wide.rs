@@ -32,20 +32,12 @@ async fn a_scan_sees_the_writes_of_a_leader_whose_clock_is_ahead() -> Result<()>
     let (_, first) = table.increment("b", "f", "n", 1).await?;
     let since = Instant::now();
     for read in [all(), all().reversed(), all().limit(2), ReadRows::default().key("a").key("b")] {
-        // A scan ignores a leader that is slow to tell its time, so a busy machine may need several tries.
-        for tries in 1.. {
-            // A read moves the clock of its leader.
-            let ahead = Hlc::new(first.ms() + u64::try_from(since.elapsed().as_millis())? + 200, 0);
-            table.scan(ReadRows::default().key("b").at(ahead))?.next_row().await?;
-            let (_, written) = table.increment("b", "f", "n", 1).await?;
-            let mut scan = table.scan(read.clone())?;
-            if scan.next_row().await?.is_some() && scan.timestamp() >= Some(written) {
-                break;
-            }
-            assert!(tries < 5, "{read:?}");
-            // A server that lags catches up at its next heartbeat.
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
+        // A read moves the clock of its leader.
+        let ahead = Hlc::new(first.ms() + u64::try_from(since.elapsed().as_millis())? + 200, 0);
+        table.scan(ReadRows::default().key("b").at(ahead))?.next_row().await?;
+        let (_, written) = table.increment("b", "f", "n", 1).await?;
+        let mut scan = table.scan(read.clone())?;
+        assert!(scan.next_row().await?.is_some() && scan.timestamp() >= Some(written), "{read:?}");
     }
     Ok(())
 }

@@ -8,6 +8,7 @@
 //!
 //! `cluster-tests/clients/harness/tiers.py` does the same for Python.
 
+use std::path::PathBuf;
 use std::time::Duration;
 use std::{env, thread};
 
@@ -28,6 +29,13 @@ fn tier() -> Tier {
         "latency" => Tier::Latency,
         other => panic!("EBLA_TIER is {other:?}: set it to chaos or latency, or unset it"),
     }
+}
+
+/// The directory of the crate under test. It is read at run time, because checkouts that share a target directory
+/// reuse each other's test programs. Without Cargo, it is the working directory.
+#[must_use]
+pub fn crate_dir() -> PathBuf {
+    env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| ".".into()).into()
 }
 
 /// Chooses a number of rows, rounds or seeds. `small` is the least that shows the behaviour.

@@ -134,14 +134,13 @@ fn kind(name: &str) -> &'static str {
 mod tests {
     use super::*;
     use std::collections::BTreeSet;
-    use std::path::Path;
 
     /// What a browser loads at the first visit of every page.
     const BYTES_MAX: usize = 300_000;
 
     #[test]
     fn every_file_is_served_and_all_are_small() {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("console");
+        let folder = ebla_tiers::crate_dir().join("console");
         let names = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name());
         let there: BTreeSet<String> = names.map(|name| name.into_string().unwrap()).collect();
         let served = FILES.iter().map(|(name, _)| (*name).to_owned()).filter(|name| name != "runbook.md");

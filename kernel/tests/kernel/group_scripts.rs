@@ -11,7 +11,6 @@ use ebla_kernel::limits::{CONSUMER_PATIENCE_MS_DEFAULT, LOG_UNACKED_MAX};
 use ebla_kernel::shape::group::{AckId, ConsumerId, Effect, Given, Group, Input, Mark, Place, Turn};
 use ebla_kernel::shape::log::Offset;
 use std::fmt::Write as _;
-use std::path::Path;
 
 /// Messages are kept for so long.
 const KEEP_MS: u64 = 4_000;
@@ -157,7 +156,7 @@ fn replay(script: &str) -> String {
 
 #[test]
 fn scripts_say_what_a_group_does() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/group");
+    let folder = ebla_tiers::crate_dir().join("tests/scripts/group");
     let mut files: Vec<_> = std::fs::read_dir(folder).unwrap().map(|file| file.unwrap().path()).collect();
     files.sort();
     assert!(files.len() >= 5, "the scripts are gone");

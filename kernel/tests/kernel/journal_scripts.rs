@@ -31,7 +31,6 @@ use ebla_kernel::op::{Action, Body, Cause, Op, OpResult};
 use ebla_kernel::range::KeyRange;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::path::Path;
 
 struct Session {
     copies: BTreeMap<u64, Journal>,
@@ -354,7 +353,7 @@ fn replay(script: &str) -> String {
 
 #[test]
 fn scripts_say_what_journals_do() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/journal");
+    let folder = ebla_tiers::crate_dir().join("tests/scripts/journal");
     let mut files: Vec<_> = std::fs::read_dir(folder).unwrap().map(|file| file.unwrap().path()).collect();
     files.sort();
     assert!(files.len() >= 6, "the scripts are gone");

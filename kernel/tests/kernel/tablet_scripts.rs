@@ -13,7 +13,6 @@ mod transactions;
 mod words;
 
 use std::fmt::Write as _;
-use std::path::Path;
 use tablet::Session;
 
 /// Replays one script and gives it back with the effects as they are now.
@@ -36,7 +35,7 @@ fn replay(script: &str) -> String {
 
 #[test]
 fn scripts_say_what_the_core_does() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/tablet");
+    let folder = ebla_tiers::crate_dir().join("tests/scripts/tablet");
     let mut files: Vec<_> = std::fs::read_dir(folder).unwrap().map(|file| file.unwrap().path()).collect();
     files.sort();
     assert!(files.len() >= 10, "the scripts are gone");

@@ -42,7 +42,7 @@ pub struct Opened {
 
 pub fn releases() -> Result<Vec<Release>> {
     let mut releases = Vec::new();
-    for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("released"))? {
+    for entry in fs::read_dir(ebla_tiers::crate_dir().join("released"))? {
         let folder = entry?.path();
         if folder.is_dir() {
             let expected = serde_json::from_slice(&fs::read(folder.join("expected.json"))?)?;

@@ -137,7 +137,7 @@ fn conflict(conflict: Conflict) -> Json {
 
 #[test]
 fn the_golden_scripts_pass() {
-    let scripts = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scripts")).unwrap();
+    let scripts = std::fs::read_dir(ebla_tiers::crate_dir().join("tests/scripts")).unwrap();
     let scripts: Vec<_> = scripts.map(|entry| entry.unwrap().path()).collect();
     assert!(!scripts.is_empty());
     scripts.iter().for_each(|path| Runner::run(path));
