@@ -57,7 +57,7 @@ use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstones;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::sync::{Arc, Mutex, OnceLock};
 
 /// In place of a position while another copy leads.
@@ -103,7 +103,7 @@ pub struct TabletHandle {
     pub extensions: Extensions,
     lease: ArcSwap<LeaseConditions>,
     leading: AtomicU64,
-    has_led: AtomicBool,
+    is_cached: AtomicBool,
     serving: AtomicU64,
     gave_up: Mutex<(Epoch, Option<ReplicaId>)>,
     safe_seq: AtomicU64,
@@ -209,7 +209,7 @@ impl TabletHandle {
             extensions: Extensions::default(),
             lease: ArcSwap::default(),
             leading: AtomicU64::new(0),
-            has_led: AtomicBool::new(false),
+            is_cached: AtomicBool::new(false),
             serving: AtomicU64::new(0),
             gave_up: Mutex::default(),
             safe_seq: AtomicU64::new(0),
@@ -250,7 +250,7 @@ impl TabletHandle {
         if let Some(first) = parents.first()
             && parents.iter().all(|parent| parent.may_be_cached() && parent.cached_as == first.cached_as)
         {
-            (child.cached_as, child.has_led) = (first.cached_as, true.into());
+            (child.cached_as, child.is_cached) = (first.cached_as, true.into());
         }
         child
     }
@@ -296,7 +296,7 @@ impl TabletHandle {
     pub fn set_leading(&self, epoch: Option<Epoch>) {
         let epoch = epoch.map_or(0, |epoch| epoch.0);
         if self.leading.swap(epoch, Ordering::AcqRel) != epoch {
-            self.has_led.store(true, Ordering::Release);
+            self.is_cached.store(true, Ordering::Release);
             self.note_news();
         }
     }
@@ -313,11 +313,30 @@ impl TabletHandle {
         self.leading().is_none() && self.journal().is_none()
     }
 
-    /// Whether the row cache may have rows of this copy: it is on disk, and has led or took the rows of its
+    /// Whether the row cache may have rows of this copy: it is on disk, and has led, was read, or took the rows of its
     /// parents over. A leader serves only after everything is applied that it had before.
     #[must_use]
     pub fn may_be_cached(&self) -> bool {
-        self.kind == TableKind::Durable && self.has_led.load(Ordering::Acquire)
+        self.kind == TableKind::Durable && self.is_cached.load(Ordering::Acquire)
+    }
+
+    /// Lets a copy use the row cache from now on, although it may never lead.
+    pub fn begin_caching(&self) {
+        if !self.is_cached.load(Ordering::Relaxed) {
+            self.is_cached.store(true, Ordering::Release);
+        }
+    }
+
+    /// Whether a reader may cache what it is about to read from the store.
+    #[must_use]
+    pub fn may_fill_cache(&self) -> bool {
+        if self.serving().is_some() {
+            return true;
+        }
+        let is_cached = self.may_be_cached();
+        // The apply step writes, has a fence, and asks again. So it sees the flag, or the reader sees its rows.
+        fence(Ordering::SeqCst);
+        is_cached
     }
 
     /// The epoch that this copy leads and serves.

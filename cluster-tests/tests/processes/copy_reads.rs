@@ -1,9 +1,11 @@
 //! Copies that do not lead: which reads they answer, and how their leader hands over when it stops.
 
 use anyhow::{Context as _, Result};
+use ebla_client::{Action, Batch, Consistency, WriteOptions};
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, Dev, best_within, eventually};
 use ebla_cluster_tests::process::Signal;
+use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
 use ebla_tiers::{DEADLINE, size};
 use std::time::{Duration, Instant};
 
@@ -43,6 +45,36 @@ fn copies_are_read_within_a_bound_and_by_session() -> Result<()> {
     }
     let lost = cli.run(&["get", "t", "k", "--session", "1.999.1.1"]);
     let _ = lost.expect(exit::FAILED).saying(&["no longer part of tablet"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_copy_caches_a_hot_row_and_sees_it_change_and_expire() -> Result<()> {
+    let cluster = Cluster::start(1, 3)?;
+    create_table(&cluster.cli());
+    let client = cluster.connect(DEADLINE).await?;
+    let all_cache =
+        || cluster.servers.iter().all(|it| it.metric("ebla_cache_row_bytes").is_ok_and(|bytes| bytes > 0.0));
+    let began = Instant::now();
+    for ttl_ms in [None, None, Some(100)] {
+        let set = Batch::new().op(None, Action::Set { key: "k".into(), value: "v".into(), ttl_ms });
+        let written = client.write("t", set, WriteOptions::default()).await?.committed()?;
+        let session = Consistency::Session(written.session.context("a write names its session")?);
+        if let Some(ttl_ms) = ttl_ms {
+            tokio::time::sleep(Duration::from_millis(ttl_ms + CLOCK_OFFSET_MS_MAX)).await;
+        }
+        loop {
+            for _ in 0..30 {
+                let found = client.get_with("t", "k", session).await?.map(|cell| cell.ts);
+                assert_eq!(found, ttl_ms.is_none().then_some(written.ts));
+            }
+            if all_cache() {
+                break;
+            }
+            assert!(began.elapsed() < DEADLINE, "a copy does not cache the row");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
     Ok(())
 }
 

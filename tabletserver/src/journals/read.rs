@@ -4,9 +4,10 @@
 use crate::journal_state::copy::CopyJournal;
 use crate::journal_state::limits;
 use crate::limits::REPLICA_READ_PATIENCE;
-use crate::request::{Node, body_to_wire};
+use crate::request::{Node, body_to_wire, store_error};
 use crate::routes::TableInfo;
 use crate::tablets::TabletHandle;
+use ebla_kernel::entry::LogEnd;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{OpSeq, ReplicaId, ServerId, Writer};
 use ebla_kernel::journal::operation::{Content, OpId, Row};
@@ -46,7 +47,18 @@ impl Node {
         request: &v1::GetRequest,
     ) -> Result<v1::GetResponse, ApiError> {
         let tablet = self.replica_of(table, &request.key)?;
-        let shown = self.row_alone(&tablet, &request.key)?.shown(self.time_alone());
+        let (key, is_session) = (&request.key, request.consistency == v1::Consistency::Session as i32);
+        let row = with_journal(&tablet, key, |at| {
+            // The row cache knows only applied entries. After a restart the journal can be ahead of them.
+            if is_session && at.pos.seq <= tablet.applied_seq() {
+                let version = self.reader.applied(&tablet, key, at.ts).map_err(store_error)?;
+                Row::of(version.as_ref())
+                    .map_err(|bad| ApiError::new(Reason::Corrupt, format!("a row is damaged: {bad}")))
+            } else {
+                self.folded_row(&tablet, key, at)
+            }
+        })?;
+        let shown = row.shown(self.time_alone());
         self.note_read(&tablet, &request.key, shown.as_ref());
         Ok(shown.map_or_else(v1::GetResponse::default, |version| {
             let (value, counter) = body_to_wire(version.body);
@@ -56,14 +68,7 @@ impl Node {
 
     /// What the copy shows of a row.
     fn row_alone(&self, tablet: &TabletHandle, key: &[u8]) -> Result<Row, ApiError> {
-        let journal = tablet.journal().ok_or_else(|| not_open(tablet))?;
-        loop {
-            let at = journal.at().ok_or_else(|| not_open(tablet))?;
-            let folded = self.folded_row(tablet, key, at)?;
-            if let Some(row) = journal.show(key, folded, at.pos.seq) {
-                return Ok(row);
-            }
-        }
+        with_journal(tablet, key, |at| self.folded_row(tablet, key, at))
     }
 
     /// The value of this stamp, if the copy still has it.
@@ -206,6 +211,21 @@ impl Node {
                 return Err(ApiError::new(Reason::CopyBehind, hint).with("copies", merged));
             }
             let _ = tokio::time::timeout(limits::RETRY_PAUSE, heard).await;
+        }
+    }
+}
+
+/// A row with the writes of the journal. `folded` reads it as of an entry of the log.
+fn with_journal(
+    tablet: &TabletHandle,
+    key: &[u8],
+    folded: impl Fn(LogEnd) -> Result<Row, ApiError>,
+) -> Result<Row, ApiError> {
+    let journal = tablet.journal().ok_or_else(|| not_open(tablet))?;
+    loop {
+        let at = journal.at().ok_or_else(|| not_open(tablet))?;
+        if let Some(row) = journal.show(key, folded(at)?, at.pos.seq) {
+            return Ok(row);
         }
     }
 }

@@ -28,6 +28,7 @@ use ebla_kernel::range_tombstones::RangeTombstones;
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{Ordering, fence};
 use std::time::Instant;
 
 /// An order of a core about rows.
@@ -284,7 +285,7 @@ impl Apply {
         if changes.is_empty() {
             return Ok(());
         }
-        // Asked once: a copy may begin to lead meanwhile.
+        // Asked once: a copy may begin to use the cache meanwhile.
         let cached: Vec<bool> = puts.iter().map(|(handle, _)| handle.may_be_cached()).collect();
         let cached_rows = || {
             let puts = puts.iter().zip(&cached).filter(|(_, is_cached)| **is_cached);
@@ -295,9 +296,15 @@ impl Apply {
         };
         cached_rows().for_each(|(owner, key)| self.cache.before_apply(owner, key));
         self.store.apply(&changes)?;
+        // Pairs with the fence in `may_fill_cache`.
+        fence(Ordering::SeqCst);
         self.cache.prefetch(cached_rows().map(|(owner, key)| (owner.table, key)));
         for ((handle, entries), is_cached) in puts.iter().zip(&cached) {
             let entries = || entries.iter().map(|logged| &(*logged).borrow().entry);
+            if !is_cached && handle.may_be_cached() {
+                // Its first reader may have cached what these entries replace.
+                entries().flat_map(keys_of).for_each(|key| self.cache.forget(handle.cached_as, key));
+            }
             add_range_tombstones(handle, entries());
             for entry in entries().filter(|entry| !entry.changes().is_empty()) {
                 self.note_puts(handle, entry, *is_cached);

@@ -46,6 +46,13 @@ impl Node {
         Ok(reader.first(self.get_newest_at_once(request)?))
     }
 
+    /// The same of a bounded or session read. None if it needs [`Self::get_fitting`].
+    #[must_use]
+    pub fn get_fitting_from_replica(&self, request: &v1::GetRequest) -> Option<v1::GetResponse> {
+        let reader = ReaderLimit::new(request.message_bytes_max).ok().filter(|_| !is_part(request))?;
+        Some(reader.first(self.get_from_replica_at_once(request)?))
+    }
+
     /// Continues a get for which [`Self::get_fitting_at_once`] said `InFile`, without a second look into memory.
     ///
     /// # Errors

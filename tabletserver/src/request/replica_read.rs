@@ -4,24 +4,34 @@
 //! open prepare of the row. If that timestamp is too old for a read, this server asks the leader to
 //! close a later one. A read that waits too long is refused, and the error names the leader.
 //!
+//! The closed timestamp of an idle tablet stands still. It is also too old once it leaves the retention, or if the row
+//! has expired since: only a later one tells whether a write has renewed that row. Only reads cause closes.
+//!
 //! This server may hear of a split or merge later than others. Until then a session can name a write that
 //! only the new tablet has. That write is not lost: the read waits for the new tablet.
 
+use super::file_reads::or_from_file;
 use super::node::Node;
 use super::read::shown;
+use super::reader::Reader;
+use super::refusal::store_error;
 use crate::limits;
 use crate::pipeline::Control;
 use crate::routes::TableInfo;
+use crate::store::{StoreError, Unread};
 use crate::tablets::TabletHandle;
+use bytes::Bytes;
 use ebla_kernel::ancestry::{Fate, Known, Written};
 use ebla_kernel::closed::Closed;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, Lineage, Pos, Seq};
-use ebla_kernel::op;
+use ebla_kernel::op::{self, Version};
 use ebla_kernel::range::KeyRange;
+use ebla_proto::clock::whole_ms;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// What must be visible.
@@ -30,7 +40,22 @@ struct Wanted {
     closed: Hlc,
     /// This write must be there.
     written: Option<Written>,
+    /// When the read arrived. It returns no row that had expired by then.
+    arrived: Hlc,
+    /// Half as old as the read allows. An older copy asks for a close in advance, so that later reads do not wait.
+    preferred: Hlc,
 }
+
+/// The result of one look at a copy.
+enum Look {
+    Answer(v1::GetResponse),
+    /// The read needs this closed timestamp.
+    Behind(Hlc),
+}
+
+/// The tick from which a copy may again ask for a close in advance.
+#[derive(Default)]
+struct NextEarlyClose(AtomicU64);
 
 impl Node {
     /// Reads a row from the copy here, which need not lead.
@@ -41,17 +66,16 @@ impl Node {
         self.meters.get();
         op::check_key(&request.key)?;
         let table = self.table_of_row(&request.table, &request.key)?;
-        let wanted = wanted(request, self.clock.now_ms())?;
-        // Below the floor nothing can be read: a tablet that rests is asked for a later close.
-        let wanted = Wanted { closed: wanted.closed.max(self.floors.floor(table.id)), ..wanted };
+        let wanted = wanted(request, self.clock.now(), table.retention_ms)?;
         let patience = Instant::now() + limits::REPLICA_READ_PATIENCE;
-        let mut asked = None;
+        let mut asked: Option<(Instant, Hlc)> = None;
         loop {
             // A split or merge may replace the tablet while the read waits.
             let tablet = self.replica_of(&table, &request.key)?;
-            if let Some(closed) = wanted.found_in(&tablet, &request.key, tablet.may_answer(&self.leases))? {
-                return self.read_replica(&table, &tablet, request, closed.ts()).await;
-            }
+            let needed = match self.look_at_replica(&table, &tablet, request, &wanted).await? {
+                Look::Answer(answer) => return Ok(answer),
+                Look::Behind(needed) => needed,
+            };
             if self.resumed_server().is_some() && tablet.serving().is_none() {
                 // No leader reaches this copy before its server has registered.
                 return Err(self.elsewhere(&table, &request.key));
@@ -59,12 +83,36 @@ impl Node {
             if Instant::now() >= patience {
                 return Err(self.too_slow(&table, &request.key));
             }
-            let is_due = asked.is_none_or(|at: Instant| at.elapsed() >= limits::REPLICA_READ_PATIENCE / 4);
-            if is_due {
-                asked = Some(Instant::now());
-                self.sequencers.send(tablet.id, Control::CloseWanted(tablet.id, wanted.closed));
+            if asked.is_none_or(|(at, ts)| ts < needed || at.elapsed() >= limits::REPLICA_READ_PATIENCE / 4) {
+                asked = Some((Instant::now(), needed));
+                self.sequencers.send(tablet.id, Control::CloseWanted(tablet.id, needed));
             }
             tokio::time::sleep(limits::REPLICA_READ_LOOK_EVERY).await;
+        }
+    }
+
+    /// The answer to a bounded or session read that neither waits nor fails. [`Self::get`] takes all other reads.
+    pub(super) fn get_from_replica_at_once(&self, request: &v1::GetRequest) -> Option<v1::GetResponse> {
+        let (key, consistency) = (&request.key, request.consistency());
+        let is_session = consistency == v1::Consistency::Session;
+        if !(is_session || consistency == v1::Consistency::Bounded) || request.merged_copies > 1 {
+            return None;
+        }
+        op::check_key(key).ok()?;
+        let table = self.table_of_row(&request.table, key).ok()?;
+        if is_session && table.shape.is_crdt() {
+            return None;
+        }
+        let wanted = wanted(request, self.clock.now(), table.retention_ms).ok()?;
+        let tablet = self.replica_of(&table, key).ok()?;
+        let at = wanted.found_in(&tablet, key, tablet.may_answer(&self.leases)).ok()??.ts();
+        let version = self.reader.applied_in_memory(&tablet, key, at).ok()?;
+        match self.replica_answer((&table, &tablet, key), &wanted, at, version).ok()? {
+            Look::Answer(answer) => {
+                self.meters.get();
+                Some(answer)
+            }
+            Look::Behind(_) => None,
         }
     }
 
@@ -133,24 +181,63 @@ impl Node {
         handle.map(Arc::clone).ok_or_else(|| self.elsewhere(table, key))
     }
 
-    async fn read_replica(
+    async fn look_at_replica(
         &self,
-        table: &TableInfo,
+        table: &Arc<TableInfo>,
         tablet: &Arc<TabletHandle>,
         request: &v1::GetRequest,
+        wanted: &Wanted,
+    ) -> Result<Look, ApiError> {
+        let key = &request.key;
+        let closed = wanted.found_in(tablet, key, tablet.may_answer(&self.leases))?;
+        let Some(at) = closed.map(Closed::ts) else { return Ok(Look::Behind(wanted.closed)) };
+        let read = or_from_file(self.reader.applied_in_memory(tablet, key, at), || {
+            let (reader, tablet, key) = (self.reader.clone(), Arc::clone(tablet), key.clone());
+            move || reader.applied(&tablet, &key, at)
+        });
+        let version = read.await?.map_err(store_error)?;
+        self.replica_answer((table, tablet, key), wanted, at, version)
+    }
+
+    /// Decides whether the `version` that was read at the closed timestamp `at` answers the read.
+    fn replica_answer(
+        &self,
+        (table, tablet, key): (&Arc<TableInfo>, &Arc<TabletHandle>, &Bytes),
+        wanted: &Wanted,
         at: Hlc,
-    ) -> Result<v1::GetResponse, ApiError> {
-        let _pin = self.pin(table, at)?;
-        let version = self.version_at(tablet, &request.key, at).await?;
-        self.note_read(tablet, &request.key, version.as_ref());
-        self.check_floor(table, at)?;
+        version: Option<Version>,
+    ) -> Result<Look, ApiError> {
         // The copy may have gone meanwhile, and its rows been cleared under the read.
         let directory = self.directory.load();
         if directory.tablet(tablet.id).is_none_or(|known| known.generation != tablet.generation) {
-            return Err(self.elsewhere(table, &request.key));
+            return Err(self.elsewhere(table, key));
         }
-        let version = shown(table, version, at)?;
-        Ok(v1::GetResponse { at_ts: at.0, ..self.get_response(tablet, &request.key, version, at)? })
+        // Each copy of a `crdt` table lets values expire by its own clock, because it may be cut off.
+        let version = shown(table, version, at.max(wanted.arrived))?;
+        let expired_ms =
+            version.as_ref().filter(|it| it.is_expired(wanted.arrived)).and_then(|it| it.expires_ms);
+        // The read holds no pin. If the floor has passed it, it runs again at a later timestamp.
+        let needed = Hlc::new(expired_ms.unwrap_or(0), 0)
+            .max(self.floors.floor(table.id))
+            .max(self.complete_from(table))
+            .max(table.definitions.rewritten_at());
+        if at < needed {
+            return Ok(Look::Behind(needed));
+        }
+        if at < wanted.preferred {
+            self.close_early(tablet, wanted.preferred);
+        }
+        self.note_read(tablet, key, version.as_ref());
+        Ok(Look::Answer(v1::GetResponse { at_ts: at.0, ..self.get_response(tablet, key, version, at)? }))
+    }
+
+    /// Asks for a close that no read waits for yet. All reads together ask as often as one that waits.
+    fn close_early(&self, tablet: &TabletHandle, ts: Hlc) {
+        let (next, now) = (tablet.extensions.get::<NextEarlyClose>(), self.clock.tick().0);
+        if next.0.load(Ordering::Relaxed) <= now {
+            next.0.store(now + whole_ms(limits::REPLICA_READ_PATIENCE / 4), Ordering::Relaxed);
+            self.sequencers.send(tablet.id, Control::CloseWanted(tablet.id, ts));
+        }
     }
 
     fn too_slow(&self, table: &TableInfo, key: &[u8]) -> ApiError {
@@ -162,6 +249,48 @@ impl Node {
         );
         ApiError { message, ..elsewhere }
     }
+}
+
+impl Reader {
+    /// As [`Self::at`], through the row cache, on any copy. All versions of `key` up to `at` must be applied.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn applied(&self, tablet: &TabletHandle, key: &[u8], at: Hlc) -> Result<Option<Version>, StoreError> {
+        newest_or_older(tablet, (key, at), || self.newest(tablet, key), || self.at(tablet, key, at))
+    }
+
+    /// The same, for callers that must not wait for a file.
+    fn applied_in_memory(
+        &self,
+        tablet: &TabletHandle,
+        key: &[u8],
+        at: Hlc,
+    ) -> Result<Option<Version>, Unread<StoreError>> {
+        let older = || self.at_in_memory(tablet, key, at);
+        newest_or_older(tablet, (key, at), || self.newest_in_memory(tablet, key), older)
+    }
+}
+
+/// The version of a key at a timestamp. That is the newest one, unless the row has changed since.
+fn newest_or_older<E>(
+    tablet: &TabletHandle,
+    (key, at): (&[u8], Hlc),
+    newest: impl FnOnce() -> Result<Option<Version>, E>,
+    older: impl FnOnce() -> Result<Option<Version>, E>,
+) -> Result<Option<Version>, E> {
+    tablet.begin_caching();
+    let tombstones = tablet.overlay.tombstones.load();
+    let found = newest()?;
+    let is_unchanged = match &found {
+        Some(version) => version.ts <= at,
+        // A range tombstone above `at` may have hidden it.
+        None => {
+            tombstones.newest_covering(key, Hlc::MAX).is_none_or(|ts| ts <= at)
+                && Arc::ptr_eq(&tombstones, &tablet.overlay.tombstones.load())
+        }
+    };
+    if is_unchanged { Ok(found) } else { older() }
 }
 
 impl Wanted {
@@ -184,17 +313,23 @@ impl Wanted {
     }
 }
 
-fn wanted(request: &v1::GetRequest, now_ms: u64) -> Result<Wanted, ApiError> {
+fn wanted(request: &v1::GetRequest, arrived: Hlc, retention_ms: u64) -> Result<Wanted, ApiError> {
+    let ago = |ms: u64| Hlc::new(arrived.ms().saturating_sub(ms), 0);
+    let within = |ms: u64| Wanted { closed: ago(ms), written: None, arrived, preferred: ago(ms / 2) };
     if request.consistency == v1::Consistency::Bounded as i32 {
-        let closed = Hlc::new(now_ms.saturating_sub(request.staleness_ms), 0);
-        return Ok(Wanted { closed, written: None });
+        return Ok(within(request.staleness_ms.min(retention_ms)));
     }
     let hint = "a session read needs the session token of a write: give one";
     let session = request.session.ok_or_else(|| ApiError::new(Reason::BadRequest, hint))?;
     let pos = Pos::new(Epoch(session.epoch), Seq(session.seq));
     let written = Written { lineage: Lineage(session.lineage), pos, ts: Hlc(session.ts) };
+    let kept = within(retention_ms);
     // The session of a transaction has only its timestamp.
-    Ok(Wanted { closed: written.ts, written: (pos != Pos::default()).then_some(written) })
+    Ok(Wanted {
+        closed: kept.closed.max(written.ts),
+        written: (pos != Pos::default()).then_some(written),
+        ..kept
+    })
 }
 
 fn write_lost(tablet: &TabletHandle, written: Pos) -> ApiError {
@@ -209,10 +344,17 @@ fn write_lost(tablet: &TabletHandle, written: Pos) -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tablets::HandleSpec;
+    use crate::pipeline::SequencerHandle;
+    use crate::recovery::Opened;
+    use crate::shared_by_tests::{open_server_with, settings};
+    use crate::store::Applied;
+    use crate::tablets::{Directory, HandleSpec};
+    use crossbeam::channel::{Receiver, unbounded};
     use ebla_kernel::ancestry::Ancestry;
     use ebla_kernel::entry::LogEnd;
     use ebla_kernel::ids::{ReplicaId, TableId, TabletId};
+    use ebla_kernel::op::{Body, Change};
+    use tempfile::TempDir;
 
     const END: LogEnd = LogEnd { pos: Pos { epoch: Epoch(9), seq: Seq(500) }, hash: 0, ts: Hlc(500) };
 
@@ -231,7 +373,7 @@ mod tests {
             session: Some(v1::SessionToken { lineage, epoch, seq, ts: seq }),
             ..v1::GetRequest::default()
         };
-        let wanted = wanted(&request, 0).map_err(|error| error.reason)?;
+        let wanted = wanted(&request, Hlc::MIN, 0).map_err(|error| error.reason)?;
         wanted.found_in(&copy, b"k", leads).map_err(|error| error.reason)
     }
 
@@ -246,5 +388,116 @@ mod tests {
     fn a_write_behind_a_merge_is_not_lost_where_nobody_has_heard_of_the_merge() {
         assert_eq!(found((4, 10, 521), false), Ok(None));
         assert_eq!(found((4, 10, 521), true), Err(Reason::WriteLost), "a leader knows every merge");
+    }
+
+    const TABLE: TableId = TableId(7);
+    const HOUR_MS: u64 = 3_600_000;
+
+    /// A follower of a table with a retention of 100 hours. Its times are hours ago.
+    struct Follower {
+        node: Node,
+        tablet: Arc<TabletHandle>,
+        told: Receiver<Control>,
+        now_ms: u64,
+        _files: (Opened, TempDir),
+    }
+
+    impl Follower {
+        fn new() -> Self {
+            let (dir, (control, told)) = (tempfile::tempdir().unwrap(), unbounded());
+            let (opened, node) =
+                open_server_with(&settings(dir.path()), SequencerHandle::new(unbounded().0, control));
+            node.clock.hear(None);
+            let spec = Some(v1::TableSpec { retention_ms: 100 * HOUR_MS, ..Default::default() });
+            let tables = vec![v1::Table { id: TABLE.0, name: "t".to_owned(), spec, ..Default::default() }];
+            let routes = Some(v1::RouteMap { version: 1, tables, ..Default::default() });
+            assert!(node.routes.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() }));
+            let tablet = Arc::new(TabletHandle::new(HandleSpec::blank(TabletId(1), TABLE, ReplicaId(1))));
+            tablet.set_safe(END.pos.seq);
+            let mut directory = Directory::default();
+            directory.insert(Arc::clone(&tablet));
+            node.directory.store(Arc::new(directory));
+            let now_ms = node.clock.now_ms();
+            Self { node, tablet, told, now_ms, _files: (opened, dir) }
+        }
+
+        fn ago(&self, hours: u64) -> Hlc {
+            Hlc::new(self.now_ms - hours * HOUR_MS, 0)
+        }
+
+        fn put(&self, written: u64, expired: Option<u64>) {
+            let expires_ms = expired.map(|hours| self.ago(hours).ms());
+            let change = Change::Put { key: "k".into(), body: Body::Counter(1), expires_ms };
+            self.node
+                .reader
+                .store
+                .apply(&[Applied { table: TABLE, ts: self.ago(written), change: &change }])
+                .unwrap();
+            self.node.reader.cache.forget(self.tablet.cached_as, b"k");
+        }
+
+        /// The timestamp of the version that a read finds, or else the closed timestamp that it waits for.
+        async fn read(&self, request: &v1::GetRequest, closed: u64) -> Result<Option<Hlc>, Hlc> {
+            self.tablet.set_applied(LogEnd { ts: self.ago(closed), ..END });
+            let table = self.node.table("t").unwrap();
+            let wanted = wanted(request, self.ago(0), table.retention_ms).unwrap();
+            match self.node.look_at_replica(&table, &self.tablet, request, &wanted).await.unwrap() {
+                Look::Answer(row) => Ok(row.found.then_some(Hlc(row.ts))),
+                Look::Behind(needed) => Err(needed),
+            }
+        }
+    }
+
+    /// A bounded and a session read that allow any age.
+    fn reads() -> [v1::GetRequest; 2] {
+        [v1::Consistency::Bounded, v1::Consistency::Session].map(|consistency| v1::GetRequest {
+            table: "t".to_owned(),
+            key: "k".into(),
+            consistency: consistency as i32,
+            staleness_ms: u64::MAX,
+            session: Some(v1::SessionToken::default()),
+            ..Default::default()
+        })
+    }
+
+    #[tokio::test]
+    async fn a_row_that_has_expired_needs_a_close_after_its_expiry() {
+        for read in reads() {
+            let copy = Follower::new();
+            copy.put(9, Some(5));
+            assert_eq!(copy.read(&read, 9).await, Err(copy.ago(5)));
+            assert_eq!(copy.node.get_from_replica_at_once(&read), None);
+            copy.put(6, Some(2));
+            assert_eq!(copy.read(&read, 5).await, Err(copy.ago(2)), "it was renewed");
+            assert_eq!(copy.read(&read, 2).await, Ok(None));
+        }
+    }
+
+    #[tokio::test]
+    async fn an_idle_tablet_is_closed_again_only_when_its_timestamp_gets_old() {
+        for read in reads() {
+            let copy = Follower::new();
+            copy.put(200, None);
+            assert_eq!(copy.read(&read, 200).await, Err(copy.ago(100)));
+            for (closed, closes) in [(40, 0), (60, 1)] {
+                assert_eq!(copy.read(&read, closed).await, Ok(Some(copy.ago(200))));
+                assert_eq!(copy.told.len(), closes);
+            }
+            copy.node.floors.raise(TABLE, copy.ago(10));
+            assert_eq!(copy.read(&read, 40).await, Err(copy.ago(10)));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_follower_caches_a_row_and_shows_no_version_above_its_closed_timestamp() {
+        for read in reads() {
+            let copy = Follower::new();
+            copy.put(9, None);
+            copy.put(5, None);
+            assert_eq!(copy.read(&read, 7).await, Ok(Some(copy.ago(9))));
+            assert!(copy.tablet.may_be_cached() && copy.node.reader.cache.has(copy.tablet.cached_as, b"k"));
+            assert_eq!(copy.read(&read, 5).await, Ok(Some(copy.ago(5))));
+            assert_eq!(copy.node.get_from_replica_at_once(&read).map(|row| Hlc(row.ts)), Some(copy.ago(5)));
+        }
     }
 }
