@@ -3,6 +3,7 @@
 use crate::channel::{Channels, Lane};
 use crate::endpoints::Endpoints;
 use crate::error::Error;
+use crate::hedge::Hedging;
 use crate::joined;
 use crate::limits::{COPY_SILENCE_MAX, MESSAGE_BYTES_MAX, TABLES_CACHED_MAX, TIMEOUT_DEFAULT};
 use crate::nearest::Distances;
@@ -172,6 +173,7 @@ pub(crate) struct Shared {
     pub(crate) routes: RouteCache,
     pub(crate) spreads: SpreadCache,
     pub(crate) distances: Distances,
+    pub(crate) hedging: Arc<Hedging>,
     pub(crate) recent: Mutex<crate::workers::Recent>,
     /// The zone of this machine.
     pub(crate) zone: Option<String>,
@@ -200,6 +202,7 @@ impl Shared {
             routes: RouteCache::default(),
             spreads: SpreadCache::default(),
             distances: Distances::default(),
+            hedging: Arc::default(),
             recent: Mutex::default(),
             zone,
             last_source: Mutex::default(),
@@ -475,10 +478,10 @@ impl Client {
     #[doc(hidden)]
     pub fn for_caller(&self, token: Option<&str>) -> Result<Self, Error> {
         let credential = token.map(Credential::new).transpose().map_err(Error::from_api)?.unwrap_or_default();
-        let Shared { endpoints, channels, zone, .. } = &*self.shared;
+        let Shared { endpoints, channels, zone, hedging, .. } = &*self.shared;
         let is_user = token.and_then(claimed_expiry_ms).is_some();
         let shared = Shared::new(endpoints.clone(), channels.pooled_as(credential, is_user), zone.clone());
-        Ok(Self { shared: Arc::new(shared), ..*self })
+        Ok(Self { shared: Arc::new(Shared { hedging: Arc::clone(hedging), ..shared }), ..*self })
     }
 
     /// Waits for the answer of one server, at most for the client's deadline.

@@ -18,6 +18,7 @@
 // Which file holds what:
 // - `client.rs`, `channel.rs`: the client, its connections, calls to the leader of a key
 // - `read.rs`, `session.rs`, `row.rs`: reads from any copy, their session, what they give
+// - `hedge.rs`: which copy gets such a read, and when a second one does
 // - `nearest.rs`: the nearest copy, for tables whose every copy takes reads and writes
 // - `copies.rs`: a tablet as its copies know it, while no master answers
 // - `write.rs`, `split.rs`, `outcome.rs`: writes, batches cut by tablet, how they ended
@@ -51,6 +52,7 @@ mod endpoints;
 mod error;
 mod first_page;
 mod fragment;
+mod hedge;
 mod held;
 mod joined;
 pub mod limits;

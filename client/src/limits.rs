@@ -81,6 +81,21 @@ pub const DELETE_STEP_ROWS: u64 = 500;
 /// How long one copy may take over a read that the leader can answer as well.
 pub const COPY_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a copy may take before a second one gets the same read: far more than a disk or a close needs.
+pub(crate) const HEDGE_AFTER: Duration = Duration::from_millis(50);
+
+/// Reads that earn one hedge or probe, so that a busy cluster gets only 4 % more requests.
+pub(crate) const READS_PER_HEDGE: u32 = 25;
+
+/// Most hedges that a client saves up. With them, any 1,000 reads cause at most 5 % more requests.
+pub(crate) const HEDGES_SAVED_MAX: u32 = 10;
+
+/// The pause between probes of a slow server. After a single stall it soon gets reads again.
+pub(crate) const SLOW_PROBE_EVERY: Duration = Duration::from_millis(100);
+
+/// A slow server that was not asked for so long may have left the cluster.
+pub(crate) const SLOW_FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
+
 /// How long a server may take to answer after it has watched its requests.
 pub const HEAT_SLACK: Duration = Duration::from_secs(2);
 

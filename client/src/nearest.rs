@@ -28,6 +28,7 @@ use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use ebla_proto::v1::route_service_client::RouteServiceClient;
+use rand::seq::SliceRandom as _;
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -80,6 +81,16 @@ impl Distances {
             (is_elsewhere, distance(*took), lot.finish())
         };
         there.min_by_key(rank).map(|(copy, _)| copy)
+    }
+
+    /// The addresses of `copies`, nearest first. Those that are not known to be there come last.
+    fn sorted(&self, mut copies: Vec<Holder>, zone: Option<&str>) -> Vec<String> {
+        let servers = self.servers();
+        copies.sort_by_key(|copy| match servers.get(&copy.address) {
+            Some(Seen::There { took, .. }) => (zone.is_some_and(|zone| zone != copy.zone), distance(*took)),
+            Some(Seen::Sought { .. } | Seen::Away { .. }) | None => (true, u32::MAX),
+        });
+        copies.into_iter().map(|copy| copy.address).collect()
     }
 
     /// Whether a task looks for this server just now; with `is_new`, for the first time.
@@ -257,15 +268,17 @@ impl Client {
         Ok(Sent { address, at: Instant::now(), by_hint: false, silence: Some(silence), tablet_id: None })
     }
 
-    /// The server of the nearest copy of a tablet that is there.
-    pub(crate) async fn nearest_copy(
+    /// The servers of the copies of a tablet, nearest first. Equally near ones come in random order.
+    pub(crate) async fn copies_by_distance(
         &self,
         table: &str,
         tablet: u64,
         deadline: Deadline,
-    ) -> Result<String, Error> {
-        let copies = self.shared.routes.copies(table, tablet);
-        self.shared.nearest(tablet, &copies, deadline).await
+    ) -> Result<Vec<String>, Error> {
+        let mut copies = self.shared.routes.copies(table, tablet);
+        self.shared.nearest(tablet, &copies, deadline).await?;
+        copies.shuffle(&mut rand::rng());
+        Ok(self.shared.distances.sorted(copies, self.shared.zone.as_deref()))
     }
 }
 
@@ -291,7 +304,10 @@ mod tests {
         distances.found("b:1", Duration::from_millis(1));
         assert_eq!(named(&distances, &copies, None), Some("b:1"));
         assert_eq!(named(&distances, &copies, Some("east")), Some("a:1"));
+        assert_eq!(distances.sorted(copies.to_vec(), None), ["b:1", "a:1"]);
+        assert_eq!(distances.sorted(copies.to_vec(), Some("east")), ["a:1", "b:1"]);
         distances.lose("a:1");
+        assert_eq!(distances.sorted(copies.to_vec(), Some("east")), ["b:1", "a:1"]);
         assert_eq!(named(&distances, &copies, Some("east")), Some("b:1"));
         assert!(!distances.seek("a:1"), "it was away a moment ago");
     }

@@ -1,8 +1,9 @@
-//! Reads that any copy may answer: the copies are tried for a moment, then the leader.
+//! Reads that any copy may answer: the copies are tried as `hedge.rs` plans it, then the leader.
 
-use crate::client::{Client, Place, Taker};
+use crate::client::{Client, Place, Shared, Taker};
 use crate::error::Error;
-use crate::limits::COPY_READ_TIMEOUT;
+use crate::hedge::Hedging;
+use crate::limits::{COPY_READ_TIMEOUT, HEDGE_AFTER};
 use crate::pipe::{Call, expect_get};
 use crate::retry::Deadline;
 use crate::row::Cell;
@@ -10,11 +11,13 @@ use crate::session::SessionToken;
 use bytes::Bytes;
 use ebla_kernel::op::check_key;
 use ebla_proto::clock::whole_ms;
+use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use rand::seq::SliceRandom as _;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// What a read must see.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,8 +43,8 @@ impl Consistency {
 }
 
 impl Client {
-    /// A row as `consistency` wants it. A copy chosen by chance is asked first, with the shape `crdt` the
-    /// nearest one, and the leader when no copy can answer soon.
+    /// A row as `consistency` wants it. Bounded and session reads are spread over all copies, with the shape `crdt`
+    /// over the nearest ones. They avoid a slow copy, and ask a second one when the first is late.
     ///
     /// # Errors
     /// As [`Self::get`], and `WRITE_LOST` when a failover dropped the write that a session
@@ -54,23 +57,10 @@ impl Client {
     ) -> Result<Option<Cell>, Error> {
         let key = key.into();
         check_key(&key)?;
-        let request = consistency.to_wire();
-        match consistency {
-            Consistency::Linearizable => {}
-            Consistency::Bounded(_) | Consistency::Session(_) => {
-                if let Some(answer) = self.ask_a_replica(table, &key, &request).await {
-                    return Cell::from_wire(answer?);
-                }
-            }
-        }
-        let taker = match consistency {
-            Consistency::Linearizable | Consistency::Session(_) => Taker::AnyCopy,
-            Consistency::Bounded(_) => Taker::Leader,
-        };
-        self.get_cell((table, &key), taker, &request).await
+        Cell::from_wire(self.get_routed((table, &key), &consistency.to_wire()).await?)
     }
 
-    /// Sends a get of the wire protocol to the leader of its row, or with the shape `crdt` to the nearest copy.
+    /// Sends a get of the wire protocol to a server that may answer it.
     ///
     /// # Errors
     /// As [`Self::get`].
@@ -78,9 +68,23 @@ impl Client {
     pub async fn forward_get(&self, mut request: v1::GetRequest) -> Result<v1::GetResponse, Error> {
         let (table, key) = (std::mem::take(&mut request.table), std::mem::take(&mut request.key));
         check_key(&key)?;
-        let is_newest = request.at_ts == 0 && request.consistency() != v1::Consistency::Bounded;
-        self.get_response((&table, &key), if is_newest { Taker::AnyCopy } else { Taker::Leader }, &request)
-            .await
+        self.get_routed((&table, &key), &request).await
+    }
+
+    async fn get_routed(&self, row: (&str, &Bytes), how: &v1::GetRequest) -> Result<v1::GetResponse, Error> {
+        let is_bounded = how.consistency() == v1::Consistency::Bounded;
+        let taker = if how.at_ts == 0 && !is_bounded { Taker::AnyCopy } else { Taker::Leader };
+        if !is_bounded && how.consistency() != v1::Consistency::Session {
+            return self.get_response(row, taker, how).await;
+        }
+        let began = Instant::now();
+        if let Some(answer) = Box::pin(self.ask_copies(row, how, &self.shared.hedging)).await {
+            return answer;
+        }
+        // Whole seconds, because an error names the timeout.
+        let spent = Duration::from_secs(began.elapsed().as_secs()).min(self.timeout / 2);
+        let client = self.with_timeout(self.timeout.saturating_sub(spent));
+        client.get_response(row, taker, how).await
     }
 
     /// The newest version of a row of a table with the shape `crdt`, as `copies` of its copies together know
@@ -111,7 +115,9 @@ impl Client {
         let from_copy = async {
             loop {
                 tokio::time::sleep(COPY_READ_TIMEOUT).await;
-                if let Some(Ok(answer)) = Box::pin(self.ask_a_replica(table, key, request)).await {
+                // Healthy followers refuse such a read, so other reads must not learn from it.
+                let hedging = Hedging::default();
+                if let Some(Ok(answer)) = Box::pin(self.ask_copies((table, key), request, &hedging)).await {
                     return answer;
                 }
             }
@@ -123,43 +129,108 @@ impl Client {
         }
     }
 
-    /// The answer of some copy; none when no copy answers soon, and the leader may.
-    async fn ask_a_replica(
+    /// Asks each copy at most once, for at most half of the timeout.
+    async fn ask_copies(
         &self,
-        table: &str,
-        key: &Bytes,
-        request: &v1::GetRequest,
-    ) -> Option<Result<v1::GetResponse, Error>> {
+        (table, key): (&str, &Bytes),
+        how: &v1::GetRequest,
+        hedging: &Hedging,
+    ) -> CopyAnswer {
         let deadline = Deadline::after(self.timeout);
-        let route = self.find_route(table, Place::At(key), deadline).await.ok()?;
-        let is_crdt = self.known_shape(table).is_crdt();
-        let mut addresses = match is_crdt {
-            // The nearest copy knows its own writes best.
-            true if request.session.is_some() => return None,
+        let mut route = self.find_route(table, Place::At(key), deadline).await.ok()?;
+        let copies = if self.known_shape(table).is_crdt() {
             // Each place has a copy, and may be cut off from the others.
-            true => vec![self.nearest_copy(table, route.tablet_id, deadline).await.ok()?],
-            false => route.replicas,
+            self.copies_by_distance(table, route.tablet_id, deadline).await.ok()?
+        } else {
+            route.replicas.shuffle(&mut rand::rng());
+            route.replicas
         };
-        addresses.shuffle(&mut rand::rng());
-        let until = Instant::now() + COPY_READ_TIMEOUT.min(deadline.left() / 2);
-        for address in &addresses {
-            let get = async {
-                let call = Call::get((table, key), request);
-                let pending = self.shared.pipes.call((&self.shared.channels, address), call)?;
-                expect_get(pending.answer().await)
+        let (shared, call, began) = (&*self.shared, || Call::get((table, key), how), Instant::now());
+        let (plan, end) = (hedging.plan(copies, began), began + deadline.left() / 2);
+        if let Some(address) = plan.probe {
+            tokio::spawn(probe(Arc::clone(&self.shared), address, call()));
+        }
+        let mut rest = plan.copies.iter();
+        loop {
+            let sent = Instant::now();
+            let address = rest.next().filter(|_| sent < end)?;
+            let mut first = pin!(ask_copy(shared, hedging, address, call()));
+            match timeout_at(end.min(sent + plan.hedge_after), first.as_mut()).await {
+                Ok(None) => continue,
+                Ok(answer) => return answer,
+                // Other reads avoid it from now on.
+                Err(_) => hedging.note_silence(address, sent.elapsed(), Instant::now()),
+            }
+            let is_hedged = !rest.as_slice().is_empty() && Instant::now() < end && hedging.take_hedge();
+            let second = async {
+                for other in rest.by_ref() {
+                    if let Some(answer) = ask_copy(shared, hedging, other, call()).await {
+                        return Some(answer);
+                    }
+                }
+                None
             };
-            match tokio::time::timeout_at(until, get).await {
-                Ok(Ok(response)) => return Some(Ok(response)),
-                Ok(Err(error)) if !error.is_retryable() => return Some(Err(error)),
-                Ok(Err(error)) => tracing::debug!(table, %error, "a copy did not answer"),
-                Err(_) => break,
+            let either = async {
+                tokio::select! {
+                    biased;
+                    Some(answer) = first => Some(answer),
+                    Some(answer) = second, if is_hedged => Some(answer),
+                    else => None,
+                }
+            };
+            let until = end.min(sent + plan.hedge_after + COPY_READ_TIMEOUT);
+            if let Ok(Some(answer)) = timeout_at(until, either).await {
+                return Some(answer);
             }
         }
-        if let Some(address) = addresses.pop().filter(|_| is_crdt) {
-            // If its process has gone, later reads ask the next nearest one.
-            let shared = Arc::clone(&self.shared);
-            tokio::spawn(async move { shared.doubt(&address).await });
+    }
+}
+
+/// A row or a final error. None if another server may do better.
+type CopyAnswer = Option<Result<v1::GetResponse, Error>>;
+
+/// Asks one copy, and notes its latency.
+async fn ask_copy(shared: &Shared, hedging: &Hedging, address: &str, call: Call) -> CopyAnswer {
+    let wait = CopyWait { hedging, address, since: Instant::now() };
+    let answer = match shared.pipes.call((&shared.channels, address), call) {
+        Ok(pending) => expect_get(pending.answer().await),
+        Err(error) => Err(error),
+    };
+    let now = Instant::now();
+    let Err(error) = &answer else {
+        hedging.note_answer(address, now - wait.since, now);
+        return Some(answer);
+    };
+    tracing::debug!(address, %error, "a copy did not answer");
+    // The limit of one token says nothing about the server.
+    if error.is_retryable() && error.reason() != Reason::RateLimited {
+        hedging.note_silence(address, COPY_READ_TIMEOUT, now);
+    }
+    // Another copy may have newer metadata, more history, or a better disk.
+    let is_local = matches!(
+        error.reason(),
+        Reason::TableNotFound | Reason::TableRestoring | Reason::TimestampOutOfRange | Reason::Corrupt
+    );
+    if is_local || error.is_retryable() { None } else { Some(answer) }
+}
+
+/// Repeats a read at a slow copy, only for its latency.
+async fn probe(shared: Arc<Shared>, address: String, call: Call) {
+    let _ = timeout(COPY_READ_TIMEOUT, ask_copy(&shared, &shared.hedging, &address, call)).await;
+}
+
+/// Notes how long a copy was silent, also when its read is abandoned.
+struct CopyWait<'a> {
+    hedging: &'a Hedging,
+    address: &'a str,
+    since: Instant,
+}
+
+impl Drop for CopyWait<'_> {
+    fn drop(&mut self) {
+        let now = Instant::now();
+        if now - self.since >= HEDGE_AFTER {
+            self.hedging.note_silence(self.address, now - self.since, now);
         }
-        None
     }
 }

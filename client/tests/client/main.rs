@@ -11,7 +11,7 @@ use ebla_client::{
 };
 use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
 use ebla_proto::address::FreePort;
-use ebla_proto::v1::TableShape;
+use ebla_proto::v1::{self, TableShape};
 use ebla_tiers::DEADLINE;
 use fake::{Fake, Faults};
 use futures::TryStreamExt as _;
@@ -594,17 +594,56 @@ async fn copies_answer_reads_that_may_be_old() {
     let session = committed.session.unwrap();
     assert_eq!((session.lineage, session.ts), (1, committed.ts.0));
     let reads = [Consistency::Bounded(Duration::from_secs(5)), Consistency::Session(session)];
-    for _ in 0..20 {
+    let began = Instant::now();
+    while fake.state.lock().unwrap().calls.len() < 3 {
+        assert!(began.elapsed() < DEADLINE, "a copy gets no reads");
         for read in reads {
             assert_eq!(client.get_with("t", "k", read).await.unwrap().unwrap().value, bytes("1"));
         }
         assert!(client.get_with("t", "none", Consistency::Linearizable).await.unwrap().is_none());
     }
-    let copy_reads = fake.state.lock().unwrap().copy_reads;
-    assert!(
-        (5..40).contains(&copy_reads),
-        "two of three copies follow, but {copy_reads} of 40 reads went there"
-    );
+}
+
+#[tokio::test]
+async fn the_callers_of_a_gateway_avoid_a_silent_copy_until_it_answers_again() {
+    let fake = Fake::start(3, &[]);
+    let gateway = connect(&fake).await;
+    gateway.set("t", "k", "1").await.unwrap().committed().unwrap();
+    let consistency = v1::Consistency::Bounded as i32;
+    let get = v1::GetRequest { table: "t".to_owned(), key: "k".into(), consistency, ..Default::default() };
+    let calls = |server: u64| fake.state.lock().unwrap().calls.get(&server).copied().unwrap_or(0);
+    fake.faults(Faults { vanished: Some(1), ..Faults::default() });
+    for _ in 0..100 {
+        let caller = gateway.for_caller(None).unwrap();
+        for _ in 0..4 {
+            assert!(caller.forward_get(get.clone()).await.unwrap().found);
+        }
+    }
+    assert!(calls(1) < 40, "the silent leader got {} of 400 reads", calls(1));
+    fake.faults(Faults::default());
+    let began = Instant::now();
+    loop {
+        let before = calls(1);
+        for _ in 0..100 {
+            gateway.forward_get(get.clone()).await.unwrap();
+        }
+        // Probes alone are fewer.
+        if calls(1) > before + 20 {
+            return;
+        }
+        assert!(began.elapsed() < DEADLINE, "it is still avoided");
+    }
+}
+
+#[tokio::test]
+async fn a_second_copy_answers_for_a_silent_one_in_time() {
+    let fake = Fake::start(2, &[]);
+    fake.faults(Faults { vanished: Some(1), ..Faults::default() });
+    while !fake.state.lock().unwrap().calls.contains_key(&1) {
+        let (client, began) = (connect(&fake).await, Instant::now());
+        assert!(client.get_with("t", "k", Consistency::Bounded(DEADLINE)).await.unwrap().is_none());
+        assert!(began.elapsed() < ebla_tiers::limit(Duration::from_millis(300)));
+    }
 }
 
 #[tokio::test]

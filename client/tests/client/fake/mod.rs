@@ -71,6 +71,8 @@ pub struct State {
     pub scans: (u32, u32),
     /// Reads that copies answered which do not lead.
     pub copy_reads: u32,
+    /// Calls in frames that have arrived, by the id of the server.
+    pub calls: HashMap<u64, u32>,
     /// Streams of frames that are open.
     pub pipes: u32,
     /// How often a client wanted a line. There is none here.
@@ -297,6 +299,7 @@ impl Server {
     fn answer(&self, call: v1::PipeCall) -> Option<v1::PipeAnswer> {
         use v1::pipe_answer::Answer;
         use v1::pipe_call::Call;
+        *self.state.lock().unwrap().calls.entry(self.id).or_default() += 1;
         if self.state.lock().unwrap().faults.vanished == Some(self.id) {
             return None;
         }
