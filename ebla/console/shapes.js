@@ -6,7 +6,7 @@ import { paint } from '/console/heatmap.js'
 export const SHAPES = {
   key: {
     name: 'Hot key or range (a line)',
-    advice: 'One range gets most requests. A split helps unless they are for a single key. In that case, spread them over more keys or read from followers.',
+    advice: 'One range gets most requests. A split helps unless they are for a single key. In that case, read it from all copies: see “A key is hot” in the runbook.',
     cell: (x, y) => (y === 5 ? 60 : 0) + ((x * 7 + y * 3) % 5 === 0 ? 2 : 0),
   },
   steps: {

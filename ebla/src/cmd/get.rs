@@ -3,7 +3,7 @@
 use super::{connect, output, wide};
 use crate::cli::{Get, Global};
 use crate::exit::Failure;
-use crate::operations::rows::timestamp;
+use crate::operations::rows::{consistency, timestamp};
 use crate::operations::schema::Typed;
 use crate::output::{Field, argument_bytes};
 use anyhow::Context as _;
@@ -21,11 +21,7 @@ pub async fn run(global: &Global, args: Get) -> anyhow::Result<ExitCode> {
         return wide::get(global, &client, &table, &args).await;
     }
     let key = argument_bytes(&args.row.key, global.hex);
-    let consistency = match (args.bounded, args.session) {
-        (_, Some(session)) => Consistency::Session(session),
-        (Some(staleness), None) => Consistency::Bounded(staleness),
-        (None, None) => Consistency::Linearizable,
-    };
+    let consistency = consistency(args.bounded, args.session).unwrap_or(Consistency::Linearizable);
     let cell = match (timestamp(&client, &args.row.table, args.at).await?, args.merged) {
         (Some(at), _) => client.get_at(&args.row.table, key.clone(), at).await?,
         (None, Some(copies)) => client.get_merged(&args.row.table, key.clone(), copies.into()).await?,

@@ -9,7 +9,8 @@ use super::trouble::Trouble;
 use super::writes::{self, committed};
 use crate::exit::Failure;
 use crate::operations::Returns;
-use crate::operations::rows::{Added, Written, timestamp};
+use crate::operations::cells::refuse;
+use crate::operations::rows::{Added, Written, consistency, timestamp};
 use crate::operations::schema::Typed;
 use crate::output::Notation;
 use crate::parse;
@@ -25,16 +26,24 @@ use ebla_proto::clock::whole_ms;
 pub async fn get(mut call: Call) -> Answer {
     let (table, key) = (call.parameters.next_text()?, call.parameters.next_bytes());
     let at = call.query.take("at", parse::at)?;
+    let bounded = call.query.take("bounded", parse::duration)?;
+    let session = call.query.take("session", parse::session)?;
+    if u8::from(at.is_some()) + u8::from(bounded.is_some()) + u8::from(session.is_some()) > 1 {
+        return Err(Trouble::bad_request("at, bounded and session exclude each other: give one of them"));
+    }
+    let consistency = consistency(bounded, session);
     let cells = Cells::to_read(&mut call.query)?;
     call.query.end()?;
     let client = call.client().await?;
     let at = timestamp(&client, &table, at).await?;
     if let Some(table) = cells.table(&client, &table).await? {
+        refuse("bounded or session", consistency.is_some())?;
         return cells.get(&table, key, at).await;
     }
-    let cell = match at {
-        Some(at) => client.get_at(&table, key.clone(), at).await?,
-        None => client.get(&table, key.clone()).await?,
+    let cell = match (at, consistency) {
+        (Some(at), _) => client.get_at(&table, key.clone(), at).await?,
+        (None, Some(consistency)) => Box::pin(client.get_with(&table, key.clone(), consistency)).await?,
+        (None, None) => client.get(&table, key.clone()).await?,
     };
     let Some(cell) = cell else {
         let hint = format!("there is no key {:?} in table {table:?}", Notation::default().text(&key));

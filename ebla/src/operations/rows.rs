@@ -4,11 +4,12 @@ use super::cells::WideRow;
 use super::route::{Body, Content};
 use super::{Handler, Location, Parameter, Route};
 use crate::parse::At;
-use ebla_client::{Client, Committed, Hlc};
+use ebla_client::{Client, Committed, Consistency, Hlc, SessionToken};
 use ebla_proto::clock::whole_ms;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::Serialize;
 use serde_json::json;
+use std::time::Duration;
 
 /// The media type of raw values.
 pub const BYTES: &str = "application/octet-stream";
@@ -30,6 +31,10 @@ fn reads() -> [Route; 2] {
             .about("rows", "Read the raw value of a row")
             .takes([at(), if_match(), header("If-None-Match", "The ETag of a version that the caller has.")])
             .takes([column(), versions()])
+            .takes([
+                Parameter::query("bounded", "Read from any copy with at most this staleness, such as `5s`."),
+                Parameter::query("session", "Read from any copy that has the write with this `session` token."),
+            ])
             .responds(
                 200,
                 "The value. A counter is returned as text. A wide row is JSON, unless one column and no versions are named.",
@@ -215,6 +220,11 @@ impl From<&Committed> for Added {
         let value = committed.counters.first().copied().flatten();
         Self { sum: value.map(|value| Sum { value, counter: value.to_string() }), written: committed.into() }
     }
+}
+
+/// The consistency that the options `bounded` and `session` ask for.
+pub fn consistency(bounded: Option<Duration>, session: Option<SessionToken>) -> Option<Consistency> {
+    session.map(Consistency::Session).or(bounded.map(Consistency::Bounded))
 }
 
 /// The timestamp that the user wants to read at. An age counts back from the time of the cluster, which need
