@@ -71,6 +71,18 @@ def test_rows_and_batches(db, t):
             db.set(t, "k", value, **options)
 
 
+def test_bounded_and_session_reads(db, t):
+    written = db.set(t, "k", "v")
+    ts, _counters = written
+    assert db.get(t, "k", session=pickle.loads(pickle.dumps(written)).session) == (b"k", b"v", ts)
+    assert db.get(t, "none", bounded=5) is None
+    assert failure(db.get, t, "k", session="1.999.1.1").reason == "WRITE_LOST"
+    assert failure(db.get, t, "k", session=ts).reason == "BAD_REQUEST"
+    for options in {"bounded": 0}, {"bounded": 1, "at": ts}, {"bounded": 1, "session": written.session}:
+        with pytest.raises(ValueError):
+            db.get(t, "k", **options)
+
+
 def test_transactions_repeat_after_conflicts_and_roll_back(db, t):
     def increment(tx):
         count = len(tx.range(t))

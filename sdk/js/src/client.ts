@@ -45,7 +45,7 @@ export class Client {
   }
 
   /** Returns `null` if there is no row. */
-  get(table: string, key: Bytes, options: rows.ReadOptions = {}): Promise<rows.Row | null> {
+  get(table: string, key: Bytes, options: rows.GetOptions = {}): Promise<rows.Row | null> {
     return rows.get(this.#cluster, table, key, options)
   }
 

@@ -29,6 +29,14 @@ export interface ReadOptions extends CallOptions {
   at?: bigint | string
 }
 
+/** `at`, `bounded` and `session` exclude each other. */
+export interface GetOptions extends ReadOptions {
+  /** Reads from any copy with at most this staleness, in milliseconds. */
+  bounded?: number
+  /** Reads from any copy that has the write with this `session`. */
+  session?: string
+}
+
 export interface RangeOptions extends KeyRange, ListOptions, ReadOptions {
   reverse?: boolean
   /** Leaves the values empty. */
@@ -60,6 +68,8 @@ export type Operation =
 export interface Committed {
   /** The commit timestamp. */
   ts: bigint
+  /** Lets `get` read this write from any copy. It is not enumerable, so a spread copies only `ts`. */
+  session?: string
 }
 
 export interface WireRow extends Escapable {
@@ -99,8 +109,8 @@ export function encodeOperation(op: Operation): object {
   }
 }
 
-export async function get(cluster: Cluster, table: string, key: Bytes, options: ReadOptions): Promise<Row | null> {
-  checkOptions(options, 'at')
+export async function get(cluster: Cluster, table: string, key: Bytes, options: GetOptions): Promise<Row | null> {
+  checkOptions(options, 'at', 'bounded', 'session')
   const keyBytes = toBytes(key)
   async function decode(response: Response): Promise<Row> {
     const [data, type] = [fromBytes(await readBytes(response)), response.header('content-type')?.split(';')[0]]
@@ -109,7 +119,8 @@ export async function get(cluster: Cluster, table: string, key: Bytes, options: 
     check(ts, 'the response has no ETag of Ebla: check the URL, and that proxies keep this header')
     return { key: fromBytes(keyBytes), value: type === 'text/plain' ? BigInt(String(data)) : data, ts: BigInt(ts) }
   }
-  return cluster.read({ path: tablePath(table, '/rows/-', { key, at: options.at }) }, options, decode).catch(nullIf('KEY_NOT_FOUND'))
+  const path = tablePath(table, '/rows/-', { key, at: options.at, bounded: duration(options.bounded), session: options.session })
+  return cluster.read({ path }, options, decode).catch(nullIf('KEY_NOT_FOUND'))
 }
 
 export async function* range(cluster: Cluster, table: string, options: RangeOptions): AsyncGenerator<Row, void> {
@@ -148,7 +159,8 @@ export async function batch(cluster: Cluster, table: string, ops: readonly Opera
 }
 
 async function commit(cluster: Cluster, request: Request, options: CallOptions): Promise<Committed> {
-  return { ts: BigInt((await cluster.write<{ ts: string }>(request, options)).ts) }
+  const { ts, session } = await cluster.write<{ ts: string; session?: string | null }>(request, options)
+  return Object.defineProperty({ ts: BigInt(ts) }, 'session', { value: session ?? undefined, writable: true })
 }
 
 function integer(delta: bigint | number): bigint {

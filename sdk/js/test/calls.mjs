@@ -37,6 +37,18 @@ export default {
     await rejects(db.get('missing', 'k'), { reason: 'TABLE_NOT_FOUND' })
   },
 
+  async 'bounded and session reads'() {
+    const db = client()
+    const { ts, session } = await db.set('t', 'hot', 'v')
+    deepEqual(await db.get('t', 'hot', { session }), { key: 'hot', value: 'v', ts })
+    const deleted = await db.delete('t', 'hot')
+    match(`${session} ${deleted.session}`, /^[\d.]+ [\d.]+$/)
+    equal(await db.get('t', 'hot', { session: deleted.session }), null)
+    equal(await db.get('t', 'cold', { bounded: 5_000 }), null)
+    await rejects(db.get('t', 'hot', { session: '1.999.1.1' }), { reason: 'WRITE_LOST' })
+    for (const options of [{ bounded: 0 }, { session: 'x' }, { bounded: 1, session }, { bounded: 1, at: ts }]) await rejects(db.get('t', 'hot', options), REFUSED)
+  },
+
   async 'bad arguments are refused, also by the types'() {
     const db = client()
     for (const urls of [[], '127.0.0.1:7400', 'http://[']) throws(() => connect(urls), REFUSED)

@@ -38,7 +38,7 @@ mod _native {
         files::{delete_file, describe_file, get_file, list_files, put_file, read_file},
         messages::{Receipt, append, consume, publish, read_log, subscribe},
         queries::{search, sql},
-        rows::{create_table, get, outcome, scan, watch, write},
+        rows::{create_table, get, get_from_copy, outcome, scan, watch, write},
         stream::Stream,
         transactions::{Run, transact},
         wakeups::Wakeups,

@@ -5,13 +5,14 @@ use crate::connection::Connection;
 use crate::stream::Stream;
 use crate::{Result, bad_request};
 use ebla_client::{
-    AckLevel, Action, Batch, Bytes, Cause, Cell, Condition, Hlc, Outcome, Reason, Scan, Since, Watch,
-    WatchChange, WatchEvent, WriteOptions, v1,
+    AckLevel, Action, Batch, Bytes, Cause, Cell, Condition, Consistency, Hlc, Outcome, Reason, Scan, Since,
+    Watch, WatchChange, WatchEvent, WriteOptions, v1,
 };
 use ebla_files::FileClient as _;
 use futures::TryStreamExt as _;
 use futures::future::ready;
 use pyo3::prelude::*;
+use std::time::Duration;
 
 #[derive(IntoPyObject)]
 pub(crate) enum Value {
@@ -80,8 +81,12 @@ fn level(ack: &str) -> Result<AckLevel> {
     }
 }
 
-fn written(outcome: Outcome) -> Result<(u64, Vec<Option<i64>>)> {
-    outcome.committed().map(|committed| (committed.ts.0, committed.counters))
+/// The timestamp, the counters and the session token.
+type Written = (u64, Vec<Option<i64>>, Option<String>);
+
+fn written(outcome: Outcome) -> Result<Written> {
+    let committed = outcome.committed()?;
+    Ok((committed.ts.0, committed.counters, committed.session.map(|session| session.to_string())))
 }
 
 #[pyfunction]
@@ -112,6 +117,30 @@ pub(crate) fn get(db: &Connection, table: String, key: &[u8], at: Option<u64>) -
             Some(at) => Box::pin(client.get_at(&table, key.clone(), Hlc(at))).await?,
             None => client.get(&table, key.clone()).await?,
         };
+        Ok(cell(key, found))
+    })
+}
+
+#[derive(FromPyObject)]
+pub(crate) enum Freshness {
+    BoundedMs(u64),
+    Session(String),
+}
+
+#[pyfunction]
+pub(crate) fn get_from_copy(
+    db: &Connection,
+    table: String,
+    key: &[u8],
+    freshness: Freshness,
+) -> PyResult<Call> {
+    let key = Bytes::copy_from_slice(key);
+    db.call(async move |client| {
+        let consistency = match freshness {
+            Freshness::BoundedMs(ms) => Consistency::Bounded(Duration::from_millis(ms)),
+            Freshness::Session(token) => Consistency::Session(token.parse().map_err(bad_request)?),
+        };
+        let found = client.get_with(&table, key.clone(), consistency).await?;
         Ok(cell(key, found))
     })
 }

@@ -72,6 +72,12 @@ def _row(found: Any) -> Row | None:
     return None if found is None else Row._make(found)
 
 
+def _written(native: Any) -> Written:
+    written = Written(native[0], native[1])
+    written.session = native[2]
+    return written
+
+
 def _keys(prefix: Data, start: Data, end: Data) -> tuple[bytes, bytes, bytes]:
     return encode(prefix), encode(start), encode(end)
 
@@ -81,14 +87,28 @@ def create_table(self: Base, /, name: str, *, shape: Literal["rows", "log", "fil
     return _native.create_table(self._db, name, shape), bool
 
 
-def get(self: Base, /, table: str, key: Data, *, at: int | None = None) -> One[Row | None]:
-    """Reads a row, now or at a timestamp."""
-    return _native.get(self._db, table, encode(key), at), _row
+def get(
+    self: Base,
+    /,
+    table: str,
+    key: Data,
+    *,
+    at: int | None = None,
+    bounded: Duration | None = None,
+    session: str | None = None,
+) -> One[Row | None]:
+    """Reads a row, now or `at` a timestamp. With `bounded` staleness or the `session` of a write, any copy answers."""
+    if bounded is None and session is None:
+        return _native.get(self._db, table, encode(key), at), _row
+    if [at, bounded, session].count(None) < 2:
+        raise ValueError("at, bounded and session exclude each other: give one of them")
+    freshness = str(session) if bounded is None else milliseconds(bounded)
+    return _native.get_from_copy(self._db, table, encode(key), freshness), _row
 
 
 def batch(self: Base, /, table: str, batch: Batch, *, ack: Ack | None = None) -> One[Written]:
     """Applies all operations or none, in any tablets of the table."""
-    return _native.write(self._db, table, batch._ops, None if ack is None else str(ack)), Written._make
+    return _native.write(self._db, table, batch._ops, None if ack is None else str(ack)), _written
 
 
 def set(
@@ -120,7 +140,7 @@ def add(self: Base, /, table: str, key: Data, delta: int = 1, *, ack: Ack | None
 
 def outcome(self: Base, /, ticket: str) -> One[Written]:
     """Resolves the write of an error that is not definite. The reason is REVERTED if it had no effect."""
-    return _native.outcome(self._db, ticket), Written._make
+    return _native.outcome(self._db, ticket), _written
 
 
 def range(

@@ -54,11 +54,18 @@ class Row(NamedTuple):
     ts: int
 
 
-class Written(NamedTuple):
-    """`counters` has an item for each operation: the new value after an add, and otherwise None."""
-
+class _Written(NamedTuple):
     ts: int
     counters: list[int | None]
+
+
+class Written(_Written):
+    """`counters` has an item for each operation: the new value after an add, and otherwise None.
+
+    `session` lets `get` read this write from any copy. It is an attribute, and no item of the tuple.
+    """
+
+    session: str | None = None
 
 
 class Event(NamedTuple):
