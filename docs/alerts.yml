@@ -56,6 +56,14 @@ groups:
         expr: max by (id) (ebla_status_warnings_count{id="disk-slow"}) > 0
         labels: {severity: warning}
         annotations: {summary: "A tablet server's disk is ten times slower than the others, so its leaders have moved to other servers."}
+      - alert: EblaServerStalls
+        expr: max by (id) (ebla_status_warnings_count{id="server-stalls"}) > 0
+        labels: {severity: warning}
+        annotations: {summary: "A tablet server stalls, so its leaders have moved: check its CPU limit and swap."}
+      - alert: EblaNetworkSlow
+        expr: max by (id) (ebla_status_warnings_count{id="network-slow"}) > 0
+        labels: {severity: warning}
+        annotations: {summary: "A tablet server's network is much slower than others of its zone, so its leaders have moved."}
       - alert: EblaDiskFilling
         expr: ebla_disk_free_bytes < 0.15 * ebla_disk_size_bytes
         for: 10m

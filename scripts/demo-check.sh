@@ -26,7 +26,8 @@ for visits in 42 84; do
     expect '^ready endpoints='
     expect 'hello again'
     expect 'lib32gphobos3'
-    expect 'split'
+    expect 'is split while it serves\|is already split'
+    expect 'leaders on 3 of 3 servers'
     expect '\[compression\]'
     expect '^Section: [a-z]* ([0-9]*)'
     expect "\b$visits\b"

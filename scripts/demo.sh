@@ -168,6 +168,21 @@ show_search() {
     show search query packages comprssion --highlight Description --page-size 5 --facet Section --facet-limit 5
 }
 
+count_leaders() {
+    "$bin" -o jsonl tablet list packages | sed -n 's/.*"leader":\([1-9][0-9]*\).*/\1/p' | sort -u | wc -l | tr -d ' '
+}
+
+show_leaders() {
+    heading "The balancer spreads the leaders of each table: seconds after a split, otherwise after a minute"
+    waited=0
+    while leaders=$(count_leaders) && [ "$leaders" -lt 3 ] && [ "$waited" -lt 90 ]; do
+        waited=$((waited + 1))
+        sleep 1
+    done
+    show tablet list packages
+    say "packages has leaders on $leaders of 3 servers"
+}
+
 farewell() {
     heading "The cluster runs until ^C. From another terminal:"
     [ "$listen" = 127.0.0.1:7400 ] || say "  export EBLA_ENDPOINTS=$listen"
@@ -192,4 +207,5 @@ show_split
 show_writes
 show_query
 show_search
+show_leaders
 [ "$once" = yes ] || farewell

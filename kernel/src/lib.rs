@@ -19,7 +19,7 @@
 //! | [`backup`] | which copy exports or imports which rows, which backup is due, which may be deleted |
 //! | [`access`] | who may do what with which rows, rooms and servers |
 //! | [`clocks`] | the time of the cluster, out of the clocks of its servers |
-//! | [`slow_disks`] | which servers have slow disks, and should not lead |
+//! | [`slow_servers`] | which servers stall or have a slow disk or network, and should not lead |
 //! | [`old_map`] | when a caller gets a map of tablets that may be old |
 //!
 //! | What one tablet holds | |
@@ -80,7 +80,7 @@ pub mod scrub;
 pub mod sealing;
 pub mod sequence;
 pub mod shape;
-pub mod slow_disks;
+pub mod slow_servers;
 pub mod splitmix;
 pub mod tablet;
 pub mod text;

@@ -189,6 +189,9 @@ pub const MEMORY_LIMIT_BYTES_MIN: u64 = 1 << 20;
 /// How long an election waits for better candidates once it has enough answers.
 pub const ELECTION_GRACE_MS: u64 = 100;
 
+/// How long a first election waits for the intended leader, whose server has yet to create the copy.
+pub const FIRST_ELECTION_GRACE_MS: u64 = 1_000;
+
 /// First pause before a step of an election is tried again; it doubles.
 pub const ELECTION_RETRY_MS_MIN: u64 = 500;
 
@@ -390,6 +393,13 @@ pub const AUTOMATIC_MOVES_MAX: usize = 16;
 /// Leaderships that one server hands over, or takes, in one round of balancing: each pauses its
 /// tablet for some milliseconds.
 pub const HAND_OVERS_PER_SERVER_MAX: usize = 4;
+
+/// The same within uneven tables. Their counts are exact, unlike loads, so they go at the pace of a drain.
+pub const TABLE_HAND_OVERS_PER_SERVER_MAX: usize = DRAINS_AT_ONCE;
+
+/// New tablets keep their parent's leader for this part of the time that an imbalance must last. That is one
+/// round, in which a further split often follows.
+pub const SPLIT_SETTLES_PART: u64 = 12;
 
 /// Lightest servers that are tried as places for a copy: more would make a round's cost grow
 /// with servers times copies.
@@ -603,7 +613,7 @@ pub const WRAPPED_KEY_BYTES_MAX: usize = 256;
 /// A disk is slow when a sync takes so many times as long as on most other servers ...
 pub const SLOW_DISK_TIMES: u64 = 10;
 
-/// ... and at least so many microseconds: good disks differ by more than ten times below that.
+/// ... and at least so many microseconds longer: good disks differ by more than ten times below that.
 pub const SLOW_DISK_US_MIN: u64 = 20_000;
 
 /// How long it must have been so: longer than a compaction keeps a good disk busy, for the most part.
@@ -611,6 +621,36 @@ pub const SLOW_DISK_AFTER_MS: u64 = 30_000;
 
 /// How long a disk must have been good again before its server leads: it was relieved meanwhile.
 pub const SLOW_DISK_OVER_AFTER_MS: u64 = 300_000;
+
+/// A server stalls when its timers are so many times as late as those of most other servers ...
+pub const SLOW_STALL_TIMES: u64 = 5;
+
+/// ... and at least so many microseconds later. A quota that stops it for 75 of 100 ms makes them 28 ms late.
+pub const SLOW_STALL_US_MIN: u64 = 20_000;
+
+/// A network is slow when a round trip takes so many times as long as to most other servers of the zone ...
+pub const SLOW_NETWORK_TIMES: u64 = 2;
+
+/// ... and at least so many microseconds longer: more than busy machines add at both ends.
+pub const SLOW_NETWORK_US_MIN: u64 = 100_000;
+
+/// How long stalls or a slow network must last: four times as long as a server reports a single pause.
+pub const SLOW_AFTER_MS: u64 = 20_000;
+
+/// How long they must be over before the server leads again. Unlike a disk, they also show without load.
+pub const SLOW_OVER_AFTER_MS: u64 = 60_000;
+
+/// How many relapses double the wait of a slow server: one minute grows to a quarter of an hour.
+pub const SLOW_RELAPSES_MAX: u32 = 4;
+
+/// After so much time in good health, a new fault is no relapse.
+pub const SLOW_FORGOTTEN_AFTER_MS: u64 = 3_600_000;
+
+/// The longest time for which one comparison of servers counts: the master itself may have stalled.
+pub const SLOW_LOOK_MS_MAX: u64 = 2_000;
+
+/// Most peers whose round trips a heartbeat reports, so that the master's work is linear in the servers.
+pub const ROUND_TRIPS_REPORTED_MAX: usize = 16;
 
 /// Lanes of each topic of a log table: one consumer group can use so many consumers.
 pub const LOG_LANES_DEFAULT: u16 = 64;

@@ -204,14 +204,15 @@ impl Balancer {
         let state = self.raft.view().state();
         let up = state.servers().filter_map(|server| Some((server.id, self.capacity(server.id)?))).collect();
         memory.planner.picture().look_at_servers(&state, &up);
+        memory.planner.picture().time_ms = self.liveness.now_ms();
     }
 
     /// What a server can take; none for one that is not up.
     fn capacity(&self, server: ServerId) -> Option<Capacity> {
         let health = self.liveness.health(server);
-        // Nothing comes to a server with a slow disk, and others lead in its place.
+        // Nothing comes to a slow server, and others lead in its place.
         let is_up =
-            health.connected && health.state == ServerState::Up && !self.liveness.has_slow_disk(server);
+            health.connected && health.state == ServerState::Up && !self.liveness.slowness.is_slow(server);
         let wanted = (health.disk_bytes / DISK_FREE_SHARE).min(DISK_FREE_BYTES);
         // A server with damaged files waits until no tablet needs it: then it replaces them.
         let takes_replicas = health.disk_bytes_free >= wanted && !self.liveness.has_damage(server);

@@ -6,7 +6,7 @@
 
 use crate::clock;
 use crate::keys::Keys;
-use crate::limits::CONTROL_QUEUE_MAX;
+use crate::limits::{CONTROL_QUEUE_MAX, HEARTBEAT_MS};
 use crate::liveness::Liveness;
 use crate::raft::node::Raft;
 use crate::raft::view::Role;
@@ -104,6 +104,8 @@ pub(crate) struct Controller {
     keys: Arc<Keys>,
     /// The servers that the core knows to be unable to read encrypted tables.
     keyless: BTreeSet<ServerId>,
+    /// When the delays of the servers were last compared.
+    compared: Tick,
 }
 
 /// One trigger.
@@ -136,6 +138,7 @@ impl Controller {
             roster,
             keys,
             keyless: BTreeSet::new(),
+            compared: Tick(0),
         };
         (controller, events, inbox)
     }
@@ -171,6 +174,7 @@ impl Controller {
                 Trigger::Time => self.tell_time(),
                 Trigger::End => return,
             }
+            self.compare_servers();
         }
     }
 
@@ -199,15 +203,30 @@ impl Controller {
 
     fn tell_time(&mut self) {
         self.step(Input::Tick { wall: self.liveness.now() });
-        if let Some(servers) = self.liveness.look_at_disks() {
-            tracing::warn!(?servers, "the set of servers with slow disks has changed: these should not lead");
-            self.step(Input::SlowDisks { servers });
-        }
         let keyless = self.keys.keyless();
         if keyless != self.keyless {
             self.keyless.clone_from(&keyless);
             self.step(Input::KeysMissing { servers: keyless });
         }
+    }
+
+    /// Tells the core which servers are slow. It follows every trigger, because steady events keep the timer
+    /// from firing.
+    fn compare_servers(&mut self) {
+        let now = self.now();
+        if self.term.is_none() || now.ms_since(self.compared) < HEARTBEAT_MS {
+            return;
+        }
+        self.compared = now;
+        let changed = self.liveness.slowness.look(now, &self.raft.view().state());
+        let Some(servers) = changed else { return };
+        if servers.is_empty() {
+            tracing::info!("no server is slow any more");
+        } else {
+            let slow = self.liveness.slowness.findings();
+            tracing::warn!(?slow, "the set of slow servers has changed: these should not lead");
+        }
+        self.step(Input::SlowServers { servers });
     }
 
     fn on_role(&mut self, role: Role) {

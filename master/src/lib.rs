@@ -20,6 +20,7 @@
 //! | `backup/` | the shell of `kernel::backup`: backups, restores and schedules |
 //! | `system_tables.rs` | the tables that the cluster keeps for itself |
 //! | `liveness.rs` | which servers are alive, what they report, the cluster's time |
+//! | `slowness.rs` | the shell of `kernel::slow_servers`: the delays that servers report |
 //! | `refused_servers.rs` | servers that have seen newer metadata than the group has |
 //! | `names.rs` | the namespace of tables, views and feeds |
 //! | `placement.rs` | the servers of a new tablet |
@@ -49,6 +50,7 @@ mod refused_servers;
 mod roster;
 mod server;
 mod service;
+mod slowness;
 mod system_tables;
 
 pub use config::{Config, is_reachable};

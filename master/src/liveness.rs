@@ -9,12 +9,12 @@ use crate::limits::{
     ARRIVALS_PER_SERVER_MAX, DAMAGED_END_PACE, HUNG_SILENCE_MAX, SETTLE_POLL, SUSPECT_SILENCE, UP_SILENCE,
 };
 use crate::refused_servers::{Refused, Stranger};
+use crate::slowness::Slowness;
 use ebla_kernel::clocks::{Astray, Clocks};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, ReplicaId, ServerId, TabletId, Tick};
 use ebla_kernel::meta::{State, Tablet, Wish};
 use ebla_kernel::pace::Word;
-use ebla_kernel::slow_disks::SlowDisks;
 use ebla_proto::clock::said;
 use ebla_proto::convert::time_text;
 use ebla_proto::split::Copied;
@@ -35,8 +35,6 @@ struct Seen {
     disk_bytes: u64,
     disk_bytes_free: u64,
     protection: Protection,
-    /// How long a sync takes, in microseconds; 0 when that is not known.
-    sync_us: u64,
     /// For how long its disk had hung when it spoke last, in milliseconds.
     disk_hangs_ms: u64,
     /// Writes in its loss ledger.
@@ -147,7 +145,6 @@ struct Inner {
     damaged: BTreeMap<ServerId, String>,
     /// The last server that the masters let end because of damage, and when.
     ending: Option<(ServerId, Instant)>,
-    disks: SlowDisks,
     /// By the last heartbeat of each server.
     arrivals: BTreeMap<ServerId, BTreeMap<ReplicaId, Copied>>,
     clocks: Clocks,
@@ -163,6 +160,7 @@ struct Inner {
 pub(crate) struct Liveness {
     inner: Mutex<Inner>,
     start: Instant,
+    pub slowness: Slowness,
 }
 
 impl Liveness {
@@ -178,14 +176,13 @@ impl Liveness {
             unfolded: BTreeMap::new(),
             damaged: BTreeMap::new(),
             ending: None,
-            disks: SlowDisks::default(),
             arrivals: BTreeMap::new(),
             clocks: Clocks::default(),
             refused: BTreeMap::new(),
             stranger: None,
             files: BTreeMap::new(),
         };
-        Self { inner: Mutex::new(inner), start: since }
+        Self { inner: Mutex::new(inner), start: since, slowness: Slowness::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -194,6 +191,7 @@ impl Liveness {
 
     /// Forgets everything: a new term begins.
     pub fn reset(&self) {
+        self.slowness.reset();
         let mut inner = self.lock();
         inner.since = Instant::now();
         inner.servers.clear();
@@ -204,7 +202,6 @@ impl Liveness {
         inner.unfolded.clear();
         inner.damaged.clear();
         inner.ending = None;
-        inner.disks = SlowDisks::default();
         inner.arrivals.clear();
         inner.clocks = Clocks::default();
         inner.refused.clear();
@@ -320,7 +317,6 @@ impl Liveness {
             disk_bytes: 0,
             disk_bytes_free: 0,
             protection: Protection::default(),
-            sync_us: 0,
             // Its first orders may stop it before it speaks.
             disk_hangs_ms: inner.servers.get(&server).map_or(0, |before| before.disk_hangs_ms),
             lost_writes: 0,
@@ -349,6 +345,7 @@ impl Liveness {
     /// Takes a heartbeat; reports of tablets that `state` does not have on this server are
     /// ignored.
     pub fn heartbeat(&self, state: &State, server: ServerId, heartbeat: &Heartbeat) {
+        self.slowness.heartbeat(state, server, heartbeat);
         let mut inner = self.lock();
         let Some(seen) = inner.servers.get_mut(&server) else { return };
         seen.heard = Instant::now();
@@ -356,7 +353,6 @@ impl Liveness {
         seen.disk_bytes = heartbeat.disk_bytes;
         seen.disk_bytes_free = heartbeat.disk_bytes_free;
         seen.protection = heartbeat.protection.unwrap_or_default();
-        seen.sync_us = heartbeat.sync_us;
         seen.disk_hangs_ms = heartbeat.disk_hangs_ms;
         seen.lost_writes = heartbeat.lost_writes;
         seen.has_journals =
@@ -523,26 +519,6 @@ impl Liveness {
             inner.ending = Some((server, Instant::now()));
         }
         lets_end
-    }
-
-    /// Compares the disks of all servers. Gives those that are slow if they are others than before.
-    pub fn look_at_disks(&self) -> Option<BTreeSet<ServerId>> {
-        let (now, mut inner) = (self.tick(), self.lock());
-        let known = inner.servers.iter().filter(|(_, seen)| seen.connected && seen.sync_us > 0);
-        let syncs = known.map(|(server, seen)| (*server, seen.sync_us)).collect();
-        inner.disks.look(now, &syncs).then(|| inner.disks.slow().clone())
-    }
-
-    /// How long a sync takes on the servers whose disks are slow.
-    pub fn slow_disks(&self) -> Vec<(ServerId, Duration)> {
-        let inner = self.lock();
-        let sync = |server: &ServerId| inner.servers.get(server).map_or(0, |seen| seen.sync_us);
-        inner.disks.slow().iter().map(|server| (*server, Duration::from_micros(sync(server)))).collect()
-    }
-
-    /// Whether a server is not to lead because its disk is slow.
-    pub fn has_slow_disk(&self, server: ServerId) -> bool {
-        self.lock().disks.slow().contains(&server)
     }
 
     /// How many of `tablets` the leaders of their present epochs report as served.

@@ -15,8 +15,8 @@ pub(crate) struct Candidate {
     pub zone: String,
     /// Copies that it holds already.
     pub tablets: usize,
-    /// Whether it has damaged files: then others are preferred.
-    pub is_damaged: bool,
+    /// Whether it is slow, offline, drained or has damaged files: then others are preferred.
+    pub is_impaired: bool,
     /// Whether it lies where leaders are wanted: each tablet gets a copy on such a server.
     pub is_home: bool,
 }
@@ -63,7 +63,7 @@ impl Hasher for StableHasher {
 type Ring = HashRing<RingNode, BuildHasherDefault<StableHasher>>;
 
 /// Places `tablets` tablets of a table with `copies` copies each on `candidates`. None when
-/// there are too few of them.
+/// there are too few of them. The first server of each tablet is its intended leader.
 pub(crate) fn place(
     table: &str,
     tablets: usize,
@@ -76,7 +76,18 @@ pub(crate) fn place(
     let order = ring_order(table, candidates);
     let mut load: BTreeMap<ServerId, usize> =
         candidates.iter().map(|candidate| (candidate.id, candidate.tablets)).collect();
-    Some((0..tablets).map(|index| place_one(&order, index, replicas, &mut load)).collect())
+    let mut led = BTreeMap::new();
+    let placed = (0..tablets).map(|index| place_one(&order, index, replicas, &mut load));
+    Some(placed.map(|chosen| leader_first(chosen, &mut led)).collect())
+}
+
+/// Puts the server first that leads the fewest tablets of the table so far, of those that should lead.
+fn leader_first(mut chosen: Vec<&Candidate>, led: &mut BTreeMap<ServerId, usize>) -> Vec<ServerId> {
+    chosen.sort_by_key(|server| (!server.is_home, server.is_impaired, led.get(&server.id).copied()));
+    if let Some(leader) = chosen.first() {
+        *led.entry(leader.id).or_default() += 1;
+    }
+    chosen.into_iter().map(|server| server.id).collect()
 }
 
 /// Adds other `members` to `candidates` until every copy has a server, if the candidates alone can elect a leader and
@@ -114,15 +125,15 @@ fn ring_order<'a>(table: &str, candidates: &'a [Candidate]) -> Vec<&'a Candidate
     first_seen.filter_map(|node| candidates.iter().find(|candidate| candidate.id == node.server)).collect()
 }
 
-/// Servers that lie in different zones while there are zones left. Of those in one zone, servers whose files
-/// are whole come first, then the least loaded one, then the next on the ring, going round with the tablet's
+/// Servers that lie in different zones while there are zones left. Of those in one zone, servers that are not
+/// impaired come first, then the least loaded one, then the next on the ring, going round with the tablet's
 /// index. The first server is one where leaders are wanted.
-fn place_one(
-    order: &[&Candidate],
+fn place_one<'a>(
+    order: &[&'a Candidate],
     index: usize,
     replicas: usize,
     load: &mut BTreeMap<ServerId, usize>,
-) -> Vec<ServerId> {
+) -> Vec<&'a Candidate> {
     let mut chosen: Vec<&Candidate> = Vec::with_capacity(replicas);
     for _ in 0..replicas {
         let zones: BTreeSet<&str> = chosen.iter().map(|candidate| candidate.zone.as_str()).collect();
@@ -132,13 +143,13 @@ fn place_one(
             let used = zones.contains(candidate.zone.as_str());
             let load = load.get(&candidate.id).copied().unwrap_or(0);
             let is_away = chosen.is_empty() && !candidate.is_home;
-            (is_away, used, candidate.is_damaged, load, turn(*position))
+            (is_away, used, candidate.is_impaired, load, turn(*position))
         });
         let Some((_, best)) = best else { break };
         *load.entry(best.id).or_default() += 1;
         chosen.push(best);
     }
-    chosen.into_iter().map(|candidate| candidate.id).collect()
+    chosen
 }
 
 #[cfg(test)]
@@ -153,7 +164,7 @@ mod tests {
                 id: ServerId(index as u64 + 1),
                 zone: (*zone).to_owned(),
                 tablets: 0,
-                is_damaged: false,
+                is_impaired: false,
                 is_home: false,
             })
             .collect()
@@ -167,6 +178,19 @@ mod tests {
             *load.entry(servers[0]).or_default() += 1;
         }
         assert!(load.values().all(|tablets| (3_333..=3_334).contains(tablets)), "{load:?}");
+    }
+
+    #[test]
+    fn leaders_are_even_whatever_the_servers_hold() {
+        let leaders = |candidates: &[Candidate]| {
+            let placed = place("t", 30, 3, candidates).unwrap();
+            [1, 2, 3].map(|id| placed.iter().filter(|servers| servers[0] == ServerId(id)).count())
+        };
+        let mut candidates = candidates(&["", "", ""]);
+        (candidates[0].tablets, candidates[1].tablets) = (7, 1);
+        assert_eq!(leaders(&candidates), [10, 10, 10]);
+        candidates[2].is_impaired = true;
+        assert_eq!(leaders(&candidates), [15, 15, 0]);
     }
 
     #[test]
@@ -199,7 +223,7 @@ mod tests {
     #[test]
     fn servers_with_damaged_files_come_last() {
         let mut candidates = candidates(&["a", "b"]);
-        candidates[0].is_damaged = true;
+        candidates[0].is_impaired = true;
         let placed = place("t", 50, 1, &candidates).unwrap();
         assert!(placed.iter().all(|servers| servers == &[ServerId(2)]));
         assert_eq!(place("t", 1, 2, &candidates), Some(vec![vec![ServerId(2), ServerId(1)]]));
@@ -208,7 +232,7 @@ mod tests {
     #[test]
     fn copies_stay_in_different_zones_when_a_server_has_damaged_files() {
         let mut candidates = candidates(&["a", "a", "b"]);
-        candidates[2].is_damaged = true;
+        candidates[2].is_impaired = true;
         let placed = place("t", 20, 2, &candidates).unwrap();
         assert!(placed.iter().all(|servers| servers[1] == ServerId(3)), "{placed:?}");
     }

@@ -34,6 +34,7 @@ use crate::error::Error;
 use crate::identity::{DataDir, Registered};
 use crate::limits;
 use crate::pipeline::{Control, Fenced, Outward, Sequencers};
+use crate::promises::delays::DelayMeter;
 use crate::registry::{ReplicaRecord, ReplicaState};
 use crate::replica_records::ReplicaRecords;
 use crate::request::Node;
@@ -538,6 +539,8 @@ impl Link {
         let clock = Some(said_to_wire(self.node.clock.say()));
         let settled = self.set.owed.settled(&self.node.directory.load()).into_iter();
         let settled = settled.map(|(tablet, epoch)| v1::Settled { tablet_id: tablet.0, epoch: epoch.0 });
+        let delays = self.node.extensions.get::<DelayMeter>();
+        let own = self.node.peers.identity().map_or(ServerId(0), |own| own.run.server);
         v1::Heartbeat {
             draining: self.node.stopping.load(Ordering::Relaxed),
             disk_bytes,
@@ -558,6 +561,8 @@ impl Link {
             disk_hangs_ms: self.node.disk.hangs_ms(),
             lost_writes: self.set.owed.lost_writes(),
             journals: self.set.held_journals(),
+            stall_us: delays.stall_us(),
+            round_trips: delays.round_trips(own),
         }
     }
 }

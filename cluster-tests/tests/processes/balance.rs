@@ -144,6 +144,19 @@ fn leaders_come_back_to_a_server_that_was_away() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn the_leaders_of_a_split_tablet_are_spread() -> Result<()> {
+    let cluster = Cluster::start_all_with(1, 3, &FAST, &[])?;
+    let cli = cluster.cli();
+    let _ = cli.run(&["table", "create", "t"]).expect(exit::OK);
+    let id = cluster.first_tablet()?["id"].to_string();
+    let _ = cli.run(&["tablet", "split", &id, "--at", "h", "--at", "p"]).expect(exit::OK);
+    eventually("each server leads one", DEADLINE, || is_even(&cluster.tablets(), 3))?;
+    let decisions = cli.json(&["balancer", "status"])["decisions"].to_string();
+    ensure!(decisions.contains("tablets of its table"), "{decisions}");
+    Ok(())
+}
+
 /// What keeps the first tablet and the next one apart.
 fn kept_apart_by(cluster: &Cluster) -> String {
     let tablets = cluster.tablets();

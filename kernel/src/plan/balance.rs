@@ -11,7 +11,7 @@ use super::index::Share;
 use super::picture::{Picture, TabletView, Work};
 use super::reason::{Action, Decision, Reason, UNIT};
 use super::steadiness::Side;
-use crate::ids::{ServerId, TabletId};
+use crate::ids::{ServerId, TableId, TabletId};
 use crate::limits::{
     AUTOMATIC_MOVES_MAX, BALANCE_TOLERANCE_PERCENT, BYTES_MEAN_FLOOR, HAND_OVERS_PER_SERVER_MAX,
     MOVE_TARGETS_TRIED_MAX, REQUESTS_MEAN_FLOOR,
@@ -141,6 +141,67 @@ pub(super) fn replica_weights(picture: &Picture) -> Weights {
     Weights::new(picture, |server| picture.index.held.get(&server).map_or(0, weight))
 }
 
+/// What servers lead after the handovers that a round has decided so far.
+///
+/// Even tables and even requests can conflict, for example beside a hot tablet. Requests win if they differ by
+/// the tolerance, and tables win up to three quarters of it. So neither rule undoes a handover of the other.
+pub(super) struct Tally<'a> {
+    picture: &'a Picture,
+    scale: Scale,
+    tolerance: u64,
+    pub weights: Weights,
+    /// The part of the weights that comes from requests.
+    loads: Weights,
+    /// The numbers of led tablets that differ from the picture.
+    counts: BTreeMap<(TableId, ServerId), usize>,
+}
+
+impl<'a> Tally<'a> {
+    pub fn new(picture: &'a Picture) -> Self {
+        let (scale, weights) = (by_requests(picture), leader_weights(picture));
+        let load =
+            |server: ServerId| picture.index.led.get(&server).map_or(0, |led| scale.share(led.requests));
+        let tolerance = (weights.mean() * BALANCE_TOLERANCE_PERCENT / 100).max(2 * UNIT);
+        Self {
+            picture,
+            scale,
+            tolerance,
+            weights,
+            loads: Weights::new(picture, load),
+            counts: BTreeMap::new(),
+        }
+    }
+
+    /// How many tablets of a table a server leads.
+    pub fn led(&self, table: TableId, server: ServerId) -> usize {
+        let shown = || Some(self.picture.index.tables.get(&table)?.get(&server)?.len());
+        self.counts.get(&(table, server)).copied().or_else(shown).unwrap_or(0)
+    }
+
+    pub fn hand_over(&mut self, id: TabletId, from: ServerId, to: ServerId) {
+        let Some(&TabletView { table, requests, .. }) = self.picture.tablet(id) else { return };
+        let (load, more, less) = (self.scale.share(requests), self.led(table, from), self.led(table, to));
+        self.weights.shift(from, to, UNIT + load);
+        self.loads.shift(from, to, load);
+        self.counts.extend([((table, from), more.saturating_sub(1)), ((table, to), less + 1)]);
+    }
+
+    /// Whether a handover leaves the target with hardly more requests than the source has now.
+    pub fn keeps_load_even(&self, tablet: &TabletView, from: ServerId, to: ServerId) -> bool {
+        self.load(to) + self.scale.share(tablet.requests) <= self.load(from) + self.tolerance * 3 / 4
+    }
+
+    /// Whether a handover leaves its table as even as it is, or clearly evens out requests.
+    fn respects_table(&self, tablet: &TabletView, from: ServerId, to: ServerId) -> bool {
+        self.led(tablet.table, from) > self.led(tablet.table, to)
+            || self.load(to) + self.scale.share(tablet.requests) + self.tolerance <= self.load(from)
+    }
+
+    fn load(&self, server: ServerId) -> u64 {
+        self.loads.of(server).unwrap_or(0)
+    }
+}
+
 /// A tablet that could go from one server to another.
 #[derive(Clone, Copy)]
 struct Candidate {
@@ -215,12 +276,13 @@ pub(super) fn leaders(
         return Vec::new();
     }
     let scale = by_requests(picture);
-    let mut weights = leader_weights(picture);
+    let mut tally = Tally::new(picture);
     let led = led(picture, lasting, rests);
     let (mut decisions, mut taken) = (Vec::new(), BTreeSet::new());
     let mut received: BTreeMap<ServerId, usize> = BTreeMap::new();
-    for from in weights.falling() {
+    for from in tally.weights.falling() {
         for _ in 0..HAND_OVERS_PER_SERVER_MAX {
+            let (so_far, weights) = (&tally, &tally.weights);
             let tablets = led.get(&from).into_iter().flatten().filter(|(id, _)| !taken.contains(*id));
             let candidates = tablets.flat_map(|(id, tablet)| {
                 let weight = UNIT + scale.share(tablet.requests);
@@ -229,7 +291,8 @@ pub(super) fn leaders(
                     is_uneven(lasting, from, *to)
                         && received.get(to).copied().unwrap_or(0) < HAND_OVERS_PER_SERVER_MAX
                 });
-                let gaps = heirs.filter_map(|to| Some((to, gap(&weights, lasting, from, to)?)));
+                let gaps = heirs.filter_map(move |to| Some((to, gap(weights, lasting, from, to)?)));
+                let gaps = gaps.filter(move |(to, _)| so_far.respects_table(tablet, from, *to));
                 gaps.map(move |(to, gap)| (Candidate { tablet: *id, from, to, weight }, gap))
             });
             let Some(one) = best(candidates) else { break };
@@ -238,7 +301,7 @@ pub(super) fn leaders(
             decisions.push(Decision { tablet: one.tablet, action, reason });
             taken.insert(one.tablet);
             *received.entry(one.to).or_default() += 1;
-            weights.shift(from, one.to, one.weight);
+            tally.hand_over(one.tablet, from, one.to);
         }
     }
     decisions

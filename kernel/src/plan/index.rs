@@ -5,7 +5,7 @@
 
 use super::picture::TabletView;
 use super::{busy, split};
-use crate::ids::{ServerId, TabletId};
+use crate::ids::{ServerId, TableId, TabletId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the tablets of a picture are together.
@@ -19,6 +19,10 @@ pub(super) struct Index {
     pub led: BTreeMap<ServerId, Share>,
     /// What each server holds, once the copies on their way have arrived.
     pub held: BTreeMap<ServerId, Share>,
+    /// What each server leads of each table that has several copies.
+    pub tables: BTreeMap<TableId, BTreeMap<ServerId, BTreeSet<TabletId>>>,
+    /// Tablets that still have the leader of their parent, by the time of the split.
+    pub parts: BTreeSet<(u64, TabletId)>,
     /// Tablets with which something is under way.
     pub working: BTreeSet<TabletId>,
     /// Tablets of tables that want their leaders in a zone.
@@ -44,7 +48,11 @@ impl Index {
     pub fn add(&mut self, id: TabletId, view: &TabletView) {
         if let Some(leader) = view.leader {
             self.led.entry(leader).or_default().tablets.insert(id);
+            if view.wanted > 1 {
+                self.tables.entry(view.table).or_default().entry(leader).or_default().insert(id);
+            }
         }
+        self.parts.extend(view.split_ms.map(|ms| (ms, id)));
         for server in view.holders() {
             self.held.entry(server).or_default().tablets.insert(id);
         }
@@ -63,9 +71,23 @@ impl Index {
         self.homed.remove(&id);
         if let Some(leader) = view.leader {
             take_out(&mut self.led, leader, id);
+            self.remove_from_table(view.table, leader, id);
+        }
+        if let Some(ms) = view.split_ms {
+            self.parts.remove(&(ms, id));
         }
         for server in view.holders() {
             take_out(&mut self.held, server, id);
+        }
+    }
+
+    fn remove_from_table(&mut self, table: TableId, leader: ServerId, id: TabletId) {
+        let Some(led) = self.tables.get_mut(&table) else { return };
+        if led.get_mut(&leader).is_some_and(|tablets| tablets.remove(&id) && tablets.is_empty()) {
+            led.remove(&leader);
+        }
+        if led.is_empty() {
+            self.tables.remove(&table);
         }
     }
 

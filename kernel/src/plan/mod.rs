@@ -10,6 +10,7 @@
 //! | `picture.rs`, `index.rs` | what a plan is made from: who is up, the weight of each tablet, the jobs under way; sums and sets of it |
 //! | `stale.rs` | which tablets to look at again after a change of the metadata |
 //! | `split.rs`, `merge.rs`, `balance.rs` | which tablets to split; which neighbours to merge; what to move |
+//! | `tables.rs` | what spreads the leaders of each table |
 //! | `home.rs` | what brings leaders into the zone in which their tables want them |
 //! | `load_cut.rs` | at which keys a busy tablet is cut |
 //! | `reason.rs`, `why.rs` | each decision with its reason; why a tablet stays where it is |
@@ -18,7 +19,7 @@
 //!
 //! - A round plans from the present state, not from the wishes of an earlier round. Its memory ([`Planner`])
 //!   only slows it down. Losing it costs a minute, and an hour before anything is merged.
-//! - The cost of a round follows from the changes since the last one, not from the size of the cluster.
+//! - The cost of a round follows from the changes since the last one and the number of tables, not of tablets.
 //! - An imbalance must last before anything is moved, and a tablet that was moved stays where it
 //!   is for a while, so that a load that comes and goes moves nothing to and fro.
 //! - Nothing is moved that would not make the two servers clearly more equal.
@@ -40,6 +41,7 @@ mod simulated;
 mod split;
 mod stale;
 mod steadiness;
+mod tables;
 mod why;
 
 pub use load_cut::{LoadCut, LoadSample, cut_load};
@@ -58,6 +60,7 @@ use merge::Calm;
 use rates::Rates;
 use std::collections::{BTreeMap, BTreeSet};
 use steadiness::Steadiness;
+use tables::UnevenTables;
 
 /// Settings of the planner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -100,6 +103,7 @@ pub struct Planner {
     calm: Calm,
     leaders: Steadiness,
     replicas: Steadiness,
+    tables: UnevenTables,
     /// Tablets that were moved, and until when they stay.
     resting: BTreeMap<TabletId, Tick>,
     /// Splits and merges that were decided and have no job yet.
@@ -172,6 +176,12 @@ impl Planner {
             self.rest(now, decision);
         }
         let rests = |tablet: TabletId| self.resting.contains_key(&tablet);
+        let spread = self.tables.plan(now, lasts_ms, &self.picture, rests);
+        for decision in &spread {
+            self.rest(now, decision);
+        }
+        self.show_known();
+        let rests = |tablet: TabletId| self.resting.contains_key(&tablet);
         let handed = balance::leaders(&self.picture, &self.leaders.lasting(now, lasts_ms), rests);
         for decision in &handed {
             self.rest(now, decision);
@@ -179,6 +189,7 @@ impl Planner {
         decisions.extend(merges);
         decisions.extend(homeward);
         decisions.append(&mut moves);
+        decisions.extend(spread);
         decisions.extend(handed);
         decisions
     }
@@ -229,6 +240,7 @@ impl Planner {
         self.show_known();
         self.busy.note(now, &self.picture);
         self.calm.note(now, merge::patience_ms(lasts_ms), &mut self.picture);
+        self.tables.note(now, &self.picture);
         self.leaders.note(now, balance::leader_weights(&self.picture).sides());
         self.replicas.note(now, balance::replica_weights(&self.picture).sides());
     }

@@ -103,6 +103,13 @@ pub enum Reason {
         /// What the other leads.
         to: u64,
     },
+    /// One server leads more tablets of its table than another.
+    TableUneven {
+        /// How many the one leads.
+        from: usize,
+        /// How many the other leads.
+        to: usize,
+    },
     /// One server holds more than another, by number and bytes together. In thousandths of a
     /// tablet of the mean size.
     ReplicasUneven {
@@ -139,6 +146,9 @@ impl fmt::Display for Reason {
                 share(from),
                 share(to)
             ),
+            Self::TableUneven { from, to } => {
+                write!(f, "the servers lead {from} and {to} tablets of its table")
+            }
             Self::ReplicasUneven { from, to } => write!(
                 f,
                 "the servers have a storage load of {:.1} and {:.1}, weighted by copies and bytes",

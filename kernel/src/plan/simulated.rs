@@ -3,13 +3,13 @@
 use super::picture::{Picture, Seam, ServerView, TabletView};
 use super::reason::{Action, Decision};
 use super::{PlanSettings, Planner};
-use crate::ids::{ServerId, TabletId, Tick};
+use crate::ids::{ServerId, TableId, TabletId, Tick};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Time between two rounds.
 const ROUND_MS: u64 = 5_000;
 
-/// Servers, and tablets of one table.
+/// Servers and tablets. The tablets belong to one table unless a test changes that.
 pub(super) struct Cluster {
     pub servers: BTreeMap<ServerId, ServerView>,
     pub tablets: BTreeMap<TabletId, TabletView>,
@@ -33,6 +33,8 @@ impl Cluster {
     pub fn add(&mut self, id: u64, servers: &[u64], bytes: u64) {
         let replicas: Vec<ServerId> = servers.iter().map(|server| ServerId(*server)).collect();
         let tablet = TabletView {
+            table: TableId(1),
+            split_ms: None,
             split_bytes: self.split_bytes,
             split_load: self.split_load,
             seam: Seam::First,
@@ -73,7 +75,7 @@ impl Cluster {
             Action::HandOver { from, to } => {
                 assert_eq!(tablet.leader, Some(from));
                 assert!(tablet.in_sync.contains(&to));
-                tablet.leader = Some(to);
+                (tablet.leader, tablet.split_ms) = (Some(to), None);
             }
             Action::Move { from, to } => {
                 assert!(tablet.replicas.contains(&from) && !tablet.replicas.contains(&to));
@@ -160,6 +162,7 @@ impl Cluster {
             let now = Tick(round * ROUND_MS);
             set_load(self, now.0 as f64 / 1_000.0);
             self.show(planner.picture());
+            planner.picture().time_ms = now.0;
             let requests = self.tablets.iter().map(|(id, tablet)| (*id, tablet.requests)).collect();
             let decisions = planner.step(now, &requests);
             decisions.iter().for_each(|decision| self.carry_out(decision));
@@ -179,6 +182,10 @@ impl Cluster {
 
     fn leaders(&self) -> Vec<usize> {
         self.count(|tablet| tablet.leader.into_iter().collect())
+    }
+
+    fn leaders_of(&self, table: u32) -> Vec<usize> {
+        self.count(|tablet| tablet.leader.filter(|_| tablet.table == TableId(table)).into_iter().collect())
     }
 
     fn replicas(&self) -> Vec<usize> {
@@ -395,4 +402,54 @@ fn what_was_split_for_a_load_is_merged_an_hour_after_it_has_gone() {
     let first = done.iter().find(|(_, decision)| decision.action.name() == "merge");
     let at = first.map_or(0, |(at, _)| at.0 / 1_000);
     assert!((1_800 + 3_600..1_800 + 3 * 3_600).contains(&at), "the first merge at {at} s");
+}
+
+/// Three servers with a copy of every tablet. `place` gives the table and the leader of a tablet.
+fn three_servers(tablets: u32, place: impl Fn(u32) -> (u32, u32)) -> Cluster {
+    let mut cluster = Cluster::new(&["", "", ""]);
+    for id in 1..=tablets {
+        let (table, leader) = place(id);
+        cluster.add(id.into(), &[0, 1, 2].map(|more: u32| u64::from(1 + (leader - 1 + more) % 3)), 0);
+        cluster.tablets.get_mut(&TabletId(id.into())).expect("it was added").table = TableId(table);
+    }
+    cluster
+}
+
+#[test]
+fn each_table_is_spread_although_the_servers_are_even() {
+    for requests in [0, 1_000] {
+        let mut cluster = three_servers(18, |id| (id % 3, 1 + id % 3));
+        let done = cluster.run(3_600, |_, _| requests);
+        assert!((0..3).all(|table| cluster.leaders_of(table) == [2, 2, 2]), "{done:?}");
+        assert_eq!((done.len(), done[0].0), (12, Tick(60_000)));
+    }
+}
+
+#[test]
+fn a_large_gap_closes_in_a_few_rounds_and_without_detours() {
+    let mut cluster = three_servers(300, |id| (1, 1 + id / 201));
+    assert_eq!(cluster.run(100, idle).len(), 100);
+    assert_eq!(cluster.leaders(), [100, 100, 100]);
+}
+
+#[test]
+fn the_parts_of_a_split_are_spread_after_one_round_over_the_servers_that_may_lead() {
+    for (home, leaders) in [("", [4, 4, 4, 0, 0]), ("a", [6, 6, 0, 0, 0])] {
+        let mut cluster = Cluster::new(&["a", "a", "b", "b", "b"]);
+        (1..=12).for_each(|id| cluster.add(id, &[1, 2, 3], 0));
+        for tablet in cluster.tablets.values_mut() {
+            (tablet.split_ms, tablet.home) = (Some(1_000), home.to_owned());
+        }
+        let done = cluster.run(30, idle);
+        assert!(done.iter().all(|(at, _)| at.0 == 10_000), "{done:?}");
+        assert_eq!(cluster.leaders(), leaders);
+    }
+}
+
+#[test]
+fn leaders_that_left_the_server_of_a_hot_tablet_stay_away() {
+    let mut cluster = three_servers(13, |id| (u32::from(id == 3), 1 + id % 3));
+    let done = cluster.run(7_200, |tablet, _| if tablet.0 == 3 { 5_000 } else { 0 });
+    assert_eq!(cluster.leaders_of(0), [0, 6, 6]);
+    assert!(done.iter().all(|(at, _)| at.0 < 3_600_000), "{done:?}");
 }

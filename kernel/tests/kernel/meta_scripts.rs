@@ -296,7 +296,7 @@ impl World {
                 server: ServerId(args.number("s")),
                 leaders: args.list("of").into_iter().map(run).collect(),
             }),
-            "slow" => self.step(Input::SlowDisks { servers: args.servers("of") }),
+            "slow" => self.step(Input::SlowServers { servers: args.servers("of") }),
             "keyless" => self.step(Input::KeysMissing { servers: args.servers("of") }),
             "gaveup" => {
                 let gave_up = GaveUp {

@@ -1,4 +1,4 @@
-//! Servers with disks that hang, are slow or full, for people.
+//! Servers with disks that hang or are full, for people.
 
 use super::Shared;
 use super::warning::{Warning, WarningId};
@@ -16,14 +16,6 @@ pub(super) fn warnings(shared: &Shared, state: &State) -> Vec<Warning> {
     };
     let hung = state.servers().filter_map(|server| hung(shared, server));
     let hung = hung.map(|text| WarningId::DiskHangs.says(text));
-    let slow = shared.liveness.slow_disks().into_iter();
-    let slow = slow.filter(|(id, _)| !shared.liveness.health(*id).disk_hangs).map(|(id, sync)| {
-        WarningId::DiskSlow.says(format!(
-            "{} has a slow disk: a sync takes {} ms, so others lead its tablets",
-            name(id),
-            sync.as_millis()
-        ))
-    });
     let full = state.servers().filter_map(|server| {
         let health = shared.liveness.health(server.id);
         let (bytes, free) = (health.disk_bytes, health.disk_bytes_free);
@@ -36,7 +28,7 @@ pub(super) fn warnings(shared: &Shared, state: &State) -> Vec<Warning> {
             ))
         })
     });
-    hung.chain(slow).chain(full).collect()
+    hung.chain(full).collect()
 }
 
 /// That the disk of a server hangs; none if it answers, as far as is known. Such a server is silent, and its

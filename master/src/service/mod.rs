@@ -20,7 +20,8 @@
 //! | `summary.rs` | records with what the leading master knows of their health |
 //! | `clock_warnings.rs` | clocks that are wrong |
 //! | `copy_warnings.rs` | copies that differ or cannot be read, and writes that were lost |
-//! | `disk_warnings.rs` | disks that hang, are slow or full |
+//! | `disk_warnings.rs` | disks that hang or are full |
+//! | `slow_warnings.rs` | servers that stall, or whose disk or network is slow |
 //! | `leaving_servers.rs` | what holds a server that is being decommissioned |
 //! | `protection_warnings.rs` | certificates that end soon, servers that ask less of callers than others |
 //! | `warning.rs`, `tablet_faults.rs` | kinds of warnings, each with its id; what is wrong with tablets |
@@ -67,6 +68,7 @@ mod reconfigure;
 mod rights;
 pub(crate) mod route;
 pub(crate) mod sessions;
+mod slow_warnings;
 mod split;
 pub(crate) mod spread_series;
 pub(crate) mod suggest_split;
@@ -228,11 +230,14 @@ impl Shared {
     }
 
     fn candidate(&self, state: &State, server: &Server) -> Candidate {
+        let serves = server.duty == Duty::Serves && self.liveness.health(server.id).connected;
         Candidate {
             id: server.id,
             zone: server.zone.clone(),
             tablets: state.tablet_count_on(server.id),
-            is_damaged: self.liveness.has_damage(server.id),
+            is_impaired: !serves
+                || self.liveness.has_damage(server.id)
+                || self.liveness.slowness.is_slow(server.id),
             is_home: false,
         }
     }

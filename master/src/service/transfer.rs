@@ -23,6 +23,10 @@ pub(super) async fn transfer_leader(
     shared.confirm_leading().await?;
     let can_read = shared.keys.check_leader(&shared.raft.view().state(), tablet, server);
     can_read.map_err(|why| ApiError::new(Reason::NotTransferable, why))?;
+    if shared.liveness.slowness.is_slow(server) {
+        let hint = format!("server {} is slow and would hand over at once: see `ebla status`", server.0);
+        return Err(ApiError::new(Reason::NotTransferable, hint));
+    }
     let transfer = TransferJob { tablet, from_server: leader(shared, tablet)?, to_server: server };
     order(shared, events, tablet, server).await??;
     end_automatic_job(shared, tablet).await;

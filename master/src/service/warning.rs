@@ -93,6 +93,10 @@ warnings! {
     BackupsFail = "backups-fail";
     /// Tablets have lost every copy of their data.
     TabletsLost = "tablets-lost";
+    /// The process of a tablet server often does not run.
+    ServerStalls = "server-stalls";
+    /// Round trips to a tablet server take much longer than to the others of its zone.
+    NetworkSlow = "network-slow";
 }
 
 impl WarningId {

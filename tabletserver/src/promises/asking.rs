@@ -2,6 +2,7 @@
 //!
 //! A server whose disk hangs does not ask: its leases end, and other servers take over.
 
+use super::delays::DelayMeter;
 use crate::disk::SyncWatch;
 use crate::front_door;
 use crate::limits;
@@ -17,7 +18,7 @@ use ebla_proto::v1::promise_service_client::PromiseServiceClient;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
@@ -40,6 +41,7 @@ impl Asking {
     pub(super) async fn run(self) {
         let mut tasks: HashMap<ServerId, JoinHandle<()>> = HashMap::new();
         let mut silence = Silence::default();
+        let delays = self.node.extensions.get::<DelayMeter>();
         while !self.stop.load(Ordering::Relaxed) {
             let changed = self.node.peers.wanted_changed.notified();
             let _ = tokio::time::timeout(limits::SILENCE_LOOK_EVERY, changed).await;
@@ -70,6 +72,7 @@ impl Asking {
                 wanted.get(&run.server).is_some_and(|peer| peer.incarnation() == run.incarnation)
             });
             silence.look(&self.node);
+            delays.retain(|server| wanted.contains_key(&server) && !silence.told.contains(&server));
         }
     }
 }
@@ -104,33 +107,43 @@ impl Asker {
         let mut beat = tokio::time::interval(Duration::from_millis(LEASE_HEARTBEAT_MS));
         beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut given_up = Vec::new();
+        let delays = self.node.extensions.get::<DelayMeter>();
+        // One question at a time is timed. It may get no answer.
+        let mut timed: Option<(u64, Instant)> = None;
         loop {
             tokio::select! {
                 answer = answers.message() => {
                     let answer = answer?.ok_or_else(closed)?;
                     self.peer.heard(&self.node.leases);
+                    if let Some((number, sent)) = timed.take_if(|(number, _)| *number <= answer.number)
+                        && number == answer.number
+                    {
+                        delays.note_round_trip(self.peer.server(), sent.elapsed());
+                    }
                     given_up = self.take(answer).await?;
                 }
                 _ = beat.tick() => {
                     if !self.syncs.hangs() {
-                        self.ask(&questions, std::mem::take(&mut given_up))?;
+                        let number = self.ask(&questions, std::mem::take(&mut given_up))?;
+                        timed.get_or_insert((number, Instant::now()));
                     }
                 }
             }
         }
     }
 
+    /// Sends a question, and returns its number.
     fn ask(
         &self,
         questions: &mpsc::Sender<v1::PromiseRequest>,
         given_up: Vec<(TabletId, Epoch)>,
-    ) -> Result<(), Status> {
+    ) -> Result<u64, Status> {
         let number = self.node.leases.ask(self.run_asked());
         let given_up = given_up.into_iter().map(exception_to_wire).collect();
         let asked = Message::Asked(v1::PromiseAsked { number, given_up });
         match questions.try_send(v1::PromiseRequest { message: Some(asked) }) {
             // A stream that is full is not answered either: the next beat tries again.
-            Ok(()) | Err(mpsc::error::TrySendError::Full(_)) => Ok(()),
+            Ok(()) | Err(mpsc::error::TrySendError::Full(_)) => Ok(number),
             Err(mpsc::error::TrySendError::Closed(_)) => Err(closed()),
         }
     }

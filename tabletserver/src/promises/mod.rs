@@ -9,15 +9,19 @@
 //! |---|---|
 //! | `asking.rs` | the side of leaders: asks for promises, and notices silent servers |
 //! | `answering.rs` | the side of followers: promises to servers that ask |
+//! | `delays.rs`, `limits.rs` | measures stalls and round trips for the masters; its bounds |
 
 pub mod answering;
 pub mod asking;
+pub mod delays;
+mod limits;
 
 use self::answering::Answering;
 use self::asking::Asking;
+use self::delays::DelayMeter;
 use crate::error::Error;
 use crate::front_door::{FrontDoor, PromiseConnections};
-use crate::limits;
+use crate::limits::KEEPALIVE_INTERVAL;
 use ebla_proto::v1::promise_service_server::PromiseServiceServer;
 
 /// The thread of promises.
@@ -40,16 +44,18 @@ impl PromiseThread {
     pub fn run(self) -> Result<(), Error> {
         let Self { door, connections, asking, answering } = self;
         let transport = answering.node.transport.clone();
+        let delays = answering.node.extensions.get::<DelayMeter>();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         runtime.expect("the system gives a runtime").block_on(async {
             let answering = tonic::transport::Server::builder()
-                .http2_keepalive_interval(Some(limits::KEEPALIVE_INTERVAL))
+                .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
                 .layer(transport.guard())
                 .layer(answering.node.access.gate.layer())
                 .add_service(PromiseServiceServer::new(answering))
                 .serve_with_incoming(transport.welcome(connections.into_stream()));
             tokio::select! {
                 () = asking.run() => Ok(()),
+                () = delays.probe() => Ok(()),
                 served = answering => served.map_err(Error::from),
                 accepted = door.run() => {
                     accepted.map_err(|error| Error::Fatal { what: format!("the listener ({error})") })

@@ -8,7 +8,7 @@ use super::{Control, Effect};
 use crate::ids::{Epoch, Generation, Incarnation, ReplicaId, ServerId, TabletId, Tick};
 use crate::limits::{
     DEGRADED_ELECTION_MS, DEGRADED_MEMORY_ELECTION_MS, ELECTION_BATCH_TABLETS_MAX, ELECTION_GRACE_MS,
-    NEW_BEGINNING_WAIT_MS,
+    FIRST_ELECTION_GRACE_MS, NEW_BEGINNING_WAIT_MS,
 };
 use crate::meta::command::Command;
 use crate::meta::job::{Job, JobKind};
@@ -25,8 +25,6 @@ pub(super) struct Batch {
     pub replicas: Vec<ReplicaChange>,
     /// How many of them go to each server.
     pub coming: BTreeMap<ServerId, usize>,
-    /// How many leaderships go to each server.
-    pub heirs: BTreeMap<ServerId, usize>,
     /// Copies that are to lead: at whose word, of what, in which epoch, which.
     pub transfers: Vec<(ServerId, TabletId, Epoch, ReplicaId)>,
     /// Tablets that lost every copy and restart empty.
@@ -278,13 +276,19 @@ impl Control {
         }
     }
 
-    /// Others may answer with a longer log: they get a moment.
+    /// Others may answer with a longer log: they get a moment. The first copy of a new tablet gets more, because
+    /// placement has spread the first copies of a table evenly.
     fn waits_for_better(&mut self, now: Tick, tablet: &Tablet) -> bool {
         let Some(election) = self.elections.get_mut(&tablet.id) else { return false };
         if election.asked.is_empty() {
             return false;
         }
-        let until = election.enough_since.get_or_insert(now).plus_ms(ELECTION_GRACE_MS);
+        let intended = tablet.replicas.first().filter(|_| tablet.epoch == Epoch(1));
+        let is_awaited =
+            |first: &Replica| election.asked.contains(&first.id) && !self.repairs.is_slow(first.server);
+        let grace_ms =
+            if intended.is_some_and(is_awaited) { FIRST_ELECTION_GRACE_MS } else { ELECTION_GRACE_MS };
+        let until = election.enough_since.get_or_insert(now).plus_ms(grace_ms);
         if now < until {
             self.deadlines.insert((until, tablet.id));
         }
@@ -302,10 +306,15 @@ impl Control {
         };
         let gave_up = self.gave_up.get(&tablet.id);
         let at_home = at_home(state, tablet);
+        let slow = tablet.replicas.iter().filter(|replica| self.repairs.is_slow(replica.server));
+        let slow: Vec<ReplicaId> = slow.map(|replica| replica.id).collect();
+        let former = tablet.former.map(|former| former.leader.replica);
         let preference = Preference {
             successor: gave_up.and_then(|gave_up| gave_up.successor),
-            gave_up: gave_up.and(tablet.former).map(|former| former.leader.replica),
+            gave_up: gave_up.and(former),
+            slow: &slow,
             at_home: &at_home,
+            former,
         };
         let heard: Vec<&FenceAnswer> = election.answers.values().filter(is_heard).collect();
         if heard.len() >= tablet_quota(state, tablet) {
@@ -326,7 +335,7 @@ impl Control {
 }
 
 /// Copies in the zone in which the table wants its leaders.
-fn at_home(state: &State, tablet: &Tablet) -> Vec<ReplicaId> {
+pub(super) fn at_home(state: &State, tablet: &Tablet) -> Vec<ReplicaId> {
     let zone = state.table(tablet.table).map_or("", |table| &table.leader_zone);
     let is_there = |replica: &&Replica| {
         !zone.is_empty() && state.server(replica.server).is_some_and(|server| server.zone == zone)

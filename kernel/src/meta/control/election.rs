@@ -175,8 +175,12 @@ pub(super) struct Preference<'a> {
     pub successor: Option<ReplicaId>,
     /// The last leader, when it gave up: it had a reason.
     pub gave_up: Option<ReplicaId>,
+    /// Copies on slow servers.
+    pub slow: &'a [ReplicaId],
     /// Copies in the zone in which the table wants its leaders.
     pub at_home: &'a [ReplicaId],
+    /// The last leader, so that leaders stay spread when the whole cluster restarts.
+    pub former: Option<ReplicaId>,
 }
 
 /// The answer of the copy to appoint: the one with the greatest (last epoch, seq), never the
@@ -191,7 +195,9 @@ pub(super) fn best<'a>(
         let is_successor = Some(answer.replica) == preference.successor;
         let gave_up = Some(answer.replica) == preference.gave_up;
         let is_at_home = preference.at_home.contains(&answer.replica);
-        (end, is_successor, !gave_up, is_at_home, Reverse(answer.replica))
+        let is_slow = preference.slow.contains(&answer.replica);
+        let has_led = Some(answer.replica) == preference.former;
+        (end, is_successor, !gave_up, !is_slow, is_at_home, has_led, Reverse(answer.replica))
     };
     answers.max_by_key(|answer| rank(answer)).copied()
 }
@@ -222,7 +228,7 @@ mod tests {
         let leads_of = |successor: Option<u64>, gave_up: Option<u64>, at_home: &[ReplicaId]| {
             let answers = [answer(1, 5, 10), answer(2, 5, 10), answer(3, 4, 900)];
             let (successor, gave_up) = (successor.map(ReplicaId), gave_up.map(ReplicaId));
-            let preference = Preference { successor, gave_up, at_home };
+            let preference = Preference { successor, gave_up, at_home, ..Preference::default() };
             best(answers.iter(), preference).map(|answer| answer.replica.0)
         };
         let leads = |successor, gave_up| leads_of(successor, gave_up, &[]);
@@ -232,6 +238,14 @@ mod tests {
         assert_eq!(leads(Some(2), None), Some(2));
         assert_eq!(leads(None, Some(1)), Some(2));
         assert_eq!(leads(Some(3), Some(2)), Some(1));
+        let answers = [answer(1, 5, 10), answer(2, 5, 10), answer(3, 5, 9)];
+        let after_second = |slow: &[ReplicaId]| {
+            let preference = Preference { slow, former: Some(ReplicaId(2)), ..Preference::default() };
+            best(answers.iter(), preference).map(|answer| answer.replica.0)
+        };
+        assert_eq!(after_second(&[]), Some(2));
+        assert_eq!(after_second(&[ReplicaId(2)]), Some(1));
+        assert_eq!(after_second(&[ReplicaId(1), ReplicaId(2)]), Some(2), "the log counts before speed");
         assert!(best([].iter(), Preference::default()).is_none());
     }
 

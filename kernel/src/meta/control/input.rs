@@ -73,8 +73,8 @@ pub enum Input {
         /// Copies.
         replicas: Vec<(TabletId, ReplicaId)>,
     },
-    /// The disks of these servers, and of no others, are slow: others are to lead their tablets.
-    SlowDisks {
+    /// These servers, and no others, are slow: others are to lead their tablets.
+    SlowServers {
         /// Which.
         servers: BTreeSet<ServerId>,
     },

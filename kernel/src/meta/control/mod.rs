@@ -128,7 +128,7 @@ impl Control {
             Input::Silent { server, leaders } => self.on_silent(state, server, leaders),
             Input::Behind { server, replicas } => self.on_behind(state, server, replicas),
             Input::Diverged { server, replicas } => self.on_diverged(state, server, replicas),
-            Input::SlowDisks { servers } => self.on_slow_disks(state, servers),
+            Input::SlowServers { servers } => self.on_slow_servers(state, servers),
             Input::KeysMissing { servers } => self.on_keys_missing(state, servers),
             Input::Transfer { tablet, replica } => self.on_transfer(state, tablet, replica, effects),
             Input::Tick { wall } => {

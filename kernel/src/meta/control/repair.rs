@@ -14,7 +14,7 @@
 //! When a third copy is lost between 2 and 4, the old copy may be needed: it stays instead.
 
 use super::Control;
-use super::campaign::Batch;
+use super::campaign::{Batch, at_home};
 use super::drains::Drains;
 use crate::ids::{Epoch, ReplicaId, ServerId, TabletId, Tick};
 use crate::limits::{
@@ -25,6 +25,7 @@ use crate::meta::merge::gathers;
 use crate::meta::replicas::{heir_of, may_diverge};
 use crate::meta::state::{Duty, Move, Replica, State, Tablet};
 use crate::meta::tablet_changes::ReplicaChange;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What paces repairs.
@@ -48,13 +49,26 @@ pub(super) struct Repairs {
     waiting: BTreeSet<TabletId>,
     /// Leaderships that leave servers which are not to lead.
     drains: Drains,
-    /// Servers with slow disks.
+    /// Servers that stall, or whose disk or network is slow.
     slow: BTreeSet<ServerId>,
     /// Servers that cannot read encrypted tables.
     keyless: BTreeSet<ServerId>,
 }
 
+/// Whether a server should lead a tablet, from worst to best.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fitness {
+    /// It is drained, or cannot read the table.
+    Barred,
+    Slow,
+    Good,
+}
+
 impl Repairs {
+    pub fn is_slow(&self, server: ServerId) -> bool {
+        self.slow.contains(&server)
+    }
+
     /// The proposal about the tablet is decided.
     pub fn decided(&mut self, tablet: TabletId) {
         self.again.remove(&tablet);
@@ -203,7 +217,8 @@ impl Control {
         if self.repairs.note(tablet) {
             self.retry_waiting();
         }
-        let drained = tablet.leader.filter(|leader| !self.may_lead(state, tablet, leader.server));
+        let drained =
+            tablet.leader.filter(|leader| self.fitness(state, tablet, leader.server) < Fitness::Good);
         let left = self.repairs.drains.look(tablet.id, drained.map(|leader| leader.server));
         self.take_step(now, state, tablet, batch);
         // A leadership that has left lets the next one go, and so does one that no longer waits.
@@ -289,25 +304,26 @@ impl Control {
     /// Lets another copy lead if the leader's server should not lead. Returns whether the handover was
     /// ordered now; otherwise it waits. None if the leader may stay, or no other copy can lead.
     fn drain(&mut self, now: Tick, state: &State, tablet: &Tablet, batch: &mut Batch) -> Option<bool> {
-        let leader = tablet.leader.filter(|leader| !self.may_lead(state, tablet, leader.server))?;
+        let fitness = |server: ServerId| self.fitness(state, tablet, server);
+        let leader = tablet.leader.filter(|leader| fitness(leader.server) < Fitness::Good)?;
         let heirs = tablet.in_sync_replicas().filter(|replica| {
-            replica.id != leader.replica
-                && self.may_lead(state, tablet, replica.server)
-                && self.sessions.contains_key(&replica.server)
+            fitness(replica.server) > fitness(leader.server) && self.sessions.contains_key(&replica.server)
         });
-        let least =
-            heirs.min_by_key(|replica| (batch.heirs.get(&replica.server).copied().unwrap_or(0), replica.id));
-        let heir = least?;
+        let home = at_home(state, tablet);
+        let heir = heirs.min_by_key(|replica| {
+            let inherited = self.repairs.drains.inherited(replica.server);
+            (Reverse(fitness(replica.server)), !home.contains(&replica.id), inherited, replica.id)
+        })?;
         if !self.repairs.drains.begin(now, tablet.id, leader.server) {
             self.deadlines.insert((now.plus_ms(REPLICA_CHANGE_RETRY_MS), tablet.id));
             return Some(false);
         }
-        *batch.heirs.entry(heir.server).or_default() += 1;
+        self.repairs.drains.note_heir(heir.server);
         Some(self.hand_over(state, tablet, heir, batch))
     }
 
-    /// The disks of these servers are slow now.
-    pub(super) fn on_slow_disks(&mut self, state: &State, servers: BTreeSet<ServerId>) {
+    /// These servers are slow now.
+    pub(super) fn on_slow_servers(&mut self, state: &State, servers: BTreeSet<ServerId>) {
         let before = std::mem::replace(&mut self.repairs.slow, servers);
         self.dirty.extend(tablets_on_changed(state, &before, &self.repairs.slow));
     }
@@ -318,12 +334,17 @@ impl Control {
         self.dirty.extend(tablets_on_changed(state, &before, &self.repairs.keyless));
     }
 
-    /// Whether a server should lead a tablet that another copy could lead.
-    fn may_lead(&self, state: &State, tablet: &Tablet, server: ServerId) -> bool {
+    fn fitness(&self, state: &State, tablet: &Tablet, server: ServerId) -> Fitness {
         let is_encrypted = || state.table(tablet.table).is_some_and(|table| table.encrypted);
-        duty_of(state, server) == Duty::Serves
-            && !self.repairs.slow.contains(&server)
-            && !(self.repairs.keyless.contains(&server) && is_encrypted())
+        if duty_of(state, server) != Duty::Serves
+            || (self.repairs.keyless.contains(&server) && is_encrypted())
+        {
+            Fitness::Barred
+        } else if self.repairs.is_slow(server) {
+            Fitness::Slow
+        } else {
+            Fitness::Good
+        }
     }
 
     /// Orders the leader to hand over to `heir`.
