@@ -464,6 +464,8 @@ fn start_stages(
         outward,
         outbox: node.extensions.get(),
         group_bytes_max: config.memory.group_bytes(config.sequencers),
+        // As much as a quarter of the budget.
+        token_bytes: 2 * config.memory.log_index_bytes,
         cluster_version: Arc::clone(&node.cluster_version),
     });
     let mut threads = vec![

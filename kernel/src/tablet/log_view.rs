@@ -63,6 +63,11 @@ impl LogView {
         }
     }
 
+    /// Frees unused space.
+    pub(super) fn shrink(&mut self) {
+        self.queued.shrink_to_fit();
+    }
+
     /// Takes out entries from `from` on that were never written.
     pub(super) fn refuse(&mut self, from: Seq) {
         self.queued.retain(|end| end.pos.seq < from);

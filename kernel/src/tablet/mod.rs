@@ -300,7 +300,7 @@ impl Tablet {
             Input::Located { end } => self.located(end, effects),
             Input::Truncated { end, applied } => self.truncated(context, end, applied, effects),
             Input::AppendFailed { from } => self.append_failed(context, from, effects),
-            Input::ForgetTokens { issued_before_ms } => self.tokens.forget_before(issued_before_ms),
+            Input::ForgetTokens { issued_before_ms } => self.forget_tokens(issued_before_ms),
             Input::StepDown => self.step_down(effects),
             Input::Tick => self.tick(context, effects),
         }
@@ -472,6 +472,19 @@ impl Tablet {
     #[must_use]
     pub fn token_count(&self) -> usize {
         self.tokens.len()
+    }
+
+    /// Their size in memory.
+    #[must_use]
+    pub fn token_bytes(&self) -> usize {
+        self.tokens.bytes()
+    }
+
+    /// This follows every write after a while, so it also frees the space that a burst has left in the queues.
+    fn forget_tokens(&mut self, issued_before_ms: u64) {
+        self.tokens.forget_before(issued_before_ms);
+        self.immediate.shrink_to_fit();
+        self.log.shrink();
     }
 
     /// Puts an entry of this copy's own epoch behind the log.

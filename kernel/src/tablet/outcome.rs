@@ -21,7 +21,7 @@ pub(super) struct Question {
 }
 
 impl Tablet {
-    pub(super) fn look_up(&self, token: Token, wall_ms: u64) -> TokenLookup<'_> {
+    pub(super) fn look_up(&self, token: Token, wall_ms: u64) -> TokenLookup {
         match self.tokens.look_up(token, wall_ms) {
             TokenLookup::Known(record)
                 if mutated!(QueuedTokensIgnored) && record.pos().seq > self.log.durable().pos.seq =>
@@ -58,7 +58,7 @@ impl Tablet {
             return;
         };
         let (seq, answer) = match self.look_up(question.token, question.wall_ms) {
-            TokenLookup::Known(record) => (record.pos().seq, outcome(record)),
+            TokenLookup::Known(record) => (record.pos().seq, outcome(&record)),
             TokenLookup::TooOld => {
                 let answer = Answer::Refused(Refusal::TokenTooOld);
                 effects.push(Effect::Reply { request, answer });

@@ -8,20 +8,25 @@ use borsh::{BorshDeserialize, BorshSerialize};
 
 /// One result for each operation. Its bytes are those of a list of them.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Results(Kept);
+pub struct Results(pub(super) Kept);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Kept {
+pub(super) enum Kept {
     AllDone(usize),
-    Each(Box<[OpResult]>),
+    Counter(i64),
+    /// The serialized list, which is a quarter of its size and shares no buffer.
+    Each(Box<[u8]>),
 }
 
 impl Results {
     /// Keeps `results`.
     #[must_use]
     pub fn of(results: &[OpResult]) -> Self {
-        let are_done = results.iter().all(|result| *result == OpResult::Done);
-        Self(if are_done { Kept::AllDone(results.len()) } else { Kept::Each(results.into()) })
+        Self(match results {
+            [OpResult::Counter(sum)] => Kept::Counter(*sum),
+            _ if results.iter().all(|result| *result == OpResult::Done) => Kept::AllDone(results.len()),
+            _ => Kept::Each(borsh::to_vec(results).expect("writing to a vector does not fail")[..].into()),
+        })
     }
 
     /// The results, in the order of their operations.
@@ -29,14 +34,26 @@ impl Results {
     pub fn to_vec(&self) -> Vec<OpResult> {
         match &self.0 {
             Kept::AllDone(count) => vec![OpResult::Done; *count],
-            Kept::Each(results) => results.to_vec(),
+            Kept::Counter(sum) => vec![OpResult::Counter(*sum)],
+            Kept::Each(bytes) => borsh::from_slice(bytes).expect("these bytes were made of such a list"),
+        }
+    }
+
+    /// Bytes that they take outside of this value.
+    pub(super) fn heap_bytes(&self) -> usize {
+        match &self.0 {
+            Kept::AllDone(_) | Kept::Counter(_) => 0,
+            Kept::Each(bytes) => bytes.len(),
         }
     }
 }
 
 impl BorshSerialize for Results {
     fn serialize<W: Write>(&self, writer: &mut W) -> borsh::io::Result<()> {
-        self.to_vec().serialize(writer)
+        match &self.0 {
+            Kept::AllDone(_) | Kept::Counter(_) => self.to_vec().serialize(writer),
+            Kept::Each(bytes) => writer.write_all(bytes),
+        }
     }
 }
 
@@ -52,7 +69,8 @@ mod tests {
 
     #[test]
     fn results_come_back_and_have_the_bytes_of_their_list() {
-        for list in [vec![], vec![OpResult::Done; 100], vec![OpResult::Done, OpResult::Counter(-7)]] {
+        let sum = || OpResult::Counter(-7);
+        for list in [vec![], vec![OpResult::Done; 100], vec![sum()], vec![OpResult::Done, sum()]] {
             let (results, bytes) = (Results::of(&list), borsh::to_vec(&list).unwrap());
             assert_eq!((results.to_vec(), &borsh::to_vec(&results).unwrap()), (list, &bytes));
             assert_eq!(borsh::from_slice::<Results>(&bytes).unwrap(), results);

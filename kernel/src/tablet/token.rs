@@ -4,27 +4,33 @@
 //! epochs and token fences too (m37). A token issued before the floor is refused, never run:
 //! it may have run once and been forgotten.
 //!
-//! A busy tablet remembers millions of tokens, and its children begin with all of them while writes
-//! wait. So the table lies in shared layers: a clone shares them all, and the next write begins a new
-//! layer. Neighbours of like size are joined, and no layer grows large, so that no write waits while
-//! many records are copied or forgotten.
+//! A busy tablet remembers millions of tokens, and its children begin with all of them while writes wait. So only
+//! the newest lie in a map. The others are packed into small, immutable layers, which a clone shares.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `token/layer.rs` | records as numbers |
+//! | `token/columns.rs` | tokens and their numbers in a few bytes each |
+//! | `token/limits.rs` | the sizes of layers |
+
+mod columns;
+mod layer;
+mod limits;
+
+pub use columns::TokenColumns;
+pub use limits::loose_tokens_max;
 
 use super::results::Results;
 use crate::entry::{Entry, Payload, Written};
 use crate::hlc::Hlc;
 use crate::ids::{Pos, Seq};
-use crate::limits::TOKEN_WINDOW_MS;
+use crate::limits::{TOKEN_WINDOW_MS, TOKENS_PER_SERVER_MAX};
 use crate::mutated;
 use crate::op::{AckLevel, Committed, Token};
 use borsh::{BorshDeserialize, BorshSerialize};
-use std::collections::BTreeMap;
+use layer::Layer;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// Records of a layer, at most: one is copied or forgotten within a few milliseconds.
-const LAYER_RECORDS_MAX: usize = if cfg!(test) { 8 } else { 16 * 1024 };
-
-/// Records that are noted before a layer is packed, at least: for fewer it is not worth the time.
-const LOOSE_RECORDS_MIN: usize = if cfg!(test) { 2 } else { 64 };
 
 /// The log's record of a token.
 #[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
@@ -75,21 +81,34 @@ impl TokenRecord {
     pub fn is_fence(&self) -> bool {
         matches!(self, Self::Fenced { .. })
     }
+
+    /// Its size in a map. Tokens come in rising order, which leaves the nodes half empty.
+    fn loose_bytes(&self) -> usize {
+        let results = if let Self::Write { results, .. } = self { results.heap_bytes() } else { 0 };
+        2 * size_of::<(Token, Self)>() + results
+    }
+
+    /// Which of two records of one token counts: a write, and else the younger.
+    fn or_older(self, older: Self) -> Self {
+        if self.is_fence() && !older.is_fence() { older } else { self }
+    }
 }
 
 /// The tokens of one copy's log.
 #[derive(Clone, Debug, Default)]
 pub struct TokenTable {
-    /// What is noted now.
-    own: Arc<Layer>,
+    /// The newest records.
+    loose: BTreeMap<Token, TokenRecord>,
+    loose_bytes: usize,
     /// What was noted before, oldest first.
     shared: Vec<Shared>,
-    /// Records of all shared layers: a busy tablet has a hundred of them, and each of its steps asks.
+    /// Totals of the layers: a busy tablet has hundreds of them, and each of its steps asks.
     shared_records: usize,
+    shared_bytes: usize,
     floor_ms: u64,
 }
 
-/// A layer that does not grow any more.
+/// A layer in its table.
 #[derive(Clone, Debug)]
 struct Shared {
     layer: Arc<Layer>,
@@ -97,92 +116,11 @@ struct Shared {
     issued_ms: u64,
 }
 
-/// Tokens of a stretch of one log.
-#[derive(Clone, Debug, Default)]
-struct Layer {
-    records: BTreeMap<Token, TokenRecord>,
-    /// How many of them were noted since it was packed.
-    loose: usize,
-    /// No record was decided by a later entry.
-    last: Seq,
-    /// No token was issued later, milliseconds since 1970.
-    issued_ms: u64,
-}
-
-impl Layer {
-    fn note(&mut self, token: Token, record: TokenRecord) {
-        self.last = self.last.max(record.pos().seq);
-        self.issued_ms = self.issued_ms.max(token.issued_ms);
-        self.records.insert(token, record);
-        self.loose += 1;
-        if self.is_worth_packing() {
-            self.pack();
-        }
-    }
-
-    fn is_worth_packing(&self) -> bool {
-        match self.records.len() {
-            // Each record moves about three times in all.
-            records @ ..LAYER_RECORDS_MAX => self.loose >= LOOSE_RECORDS_MIN.max(records / 2),
-            LAYER_RECORDS_MAX => true,
-            // Only a flat table has more, and it does not last.
-            _ => false,
-        }
-    }
-
-    /// Tokens come in rising order, which leaves the nodes of a map half empty. A map that is built at once has full ones.
-    fn pack(&mut self) {
-        (self.records, self.loose) = (std::mem::take(&mut self.records).into_iter().collect(), 0);
-    }
-
-    fn get(&self, token: Token) -> Option<&TokenRecord> {
-        if token.issued_ms > self.issued_ms {
-            return None;
-        }
-        self.records.get(&token)
-    }
-
-    /// Whether it and a younger layer are small enough, and so alike in size, that they become one.
-    fn goes_with(&self, younger: &Self) -> bool {
-        let (own, others) = (self.records.len(), younger.records.len());
-        own <= 2 * others && own + others <= LAYER_RECORDS_MAX
-    }
-
-    /// Takes in what a younger layer says.
-    fn take_in(&mut self, younger: &Self) {
-        for (token, record) in &younger.records {
-            let stands = self.records.get(token).is_some_and(|known| !known.is_fence() && record.is_fence());
-            if !stands {
-                self.note(*token, record.clone());
-            }
-        }
-    }
-
-    /// Forgets what entries from `from` on said.
-    fn cut(&mut self, from: Seq) {
-        self.records.retain(|_, record| match record {
-            TokenRecord::Write { pos, reverted, .. } => {
-                reverted.take_if(|by| by.seq >= from);
-                pos.seq < from
-            }
-            TokenRecord::Fenced { pos } => pos.seq < from,
-        });
-        self.last = self.records.values().map(|record| record.pos().seq).max().unwrap_or_default();
-    }
-}
-
-/// A table's bytes.
-#[derive(BorshSerialize, BorshDeserialize)]
-struct Encoded {
-    records: BTreeMap<Token, TokenRecord>,
-    floor_ms: u64,
-}
-
 /// The result of looking a token up.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum TokenLookup<'a> {
+pub enum TokenLookup {
     /// The log holds it.
-    Known(&'a TokenRecord),
+    Known(TokenRecord),
     /// The log does not hold it.
     New,
     /// It is older than what is remembered.
@@ -225,8 +163,7 @@ impl TokenTable {
     fn note_reverted(&mut self, token: Option<Token>, target: Pos, by: Pos) {
         let Some(token) = token else { return };
         let Some(TokenRecord::Write { pos, ts, level, results, .. }) = self.get(token) else { return };
-        if *pos == target {
-            let (pos, ts, level, results) = (*pos, *ts, *level, results.clone());
+        if pos == target {
             let record = TokenRecord::Write { pos, ts, level, results, reverted: Some(Box::new(by)) };
             self.note(token, record);
         }
@@ -234,73 +171,75 @@ impl TokenTable {
 
     /// Remembers what the log says of `token`.
     pub fn note(&mut self, token: Token, record: TokenRecord) {
-        if token.issued_ms >= self.floor_ms {
-            self.own().note(token, record);
-        }
-    }
-
-    /// The layer that no other table shares, with space for a record.
-    fn own(&mut self) -> &mut Layer {
-        if Arc::get_mut(&mut self.own).is_none_or(|own| own.records.len() >= LAYER_RECORDS_MAX) {
-            self.freeze();
-        }
-        Arc::make_mut(&mut self.own)
-    }
-
-    /// Leaves the own layer to those who share it and begins another.
-    fn freeze(&mut self) {
-        let mut frozen = std::mem::take(&mut self.own);
-        if frozen.records.is_empty() {
+        if token.issued_ms < self.floor_ms {
             return;
         }
-        while let Some(older) = self.shared.pop_if(|older| older.layer.goes_with(&frozen)) {
-            self.shared_records -= older.layer.records.len();
-            let younger = std::mem::replace(&mut frozen, older.layer);
-            Arc::make_mut(&mut frozen).take_in(&younger);
+        self.loose_bytes += record.loose_bytes();
+        self.loose_bytes -= self.loose.insert(token, record).map_or(0, |known| known.loose_bytes());
+        if self.loose.len() >= loose_tokens_max(self.shared_records) {
+            self.pack();
         }
-        self.push(frozen);
     }
 
+    /// Makes a layer of the loose records.
+    fn pack(&mut self) {
+        let loose = std::mem::take(&mut self.loose);
+        self.loose_bytes = 0;
+        self.push(Arc::new(Layer::new(&loose)));
+    }
+
+    /// Adds the youngest layer, unless nothing of it counts.
     fn push(&mut self, layer: Arc<Layer>) {
+        if layer.count() == 0 || layer.issued_ms < self.floor_ms {
+            return;
+        }
         let issued_ms = self.shared.last().map_or(0, |older| older.issued_ms).max(layer.issued_ms);
-        self.shared_records += layer.records.len();
+        self.shared_records += layer.count();
+        self.shared_bytes += layer.bytes();
         self.shared.push(Shared { layer, issued_ms });
     }
 
-    /// All layers, youngest first.
-    fn layers(&self) -> impl Iterator<Item = &Arc<Layer>> {
-        std::iter::once(&self.own).chain(self.shared.iter().rev().map(|shared| &shared.layer))
+    /// Replaces each layer, and counts everything again.
+    fn rebuild(&mut self, replace: impl Fn(Arc<Layer>) -> Arc<Layer>) {
+        (self.shared_records, self.shared_bytes) = (0, 0);
+        for shared in std::mem::take(&mut self.shared) {
+            self.push(replace(shared.layer));
+        }
+        self.loose_bytes = self.loose.values().map(TokenRecord::loose_bytes).sum();
+        if self.loose.is_empty() {
+            // An emptied map keeps a node.
+            self.loose = BTreeMap::new();
+        }
     }
 
     /// What is known of a token: its write, if one layer has one.
-    fn get(&self, token: Token) -> Option<&TokenRecord> {
+    fn get(&self, token: Token) -> Option<TokenRecord> {
         let shared = self.shared.iter().rev().take_while(|shared| token.issued_ms <= shared.issued_ms);
-        let layers = std::iter::once(&self.own).chain(shared.map(|shared| &shared.layer));
-        let mut fence = None;
-        for record in layers.filter_map(|layer| layer.get(token)) {
-            if !record.is_fence() {
-                return Some(record);
-            }
-            fence = fence.or(Some(record));
-        }
-        fence
+        let packed = shared.filter_map(|shared| shared.layer.get(token));
+        self.loose.get(&token).cloned().into_iter().chain(packed).reduce(TokenRecord::or_older)
     }
 
-    /// Everything in one layer.
-    fn flat(&self) -> Layer {
-        let mut flat = Layer::default();
-        self.shared
-            .iter()
-            .map(|shared| &shared.layer)
-            .chain([&self.own])
-            .for_each(|layer| flat.take_in(layer));
-        flat.records = flat.records.split_off(&Token { issued_ms: self.floor_ms, client: 0, seq: 0 });
-        flat
+    /// Visits each token from the floor on once, in rising order. It unpacks one record of each layer at a time.
+    fn visit(&self, mut each: impl FnMut(Token, TokenRecord)) {
+        let newest = Layer::new(&self.loose);
+        let layers = std::iter::once(&newest).chain(self.shared.iter().rev().map(|shared| &*shared.layer));
+        let mut layers: Vec<_> = layers.map(Layer::records).collect();
+        let ages = 0..layers.len();
+        let mut next = |age: usize| layers[age].next().map(|(token, record)| ((token, age), record));
+        let mut heads: BTreeMap<(Token, usize), TokenRecord> = ages.filter_map(&mut next).collect();
+        while let Some(((token, age), record)) = heads.pop_first() {
+            heads.extend(next(age));
+            match heads.iter_mut().next().filter(|((other, _), _)| *other == token) {
+                Some((_, older)) => *older = record.or_older(older.clone()),
+                None if token.issued_ms >= self.floor_ms => each(token, record),
+                None => {}
+            }
+        }
     }
 
     /// Looks `token` up at wall time `wall_ms`.
     #[must_use]
-    pub fn look_up(&self, token: Token, wall_ms: u64) -> TokenLookup<'_> {
+    pub fn look_up(&self, token: Token, wall_ms: u64) -> TokenLookup {
         if token.issued_ms < self.floor_ms {
             return TokenLookup::TooOld;
         }
@@ -317,23 +256,22 @@ impl TokenTable {
             return;
         }
         self.floor_ms = floor_ms;
-        self.shared_records = 0;
-        for Shared { layer, .. } in std::mem::take(&mut self.shared) {
-            if layer.issued_ms >= floor_ms {
-                self.push(layer);
-            }
-        }
-        // A layer that other tables share keeps its old records for a while. No lookup returns them.
-        if let Some(own) = Arc::get_mut(&mut self.own) {
-            own.records = own.records.split_off(&Token { issued_ms: floor_ms, client: 0, seq: 0 });
-        }
+        self.loose = self.loose.split_off(&Token { issued_ms: floor_ms, client: 0, seq: 0 });
+        // A layer stays until its newest token is old. No lookup returns the others.
+        self.rebuild(|layer| layer);
     }
 
     /// Forgets what entries from `from` on said: they were never written.
     pub fn cut(&mut self, from: Seq) {
-        let layers = self.shared.iter_mut().map(|shared| &mut shared.layer).chain([&mut self.own]);
-        layers.filter(|layer| layer.last >= from).for_each(|layer| Arc::make_mut(layer).cut(from));
-        self.shared_records = self.shared.iter().map(|shared| shared.layer.records.len()).sum();
+        cut(&mut self.loose, from);
+        self.rebuild(|layer| {
+            if layer.last < from {
+                return layer;
+            }
+            let mut records: BTreeMap<_, _> = layer.records().collect();
+            cut(&mut records, from);
+            Arc::new(Layer::new(&records))
+        });
     }
 
     /// The tokens of two logs together. A token that both know has one record with a write, if any
@@ -341,37 +279,56 @@ impl TokenTable {
     #[must_use]
     pub fn join(mut self, mut other: Self) -> Self {
         let floor_ms = self.floor_ms.max(other.floor_ms);
-        self.freeze();
-        other.freeze();
-        self.shared.into_iter().for_each(|shared| other.push(shared.layer));
+        self.pack();
+        other.pack();
+        // Two children of one tablet have its layers in common.
+        let known: BTreeSet<_> = other.shared.iter().map(|shared| Arc::as_ptr(&shared.layer)).collect();
+        let own = self.shared.into_iter().filter(|shared| !known.contains(&Arc::as_ptr(&shared.layer)));
+        own.for_each(|shared| other.push(shared.layer));
         other.forget_before(floor_ms);
         other
     }
 
-    /// The table's bytes, for a copy that begins where this log is. When they are more than
-    /// `bytes_max`, older tokens are left out, and are too old there.
+    /// The table's bytes, for a copy that begins where this log is: a map of the records, then the floor. When they
+    /// are more than `bytes_max` or [`TOKENS_PER_SERVER_MAX`], older tokens are left out, and are too old there.
     #[must_use]
     pub fn encode(&self, bytes_max: usize) -> Vec<u8> {
-        let mut encoded = Encoded { records: self.flat().records, floor_ms: self.floor_ms };
+        let mut skipped = self.len().saturating_sub(TOKENS_PER_SERVER_MAX);
         loop {
-            let bytes = borsh::to_vec(&encoded).expect("writing to a vector does not fail");
-            let middle = encoded.records.keys().nth(encoded.records.len() / 2);
-            match middle.filter(|_| bytes.len() > bytes_max) {
-                None => return bytes,
-                Some(middle) => encoded.floor_ms = middle.issued_ms + 1,
+            let bytes = self.encode_without(skipped);
+            if bytes.len() <= bytes_max || skipped == self.len() {
+                return bytes;
             }
-            let floor = Token { issued_ms: encoded.floor_ms, client: 0, seq: 0 };
-            encoded.records = encoded.records.split_off(&floor);
+            skipped += (self.len() - skipped).div_ceil(2);
         }
+    }
+
+    /// The bytes of the table, with a floor above so many of its oldest tokens.
+    fn encode_without(&self, mut skipped: usize) -> Vec<u8> {
+        let (mut bytes, mut count, mut floor_ms) = (vec![0_u8; size_of::<u32>()], 0_u32, self.floor_ms);
+        self.visit(|token, record| {
+            if skipped > 0 {
+                (skipped, floor_ms) = (skipped - 1, token.issued_ms.saturating_add(1));
+            } else if token.issued_ms >= floor_ms {
+                (token, record).serialize(&mut bytes).expect("writing to a vector does not fail");
+                count += 1;
+            }
+        });
+        bytes[..size_of::<u32>()].copy_from_slice(&count.to_le_bytes());
+        bytes.extend(floor_ms.to_le_bytes());
+        bytes
     }
 
     /// Reads a table back; none for bytes that are none.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let Encoded { records, floor_ms } = borsh::from_slice(bytes).ok()?;
-        let mut table = Self::complete_from(floor_ms);
-        records.into_iter().for_each(|(token, record)| table.note(token, record));
-        Some(table)
+        let (mut records, floor_ms) = bytes.split_last_chunk::<8>()?;
+        let mut table = Self::complete_from(u64::from_le_bytes(*floor_ms));
+        for _ in 0..u32::deserialize(&mut records).ok()? {
+            let (token, record) = <(Token, TokenRecord)>::deserialize(&mut records).ok()?;
+            table.note(token, record);
+        }
+        records.is_empty().then_some(table)
     }
 
     /// Issue time from which on the table is complete, milliseconds since 1970.
@@ -384,14 +341,21 @@ impl TokenTable {
     /// forgotten.
     #[must_use]
     pub fn unknown_from_ms(&self) -> u64 {
-        let known = self.layers().filter(|layer| !layer.records.is_empty());
-        known.map(|layer| layer.issued_ms + 1).fold(self.floor_ms, u64::max)
+        let loose = self.loose.last_key_value().map(|(token, _)| token.issued_ms);
+        let newest = loose.max(self.shared.last().map(|shared| shared.issued_ms));
+        newest.map_or(0, |issued_ms| issued_ms.saturating_add(1)).max(self.floor_ms)
+    }
+
+    /// Its size in memory. A layer counts in each table that shares it.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.shared_bytes + self.loose_bytes
     }
 
     /// How many tokens are remembered; one that two layers know counts twice.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.shared_records + self.own.records.len()
+        self.shared_records + self.loose.len()
     }
 
     /// Whether none is.
@@ -401,9 +365,22 @@ impl TokenTable {
     }
 }
 
+/// Forgets what entries from `from` on said.
+fn cut(records: &mut BTreeMap<Token, TokenRecord>, from: Seq) {
+    records.retain(|_, record| match record {
+        TokenRecord::Write { pos, reverted, .. } => {
+            reverted.take_if(|by| by.seq >= from);
+            pos.seq < from
+        }
+        TokenRecord::Fenced { pos } => pos.seq < from,
+    });
+}
+
 #[cfg(test)]
 mod tests {
+    use super::limits::LAYER_TOKENS_MAX;
     use super::*;
+    use crate::op::OpResult;
     use proptest::prelude::*;
 
     fn token(issued_ms: u64, seq: u64) -> Token {
@@ -437,9 +414,11 @@ mod tests {
         right.note(token(20, 2), write.clone());
         right.note(token(30, 3), fence());
         for joined in [left.clone().join(right.clone()), right.join(left)] {
-            assert_eq!((joined.flat().records.len(), joined.floor_ms()), (2, 15));
+            assert_eq!(joined.get(token(20, 2)).as_ref(), Some(&write));
+            let joined = TokenTable::decode(&joined.encode(usize::MAX)).unwrap();
+            assert_eq!((joined.len(), joined.floor_ms()), (2, 15));
             assert_eq!(joined.look_up(token(10, 1), 20), TokenLookup::TooOld);
-            assert_eq!(joined.look_up(token(20, 2), 20), TokenLookup::Known(&write));
+            assert_eq!(joined.look_up(token(20, 2), 20), TokenLookup::Known(write.clone()));
         }
     }
 
@@ -494,9 +473,7 @@ mod tests {
                     }
                     Step::Cut(from) => {
                         table.cut(Seq(from));
-                        let mut layer = Layer { records: std::mem::take(&mut model), ..Layer::default() };
-                        layer.cut(Seq(from));
-                        model = layer.records;
+                        cut(&mut model, Seq(from));
                     }
                     Step::Forget(floor) => {
                         table.forget_before(floor);
@@ -504,17 +481,21 @@ mod tests {
                     }
                     Step::Clone => kept.push((table.clone(), model.clone())),
                 }
-                prop_assert!(table.layers().all(|layer| layer.records.len() <= LAYER_RECORDS_MAX));
-                prop_assert_eq!(table.len(), table.layers().map(|layer| layer.records.len()).sum::<usize>());
+                let counts = || table.shared.iter().map(|shared| shared.layer.count()).chain([table.loose.len()]);
+                prop_assert!(counts().all(|count| count <= LAYER_TOKENS_MAX));
+                prop_assert_eq!(table.len(), counts().sum::<usize>());
+                prop_assert_eq!(table.is_empty(), table.bytes() == 0);
             }
             kept.push((table, model));
             for (table, model) in kept {
-                prop_assert_eq!(&table.flat().records, &model);
-                let decoded = TokenTable::decode(&table.encode(usize::MAX)).unwrap();
-                prop_assert_eq!(&decoded.flat().records, &model);
+                // The format of all releases.
+                let bytes = borsh::to_vec(&(&model, table.floor_ms())).unwrap();
+                prop_assert_eq!(&table.encode(usize::MAX), &bytes);
+                prop_assert!(TokenTable::decode(&bytes[..bytes.len() - 1]).is_none());
+                prop_assert_eq!(&TokenTable::decode(&bytes).unwrap().encode(usize::MAX), &bytes);
                 for issued in table.floor_ms()..40 {
                     let known = model.get(&token(issued, issued));
-                    prop_assert_eq!(table.get(token(issued, issued)), known);
+                    prop_assert_eq!(table.get(token(issued, issued)), known.cloned());
                 }
             }
         }
@@ -533,45 +514,41 @@ mod tests {
             let known = sent.look_up(token(seq, seq), 1_000);
             match seq < sent.floor_ms() {
                 true => assert_eq!(known, TokenLookup::TooOld),
-                false => assert_eq!(known, TokenLookup::Known(&write(seq))),
+                false => assert_eq!(known, TokenLookup::Known(write(seq))),
             }
         }
         assert!(TokenTable::decode(&table.encode(1)).unwrap().is_empty());
     }
 
     #[test]
-    fn a_clone_of_many_tokens_costs_nothing_to_either() {
+    fn splits_and_merges_neither_copy_nor_multiply_layers() {
         let mut table = TokenTable::default();
         (0..1_000).for_each(|seq| table.note(token(seq, seq), write(seq)));
-        let before = table.shared.len();
-        let mut child = table.clone();
-        assert!(Arc::ptr_eq(&child.own, &table.own));
-        child.note(token(2_000, 1), write(2_000));
-        table.note(token(2_000, 2), write(2_000));
-        let shared = child.shared.iter().zip(&table.shared);
-        let same = shared.filter(|(child, table)| Arc::ptr_eq(&child.layer, &table.layer)).count();
-        assert!(same >= before && before >= 1_000 / LAYER_RECORDS_MAX - 1, "neither copied what both have");
-        assert_eq!((child.len(), table.len()), (1_001, 1_001));
+        let first = Arc::clone(&table.shared[0].layer);
+        for seq in 1_000..1_010 {
+            let mut child = table.clone();
+            child.note(token(seq, seq), write(seq));
+            table = table.join(child);
+        }
+        assert!(Arc::ptr_eq(&first, &table.shared[0].layer));
+        assert!(table.len() <= 1_010 + LAYER_TOKENS_MAX, "{} tokens", table.len());
+        assert!((0..1_010).all(|seq| table.get(token(seq, seq)) == Some(write(seq))));
     }
 
-    /// As a tablet is split again and again, with many tokens from before.
     #[test]
-    fn sharing_again_and_again_copies_little() {
-        let mut table = TokenTable::default();
-        (0..10_000).for_each(|seq| table.note(token(seq, seq), write(seq)));
-        let mut copied = 0;
-        for seq in 10_000..11_000 {
-            let before = table.clone();
-            table.note(token(seq, seq), write(seq));
-            let mut known: Vec<_> = before.layers().map(Arc::as_ptr).collect();
-            known.sort_unstable();
-            let is_new = |shared: &&Shared| known.binary_search(&Arc::as_ptr(&shared.layer)).is_err();
-            copied +=
-                table.shared.iter().filter(is_new).map(|shared| shared.layer.records.len()).sum::<usize>();
+    fn the_results_of_a_batch_count_as_bytes() {
+        let (mut table, results) = (TokenTable::default(), Results::of(&vec![OpResult::Counter(1); 1_000]));
+        let batch = TokenRecord::Write {
+            pos: Pos::ZERO,
+            ts: Hlc(1),
+            level: AckLevel::Leader,
+            results,
+            reverted: None,
+        };
+        for seq in 1..10 {
+            table.note(token(seq, seq), batch.clone());
+            assert!((9_000..10_000).contains(&(table.bytes() / table.len())), "{} bytes", table.bytes());
         }
-        assert!(copied <= 1_000 * LAYER_RECORDS_MAX, "{copied} records were copied for 1,000 tokens");
-        assert!(table.shared.len() <= 2 * 11_000 / LAYER_RECORDS_MAX, "{} layers", table.shared.len());
-        assert_eq!(table.flat().records.len(), 11_000);
     }
 
     #[test]

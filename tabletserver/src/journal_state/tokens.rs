@@ -6,12 +6,14 @@ use super::limits;
 use crate::clock::wall_ms;
 use crate::oplog::{Oplog, OplogError};
 use ebla_kernel::entry::{Entry, LogEnd, Payload};
-use ebla_kernel::ids::{Seq, TabletId};
+use ebla_kernel::ids::{OpSeq, Seq, TabletId, Writer};
 use ebla_kernel::journal::marks::Record;
 use ebla_kernel::journal::operation::OpId;
 use ebla_kernel::limits::{TOKEN_CLOCK_SLACK_MS, TOKEN_WINDOW_MS};
 use ebla_kernel::op::Token;
+use ebla_kernel::tablet::token::{TokenColumns, loose_tokens_max};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How long retries of a write come.
@@ -20,16 +22,53 @@ const WINDOW: Duration = Duration::from_millis(TOKEN_WINDOW_MS);
 /// Names of writes by the operations that they became: those since a time, and those of a window before.
 #[derive(Clone)]
 pub struct Tokens {
-    young: BTreeMap<Token, OpId>,
-    old: BTreeMap<Token, OpId>,
+    young: Generation,
+    old: Generation,
     since: Instant,
     /// One that was issued before this may be forgotten, milliseconds since 1970.
     floor_ms: u64,
 }
 
+/// Names that are forgotten together. All but the newest are packed.
+#[derive(Clone, Default)]
+struct Generation {
+    loose: BTreeMap<Token, OpId>,
+    /// Oldest first, each with `issued_before_ms` as it was then.
+    packed: Vec<(u64, Arc<TokenColumns<2>>)>,
+    count: usize,
+    /// All were issued before this, milliseconds since 1970.
+    issued_before_ms: u64,
+}
+
+impl Generation {
+    fn insert(&mut self, token: Token, id: OpId) {
+        self.count += usize::from(self.loose.insert(token, id).is_none());
+        self.issued_before_ms = self.issued_before_ms.max(token.issued_ms.saturating_add(1));
+        if self.loose.len() >= loose_tokens_max(self.count) {
+            let loose = std::mem::take(&mut self.loose).into_iter();
+            let rows: Vec<_> = loose.map(|(token, id)| (token, [id.writer.0, id.seq.0])).collect();
+            self.packed.push((self.issued_before_ms, Arc::new(TokenColumns::new(&rows))));
+        }
+    }
+
+    fn get(&self, token: Token) -> Option<OpId> {
+        let mut packed = self.packed.iter().rev().take_while(|(before_ms, _)| token.issued_ms < *before_ms);
+        self.loose.get(&token).copied().or_else(|| packed.find_map(|(_, layer)| layer.get(token)).map(op_id))
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (Token, OpId)> + '_ {
+        let packed = self.packed.iter().flat_map(|(_, layer)| layer.rows());
+        packed.map(|(token, id)| (token, op_id(id))).chain(self.loose.iter().map(|(token, id)| (*token, *id)))
+    }
+}
+
+fn op_id([writer, seq]: [u64; 2]) -> OpId {
+    OpId { writer: Writer(writer), seq: OpSeq(seq) }
+}
+
 impl Default for Tokens {
     fn default() -> Self {
-        Self { young: BTreeMap::new(), old: BTreeMap::new(), since: Instant::now(), floor_ms: 0 }
+        Self { young: Generation::default(), old: Generation::default(), since: Instant::now(), floor_ms: 0 }
     }
 }
 
@@ -45,7 +84,7 @@ impl Tokens {
     /// The operation that a write became.
     #[must_use]
     pub fn get(&self, token: Token) -> Option<OpId> {
-        self.young.get(&token).or_else(|| self.old.get(&token)).copied()
+        self.young.get(token).or_else(|| self.old.get(token))
     }
 
     /// Whether a write of this name may be folded although it is not here.
@@ -67,19 +106,21 @@ impl Tokens {
 
     /// All of them.
     pub fn iter(&self) -> impl Iterator<Item = (Token, OpId)> + '_ {
-        self.old.iter().chain(&self.young).map(|(token, id)| (*token, *id))
+        self.old.iter().chain(self.young.iter())
     }
 
     /// Takes in those of a tablet that this one continues from.
     pub fn join(&mut self, other: &Self) {
         self.floor_ms = other.floor_ms.max(self.floor_ms);
-        self.add(other.iter());
+        // Two children of one tablet have its names in common.
+        let new: Vec<_> = other.iter().filter(|(token, id)| self.young.get(*token) != Some(*id)).collect();
+        self.add(new);
     }
 
     /// Remembers more.
     pub fn add(&mut self, tokens: impl IntoIterator<Item = (Token, OpId)>) {
         for (token, id) in tokens {
-            if self.young.len() >= limits::TOKENS_MAX / 2 {
+            if self.young.count >= limits::TOKENS_MAX / 2 {
                 self.turn();
             }
             self.young.insert(token, id);
@@ -91,14 +132,13 @@ impl Tokens {
         if self.since.elapsed() >= WINDOW {
             self.turn();
         }
-        let has_some = !(self.young.is_empty() && self.old.is_empty());
+        let has_some = self.young.count + self.old.count > 0;
         has_some.then(|| WINDOW.saturating_sub(self.since.elapsed()))
     }
 
     fn turn(&mut self) {
         // The clock of a client may be ahead: that must not make later names old.
-        let newest = self.old.last_key_value().map_or(0, |(token, _)| token.issued_ms.saturating_add(1));
-        self.floor_ms = newest.min(wall_ms()).max(self.floor_ms);
+        self.floor_ms = self.old.issued_before_ms.min(wall_ms()).max(self.floor_ms);
         (self.old, self.since) = (std::mem::take(&mut self.young), Instant::now());
     }
 }
@@ -141,7 +181,7 @@ mod tests {
     use super::*;
     use crate::oplog::OplogConfig;
     use ebla_kernel::hlc::Hlc;
-    use ebla_kernel::ids::{Epoch, OpSeq, Pos, Writer};
+    use ebla_kernel::ids::{Epoch, Pos};
 
     #[test]
     fn the_latest_names_stay_and_memory_is_bounded() {
@@ -151,6 +191,8 @@ mod tests {
         tokens.add((1..=2 * most).map(|seq| (token(seq), id(seq))));
         assert_eq!(tokens.iter().count(), limits::TOKENS_MAX);
         assert_eq!((tokens.get(token(1)), tokens.get(token(2 * most))), (None, Some(id(2 * most))));
+        assert!(tokens.young.loose.len() + tokens.old.loose.len() < limits::TOKENS_MAX / 10);
+        assert_eq!(tokens.get(token(most + 1)), Some(id(most + 1)));
         let later = Token { issued_ms: 2, ..token(1) };
         assert!(tokens.may_have_had(token(1)) && !tokens.may_have_had(later));
         for left in [limits::TOKENS_MAX / 2, 0] {

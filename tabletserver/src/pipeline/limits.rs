@@ -1,4 +1,6 @@
-//! Bounds of the sequencer's timers and groups, with their reasons.
+//! Bounds of the sequencer's timers, groups and tokens, with their reasons.
+
+use ebla_kernel::limits::{REQUEST_TIMEOUT_MS_DEFAULT, TOKEN_CLOCK_SLACK_MS};
 
 /// How often the sequencer checks deadlines while there are any, in milliseconds.
 pub const SEQUENCER_TIMER_MS: u64 = 20;
@@ -42,3 +44,16 @@ pub const NOTICES_WAITING_MAX: usize = 65_536;
 
 /// Requests in flight from which a single write waits for those of other ready connections. Fewer callers would find none.
 pub const GATHERS_FROM_REQUESTS: usize = 8;
+
+/// The least budget for the write tokens of a server: half a minute of a counter with 40,000 adds per second.
+pub const TOKEN_BYTES_MIN: usize = 16 * 1024 * 1024;
+
+/// The greatest. Only batches of adds reach it before the limit on the number of tokens.
+pub const TOKEN_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// How long tokens stay even above the budget, in milliseconds: a client with the default timeout and a slow clock
+/// may still retry their writes.
+pub const TOKEN_WINDOW_MS_MIN: u64 = REQUEST_TIMEOUT_MS_DEFAULT + TOKEN_CLOCK_SLACK_MS;
+
+/// How often tokens are dropped above the budget, in milliseconds. Each time visits all tablets that have some.
+pub const TOKENS_OVER_CHECK_MS: u64 = 1_000;

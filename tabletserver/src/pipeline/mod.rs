@@ -33,6 +33,7 @@
 //! | `packs.rs` | plain writes that may share a log entry |
 //! | `deadlines.rs` | when the cores want to be called again |
 //! | `quota.rs` | limits that the sequencers or their apply threads share |
+//! | `tokens.rs` | the budget of write tokens |
 //! | `slot.rs` | one copy as the sequencer holds it, and what readers are told of it |
 //! | `effects.rs` | carries out the effects of the cores, all in one place |
 //! | `answers.rs` | answers on their way to clients |
@@ -46,7 +47,7 @@
 //! | `apply.rs`, `unapplied.rs` | puts rows into the store; the entries that wait for that |
 //! | `cut.rs` | cuts the tail of a deposed leader, rows and log |
 //! | `early_probes.rs` | probes for copies that are not here yet |
-//! | `limits.rs` | bounds of timers and groups |
+//! | `limits.rs` | bounds of timers, groups and tokens |
 
 mod answers;
 mod apply;
@@ -70,6 +71,7 @@ mod sequencer;
 mod slot;
 #[cfg(test)]
 mod tests;
+mod tokens;
 mod transactions;
 mod unapplied;
 mod wiring;

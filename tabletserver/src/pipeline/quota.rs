@@ -24,6 +24,11 @@ impl Quota {
         Self { used: 0, published: 0, total: Arc::default(), limit, share: limit / threads }
     }
 
+    /// What all threads may use together.
+    pub(super) fn limit(&self) -> usize {
+        self.limit
+    }
+
     /// What each thread may use in any case.
     pub(super) fn share(&self) -> usize {
         self.share

@@ -23,6 +23,7 @@ use super::orders::Orders;
 use super::packs::Packs;
 use super::quota::Quota;
 use super::slot::{SharedLeases, Slot};
+use super::tokens::{TokenBudget, TokenUse};
 use super::transactions::{Outbox, Survey, is_surveyed};
 use crate::clock::Clock;
 use crate::id_map::{IdMap, IdSet};
@@ -33,7 +34,7 @@ use crate::tablets::TabletHandle;
 use crossbeam::channel::{Receiver, Sender};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, ReplicaId, RequestId, Seq, TabletId, Tick};
-use ebla_kernel::limits::{SEAL_CONTACT_MS, TOKEN_WINDOW_MS};
+use ebla_kernel::limits::SEAL_CONTACT_MS;
 use ebla_kernel::meta::TableKind;
 use ebla_kernel::tablet::{
     Answer, Appointment, Effect, FenceAnswer, Input, PeerInput, PeerMessage, Proposal, Refusal,
@@ -73,7 +74,7 @@ pub struct SequencerParts {
     pub leases: Arc<Leases>,
     /// The ways to other servers.
     pub peers: Arc<Peers>,
-    /// Its part of the write tokens of the server.
+    /// Its part of the server's bytes of write tokens.
     pub tokens: Quota,
     /// Bytes of a group past which it takes no more requests.
     pub group_bytes_max: usize,
@@ -111,10 +112,7 @@ pub struct Sequencer {
     deadlines: Deadlines,
     /// When its thread wakes up at the latest.
     rests_until: Tick,
-    /// Tablets that remember tokens, and how many there are in all.
-    with_tokens: IdSet<TabletId>,
-    tokens: Quota,
-    tokens_checked: Tick,
+    tokens: TokenBudget,
     /// Told when every request is answered and every epoch given up.
     finishing: Option<oneshot::Sender<()>>,
     stopped: bool,
@@ -193,9 +191,7 @@ impl Sequencer {
             leaving,
             deadlines: Deadlines::default(),
             rests_until: Tick(0),
-            with_tokens: IdSet::default(),
-            tokens,
-            tokens_checked: Tick(0),
+            tokens: TokenBudget::new(tokens),
             finishing: None,
             stopped: false,
             is_behind: false,
@@ -393,10 +389,7 @@ impl Sequencer {
         if handle.base.pos.seq > Seq(0) {
             self.deadlines.hurry(self.clock.tick());
         }
-        self.tokens.used += tablet.token_count();
-        if tablet.token_count() > 0 {
-            self.with_tokens.insert(id);
-        }
+        self.tokens.note(id, TokenUse::default(), TokenUse::of(&tablet));
         let slot = Slot::new(tablet, handle);
         let replica = slot.tablet.replica();
         self.slots.insert(id, slot);
@@ -434,9 +427,9 @@ impl Sequencer {
     /// Takes a copy out.
     fn forget(&mut self, id: TabletId) -> Option<Box<Tablet>> {
         let slot = self.slots.remove(&id)?;
-        self.tokens.used -= slot.tablet.token_count();
+        self.tokens.note(id, TokenUse::of(&slot.tablet), TokenUse::default());
         self.deadlines.note(id, None);
-        self.with_tokens.remove(&id);
+        self.with_transactions.remove(&id);
         self.with_tails.remove(&id);
         Some(slot.tablet)
     }
@@ -659,14 +652,10 @@ impl Sequencer {
     /// Steps a core without marking it for a flush. Inputs that answer no client may share one time.
     fn step_quietly(&mut self, now: Tick, id: TabletId, input: Input) {
         let Some(slot) = self.slots.get_mut(&id) else { return };
-        let tokens_before = slot.tablet.token_count();
+        let tokens_before = TokenUse::of(&slot.tablet);
         let mut effects = std::mem::take(&mut self.effects);
         slot.tablet.step(now, &*self.leases, input, &mut effects);
-        let tokens = slot.tablet.token_count();
-        self.tokens.used = self.tokens.used + tokens - tokens_before;
-        if tokens_before == 0 && tokens > 0 {
-            self.with_tokens.insert(id);
-        }
+        self.tokens.note(id, tokens_before, TokenUse::of(&slot.tablet));
         for effect in effects.drain(..) {
             self.carry_out(id, effect);
         }
@@ -682,9 +671,8 @@ impl Sequencer {
             let slots = &self.slots;
             self.with_tails.retain(|id| slots.get(id).is_some_and(|slot| slot.handle.tail.sweep()));
         }
-        if now.ms_since(self.tokens_checked) >= limits::TOKENS_CHECK_MS || self.tokens.is_exceeded() {
-            self.tokens_checked = now;
-            self.forget_tokens();
+        if self.tokens.is_due(now) {
+            self.forget_tokens(now);
         }
     }
 
@@ -694,23 +682,16 @@ impl Sequencer {
     }
 
     /// Drops tokens that left the window, and more of the oldest while there are too many.
-    fn forget_tokens(&mut self) {
+    fn forget_tokens(&mut self, now: Tick) {
         let wall_ms = self.clock.tokens_ms();
-        let mut window_ms = TOKEN_WINDOW_MS;
-        loop {
-            let issued_before_ms = wall_ms.saturating_sub(window_ms);
-            let (now, tablets) = (self.clock.tick(), self.with_tokens.iter().copied().collect::<Vec<_>>());
-            // Nobody else hears of it, so no core is flushed for that.
-            tablets.into_iter().for_each(|id| {
-                self.step_quietly(now, id, Input::ForgetTokens { issued_before_ms });
-            });
-            let slots = &self.slots;
-            self.with_tokens.retain(|id| slots.get(id).is_some_and(|slot| slot.tablet.token_count() > 0));
-            if !self.tokens.is_exceeded() || window_ms == 0 {
-                return;
-            }
-            window_ms /= 2;
-        }
+        self.tokens.trim(now, |id, window_ms| {
+            let Some(slot) = self.slots.get_mut(&id) else { return [TokenUse::default(); 2] };
+            let before = TokenUse::of(&slot.tablet);
+            // This input has no effects.
+            let input = Input::ForgetTokens { issued_before_ms: wall_ms.saturating_sub(window_ms) };
+            slot.tablet.step(now, &*self.leases, input, &mut Vec::new());
+            [before, TokenUse::of(&slot.tablet)]
+        });
     }
 
     /// Tells the rest of the server, one message for all tablets.
@@ -775,8 +756,7 @@ impl Rounds for Sequencer {
     }
 
     fn needs_its_thread(&self) -> bool {
-        self.has_inputs()
-            || self.deadlines.latest_look(self.clock.tick()) < self.rests_until
-            || self.tokens.is_exceeded()
+        let is_due = |now| self.deadlines.latest_look(now) < self.rests_until || self.tokens.is_urgent(now);
+        self.has_inputs() || is_due(self.clock.tick())
     }
 }

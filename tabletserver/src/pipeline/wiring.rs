@@ -3,6 +3,7 @@
 use super::apply::Apply;
 use super::cut::{CutStores, Cutter};
 use super::handle::SequencerHandle;
+use super::limits::{TOKEN_BYTES_MAX, TOKEN_BYTES_MIN};
 use super::log::{Log, LogDisk, LogOutlet};
 use super::messages::Outward;
 use super::quota::Quota;
@@ -17,7 +18,6 @@ use crate::limits;
 use crate::peers::Peers;
 use crate::store::cache::RowCache;
 use crossbeam::channel::{self, Receiver};
-use ebla_kernel::limits::TOKENS_PER_SERVER_MAX;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use tokio::sync::mpsc;
@@ -45,6 +45,8 @@ pub struct Surroundings {
     pub outbox: Arc<Outbox>,
     /// Bytes of a group past which its sequencer takes no more requests.
     pub group_bytes_max: usize,
+    /// Memory for write tokens.
+    pub token_bytes: usize,
     /// The finalized version of the cluster.
     pub cluster_version: Arc<AtomicU32>,
 }
@@ -88,7 +90,7 @@ impl Wiring {
         // One place for each sequencer: its next group grows until the log has ended the one before.
         let ((log, to_log), (memory_log, to_memory_log)) = (channel::bounded(count), channel::bounded(count));
         let (cuts, to_cut) = channel::unbounded();
-        let tokens = Quota::new(TOKENS_PER_SERVER_MAX, count);
+        let tokens = Quota::new(surroundings.token_bytes.clamp(TOKEN_BYTES_MIN, TOKEN_BYTES_MAX), count);
         // As much again may come in before an apply thread counts.
         let held = Quota::new(limits::HELD_BYTES_MAX / 2, count);
         let (mut sequencers, mut outlets, mut all_orders) = (Vec::new(), Vec::new(), Vec::new());
