@@ -68,9 +68,9 @@ impl RangeTombstones {
     /// Adds the tombstone (`from`, `ts`) over `[from, to)`. One of the same name is replaced.
     /// A range that holds no key is ignored.
     pub fn insert(&mut self, from: Bytes, to: Option<Bytes>, ts: Hlc) {
-        if KeyRange::new(from.clone(), to.clone()).is_err() {
-            return;
-        }
+        // It stays for the retention, and must not hold the buffer of its request so long.
+        let Ok(range) = KeyRange::new(from, to).map(|range| range.copied()) else { return };
+        let (from, to) = (range.start().clone(), range.end().cloned());
         self.remove(&from, ts);
         self.cut_at_ends(&from, to.as_ref());
         for (_, covering) in self.fragments.range_mut::<[u8], _>(bounds(&from, to.as_ref())) {
@@ -284,5 +284,12 @@ mod tests {
         real.remove(&Bytes::from_static(b"a"), Hlc(3));
         assert_eq!(real.newest_covering(b"a", Hlc(9)), None);
         assert_eq!(real.newest_covering(b"c", Hlc(9)), Some(Hlc(3)));
+    }
+
+    #[test]
+    fn a_tombstone_does_not_hold_the_buffer_of_its_request() {
+        let (mut tombstones, request) = (RangeTombstones::default(), Bytes::from(b"from to".to_vec()));
+        tombstones.insert(request.slice(..4), Some(request.slice(5..)), Hlc(1));
+        assert!(request.is_unique() && tombstones.by_name.len() == 1);
     }
 }

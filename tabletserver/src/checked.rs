@@ -14,6 +14,16 @@ const LOOK_EVERY: Duration = Duration::from_millis(1);
 #[derive(Default, Debug)]
 struct Generation(OnceLock<Arc<Generation>>);
 
+impl Drop for Generation {
+    /// Frees its successors in a loop: one slow write may hold too many for recursion.
+    fn drop(&mut self) {
+        let mut next = self.0.take();
+        while let Some(mut ended) = next.and_then(Arc::into_inner) {
+            next = ended.0.take();
+        }
+    }
+}
+
 /// The checked writes of a server.
 #[derive(Default)]
 pub struct CheckedWrites(ArcSwap<Generation>);
@@ -58,5 +68,16 @@ mod tests {
         let _later = writes.enter();
         drop(earlier);
         drain.await;
+    }
+
+    #[tokio::test]
+    async fn a_long_chain_of_generations_needs_no_deep_stack() {
+        let writes = CheckedWrites::default();
+        let slow = writes.enter();
+        for _ in 0..100_000 {
+            assert!(writes.drain().now_or_never().is_none());
+        }
+        drop(slow);
+        writes.drain().await;
     }
 }

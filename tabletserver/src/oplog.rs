@@ -16,6 +16,7 @@
 
 mod groups;
 mod journals;
+pub mod limits;
 mod memory;
 
 pub use journals::JournalChange;
@@ -320,6 +321,11 @@ impl Oplog {
     /// Keeps the log of `tablet` in memory from now on; before its first entry.
     pub fn keep_in_memory(&self, tablet: TabletId) {
         self.memory.add(tablet);
+    }
+
+    /// Lets the older entries in memory release their network buffers.
+    pub fn detach_in_memory(&self) {
+        self.memory.detach();
     }
 
     /// Bytes that the logs in memory take, about.

@@ -60,8 +60,12 @@ impl Recent {
 
     fn drop_oldest(&mut self) {
         let Some(lane) = self.order.pop_front() else { return };
-        let kept = self.lanes.get_mut(&lane).and_then(VecDeque::pop_front);
-        if let Some(Kept { found, bytes, .. }) = kept {
+        let Some(kept) = self.lanes.get_mut(&lane) else { return };
+        // Each lane may have had all messages once.
+        if kept.len() < kept.capacity() / 4 {
+            kept.shrink_to(2 * kept.len());
+        }
+        if let Some(Kept { found, bytes, .. }) = kept.pop_front() {
             self.above = self.above.max(found.offset);
             self.bytes -= bytes;
         }
@@ -139,5 +143,14 @@ mod tests {
         assert_eq!((page(&recent, 13, 14), page(&recent, 14, 14)), (None, Some((Vec::new(), None))));
         recent.add(7, offset(15), &body(&vec![b'a'; RECENT_BYTES]), None);
         assert_eq!((page(&recent, 14, 15), page(&recent, 15, 15)), (None, Some((Vec::new(), None))));
+    }
+
+    #[test]
+    fn a_lane_frees_the_space_of_its_burst() {
+        let mut recent = Recent::default();
+        for ts in 0..4_000_u16 {
+            recent.add(ts / 2_000, offset(ts.into()), &body(b"a"), None);
+        }
+        assert!(recent.lanes[&0].capacity() < 8);
     }
 }

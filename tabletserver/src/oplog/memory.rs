@@ -4,10 +4,12 @@
 //! what is here; nothing waits for a disk. It is purged like the log on disk, only sooner:
 //! see [`crate::limits::MEMORY_LOG_BYTES_MAX`].
 
+use super::limits::DETACHED_BYTES_MAX;
 use super::{Append, Logged, OplogError, Tail};
 use ebla_kernel::entry::Entry;
 use ebla_kernel::ids::{Seq, TabletId};
 use std::collections::{HashMap, VecDeque};
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
@@ -18,6 +20,8 @@ const ENTRY_BYTES: u64 = 256;
 #[derive(Default)]
 struct TabletLog {
     entries: Mutex<VecDeque<Arc<Logged>>>,
+    /// The entries that the next [`MemoryLog::detach`] copies.
+    due: Mutex<Range<u64>>,
 }
 
 /// The logs of all tablets in memory.
@@ -120,6 +124,18 @@ impl MemoryLog {
         self.tablets.write().unwrap_or_else(PoisonError::into_inner).remove(&tablet);
     }
 
+    /// Copies the entries that were new at the last call. A leader's keys and values are parts of network buffers,
+    /// so a few writes among many reads would hold all bytes received, and `bytes` would not show it.
+    pub fn detach(&self) {
+        let logs: Vec<_> =
+            self.tablets.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect();
+        for log in logs {
+            for seq in log.take_due() {
+                log.detach(seq);
+            }
+        }
+    }
+
     fn cut(&self, entries: &mut VecDeque<Arc<Logged>>, from: Seq) {
         while entries.back().is_some_and(|last| last.entry.seq() >= from) {
             self.forget(entries.pop_back());
@@ -134,6 +150,27 @@ impl MemoryLog {
 }
 
 impl TabletLog {
+    /// The due entries that are still here. All later ones are due next.
+    fn take_due(&self) -> Range<u64> {
+        let (entries, mut due) = (self.lock(), self.due.lock().unwrap_or_else(PoisonError::into_inner));
+        let first = entries.front().map_or(0, |first| first.entry.seq().0);
+        let taken = due.start.max(first)..due.end;
+        *due = taken.end..first + entries.len() as u64;
+        taken
+    }
+
+    /// Replaces an entry by a copy. Appends wait for one small copy at most.
+    fn detach(&self, seq: u64) {
+        let mut entries = self.lock();
+        if let Some(place) = entries.front().and_then(|first| seq.checked_sub(first.entry.seq().0))
+            && let Some(logged) = entries.get_mut(place as usize)
+            && logged.entry.bytes() <= DETACHED_BYTES_MAX
+            && let Ok(copy) = Entry::decode(&logged.entry.encode())
+        {
+            *logged = Arc::new(copy.into());
+        }
+    }
+
     fn lock(&self) -> MutexGuard<'_, VecDeque<Arc<Logged>>> {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -141,4 +178,37 @@ impl TabletLog {
 
 fn size(entry: &Entry) -> u64 {
     ENTRY_BYTES + entry.bytes() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use ebla_kernel::entry::{LogEnd, Payload, WriteRecord};
+    use ebla_kernel::hlc::Hlc;
+    use ebla_kernel::ids::Epoch;
+    use ebla_kernel::op::{AckLevel, Body, Change};
+
+    #[test]
+    fn an_entry_that_stays_releases_its_network_buffer() {
+        let (log, tablet, frame) = (MemoryLog::default(), TabletId(1), Bytes::from(vec![7; 8_000]));
+        let put =
+            Change::Put { key: frame.slice(..4), body: Body::Value(frame.slice(4..9)), expires_ms: None };
+        let write =
+            WriteRecord { token: None, level: AckLevel::Leader, changes: vec![put], results: Vec::new() };
+        let entry = LogEnd::default().follow(Epoch(1), Hlc(1), Payload::Write(write));
+        let bytes = entry.encode();
+        log.add(tablet);
+        log.append(&Append {
+            tablet,
+            tail: Tail::Cut,
+            entries: vec![&Arc::new(Logged::from(entry))],
+            records: &[],
+        });
+        for is_released in [false, true] {
+            log.detach();
+            assert_eq!(frame.is_unique(), is_released);
+        }
+        assert_eq!(log.read(tablet, Seq(1), usize::MAX).unwrap()[0].encode(), bytes);
+    }
 }

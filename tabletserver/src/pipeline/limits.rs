@@ -36,6 +36,9 @@ pub const ORDERS_HELD_MS: u64 = 3;
 /// Messages for which a round keeps its memory. One that steps all tablets has many more.
 pub const DEPARTURES_KEPT_MAX: usize = 1_024;
 
+/// Held entries for which a tablet keeps its memory. A stall of other copies brings many more.
+pub const UNAPPLIED_KEPT_MAX: usize = 256;
+
 /// Conditions of leases that the sequencer keeps for tablets to share. It compares new ones with each of them.
 pub const LEASES_SHARED_MAX: usize = 32;
 

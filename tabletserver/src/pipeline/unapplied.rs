@@ -9,6 +9,7 @@
 //! ```
 
 use super::Item;
+use super::limits::UNAPPLIED_KEPT_MAX;
 use crate::oplog::Logged;
 use ebla_kernel::entry::{Entry, LogEnd};
 use ebla_kernel::ids::Seq;
@@ -140,6 +141,9 @@ impl Unapplied {
             self.bytes -= bytes;
             self.runs.pop_front();
         }
+        if self.runs.is_empty() {
+            self.runs.shrink_to(UNAPPLIED_KEPT_MAX);
+        }
         if end.pos.seq > self.seen.pos.seq {
             self.seen = end;
         }
@@ -236,5 +240,14 @@ mod tests {
         unapplied.settled(log[2].entry.end());
         assert!(unapplied.take(&items(&log[1..], "SD")).is_empty());
         assert_eq!(unapplied.applied(), log[2].entry.end());
+    }
+
+    #[test]
+    fn a_backlog_leaves_no_large_queue() {
+        let log = log(1_000);
+        let mut unapplied = Unapplied::new(LogEnd::default(), LogEnd::default());
+        assert!(unapplied.take(&items(&log, &"S".repeat(1_000))).is_empty());
+        unapplied.settled(log[999].entry.end());
+        assert!(unapplied.runs.capacity() <= UNAPPLIED_KEPT_MAX);
     }
 }

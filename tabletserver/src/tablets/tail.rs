@@ -63,6 +63,7 @@ impl Tail {
         let mut kept = self.lock();
         if !std::mem::take(&mut kept.was_touched) {
             kept.shrink(0);
+            kept.entries.shrink_to_fit();
         }
         !kept.entries.is_empty()
     }
@@ -180,6 +181,7 @@ mod tests {
         tail.durable(Seq(1));
         assert!(tail.sweep());
         assert!(!tail.sweep());
+        assert_eq!(tail.lock().entries.capacity(), 0);
         assert_eq!(seqs(&tail, 1, 1, 100), None);
     }
 

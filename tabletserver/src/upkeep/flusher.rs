@@ -12,6 +12,7 @@ use crate::bootstrap_tokens::BootstrapTokens;
 use crate::error::Error;
 use crate::garbage_notes::GarbageNotes;
 use crate::limits;
+use crate::oplog::limits::DETACH_EVERY;
 use crate::oplog::{Oplog, OplogError};
 use crate::pipeline::{Control, RecordsQuery};
 use crate::registry::EpochSpan;
@@ -92,12 +93,17 @@ impl Flusher {
         let mut progress = Marks::default();
         let mut last_flush = Instant::now();
         let mut last_mark = Instant::now();
+        let mut last_detach = Instant::now();
         let mut rests_until = Instant::now();
         while !self.stop.load(Ordering::Relaxed) {
             super::rest(&self.stop, limits::FLUSHER_PACE);
             self.node.disk.set_unflushed(self.node.reader.store.health().flush_bytes());
             if self.memory_log_is_full() {
                 self.purge_memory(&mut progress);
+            }
+            if last_detach.elapsed() >= DETACH_EVERY {
+                self.oplog.detach_in_memory();
+                last_detach = Instant::now();
             }
             if Instant::now() >= rests_until && self.is_due(last_flush) {
                 if self.flush_with_room(&mut progress)? {
