@@ -204,7 +204,7 @@ impl Balancer {
         let state = self.raft.view().state();
         let up = state.servers().filter_map(|server| Some((server.id, self.capacity(server.id)?))).collect();
         memory.planner.picture().look_at_servers(&state, &up);
-        memory.planner.picture().time_ms = self.liveness.now_ms();
+        memory.planner.look_at_splits(&state, self.liveness.now_ms());
     }
 
     /// What a server can take; none for one that is not up.

@@ -21,8 +21,6 @@ pub(super) struct Index {
     pub held: BTreeMap<ServerId, Share>,
     /// What each server leads of each table that has several copies.
     pub tables: BTreeMap<TableId, BTreeMap<ServerId, BTreeSet<TabletId>>>,
-    /// Tablets that still have the leader of their parent, by the time of the split.
-    pub parts: BTreeSet<(u64, TabletId)>,
     /// Tablets with which something is under way.
     pub working: BTreeSet<TabletId>,
     /// Tablets of tables that want their leaders in a zone.
@@ -52,7 +50,6 @@ impl Index {
                 self.tables.entry(view.table).or_default().entry(leader).or_default().insert(id);
             }
         }
-        self.parts.extend(view.split_ms.map(|ms| (ms, id)));
         for server in view.holders() {
             self.held.entry(server).or_default().tablets.insert(id);
         }
@@ -72,9 +69,6 @@ impl Index {
         if let Some(leader) = view.leader {
             take_out(&mut self.led, leader, id);
             self.remove_from_table(view.table, leader, id);
-        }
-        if let Some(ms) = view.split_ms {
-            self.parts.remove(&(ms, id));
         }
         for server in view.holders() {
             take_out(&mut self.held, server, id);

@@ -145,6 +145,11 @@ impl Planner {
         ids
     }
 
+    /// Takes in which splits have just ended. `time_ms` is the cluster's time, in milliseconds since 1970.
+    pub fn look_at_splits(&mut self, state: &State, time_ms: u64) {
+        self.picture.parts = tables::recent_parts(state, time_ms, self.settings.lasts_ms);
+    }
+
     /// Says what to do now. `requests` has what tablets had per second since the last round, as far as they
     /// had any.
     pub fn step(&mut self, now: Tick, requests: &BTreeMap<TabletId, u64>) -> Vec<Decision> {

@@ -67,8 +67,6 @@ pub enum Seam {
 pub struct TabletView {
     /// Its table.
     pub table: TableId,
-    /// When a split created it, in milliseconds since 1970; none once it has had an election.
-    pub split_ms: Option<u64>,
     /// Size at which its table wants it split.
     pub split_bytes: u64,
     /// Requests per second at which its table wants it split; 0 for never.
@@ -116,8 +114,8 @@ impl TabletView {
 /// Everything that a plan is made from.
 #[derive(Clone, Debug, Default)]
 pub struct Picture {
-    /// The cluster's time, in milliseconds since 1970.
-    pub time_ms: u64,
+    /// The tablets of recent splits that still have the leader of their parent.
+    pub(super) parts: BTreeSet<TabletId>,
     /// Servers that are up and not to be emptied.
     pub(super) servers: BTreeMap<ServerId, ServerView>,
     tablets: BTreeMap<TabletId, TabletView>,
@@ -231,10 +229,8 @@ fn view(state: &State, tablet: &Tablet, bytes: u64) -> Option<TabletView> {
     let spec = &table.spec;
     let leader = tablet.leader.filter(|leader| state.is_current(leader));
     let is_good = tablet.in_sync_replicas().filter(|replica| state.holds_data(replica));
-    let is_part = matches!(tablet.parents.as_slice(), [parent] if parent.epoch == tablet.epoch);
     Some(TabletView {
         table: table.id,
-        split_ms: is_part.then_some(tablet.appointed_ts.ms()),
         split_bytes: spec.split_bytes,
         split_load: spec.split_load,
         seam: seam(state, spec, tablet),

@@ -34,7 +34,6 @@ impl Cluster {
         let replicas: Vec<ServerId> = servers.iter().map(|server| ServerId(*server)).collect();
         let tablet = TabletView {
             table: TableId(1),
-            split_ms: None,
             split_bytes: self.split_bytes,
             split_load: self.split_load,
             seam: Seam::First,
@@ -75,7 +74,7 @@ impl Cluster {
             Action::HandOver { from, to } => {
                 assert_eq!(tablet.leader, Some(from));
                 assert!(tablet.in_sync.contains(&to));
-                (tablet.leader, tablet.split_ms) = (Some(to), None);
+                tablet.leader = Some(to);
             }
             Action::Move { from, to } => {
                 assert!(tablet.replicas.contains(&from) && !tablet.replicas.contains(&to));
@@ -162,7 +161,6 @@ impl Cluster {
             let now = Tick(round * ROUND_MS);
             set_load(self, now.0 as f64 / 1_000.0);
             self.show(planner.picture());
-            planner.picture().time_ms = now.0;
             let requests = self.tablets.iter().map(|(id, tablet)| (*id, tablet.requests)).collect();
             let decisions = planner.step(now, &requests);
             decisions.iter().for_each(|decision| self.carry_out(decision));
@@ -433,15 +431,20 @@ fn a_large_gap_closes_in_a_few_rounds_and_without_detours() {
 }
 
 #[test]
-fn the_parts_of_a_split_are_spread_after_one_round_over_the_servers_that_may_lead() {
+fn the_parts_of_a_split_are_spread_at_once_over_the_servers_that_may_lead() {
     for (home, leaders) in [("", [4, 4, 4, 0, 0]), ("a", [6, 6, 0, 0, 0])] {
         let mut cluster = Cluster::new(&["a", "a", "b", "b", "b"]);
         (1..=12).for_each(|id| cluster.add(id, &[1, 2, 3], 0));
         for tablet in cluster.tablets.values_mut() {
-            (tablet.split_ms, tablet.home) = (Some(1_000), home.to_owned());
+            home.clone_into(&mut tablet.home);
         }
-        let done = cluster.run(30, idle);
-        assert!(done.iter().all(|(at, _)| at.0 == 10_000), "{done:?}");
+        let mut planner = Planner::new(PlanSettings::default());
+        cluster.show(planner.picture());
+        assert_eq!(planner.step(Tick(0), &BTreeMap::new()), []);
+        planner.picture().parts = cluster.tablets.keys().copied().collect();
+        for decision in planner.step(Tick(ROUND_MS), &BTreeMap::new()) {
+            cluster.carry_out(&decision);
+        }
         assert_eq!(cluster.leaders(), leaders);
     }
 }

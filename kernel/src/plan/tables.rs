@@ -13,6 +13,7 @@ use super::picture::{Picture, TabletView};
 use super::reason::{Action, Decision, Reason};
 use crate::ids::{ServerId, TableId, TabletId, Tick};
 use crate::limits::{SPLIT_SETTLES_PART, TABLE_HAND_OVERS_PER_SERVER_MAX};
+use crate::meta::{Job, State, Tablet};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Since when one server has led at least two more tablets of a table than another.
@@ -40,7 +41,7 @@ impl UnevenTables {
         picture: &Picture,
         rests: impl Fn(TabletId) -> bool,
     ) -> Vec<Decision> {
-        let parts = recent_parts(picture, lasts_ms);
+        let parts = &picture.parts;
         let were_split: BTreeSet<TableId> =
             parts.iter().filter_map(|id| Some(picture.tablet(*id)?.table)).collect();
         let tally = Tally::new(picture);
@@ -60,10 +61,11 @@ impl UnevenTables {
 }
 
 /// The tablets of recent splits that still have their first leader.
-fn recent_parts(picture: &Picture, lasts_ms: u64) -> BTreeSet<TabletId> {
-    let ago = |ms: u64| (picture.time_ms.saturating_sub(ms), TabletId(u64::MAX));
-    let parts = picture.index.parts.range(ago(lasts_ms)..ago(lasts_ms / SPLIT_SETTLES_PART));
-    parts.map(|(_, id)| *id).collect()
+pub(super) fn recent_parts(state: &State, time_ms: u64, lasts_ms: u64) -> BTreeSet<TabletId> {
+    let ages_ms = lasts_ms / SPLIT_SETTLES_PART..lasts_ms;
+    let recent = state.jobs().filter(|job| ages_ms.contains(&time_ms.saturating_sub(job.ended_ms)));
+    let is_part = |tablet: &Tablet| matches!(tablet.parents.as_slice(), [one] if one.epoch == tablet.epoch);
+    recent.flat_map(Job::children).filter(|id| state.tablet(*id).is_some_and(is_part)).collect()
 }
 
 /// The decisions of one round.
