@@ -22,7 +22,7 @@ use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::key::successor;
-use ebla_kernel::limits::WATCH_TOKEN_PIECES_EXACT;
+use ebla_kernel::limits::{WATCH_TOKEN_BYTES_MAX, WATCH_TOKEN_PIECES_EXACT};
 use ebla_kernel::op::{BadRequest, check_key};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::watch::{self as kernel, MalformedToken, Token};
@@ -343,6 +343,8 @@ struct Coordinator {
     resolved: Hlc,
     told_resolved: Option<Instant>,
     pieces: JoinSet<()>,
+    /// How many pieces were last joined, until there are fewer: the routes may have been outdated.
+    joined_from: usize,
     told: mpsc::Sender<Box<Told>>,
     hearing: mpsc::Receiver<Box<Told>>,
     go: watch::Sender<bool>,
@@ -367,6 +369,7 @@ impl Coordinator {
             resolved: Hlc::MIN,
             told_resolved: None,
             pieces: JoinSet::new(),
+            joined_from: 0,
             told,
             hearing,
             go,
@@ -376,7 +379,11 @@ impl Coordinator {
     async fn run(&mut self, begin: Option<Begin>, out: mpsc::Sender<Events>) {
         self.spawn(self.range.clone(), begin);
         while let Some(told) = self.hearing.recv().await {
+            let told_resolved = self.told_resolved;
             let events = self.hear(*told);
+            if self.told_resolved != told_resolved {
+                self.join_pieces();
+            }
             let is_over = events.is_err();
             if events.as_ref().is_ok_and(Vec::is_empty) {
                 continue;
@@ -385,6 +392,28 @@ impl Coordinator {
                 return;
             }
         }
+    }
+
+    /// Continues from the token with one piece per tablet, once merges have left more than two. Otherwise a watch
+    /// would keep a stream for every boundary that its table ever had.
+    fn join_pieces(&mut self) {
+        let count = self.pieces.len();
+        if count < self.joined_from {
+            self.joined_from = 0;
+        }
+        if count <= WATCH_TOKEN_PIECES_EXACT.max(self.joined_from) {
+            return;
+        }
+        let tablets = self.client.shared.routes.epochs(&self.table, &self.range);
+        if count <= 2 * tablets.len() || tablets.iter().any(|(_, epoch)| *epoch == 0) {
+            return;
+        }
+        let token = self.token.as_ref().map(Token::encode);
+        let Some(token) = token.filter(|token| token.len() <= WATCH_TOKEN_BYTES_MAX) else { return };
+        // The token does not cover the events in the old channel, so they come again.
+        (self.told, self.hearing) = mpsc::channel(WATCH_MESSAGES_AHEAD);
+        (self.pieces, self.joined_from) = (JoinSet::new(), count);
+        self.spawn(self.range.clone(), Some(Begin::Token(token.into())));
     }
 
     fn spawn(&mut self, range: KeyRange, begin: Option<Begin>) {
@@ -399,6 +428,7 @@ impl Coordinator {
             out: self.told.clone(),
             go: self.go.subscribe(),
             has_begun: false,
+            continues: self.told_resolved.is_some(),
         };
         self.pieces.spawn(async move { piece.run().await });
     }

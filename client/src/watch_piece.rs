@@ -64,6 +64,8 @@ pub(crate) struct Piece {
     /// Becomes true when every piece has shown its rows.
     pub(crate) go: watch::Receiver<bool>,
     pub(crate) has_begun: bool,
+    /// Whether the watch had begun before this piece. Then it has no timeout.
+    pub(crate) continues: bool,
 }
 
 /// The stream of a piece.
@@ -102,7 +104,7 @@ impl Piece {
             if Box::pin(tries.again(&self.client.shared, &self.table, &error)).await {
                 continue;
             }
-            if !self.has_begun {
+            if !self.has_begun && !self.continues {
                 let error = Error::timed_out("the watch", self.client.timeout, Some(&error));
                 let _ = self.out.send(Box::new(Told::Failed(error))).await;
                 return;

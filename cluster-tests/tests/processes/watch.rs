@@ -216,6 +216,36 @@ async fn every_change_is_shown_whatever_becomes_of_its_tablet() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_watch_joins_the_streams_of_merged_tablets() -> Result<()> {
+    let dev = Dev::with_servers(1)?;
+    create(&dev.cli(), &["--replicas", "1"]);
+    let client = dev.connect(DEADLINE).await?;
+    let (admin, mut events, mut seen) = (client.admin(), client.watch("t", Watch::all())?, Seen::default());
+    let tablets = || dev.cli().tablet_ids();
+    admin.split_tablet(tablets()[0], (1..9).map(|at| Bytes::from(format!("0{at}0"))).collect()).await?;
+    seen.until(&mut events, Hlc(1)).await?;
+    let streams = || dev.node.metric("ebla_watches");
+    let (writers, began) = (Writers::start(&client, 1), Instant::now());
+    while streams()? < 9.0 {
+        ensure!(began.elapsed() < DEADLINE, "the watch does not follow the split");
+        seen.until(&mut events, seen.resolved.next()).await?;
+    }
+    while let [first, second, _, _, _, ..] = tablets()[..] {
+        let merge = admin.merge_tablets(first, second).await?;
+        let job = admin.wait_for_job(merge.job_id, DEADLINE).await?;
+        ensure!(job.state() == v1::JobState::Done, "{job:?}");
+    }
+    let written = writers.end().await?;
+    seen.until(&mut events, newest(&written)).await?;
+    while streams()? > 4.0 {
+        ensure!(began.elapsed() < DEADLINE, "four tablets have {} streams", streams()?);
+        seen.until(&mut events, seen.resolved.next()).await?;
+    }
+    seen.until(&mut events, seen.resolved.next()).await?;
+    check_all(&seen.sets(), &written)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_goes_on_after_everything_was_killed() -> Result<()> {
     let mut cluster = Cluster::start(1, 3)?;
     create(&cluster.cli(), &["--replicas", "3", "--split-at", "050"]);
