@@ -34,7 +34,7 @@ BENCHES = $(addprefix bench-,backup files logs memory ops peers rooms search ser
 .PHONY: changed latency test test-deps test-rust test-clients upgrade-test
 .PHONY: check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-browser check-sdk
 .PHONY: bench bench-meta bench-redis bench-replicas bench-zones $(BENCHES)
-.PHONY: sim sim-mutants sql-mutants chaos chaos-bin pairs matrix storm partitions backups
+.PHONY: sim sim-mutants sql-mutants chaos chaos-bin pairs matrix storm soak partitions backups
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -140,7 +140,7 @@ bench-files: ## measure files and the S3 port beside MinIO, if installed; ARGS="
 bench-logs: ## measure logs beside nats-server and redis-server, if installed; ARGS="--topics 0"
 bench-memory: ## measure a table in memory beside one on disk; ARGS="--rows 100000"
 bench-ops: ## measure how splits, drains, drops and deletions slow other requests; ARGS="--split-mb 10"
-bench-peers: ## measure gets and sets beside redis-server, kvrocks and etcd, if installed; ARGS="--quick"
+bench-peers: ## measure gets, sets, a hot counter and an aged queue beside redis-server, kvrocks and etcd, if installed; ARGS="--quick"
 bench-rooms: ## measure rooms beside nats-server and redis-server, if installed; ARGS="--rooms 100000"
 bench-search: ## measure search beside tantivy, SQLite FTS5 and Meilisearch, if installed; ARGS="--cranfield DIR"
 bench-series: ## measure series beside Prometheus, if installed; ARGS="--days 1"
@@ -240,6 +240,12 @@ matrix: build chaos-bin ## crash at each durable step; CASES=60 or all, SEED=1, 
 storm: build ## split, move, drain and kill at random under load; clients must see no error; MINUTES=10 SEED=1
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" "$(TARGET_DIR)/debug/chaos" storm --seed $(or $(SEED),1) \
 		--seconds $$(( $(MINUTES) * 60 ))
+
+soak: deps ## age a cluster under a steady load; no resource may keep rising; MINUTES=30 SEED=1 EBLA_BIN=PROGRAM
+	$(if $(EBLA_BIN),,cargo build --locked --release --bin ebla)
+	cargo build --locked --profile test --workspace --bin chaos
+	EBLA_BIN="$(or $(EBLA_BIN),$(TARGET_DIR)/release/ebla)" "$(TARGET_DIR)/debug/chaos" soak --seed $(or $(SEED),1) \
+		--seconds $$(( $(if $(filter file,$(origin MINUTES)),30,$(MINUTES)) * 60 )) $(ARGS)
 
 partitions: build ## disconnect real hosts from each other and check the clients' histories; ROUNDS=20 SEED=1, as root
 	@sh scripts/deps.sh partitions

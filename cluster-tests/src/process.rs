@@ -110,6 +110,12 @@ impl Process {
         Ok(Self { child, log: log.to_owned(), stdout: Mutex::new(stdout), ended: None })
     }
 
+    /// Its process id, which is valid until it has ended.
+    #[must_use]
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     /// The next line on stdout.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! `chaos`: cases of the crash matrix, and the storm.
+//! `chaos`: cases of the crash matrix, the storm, and the soak test.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use ebla_cluster_tests::binary;
@@ -6,6 +6,8 @@ use ebla_cluster_tests::chaos::cases::{self, Case};
 use ebla_cluster_tests::chaos::matrix;
 use ebla_cluster_tests::chaos::rig::Rig;
 use ebla_cluster_tests::chaos::storm::{self, Plan};
+use ebla_cluster_tests::soak;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -13,6 +15,8 @@ const USAGE: &str = "\
 usage: chaos matrix [--cases N] [--seed S] [--only TEXT]   N cases of the crash matrix, all without N
        chaos matrix --case CASE                            one case, as the matrix prints it
        chaos storm [--seconds N] [--seed S] [--clients N]  everything at once for a time
+       chaos soak [--seconds N] [--seed S] [--scale X]     a steady load; no resource may keep rising
+                  [--only LOAD,...] [--out DIR]
 The program under test is EBLA_BIN; the matrix needs a chaos build, see `make chaos-bin`.";
 
 #[derive(Default)]
@@ -23,6 +27,8 @@ struct Args {
     case: Option<Case>,
     seconds: Option<u64>,
     clients: Option<u64>,
+    scale: Option<f64>,
+    out: Option<PathBuf>,
 }
 
 fn main() -> ExitCode {
@@ -40,6 +46,7 @@ fn begin() -> Result<()> {
     match words.next().as_deref() {
         Some("matrix") => run_matrix(&parse(words)?),
         Some("storm") => run_storm(&parse(words)?),
+        Some("soak") => run_soak(parse(words)?),
         Some(_) | None => bail!("{USAGE}"),
     }
 }
@@ -54,6 +61,8 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args> {
             "--only" => args.only = Some(value()?),
             "--seconds" => args.seconds = Some(value()?.parse()?),
             "--clients" => args.clients = Some(value()?.parse()?),
+            "--scale" => args.scale = Some(value()?.parse()?),
+            "--out" => args.out = Some(value()?.into()),
             "--case" => args.case = Some(value()?.parse()?),
             _ => bail!("unknown flag {word}\n{USAGE}"),
         }
@@ -67,6 +76,17 @@ fn run_storm(args: &Args) -> Result<()> {
     storm::run(Plan { time, seed: args.seed, writers: args.clients.unwrap_or(16) })?;
     println!("the storm is over after {:.0?}, and nobody noticed", began.elapsed());
     Ok(())
+}
+
+fn run_soak(args: Args) -> Result<()> {
+    let seed = args.seed;
+    soak::run(&soak::Plan {
+        time: Duration::from_secs(args.seconds.unwrap_or(1_800)),
+        seed,
+        scale: args.scale.unwrap_or(1.0),
+        only: args.only.iter().flat_map(|names| names.split(',')).map(str::to_owned).collect(),
+        out: args.out.unwrap_or_else(|| std::env::temp_dir().join(format!("ebla-chaos/soak-{seed}"))),
+    })
 }
 
 fn run_matrix(args: &Args) -> Result<()> {
