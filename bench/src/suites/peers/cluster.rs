@@ -7,7 +7,8 @@ use crate::brokers::free_port;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use ebla_client::v1::kv_service_client::KvServiceClient;
-use ebla_client::{AckLevel, Batch, Client, WriteOptions, v1};
+use ebla_client::{AckLevel, Batch, Client, Scan, WriteOptions, v1};
+use futures::TryStreamExt as _;
 
 pub const TABLE: &str = "bench";
 
@@ -60,8 +61,17 @@ impl Link {
     }
 
     pub async fn set(&self, (key, value): Row) -> Result<()> {
-        self.client.write(TABLE, Batch::new().set(key, value), self.options).await?.committed()?;
+        self.write(Batch::new().set(key, value)).await
+    }
+
+    pub async fn write(&self, batch: Batch) -> Result<()> {
+        self.client.write(TABLE, batch, self.options).await?.committed()?;
         Ok(())
+    }
+
+    pub async fn scan(&self, scan: Scan) -> Result<Vec<ebla_client::Row>> {
+        let rows = self.client.scan(TABLE, scan)?;
+        Ok(rows.try_collect::<Vec<_>>().await?)
     }
 
     pub async fn get_unary(&self, key: Bytes) -> Result<Option<Bytes>> {

@@ -26,6 +26,8 @@ pub struct Data {
     /// Ebla's tablet servers.
     pub servers: usize,
     pub is_text: bool,
+    /// Whether a turn begins without the files in the page cache.
+    pub is_cold: bool,
 }
 
 impl Data {

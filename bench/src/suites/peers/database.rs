@@ -2,10 +2,12 @@
 
 use super::data::{Data, Row};
 use super::processes::Processes;
+use super::queue::{Queue, Store};
 use super::workload::{Call, Scenario, Workload};
 use super::{cluster, etcd, resp, thin};
 use crate::ebla::LOAD_BATCHES;
 use anyhow::{Context as _, Result, bail};
+use ebla_client::{Batch, Scan};
 use futures::future::try_join_all;
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -15,6 +17,9 @@ use tokio::time::timeout;
 
 /// Rows in one batch of the load. A transaction of etcd has at most 128.
 const LOAD_BATCH_ROWS: u64 = 100;
+
+/// Rows of a short scan.
+const SCAN_ROWS: u64 = 100;
 
 /// How long one batch may take: a store stalls writes while its compactions catch up.
 pub const LOAD_TIME_MAX: Duration = Duration::from_secs(240);
@@ -132,6 +137,21 @@ impl Database {
         })
     }
 
+    /// A queue for each caller. Together they have finished as many jobs as there are rows.
+    pub async fn aged_queues(&self, callers: usize) -> Result<Vec<Link>> {
+        let mut links = Vec::new();
+        for caller in 0..callers {
+            let store = match self.connect().await? {
+                Link::Ebla(link) => Store::Rows(link),
+                Link::Resp(link) => Store::List(link),
+                Link::Thin(_) | Link::Etcd(_) | Link::Queue(_) => bail!("this database has no queues"),
+            };
+            let name = format!("queue-{caller}-of-{callers}/");
+            links.push(Link::Queue(Queue::aged(store, name, self.data.rows / callers as u64).await?));
+        }
+        Ok(links)
+    }
+
     /// A new client with connections of its own.
     async fn connect(&self) -> Result<Link> {
         let (addresses, is_replicated) = (&self.addresses, self.is_replicated);
@@ -151,6 +171,7 @@ pub enum Link {
     Thin(thin::Link),
     Resp(resp::Link),
     Etcd(etcd::Link),
+    Queue(Queue),
 }
 
 impl Link {
@@ -174,6 +195,22 @@ impl Link {
                 link.transact(&rows, call == Call::Transfer).await
             }
             (Call::HotRow, link) => link.transact(&[data.row(0, rng)], true).await,
+            (Call::Scan, Self::Ebla(link)) => {
+                let rows = link
+                    .scan(Scan { from: Data::key(number), limit: Some(SCAN_ROWS), ..Scan::all() })
+                    .await?;
+                data.check(number, rows.into_iter().next().map(|row| row.value.into_bytes()))
+            }
+            (Call::HotCounter | Call::ReplicatedHotCounter, Self::Ebla(link)) => {
+                link.write(Batch::new().add("counter", 1)).await
+            }
+            (Call::HotCounter | Call::ReplicatedHotCounter, Self::Resp(link)) => {
+                link.write(&[b"INCR", b"counter"]).await
+            }
+            (Call::AgedQueue, Self::Queue(queue)) => queue.cycle().await,
+            (Call::Get | Call::Scan | Call::HotCounter | Call::ReplicatedHotCounter | Call::AgedQueue, _) => {
+                bail!("this client is not measured with this call")
+            }
         }
     }
 
@@ -183,7 +220,9 @@ impl Link {
         match self {
             Self::Ebla(link) => link.transact(reads, rows).await,
             Self::Etcd(link) => link.transact(reads, rows).await,
-            Self::Thin(_) | Self::Resp(_) => bail!("only Ebla and etcd are measured with transactions"),
+            Self::Thin(_) | Self::Resp(_) | Self::Queue(_) => {
+                bail!("only Ebla and etcd are measured with transactions")
+            }
         }
     }
 
@@ -193,6 +232,7 @@ impl Link {
             Self::Thin(link) => link.set(row).await,
             Self::Resp(link) => link.set(row).await,
             Self::Etcd(link) => link.set(row).await.map(drop),
+            Self::Queue(_) => bail!("a queue takes only jobs"),
         }
     }
 
@@ -202,6 +242,7 @@ impl Link {
             Self::Thin(_) => bail!("a thin client sends no batches"),
             Self::Resp(link) => link.load(rows).await,
             Self::Etcd(link) => link.load(rows).await,
+            Self::Queue(_) => bail!("a queue takes only jobs"),
         }
     }
 }

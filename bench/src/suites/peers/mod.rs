@@ -9,6 +9,7 @@
 //! | `database.rs`, `processes.rs` | the same calls for every database; the processes of one |
 //! | `cluster.rs`, `resp.rs`, `etcd.rs` | Ebla; Redis and Kvrocks; etcd |
 //! | `thin.rs` | Ebla without its client library |
+//! | `queue.rs` | a queue through which many jobs have passed |
 //! | `pinning.rs` | one core for the servers, and one for the callers |
 //! | `turn.rs`, `tables.rs` | the measurement; the result as markdown |
 //! | `transactions.rs` | `ebla-bench transactions`, which uses the same parts |
@@ -19,6 +20,7 @@ mod database;
 mod etcd;
 mod pinning;
 pub(super) mod processes;
+mod queue;
 mod resp;
 mod tables;
 mod thin;
@@ -38,7 +40,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use turn::{Line, seconds};
-use workload::{Scenario, Workload};
+use workload::{Call, Scenario, Workload};
 
 /// Longest wait for the compactions that follow a load.
 const REST_AFTER_LOAD: Duration = Duration::from_secs(60);
@@ -61,7 +63,12 @@ pub struct Args {
     #[arg(long, default_value = "etcd")]
     etcd: String,
     /// Scenarios to run
-    #[arg(long, value_enum, value_delimiter = ',', default_value = "separate,thin,shared,large,text,pinned")]
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "separate,thin,shared,large,text,pinned,skewed"
+    )]
     scenarios: Vec<Scenario>,
     /// Databases to measure
     #[arg(long, value_enum, value_delimiter = ',', default_value = "ebla,redis,kvrocks,etcd")]
@@ -75,7 +82,7 @@ pub struct Args {
     /// Turns of each database in each workload; the median counts
     #[arg(long, default_value = "3", default_value_if("quick", "true", "1"))]
     turns: NonZeroUsize,
-    /// Rows of 100 bytes, for the scenarios separate, thin, shared and pinned
+    /// Rows of 100 bytes, for the scenarios separate, thin, shared and pinned; also the finished jobs of the aged queues
     #[arg(long, default_value = "100000", default_value_if("quick", "true", "5000"))]
     rows: NonZeroU64,
     /// Rows of 1,000 bytes, for the scenarios large and text
@@ -84,6 +91,9 @@ pub struct Args {
     /// Tablets of Ebla's table
     #[arg(long, default_value = "6")]
     tablets: NonZeroU64,
+    /// Evict a database's files from the page cache before each turn, instead of reading them into it
+    #[arg(long)]
+    cold: bool,
     /// Only show that everything works: few rows, 256 callers, one short turn
     #[arg(long)]
     quick: bool,
@@ -110,7 +120,7 @@ async fn until_signal(comparison: impl Future<Output = Result<()>>) -> Result<()
 async fn compare(args: &Args) -> Result<()> {
     let mut workloads = workload::choose(&args.scenarios, &args.workloads)?;
     if args.quick && args.workloads.is_empty() {
-        workloads.retain(|workload| workload.callers == 256);
+        workloads.retain(|workload| workload.callers == 256 || workload.call == Call::AgedQueue);
     }
     let programs = programs(args)?;
     let place = scratch(&args.dir)?;
@@ -118,19 +128,23 @@ async fn compare(args: &Args) -> Result<()> {
     println!("{}; servers and callers on one machine.", machine(place.path())?);
     println!("{}.", versions.join("; "));
     println!("Turns of each database: {} of {:?}. The median counts.", args.turns, args.seconds);
+    if args.cold {
+        println!("Each turn begins with a cold page cache.");
+    }
     let small = Data {
         rows: args.rows.get(),
         value_bytes: 100,
         tablets: args.tablets.get(),
         servers: 3,
         is_text: false,
+        is_cold: args.cold,
     };
     let large = Data { rows: args.large_rows.get(), value_bytes: 1_000, ..small };
     let mut lines = Vec::new();
     let mut done = Ok(());
     for group in workloads.chunk_by(|one, other| one.setup() == other.setup()) {
         let data = match group[0].scenario {
-            Scenario::Separate | Scenario::Thin | Scenario::Shared => small,
+            Scenario::Separate | Scenario::Thin | Scenario::Shared | Scenario::Skewed => small,
             Scenario::Large => large,
             Scenario::Text => Data { is_text: true, ..large },
             Scenario::Pinned => Data { servers: 1, ..small },

@@ -3,6 +3,7 @@
 use crate::brokers::Server;
 use crate::dev::{cpu_time, scratch};
 use anyhow::{Context as _, Result, bail};
+use rustix::fs::{Advice, fadvise};
 use std::fs::{self, File};
 use std::io::{self, BufReader};
 use std::os::unix::process::CommandExt as _;
@@ -95,7 +96,17 @@ impl Processes {
     /// Reads all their files into the page cache. Some machines evict pages that are unused for a minute, which would
     /// favor the database that was loaded last.
     pub fn warm_files(&self) {
-        read_all(self.dir.path());
+        for_each_file(self.dir.path(), |file| {
+            io::copy(&mut BufReader::with_capacity(1 << 20, file), &mut io::sink()).map(drop)
+        });
+    }
+
+    /// Evicts all their files from the page cache. Only clean pages can go, so it syncs them first.
+    pub fn evict_files(&self) {
+        for_each_file(self.dir.path(), |file| {
+            file.sync_data()?;
+            Ok(fadvise(&file, 0, None, Advice::DontNeed)?)
+        });
     }
 
     /// Time that all have worked.
@@ -104,14 +115,12 @@ impl Processes {
     }
 }
 
-/// Reads a file, or all files below a directory. Errors do not matter: a compaction may delete a file meanwhile.
-fn read_all(path: &Path) {
+/// Visits a file, or all files below a directory. Errors do not matter: a compaction may delete a file meanwhile.
+fn for_each_file(path: &Path, visit: fn(File) -> io::Result<()>) {
     match fs::read_dir(path) {
-        Ok(entries) => entries.flatten().for_each(|entry| read_all(&entry.path())),
+        Ok(entries) => entries.flatten().for_each(|entry| for_each_file(&entry.path(), visit)),
         Err(_) => {
-            File::open(path)
-                .and_then(|file| io::copy(&mut BufReader::with_capacity(1 << 20, file), &mut io::sink()))
-                .ok();
+            File::open(path).and_then(visit).ok();
         }
     }
 }

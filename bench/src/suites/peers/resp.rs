@@ -106,7 +106,7 @@ impl Link {
         self.write(&words).await
     }
 
-    async fn write(&mut self, words: &[&[u8]]) -> Result<()> {
+    pub async fn write(&mut self, words: &[&[u8]]) -> Result<()> {
         let Self::Own { read, write, waits: true } = self else { return self.call(words).await.map(drop) };
         // Both commands share a round trip.
         write.write_all(&[command(words), command(&[b"WAIT", b"1", WAIT_MS])].concat()).await?;
@@ -117,7 +117,7 @@ impl Link {
         Ok(())
     }
 
-    async fn call(&mut self, words: &[&[u8]]) -> Result<Reply> {
+    pub async fn call(&mut self, words: &[&[u8]]) -> Result<Reply> {
         match self {
             Self::Own { read, write, .. } => {
                 write.write_all(&command(words)).await?;

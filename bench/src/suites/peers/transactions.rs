@@ -96,7 +96,14 @@ impl Args {
         let path =
             find(program).with_context(|| format!("{program} is not there: give the path of a binary"))?;
         println!("\n{}: {}.", kind.name(), version(program).unwrap_or_default());
-        let data = Data { rows: self.rows, value_bytes: 100, tablets: 6, servers: 3, is_text: false };
+        let data = Data {
+            rows: self.rows,
+            value_bytes: 100,
+            tablets: 6,
+            servers: 3,
+            is_text: false,
+            is_cold: false,
+        };
         Database::start_loaded(kind, &path::absolute(path)?, dir, COPIES, data).await
     }
 

@@ -86,7 +86,11 @@ pub async fn take_turns(
             for (at, links) in all.iter_mut().enumerate() {
                 rest(databases, REST_BEFORE_TURN).await?;
                 let (database, name) = (&mut databases[at], workload.name());
-                database.processes.warm_files();
+                if data.is_cold {
+                    database.processes.evict_files();
+                } else {
+                    database.processes.warm_files();
+                }
                 let turn =
                     timeout(time + SILENCE_MAX, take(database, links, workload.call, time, seed.finish()))
                         .await;
@@ -131,6 +135,9 @@ pub async fn rest(databases: &[Database], time_max: Duration) -> Result<()> {
 
 /// The links of all callers, with their connections open.
 async fn open(database: &Database, workload: Workload) -> Result<Vec<Link>> {
+    if workload.call == Call::AgedQueue {
+        return database.aged_queues(workload.callers).await;
+    }
     let gets = async |(number, mut link): (u64, Link)| {
         let mut rng = SmallRng::seed_from_u64(number);
         for _ in 0..OPENING_GETS {

@@ -19,6 +19,8 @@ pub enum Scenario {
     Text,
     /// One server on one core, and separate clients on another
     Pinned,
+    /// One hot counter, and queues with many finished jobs; separate clients
+    Skewed,
 }
 
 /// What each caller does with random rows.
@@ -27,6 +29,8 @@ pub enum Call {
     Get,
     /// The same as a call of generated gRPC stubs.
     UnaryGet,
+    /// A short scan that begins at the row.
+    Scan,
     /// To the only copy, which syncs it.
     Set,
     UnarySet,
@@ -40,6 +44,12 @@ pub enum Call {
     Transfer,
     /// One that reads and sets the row that all callers want.
     HotRow,
+    /// Adds to the counter that all callers share, on the only copy.
+    HotCounter,
+    /// The same on two of three copies.
+    ReplicatedHotCounter,
+    /// Appends a job to the caller's queue, and takes the oldest.
+    AgedQueue,
 }
 
 /// One line of the result.
@@ -56,6 +66,7 @@ impl Workload {
         let call = match self.call {
             Call::Get => "get",
             Call::UnaryGet => "unary-get",
+            Call::Scan => "scan",
             Call::Set => "set",
             Call::UnarySet => "unary-set",
             Call::ReplicatedSet => "replicated-set",
@@ -63,13 +74,17 @@ impl Workload {
             Call::CommitTwo => "commit-two",
             Call::Transfer => "transfer",
             Call::HotRow => "hot-row",
+            Call::HotCounter => "hot-counter",
+            Call::ReplicatedHotCounter => "replicated-hot-counter",
+            Call::AgedQueue => "aged-queue",
         };
         format!("{call}-{}", self.callers)
     }
 
     /// Copies of each row. Gets of small rows use three, so that etcd takes part.
     pub fn copies(self) -> usize {
-        if self.scenario > Scenario::Shared || self.call == Call::Set { 1 } else { 3 }
+        let is_single = self.scenario > Scenario::Shared || self.call == Call::Set;
+        if is_single && self.call != Call::ReplicatedHotCounter { 1 } else { 3 }
     }
 
     /// Workloads for which this is equal share their servers and rows.
@@ -81,10 +96,10 @@ impl Workload {
     pub fn is_for(self, kind: Kind) -> bool {
         match kind {
             Kind::Ebla | Kind::Before => true,
-            Kind::Redis | Kind::Kvrocks if matches!(self.call, Call::UnaryGet | Call::UnarySet) => false,
+            _ if matches!(self.call, Call::UnaryGet | Call::UnarySet | Call::Scan) => false,
             Kind::Kvrocks => true,
             Kind::Redis => !matches!(self.scenario, Scenario::Large | Scenario::Text),
-            Kind::Etcd => self.copies() == 3 && self.scenario != Scenario::Thin,
+            Kind::Etcd => self.copies() == 3 && !matches!(self.scenario, Scenario::Thin | Scenario::Skewed),
         }
     }
 }
@@ -98,9 +113,12 @@ pub fn choose(scenarios: &[Scenario], names: &[String]) -> Result<Vec<Workload>>
     let mut all = Vec::new();
     for &scenario in scenarios {
         let calls: &[(Call, &[usize])] = match scenario {
-            Scenario::Separate => {
-                &[Call::Get, Call::Set, Call::ReplicatedSet].map(|call| (call, &[1, 16, 256][..]))
-            }
+            Scenario::Separate => &[
+                (Call::Get, &[1, 16, 256]),
+                (Call::Scan, &[16]),
+                (Call::Set, &[1, 16, 256]),
+                (Call::ReplicatedSet, &[1, 16, 256]),
+            ],
             Scenario::Thin | Scenario::Shared => {
                 &[Call::Get, Call::Set, Call::ReplicatedSet].map(|call| (call, &[256][..]))
             }
@@ -108,6 +126,11 @@ pub fn choose(scenarios: &[Scenario], names: &[String]) -> Result<Vec<Workload>>
             Scenario::Pinned => {
                 &[Call::Get, Call::UnaryGet, Call::Set, Call::UnarySet].map(|call| (call, &[256][..]))
             }
+            Scenario::Skewed => &[
+                (Call::HotCounter, &[1, 256]),
+                (Call::ReplicatedHotCounter, &[256]),
+                (Call::AgedQueue, &[1, 16]),
+            ],
         };
         for &(call, callers) in calls {
             all.extend(callers.iter().map(|&callers| Workload { scenario, call, callers }));
