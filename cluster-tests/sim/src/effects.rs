@@ -68,6 +68,7 @@ impl Server {
                 env.history.lost_prepares.insert(prepare.id.clone());
                 self.notify(env, id, then);
             }
+            Effect::Reply { request, .. } if request == super::requests::EXPIRED_REQUEST => {}
             Effect::Reply { request, answer } => self.answer(env, request, answer),
         }
     }

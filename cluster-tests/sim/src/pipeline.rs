@@ -51,6 +51,13 @@ impl Server {
         env.mark(entry.hash);
         env.say(|| format!("server {index} {id} appends {} {:?}", entry.pos, entry.payload));
         env.observe(&Observation::Appended { tablet: id, server: index, entry: &entry });
+        if entry
+            .writes()
+            .filter_map(|write| write.token)
+            .any(|token| token.client == super::requests::EXPIRED_CLIENT)
+        {
+            env.watch.fail("d15 an expired write is not sequenced", &format!("{id} {}", entry.pos));
+        }
         ambush(env, index, &entry);
         let entry = Rc::new(entry);
         if mutated!(ApplyBeforeDurable) {

@@ -25,6 +25,11 @@ use std::collections::BTreeMap;
 /// How often a request reads again before it gives up.
 pub(super) const READS_MAX: u32 = 5;
 
+/// Each round ends with a write whose deadline has passed. Nobody waits for it, and no log may get it (d15).
+pub(super) const EXPIRED_REQUEST: RequestId = RequestId(u64::MAX);
+/// The client in its token.
+pub(super) const EXPIRED_CLIENT: u128 = 0xD15 << 100;
+
 /// How long a reader waits for a copy that does not lead.
 const PATIENCE_US: u64 = 1_000_000;
 
@@ -321,6 +326,12 @@ impl Server {
                 let deadline = earlier.first().map_or(write.deadline, |first| first.deadline);
                 earlier.push(WriteRequest { deadline, ..write });
             }
+        }
+        let deadline = self.now(env);
+        for round in writes.values_mut().filter(|_| env.profile.round_us.is_some()) {
+            let token = round[0].token.map(|token| Token { client: EXPIRED_CLIENT, ..token });
+            let expired = WriteRequest { request: EXPIRED_REQUEST, token, deadline, ..round[0].clone() };
+            round.push(expired);
         }
         writes.into_iter().for_each(|(tablet, writes)| self.step(env, tablet, Input::Writes(writes)));
     }

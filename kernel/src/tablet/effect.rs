@@ -223,7 +223,7 @@ pub enum Refusal {
     OutOfRange,
     /// The in-sync copies that can be reached are too few for the level.
     NotEnoughReplicas,
-    /// Too many writes wait for copies.
+    /// Too many writes wait for copies, or this one has reached the core after its deadline.
     Busy,
     /// A pending write of the same row was not decided in time.
     WaitTimedOut,

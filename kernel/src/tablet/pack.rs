@@ -6,6 +6,7 @@
 
 use super::leader::{Wait, Waiter};
 use super::token::TokenLookup;
+use super::write::is_expired;
 use super::{ApplyWhen, Context, Effect, Tablet, WriteRequest};
 use crate::entry::{Annex, Payload, WriteRecord};
 use crate::hlc::Hlc;
@@ -55,7 +56,10 @@ impl Tablet {
         let mut writes = writes.into_iter();
         loop {
             let rest = writes.as_slice();
-            let count = (0..rest.len()).take_while(|at| self.may_pack(&rest[*at], &rest[..*at])).count();
+            let packs = |at: &usize| {
+                !is_expired(context.now, rest[*at].deadline) && self.may_pack(&rest[*at], &rest[..*at])
+            };
+            let count = (0..rest.len()).take_while(packs).count();
             if count > 1
                 && let Ok(epoch) = self.check_copies(context, rest[0].level)
             {

@@ -71,6 +71,10 @@ impl Tablet {
             return Ok(());
         }
         let epoch = self.check_write(context, &write)?;
+        if is_expired(context.now, write.deadline) {
+            // Only a write that was parked has a group.
+            return Err(if group.is_some() { Refusal::WaitTimedOut } else { Refusal::Busy }.into());
+        }
         if self.holds_writes() || (self.has_locks() && self.is_blocked(context.now, &mut write)?) {
             return Err(self.park(write));
         }
@@ -237,6 +241,11 @@ impl Tablet {
     pub(super) fn serving_leader(&self) -> Option<&Leader> {
         self.leader.as_deref().filter(|leader| leader.serving)
     }
+}
+
+/// Whether nobody waits for a write any more. Unless the log has its token, it is refused (d15).
+pub(super) fn is_expired(now: Tick, deadline: Tick) -> bool {
+    deadline <= now && !mutated!(ExpiredWriteSequenced)
 }
 
 /// When a wait for copies has failed: early enough to tell the client how the write ended.

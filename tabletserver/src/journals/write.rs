@@ -140,6 +140,9 @@ impl Node {
                         writer: Writer(random()?),
                     };
                     let read = self.read_folded(&tablet, &write.ops, at)?;
+                    if self.clock.tick() >= write.deadline {
+                        return Err(self.refusal(&tablet, TabletRefusal::Busy));
+                    }
                     match journal.take(&request, &read) {
                         Ok(taken) => {
                             self.note_writes(&tablet, &write.ops);

@@ -92,7 +92,8 @@ impl Node {
             Refusal::Retired => self.retired(tablet),
             Refusal::Busy => ApiError::new(
                 Reason::Overloaded,
-                "too many writes of the tablet are waiting for copies; nothing was written: try again a little later",
+                "too many writes of the tablet are waiting for copies, or this one was queued past its timeout; \
+                 nothing was written: try again a little later",
             ),
             Refusal::WaitTimedOut => ApiError::new(
                 Reason::TimedOut,

@@ -9,6 +9,7 @@ use crate::mutated;
 use crate::op::{Committed, OpResult, Token};
 use crate::sequence::{Reject, Sequenced, sequence};
 use crate::tablet::leader::Wait;
+use crate::tablet::write::is_expired;
 use crate::tablet::{Answer, ApplyWhen, CallRequest, Context, Effect, Refusal, Tablet};
 use crate::transaction::limits::{FORGOTTEN_MAX, RECOVERY_EVERY_MS};
 use crate::transaction::{
@@ -177,14 +178,20 @@ impl Tablet {
         effects: &mut Vec<Effect>,
     ) -> Result<Answered, Refusal> {
         let looks_up = commit.attempt.is_none() || !mutated!(transaction TokenCheckedOnce);
-        let answered =
-            if looks_up && self.is_retry(commit.token, request.wall_ms, request.request, request.deadline)? {
-                Answered::AsWrite
-            } else {
-                self.check_copies(context, commit.part.level)?;
-                let ts = self.commit_ts(request, commit)?;
-                self.append_commit(context, request, commit, ts, effects)?
-            };
+        let answered = if looks_up
+            && self.is_retry(commit.token, request.wall_ms, request.request, request.deadline)?
+        {
+            Answered::AsWrite
+        } else {
+            self.check_copies(context, commit.part.level)?;
+            let ts = self.commit_ts(request, commit)?;
+            // An attempt and a parked call end by their own timers.
+            if commit.attempt.is_none() && commit.group.is_none() && is_expired(context.now, request.deadline)
+            {
+                return Err(Refusal::Busy);
+            }
+            self.append_commit(context, request, commit, ts, effects)?
+        };
         let state = &mut self.led().transactions;
         if let Some(attempt) = commit.attempt {
             state.home.running.remove(attempt);
