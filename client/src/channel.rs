@@ -2,11 +2,15 @@
 //! transport after a loss. Knows nothing of tables or routes.
 //!
 //! The clients of a gateway, one for each token, take their connections from one pool.
+//!
+//! An unread stream keeps its flow control window. So the window of a connection for scans is the sum of its
+//! streams' windows, and a further connection takes the scans that do not fit.
 
 use crate::error::Error;
 use crate::limits::{
-    CONNECT_TIMEOUT, CONNECTION_WINDOW_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, POOL_LINES_MAX,
-    POOL_STREAMS_MAX, ROOM_STREAM_WINDOW_BYTES, STREAM_WINDOW_BYTES,
+    CONNECT_TIMEOUT, CONNECTION_WINDOW_BYTES, FIRST_SCANS_MAX, FURTHER_SCAN_WINDOW_BYTES,
+    KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, POOL_LINES_MAX, POOL_STREAMS_MAX, ROOM_STREAM_WINDOW_BYTES,
+    STREAM_WINDOW_BYTES,
 };
 use crate::users::Users;
 use ebla_proto::access::{Credential, Line};
@@ -33,11 +37,16 @@ pub(crate) enum Lane {
     Subscriptions,
 }
 
+type Connections = Mutex<HashMap<(String, Lane), Vec<Line>>>;
+
+/// The window of a connection whose streams may stay unread.
+const SHARED_WINDOW_BYTES: u32 = POOL_STREAMS_MAX * STREAM_WINDOW_BYTES;
+
 /// The connections of one client. Bounded by the addresses of the cluster.
 #[derive(Debug)]
 pub(crate) struct Channels {
     transport: Transport,
-    open: Mutex<HashMap<(String, Lane), Line>>,
+    open: Connections,
     pool: Arc<Pool>,
     /// The token for connections of the pool; none if this client has its own connections.
     pooled_as: Option<Credential>,
@@ -48,25 +57,24 @@ pub(crate) struct Channels {
 /// Connections that clients with different tokens share.
 #[derive(Debug)]
 struct Pool {
-    open: Mutex<HashMap<(String, Lane), Vec<Line>>>,
+    open: Connections,
     lines: Arc<Semaphore>,
     users: Users,
 }
 
-impl Pool {
-    fn get(&self, transport: &Transport, address: &str, lane: Lane) -> Result<Line, Error> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        let connections = open.entry((address.to_owned(), lane)).or_default();
-        // The answers of small calls are always read.
-        let has_space = |line: &&Line| lane == Lane::Calls || line.users() < POOL_STREAMS_MAX as usize;
-        if let Some(line) = connections.iter().find(has_space) {
-            return Ok(line.clone());
+impl Lane {
+    /// The window of each stream on the connection with this index, and how many streams that takes.
+    fn streams(self, index: usize) -> (u32, usize) {
+        match self {
+            // The answers of small calls are always read.
+            Self::Calls => (STREAM_WINDOW_BYTES, usize::MAX),
+            Self::Scans if index == 0 => (STREAM_WINDOW_BYTES, FIRST_SCANS_MAX),
+            Self::Scans => {
+                (FURTHER_SCAN_WINDOW_BYTES, (SHARED_WINDOW_BYTES / FURTHER_SCAN_WINDOW_BYTES) as usize)
+            }
+            Self::Rooms => (ROOM_STREAM_WINDOW_BYTES, POOL_STREAMS_MAX as usize),
+            Self::Watches | Self::Subscriptions => (STREAM_WINDOW_BYTES, POOL_STREAMS_MAX as usize),
         }
-        let endpoint = lane_endpoint(address, lane)?
-            .initial_connection_window_size(POOL_STREAMS_MAX * STREAM_WINDOW_BYTES);
-        let line = transport.connect_lazy(&endpoint);
-        connections.push(Credential::default().sharing(&line));
-        Ok(line)
     }
 }
 
@@ -111,15 +119,27 @@ impl Channels {
     /// The connection to `address`; made lazily, so this never waits.
     pub(crate) fn get(&self, address: &str, lane: Lane) -> Result<Line, Error> {
         // A server slows a publisher down by not reading its stream. Users have credits instead of a connection.
-        if let Some(credential) = self.pooled_as.as_ref().filter(|_| lane != Lane::Rooms || self.is_user) {
-            return Ok(credential.sharing(&self.pool.get(&self.transport, address, lane)?));
+        let pooled_as = self.pooled_as.as_ref().filter(|_| lane != Lane::Rooms || self.is_user);
+        let open = if pooled_as.is_some() { &self.pool.open } else { &self.open };
+        let mut open = open.lock().unwrap_or_else(PoisonError::into_inner);
+        let connections = open.entry((address.to_owned(), lane)).or_default();
+        // Connections count against the limit of a token, and most watches are idle.
+        let grows = pooled_as.is_some() || lane == Lane::Scans;
+        let has_space = |(index, line): &(usize, &Line)| !grows || line.users() < lane.streams(*index).1;
+        if let Some((_, line)) = connections.iter().enumerate().find(has_space) {
+            return Ok(pooled_as.map_or_else(|| line.clone(), |credential| credential.sharing(line)));
         }
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(line) = open.get(&(address.to_owned(), lane)) {
-            return Ok(line.clone());
+        let mut endpoint = endpoint(address)?.initial_stream_window_size(lane.streams(connections.len()).0);
+        if grows || lane == Lane::Watches {
+            endpoint = endpoint.initial_connection_window_size(SHARED_WINDOW_BYTES);
         }
-        let line = self.transport.connect_lazy(&lane_endpoint(address, lane)?);
-        open.insert((address.to_owned(), lane), line.clone());
+        // It shows the token of this client, which the pool must not keep.
+        let line = self.transport.connect_lazy(&endpoint);
+        connections.push(if pooled_as.is_some() {
+            Credential::default().sharing(&line)
+        } else {
+            line.clone()
+        });
         Ok(line)
     }
 
@@ -129,7 +149,7 @@ impl Channels {
             return;
         }
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        open.insert((address.to_owned(), Lane::Calls), line);
+        open.insert((address.to_owned(), Lane::Calls), vec![line]);
     }
 
     /// What it takes to open a connection to `address` that carries no gRPC.
@@ -146,14 +166,6 @@ impl Channels {
             Err(_) => Err(Error::new(Reason::Unavailable, "no answer")),
         }
     }
-}
-
-fn lane_endpoint(address: &str, lane: Lane) -> Result<Endpoint, Error> {
-    let endpoint = endpoint(address)?;
-    Ok(match lane {
-        Lane::Calls | Lane::Scans | Lane::Watches | Lane::Subscriptions => endpoint,
-        Lane::Rooms => endpoint.initial_stream_window_size(ROOM_STREAM_WINDOW_BYTES),
-    })
 }
 
 fn endpoint(address: &str) -> Result<Endpoint, Error> {
@@ -193,6 +205,17 @@ mod tests {
         assert_eq!(connections(), 1);
         let _held: Vec<_> = (0..POOL_STREAMS_MAX).map(|_| get()).collect();
         assert_eq!(connections(), 2);
+    }
+
+    #[tokio::test]
+    async fn the_windows_of_unread_scans_never_fill_their_connection() {
+        let client = Channels::new(Transport::default());
+        let _held: Vec<_> = (0..10_000).map(|_| client.get("127.0.0.1:1", Lane::Scans).unwrap()).collect();
+        let open = client.open.lock().unwrap();
+        assert_eq!(open.values().flatten().count(), 3);
+        for (index, line) in open.values().flatten().enumerate() {
+            assert!(line.users() * Lane::Scans.streams(index).0 as usize <= SHARED_WINDOW_BYTES as usize);
+        }
     }
 
     #[test]
