@@ -6,7 +6,7 @@
 //! | row cache | an eighth | rows that are read seldom leave |
 //! | range cache | an eighth | ranges that are scanned seldom leave |
 //! | index of the log | an eighth | entries leave the log after seconds, not after minutes |
-//! | entries on their way to the log, and transactions | an eighth | clients and other servers wait |
+//! | entries on their way to the log, transactions, unsent answers | an eighth | clients and other servers wait; paused readers are evicted |
 //!
 //! Of the memory above [`MEMORY_BYTES_AMPLE`], the row cache gets half, the data store a quarter, and entries nothing.
 //!
@@ -91,6 +91,12 @@ impl MemoryShares {
     #[must_use]
     pub fn transaction_bytes(&self) -> usize {
         self.entries_bytes / 2
+    }
+
+    /// Size of all answers that wait for their readers.
+    #[must_use]
+    pub fn unsent_bytes(&self) -> usize {
+        self.entries_bytes
     }
 
     /// Size of all entries from other servers that are taken and not durable yet.

@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `server.rs`, `config.rs` | start and stop of all parts |
 //! | `machine.rs`, `budget.rs` | cores, memory and open files; one budget of memory, divided among caches and buffers |
+//! | `backlog/` | admission control for reads: one budget for unsent answers |
 //! | `backpressure.rs` | delays and refuses writes while compaction is behind |
 //! | `recovery.rs`, `damage/` | from a data directory to running copies; how damaged files are replaced |
 //! | `resume/`, `copy_record.rs` | a start while no master answers; what it knows of each copy |
@@ -59,6 +60,7 @@
 mod accepted_loss;
 mod access;
 mod assignments;
+mod backlog;
 mod backpressure;
 mod backup;
 mod bootstrap;

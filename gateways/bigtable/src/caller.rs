@@ -54,18 +54,7 @@ impl Cluster {
 }
 
 fn timeout(headers: &MetadataMap) -> Option<Duration> {
-    let text = headers.get("grpc-timeout")?.to_str().ok()?;
-    let (count, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    let unit = match unit {
-        "H" => Duration::from_secs(3_600),
-        "M" => Duration::from_secs(60),
-        "S" => Duration::from_secs(1),
-        "m" => Duration::from_millis(1),
-        "u" => Duration::from_micros(1),
-        "n" => Duration::from_nanos(1),
-        _ => return None,
-    };
-    unit.checked_mul(count.parse().ok()?)
+    ebla_proto::clock::grpc_timeout(headers.get("grpc-timeout")?.to_str().ok()?)
 }
 
 /// What the names of an instance's tables begin with in Ebla.

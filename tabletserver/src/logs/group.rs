@@ -16,7 +16,7 @@ use super::recent::Recent;
 use crate::checked::Checked;
 use crate::limits::SCAN_PAGE_WORK;
 use crate::pipeline::Control;
-use crate::request::{CheckedWrite, LogTable, Node};
+use crate::request::{CheckedWrite, LogTable, Node, from_file};
 use crate::store::scan::{Order, PageLimits};
 use crate::tablets::TabletHandle;
 use crate::watch::feed::{Batch, Feed, FeedError};
@@ -233,12 +233,12 @@ impl Task {
         let end = tablet.definite_end().unwrap_or_default();
         (self.recent, self.followed) = (Recent::above(Offset::end_of(end.ts)), end.ts);
         let (lanes, expired) = (self.table.lanes, log::expired(end.ts, self.table.keep_ms));
-        let read = tokio::task::spawn_blocking(move || {
+        let read = from_file(move || {
             let ends_here = |lane: &u16| tablet.range.contains(&log::route(&id.topic, *lane));
             let known = |lane| known_lane(&node, &tablet, &id, (lane, end.ts, expired));
             (0..lanes).filter(ends_here).map(known).collect::<Result<Vec<_>, _>>()
         });
-        for KnownLane { lane, row, deleted, told } in read.await.map_err(|error| failed(&error))?? {
+        for KnownLane { lane, row, deleted, told } in read.await?? {
             self.rows.extend(row.map(|ts| (lane, ts)));
             self.deleted.insert(lane, deleted);
             told.into_iter().for_each(|input| self.step(input));
@@ -525,7 +525,7 @@ impl Task {
         self.work.push(Box::pin(async move {
             let waited = node.wait_closed(&tablet, oldest_read(&node, &tablet), limits::READ_PATIENCE).await;
             let upto = readable(&tablet);
-            let read = tokio::task::spawn_blocking(move || -> Result<(LanePage, Offset), ApiError> {
+            let read = from_file(move || -> Result<(LanePage, Offset), ApiError> {
                 waited?;
                 // Many deleted messages may come first.
                 let deleted = deleted(&node, &tablet, (&topic[..], lane), upto.ts)?;
@@ -536,7 +536,7 @@ impl Task {
                 node.check_replica(&tablet)?;
                 Ok((page, deleted))
             });
-            let page = read.await.unwrap_or_else(|error| Err(failed(&error)));
+            let page = read.await.flatten();
             Done::Read { lane, number, at: upto.ts, page }
         }));
     }
@@ -691,10 +691,6 @@ fn feed_error(error: &FeedError) -> ApiError {
         }
         FeedError::Failed(error) => ApiError::new(Reason::Internal, format!("cannot read the log: {error}")),
     }
-}
-
-fn failed(error: &tokio::task::JoinError) -> ApiError {
-    ApiError::new(Reason::Internal, format!("a read failed: {error}"))
 }
 
 /// Consumers join again in any case: the next task knows more.

@@ -6,7 +6,7 @@ use super::limits;
 use super::read::{closed_at, next_tablet, scan};
 use crate::checked::Checked;
 use crate::limits::{SCAN_PAGE_ROWS, SCAN_PAGE_WORK};
-use crate::request::{CheckedWrite, Node};
+use crate::request::{CheckedWrite, Node, from_file};
 use crate::store::scan::{Order, PageLimits, Projection, Row};
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
@@ -87,11 +87,11 @@ impl Groups {
         let range = rest.and_then(|rest| rest.intersect(&tablet.range));
         let next = next_tablet(&tablet, &asked);
         let listing = Listing { groups: Arc::clone(self), tablet, lanes: table.lanes, at };
-        let listed = tokio::task::spawn_blocking(move || {
+        let listed = from_file(move || {
             let _pin = pin;
             list(&listing, range, next)
         });
-        listed.await.map_err(|error| ApiError::new(Reason::Internal, format!("a read failed: {error}")))?
+        listed.await?
     }
 
     /// Deletes the places, settings and dead letters of a group in one tablet.

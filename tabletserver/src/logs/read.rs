@@ -6,8 +6,9 @@
 //! Of each lane only some keys are held in memory. Values are read when it is their turn.
 
 use super::limits;
+use crate::backlog::{Burst, PageSender, PageStream};
 use crate::heat::Counts;
-use crate::limits::{SCAN_CLIENT_PATIENCE, SCAN_PAGE_ROWS, SCAN_PAGE_WORK, SCAN_PAGES_WAITING};
+use crate::limits::{SCAN_CLIENT_PATIENCE, SCAN_PAGE_ROWS, SCAN_PAGE_WORK};
 use crate::request::{LogTable, Node, store_error};
 use crate::store::gc::ReadPin;
 use crate::store::scan::{Order, Page, PageLimits, Projection, ScanSpec, scan_page};
@@ -25,10 +26,6 @@ use ebla_proto::v1;
 use prost::Message as _;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use tokio::runtime::Handle;
-use tokio::sync::mpsc;
-
-type Responses = mpsc::Sender<Result<v1::ReadResponse, ApiError>>;
 
 /// A message as clients get it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -121,14 +118,14 @@ pub(super) fn scan(
     scan_page(&*node.reader.store, &tablet.overlay.tombstones.load(), &spec, limits).map_err(store_error)
 }
 
-/// Begins to read a topic; its messages come out of the channel.
+/// Begins to read a topic; its messages come out of the stream.
 ///
 /// # Errors
 /// As the API says of `Read`, for everything that can be known before reading.
 pub async fn read(
     node: &Arc<Node>,
     request: v1::ReadRequest,
-) -> Result<mpsc::Receiver<Result<v1::ReadResponse, ApiError>>, ApiError> {
+) -> Result<PageStream<v1::ReadResponse>, ApiError> {
     node.meters.scan();
     let LogTable { table, lanes, .. } = node.log_table(&request.table)?;
     log::check_topic(&request.topic)?;
@@ -147,7 +144,7 @@ pub async fn read(
         let range = range.intersect(&asked)?;
         Some(Lane { lane, keys: VecDeque::new(), rest: Some(range), is_unread: true })
     });
-    let merge = Merge {
+    let mut merge = Merge {
         lanes: ranges.collect(),
         next: next_tablet(&tablet, &topic),
         topic: request.topic.clone(),
@@ -160,8 +157,8 @@ pub async fn read(
         order,
         _pin: pin,
     };
-    let (responses, out) = mpsc::channel(SCAN_PAGES_WAITING);
-    tokio::task::spawn_blocking(move || merge.run(&responses));
+    let (pages, out) = PageSender::open(&node.extensions.get(), SCAN_CLIENT_PATIENCE);
+    node.spawn(pages.run(move |burst| merge.send_page(burst)));
     Ok(out)
 }
 
@@ -256,41 +253,34 @@ struct Merge {
 }
 
 impl Merge {
-    fn run(mut self, responses: &Responses) {
-        let send = |response| {
-            let sending = tokio::time::timeout(SCAN_CLIENT_PATIENCE, responses.send(response));
-            matches!(Handle::current().block_on(sending), Ok(Ok(())))
-        };
-        loop {
-            let whole = match self.response() {
-                Ok(whole) if !whole.messages.is_empty() => whole,
-                last => {
-                    send(last);
-                    return;
-                }
-            };
-            let v1::ReadResponse { messages, at_ts, next } = whole;
-            let with = |messages| Ok(v1::ReadResponse { messages, at_ts, next: next.clone() });
-            if !packed(messages).into_iter().map(with).all(send) {
-                return;
-            }
+    /// Sends the next messages, and tells whether another response follows.
+    fn send_page(&mut self, burst: &Burst<v1::ReadResponse>) -> Result<bool, ApiError> {
+        let whole = self.response(burst.page_bytes(limits::PAGE_BYTES))?;
+        if whole.messages.is_empty() {
+            burst.send(vec![whole], 0);
+            return Ok(false);
         }
+        let bytes = whole.encoded_len() + size_of_val(&whole.messages[..]);
+        let v1::ReadResponse { messages, at_ts, next } = whole;
+        let with = |messages| v1::ReadResponse { messages, at_ts, next: next.clone() };
+        burst.send(packed(messages).into_iter().map(with).collect(), bytes);
+        Ok(true)
     }
 
     /// The next messages; none in the last response. After a merge, several lanes can have messages with the
     /// same offset. No response ends among them: a reader whose connection breaks continues behind the
     /// offset.
-    fn response(&mut self) -> Result<v1::ReadResponse, ApiError> {
+    fn response(&mut self, bytes_max: usize) -> Result<v1::ReadResponse, ApiError> {
         let (mut messages, mut bytes) = (Vec::new(), 0);
         while let Some((at, count)) = self.next_run()? {
             let Lane { lane, keys, .. } = &self.lanes[at];
             let (lane, next) = (*lane, keys.front().copied());
-            let is_full = bytes >= limits::PAGE_BYTES || messages.len() >= SCAN_PAGE_ROWS;
+            let is_full = bytes >= bytes_max || messages.len() >= SCAN_PAGE_ROWS;
             let ends_before = |next: Offset| log::ends_before(next, self.left, self.last);
             if (is_full && next != self.last) || next.is_some_and(ends_before) {
                 break;
             }
-            for found in self.take(at, count, limits::PAGE_BYTES.saturating_sub(bytes))? {
+            for found in self.take(at, count, bytes_max.saturating_sub(bytes))? {
                 bytes += found.message.routing_key.len() + found.message.value.len();
                 messages.push(found.into_wire(lane));
             }
@@ -408,7 +398,7 @@ mod tests {
             next: Bytes::new(),
             _pin: server.node.pins.pin(at),
         };
-        let lengths = [(); 3].map(|()| merge.response().unwrap().messages.len());
+        let lengths = [(); 3].map(|()| merge.response(limits::PAGE_BYTES).unwrap().messages.len());
         assert_eq!(lengths, [3, 1, 0]);
         let load = server.tablet.load.get();
         assert_eq!((load.reads, load.read_bytes), (2, long.len() as u64 + 3), "they count for the tablet");

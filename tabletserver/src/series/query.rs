@@ -9,6 +9,7 @@ use super::limits::{
     POINTS_AT_ONCE, STEP_BYTES, SUMS_BYTES,
 };
 use super::walk::{Walk, damaged};
+use crate::backlog::Backlog;
 use crate::heat::Counts;
 use crate::request::Node;
 use crate::routes::TableInfo;
@@ -98,12 +99,12 @@ async fn run<T: Send + 'static>(
     let part = Part::new(node, range.ok_or_else(no_range)?)?;
     let _pin = part.node.pin(&part.table, part.at)?;
     part.node.reach(&part.tablet, &part.tablet.range, part.at).await?;
-    let reading = tokio::task::spawn_blocking(move || {
+    let backlog = part.node.extensions.get::<Backlog>();
+    let reading = backlog.read(move || {
         let found = read(&part);
         (part, found)
     });
-    let failed = |error| ApiError::new(Reason::Internal, format!("the query failed: {error}"));
-    let (part, found) = reading.await.map_err(failed)?;
+    let (part, found) = reading.await?;
     let (found, next) = found?;
     part.node.check_floor(&part.table, part.at)?;
     part.node.check_serving_at(&part.table, &part.tablet, part.range.start(), part.at)?;

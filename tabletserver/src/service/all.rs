@@ -95,7 +95,7 @@ impl Services {
             source,
             backups,
         } = self;
-        let transport = node.transport.clone();
+        let (transport, backlog) = (node.transport.clone(), node.extensions.get());
         let (health, health_service) = tonic_health::server::health_reporter();
         health.set_serving::<KvServiceServer<Kv>>().await;
         health.set_serving::<RouteServiceServer<Route>>().await;
@@ -183,6 +183,6 @@ impl Services {
         let (guard, gate) = (transport.guard(), gate.layer());
         let (kv, others) = (guard.layer(gate.layer(kv)), guard.layer(gate.layer(others)));
         let ended = async move { ended.wait_for(|ended| *ended).await.is_ok() };
-        connections::serve(transport.welcome(incoming.into_stream()), kv, others, ended).await;
+        connections::serve(transport.welcome(incoming.into_stream()), (kv, others), backlog, ended).await;
     }
 }

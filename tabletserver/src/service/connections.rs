@@ -3,26 +3,47 @@
 //! tonic's own server gives each call a task, a router and five layers. Those cost more than a get. Here the calls of
 //! `KvService` skip the router, and a get that waits for nothing is answered in the task of its connection.
 
-use super::limits::{CONNECTION_WINDOW_BYTES, EARLY_RESETS_MAX};
+use super::answer_body::{AnswerBody, ConnectionBacklog};
+use super::limits::{CONNECTION_WINDOW_BYTES, EARLY_RESETS_MAX, RESET_PATIENCE};
+use crate::backlog::{Backlog, evictable};
 use crate::limits::KEEPALIVE_INTERVAL;
+use ebla_proto::access::Call;
+use ebla_proto::clock::grpc_timeout;
 use ebla_proto::message::WIRE_FRAME_BYTES;
 use ebla_tls::{Connection, Connections, OneTask};
+use futures::future::{AbortHandle, Abortable};
 use futures::{FutureExt as _, StreamExt as _};
 use hyper::body::Incoming;
+use hyper::header::HeaderName;
 use hyper::rt::Executor;
 use hyper::server::conn::http2::Builder;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::timeout;
+use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
 
 const KV_SERVICE: &str = "/ebla.v1.KvService/";
+
+static GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+
+/// Streams that have their own bounds, and cannot resume without a loss: a reset would drop messages, or count as a
+/// failed delivery. A gateway's subscriptions are charged one by one.
+const NEVER_EVICTED: [&str; 4] = [
+    "/ebla.v1.LogService/Consume",
+    "/ebla.v1.RoomService/",
+    "/ebla.v1.SubscriptionService/",
+    "/ebla.v1.WaitService/",
+];
 
 /// Generated services behind the gate. They are always ready.
 pub(super) trait Grpc:
@@ -39,29 +60,49 @@ impl<S> Grpc for S where
 }
 
 /// Takes connections until `ended`, and then waits for their calls.
-pub(super) async fn serve(connections: Connections, kv: impl Grpc, others: impl Grpc, ended: impl Future) {
+pub(super) async fn serve(
+    connections: Connections,
+    services: (impl Grpc, impl Grpc),
+    backlog: Arc<Backlog>,
+    ended: impl Future,
+) {
     let ending = watch::Sender::new(());
     let mut connections = pin!(connections.take_until(ended));
     while let Some(connection) = connections.next().await {
         // Why one was lost stands in the log already.
         let Ok(connection) = connection else { continue };
+        let (close, closed) = AbortHandle::new_pair();
+        let calls = Calls(Arc::new(CallsState { is_get: AtomicBool::new(false), close }));
+        let backlog = ConnectionBacklog::new(Arc::clone(&backlog));
+        let running = run(connection, services.clone(), (calls, backlog), ending.subscribe());
         // A connection wakes itself for each answer. In `OneTask`, that wakes no other thread.
-        OneTask::default().execute(run(connection, kv.clone(), others.clone(), ending.subscribe()).boxed());
+        OneTask::default().execute(Abortable::new(running, closed).map(drop).boxed());
     }
     ending.send_replace(());
     ending.closed().await;
 }
 
-async fn run(connection: Connection, kv: impl Grpc, others: impl Grpc, mut ending: watch::Receiver<()>) {
-    let (peer, calls, services) = (connection.peer().clone(), Calls::default(), Mutex::new((kv, others)));
-    let is_get = Arc::clone(&calls.is_get);
+async fn run(
+    connection: Connection,
+    services: (impl Grpc, impl Grpc),
+    (calls, backlog): (Calls, ConnectionBacklog),
+    mut ending: watch::Receiver<()>,
+) {
+    let (peer, state, services) = (connection.peer().clone(), Arc::clone(&calls.0), Mutex::new(services));
     let dispatch = service_fn(move |request: Request<Incoming>| {
         let (kv, others) = &mut *services.lock().unwrap_or_else(PoisonError::into_inner);
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(peer.clone());
         let method = request.uri().path().strip_prefix(KV_SERVICE);
-        is_get.store(method == Some("Get"), Relaxed);
-        if method.is_some() { kv.call(request).left_future() } else { others.call(request).right_future() }
+        state.is_get.store(method == Some("Get"), Relaxed);
+        let backlog = (method.is_some() || is_charged(request.uri().path())).then(|| backlog.clone());
+        let limit = request.headers().get(&GRPC_TIMEOUT).and_then(|value| grpc_timeout(value.to_str().ok()?));
+        let response = if method.is_some() {
+            kv.call(request).left_future()
+        } else {
+            others.call(request).right_future()
+        };
+        respond(response, limit, backlog)
     });
     let mut serving = Builder::new(calls)
         .timer(TokioTimer::new())
@@ -86,21 +127,74 @@ async fn run(connection: Connection, kv: impl Grpc, others: impl Grpc, mut endin
     }
 }
 
+/// Whether the answers of a call are charged to the backlog. Those for other servers are not.
+fn is_charged(path: &str) -> bool {
+    Call::find(path).is_some_and(|call| !call.is_between_servers)
+        && !NEVER_EVICTED.iter().any(|exempt| path.starts_with(exempt))
+}
+
+/// As in tonic's server, `limit` bounds the time until the response begins, and the status is `CANCELLED`.
+async fn respond(
+    response: impl Future<Output = Result<Response<Body>, Infallible>>,
+    limit: Option<Duration>,
+    backlog: Option<ConnectionBacklog>,
+) -> Result<Response<AnswerBody>, Infallible> {
+    let expired = |_| Ok(Status::cancelled("Timeout expired").into_http());
+    let response = match limit {
+        None => response.await?,
+        Some(limit) => timeout(limit, response).await.unwrap_or_else(expired)?,
+    };
+    Ok(response.map(|body| AnswerBody::new(body, backlog)))
+}
+
 /// Runs the calls of one connection.
-#[derive(Clone, Default)]
-struct Calls {
+#[derive(Clone)]
+struct Calls(Arc<CallsState>);
+
+struct CallsState {
     /// Describes the call that was dispatched last. hyper hands that over next.
-    is_get: Arc<AtomicBool>,
+    is_get: AtomicBool,
+    /// Closes the connection.
+    close: AbortHandle,
 }
 
 impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Calls {
     fn execute(&self, call: F) {
-        if !self.is_get.load(Relaxed) {
+        let close = self.0.close.clone();
+        let call = async move {
+            // The call is dropped with this statement, which resets an unfinished stream.
+            let end = evictable(pin!(call)).await;
+            if let Err(account) = end
+                && timeout(RESET_PATIENCE, poll_fn(|context| account.poll_empty(context))).await.is_err()
+            {
+                close.abort();
+            }
+        };
+        if !self.0.is_get.load(Relaxed) {
             return drop(tokio::spawn(call));
         }
         let mut call = Box::pin(call);
         if (&mut call).now_or_never().is_none() {
             tokio::spawn(call);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_call_is_cancelled_at_its_grpc_timeout() {
+        let response = respond(std::future::pending(), grpc_timeout("1m"), None).await.unwrap();
+        assert_eq!(Status::from_header_map(response.headers()).unwrap().code(), tonic::Code::Cancelled);
+        assert_eq!(["", "S", "1", "-1S", "1ä"].map(grpc_timeout), [None; 5]);
+    }
+
+    #[test]
+    fn other_servers_and_consumers_are_never_evicted() {
+        assert!(is_charged("/ebla.v1.LogService/Read"));
+        assert!(!is_charged("/ebla.v1.LogService/ConsumeBatches"));
+        assert!(!is_charged("/ebla.v1.BootstrapService/Bootstrap"));
     }
 }

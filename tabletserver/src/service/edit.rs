@@ -2,8 +2,9 @@
 //! that wait for rows.
 
 use super::pipe::Pipe;
+use crate::backlog::Backlog;
 use crate::edits::{CheckedEdits, check_watch, wait};
-use crate::request::Node;
+use crate::request::{Node, stopping};
 use crate::watch::{self, Kind, Watches};
 use ebla_proto::access::Caller;
 use ebla_proto::error::{ApiError, Reason};
@@ -15,6 +16,7 @@ use ebla_proto::v1::{
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use std::sync::Arc;
+use tokio::sync::oneshot;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -81,6 +83,25 @@ pub(super) fn handed_services(node: Arc<Node>) -> Routes {
     let Some(open) = crate::hooks::of(&node.extensions).services else { return Routes::default() };
     open(Arc::new(move |caller, request| {
         let node = Arc::clone(&node);
-        Box::pin(async move { CheckedEdits::new(&node, &caller, request)?.run(&node).await })
+        Box::pin(async move {
+            let edits = CheckedEdits::new(&node, &caller, request)?;
+            if !edits.is_read() {
+                return edits.run(&node).await;
+            }
+            // A paused stream does not poll its reads, so they wait for their turns in tasks.
+            let (mut reply, answer) = oneshot::channel();
+            Arc::clone(&node).spawn(async move {
+                let backlog = node.extensions.get::<Backlog>();
+                let read = async {
+                    let _turn = backlog.turn().await;
+                    edits.run(&node).await
+                };
+                tokio::select! {
+                    () = reply.closed() => {}
+                    result = read => drop(reply.send(result)),
+                }
+            });
+            answer.await.map_err(|_| stopping())?
+        })
     }))
 }

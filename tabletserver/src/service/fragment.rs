@@ -6,6 +6,7 @@ use super::limits::{
 };
 use super::pace::Pace;
 use super::scan::{Scan, resume};
+use crate::backlog::Backlog;
 use crate::edits::CheckedEdits;
 use crate::request::{Node, store_error};
 use crate::routes::TableInfo;
@@ -55,6 +56,7 @@ struct Call {
 impl Call {
     async fn in_turn(self) -> Self {
         let _turn = Arc::clone(&self.turns).acquire_owned().await.ok();
+        self.node.extensions.get::<Backlog>().space().await;
         Self { _turn, ..self }
     }
 

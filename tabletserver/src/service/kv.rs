@@ -2,6 +2,7 @@
 
 use super::pipe::Pipe;
 use super::scan;
+use crate::backlog::{Backlog, LONG_BYTES};
 use crate::request::Node;
 use crate::tickets::Tickets;
 use ebla_proto::access::Caller;
@@ -11,9 +12,10 @@ use ebla_proto::v1::{
     GetOutcomeRequest, GetOutcomeResponse, GetRequest, GetResponse, OpenLineRequest, OpenLineResponse,
     PipeRequest, ScanRequest, ScanResponse, WriteRequest, WriteResponse,
 };
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
 use std::sync::Arc;
 use std::time::Instant;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 /// The service.
@@ -26,12 +28,19 @@ pub struct Kv {
 
 #[ebla_service::service]
 impl KvService for Kv {
-    type ScanStream = ReceiverStream<Result<ScanResponse, Status>>;
+    type ScanStream = BoxStream<'static, Result<ScanResponse, Status>>;
     type PipeStream = Pipe;
 
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         Caller::of(&request)?.check_get(request.get_ref())?;
-        let read = self.node.get_fitting(request.get_ref()).await;
+        let mut read = self.node.get_fitting(request.get_ref()).await;
+        let backlog = || self.node.extensions.get::<Backlog>();
+        if read.as_ref().is_ok_and(|row| row.value.len() >= LONG_BYTES) && backlog().is_full() {
+            // A waiting call holds no value.
+            drop(read);
+            let _turn = backlog().turn().await;
+            read = self.node.get_fitting(request.get_ref()).await;
+        }
         Ok(Response::new(self.node.meters.count_refusal(read)?))
     }
 
@@ -43,7 +52,7 @@ impl KvService for Kv {
     async fn scan(&self, request: Request<ScanRequest>) -> Result<Response<Self::ScanStream>, Status> {
         Caller::of(&request)?.check_scan(request.get_ref())?;
         let pages = scan::scan(Arc::clone(&self.node), request.into_inner()).await;
-        Ok(Response::new(ReceiverStream::new(self.node.meters.count_refusal(pages)?)))
+        Ok(Response::new(self.node.meters.count_refusal(pages)?.map_err(Status::from).boxed()))
     }
 
     async fn pipe(

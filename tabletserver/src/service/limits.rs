@@ -35,6 +35,16 @@ pub(super) const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
 /// gateway share, and hundreds of them may leave at once.
 pub(super) const EARLY_RESETS_MAX: usize = 1_024;
 
+/// How long the answers of an evicted call may stay. HTTP/2 drops them only while its socket takes bytes, so after this
+/// time the connection is closed.
+pub(super) const RESET_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Tasks that read a page of a pipe from memory at once, for each core. A heartbeat waits for no more than these.
+pub(super) const PAGE_TASKS_PER_CORE: usize = 4;
+
+/// So many pipes with long answers fit into the backlog. One slow client cannot fill it.
+pub(super) const PIPES_PER_BACKLOG: usize = 4;
+
 /// Responses that wait for a stream which subscriptions share. They take turns for these places.
 pub const SUBSCRIPTION_RESPONSES_WAITING: usize = 32;
 

@@ -9,6 +9,7 @@
 
 use super::limits::LINE_SILENCE_MAX;
 use super::pipe::Pipe;
+use crate::backlog::{Account, evictable};
 use crate::front_door::Unclaimed;
 use crate::limits;
 use crate::request::Node;
@@ -21,10 +22,11 @@ use ebla_proto::v1::{PipeResponse, TransactionFrame};
 use ebla_tls::Connection;
 use futures::{StreamExt as _, stream};
 use prost::Message as _;
-use std::io;
-use std::pin::pin;
+use std::io::{self, IoSlice};
+use std::pin::{Pin, pin};
 use std::sync::Arc;
-use tokio::io::{ReadHalf, split};
+use std::task::{Context, Poll};
+use tokio::io::{AsyncWrite, ReadHalf, WriteHalf, split};
 use tonic::Status;
 
 /// The lines of a server.
@@ -48,13 +50,20 @@ impl Lines {
         arrivals.serve_each(&transport, move |line| Arc::clone(&lines).run(line)).await;
     }
 
+    async fn run(self: Arc<Self>, connection: Connection) -> Result<(), Status> {
+        let end = evictable(pin!(self.answer(connection))).await;
+        end.map_err(|_| Status::unavailable("its client paused while too many answers were unsent"))?
+    }
+
     /// Serves one line until its client has all answers and wants no more, or until something is wrong.
-    async fn run(self: Arc<Self>, mut connection: Connection) -> Result<(), Status> {
+    async fn answer(&self, mut connection: Connection) -> Result<(), Status> {
         let caller = self.admit(&mut connection).await?;
         let _counted = Counted::new();
         let (from, to) = split(connection);
         let incoming = Incoming::new(from, limits::MESSAGE_BYTES_MAX, LINE_SILENCE_MAX);
-        let mut outgoing = Outgoing::new(to, LINE_SILENCE_MAX);
+        let account = Account::current(&self.node.extensions.get());
+        let mut outgoing =
+            Outgoing::new(ProgressWriter { to, account: Arc::clone(&account) }, LINE_SILENCE_MAX);
         let calls = stream::try_unfold(incoming, next_frame);
         let mut answers = Pipe::with_transactions(Arc::clone(&self.node), caller.clone(), calls);
         let mut ended = pin!(caller.clone().line_ended());
@@ -69,9 +78,18 @@ impl Lines {
                 },
                 _ = beat.tick() => PipeResponse::default(),
             };
-            let sent = match page::pieces(&frame) {
-                Some(pieces) => outgoing.send_pieces(&pieces).await,
-                None => outgoing.send(&frame).await,
+            let mut sending = pin!(async {
+                match page::pieces(&frame) {
+                    Some(pieces) => outgoing.send_pieces(&pieces).await,
+                    None => outgoing.send(&frame).await,
+                }
+            });
+            let sent = match futures::poll!(sending.as_mut()) {
+                Poll::Ready(sent) => sent,
+                Poll::Pending => {
+                    let _charge = account.charge_long(frame.encoded_len());
+                    sending.await
+                }
             };
             caller.count_bytes(sent.map_err(broken)?);
             beat.reset();
@@ -85,6 +103,49 @@ impl Lines {
         }
         let caller = self.tickets.take_from(connection).await?;
         Ok(caller.on_line(&connection.peer().visitor)?)
+    }
+}
+
+/// Tells an account how much its reader takes.
+struct ProgressWriter {
+    to: WriteHalf<Connection>,
+    account: Arc<Account>,
+}
+
+impl ProgressWriter {
+    fn note(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if let Poll::Ready(Ok(bytes)) = &written {
+            self.account.note_sent(*bytes);
+        }
+        written
+    }
+}
+
+impl AsyncWrite for ProgressWriter {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.to).poll_write(context, bytes);
+        self.note(written)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.to).poll_write_vectored(context, slices);
+        self.note(written)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.to).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.to).poll_shutdown(context)
     }
 }
 

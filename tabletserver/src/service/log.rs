@@ -17,7 +17,6 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 /// The service.
@@ -38,10 +37,6 @@ fn check_range(caller: &Caller, action: Action, table: &str, range: &KeyRange) -
     caller.check(action, Object::Table(table, Keys::Range(range)))
 }
 
-fn answers<T: Send + 'static>(answers: mpsc::Receiver<Result<T, ApiError>>) -> Answers<T> {
-    ReceiverStream::new(answers).map(|answer| answer.map_err(Status::from)).boxed()
-}
-
 #[ebla_service::service]
 impl LogService for Log {
     type ReadStream = Answers<v1::ReadResponse>;
@@ -53,7 +48,7 @@ impl LogService for Log {
         check(&Caller::of(&request)?, Action::Read, &asked.table, &asked.topic)?;
         let node = self.groups.node();
         let messages = read(node, request.into_inner()).await;
-        Ok(Response::new(answers(node.meters.count_refusal(messages)?)))
+        Ok(Response::new(node.meters.count_refusal(messages)?.map_err(Status::from).boxed()))
     }
 
     async fn consume(

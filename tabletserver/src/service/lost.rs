@@ -1,9 +1,10 @@
 //! `LostService`: writes that failovers took from this server's logs.
 
 use super::rights::{needed, table_name};
+use crate::backlog::{Burst, PageSender};
 use crate::ledger::{Ledger, LedgerError, LossSummary};
 use crate::limits;
-use crate::request::Node;
+use crate::request::{Node, from_file};
 use ebla_kernel::entry::{Entry, Payload, Written};
 use ebla_kernel::ids::TableId;
 use ebla_kernel::op::{Body, Change, Token};
@@ -15,10 +16,12 @@ use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::message::{Filling, MESSAGE_BYTES};
 use ebla_proto::v1;
 use ebla_proto::v1::lost_service_server::LostService;
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
+use std::iter::Peekable;
 use std::sync::Arc;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
+use std::time::Duration;
 use tonic::{Request, Response, Status};
 use tracing::info;
 
@@ -30,11 +33,9 @@ pub struct Lost {
     pub ledger: Arc<Ledger>,
 }
 
-type Pages = mpsc::Sender<Result<v1::ShowLostResponse, Status>>;
-
 #[ebla_service::service]
 impl LostService for Lost {
-    type ShowLostStream = ReceiverStream<Result<v1::ShowLostResponse, Status>>;
+    type ShowLostStream = BoxStream<'static, Result<v1::ShowLostResponse, Status>>;
 
     async fn list_lost(
         &self,
@@ -56,7 +57,7 @@ impl LostService for Lost {
         let mut records = self.ledger.list();
         records.retain(|(id, summary)| id > after && wanted(summary));
         let (node, ledger, limit) = (Arc::clone(&self.node), Arc::clone(&self.ledger), *limit);
-        let listed = tokio::task::spawn_blocking(move || {
+        let listed = from_file(move || {
             let seen = records.into_iter().filter_map(|(id, summary)| {
                 let table = table_name(&node.routes.now(), summary.table).to_owned();
                 let reader =
@@ -65,8 +66,7 @@ impl LostService for Lost {
             });
             answer(seen, limit)
         });
-        let failed = |error| ApiError::new(Reason::Internal, format!("the records were not listed: {error}"));
-        Ok(Response::new(listed.await.map_err(failed)?))
+        Ok(Response::new(listed.await?))
     }
 
     async fn show_lost(
@@ -75,12 +75,13 @@ impl LostService for Lost {
     ) -> Result<Response<Self::ShowLostStream>, Status> {
         let caller = Caller::of(&request)?;
         caller.check_somewhere(Action::Read)?;
-        let (pages, out) = mpsc::channel(limits::SCAN_PAGES_WAITING);
+        let (pages, out) = PageSender::open(&self.node.extensions.get(), Duration::MAX);
         let (summary, entries) = self.ledger.read(request.get_ref().id).map_err(ledger_error)?;
         let table = table_name(&self.node.routes.now(), summary.table).to_owned();
         let reader = Reader { caller, table, id: summary.table, node: Arc::clone(&self.node) };
-        tokio::task::spawn_blocking(move || send(entries, &reader, &pages));
-        Ok(Response::new(ReceiverStream::new(out)))
+        let mut writes = readable_writes(entries, reader).peekable();
+        self.node.spawn(pages.run(move |burst| send_page(&mut writes, burst)));
+        Ok(Response::new(out.map_err(Status::from).boxed()))
     }
 
     async fn discard_lost(
@@ -148,39 +149,35 @@ fn count_readable(
     seen
 }
 
-/// Sends a record in pages, until it or the client's interest ends. Its reader gets the rows that it may
-/// read.
-fn send(entries: impl Iterator<Item = Result<Entry, LedgerError>>, reader: &Reader, pages: &Pages) {
-    let mut page = v1::ShowLostResponse::default();
-    let mut filling = Filling::new(MESSAGE_BYTES);
-    let writes = entries.flat_map(|entry| match entry {
+type Writes = Box<dyn Iterator<Item = Result<v1::LostEntry, ApiError>> + Send>;
+
+/// The writes of a record, with the rows that its reader may read.
+fn readable_writes(
+    entries: impl Iterator<Item = Result<Entry, LedgerError>> + Send + 'static,
+    reader: Reader,
+) -> Writes {
+    Box::new(entries.flat_map(move |entry| match entry {
         Ok(entry) => {
-            entry.writes().filter_map(|write| write_to_wire(&entry, write, reader).transpose()).collect()
+            entry.writes().filter_map(|write| write_to_wire(&entry, write, &reader).transpose()).collect()
         }
         Err(error) => vec![Err(ledger_error(error))],
-    });
-    for write in writes {
-        let entry = match write {
-            Ok(entry) => entry,
-            Err(error) => {
-                // The client may have gone.
-                let _ = pages.blocking_send(Err(error.into()));
-                return;
-            }
-        };
-        let bytes = entry.encoded_len();
-        if !filling.takes(bytes) || page.entries.len() >= limits::SCAN_PAGE_ROWS {
-            filling = Filling::new(MESSAGE_BYTES);
-            filling.takes(bytes);
-            if pages.blocking_send(Ok(std::mem::take(&mut page))).is_err() {
-                return;
-            }
-        }
-        page.entries.push(entry);
+    }))
+}
+
+/// Sends the next writes, and tells whether more follow.
+fn send_page(writes: &mut Peekable<Writes>, burst: &Burst<v1::ShowLostResponse>) -> Result<bool, ApiError> {
+    let mut page = v1::ShowLostResponse::default();
+    let mut filling = Filling::new(burst.page_bytes(MESSAGE_BYTES));
+    while page.entries.len() < limits::SCAN_PAGE_ROWS
+        && let Some(write) =
+            writes.next_if(|write| filling.takes(write.as_ref().map_or(0, v1::LostEntry::encoded_len)))
+    {
+        page.entries.push(write?);
     }
     if !page.entries.is_empty() {
-        let _ = pages.blocking_send(Ok(page));
+        burst.send(vec![page], filling.bytes());
     }
+    Ok(writes.peek().is_some())
 }
 
 /// As many records as are asked for and fit into a message; 0 asks for all.

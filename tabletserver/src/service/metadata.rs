@@ -12,10 +12,11 @@ use ebla_proto::message::MESSAGE_BYTES;
 use ebla_proto::v1::metadata_service_server::MetadataService;
 use ebla_proto::v1::{self, BeginAnewAnswer};
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{self, ErrorKind, Read as _};
+use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
+use tokio::fs::File;
+use tokio::io::AsyncReadExt as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
@@ -51,15 +52,15 @@ impl MetadataService for Metadata {
         let (pieces, told) = mpsc::channel(1);
         let first = v1::GetMetadataResponse { keeper: Some(self.keeper()), ..Default::default() };
         let (only_summary, journal) = (request.get_ref().only_summary, Arc::clone(&self.journal));
-        tokio::task::spawn_blocking(move || {
-            let is_heard = pieces.blocking_send(Ok(first)).is_ok();
+        self.node.spawn(async move {
+            let is_heard = pieces.send(Ok(first)).await.is_ok();
             if is_heard
                 && !only_summary
-                && let Err(error) = send(journal.path(), &pieces)
+                && let Err(error) = send(journal.path(), &pieces).await
             {
                 let hint = format!("cannot read {}: {error}", journal.path().display());
                 // The caller may have gone.
-                let _ = pieces.blocking_send(Err(ApiError::new(Reason::Internal, hint).into()));
+                let _ = pieces.send(Err(ApiError::new(Reason::Internal, hint).into())).await;
             }
         });
         Ok(Response::new(ReceiverStream::new(told)))
@@ -128,19 +129,19 @@ impl Metadata {
 
 /// Sends a file as it is now, or nothing when it is missing. Entries that are written meanwhile may come,
 /// too.
-fn send(path: &Path, pieces: &Pieces) -> io::Result<()> {
-    let file = match File::open(path) {
+async fn send(path: &Path, pieces: &Pieces) -> io::Result<()> {
+    let mut file = match File::open(path).await {
         Ok(file) => file,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(error),
     };
-    let mut rest = file.metadata()?.len();
+    let mut rest = file.metadata().await?.len();
     while rest > 0 {
         let mut data = Vec::new();
-        let read = (&file).take(rest.min(MESSAGE_BYTES as u64 / 2)).read_to_end(&mut data)?;
+        let read = (&mut file).take(rest.min(MESSAGE_BYTES as u64 / 2)).read_to_end(&mut data).await?;
         rest -= read as u64;
         let piece = v1::GetMetadataResponse { keeper: None, data: data.into() };
-        if read == 0 || pieces.blocking_send(Ok(piece)).is_err() {
+        if read == 0 || pieces.send(Ok(piece)).await.is_err() {
             break;
         }
     }

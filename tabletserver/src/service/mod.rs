@@ -7,7 +7,7 @@
 //! | `kv.rs` | `KvService`: reads, writes, outcomes; the work is in `request/` |
 //! | `edit.rs` | edits, in frames as `pipe.rs` serves them |
 //! | `pipe.rs`, `pipe_frames.rs`, `pipe_delays.rs` | its fast path: many calls in a frame, frames that their client takes, delayed writes |
-//! | `connections.rs` | the HTTP/2 server below all services |
+//! | `connections.rs`, `answer_body.rs` | the HTTP/2 server below all services; its unsent bytes |
 //! | `line.rs`, `local_line.rs` | the same without gRPC; the same without a socket |
 //! | `scan.rs`, `scan_call.rs`, `scan_messages.rs` | its scans: streams of pages; one page as a call; messages that fit |
 //! | `scan_alone.rs` | scans of what the copy here shows alone |
@@ -28,6 +28,7 @@
 //! | `fragment.rs`, `pace.rs` | `FragmentService`: functions over scans; how they yield the CPU |
 
 mod all;
+mod answer_body;
 mod change;
 mod connections;
 mod edit;

@@ -14,15 +14,19 @@
 //! taken. The connection asks for a frame of answers once the one before has space to leave, so none of them
 //! waits here.
 //!
-//! `pipe/edits.rs` takes the edits of a frame, and `pipe/transactions.rs` its commits and locks.
+//! `pipe/edits.rs` takes the edits of a frame, and `pipe/transactions.rs` its commits and locks. `pipe/reads.rs` has
+//! the reads that wait.
 
 mod edits;
+mod reads;
 mod transactions;
 
+use self::reads::{Held, Read, Share};
 use super::pipe_delays::{Delays, PipedWrite};
 use super::pipe_frames::Frame;
-use super::scan_call::{self, AtOnce, Prepared, Taken};
-use crate::edits::{CheckedEdits, EditTarget};
+use super::scan_call::{AtOnce, Prepared, Taken};
+use crate::backlog::Charge;
+use crate::edits::EditTarget;
 use crate::id_map::IdMap;
 use crate::limits;
 use crate::pipeline::{Answered, Reply, Request};
@@ -36,8 +40,8 @@ use ebla_proto::message::ReaderLimit;
 use ebla_proto::v1::pipe_answer::Answer as WireAnswer;
 use ebla_proto::v1::pipe_call::Call;
 use ebla_proto::v1::{
-    Consistency, EditCall, GetRequest, LockRequest, PipeAnswer, PipeCall, PipeRequest, PipeResponse,
-    ScanRequest, TransactionCall, TransactionFrame, WriteRequest,
+    Consistency, EditCall, GetRequest, PipeAnswer, PipeCall, PipeRequest, PipeResponse, ScanRequest,
+    TransactionCall, TransactionFrame, WriteRequest,
 };
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};
@@ -46,7 +50,7 @@ use prost::Message as _;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tonic::Status;
 
 /// One client's stream, of gRPC or on a line.
@@ -81,14 +85,15 @@ pub struct Pipe {
     editing: FuturesUnordered<BoxFuture<'static, PipeAnswer>>,
     /// Calls that had a task of their own.
     done: Ends<Done>,
-    /// Long answers among those that are done, in units of [`limits::PIPE_UNIT_BYTES`].
-    long_permits: Arc<Semaphore>,
+    /// Bounds the long answers among those that are done.
+    share: Arc<Share>,
     /// `message_bytes_max` of the stream.
     message_bytes_max: u64,
     /// No frame of answers is longer, unless a single answer is.
     frame_bytes_max: usize,
     /// An answer that did not fit the last frame.
     left_over: Option<PipeAnswer>,
+    left_over_charge: Option<Charge>,
     /// A full frame has just left, and what sends it may run before the next calls.
     gives_way: bool,
     /// Its client is in this process, and always reads its answers.
@@ -111,37 +116,9 @@ impl<T> Default for Ends<T> {
 /// What the task of a call ends with.
 enum Done {
     /// The answer, and its permits if it is long.
-    Answer(PipeAnswer, Option<OwnedSemaphorePermit>),
+    Answer(PipeAnswer, Option<Held>),
     /// The scan of this call waits for no write any more.
     Scan(u64, ScanRequest, Box<Prepared>),
-}
-
-/// What a task of its own reads.
-enum Read {
-    Get(GetRequest),
-    /// A get whose row is not in memory.
-    GetFromFile(GetRequest),
-    Scan(ScanRequest, Option<Box<Prepared>>),
-    Edits(Arc<CheckedEdits>),
-    Lock(Caller, LockRequest),
-}
-
-impl Read {
-    /// Reads it, and may be asked for that again.
-    async fn run(&mut self, node: &Arc<Node>) -> Result<WireAnswer, ApiError> {
-        let read = match self {
-            Self::Get(get) => node.get_fitting(get).await.map(WireAnswer::Get),
-            Self::GetFromFile(get) => node.get_fitting_from_file(get).await.map(WireAnswer::Get),
-            Self::Lock(caller, lock) => {
-                return Box::pin(node.lock(caller, lock.clone())).await.map(transactions::encoded);
-            }
-            Self::Edits(edits) => edits.read(node).await.map(WireAnswer::Edit),
-            Self::Scan(scan, prepared) => {
-                scan_call::page(node, scan, prepared.take()).await.map(WireAnswer::Scan)
-            }
-        };
-        node.meters.count_refusal(read)
-    }
 }
 
 /// Plain writes of a frame that go to the sequencer together.
@@ -175,6 +152,7 @@ impl Stream for Pipe {
         }
         let mut frame = Frame::new(pipe.frame_bytes_max);
         (pipe.at_once, pipe.now_ms) = (AtOnce::default(), None);
+        drop(pipe.left_over_charge.take());
         pipe.left_over = pipe.left_over.take().and_then(|answer| frame.add(answer));
         pipe.take_done(&mut frame, context);
         let editing = pipe.editing.len();
@@ -182,6 +160,9 @@ impl Stream for Pipe {
         if pipe.editing.len() > editing {
             // The new ones need the waker of this task.
             pipe.take_done(&mut frame, context);
+        }
+        if let Some(answer) = &pipe.left_over {
+            pipe.left_over_charge = pipe.share.account.charge_long(answer.encoded_len());
         }
         if !frame.is_empty() {
             pipe.gives_way = pipe.is_full(&frame) && (pipe.has_calls() || !pipe.done.from.is_empty());
@@ -217,6 +198,7 @@ impl Pipe {
         frames: impl Stream<Item = Result<TransactionFrame, Status>> + Send + 'static,
     ) -> Self {
         Self {
+            share: Arc::new(Share::new(&node)),
             node,
             caller,
             frames: frames.boxed(),
@@ -236,10 +218,10 @@ impl Pipe {
             arrived: Vec::new().into_iter(),
             editing: FuturesUnordered::new(),
             done: Ends::default(),
-            long_permits: Arc::new(Semaphore::new(limits::PIPE_UNITS_WAITING as usize)),
             message_bytes_max: 0,
             frame_bytes_max: ReaderLimit::default().together,
             left_over: None,
+            left_over_charge: None,
             gives_way: false,
             is_local: false,
         }
@@ -414,6 +396,9 @@ impl Pipe {
                 return self.read_later(id, Read::Get(get));
             }
             Err(Unread::Failed(error)) => Err(error),
+            Ok(found) if self.share.holds_up(found.value.len()) => {
+                return self.read_later(id, Read::Get(get));
+            }
             Ok(found) => Ok(WireAnswer::Get(found)),
         };
         Some(answer(id, self.node.meters.count_refusal(read)))
@@ -433,6 +418,9 @@ impl Pipe {
         taken: Result<Taken, ApiError>,
     ) -> Option<PipeAnswer> {
         match taken {
+            Ok(Taken::Answered(page)) if self.share.holds_up(page.len()) => {
+                self.read_later(id, Read::Scan(scan, None))
+            }
             Ok(Taken::Answered(page)) => Some(answer(id, Ok(WireAnswer::Scan(page)))),
             Ok(Taken::Early(prepared)) => self.scan_later(id, scan, prepared),
             Ok(Taken::Waits(prepared)) => self.read_later(id, Read::Scan(scan, prepared)),
@@ -467,13 +455,6 @@ impl Pipe {
         let pushed = self.node.meters.count_refusal(self.delays.push(piped, self.node.clock.tick()));
         self.waiting += usize::from(pushed.is_ok());
         pushed.err().map(|error| answer(id, Err(error)))
-    }
-
-    /// Reads what has to be waited for.
-    fn read_later(&mut self, id: u64, what: Read) -> Option<PipeAnswer> {
-        let (node, long_permits) = (Arc::clone(&self.node), Arc::clone(&self.long_permits));
-        self.spawn(async move { read(&node, &long_permits, id, what).await });
-        None
     }
 
     /// Lets a scan wait for the writes before it.
@@ -564,23 +545,6 @@ impl Pipe {
         let Sequenced { call, write } = noted.expect("a write is noted before it is submitted");
         answer(call, self.node.answer_write(&write, result).map(WireAnswer::Write))
     }
-}
-
-/// Reads something. While too many long answers wait for the client, it is read again later instead of
-/// being kept.
-async fn read(node: &Arc<Node>, long_permits: &Arc<Semaphore>, id: u64, mut what: Read) -> Done {
-    let done = answer(id, what.run(node).await);
-    let units = (done.encoded_len() / limits::PIPE_UNIT_BYTES).min(limits::PIPE_UNITS_WAITING as usize);
-    let units = u32::try_from(units).expect("the bound of units fits 32 bits");
-    if units == 0 {
-        return Done::Answer(done, None);
-    }
-    if let Ok(permits) = Arc::clone(long_permits).try_acquire_many_owned(units) {
-        return Done::Answer(done, Some(permits));
-    }
-    drop(done);
-    let permits = Arc::clone(long_permits).acquire_many_owned(units).await;
-    Done::Answer(answer(id, what.run(node).await), Some(permits.expect("the semaphore is never closed")))
 }
 
 /// Whether a read may have to wait until the copy here has what it must see.
@@ -772,6 +736,21 @@ mod tests {
         tokio::task::yield_now().await;
         assert_eq!(node.pins.oldest(), None);
         assert_eq!(answers.message().await.unwrap().unwrap().answers[0].id, 0);
+    }
+
+    #[tokio::test]
+    async fn the_reads_of_a_client_that_has_left_do_not_run() {
+        let dir = tempfile::tempdir().unwrap();
+        let (node, secret, asked) = open_asking_server(dir.path(), "read own", TokenLimits::default());
+        serve(&node, "own");
+        node.clock.extend_bound().unwrap();
+        let ([Call::Get(get), ..], [denied, ..]) = (calls("own"), calls("other")) else { panic!("no get") };
+        let waits = Call::Get(GetRequest { consistency: Consistency::Snapshot as i32, ..get });
+        let mut answers = open(&node, &secret, futures::stream::iter([frame([waits, denied])])).await;
+        assert_eq!(errors(&mut answers, 1).await[0].reason, "PERMISSION_DENIED");
+        drop(answers);
+        tokio::task::yield_now().await;
+        assert!(asked.is_empty(), "the read has asked the sequencer");
     }
 
     #[tokio::test]

@@ -1,14 +1,15 @@
-//! Scans: one timestamp, one snapshot per stretch, page by page.
+//! Scans: one timestamp, page by page.
 //!
 //! A scan continues in the next tablet while this server serves it. Otherwise the last page carries a
 //! resume token for the server that does. A scan that is a call in a frame ends with its first page
 //! (`scan_call.rs`).
 //!
 //! A scan reads in stretches. Each ends with its tablet or before a prepared row, so only a scan that reaches such a
-//! row waits for it.
+//! row waits for it. A stretch also ends with its [`Burst`], so a scan that waits for its reader holds only its pin.
 
 use super::scan_alone;
 use super::scan_messages::{first_message, messages};
+use crate::backlog::{Burst, PageSender, PageStream};
 use crate::heat::Counts;
 use crate::limits;
 use crate::request::{FRAME_PAGE, Node, SCAN_PAGE, folded, not_merged, row_to_wire, store_error};
@@ -35,14 +36,19 @@ use ebla_proto::v1;
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::runtime::Handle;
-use tokio::sync::mpsc;
-use tonic::Status;
 
-pub(super) type Pages = mpsc::Sender<Result<v1::ScanResponse, Status>>;
+type Pages = PageSender<v1::ScanResponse>;
 
 /// A tablet, and what to read of it from one snapshot.
 type Stretch = (Arc<TabletHandle>, ScanSpec);
+
+/// How the reading of a stretch has ended.
+enum StretchEnd {
+    /// With what is left of the scan.
+    Sent(Option<KeyRange>),
+    /// Its first page must wait for replication. Nothing was sent.
+    Unreplicated(Stretch),
+}
 
 /// What a message adds to the key and the value of a row, at most.
 const ROW_FRAMING_BYTES: usize = 48;
@@ -80,6 +86,8 @@ pub(super) struct Scan {
     pub(super) at: Hlc,
     /// The epoch of its current tablet, from before the first read there (x2).
     epoch: Epoch,
+    /// Whether the current stretch has waited for replication.
+    has_waited: bool,
     order: Order,
     projection: Projection,
     /// Rows that may still be given; none without limit.
@@ -98,21 +106,20 @@ pub(super) enum Rows {
     Kept(Vec<Row>),
 }
 
-/// Starts a scan; its pages come out of the channel.
+/// Starts a scan; its pages come out of the stream.
 ///
 /// # Errors
 /// As the API says of `Scan`, for everything that can be known before reading.
 pub async fn scan(
     node: Arc<Node>,
     request: v1::ScanRequest,
-) -> Result<mpsc::Receiver<Result<v1::ScanResponse, Status>>, ApiError> {
+) -> Result<PageStream<v1::ScanResponse>, ApiError> {
     node.meters.scan();
     if is_alone(&node, &request) {
         return scan_alone::scan(node, request).await;
     }
-    let scan = Scan::new(node, &request)?;
-    let (pages, out) = mpsc::channel(limits::SCAN_PAGES_WAITING);
-    if let Some(mut scan) = scan {
+    let (pages, out) = Pages::open(&node.extensions.get(), limits::SCAN_CLIENT_PATIENCE);
+    if let Some(mut scan) = Scan::new(node, &request)? {
         let stretch = scan.reach_stretch().await?;
         Arc::clone(&scan.node).spawn(run(scan, stretch, pages));
     }
@@ -148,15 +155,28 @@ pub(super) fn cut(range: &KeyRange, order: Order, key: &Bytes) -> Option<KeyRang
 async fn run(scan: Scan, first: Stretch, pages: Pages) {
     let node = Arc::clone(&scan.node);
     if let Err(error) = node.meters.count_refusal(read_stretches(scan, first, &pages).await) {
-        let _ = pages.send(Err(error.into())).await;
+        pages.fail(error).await;
     }
 }
 
 async fn read_stretches(mut scan: Scan, mut stretch: Stretch, pages: &Pages) -> Result<(), ApiError> {
     loop {
         let tablet = Arc::clone(&stretch.0);
-        let (back, Some(range)) = scan.read_stretch(stretch, pages.clone()).await? else { return Ok(()) };
-        scan = Scan { range, ..back };
+        let read = pages.burst(move |burst| Ok((scan.send_pages(stretch, burst)?, scan)));
+        let Some((end, back)) = read.await? else { return Ok(()) };
+        scan = match end {
+            StretchEnd::Sent(None) => return Ok(()),
+            StretchEnd::Sent(Some(range)) => Scan { range, has_waited: false, ..back },
+            StretchEnd::Unreplicated(same) => {
+                back.node.await_replication(&back.table, &tablet, back.at).await?;
+                (scan, stretch) = (Scan { has_waited: true, ..back }, same);
+                continue;
+            }
+        };
+        // First, because the tablet may split during a pause.
+        if !pages.space().await {
+            return Ok(());
+        }
         stretch = match scan.reach_stretch().await {
             Ok(next) => next,
             Err(error) if scan.range.overlaps(&tablet.range) => return Err(error),
@@ -210,6 +230,7 @@ impl Scan {
             range,
             at,
             epoch: Epoch(0),
+            has_waited: false,
             order,
             projection,
             left,
@@ -265,20 +286,6 @@ impl Scan {
         }
     }
 
-    /// Reads a stretch; gives back what lies beyond.
-    async fn read_stretch(
-        mut self,
-        (tablet, spec): Stretch,
-        pages: Pages,
-    ) -> Result<(Self, Option<KeyRange>), ApiError> {
-        let rest = self.beyond(&spec);
-        let read = tokio::task::spawn_blocking(move || {
-            let end = self.send_pages(&tablet, &spec, rest.as_ref(), &pages);
-            end.map(|goes_on| (self, rest.filter(|_| goes_on)))
-        });
-        read.await.map_err(|error| ApiError::new(Reason::Internal, format!("the scan failed: {error}")))?
-    }
-
     fn beyond(&self, spec: &ScanSpec) -> Option<KeyRange> {
         match self.order {
             Order::Forward => cut(&self.range, self.order, spec.range.end()?),
@@ -287,41 +294,49 @@ impl Scan {
         }
     }
 
-    /// Sends the pages of one stretch; tells whether the scan continues after it.
+    /// Sends the pages of a stretch, until it or the burst ends.
     fn send_pages(
         &mut self,
-        tablet: &TabletHandle,
-        spec: &ScanSpec,
-        rest: Option<&KeyRange>,
-        pages: &Pages,
-    ) -> Result<bool, ApiError> {
+        (tablet, spec): Stretch,
+        burst: &Burst<v1::ScanResponse>,
+    ) -> Result<StretchEnd, ApiError> {
         let (store, tombstones) = (Arc::clone(&self.node.reader.store), tablet.overlay.tombstones.load());
-        let mut scanner = Scanner::open(&*store, &tombstones, spec).map_err(store_error)?;
-        let mut is_first = true;
+        let mut scanner = Scanner::open(&*store, &tombstones, &spec).map_err(store_error)?;
+        let (rest, mut may_wait) = (self.beyond(&spec), !self.has_waited);
         loop {
-            let began = Instant::now();
-            let page = scanner.next_page(&self.page_limits(SCAN_PAGE)).map_err(store_error)?;
-            self.node.note_slow_page(tablet, began, Duration::ZERO, &page);
-            if std::mem::take(&mut is_first) && self.is_partial(tablet, spec, &page) {
-                Handle::current().block_on(self.node.await_replication(&self.table, tablet, self.at))?;
+            let (began, bytes_max) = (Instant::now(), burst.page_bytes(SCAN_PAGE.bytes_max));
+            let limits = self.page_limits(PageLimits { bytes_max, ..SCAN_PAGE });
+            let page = scanner.next_page(&limits).map_err(store_error)?;
+            self.node.note_slow_page(&tablet, began, Duration::ZERO, &page);
+            if std::mem::take(&mut may_wait) && self.needs_replication(&tablet, &spec, &page) {
+                return Ok(StretchEnd::Unreplicated((Arc::clone(&tablet), spec)));
             }
-            let (given, is_last) = (self.given, page.next.is_none());
-            let page = self.answer(tablet, spec, rest, page)?;
-            let is_full = self.left == Some(0);
+            let (given, next) = (self.given, page.next.clone());
+            let bytes = page.bytes + page.rows.len() * size_of::<v1::Row>();
+            let page = self.answer(&tablet, &spec, rest.as_ref(), page)?;
             let resume_at = |row: &v1::Row, before| self.resume_token(self.key_at(row), given + before);
-            for message in messages(page, self.reader, resume_at) {
-                if !send_in_time(pages, message) {
-                    return Ok(false);
-                }
-            }
-            if is_last || is_full {
-                return Ok(!is_full);
-            }
+            burst.send(messages(page, self.reader, resume_at), bytes);
+            return Ok(StretchEnd::Sent(match next {
+                _ if self.left == Some(0) => None,
+                None => rest,
+                Some(_) if burst.continues() => continue,
+                Some(next) => cut(&self.range, self.order, &next),
+            }));
         }
     }
 
+    /// Whether the first page of a stretch must wait for [`Node::await_replication`].
+    pub(super) fn needs_replication<R>(
+        &self,
+        tablet: &TabletHandle,
+        spec: &ScanSpec,
+        page: &Page<R>,
+    ) -> bool {
+        !self.node.is_replicated(tablet, tablet.applied_seq(), self.at) && self.is_partial(tablet, spec, page)
+    }
+
     /// Whether the caller may get only a part of the tablet's rows with the first message of this page.
-    pub(super) fn is_partial<R>(&self, tablet: &TabletHandle, spec: &ScanSpec, page: &Page<R>) -> bool {
+    fn is_partial<R>(&self, tablet: &TabletHandle, spec: &ScanSpec, page: &Page<R>) -> bool {
         page.bytes + ROW_FRAMING_BYTES * page.count as usize > self.reader.together / 2
             || self.continues_in(tablet, spec, page)
     }
@@ -498,14 +513,6 @@ impl Scan {
     fn resume_token(&self, key: Bytes, given: u64) -> Bytes {
         Resume::new(self.at, key, given).encode()
     }
-}
-
-/// Sends a page; false when the client is gone or has not read for too long. It then continues
-/// with the token of its last page.
-pub(super) fn send_in_time(pages: &Pages, response: v1::ScanResponse) -> bool {
-    let sending = pages.send(Ok(response));
-    let sent = Handle::current().block_on(tokio::time::timeout(limits::SCAN_CLIENT_PATIENCE, sending));
-    matches!(sent, Ok(Ok(())))
 }
 
 /// A row as its users know it that was folded out of journals.

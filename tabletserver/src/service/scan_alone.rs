@@ -4,12 +4,13 @@
 //! Each page is what the copy shows when it is read. A scan at a timestamp reads folded rows only, like one
 //! of any other table (`scan.rs`).
 
-use super::scan::{Pages, Resume, cut, resume, send_in_time};
+use super::scan::{Resume, cut, resume};
 use super::scan_messages::{first_message, messages, nothing_left};
+use crate::backlog::{Burst, PageSender, PageStream};
 use crate::heat::Counts;
 use crate::journals::not_open;
 use crate::limits;
-use crate::request::{FRAME_PAGE, Node, SCAN_PAGE, body_to_wire, store_error};
+use crate::request::{FRAME_PAGE, Node, SCAN_PAGE, body_to_wire, from_file, store_error};
 use crate::routes::TableInfo;
 use crate::store::scan::{Order, PageLimits, Projection, ScanSpec, scan_page};
 use crate::tablets::TabletHandle;
@@ -26,8 +27,6 @@ use ebla_proto::v1;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::sync::mpsc;
-use tonic::Status;
 
 /// What is left of a scan.
 struct Asked {
@@ -42,50 +41,40 @@ struct Asked {
     reader: ReaderLimit,
 }
 
-/// Starts a scan; its pages come out of the channel.
+/// Starts a scan; its pages come out of the stream.
 ///
 /// # Errors
 /// As the API says of `Scan`, for everything that can be known before reading.
 pub(super) async fn scan(
     node: Arc<Node>,
-    request: v1::ScanRequest,
-) -> Result<mpsc::Receiver<Result<v1::ScanResponse, Status>>, ApiError> {
-    let (pages, out) = mpsc::channel(limits::SCAN_PAGES_WAITING);
+    mut request: v1::ScanRequest,
+) -> Result<PageStream<v1::ScanResponse>, ApiError> {
+    let (pages, out) = PageSender::open(&node.extensions.get(), limits::SCAN_CLIENT_PATIENCE);
     if let Some(asked) = Asked::new(&node, &request)? {
         asked.wait(&node, request.merged_copies).await?;
-        Arc::clone(&node).spawn(run(node, request, pages));
+        let mut is_first = true;
+        Arc::clone(&node).spawn(pages.run(move |burst| {
+            let sent = send_page(&node, &mut request, burst);
+            // After a later error, the client continues elsewhere with the token of the last page.
+            if std::mem::take(&mut is_first) { sent } else { Ok(sent.unwrap_or(false)) }
+        }));
     }
     Ok(out)
 }
 
-async fn run(node: Arc<Node>, mut request: v1::ScanRequest, pages: Pages) {
-    let mut is_first = true;
-    loop {
-        let (reading, asked, sending) = (Arc::clone(&node), request.clone(), pages.clone());
-        let read = tokio::task::spawn_blocking(move || {
-            let Some(asked) = Asked::new(&reading, &asked)? else { return Ok(None) };
-            let page = asked.read(&reading, &SCAN_PAGE)?;
-            let resume = page.resume.clone();
-            let resume_at = |row: &v1::Row, before| asked.resume_at(row, before);
-            let mut messages = messages(page, asked.reader, resume_at).into_iter();
-            let is_sent = messages.all(|message| send_in_time(&sending, message));
-            Ok((is_sent && !resume.is_empty()).then_some(resume))
-        });
-        let read = read.await.unwrap_or_else(|error| {
-            Err(ApiError::new(Reason::Internal, format!("the scan failed: {error}")))
-        });
-        match read {
-            Ok(Some(resume)) => request.resume = resume,
-            Ok(None) => return,
-            // The client continues elsewhere with the token of the last page.
-            Err(_) if !is_first => return,
-            Err(error) => {
-                let _ = pages.send(Err(error.into())).await;
-                return;
-            }
-        }
-        is_first = false;
-    }
+/// Sends the next page, and moves `request` behind it. Tells whether more follow.
+fn send_page(
+    node: &Node,
+    request: &mut v1::ScanRequest,
+    burst: &Burst<v1::ScanResponse>,
+) -> Result<bool, ApiError> {
+    let Some(asked) = Asked::new(node, request)? else { return Ok(false) };
+    let page =
+        asked.read(node, &PageLimits { bytes_max: burst.page_bytes(SCAN_PAGE.bytes_max), ..SCAN_PAGE })?;
+    request.resume = page.resume.clone();
+    let bytes = page.encoded_len() + size_of_val(&page.rows[..]);
+    burst.send(messages(page, asked.reader, |row, before| asked.resume_at(row, before)), bytes);
+    Ok(!request.resume.is_empty())
 }
 
 /// The bytes of the one page that answers a call in a frame.
@@ -96,13 +85,12 @@ pub(super) async fn page(node: &Arc<Node>, request: &v1::ScanRequest) -> Result<
     let Some(asked) = Asked::new(node, request)? else { return Ok(nothing_left()) };
     asked.wait(node, request.merged_copies).await?;
     let node = Arc::clone(node);
-    let read = tokio::task::spawn_blocking(move || {
+    let read = from_file(move || {
         let page = asked.read(&node, &FRAME_PAGE)?;
         let resume_at = |row: &v1::Row, before| asked.resume_at(row, before);
         Ok(first_message(page.encode_to_vec().into(), asked.reader.in_frame(), resume_at))
     });
-    read.await
-        .unwrap_or_else(|error| Err(ApiError::new(Reason::Internal, format!("the scan failed: {error}"))))
+    read.await?
 }
 
 impl Asked {

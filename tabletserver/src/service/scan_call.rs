@@ -10,8 +10,10 @@
 //!
 //! So neither a file nor a long walk holds up the other calls. A scan waits for writes in a task of its own, and then
 //! comes back under the same rules. So many scans that have waited together do not all take memory at once. Any other
-//! page is read by a task, and by a thread that may wait where it needs a file.
+//! page is read by a task, and by a thread that may wait where it needs a file. Only a few such tasks are runnable at
+//! once.
 
+use super::limits::PAGE_TASKS_PER_CORE;
 use super::scan::{Rows, Scan, is_alone};
 use super::scan_alone;
 use super::scan_messages::nothing_left;
@@ -26,6 +28,16 @@ use ebla_proto::error::ApiError;
 use ebla_proto::v1;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::Semaphore;
+
+/// Turns of the tasks that read a page from memory.
+struct PageTurns(Semaphore);
+
+impl Default for PageTurns {
+    fn default() -> Self {
+        Self(Semaphore::new(PAGE_TASKS_PER_CORE * crate::machine::cores()))
+    }
+}
 
 /// What scans may still do in the task that reads a frame.
 pub(super) struct AtOnce {
@@ -93,9 +105,8 @@ impl Prepared {
         self.scan.read(&ShortScan { store, tombstones: &tombstones, spec: &self.spec, files })
     }
 
-    fn needs_replication(&self, node: &Node, page: &Page<Rows>) -> bool {
-        let Self { scan, tablet, spec, .. } = self;
-        !node.is_replicated(tablet, tablet.applied_seq(), scan.at) && scan.is_partial(tablet, spec, page)
+    fn needs_replication(&self, page: &Page<Rows>) -> bool {
+        self.scan.needs_replication(&self.tablet, &self.spec, page)
     }
 
     fn answer(self, node: &Node, page: Page<Rows>) -> Result<Bytes, ApiError> {
@@ -149,7 +160,7 @@ impl AtOnce {
         let versions = page.as_ref().map_or(FRAME_PAGE.work_max, |page| page.work);
         self.versions_left = self.versions_left.saturating_sub(versions);
         match page {
-            Ok(page) if prepared.needs_replication(node, &page) => Ok(Taken::Waits(Some(Box::new(prepared)))),
+            Ok(page) if prepared.needs_replication(&page) => Ok(Taken::Waits(Some(Box::new(prepared)))),
             Ok(page) => prepared.answer(node, page).map(Taken::Answered),
             // An error that says more than "not in memory" comes again where the page is read next.
             Err(_) => Ok(Taken::Waits(Some(Box::new(Prepared { needs_file: true, ..prepared })))),
@@ -175,8 +186,15 @@ pub(super) async fn page(
     };
     let Some(mut prepared) = prepared else { return Ok(nothing_left()) };
     prepared.reach(node).await?;
-    let in_memory =
-        if prepared.needs_file { None } else { prepared.read(&*node.reader.store, Files::NotRead).ok() };
+    let in_memory = if prepared.needs_file {
+        None
+    } else {
+        let turns = node.extensions.get::<PageTurns>();
+        let _turn = turns.0.acquire().await;
+        // Sockets and timers come first. They may also tell that the client has left.
+        tokio::task::yield_now().await;
+        prepared.read(&*node.reader.store, Files::NotRead).ok()
+    };
     let (page, prepared) = if let Some(page) = in_memory {
         (page, prepared)
     } else {
@@ -184,7 +202,7 @@ pub(super) async fn page(
         let read = move || prepared.read(&*store, Files::Read).map(|page| (page, prepared));
         from_file(read).await?.map_err(store_error)?
     };
-    if prepared.needs_replication(node, &page) {
+    if prepared.needs_replication(&page) {
         node.await_replication(&prepared.scan.table, &prepared.tablet, prepared.scan.at).await?;
     }
     prepared.answer(node, page)

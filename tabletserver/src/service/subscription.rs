@@ -6,6 +6,7 @@
 use super::limits::{SUBSCRIPTION_REQUEST_BYTES_MAX, SUBSCRIPTION_RESPONSES_WAITING};
 use super::room::Room;
 use super::watch::Watch;
+use crate::backlog::evictable;
 use crate::mailbox::{FrameLimits, Frames, Mailbox};
 use bytes::Bytes;
 use ebla_kernel::room::ROOMS_TABLE;
@@ -21,6 +22,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use prost::Message;
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tokio::sync::{Notify, mpsc, watch};
@@ -108,7 +110,8 @@ impl Stream {
         let (own, call) = (Arc::clone(&subscription), Box::new(call));
         // Its steps are boxed, so that an idle task is small.
         let task = tokio::spawn(async move {
-            let end = async { Box::pin(own.begin(*call)).await?.await }.await;
+            let end = evictable(pin!(async { Box::pin(own.begin(*call)).await?.await })).await;
+            let end = end.map_err(|_| evicted()).flatten();
             // This frees the requests that wait, and refuses further ones.
             own.requests.end(Some(Status::cancelled("")));
             let failed = |status| Step::Failed(ApiError::from_status(&status).into());
@@ -227,6 +230,12 @@ impl Subscription {
 fn decode<T: Message + Default>(caller: &Caller, request: &[u8]) -> Result<T, Status> {
     caller.count_bytes(request.len());
     T::decode(request).map_err(|error| malformed(&error.to_string()))
+}
+
+fn evicted() -> Status {
+    let hint =
+        "the watch paused while too many answers were unsent: continue with the token of its last event";
+    ApiError::new(Reason::Overloaded, hint).into()
 }
 
 fn malformed(why: &str) -> Status {

@@ -8,7 +8,7 @@ use super::past::{Past, place_at};
 use crate::limits;
 use crate::oplog::{Oplog, OplogError};
 use crate::pipeline::Control;
-use crate::request::Node;
+use crate::request::{Node, from_file};
 use crate::routes::TableInfo;
 use crate::store::gc::ReadPin;
 use crate::tablets::TabletHandle;
@@ -469,7 +469,7 @@ impl Planning<'_> {
     /// The timestamps of an entry; none when the log does not have it.
     async fn logged(&self, seq: Seq) -> Result<Option<Frontier>, ApiError> {
         let (oplog, tablet) = (Arc::clone(&self.watches.oplog), self.tablet.id);
-        let read = tokio::task::spawn_blocking(move || oplog.read(tablet, seq, 1)).await;
+        let read = from_file(move || oplog.read(tablet, seq, 1)).await;
         match read {
             Ok(Ok(entries)) => Ok(entries.first().map(Frontier::of)),
             Ok(Err(OplogError::Purged { .. })) => Ok(None),

@@ -7,6 +7,7 @@ use super::begin::{Planning, Watches, too_old};
 use super::candidates::{Candidates, PageName};
 use super::limits::{DIFFERENCE_BYTES, DIFFERENCE_KEYS, DIFFERENCE_LOG_BYTES, DIFFERENCE_WORK};
 use super::past::place_after;
+use crate::backlog::Backlog;
 use crate::limits::WATCH_READ_BYTES;
 use crate::request::{body_to_wire, from_file, shown_event, store_error};
 use crate::routes::TableInfo;
@@ -73,6 +74,7 @@ pub async fn read_changes(
         with_old: request.with_old,
     };
     let _turn = if upto == Hlc::MIN { None } else { watches.pages.acquire().await.ok() };
+    node.extensions.get::<Backlog>().space().await;
     let mut page = from_file(move || read.page(has_log.then_some(end.pos))).await??;
     node.check_serving(&table, &tablet, asked.start())?;
     if page.next.is_empty() {

@@ -184,6 +184,14 @@ impl Feed {
     }
 
     async fn read(&self, from: Seq, upto: Seq) -> Result<Vec<Arc<Logged>>, FeedError> {
+        static LOG_READS: tokio::sync::Semaphore =
+            tokio::sync::Semaphore::const_new(super::limits::LOG_READS_AT_ONCE);
+        if from <= upto
+            && let Some(recent) = self.tablet.tail.take(from, upto, limits::WATCH_READ_BYTES)
+        {
+            return Ok(recent);
+        }
+        let _turn = LOG_READS.acquire().await;
         Ok(entries(&self.oplog, &self.tablet, (from, upto), limits::WATCH_READ_BYTES).await?)
     }
 }

@@ -19,6 +19,9 @@ pub(super) const CATCH_UP_FRESH: Duration = Duration::from_millis(100);
 /// thousands of them would each read the writes of all others.
 pub(super) const CATCH_UP_ENTRIES: u64 = 1_000;
 
+/// Feeds that read the log's files at once. Thousands of watches may be behind, and each read takes a thread.
+pub(super) const LOG_READS_AT_ONCE: usize = 32;
+
 /// Keys in a page. An index sorts the entries of a page, so a large one is cheaper to write.
 pub(super) const DIFFERENCE_KEYS: usize = 20_000;
 

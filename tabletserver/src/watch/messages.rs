@@ -1,5 +1,6 @@
 //! Events on their way to a consumer: few messages wait for it, and never for long.
 
+use crate::backlog::{Account, Charge};
 use crate::limits;
 use crate::request::body_to_wire;
 use ebla_kernel::hlc::Hlc;
@@ -10,13 +11,19 @@ use ebla_proto::message::{Filling, ReaderLimit};
 use ebla_proto::v1::{WatchCover, WatchEvent, WatchEventType, WatchResponse};
 use prost::Message as _;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::sync::{mpsc, oneshot};
 
+/// A channel always has space for 32 items, so they are boxed.
+type Queued = Box<(WatchResponse, Option<Charge>)>;
+
 /// The sending half of a watch's stream.
 pub(super) struct Messages {
-    /// A channel always has space for 32 items, so they are boxed.
-    out: mpsc::Sender<Box<WatchResponse>>,
+    out: mpsc::Sender<Queued>,
+    account: Arc<Account>,
+    /// For the page whose events are being added. It has had its turn.
+    page: Option<Charge>,
     /// Why the stream ends; told behind everything that was sent.
     end: Option<oneshot::Sender<ApiError>>,
     message: WatchResponse,
@@ -36,15 +43,15 @@ pub(super) enum Unsent {
 
 /// The messages of a watch, then why it ended.
 pub struct Responses {
-    messages: mpsc::Receiver<Box<WatchResponse>>,
+    messages: mpsc::Receiver<Queued>,
     end: Option<oneshot::Receiver<ApiError>>,
 }
 
-pub(super) fn channel(reader: ReaderLimit) -> (Messages, Responses) {
+pub(super) fn channel(reader: ReaderLimit, account: Arc<Account>) -> (Messages, Responses) {
     let (out, messages) = mpsc::channel(limits::WATCH_MESSAGES_WAITING);
     let (end, ended) = oneshot::channel();
     let (message, filling) = (WatchResponse::default(), Filling::new(reader.together));
-    let sending = Messages { out, end: Some(end), message, filling, reader };
+    let sending = Messages { out, account, page: None, end: Some(end), message, filling, reader };
     (sending, Responses { messages, end: Some(ended) })
 }
 
@@ -53,7 +60,7 @@ impl futures::Stream for Responses {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         if let Some(message) = ready!(self.messages.poll_recv(context)) {
-            return Poll::Ready(Some(Ok(*message)));
+            return Poll::Ready(Some(Ok(message.0)));
         }
         let Some(end) = &mut self.end else { return Poll::Ready(None) };
         let error = ready!(Pin::new(end).poll(context));
@@ -67,6 +74,11 @@ impl Messages {
     pub(super) fn cover(&mut self, cover: WatchCover) {
         self.filling.takes(cover.encoded_len());
         self.message.cover = Some(cover);
+    }
+
+    /// Charges a page of so many bytes in place of the last one.
+    pub(super) fn hold_page(&mut self, bytes: usize) {
+        self.page = self.account.charge_long(bytes);
     }
 
     /// Adds an event, whole or in parts; a full message is sent.
@@ -94,9 +106,13 @@ impl Messages {
 
     /// Sends what was added, or that the stream lives.
     pub(super) async fn send(&mut self) -> Result<(), Unsent> {
-        let message = Box::new(std::mem::take(&mut self.message));
+        let (bytes, backlog) = (self.filling.bytes(), &self.account.backlog);
+        if self.page.is_none() && backlog.holds_up(bytes) {
+            drop(Box::pin(backlog.turn()).await);
+        }
+        let message = Box::new((std::mem::take(&mut self.message), self.account.charge_long(bytes)));
         self.filling = Filling::new(self.reader.together);
-        metrics::counter!("ebla_watch_events_total").increment(message.events.len() as u64);
+        metrics::counter!("ebla_watch_events_total").increment(message.0.events.len() as u64);
         let sending = tokio::time::timeout(limits::WATCH_CONSUMER_PATIENCE, self.out.send(message));
         match sending.await {
             Ok(Ok(())) => Ok(()),

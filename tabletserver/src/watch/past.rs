@@ -2,6 +2,7 @@
 
 use super::begin::{Watches, too_old};
 use super::feed::{Feed, Frontier};
+use crate::backlog::Backlog;
 use crate::edits::group_events;
 use crate::limits;
 use crate::request::{SCAN_PAGE, from_file, shown_event, store_error};
@@ -85,10 +86,8 @@ impl Pages {
         let permit = self.watches.pages.acquire().await;
         permit.as_ref().expect("the semaphore is never closed");
         let (watches, tablet, work) = (Arc::clone(&self.watches), Arc::clone(&self.tablet), past.clone());
-        let read = tokio::task::spawn_blocking(move || read_page(&watches, &tablet, &work, begun));
-        let read = read.await;
-        let page =
-            read.map_err(|error| ApiError::new(Reason::Internal, format!("a read failed: {error}")))?;
+        let backlog = watches.node.extensions.get::<Backlog>();
+        let page = backlog.read(move || read_page(&watches, &tablet, &work, begun)).await?;
         let mut page = page.map_err(store_error)?;
         self.keep_groups_whole(past, &mut page, order);
         let snapshot = if let Past::Rows { at, .. } = past { Some(*at) } else { None };

@@ -10,6 +10,7 @@ use super::feed::{Batch, Feed, FeedError, Frontier};
 use super::limits::{CATCH_UP_FRESH, QUIET_BEAT};
 use super::messages::{self, Messages, Responses, Unsent, to_wire, too_slow};
 use super::past::{Page, Pages, Past};
+use crate::backlog::Account;
 use crate::limits;
 use crate::oplog::Logged;
 use crate::store::gc::ReadPin;
@@ -38,7 +39,7 @@ pub async fn watch(
 ) -> Result<Responses, ApiError> {
     let reader = ReaderLimit::new(request.message_bytes_max)?;
     let plan = plan(watches, request, &kind).await?;
-    let (messages, responses) = messages::channel(reader);
+    let (messages, responses) = messages::channel(reader, Account::current(&watches.node.extensions.get()));
     watches.node.spawn(Session::run(plan, messages));
     Ok(responses)
 }
@@ -185,7 +186,10 @@ impl Session {
             }
             let (mut begun, mut order) = (None, InOrder::new(limits::WATCH_SORTED_BYTES));
             loop {
-                let page = self.pages.read(&past, begun, &mut order).await?;
+                let page = tokio::select! {
+                    page = self.pages.read(&past, begun, &mut order) => page?,
+                    () = self.messages.gone() => return Err(Unsent::Gone.into()),
+                };
                 begun = page.next.clone();
                 self.show_page(page).await?;
                 self.keep_alive().await?;
@@ -202,6 +206,12 @@ impl Session {
     /// The last event of a page has the token behind the page. The events before it have the one from before.
     async fn show_page(&mut self, page: Page) -> Result<(), End> {
         let Page { events, places, .. } = page;
+        let bytes = |(_, event): &(Hlc, Event)| match event {
+            Event::Set { key, body, .. } => key.len() + body.bytes(),
+            Event::Gone { key, .. } => key.len(),
+            Event::RangeGone { .. } => 0,
+        };
+        self.messages.hold_page(size_of_val(&events[..]) + events.iter().map(bytes).sum::<usize>());
         let before = self.token.clone();
         places.into_iter().for_each(|piece| self.token.put(piece));
         let last = events.len().saturating_sub(1);
@@ -210,6 +220,7 @@ impl Session {
             self.messages.add(to_wire(event, ts, token)).await?;
         }
         self.messages.flush().await?;
+        self.messages.hold_page(0);
         Ok(())
     }
 

@@ -21,7 +21,8 @@ impl Pipe {
     fn try_edits(&mut self, id: u64, request: Bytes) -> Result<Option<PipeAnswer>, ApiError> {
         let mut now_ms = || *self.now_ms.get_or_insert_with(|| self.node.clock.now_ms());
         let got = EditTarget::of(&request).and_then(|call| call.get(&self.node, &self.caller, &mut now_ms));
-        let is_in_file = match got {
+        let waits = match got {
+            Some(Ok(read)) if self.share.holds_up(read.len()) => true,
             Some(Ok(read)) => return Ok(Some(answer(id, Ok(WireAnswer::Read(read))))),
             Some(Err(Unread::Failed(error))) => return Err(error),
             Some(Err(Unread::InFile)) => true,
@@ -32,8 +33,11 @@ impl Pipe {
         })?;
         let edits = CheckedEdits::new(&self.node, &self.caller, request)?;
         self.caller.count_admitted(|| edits.bytes());
-        let read = if is_in_file { Err(Unread::InFile) } else { edits.at_once(&self.node, now_ms) };
+        let read = if waits { Err(Unread::InFile) } else { edits.at_once(&self.node, now_ms) };
         match read {
+            Ok(read) if self.share.holds_up(read.encoded_len()) => {
+                Ok(self.read_later(id, Read::Edits(Arc::new(edits))))
+            }
             Ok(read) => Ok(Some(answer(id, Ok(read)))),
             Err(Unread::Failed(error)) => Err(error),
             Err(Unread::InFile) if edits.is_read() => Ok(self.read_later(id, Read::Edits(Arc::new(edits)))),
