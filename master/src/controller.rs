@@ -570,7 +570,11 @@ impl Assignee {
         tablets: &[TabletId],
         removed: &[TabletId],
     ) -> v1::session_response::Message {
-        let assignments = tablets.iter().filter_map(|id| self.assignment(state, *id)).collect();
+        let mut assignments: Vec<_> = tablets.iter().filter_map(|id| self.assignment(state, *id)).collect();
+        if full {
+            let here = state.tablets_on(self.server).map(|tablet| tablet.id);
+            assignments.extend(here.filter_map(|id| self.lost_journal(state, id)));
+        }
         let named = [tablets, removed].concat();
         let owed = state.owed_by(self.server, (!full).then_some(&named[..])).into_iter();
         v1::session_response::Message::Assignments(v1::Assignments {
@@ -579,6 +583,21 @@ impl Assignee {
             removed_tablet_ids: removed.iter().map(|id| id.0).collect(),
             newest: state.newest().map(version_to_wire),
             owed: owed.map(|(id, owed)| meta::owed_to_wire(id, owed)).collect(),
+        })
+    }
+
+    /// A `crdt` copy whose files the server has replaced. It is marked as lost, so the server does not create it
+    /// (m16). The server only needs its id, to tell the leaders that no write will come from it.
+    fn lost_journal(&self, state: &State, id: TabletId) -> Option<v1::Assignment> {
+        let tablet = state.tablet(id)?;
+        let replica = tablet.replica_on(self.server).filter(|replica| replica.lost)?;
+        let table = state.table(tablet.table).filter(|table| table.spec.shape.is_crdt())?;
+        let is_replaced = !state.server(self.server)?.has(replica.generation);
+        is_replaced.then(|| v1::Assignment {
+            tablet: Some(meta::tablet_to_wire(state, tablet)),
+            replica_id: replica.id.0,
+            table: Some(meta::table_to_wire(table)),
+            ..v1::Assignment::default()
         })
     }
 

@@ -40,6 +40,7 @@ async fn lose_two_rows(start: fn() -> Result<Cluster>) -> Result<Lossy> {
 /// Two tablets, cut at `m`, with their copies on the same servers, led by one of them; it writes `a` and
 /// `z` when both other copies have just died, and dies itself before they are back.
 async fn try_to_lose_two_rows(mut cluster: Cluster) -> Result<Option<Lossy>> {
+    cluster.cli().pause_balancer();
     // The balancer would spread the leaders of the two tablets.
     let _ = cluster.cli().run(&["balancer", "pause"]).expect(exit::OK);
     let _ = cluster.cli().run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);

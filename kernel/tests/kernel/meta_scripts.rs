@@ -30,11 +30,10 @@ use ebla_kernel::shape::Shape;
 use show::{command_text, job_text, succession_text, tablet_text};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::path::Path;
 
 #[test]
 fn scripts_print_what_they_say() {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/meta");
+    let dir = ebla_tiers::crate_dir().join("tests/scripts/meta");
     let update = std::env::var_os("UPDATE").is_some();
     let mut scripts = 0;
     for entry in std::fs::read_dir(&dir).unwrap() {
@@ -55,7 +54,7 @@ fn scripts_print_what_they_say() {
 #[test]
 fn what_comes_of_lost_tables_in_memory_is_seen() {
     use ebla_kernel::mutation::{Mutation, seed_bug};
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/meta/memory");
+    let path = ebla_tiers::crate_dir().join("tests/scripts/meta/memory");
     let expected = std::fs::read_to_string(path).unwrap();
     for mutation in Mutation::OF_LOSS {
         seed_bug(Some(mutation));
