@@ -493,6 +493,11 @@ impl Link {
         if !self.last_scan.is_outdated(&directory) {
             return tablets;
         }
+        // Before it grows, it forgets the tablets that have left.
+        if self.told.len() > self.told.capacity() / 4 * 3 {
+            self.told.retain(|id, _| directory.tablet(*id).is_some());
+            self.told.reserve(self.told.len() / 2);
+        }
         for tablet in directory.tablets() {
             // What does not fit is told next time.
             if tablets.len() >= limits::REPORTS_PER_MESSAGE {
