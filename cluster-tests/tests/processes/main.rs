@@ -69,6 +69,7 @@ mod sequencers;
 mod series;
 mod series_formats;
 mod shapes;
+mod slow_servers;
 mod splits;
 mod sql;
 mod stays_closed;
