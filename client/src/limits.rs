@@ -240,6 +240,12 @@ pub(crate) const POOL_NEW_PIPE_IDLE: Duration = Duration::from_millis(100);
 /// connection that it shares with others, and many of them must not fill that.
 pub const ROOM_STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 
+/// Users of the first connection for scans, whose streams have [`STREAM_WINDOW_BYTES`]. An open scan counts twice.
+pub(crate) const FIRST_SCANS_MAX: usize = 128;
+
+/// Flow control window of each further scan. So many fill the network together, and unread ones keep little memory.
+pub(crate) const FURTHER_SCAN_WINDOW_BYTES: u32 = 256 * 1024;
+
 /// Pages of one tablet that a scan reads ahead of its caller.
 pub const SCAN_PAGES_AHEAD: usize = 2;
 

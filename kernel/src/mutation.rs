@@ -173,6 +173,8 @@ pub enum Mutation {
     StaleRangeAccepted,
     /// A leader keeps the version that a pending write has replaced, after that write is settled.
     SettledVersionsKept,
+    /// A write is sequenced after its deadline.
+    ExpiredWriteSequenced,
     /// A split is aborted after it was committed.
     AbortAfterCommit,
     /// A commit counts for any attempt.
@@ -317,7 +319,7 @@ impl Mutation {
     ];
 
     /// The seeded bugs that the simulator is to find, or not to find.
-    pub const ALL: [Self; 122] = [
+    pub const ALL: [Self; 123] = [
         Self::LowerEpochAccepted,
         Self::AnyIncarnationLeads,
         Self::SharedEpochResumed,
@@ -396,6 +398,7 @@ impl Mutation {
         Self::PurgeUnchecked,
         Self::ConditionsRestOnPending,
         Self::StaleRangeAccepted,
+        Self::ExpiredWriteSequenced,
         Self::SettledVersionsKept,
         Self::AbortAfterCommit,
         Self::CommitOfAnyAttempt,

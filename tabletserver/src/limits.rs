@@ -317,8 +317,8 @@ pub const FRAME_VERSIONS: usize = 2_000;
 /// Pages that wait for a slow client.
 pub const SCAN_PAGES_WAITING: usize = 2;
 
-/// How long a scan waits for its client to read a page. A scan holds a thread, a snapshot
-/// and old versions; a client that comes back later continues with its resume token.
+/// How long a scan waits for its client to read a page. A scan holds
+/// old versions; a client that comes back later continues with its resume token.
 pub const SCAN_CLIENT_PATIENCE: Duration = Duration::from_secs(60);
 
 /// Largest gRPC message that is taken from clients and from other servers, and sent.

@@ -5,6 +5,7 @@ mod ending;
 use self::ending::hand_over;
 use crate::access::Access;
 use crate::assignments::AssignedReplicas;
+use crate::backlog::Backlog;
 use crate::backup::{Backups, is_on_its_way};
 use crate::bootstrap::{Source, Target, clear_leftovers, is_of_a_try};
 use crate::clock::Clock;
@@ -254,6 +255,7 @@ impl TabletServer {
             replication: replication.clone(),
         };
         self.keep(Transactions::of(&node).keep(config.memory));
+        self.keep(node.extensions.get::<Backlog>().keep(config.memory.unsent_bytes()));
         self.keep(services.serve(incoming.grpc, self.ending.subscribe()));
         self.keep(Lines { node: Arc::clone(&node), tickets }.serve(incoming.lines));
         self.keep(replication.serve_lines(incoming.peer_lines));

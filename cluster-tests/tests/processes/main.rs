@@ -69,6 +69,7 @@ mod sequencers;
 mod series;
 mod series_formats;
 mod shapes;
+mod slow_readers;
 mod slow_servers;
 mod splits;
 mod sql;

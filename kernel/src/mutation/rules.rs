@@ -79,6 +79,7 @@ impl Mutation {
             Self::SafeSplitByDisk => "rows stop at a Q",
             Self::PurgeUnchecked => "purged when nobody lacks it",
             Self::ConditionsRestOnPending => "conditions wait for pending",
+            Self::ExpiredWriteSequenced => "d15",
             Self::StaleRangeAccepted => "ranges see every write",
             Self::SettledVersionsKept => "memory follows what is in flight",
             Self::AbortAfterCommit => "m29",
@@ -215,6 +216,7 @@ impl Mutation {
             Self::SafeSplitByDisk => &["d9"],
             Self::PurgeUnchecked => &["d2", "pegasus-2284"],
             Self::ConditionsRestOnPending => &["d7"],
+            Self::ExpiredWriteSequenced => &["d15"],
             Self::StaleRangeAccepted => &["d8"],
             Self::SettledVersionsKept => &["I23"],
             Self::FollowerAppliesEarly
