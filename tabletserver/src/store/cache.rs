@@ -9,7 +9,7 @@
 //! version. Check and insert happen under the stripe's lock, as does the replacing. No fill counts between the two
 //! either: another reader may have seen the new version already.
 //!
-//! Only copies that serve fill the cache. So the apply step leaves it alone for a copy whose generation has never led.
+//! The apply step leaves the cache alone for a copy whose generation has neither led nor had a bounded or session read.
 //!
 //! While there is room, a write also caches rows that nobody has read yet: what was just written is often read
 //! next. A full cache keeps what is read. Such a row waits for the last write that is under way in its stripe:
