@@ -388,7 +388,9 @@ impl Pipe {
     fn take_get(&mut self, id: u64, mut get: GetRequest) -> Option<PipeAnswer> {
         get.message_bytes_max = self.limit(get.message_bytes_max);
         if get.at_ts != 0 || get.merged_copies > 1 || reads_replica(&get) {
-            if let Some(found) = self.node.get_fitting_from_replica(&get) {
+            if let Some(found) = self.node.get_fitting_from_replica(&get)
+                && !self.share.holds_up(found.value.len())
+            {
                 return Some(answer(id, Ok(WireAnswer::Get(found))));
             }
             return self.read_later(id, Read::Get(get));
