@@ -11,6 +11,7 @@
 //! | [`backups`] | steps that tests of backups share |
 //! | [`load`], [`writers`], [`history`] | clients that know which rows must be there |
 //! | [`chaos`] | the crash matrix and the storm: `make matrix`, `make storm` |
+//! | [`soak`] | ages a cluster and watches its resources: `make soak` |
 //!
 //! | Beside `src/` | |
 //! |---|---|
@@ -35,4 +36,5 @@ pub mod preload;
 pub mod privilege;
 pub mod process;
 pub mod small_disk;
+pub mod soak;
 pub mod writers;
