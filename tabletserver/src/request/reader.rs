@@ -3,10 +3,10 @@
 use crate::clock::Clock;
 use crate::limits;
 use crate::store::cache::RowCache;
-use crate::store::scan::{Order, PageLimits, Projection, ScanSpec, scan_page};
+use crate::store::scan::{Order, Page, PageLimits, Projection, ScanSpec};
+use crate::store::short_scan::{Files, ShortScan};
 use crate::store::{Store, StoreError, Unread};
 use crate::tablets::TabletHandle;
-use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::limits::DELETE_RANGE_EXPANDED_ROWS_MAX;
 use ebla_kernel::meta::TableKind;
@@ -90,7 +90,7 @@ impl Reader {
             return Ok(Some(version).filter(is_seen));
         }
         // A batch may name rows of other tablets, before it is refused.
-        let may_fill = tablet.serving().is_some() && tablet.range.contains(key);
+        let may_fill = tablet.may_fill_cache() && tablet.range.contains(key);
         let stamp = may_fill.then(|| self.cache.begin_fill(tablet.cached_as, key));
         // A hidden row is not cached: a garbage pass of a tablet before a merge may still remove it, under another
         // generation.
@@ -134,27 +134,35 @@ impl Reader {
     /// # Errors
     /// When the store cannot be read.
     pub fn evidence(&self, tablet: &TabletHandle, ops: &[Op]) -> Result<Evidence, StoreError> {
-        self.evidence_by(tablet, ops, |key| self.newest(tablet, key))
+        let live_keys = |range| self.live_keys(tablet, range, (Files::Read, usize::MAX));
+        self.evidence_by(tablet, ops, |key| self.newest(tablet, key), live_keys)
     }
 
-    /// The same, for callers that must not wait for a row in a file. They may have to wait for the keys of a
-    /// range.
+    /// The same, for callers that must not wait for a file or a long scan.
     ///
     /// # Errors
-    /// `InFile` if a file may have a row, and when the store cannot be read.
+    /// `InFile` if a file may have a row or the ranges have many versions, and when the store cannot be read.
     pub fn evidence_in_memory(
         &self,
         tablet: &TabletHandle,
         ops: &[Op],
     ) -> Result<Evidence, Unread<StoreError>> {
-        self.evidence_by(tablet, ops, |key| self.newest_in_memory(tablet, key))
+        let mut work_left = limits::FRAME_PAGE_WORK;
+        let live_keys = |range| -> Result<Page, Unread<StoreError>> {
+            // The read that may wait meets a real error again.
+            let page = self.live_keys(tablet, range, (Files::NotRead, work_left)).ok();
+            let page = page.filter(|page| page.next.is_none() && page.work <= work_left);
+            page.inspect(|page| work_left -= page.work).ok_or(Unread::InFile)
+        };
+        self.evidence_by(tablet, ops, |key| self.newest_in_memory(tablet, key), live_keys)
     }
 
-    fn evidence_by<E: From<StoreError>>(
+    fn evidence_by<E>(
         &self,
         tablet: &TabletHandle,
         ops: &[Op],
         newest: impl Fn(&[u8]) -> Result<Option<Version>, E>,
+        mut live_keys: impl FnMut(KeyRange) -> Result<Page, E>,
     ) -> Result<Evidence, E> {
         if !needs_evidence(ops) {
             return Ok(Evidence::default());
@@ -163,7 +171,11 @@ impl Reader {
         for op in ops {
             match &op.action {
                 Action::DeleteRange { from, to } => {
-                    evidence.ranges.push(self.live_keys(tablet, from, to.as_ref())?);
+                    let asked = KeyRange::new(from.clone(), to.clone()).ok();
+                    let range = asked.and_then(|asked| asked.intersect(&tablet.range));
+                    let page = range.map(&mut live_keys).transpose()?.unwrap_or_default();
+                    let keys = page.rows.into_iter().map(|row| row.key).collect();
+                    evidence.ranges.push(RangeEvidence { keys });
                 }
                 Action::Append { .. } => {}
                 Action::Set { key, .. }
@@ -184,13 +196,9 @@ impl Reader {
     fn live_keys(
         &self,
         tablet: &TabletHandle,
-        from: &Bytes,
-        to: Option<&Bytes>,
-    ) -> Result<RangeEvidence, StoreError> {
-        let asked = KeyRange::new(from.clone(), to.cloned()).ok();
-        let Some(range) = asked.and_then(|asked| asked.intersect(&tablet.range)) else {
-            return Ok(RangeEvidence::default());
-        };
+        range: KeyRange,
+        (files, work_max): (Files, usize),
+    ) -> Result<Page, StoreError> {
         let spec = ScanSpec {
             table: tablet.table,
             range,
@@ -199,13 +207,10 @@ impl Reader {
             projection: Projection::Keys,
             skips_hidden: false,
         };
-        let limits = PageLimits {
-            rows_max: DELETE_RANGE_EXPANDED_ROWS_MAX + 1,
-            bytes_max: usize::MAX,
-            work_max: usize::MAX,
-        };
-        let page = scan_page(&*self.store, &tablet.overlay.tombstones.load(), &spec, &limits)?;
-        Ok(RangeEvidence { keys: page.rows.into_iter().map(|row| row.key).collect() })
+        let limits =
+            PageLimits { rows_max: DELETE_RANGE_EXPANDED_ROWS_MAX + 1, bytes_max: usize::MAX, work_max };
+        let tombstones = tablet.overlay.tombstones.load();
+        ShortScan { store: &*self.store, tombstones: &tombstones, spec: &spec, files }.page(&limits)
     }
 }
 
@@ -240,8 +245,28 @@ mod tests {
     use crate::shared_by_tests::open_server;
     use crate::store::Applied;
     use crate::tablets::HandleSpec;
+    use bytes::Bytes;
     use ebla_kernel::ids::{Epoch, ReplicaId, TableId, TabletId};
-    use ebla_kernel::op::{Body, Change};
+    use ebla_kernel::op::{Body, Cause, Change};
+
+    #[test]
+    fn a_range_delete_reads_many_dead_rows_once_and_on_another_thread() {
+        let dir = tempfile::tempdir().unwrap();
+        let (_opened, node) = open_server(dir.path());
+        let (reader, table) = (&node.reader, TableId(1));
+        node.memory.tables().add(table);
+        for row in 0..=3_000 {
+            let body = if row < 3_000 { Body::Tombstone(Cause::Deleted) } else { Body::Counter(1) };
+            let change = Change::Put { key: format!("{row:04}").into(), body, expires_ms: None };
+            reader.store.apply(&[Applied { table, ts: Hlc(1), change: &change }]).unwrap();
+        }
+        node.clock.raise(Hlc(2));
+        let tablet = TabletHandle::new(HandleSpec::blank(TabletId(1), table, ReplicaId(1)));
+        let ops = [Op { condition: None, action: Action::DeleteRange { from: Bytes::new(), to: None } }];
+        assert!(matches!(reader.evidence_in_memory(&tablet, &ops), Err(Unread::InFile)));
+        assert_eq!(reader.evidence(&tablet, &ops).unwrap().ranges[0].keys.len(), 1);
+        assert_eq!(reader.evidence_in_memory(&tablet, &ops).unwrap().ranges[0].keys.len(), 1);
+    }
 
     #[test]
     fn a_tablet_caches_only_its_own_rows() {

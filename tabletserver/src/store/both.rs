@@ -3,14 +3,17 @@
 //! The kind of a table never changes, and the masters send it with every assignment. A table is on disk
 //! unless an assignment said `memory`.
 //!
-//! Every change on disk that a read can see goes by here. So this is where the range cache hears of it: after the change, also
-//! after one that failed.
+//! Every change that a read can see goes by here. So this is where the range cache and the dead ranges hear of it: after
+//! the change, also after one that failed.
 
+use super::dead::ranges::DeadRanges;
 use super::gc::PassBytes;
+use super::limits::{DEAD_BYTES, DEAD_SHARE};
 use super::memory::MemoryStore;
 use super::memory_tables::MemoryTables;
 use super::range_cache::RangeCache;
 use super::rocks::RocksStore;
+use super::scan_spec::Files;
 use super::{Applied, Cursor, Incoming, Store, StoreError, StoreHealth, Unread, VersionName};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
@@ -24,6 +27,7 @@ use std::sync::Arc;
 pub struct BothStores {
     disk: RocksStore,
     ranges: RangeCache,
+    dead: DeadRanges,
     memory: Arc<MemoryStore>,
     tables: Arc<MemoryTables>,
 }
@@ -33,25 +37,49 @@ impl BothStores {
     #[must_use]
     pub fn new(disk: RocksStore, range_cache_bytes: usize, memory: Arc<MemoryStore>) -> Self {
         let tables = Arc::clone(memory.tables());
-        Self { disk, ranges: RangeCache::new(range_cache_bytes), memory, tables }
+        let dead =
+            DeadRanges::new((range_cache_bytes / DEAD_SHARE).clamp(*DEAD_BYTES.start(), *DEAD_BYTES.end()));
+        Self { disk, ranges: RangeCache::new(range_cache_bytes), dead, memory, tables }
+    }
+
+    fn apply_to_both(&self, changes: &[Applied<'_>]) -> Result<(), StoreError> {
+        let tables = self.tables.known();
+        let is_in_memory = |change: &&Applied<'_>| tables.contains_key(&change.table);
+        if !changes.iter().any(|change| is_in_memory(&change)) {
+            return self.apply_on_disk(changes);
+        }
+        let (memory, disk): (Vec<Applied<'_>>, Vec<Applied<'_>>) = changes.iter().partition(is_in_memory);
+        if !memory.is_empty() {
+            self.memory.apply(&memory)?;
+        }
+        if disk.is_empty() { Ok(()) } else { self.apply_on_disk(&disk) }
     }
 
     fn apply_on_disk(&self, changes: &[Applied<'_>]) -> Result<(), StoreError> {
         let applied = self.disk.apply(changes);
-        self.ranges.forget_rows(changes.iter().filter_map(|applied| match applied.change {
-            Change::Put { key, .. } => Some((applied.table, &key[..])),
-            Change::RangeTombstone { .. } => None,
-        }));
+        self.ranges.forget_rows(changes.iter().filter_map(Applied::row));
         applied
+    }
+
+    fn remove_from_both(&self, versions: &[VersionName]) -> Result<(), StoreError> {
+        let (memory, disk): (Vec<VersionName>, Vec<VersionName>) =
+            versions.iter().cloned().partition(|name| self.tables.has(name.table()));
+        if !memory.is_empty() {
+            self.memory.remove(&memory)?;
+        }
+        if disk.is_empty() { Ok(()) } else { self.remove_on_disk(&disk) }
     }
 
     fn remove_on_disk(&self, versions: &[VersionName]) -> Result<(), StoreError> {
         let removed = self.disk.remove(versions);
-        self.ranges.forget_rows(versions.iter().filter_map(|version| match version {
-            VersionName::Row { table, key, .. } => Some((*table, &key[..])),
-            VersionName::RangeTombstone { .. } => None,
-        }));
+        self.ranges.forget_rows(versions.iter().filter_map(VersionName::row));
         removed
+    }
+
+    fn forget_range(&self, table: TableId, range: &KeyRange) {
+        self.ranges.forget_range(table, range);
+        // Its range tombstones may reach beyond its end.
+        self.dead.forget_from(table, range.start(), Hlc::MIN);
     }
 
     fn of(&self, table: TableId) -> &dyn Store {
@@ -59,7 +87,23 @@ impl BothStores {
     }
 }
 
+impl Applied<'_> {
+    fn row(&self) -> Option<(TableId, &[u8])> {
+        match self.change {
+            Change::Put { key, .. } => Some((self.table, &key[..])),
+            Change::RangeTombstone { .. } => None,
+        }
+    }
+}
+
 impl VersionName {
+    fn row(&self) -> Option<(TableId, &[u8])> {
+        match self {
+            Self::Row { table, key, .. } => Some((*table, &key[..])),
+            Self::RangeTombstone { .. } => None,
+        }
+    }
+
     pub(super) fn table(&self) -> TableId {
         match self {
             Self::Row { table, .. } | Self::RangeTombstone { table, .. } => *table,
@@ -86,25 +130,30 @@ impl Store for BothStores {
     }
 
     fn apply(&self, changes: &[Applied<'_>]) -> Result<(), StoreError> {
-        let tables = self.tables.known();
-        let is_in_memory = |change: &&Applied<'_>| tables.contains_key(&change.table);
-        if !changes.iter().any(|change| is_in_memory(&change)) {
-            return self.apply_on_disk(changes);
+        let applied = self.apply_to_both(changes);
+        self.dead.forget_rows(changes.iter().filter_map(Applied::row));
+        for Applied { table, ts, change } in changes {
+            // It may replace a longer one of the same name.
+            if let Change::RangeTombstone { from, .. } = change {
+                self.dead.forget_from(*table, from, *ts);
+            }
         }
-        let (memory, disk): (Vec<Applied<'_>>, Vec<Applied<'_>>) = changes.iter().partition(is_in_memory);
-        if !memory.is_empty() {
-            self.memory.apply(&memory)?;
-        }
-        if disk.is_empty() { Ok(()) } else { self.apply_on_disk(&disk) }
+        applied
     }
 
     fn remove(&self, versions: &[VersionName]) -> Result<(), StoreError> {
-        let (memory, disk): (Vec<VersionName>, Vec<VersionName>) =
-            versions.iter().cloned().partition(|name| self.tables.has(name.table()));
-        if !memory.is_empty() {
-            self.memory.remove(&memory)?;
+        let removed = self.remove_from_both(versions);
+        self.dead.forget_rows(versions.iter().filter_map(VersionName::row));
+        for version in versions {
+            if let VersionName::RangeTombstone { table, from, ts } = version {
+                self.dead.forget_from(*table, from, *ts);
+            }
         }
-        if disk.is_empty() { Ok(()) } else { self.remove_on_disk(&disk) }
+        removed
+    }
+
+    fn remove_garbage(&self, versions: &[VersionName]) -> Result<(), StoreError> {
+        self.remove_from_both(versions)
     }
 
     fn cursor(&self, table: TableId, range: &KeyRange) -> Result<Box<dyn Cursor + '_>, StoreError> {
@@ -117,6 +166,23 @@ impl Store for BothStores {
 
     fn cold_cursor(&self, table: TableId, range: &KeyRange) -> Result<Box<dyn Cursor + '_>, StoreError> {
         self.of(table).cold_cursor(table, range)
+    }
+
+    fn stalling_cursor(
+        &self,
+        table: TableId,
+        range: &KeyRange,
+        files: Files,
+    ) -> Result<Box<dyn Cursor + '_>, StoreError> {
+        self.of(table).stalling_cursor(table, range, files)
+    }
+
+    fn probe_cursor(&self, table: TableId, range: &KeyRange) -> Option<Box<dyn Cursor + '_>> {
+        self.of(table).probe_cursor(table, range)
+    }
+
+    fn dead_ranges(&self, _: TableId) -> Option<&DeadRanges> {
+        Some(&self.dead)
     }
 
     /// Rows in memory are in order already.
@@ -138,13 +204,13 @@ impl Store for BothStores {
 
     fn clear_range(&self, table: TableId, range: &KeyRange) -> Result<(), StoreError> {
         let cleared = self.of(table).clear_range(table, range);
-        self.ranges.forget_range(table, range);
+        self.forget_range(table, range);
         cleared
     }
 
     fn drop_files(&self, table: TableId, range: &KeyRange) -> Result<(), StoreError> {
         let dropped = self.of(table).drop_files(table, range);
-        self.ranges.forget_range(table, range);
+        self.forget_range(table, range);
         dropped
     }
 
@@ -155,7 +221,7 @@ impl Store for BothStores {
         dir: &Path,
     ) -> Result<Box<dyn Incoming + '_>, StoreError> {
         let versions = self.of(table).take_in(table, range, dir)?;
-        Ok(Box::new(Replacing { versions, ranges: &self.ranges, table, range: range.clone() }))
+        Ok(Box::new(Replacing { versions, stores: self, table, range: range.clone() }))
     }
 
     fn note_pass(&self, table: TableId, range: &KeyRange, bytes: PassBytes) {
@@ -188,14 +254,17 @@ impl Store for BothStores {
 
     /// That of the disk: memory has no compaction to fall behind with, and no flush to wait for.
     fn health(&self) -> StoreHealth {
-        StoreHealth { range_cache_bytes: self.ranges.bytes() as u64, ..self.disk.health() }
+        StoreHealth {
+            range_cache_bytes: (self.ranges.bytes() + self.dead.bytes()) as u64,
+            ..self.disk.health()
+        }
     }
 }
 
-/// Versions on their way in, which take the place of what the range cache has of their range.
+/// Versions on their way in, which take the place of what is cached of their range.
 struct Replacing<'a> {
     versions: Box<dyn Incoming + 'a>,
-    ranges: &'a RangeCache,
+    stores: &'a BothStores,
     table: TableId,
     range: KeyRange,
 }
@@ -207,7 +276,7 @@ impl Incoming for Replacing<'_> {
 
     fn install(self: Box<Self>, tombstones: &[RangeTombstone]) -> Result<(), StoreError> {
         let installed = self.versions.install(tombstones);
-        self.ranges.forget_range(self.table, &self.range);
+        self.stores.forget_range(self.table, &self.range);
         installed
     }
 }

@@ -10,12 +10,15 @@
 //!   (`leftovers.rs`). Of a version that expired at or below the floor it keeps the
 //!   fact and drops the bytes;
 //! - the garbage pass reads whole rows, so it may remove such a tombstone, together with
-//!   everything that it hides, by exact name.
+//!   everything that it hides, by exact name. Each removal leaves a deletion marker that gets step
+//!   over, so the pass spares a row with a long history until compactions have shortened that.
+
+pub(crate) use super::limits::REPLACED_VERSION_BYTES;
 
 use super::leftovers::{Leftovers, Noted};
-use super::limits::{GC_BATCH_VERSIONS_MAX, READ_PIN_SHARDS};
+use super::limits::{GC_BATCH_VERSIONS_MAX, GC_ROW_VERSIONS_MAX, READ_PIN_SHARDS, SPACE_GARBAGE_BYTES_MIN};
 use super::value::{Head, TOMBSTONE_VALUE};
-use super::{Store, StoreError, VersionName, split_stored, user_key};
+use super::{Cursor, Store, StoreError, VersionName, split_stored, ts_of, user_key};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use ebla_backup::background;
@@ -273,6 +276,16 @@ pub struct PassBytes {
     pub kept: u64,
     /// Those that it has removed, or that a compaction would drop.
     pub garbage: u64,
+    /// The number of kept versions.
+    pub kept_versions: u64,
+    /// The number of the others.
+    pub garbage_versions: u64,
+}
+
+/// Whether so many bytes of garbage beside the `kept` ones are worth a compaction.
+#[must_use]
+pub fn is_wasteful(garbage: u64, kept: u64) -> bool {
+    garbage >= SPACE_GARBAGE_BYTES_MIN.max(kept / 2)
 }
 
 /// A pass over the rows of one tablet that removes tombstones and expired rows which hide
@@ -287,6 +300,8 @@ pub struct GcPass {
     deleted_ts: Option<Hlc>,
     removed: Vec<Bytes>,
     bytes: PassBytes,
+    /// Bytes of kept versions that a version above the floor has replaced, and when that last happened.
+    replaced: (u64, Hlc),
 }
 
 impl GcPass {
@@ -307,6 +322,7 @@ impl GcPass {
             deleted_ts,
             removed,
             bytes: PassBytes::default(),
+            replaced: (0, Hlc::MIN),
         }
     }
 
@@ -315,6 +331,14 @@ impl GcPass {
     #[must_use]
     pub fn deleted_ts(&self) -> Option<Hlc> {
         self.deleted_ts
+    }
+
+    /// The floor at which the replaced versions that had to stay are worth another pass. Known when the pass is over.
+    #[must_use]
+    pub fn replaced_ts(&self) -> Option<Hlc> {
+        let ((replaced, ts), PassBytes { kept, garbage, .. }) = (self.replaced, self.bytes);
+        let left = if is_wasteful(garbage, kept) { 0 } else { garbage };
+        is_wasteful(left + replaced, kept - replaced).then_some(ts)
     }
 
     /// When the first row expires of those that stay, in milliseconds since 1970; none if none of them does.
@@ -339,6 +363,7 @@ impl GcPass {
         let Ok(range) = KeyRange::new(next, self.range.end().cloned()) else { return self.finish(store) };
         let mut cursor = store.cold_cursor(self.table, &range)?;
         cursor.seek_first();
+        let mut probe = store.without_large().unwrap_or(store).probe_cursor(self.table, &range);
         let mut garbage = Vec::new();
         let mut row = RowGarbage::default();
         let mut work = 0;
@@ -349,7 +374,7 @@ impl GcPass {
                 if work >= versions_max {
                     self.next = Some(user_key(stored)?);
                     garbage.extend(row.head.take());
-                    store.remove(&garbage)?;
+                    store.remove_garbage(&garbage)?;
                     return Ok(GcProgress::More);
                 }
                 garbage.extend(row.head.take());
@@ -362,11 +387,12 @@ impl GcPass {
             if ts > self.floor && head.is_tombstone() {
                 self.deleted_ts = self.deleted_ts.into_iter().chain([ts]).min();
             }
-            let (is_replaced, is_garbage) = (row.newest.is_some(), row.is_garbage(ts, head));
+            let is_long =
+                || probe.as_mut().is_some_and(|probe| has_long_history(&mut **probe, stored, prefix));
+            let (is_replaced, is_garbage) = (row.newest.is_some(), row.is_garbage(ts, head, is_long));
             if !key::is_large(&row.key) {
-                let sum =
-                    if is_replaced || is_garbage { &mut self.bytes.garbage } else { &mut self.bytes.kept };
-                *sum += (stored.len() + cursor.stored_head().1) as u64;
+                let bytes = (stored.len() + cursor.stored_head().1) as u64;
+                self.measure(bytes, is_replaced || is_garbage, row.last_ts.replace(ts));
             }
             if is_garbage {
                 if self.removed.last() != Some(&row.key) {
@@ -376,13 +402,27 @@ impl GcPass {
                 row.collect(name, &mut garbage);
             }
             if garbage.len() >= GC_BATCH_VERSIONS_MAX {
-                store.remove(&std::mem::take(&mut garbage))?;
+                store.remove_garbage(&std::mem::take(&mut garbage))?;
             }
             cursor.step();
         }
         garbage.extend(row.head.take());
-        store.remove(&garbage)?;
+        store.remove_garbage(&garbage)?;
         self.finish(store)
+    }
+
+    /// Counts a version. `newer_ts` is that of the next newer one of its row.
+    fn measure(&mut self, bytes: u64, is_garbage: bool, newer_ts: Option<Hlc>) {
+        if is_garbage {
+            self.bytes.garbage += bytes;
+            self.bytes.garbage_versions += 1;
+            return;
+        }
+        self.bytes.kept += bytes;
+        self.bytes.kept_versions += 1;
+        if let Some(ts) = newer_ts {
+            self.replaced = (self.replaced.0 + bytes, self.replaced.1.max(ts));
+        }
     }
 
     /// Removes the range tombstones at or below the floor: the versions that they hid are gone.
@@ -400,10 +440,27 @@ impl GcPass {
             from: from.clone(),
             ts: *ts,
         };
-        store.remove(&gone.iter().map(name).collect::<Vec<_>>())?;
+        store.remove_garbage(&gone.iter().map(name).collect::<Vec<_>>())?;
         store.without_large().unwrap_or(store).note_pass(self.table, &self.range, self.bytes);
         Ok(GcProgress::Done(gone))
     }
+}
+
+/// Whether many versions or deletion markers follow the version `stored` of the row `prefix`. The compaction filter
+/// leaves markers too, above the last level.
+fn has_long_history(probe: &mut dyn Cursor, stored: &[u8], prefix: &[u8]) -> bool {
+    if !probe.stored_key().is_ok_and(|here| here == Some(stored)) {
+        probe.seek(stored);
+    }
+    for _ in 0..=GC_ROW_VERSIONS_MAX {
+        match ts_of(probe, prefix) {
+            Ok(Some(_)) => probe.step(),
+            Ok(None) => return false,
+            // The pass meets any other error with its own cursor.
+            Err(error) => return error.is_stall(),
+        }
+    }
+    true
 }
 
 /// What of one row is garbage, found while its versions go by, newest first.
@@ -419,18 +476,22 @@ struct RowGarbage {
     /// That version, if it goes: it goes last, because it hides the others.
     head: Option<VersionName>,
     has_head: bool,
+    /// The timestamp of the version that went by last.
+    last_ts: Option<Hlc>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Newest {
     Live,
     Gone,
+    /// Deleted or expired, but the row stays.
+    Spared,
 }
 
 impl RowGarbage {
     fn of(prefix: &[u8], key: Bytes, tombstones: &RangeTombstones, floor: Hlc) -> Self {
         let covered_at = tombstones.newest_covering(&key, floor);
-        Self { prefix: prefix.to_vec(), key, floor, covered_at, newest: None, has_head: false, head: None }
+        Self { prefix: prefix.to_vec(), key, floor, covered_at, ..Self::default() }
     }
 
     /// Puts a version that goes to the others, or keeps it back if it hides them.
@@ -445,15 +506,20 @@ impl RowGarbage {
 
     /// Whether the version of `ts` goes: it reads as deleted at the floor and hides only
     /// what goes with it, or it is hidden by such a one or by a range tombstone.
-    fn is_garbage(&mut self, ts: Hlc, head: Head) -> bool {
+    fn is_garbage(&mut self, ts: Hlc, head: Head, is_long: impl FnOnce() -> bool) -> bool {
         if ts > self.floor {
             return false;
         }
         let is_covered = self.covered_at.is_some_and(|covered_at| covered_at > ts);
         match self.newest {
             Some(Newest::Gone) => true,
+            Some(Newest::Spared) => false,
             // No compaction filter drops the replaced versions of a large row.
             Some(Newest::Live) => is_covered || key::is_large(&self.key),
+            None if !is_covered && !head.is_live(self.floor) && !key::is_large(&self.key) && is_long() => {
+                self.newest = Some(Newest::Spared);
+                false
+            }
             None => {
                 let is_gone = is_covered || !head.is_live(self.floor);
                 self.newest = Some(if is_gone { Newest::Gone } else { Newest::Live });

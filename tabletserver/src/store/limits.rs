@@ -193,8 +193,60 @@ pub const SEGMENTS_SPARED_MAX: usize = 64;
 /// What it costs a page to open a cursor, in versions that it could look at meanwhile.
 pub const CURSOR_WORK: usize = 16;
 
+/// Dead rows that a scan steps over before it starts a survey, which costs about as much.
+pub const DEAD_ROWS_STEPPED_MAX: u64 = if cfg!(test) { 2 } else { 32 };
+
+/// The same for deletion markers and the versions below them. The engine passes those much faster.
+pub const MARKERS_STEPPED_MAX: u64 = if cfg!(test) { 8 } else { 256 };
+
+/// Bytes of a dead value that cost a survey as much as one more version.
+pub const SURVEY_BYTES_PER_WORK: usize = 1024;
+
+/// Dead ranges take one byte for so many of the range cache.
+pub const DEAD_SHARE: usize = 8;
+
+/// The bounds of that memory. A queue needs about 2 KiB. An eviction visits all ranges while writes wait.
+pub const DEAD_BYTES: RangeInclusive<usize> = 1 << 20..=16 << 20;
+
+/// What a dead range takes beside its bounds, about.
+pub const DEAD_RANGE_BYTES: usize = 288;
+
+/// Adjoining dead ranges merge if their rows died within so many times the age of the last one. A read of the past steps
+/// over at most so many old rows for each row that has died since, at a steady rate.
+pub const DEAD_AGE_FACTOR: u64 = 4;
+
+/// More adjoining ranges merge whatever their ages. A survey visits each of them.
+pub const DEAD_NEIGHBOURS_MAX: usize = 16;
+
+/// Writes after which a dead range is dropped if no scan uses it. A load into it pays some milliseconds for them.
+pub const DEAD_CUTS_MAX: u32 = 16_384;
+
+/// Written keys that a survey remembers: those of about a millisecond.
+pub const DEAD_FILL_KEYS_MAX: usize = 256;
+
+/// Counters that tell which tables may have dead ranges. Few busy tables share one.
+pub const DEAD_TABLE_SLOTS: usize = 256;
+
+/// A garbage pass leaves a dead row with more versions to compactions. Each get would step over their deletion markers.
+pub const GC_ROW_VERSIONS_MAX: usize = 64;
+
+/// A version counts so many bytes beside its value when overwrites are summed up: about its stored key.
+pub const REPLACED_VERSION_BYTES: u64 = 32;
+
 /// Less garbage in a tablet is not worth a compaction, which also rewrites the rows of neighbours in the same files.
 pub const SPACE_GARBAGE_BYTES_MIN: u64 = 4 << 20;
+
+/// So many versions are worth it at any size, because reads step over them.
+pub const SPACE_GARBAGE_VERSIONS_MIN: u64 = 10_000;
+
+/// A range is compacted again without delay if that rewrites at most so many times its garbage.
+pub const SPACE_AMPLIFICATION_FREE: u64 = 8;
+
+/// The delay for each further multiple. 4 MiB of garbage beside 256 MiB of other rows wait for half an hour.
+pub const SPACE_DELAY_STEP: Duration = Duration::from_secs(30);
+
+/// The longest such delay, after which a compaction is forgotten.
+pub const SPACE_DELAY_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Such a compaction may rewrite about so many files of other tablets.
 pub const SPACE_NEIGHBOUR_FILES: u64 = 4;

@@ -17,6 +17,8 @@
 //! | `prefetch.rs` | prefetches memory for the caches |
 //! | `value.rs`, `format.rs` | the bytes of a stored value; the version that wrote a directory |
 //! | `scan.rs`, `live.rs` | rows of a range at a timestamp; how many there are |
+//! | `scan_spec.rs` | the range, order and limits of a scan |
+//! | `dead/` | ranges without a live row, which scans skip |
 //! | `neighbours.rs` | gets of rows that lie close together |
 //! | `sample.rs` | rows and bytes of a large range, estimated from samples |
 //! | `page_cache.rs` | reads of data files that never wait for the disk |
@@ -35,6 +37,7 @@ pub mod both;
 pub mod cache;
 pub mod changes;
 mod damage;
+mod dead;
 pub mod digest;
 pub mod expired;
 mod format;
@@ -56,6 +59,7 @@ pub mod range_cache;
 pub mod rocks;
 pub mod sample;
 pub mod scan;
+mod scan_spec;
 pub mod short_scan;
 pub mod split_points;
 pub mod summary;
@@ -66,6 +70,7 @@ pub(crate) mod tests;
 
 use crate::full_disk::says_full;
 use bytes::Bytes;
+use dead::ranges::DeadRanges;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::key::{self, MalformedKey, StoredKey};
@@ -74,6 +79,7 @@ use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstone;
 use page_bytes::PageBytes;
 use range_cache::RangeCache;
+use scan_spec::{Files, Order};
 use std::path::{Path, PathBuf};
 
 /// An error of a store.
@@ -134,6 +140,12 @@ impl<E> Unread<E> {
 impl StoreError {
     fn corrupt(what: impl Into<String>) -> Self {
         Self::Corrupt { what: what.into() }
+    }
+
+    /// Whether a [`Store::stalling_cursor`] has stalled. The engine tells that only in words.
+    #[cold]
+    fn is_stall(&self) -> bool {
+        matches!(self, Self::Engine { source, .. } if source.to_string().contains("Too many internal keys"))
     }
 
     /// Whether the disk is full: the same may work when it has space again.
@@ -199,7 +211,7 @@ pub struct StoreHealth {
     pub memtable_bytes: u64,
     /// Bytes of large rows that a restart would replay.
     pub large_unflushed_bytes: u64,
-    /// Bytes in the range cache.
+    /// Bytes in the range cache and in dead ranges.
     pub range_cache_bytes: u64,
 }
 
@@ -355,6 +367,14 @@ pub trait Store: Send + Sync {
     /// As `apply`.
     fn remove(&self, versions: &[VersionName]) -> Result<(), StoreError>;
 
+    /// The same for garbage, whose removal revives no row.
+    ///
+    /// # Errors
+    /// As `apply`.
+    fn remove_garbage(&self, versions: &[VersionName]) -> Result<(), StoreError> {
+        self.remove(versions)
+    }
+
     /// A cursor over all versions of the rows in `range`, on a snapshot of now.
     ///
     /// # Errors
@@ -376,6 +396,30 @@ pub trait Store: Send + Sync {
     /// `Engine`.
     fn cold_cursor(&self, table: TableId, range: &KeyRange) -> Result<Box<dyn Cursor + '_>, StoreError> {
         self.cursor(table, range)
+    }
+
+    /// A cursor for scans. A move that passes many deletion markers of the engine *stalls*: the cursor fails with
+    /// `Engine` until the next seek.
+    ///
+    /// # Errors
+    /// As [`Self::cursor`] or [`Self::cursor_in_memory`].
+    fn stalling_cursor(
+        &self,
+        table: TableId,
+        range: &KeyRange,
+        files: Files,
+    ) -> Result<Box<dyn Cursor + '_>, StoreError> {
+        plain_cursor(self, table, range, files)
+    }
+
+    /// A cold cursor that stalls. None if removals leave no deletion markers.
+    fn probe_cursor(&self, _table: TableId, _range: &KeyRange) -> Option<Box<dyn Cursor + '_>> {
+        None
+    }
+
+    /// The dead ranges that apply to `table`, if the store keeps them.
+    fn dead_ranges(&self, _table: TableId) -> Option<&DeadRanges> {
+        None
     }
 
     /// The cache that has ranges of `table`, if the store keeps one.
@@ -536,4 +580,37 @@ fn ts_of(cursor: &dyn Cursor, prefix: &[u8]) -> Result<Option<Hlc>, StoreError> 
     let Some(stored) = cursor.stored_key()? else { return Ok(None) };
     let (own, ts) = split_stored(stored)?;
     Ok((own == prefix).then_some(ts))
+}
+
+/// Goes from a version of the row `prefix` to the next row.
+fn pass_row(cursor: &mut dyn Cursor, prefix: &[u8]) -> Result<(), StoreError> {
+    for _ in 0..limits::VERSIONS_STEPPED_MAX {
+        cursor.step();
+        if ts_of(cursor, prefix)?.is_none() {
+            return Ok(());
+        }
+    }
+    cursor.seek(&after_row(prefix));
+    Ok(())
+}
+
+/// Goes to the stored key with which a scan begins.
+fn seek_start(cursor: &mut dyn Cursor, order: Order) {
+    match order {
+        Order::Forward => cursor.seek_first(),
+        Order::Reverse => cursor.seek_last(),
+    }
+}
+
+/// A cursor that never stalls.
+fn plain_cursor<'a, S: Store + ?Sized>(
+    store: &'a S,
+    table: TableId,
+    range: &KeyRange,
+    files: Files,
+) -> Result<Box<dyn Cursor + 'a>, StoreError> {
+    match files {
+        Files::Read => store.cursor(table, range),
+        Files::NotRead => store.cursor_in_memory(table, range),
+    }
 }

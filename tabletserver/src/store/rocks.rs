@@ -14,11 +14,13 @@
 //! | `rocks/drainer.rs` | the thread that writes them to the engine |
 //! | `rocks/lookup.rs` | gets, and the iterators that they reuse |
 //! | `rocks/multi_get.rs` | reads of many rows that lie close together |
+//! | `rocks/cursor.rs` | cursors over the engine |
 //! | `rocks/merged.rs` | a cursor over the engine and the buffer |
 //! | `rocks/space.rs` | compacts tablets with much garbage |
 //! | `rocks/pinning.rs` | keeps indexes and filters in memory while they fit |
 //! | `rocks/options.rs` | how the engine is set up |
 
+mod cursor;
 mod drainer;
 mod insert_buffer;
 mod lookup;
@@ -34,7 +36,8 @@ pub use options::RocksConfig;
 use super::damage::Damage;
 use super::gc::{FloorFilterFactory, Floors, PassBytes};
 use super::leftovers::{Leftovers, Span};
-use super::limits::{BATCH_ROW_BYTES, COLD_READ_BYTES, INSERT_RUN_BYTES, INSERT_SEARCHED_AT_ONCE_BYTES_MAX};
+use super::limits::{BATCH_ROW_BYTES, INSERT_RUN_BYTES};
+use super::scan_spec::Files;
 use super::{Applied, Cursor, Incoming, Rising, Store, StoreError, StoreHealth, Unread, VersionName, value};
 use crate::full_disk::Patience;
 use ebla_failpoints::failpoint;
@@ -46,12 +49,11 @@ use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstone;
 use insert_buffer::InsertBuffer;
 use lookup::Lookups;
-use merged::Merged;
 use options::{DebtScale, FirstLevel, block_cache, db_options, file_options};
 use rocksdb::properties;
 use rocksdb::{
-    BottommostLevelCompaction, CompactOptions, DB, DBRawIterator, FlushOptions, IngestExternalFileOptions,
-    Options, Range, ReadOptions, ReadTier, SstFileWriter, WriteBatch, WriteOptions,
+    BottommostLevelCompaction, CompactOptions, DB, FlushOptions, IngestExternalFileOptions, Options, Range,
+    ReadOptions, SstFileWriter, WriteBatch, WriteOptions,
 };
 use run::Run;
 use std::path::{Path, PathBuf};
@@ -133,21 +135,6 @@ impl RocksStore {
             warn!(%error, "cannot stop compactions of damaged files: the server may need a restart");
         }
         error
-    }
-
-    /// A cursor over the rows of a range, with further options.
-    fn walk(
-        &self,
-        table: TableId,
-        range: &KeyRange,
-        set: impl FnOnce(&mut ReadOptions),
-    ) -> Box<dyn Cursor + '_> {
-        let (from, to) = key::row_bounds(table, range);
-        let mut options = scan_options(from.clone(), to.clone());
-        set(&mut options);
-        let (buffered, rows) = self.buffer.between(&from..&to, || self.db.raw_iterator_opt(options));
-        let engine = RocksCursor { store: self, rows };
-        if buffered.is_empty() { Box::new(engine) } else { Box::new(Merged::new(engine, buffered)) }
     }
 
     /// Writes a batch behind everything that was applied before.
@@ -285,24 +272,29 @@ impl Store for RocksStore {
     }
 
     fn cursor_in_memory(&self, table: TableId, range: &KeyRange) -> Result<Box<dyn Cursor + '_>, StoreError> {
-        if self.buffer.bytes() > INSERT_SEARCHED_AT_ONCE_BYTES_MAX {
-            self.buffer.hurry();
-            return Err(StoreError::Engine {
-                tried: "read at once",
-                source: "many rows are not in order yet".into(),
-            });
-        }
-        Ok(self.walk(table, range, |options| {
-            options.set_read_tier(ReadTier::BlockCache);
-            // Nothing is read ahead where nothing is read.
-            options.set_auto_readahead_size(false);
-        }))
+        self.walk_in_memory(table, range, |_| ())
     }
 
     fn cold_cursor(&self, table: TableId, range: &KeyRange) -> Result<Box<dyn Cursor + '_>, StoreError> {
-        Ok(self.walk(table, range, |options| {
+        Ok(self.walk(table, range, cursor::bypass_cache))
+    }
+
+    fn stalling_cursor(
+        &self,
+        table: TableId,
+        range: &KeyRange,
+        files: Files,
+    ) -> Result<Box<dyn Cursor + '_>, StoreError> {
+        match files {
+            Files::Read => Ok(self.walk(table, range, cursor::limit_markers)),
+            Files::NotRead => self.walk_in_memory(table, range, cursor::limit_markers),
+        }
+    }
+
+    fn probe_cursor(&self, table: TableId, range: &KeyRange) -> Option<Box<dyn Cursor + '_>> {
+        Some(self.walk(table, range, |options| {
             options.fill_cache(false);
-            options.set_readahead_size(COLD_READ_BYTES);
+            cursor::limit_markers(options);
         }))
     }
 
@@ -518,48 +510,6 @@ impl Incoming for RocksIncoming<'_> {
         self.store.write(batch, "put range tombstones")?;
         failpoint!("bootstrap.flush");
         self.store.flush()
-    }
-}
-
-struct RocksCursor<'a> {
-    store: &'a RocksStore,
-    rows: DBRawIterator<'a>,
-}
-
-impl Cursor for RocksCursor<'_> {
-    fn seek(&mut self, stored: &[u8]) {
-        self.rows.seek(stored);
-    }
-
-    fn seek_back(&mut self, stored: &[u8]) {
-        self.rows.seek_for_prev(stored);
-    }
-
-    fn seek_first(&mut self) {
-        self.rows.seek_to_first();
-    }
-
-    fn seek_last(&mut self) {
-        self.rows.seek_to_last();
-    }
-
-    fn step(&mut self) {
-        self.rows.next();
-    }
-
-    fn step_back(&mut self) {
-        self.rows.prev();
-    }
-
-    fn stored_key(&self) -> Result<Option<&[u8]>, StoreError> {
-        match self.rows.key() {
-            Some(stored_key) => Ok(Some(stored_key)),
-            None => self.rows.status().map(|()| None).map_err(|e| self.store.failed("read on", e)),
-        }
-    }
-
-    fn stored_value(&self) -> &[u8] {
-        self.rows.value().unwrap_or(&[])
     }
 }
 

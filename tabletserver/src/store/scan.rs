@@ -3,12 +3,17 @@
 //! A row is visible at S when its newest version up to S is a value that has not expired at
 //! S and is not covered by a range tombstone at or after it and up to S. A page ends by rows,
 //! by bytes *and* by work: a field of tombstones gives an empty page with the key to continue from.
-//! A [`Scanner`] holds one snapshot and one cursor for as many pages as its caller wants;
-//! [`scan_page`] opens one for a single page. Between pages of different scanners the
-//! timestamp keeps the reads equal, so it must be pinned ([`super::gc::ReadPins`]).
+//! A [`Scanner`] keeps its cursor for as many pages as its caller wants; [`scan_page`] opens one for a single page.
+//! It skips long runs of dead rows (`dead/`), and may then continue on a newer snapshot. The timestamp keeps
+//! the reads equal, so it must be pinned ([`super::gc::ReadPins`]).
 
+pub use super::scan_spec::{Order, PageLimits, Projection, ScanSpec};
+
+use super::dead::survey::{Skipped, Survey};
+use super::dead::walk::Walk;
 use super::limits::VERSIONS_STEPPED_MAX;
 use super::page_rows::{KeptRows, LentRows, PageRows, Visible};
+use super::scan_spec::{Files, Stored};
 use super::value::Head;
 use super::{Cursor, Store, StoreError, after_row, malformed_key, split_stored, ts_of, user_key, with_ts};
 use bytes::Bytes;
@@ -18,69 +23,6 @@ use ebla_kernel::key::{ENTRY_MARK, is_entry, is_hidden, plain_user_key, put_user
 use ebla_kernel::op::Body;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstones;
-
-/// In which order a scan gives its rows.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Order {
-    /// By rising keys.
-    #[default]
-    Forward,
-    /// By falling keys.
-    Reverse,
-}
-
-/// The parts of each row that a scan gives.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Projection {
-    /// Key, timestamp and body.
-    #[default]
-    Rows,
-    /// Key and timestamp.
-    Keys,
-    /// Only how many there are.
-    Count,
-}
-
-/// Where a page ends. Each is reached, not passed, but for the last row's bytes; a page
-/// looks at one row at least.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct PageLimits {
-    /// Visible rows.
-    pub rows_max: usize,
-    /// Bytes of keys and values that were read for the page.
-    pub bytes_max: usize,
-    /// Stored versions looked at.
-    pub work_max: usize,
-}
-
-/// The range and the limits to read.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ScanSpec {
-    /// The table.
-    pub table: TableId,
-    /// The rows.
-    pub range: KeyRange,
-    /// The timestamp of the read.
-    pub at: Hlc,
-    /// The order of the rows.
-    pub order: Order,
-    /// What of each row to give.
-    pub projection: Projection,
-    /// Whether to leave out [hidden rows](is_hidden) and [entries](is_entry).
-    pub skips_hidden: bool,
-}
-
-impl ScanSpec {
-    /// The rest to read when a page has ended with `next`; none when nothing is left.
-    #[must_use]
-    pub fn resume(&self, next: &Bytes) -> Option<Self> {
-        let range = match self.order {
-            Order::Forward => KeyRange::new(next.clone(), self.range.end().cloned()),
-            Order::Reverse => KeyRange::new(self.range.start().clone(), Some(next.clone())),
-        };
-        range.ok().map(|range| Self { range, ..self.clone() })
-    }
-}
 
 /// A visible row.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -126,9 +68,9 @@ pub fn scan_page(
     Scanner::open(store, tombstones, spec)?.next_page(limits)
 }
 
-/// A scan under way on one snapshot.
+/// A scan under way.
 pub struct Scanner<'a> {
-    cursor: Box<dyn Cursor + 'a>,
+    walk: Walk<'a>,
     view: View<'a>,
     order: Order,
     table: TableId,
@@ -144,20 +86,29 @@ impl<'a> Scanner<'a> {
         tombstones: &'a RangeTombstones,
         spec: &ScanSpec,
     ) -> Result<Self, StoreError> {
-        Ok(Self::begin(store.cursor(spec.table, &spec.range)?, tombstones, spec))
+        Self::of_part(store, tombstones, (spec, spec.range.clone()), Files::Read)
     }
 
-    /// Begins to read `spec` with a cursor over its range.
+    /// The same for a part of its range.
+    pub(super) fn of_part(
+        store: &'a dyn Store,
+        tombstones: &'a RangeTombstones,
+        (spec, part): (&ScanSpec, KeyRange),
+        files: Files,
+    ) -> Result<Self, StoreError> {
+        let ScanSpec { table, at, order, .. } = *spec;
+        let walk = Walk::open(Survey { store, tombstones, table, at, order, files }, part)?;
+        Ok(Self { walk, view: View::new(tombstones, spec), order, table })
+    }
+
+    /// Begins to read `spec` with a cursor over its range. It steps over all dead rows.
     pub(crate) fn begin(
-        mut cursor: Box<dyn Cursor + 'a>,
+        cursor: Box<dyn Cursor + 'a>,
         tombstones: &'a RangeTombstones,
         spec: &ScanSpec,
     ) -> Self {
-        match spec.order {
-            Order::Forward => cursor.seek_first(),
-            Order::Reverse => cursor.seek_last(),
-        }
-        Self { cursor, view: View::new(tombstones, spec), order: spec.order, table: spec.table }
+        let walk = Walk::plain(cursor, spec.order);
+        Self { walk, view: View::new(tombstones, spec), order: spec.order, table: spec.table }
     }
 
     /// The next rows, up to `limits`.
@@ -185,10 +136,23 @@ impl<'a> Scanner<'a> {
         let needs_keys = self.view.projection != Projection::Count
             || !self.view.tombstones.is_empty()
             || self.view.skips_hidden;
-        let (mut stored, mut unescaped) = (Vec::new(), Vec::new());
+        let (mut stored, mut unescaped) = (Vec::<u8>::new(), Vec::new());
+        // It changes only after a whole row, so that `stored` tells a reverse scan where to continue.
+        let mut is_full = page.is_full(limits);
         loop {
-            let Some(here) = self.cursor.stored_key()? else { return Ok(page) };
-            if page.is_full(limits) {
+            let here = match self.walk.cursor.stored_key() {
+                Ok(Some(here)) if is_full || !self.walk.is_skip_due() => here,
+                Ok(None) if !self.walk.is_confined() => return Ok(page),
+                Ok(_) | Err(_) => {
+                    let mut skipped = Skipped::default();
+                    let here = self.walk.skip(&stored, page.left_of(limits).work_max, &mut skipped)?;
+                    page.work += skipped.work;
+                    page.tombstones += skipped.rows;
+                    let Some(here) = here else { return Ok(Page { next: skipped.next, ..page }) };
+                    here
+                }
+            };
+            if is_full {
                 page.next = Some(match self.order {
                     Order::Forward => user_key(here)?,
                     Order::Reverse => user_key(&stored)?,
@@ -213,24 +177,33 @@ impl<'a> Scanner<'a> {
             }
             let row = At { prefix, key, ts };
             let found = match self.order {
-                Order::Forward => self.take_forward(&row, &mut page)?,
-                Order::Reverse => self.take_reverse(&row, &mut page)?,
+                Order::Forward => self.take_forward(&row, &mut page),
+                Order::Reverse => self.take_reverse(&row, &mut page),
             };
-            page.count_row(found, key);
+            match found {
+                Ok(found) => {
+                    page.count_row(found, key);
+                    self.walk.note_row(found == Found::Row);
+                    is_full = page.is_full(limits);
+                }
+                Err(error) => self.walk.repeat_row(&stored, error)?,
+            }
         }
     }
 
     /// A table may have more entries than rows.
     #[cold]
     fn skip_entries(&mut self) {
-        let (first, end) = row_bounds(self.table, &KeyRange::prefix(Bytes::from_static(ENTRY_MARK)));
+        let entries = KeyRange::prefix(Bytes::from_static(ENTRY_MARK));
+        let (first, end) = row_bounds(self.table, &entries);
+        self.walk.note_passed(&entries, self.order);
         match self.order {
-            Order::Forward => self.cursor.seek(&end),
-            Order::Reverse => self.cursor.seek_back(&first),
+            Order::Forward => self.walk.cursor.seek(&end),
+            Order::Reverse => self.walk.cursor.seek_back(&first),
         }
     }
 
-    /// Reads the row whose newest version is here and goes to the next row.
+    /// Reads the row whose newest version is here and goes to the next row. If it fails with a stall, it has added no row.
     fn take_forward<R: PageRows>(&mut self, row: &At<'_>, page: &mut Page<R>) -> Result<Found, StoreError> {
         let (mut steps, mut found, mut here) = (0, None, Some(row.ts));
         while let Some(ts) = here {
@@ -239,44 +212,49 @@ impl<'a> Scanner<'a> {
             if passes && steps >= VERSIONS_STEPPED_MAX {
                 steps = 0;
                 match found {
-                    None => self.cursor.seek(&with_ts(row.prefix, self.view.at)),
-                    Some(_) => self.cursor.seek(&after_row(row.prefix)),
+                    None => self.walk.cursor.seek(&with_ts(row.prefix, self.view.at)),
+                    Some(_) => self.walk.cursor.seek(&after_row(row.prefix)),
                 }
             } else {
                 if !passes {
                     found = Some(self.look(row, ts, page)?);
                 }
                 steps += 1;
-                self.cursor.step();
+                self.walk.cursor.step();
             }
-            here = ts_of(&*self.cursor, row.prefix)?;
+            here = match ts_of(&*self.walk.cursor, row.prefix) {
+                Err(error) if found.is_some() && error.is_stall() => None,
+                here => here?,
+            };
         }
         Ok(found.unwrap_or(Found::Nothing))
     }
 
-    /// Reads the row whose oldest version is here and goes to the row before it.
+    /// The same from the oldest version of a row to the row before it.
     fn take_reverse<R: PageRows>(&mut self, row: &At<'_>, page: &mut Page<R>) -> Result<Found, StoreError> {
         let (mut steps, mut newest, mut here) = (0, Found::Nothing, Some(row.ts));
         while let Some(ts) = here {
             page.work += 1;
             if ts > self.view.at {
-                self.cursor.seek_back(row.prefix);
+                self.walk.cursor.seek_back(row.prefix);
                 break;
             }
             if steps == VERSIONS_STEPPED_MAX {
-                self.cursor.seek(&with_ts(row.prefix, self.view.at));
-                if let Some(ts) = ts_of(&*self.cursor, row.prefix)? {
+                self.walk.cursor.seek(&with_ts(row.prefix, self.view.at));
+                if let Some(ts) =
+                    ts_of(&*self.walk.cursor, row.prefix).inspect_err(|_| self.forget(newest, page))?
+                {
                     self.forget(newest, page);
                     newest = self.look(row, ts, page)?;
                 }
-                self.cursor.seek_back(row.prefix);
+                self.walk.cursor.seek_back(row.prefix);
                 break;
             }
             self.forget(newest, page);
             newest = self.look(row, ts, page)?;
             steps += 1;
-            self.cursor.step_back();
-            here = ts_of(&*self.cursor, row.prefix)?;
+            self.walk.cursor.step_back();
+            here = ts_of(&*self.walk.cursor, row.prefix).inspect_err(|_| self.forget(newest, page))?;
         }
         Ok(newest)
     }
@@ -284,8 +262,8 @@ impl<'a> Scanner<'a> {
     /// Adds the version here, written at `ts`, if the scan sees it.
     #[inline(always)]
     fn look<R: PageRows>(&self, row: &At<'_>, ts: Hlc, page: &mut Page<R>) -> Result<Found, StoreError> {
-        let version = Stored { key: row.key, ts, value: self.cursor.stored_value() };
-        self.view.look(version, Some(&*self.cursor), page)
+        let version = Stored { key: row.key, ts, value: self.walk.cursor.stored_value() };
+        self.view.look(version, Some(&*self.walk.cursor), page)
     }
 
     /// Removes what an older version of a row has added.
@@ -302,16 +280,6 @@ pub(super) struct View<'a> {
     at: Hlc,
     projection: Projection,
     skips_hidden: bool,
-}
-
-/// A version of a row.
-#[derive(Clone, Copy)]
-pub(super) struct Stored<'a> {
-    /// The user's key; empty if nobody needs it.
-    pub(super) key: &'a [u8],
-    pub(super) ts: Hlc,
-    /// The stored value.
-    pub(super) value: &'a [u8],
 }
 
 impl<'a> View<'a> {
@@ -333,11 +301,11 @@ impl<'a> View<'a> {
         if !head.is_live(self.at) || self.skips_hidden && (is_hidden(key) || is_entry(key)) {
             return Ok(Found::Nothing);
         }
+        if self.tombstones.hides(key, ts, self.at) {
+            return Ok(Found::Nothing);
+        }
         let body = (self.projection == Projection::Rows).then(|| &value[head.body_at..]);
         page.bytes += body.map_or(0, <[u8]>::len);
-        if self.tombstones.hides(key, ts, self.at) {
-            return Ok(Found::Hidden);
-        }
         if self.projection != Projection::Count {
             page.rows.add(&Visible { cursor, key, ts, head, body })?;
         }
@@ -360,8 +328,6 @@ struct At<'a> {
 pub(super) enum Found {
     /// It is deleted, expired, skipped, or younger than the read.
     Nothing,
-    /// A range tombstone hides it.
-    Hidden,
     /// It is there.
     Row,
 }
@@ -376,10 +342,6 @@ impl<R> Page<R> {
     pub(super) fn count_row(&mut self, found: Found, key: &[u8]) {
         match found {
             Found::Nothing => self.tombstones += 1,
-            Found::Hidden => {
-                self.bytes += key.len();
-                self.tombstones += 1;
-            }
             Found::Row => {
                 self.bytes += key.len();
                 self.count += 1;

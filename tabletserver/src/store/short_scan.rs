@@ -1,25 +1,20 @@
 //! A single page of a scan. It reads from the range cache, and fills that with the rows that it lacks.
 //!
 //! The cache has the newest version of each row. The page goes on with a cursor of the store from the first segment
-//! that has a version above the scan's timestamp. Reverse scans, and those that want no values, use a cursor alone.
+//! that has a version above the scan's timestamp, or from a long run of dead rows. Reverse scans, and those that want
+//! no values, use a cursor alone.
 
+pub use super::scan_spec::Files;
+
+use super::limits::DEAD_ROWS_STEPPED_MAX;
 use super::page_rows::{KeptRows, PageRows};
 use super::range_cache::{RangeCache, Segment};
 use super::scan::{Order, Page, PageLimits, Projection, ScanSpec, Scanner, View};
-use super::{Cursor, Store, StoreError};
+use super::{Store, StoreError};
 use bytes::Bytes;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstones;
 use ebla_proto::page::RowWriter;
-
-/// What a read does with rows that only files have.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Files {
-    /// It waits for them.
-    Read,
-    /// It fails with `Engine`.
-    NotRead,
-}
 
 /// A scan that ends with one page.
 pub struct ShortScan<'a> {
@@ -33,7 +28,7 @@ pub struct ShortScan<'a> {
     pub files: Files,
 }
 
-impl<'a> ShortScan<'a> {
+impl ShortScan<'_> {
     /// The first rows, up to `limits`.
     ///
     /// # Errors
@@ -58,7 +53,7 @@ impl<'a> ShortScan<'a> {
             None => Some(self.spec.range.clone()),
         };
         let Some(rest) = rest else { return Ok(page) };
-        Scanner::begin(self.cursor(&rest)?, self.tombstones, self.spec).read_page(limits, page)
+        Scanner::of_part(self.store, self.tombstones, (self.spec, rest), self.files)?.read_page(limits, page)
     }
 
     /// Adds the rows of segments to `page`. Gives the range that a cursor has to read for it, if any.
@@ -69,19 +64,31 @@ impl<'a> ShortScan<'a> {
         page: &mut Page<R>,
     ) -> Result<Option<KeyRange>, StoreError> {
         let mut rest = self.spec.range.clone();
+        // Where the segments without a live row began, and the page's work and tombstones there.
+        let mut dead: Option<(KeyRange, usize, u64)> = None;
         while !page.is_full(limits) {
-            let found = cache.read(self.spec.table, &rest, &page.left_of(limits), |gap| self.cursor(gap))?;
+            let open = |gap: &KeyRange| self.store.stalling_cursor(self.spec.table, gap, self.files);
+            let found = match cache.read(self.spec.table, &rest, &page.left_of(limits), open) {
+                Err(error) if error.is_stall() => return Ok(Some(rest)),
+                found => found?,
+            };
             for segment in &found.segments {
                 if segment.newest_ts() > self.spec.at {
                     return Ok(Some(rest));
                 }
+                let (count, work, tombstones) = (page.count, page.work, page.tombstones);
                 page.next = self.add_rows(segment, &rest, limits, page)?;
-                match segment.beyond(&rest).filter(|_| page.next.is_none()) {
-                    Some(beyond) => rest = beyond,
-                    None => {
-                        page.work += found.work;
-                        return Ok(None);
-                    }
+                let Some(beyond) = segment.beyond(&rest).filter(|_| page.next.is_none()) else {
+                    page.work += found.work;
+                    return Ok(None);
+                };
+                let start = dead.take().unwrap_or((rest, work, tombstones));
+                (rest, dead) = (beyond, (page.count == count).then_some(start));
+                if let Some((range, work, tombstones)) =
+                    dead.take_if(|(_, _, before)| page.tombstones - *before >= DEAD_ROWS_STEPPED_MAX)
+                {
+                    (page.work, page.tombstones) = (work, tombstones);
+                    return Ok(Some(range));
                 }
             }
             // The cursor's work counts after the rows. Otherwise it could fill a page that has no row yet.
@@ -109,12 +116,5 @@ impl<'a> ShortScan<'a> {
             page.count_row(found, version.key);
         }
         Ok(None)
-    }
-
-    fn cursor(&self, range: &KeyRange) -> Result<Box<dyn Cursor + 'a>, StoreError> {
-        match self.files {
-            Files::Read => self.store.cursor(self.spec.table, range),
-            Files::NotRead => self.store.cursor_in_memory(self.spec.table, range),
-        }
     }
 }

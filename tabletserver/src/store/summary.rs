@@ -1,8 +1,10 @@
 //! What a transaction must know of a range that it has read, or that it wants to be empty.
 
-use super::limits::VERSIONS_STEPPED_MAX;
+use super::dead::survey::{Skipped, Survey};
+use super::dead::walk::Walk;
+use super::scan_spec::{Files, Order};
 use super::value::Head;
-use super::{Cursor, Store, StoreError, after_row, split_stored, ts_of, user_key};
+use super::{Store, StoreError, pass_row, split_stored, user_key};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::key::is_entry;
@@ -25,7 +27,8 @@ pub struct SummarySpec<'a> {
     pub skips_hidden: bool,
 }
 
-/// Looks at the newest version of each row.
+/// Looks at the newest version of each row. It skips dead ranges, so the newest timestamp may be too low if it is
+/// not above the snapshot.
 ///
 /// # Errors
 /// `Corrupt` or `Engine`.
@@ -35,37 +38,33 @@ pub fn summarize(
     spec: &SummarySpec<'_>,
 ) -> Result<Found, StoreError> {
     let mut newest = tombstones.overlapping(spec.range).map(|deleted| deleted.ts).max().unwrap_or_default();
-    let (mut is_empty, mut expires_ms, mut row) = (true, None, Vec::new());
+    let (mut is_empty, mut expires_ms, mut last) = (true, None, Vec::<u8>::new());
     let needs_keys = spec.skips_hidden || !tombstones.is_empty();
     // Only the check of a foreign key asks for entries, and its range lies among them.
     let has_rows = !is_entry(spec.range.start()) || spec.snapshot.is_some();
     let is_skipped = |key: &[u8]| spec.skips_hidden && (is_hidden(key) || has_rows && is_entry(key));
-    let mut cursor = store.cursor(spec.table, spec.range)?;
-    cursor.seek_first();
-    while spec.snapshot.map_or(is_empty, |at| newest <= at)
-        && let Some(stored) = cursor.stored_key()?
-    {
-        let ((prefix, ts), head) = (split_stored(stored)?, Head::read(cursor.stored_head().0)?);
-        let key = needs_keys.then(|| user_key(stored)).transpose()?;
-        if !key.is_some_and(|key| is_skipped(&key) || tombstones.hides(&key, ts, Hlc::MAX)) {
+    let (table, at) = (spec.table, spec.snapshot.unwrap_or(spec.now));
+    let survey = Survey { store, tombstones, table, at, order: Order::Forward, files: Files::Read };
+    let mut walk = Walk::open(survey, spec.range.clone())?;
+    while spec.snapshot.map_or(is_empty, |at| newest <= at) {
+        let here = match walk.cursor.stored_key() {
+            Ok(Some(here)) if !walk.is_skip_due() => Some(here),
+            Ok(_) | Err(_) => walk.skip(&last, usize::MAX, &mut Skipped::default())?,
+        };
+        let Some(here) = here else { break };
+        here.clone_into(&mut last);
+        let ((prefix, ts), head) = (split_stored(&last)?, Head::read(walk.cursor.stored_head().0)?);
+        let key = needs_keys.then(|| user_key(&last)).transpose()?;
+        let counts = !key.is_some_and(|key| is_skipped(&key) || tombstones.hides(&key, ts, Hlc::MAX));
+        if counts {
             newest = newest.max(ts);
-            if head.is_live(spec.snapshot.unwrap_or(spec.now)) {
+            if head.is_live(at) {
                 (is_empty, expires_ms) = (false, head.expires_ms.into_iter().chain(expires_ms).min());
             }
         }
-        prefix.clone_into(&mut row);
-        pass_row(&mut *cursor, &row)?;
+        walk.note_row(counts && head.is_live(at));
+        pass_row(&mut *walk.cursor, prefix)
+            .or_else(|error| if error.is_stall() { Ok(()) } else { Err(error) })?;
     }
     Ok(Found::Range { newest, is_empty, expires_ms })
-}
-
-fn pass_row(cursor: &mut dyn Cursor, prefix: &[u8]) -> Result<(), StoreError> {
-    for _ in 0..VERSIONS_STEPPED_MAX {
-        cursor.step();
-        if ts_of(cursor, prefix)?.is_none() {
-            return Ok(());
-        }
-    }
-    cursor.seek(&after_row(prefix));
-    Ok(())
 }

@@ -3,6 +3,7 @@
 
 use super::news::News;
 use crate::limits;
+use crate::store::gc::{REPLACED_VERSION_BYTES, is_wasteful};
 use borsh::{BorshDeserialize, BorshSerialize};
 use ebla_kernel::hlc::Hlc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
@@ -22,8 +23,10 @@ pub struct Size {
     /// The rows that the last count found, and whether the one before found about as many.
     last_rows: AtomicU64,
     is_steady: AtomicBool,
-    /// Garbage collection may remove something once the floor is at this timestamp. Values that were only
-    /// replaced do not count: compactions drop them.
+    /// About the bytes of the versions that were replaced, since they last made a garbage pass due.
+    replaced_bytes: AtomicU64,
+    /// Garbage collection may remove something once the floor is at this timestamp. Replaced values count only
+    /// when they are worth a compaction.
     garbage_ts: AtomicU64,
     /// The same in milliseconds since 1970, for rows whose expiry need not be noticed at once.
     expires_ms: AtomicU64,
@@ -56,6 +59,7 @@ impl Default for Size {
             rounds_waited: AtomicU8::new(0),
             last_rows: AtomicU64::new(0),
             is_steady: AtomicBool::new(false),
+            replaced_bytes: AtomicU64::new(0),
             garbage_ts: AtomicU64::new(u64::MAX),
             expires_ms: AtomicU64::new(u64::MAX),
             is_in_pass: AtomicBool::new(false),
@@ -72,8 +76,9 @@ pub struct Written {
     /// Those that may be new rows, and their bytes.
     rows: u64,
     bytes: u64,
-    /// Those that replace known values, and by how much they are longer.
+    /// Those that replace known values, the bytes of those, and by how much they are longer.
     replaced: u64,
+    old_bytes: u64,
     growth: i64,
 }
 
@@ -89,6 +94,7 @@ impl Written {
     pub fn replace(&mut self, old_bytes: usize, new_bytes: usize) {
         self.versions += 1;
         self.replaced += 1;
+        self.old_bytes += old_bytes as u64;
         self.growth += new_bytes as i64 - old_bytes as i64;
     }
 
@@ -101,7 +107,7 @@ impl Written {
 impl Size {
     /// Notes versions that were put into a copy.
     pub fn note(&self, written: &Written, is_follower: bool) {
-        let Written { versions, rows, bytes, replaced, growth } = *written;
+        let Written { versions, rows, bytes, replaced, old_bytes, growth } = *written;
         let is_assumed_steady = is_follower && self.is_steady.load(Ordering::Relaxed);
         if !is_assumed_steady && (rows > 0 || growth != 0) {
             self.rows.fetch_add(rows, Ordering::Relaxed);
@@ -109,9 +115,32 @@ impl Size {
             let _ = self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow);
             self.news.note();
         }
+        self.note_replaced(replaced, old_bytes);
+        if is_assumed_steady {
+            self.note_replaced(rows, bytes);
+        }
         self.doubt.fetch_add(versions, Ordering::Relaxed);
         self.may_have_changed.fetch_or(versions > replaced, Ordering::Relaxed);
         self.is_busy.store(true, Ordering::Relaxed);
+    }
+
+    fn note_replaced(&self, versions: u64, bytes: u64) {
+        if versions > 0 {
+            self.replaced_bytes.fetch_add(versions * REPLACED_VERSION_BYTES + bytes, Ordering::Relaxed);
+        }
+    }
+
+    fn has_replaced_much(&self) -> bool {
+        let (rows, bytes) = self.get();
+        is_wasteful(self.replaced_bytes.load(Ordering::Relaxed), rows * REPLACED_VERSION_BYTES + bytes)
+    }
+
+    /// Makes a garbage pass due at `applied_ts`, if the versions that were replaced until then are worth it.
+    pub fn schedule_replaced(&self, applied_ts: Hlc) {
+        if self.has_replaced_much() {
+            self.gone_from(applied_ts);
+            self.replaced_bytes.store(0, Ordering::Relaxed);
+        }
     }
 
     /// Notes that something is deleted from `ts` on, or expires then.
@@ -150,12 +179,13 @@ impl Size {
         self.is_in_pass.store(false, Ordering::SeqCst);
     }
 
-    /// When the next garbage pass is due; none during a pass.
+    /// When the next garbage pass is due; none during a pass, or if one is yet to be scheduled.
     #[must_use]
     pub fn garbage_due(&self) -> Option<GarbageDue> {
         let is_in_pass = || self.is_in_pass.load(Ordering::SeqCst);
         let read = |number: &AtomicU64| number.load(Ordering::SeqCst);
-        let due = (!is_in_pass()).then(|| (read(&self.garbage_ts), read(&self.expires_ms)));
+        let due = (!is_in_pass() && !self.has_replaced_much())
+            .then(|| (read(&self.garbage_ts), read(&self.expires_ms)));
         due.filter(|_| !is_in_pass()).map(|(ts, expires_ms)| GarbageDue { ts, expires_ms })
     }
 
@@ -227,6 +257,8 @@ impl Size {
     pub fn counted(&self, before: (u64, u64), counted: (u64, u64)) {
         let change = self.last_rows.swap(counted.0, Ordering::Relaxed).abs_diff(counted.0);
         self.is_steady.store(change * limits::COUNT_STEADY_PART < counted.0, Ordering::Relaxed);
+        // Writes that were taken for new rows have replaced others.
+        self.note_replaced(before.0.saturating_sub(counted.0), before.1.saturating_sub(counted.1));
         let now = self.get();
         self.set(counted.0 + now.0.saturating_sub(before.0), counted.1 + now.1.saturating_sub(before.1));
     }
@@ -313,6 +345,29 @@ mod tests {
         assert!(parent.takes_garbage_pass(Hlc(50)) && is_due(&parent, 0), "the parent's pass may not end");
         parent.end_garbage_pass();
         assert!(!is_due(&parent, 100));
+    }
+
+    #[test]
+    fn overwrites_make_a_pass_due_when_they_rival_the_size_of_the_tablet() {
+        const WRITES: u64 = 200_000;
+        let mut known = Written::default();
+        (0..WRITES).for_each(|_| known.replace(10, 10));
+        for (written, is_follower) in
+            [(known, LEADER), (new_rows(WRITES), LEADER), (new_rows(WRITES), FOLLOWER)]
+        {
+            for (rows, is_due) in [(WRITES, true), (10 * WRITES, false)] {
+                let size = Size::default();
+                (0..2).for_each(|_| count(&size, rows));
+                size.note(&written, is_follower);
+                count(&size, rows);
+                assert_eq!(size.garbage_due().is_none(), is_due);
+                let takes_pass = |floor| {
+                    size.schedule_replaced(Hlc(50));
+                    size.takes_garbage_pass(Hlc(floor))
+                };
+                assert_eq!([49, 50, 51].map(takes_pass), [false, is_due, false]);
+            }
+        }
     }
 
     #[test]

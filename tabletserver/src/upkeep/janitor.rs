@@ -16,6 +16,7 @@ use crate::tablets::{Directory, TabletHandle};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
+use ebla_kernel::meta::TableKind;
 use ebla_kernel::range_tombstones::RangeTombstones;
 use ebla_proto::clock::whole_ms;
 use std::collections::BTreeMap;
@@ -170,6 +171,10 @@ impl Janitor {
             if self.stop.load(Ordering::Relaxed) {
                 break;
             }
+            // The memory keeper removes what was replaced in other tablets.
+            if tablet.kind == TableKind::Durable {
+                tablet.size.schedule_replaced(tablet.applied_ts());
+            }
             if tablet.size.takes_garbage_pass(self.node.floors.floor(tablet.table)) {
                 self.collect_tablet(tablet)?;
             }
@@ -210,6 +215,9 @@ impl Janitor {
     /// Notes when another pass may remove something of what this one has left.
     fn note_rest(&self, tablet: &TabletHandle, pass: &GcPass) {
         tablet.size.gone_from(pass.deleted_ts().unwrap_or(Hlc::MAX));
+        if tablet.kind == TableKind::Durable {
+            tablet.size.gone_from(pass.replaced_ts().unwrap_or(Hlc::MAX));
+        }
         let Some(expires_ms) = pass.expires_ms() else { return };
         let routes = self.node.routes.now();
         let has_keys = routes.table_of(tablet.table).is_none_or(|table| table.shape.has_keys());

@@ -17,9 +17,11 @@ mod headroom;
 mod incoming;
 mod space;
 
+use super::dead::ranges::DeadRanges;
 use super::range_cache::RangeCache;
 use super::rocks::RocksConfig;
-use super::{Applied, Cursor, Incoming, Store, StoreError, StoreHealth, Unread, VersionName};
+use super::scan_spec::Files;
+use super::{Applied, Cursor, Incoming, Store, StoreError, StoreHealth, Unread, VersionName, plain_cursor};
 use crate::full_disk::Patience;
 use cursor::Joined;
 use ebla_kernel::hlc::Hlc;
@@ -109,6 +111,24 @@ impl<S: Store> WithLarge<S> {
             .with_room("large rows that were written", StoreError::is_disk_full, || write(self.created()?))
     }
 
+    fn remove_with(
+        &self,
+        versions: &[VersionName],
+        remove_small: impl FnOnce(&[VersionName]) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        if versions.iter().all(|name| self.of(name.table()).is_none()) {
+            return remove_small(versions);
+        }
+        let has_mark = |name: &VersionName| matches!(name, VersionName::Row { key, .. } if is_large(key));
+        let (large, small): (Vec<_>, Vec<_>) = versions.iter().cloned().partition(has_mark);
+        self.with_room(|engine| engine.remove(&large))?;
+        // What a range tombstone has hidden must not return after a crash.
+        if small.iter().any(|name| matches!(name, VersionName::RangeTombstone { .. })) {
+            self.with_room(Engine::flush)?;
+        }
+        remove_small(&small)
+    }
+
     fn joined<'a>(
         &'a self,
         small: Box<dyn Cursor + 'a>,
@@ -154,17 +174,11 @@ impl<S: Store> Store for WithLarge<S> {
     }
 
     fn remove(&self, versions: &[VersionName]) -> Result<(), StoreError> {
-        if versions.iter().all(|name| self.of(name.table()).is_none()) {
-            return self.small.remove(versions);
-        }
-        let has_mark = |name: &VersionName| matches!(name, VersionName::Row { key, .. } if is_large(key));
-        let (large, small): (Vec<_>, Vec<_>) = versions.iter().cloned().partition(has_mark);
-        self.with_room(|engine| engine.remove(&large))?;
-        // What a range tombstone has hidden must not return after a crash.
-        if small.iter().any(|name| matches!(name, VersionName::RangeTombstone { .. })) {
-            self.with_room(Engine::flush)?;
-        }
-        self.small.remove(&small)
+        self.remove_with(versions, |small| self.small.remove(small))
+    }
+
+    fn remove_garbage(&self, versions: &[VersionName]) -> Result<(), StoreError> {
+        self.remove_with(versions, |small| self.small.remove_garbage(small))
     }
 
     fn cursor(&self, table: TableId, range: &KeyRange) -> Result<Box<dyn Cursor + '_>, StoreError> {
@@ -182,6 +196,23 @@ impl<S: Store> Store for WithLarge<S> {
 
     fn cold_cursor(&self, table: TableId, range: &KeyRange) -> Result<Box<dyn Cursor + '_>, StoreError> {
         Ok(self.joined(self.small.cold_cursor(table, range)?, table, range))
+    }
+
+    fn stalling_cursor(
+        &self,
+        table: TableId,
+        range: &KeyRange,
+        files: Files,
+    ) -> Result<Box<dyn Cursor + '_>, StoreError> {
+        match self.of(table) {
+            Some(_) => plain_cursor(self, table, range, files),
+            None => self.small.stalling_cursor(table, range, files),
+        }
+    }
+
+    /// Those of the small rows may have large rows in them.
+    fn dead_ranges(&self, table: TableId) -> Option<&DeadRanges> {
+        self.small.dead_ranges(table).filter(|_| self.of(table).is_none())
     }
 
     fn range_cache(&self, table: TableId) -> Option<&RangeCache> {

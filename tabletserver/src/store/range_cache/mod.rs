@@ -20,7 +20,7 @@ mod segments;
 
 pub(super) use segment::Segment;
 
-use super::scan::PageLimits;
+use super::scan_spec::PageLimits;
 use super::{Cursor, StoreError};
 use bytes::Bytes;
 use ebla_kernel::ids::TableId;

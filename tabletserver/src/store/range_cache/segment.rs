@@ -3,7 +3,7 @@
 use super::Found;
 use crate::store::limits::{CURSOR_WORK, FILL_ROWS_MIN, SEGMENT_BYTES, VERSIONS_STEPPED_MAX};
 use crate::store::prefetch::{LINE_BYTES, prefetch};
-use crate::store::scan::{PageLimits, Stored};
+use crate::store::scan_spec::{PageLimits, Stored};
 use crate::store::{Cursor, StoreError, after_row, malformed_key, split_stored, ts_of, user_key};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;

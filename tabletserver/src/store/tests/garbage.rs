@@ -158,6 +158,33 @@ fn a_pass_returns_the_space_of_deleted_and_replaced_rows() {
 }
 
 #[test]
+fn a_pass_tells_when_replaced_versions_are_worth_another_one() {
+    let store = MemoryStore::new();
+    (1..=6).for_each(|time| apply_all(&store, at(time), &[put(b"k", value(1 << 20), None)]));
+    let due = |floor| {
+        let mut pass = GcPass::new(TABLE, KeyRange::all(), at(floor), &RangeTombstones::new());
+        pass.step(&store, 100).unwrap();
+        pass.replaced_ts()
+    };
+    assert_eq!([0, 3, 6].map(due), [Some(at(6)), Some(at(6)), None]);
+}
+
+#[test]
+fn a_deleted_row_with_many_small_versions_goes_after_a_compaction() {
+    let disk = Disk::new();
+    let store = disk.store();
+    (1..12_000).for_each(|time| apply_all(store, at(time), &[put(b"k", value(1), None)]));
+    apply_all(store, at(12_000), &[put(b"k", Body::Tombstone(Cause::Deleted), None)]);
+    disk.set_floor(at(12_000));
+    for left in [1, 0] {
+        gc_pass(store, GcPass::new(TABLE, KeyRange::all(), at(12_000), &RangeTombstones::new()), 100)
+            .unwrap();
+        store.compact_removed().unwrap();
+        assert_eq!(versions(store).len(), left);
+    }
+}
+
+#[test]
 fn a_tombstone_that_may_hide_another_level_is_kept() {
     let disk = Disk::new();
     let store = disk.store();

@@ -1,5 +1,6 @@
 //! Both stores against a plain model: the same random life, the same answers.
 
+mod dead;
 mod differential;
 mod digest;
 mod garbage;

@@ -102,12 +102,12 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn clear(model: &mut Model, range: &KeyRange) {
+pub(super) fn clear(model: &mut Model, range: &KeyRange) {
     model.rows.retain(|key, _| !range.contains(key));
     model.tombstones.retain(|(from, _), _| !range.contains(from));
 }
 
-fn take_in(store: &dyn Store, model: &mut Model, range: &KeyRange, ts: Hlc) {
+pub(super) fn take_in(store: &dyn Store, model: &mut Model, range: &KeyRange, ts: Hlc) {
     let dir = tempfile::tempdir().unwrap();
     let mut incoming = store.take_in(TABLE, range, dir.path()).unwrap();
     let (key, body) = (range.start().clone(), Body::Counter(7));

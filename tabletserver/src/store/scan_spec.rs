@@ -1,0 +1,117 @@
+//! What a scan reads, in which order, and within which limits. It is plain data, which scans share with their caches.
+
+use bytes::Bytes;
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::TableId;
+use ebla_kernel::key::successor;
+use ebla_kernel::range::KeyRange;
+
+/// In which order a scan gives its rows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Order {
+    /// By rising keys.
+    #[default]
+    Forward,
+    /// By falling keys.
+    Reverse,
+}
+
+impl Order {
+    /// The part of `range` that a scan reads after `other`.
+    pub(super) fn after(self, range: &KeyRange, other: &KeyRange) -> Option<KeyRange> {
+        let after = match self {
+            Self::Forward => KeyRange::new(other.end()?.clone(), None),
+            Self::Reverse => KeyRange::new(Bytes::new(), Some(other.start().clone())),
+        };
+        range.intersect(&after.ok()?)
+    }
+
+    /// The part that it reads before `other`.
+    pub(super) fn before(self, range: &KeyRange, other: &KeyRange) -> Option<KeyRange> {
+        match self {
+            Self::Forward => Self::Reverse.after(range, other),
+            Self::Reverse => Self::Forward.after(range, other),
+        }
+    }
+
+    /// The part that begins with the row `key`.
+    pub(super) fn starting_at(self, range: &KeyRange, key: Bytes) -> Option<KeyRange> {
+        let rest = match self {
+            Self::Forward => KeyRange::new(key, None),
+            Self::Reverse => KeyRange::new(Bytes::new(), Some(successor(&key))),
+        };
+        range.intersect(&rest.ok()?)
+    }
+}
+
+/// The parts of each row that a scan gives.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Projection {
+    /// Key, timestamp and body.
+    #[default]
+    Rows,
+    /// Key and timestamp.
+    Keys,
+    /// Only how many there are.
+    Count,
+}
+
+/// Where a page ends. Each is reached, not passed, but for the last row's bytes; a page
+/// looks at one row at least.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PageLimits {
+    /// Visible rows.
+    pub rows_max: usize,
+    /// Bytes of keys and values that were read for the page.
+    pub bytes_max: usize,
+    /// Stored versions looked at.
+    pub work_max: usize,
+}
+
+/// The range and the limits to read.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ScanSpec {
+    /// The table.
+    pub table: TableId,
+    /// The rows.
+    pub range: KeyRange,
+    /// The timestamp of the read.
+    pub at: Hlc,
+    /// The order of the rows.
+    pub order: Order,
+    /// What of each row to give.
+    pub projection: Projection,
+    /// Whether to leave out [hidden rows](is_hidden) and [entries](is_entry).
+    pub skips_hidden: bool,
+}
+
+impl ScanSpec {
+    /// The rest to read when a page has ended with `next`; none when nothing is left.
+    #[must_use]
+    pub fn resume(&self, next: &Bytes) -> Option<Self> {
+        let range = match self.order {
+            Order::Forward => KeyRange::new(next.clone(), self.range.end().cloned()),
+            Order::Reverse => KeyRange::new(self.range.start().clone(), Some(next.clone())),
+        };
+        range.ok().map(|range| Self { range, ..self.clone() })
+    }
+}
+
+/// What a read does with rows that only files have.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Files {
+    /// It waits for them.
+    Read,
+    /// It fails with `Engine`.
+    NotRead,
+}
+
+/// A version of a row.
+#[derive(Clone, Copy)]
+pub(super) struct Stored<'a> {
+    /// The user's key; empty if nobody needs it.
+    pub(super) key: &'a [u8],
+    pub(super) ts: Hlc,
+    /// The stored value.
+    pub(super) value: &'a [u8],
+}
