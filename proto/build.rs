@@ -37,6 +37,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "log",
         "debug",
         "fragment",
+        "reader",
         "query",
         "change",
         "feed",

@@ -13,6 +13,7 @@
 
 use crate::error::Error;
 use crate::limits::SHORT_SCAN_ROWS;
+use crate::position::ReadPosition;
 use crate::retry::Deadline;
 use crate::row::Row;
 use crate::scan::{Job, Page, Pages, Rest, Wanted, beyond, cut_at_tablet};
@@ -101,19 +102,22 @@ impl Job {
             None if is_cut || after.is_some() => return Ok(self.by_streams(range, None)),
             None => None,
         };
+        let page = Page { rows, count, ts, schema_version, position: answer.position, last: rest.is_none() };
         let Some(rest) = rest else {
-            return Ok(First { page: Page { rows, count, ts, schema_version, last: true }, more: None });
+            return Ok(First { page, more: None });
         };
         if self.scan.at.is_none() && ts != Hlc::MIN && self.key_per_leader(&range).len() != 1 {
             return Ok(self.by_streams(range, None));
         }
-        let more = self.stream(Rest { range: rest, left, at: Some(ts), deadline: None });
-        Ok(First { page: Page { rows, count, ts, schema_version, last: false }, more: Some(more) })
+        let last = page.rows.last().filter(|_| is_cut);
+        let position = last.map(|row| ReadPosition::new(&row.key, page.position)).unwrap_or_default();
+        let more = self.stream(Rest { range: rest, left, at: Some(ts), deadline: None, position });
+        Ok(First { page, more: Some(more) })
     }
 
     /// Lets streams read all of `range`.
     fn by_streams(self, range: KeyRange, deadline: Option<Deadline>) -> First {
-        let (left, at) = (self.scan.limit, self.scan.at);
-        First { page: Page::default(), more: Some(self.stream(Rest { range, left, at, deadline })) }
+        let (left, at, position) = (self.scan.limit, self.scan.at, ReadPosition::default());
+        First { page: Page::default(), more: Some(self.stream(Rest { range, left, at, deadline, position })) }
     }
 }

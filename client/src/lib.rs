@@ -30,6 +30,7 @@
 // - `workers.rs`, `changes.rs`: searches and other calls of workers; what feeds read and write
 // - `pipe.rs`, `silence.rs`, `retry.rs`: calls in frames, servers that do not answer, pauses
 // - `scan.rs`, `first_page.rs`: scans over tablets, and scans that one call answers
+// - `pin.rs`, `position.rs`: how a long read keeps its versions, and notices a failover that drops its rows
 // - `route.rs`, `route_source.rs`, `survey.rs`: the map of tablets, its sources, what they agree on
 // - `users.rs`, `subscriptions.rs`: the routes of a gateway's many users; their rooms and watches
 // - `points.rs`, `series.rs`, `spreads.rs`: points of series written and read; series that lie in several
@@ -59,8 +60,10 @@ pub mod limits;
 mod log;
 mod nearest;
 mod outcome;
+mod pin;
 mod pipe;
 mod points;
+mod position;
 mod publisher;
 mod query;
 mod read;
@@ -114,7 +117,11 @@ pub use endpoints::Endpoints;
 pub use error::Error;
 pub use log::{GroupPosition, GroupSettings, LogGroup, LogMessage, LogStream, ReadLog};
 pub use outcome::{Committed, MalformedTicket, Outcome, Ticket};
+#[doc(hidden)]
+pub use pin::{ReadPin, ReadProgress};
 pub use points::{SeriesPoints, UnwrittenPoints};
+#[doc(hidden)]
+pub use position::ReadPosition;
 pub use publisher::{RoomPublisher, Sending};
 pub use query::{Query, QueryRows};
 pub use read::Consistency;

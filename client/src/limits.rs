@@ -409,3 +409,15 @@ pub(crate) const SCANNED_PER_LOCKED_ROW: u64 = 4;
 
 /// A commit leaves one part in this many of its timeout for the answer, so that `LOCKED` does not arrive too late.
 pub(crate) const COMMIT_ANSWER_SHARE: u64 = 10;
+
+/// How long a read runs before it pins its timestamp, at least. A full table in memory keeps five times as much history.
+pub(crate) const PIN_DELAY_MIN: Duration = Duration::from_millis(50);
+
+/// The same at most, because the client's clock may be wrong.
+pub(crate) const PIN_DELAY_MAX: Duration = Duration::from_secs(30);
+
+/// How often a pin looks for new servers, and repeats a broken call. A server waits five times as long for that.
+pub(crate) const PIN_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a pin lasts without progress, so that a forgotten scan or cursor does not fill the disks.
+pub(crate) const PIN_IDLE_MAX: Duration = Duration::from_secs(600);

@@ -5,6 +5,7 @@ use crate::client::{Client, Place, Taker, Tries};
 use crate::error::Error;
 use crate::limits::{LOG_MESSAGES_AHEAD, MESSAGE_BYTES_MAX};
 use crate::outcome::{Committed, Outcome};
+use crate::pin::ReadPin;
 use crate::retry::Deadline;
 use crate::row::Cell;
 use crate::split::Part as WritePart;
@@ -576,6 +577,7 @@ impl Merge {
             self.at = try_join_all(times).await?.into_iter().max().unwrap_or_default().0;
         }
         let (mut left, mut last) = (self.read.limit, None);
+        let mut pin = None;
         loop {
             let mut at = 0;
             while at < readers.len() {
@@ -592,6 +594,7 @@ impl Merge {
             let next = next.filter(|(offset, _)| !log::ends_before(*offset, left, last));
             let Some(message) = next.and_then(|(_, at)| readers[at].ready.pop_front()) else { return Ok(()) };
             (left, last) = (left.map(|left| left.saturating_sub(1)), Some(message.offset));
+            pin.get_or_insert_with(|| ReadPin::new(&self.client, &self.table, Hlc(self.at))).progress.note();
             if out.send(Ok(message)).await.is_err() {
                 return Ok(());
             }

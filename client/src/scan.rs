@@ -14,6 +14,7 @@
 //!   page's resume token at the same tablet, behind the last row elsewhere.
 //! - Readers run ahead of the caller by a few pages and a few tablets; a caller that stops
 //!   reading stops them.
+//! - The coordinator pins the timestamp (`pin.rs`). A reader fails if a failover has dropped its rows (`position.rs`).
 //! - Every reader ends with a page marked `last` or with an error, never in silence.
 
 use crate::channel::Lane;
@@ -21,6 +22,8 @@ use crate::client::{Client, Place, Taker, Tries};
 use crate::error::Error;
 use crate::first_page::First;
 use crate::limits::{COUNT_TABLETS_OPEN, LEADER_TIME_PATIENCE, SCAN_PAGES_AHEAD, SCAN_TABLETS_OPEN};
+use crate::pin::ReadPin;
+use crate::position::ReadPosition;
 use crate::retry::Deadline;
 use crate::route::TabletRoute;
 use crate::row::Row;
@@ -36,6 +39,7 @@ use ebla_kernel::shape::Shape;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert::non_empty;
 use ebla_proto::error::Reason;
+use ebla_proto::page::is_unreplicated;
 use ebla_proto::v1;
 use futures::future::{BoxFuture, FutureExt as _, join_all, select_ok};
 use std::collections::VecDeque;
@@ -119,12 +123,39 @@ impl Client {
     /// # Errors
     /// As [`Self::scan`].
     pub fn scan_merged(&self, table: &str, scan: Scan, merged: u32) -> Result<ScanStream, Error> {
+        self.scan_after(table, scan, merged, None)
+    }
+
+    /// The same for a scan that may continue an earlier one, from its [`ScanStream::unreplicated`] position.
+    ///
+    /// # Errors
+    /// As [`Self::scan`].
+    #[doc(hidden)]
+    pub fn scan_after(
+        &self,
+        table: &str,
+        scan: Scan,
+        merged: u32,
+        earlier: Option<ReadPosition>,
+    ) -> Result<ScanStream, Error> {
+        let (left, at) = (scan.limit, scan.at);
         let source = scan.bounds()?.map(|range| {
             let job =
                 Job { client: self.clone(), table: table.to_owned(), scan, wanted: Wanted::Rows, merged };
-            Source::First(Mutex::new(job.first_page(range).boxed()))
+            match earlier {
+                None => Source::First(Mutex::new(job.first_page(range).boxed())),
+                Some(position) => {
+                    Source::More(job.stream(Rest { range, left, at, deadline: None, position }))
+                }
+            }
         });
-        Ok(ScanStream { source, rows: Vec::new().into_iter(), ts: None, schema_version: None })
+        Ok(ScanStream {
+            source,
+            rows: Vec::new().into_iter(),
+            ts: None,
+            schema_version: None,
+            position: None,
+        })
     }
 
     /// Counts the rows of a range without sending them.
@@ -271,6 +302,8 @@ pub(crate) struct Rest {
     pub(crate) at: Option<Hlc>,
     /// When the next page must be there; the usual time from now when none.
     pub(crate) deadline: Option<Deadline>,
+    /// What the rows before `range` depend on.
+    pub(crate) position: ReadPosition,
 }
 
 /// Some rows of one tablet.
@@ -281,6 +314,8 @@ pub(crate) struct Page {
     pub(crate) ts: Hlc,
     /// None unless a server has sent the page.
     pub(crate) schema_version: Option<u64>,
+    /// What its rows depend on.
+    pub(crate) position: Option<v1::SessionToken>,
     /// Nothing follows.
     pub(crate) last: bool,
 }
@@ -312,6 +347,7 @@ pub struct ScanStream {
     rows: std::vec::IntoIter<Row>,
     ts: Option<Hlc>,
     schema_version: Option<u64>,
+    position: Option<v1::SessionToken>,
 }
 
 enum Source {
@@ -361,6 +397,13 @@ impl ScanStream {
     pub fn schema_version(&self) -> Option<u64> {
         self.schema_version
     }
+
+    /// The log position that the last row depends on, if its replication lagged.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unreplicated(&self) -> Option<v1::SessionToken> {
+        self.position.filter(is_unreplicated)
+    }
 }
 
 impl futures::Stream for ScanStream {
@@ -386,6 +429,9 @@ impl futures::Stream for ScanStream {
                 self.ts.get_or_insert(page.ts);
             }
             self.schema_version = self.schema_version.max(page.schema_version);
+            if !page.rows.is_empty() {
+                self.position = page.position;
+            }
             self.rows = page.rows.into_iter();
         }
     }
@@ -393,7 +439,7 @@ impl futures::Stream for ScanStream {
 
 /// Opens readers in key order, a few ahead, and passes their pages on in that order.
 async fn coordinate(job: &Job, rest: Rest, out: &PageSender) -> Result<(), Error> {
-    let Rest { range, mut left, at, mut deadline } = rest;
+    let Rest { range, mut left, at, mut deadline, mut position } = rest;
     let mut at = match at {
         None => job.common_time(&range).await?,
         known => known,
@@ -401,6 +447,8 @@ async fn coordinate(job: &Job, rest: Rest, out: &PageSender) -> Result<(), Error
     let mut rest = Some(range);
     let mut readers = JoinSet::new();
     let mut open: VecDeque<mpsc::Receiver<Result<Page, Error>>> = VecDeque::new();
+    let mut pin = None;
+    job.keep_pinned(&mut pin, at);
     loop {
         while open.len() < job.readers_max(at, left) {
             let Some(range) = rest.take() else { break };
@@ -408,7 +456,13 @@ async fn coordinate(job: &Job, rest: Rest, out: &PageSender) -> Result<(), Error
             rest = after;
             let (pages, reader) = mpsc::channel(SCAN_PAGES_AHEAD);
             open.push_back(reader);
-            let rest = Rest { range: clip, left, at, deadline: deadline.take() };
+            let rest = Rest {
+                range: clip,
+                left,
+                at,
+                deadline: deadline.take(),
+                position: std::mem::take(&mut position),
+            };
             readers.spawn(Reader::new(job.clone(), rest).run(pages));
         }
         let Some(reader) = open.front_mut() else {
@@ -422,6 +476,7 @@ async fn coordinate(job: &Job, rest: Rest, out: &PageSender) -> Result<(), Error
         if page.ts != Hlc::MIN {
             at.get_or_insert(page.ts);
         }
+        job.keep_pinned(&mut pin, at);
         left = left.map(|left| left.saturating_sub(page.count));
         page.last = left == Some(0);
         let last = page.last;
@@ -443,6 +498,13 @@ impl Job {
             }
         });
         Pages { pages, _tasks: tasks }
+    }
+
+    /// Pins the timestamp once it is known, and notes progress. A scan of what copies show alone has none.
+    fn keep_pinned(&self, pin: &mut Option<ReadPin>, at: Option<Hlc>) {
+        if let Some(at) = at.filter(|at| *at != Hlc::MIN) {
+            pin.get_or_insert_with(|| ReadPin::new(&self.client, &self.table, at)).progress.note();
+        }
     }
 
     /// Asks for up to `left` rows of `clip`.
@@ -550,13 +612,24 @@ struct Reader {
     counted_here: u64,
     /// When the first page must be there.
     deadline: Deadline,
+    position: ReadPosition,
 }
 
 impl Reader {
     fn new(job: Job, rest: Rest) -> Self {
-        let Rest { range, left, at, deadline } = rest;
+        let Rest { range, left, at, deadline, position } = rest;
         let deadline = deadline.unwrap_or_else(|| Deadline::after(job.client.timeout));
-        Self { job, rest: Some(range), at, left, resume: None, counted: 0, counted_here: 0, deadline }
+        Self {
+            job,
+            rest: Some(range),
+            at,
+            left,
+            resume: None,
+            counted: 0,
+            counted_here: 0,
+            deadline,
+            position,
+        }
     }
 
     async fn run(mut self, out: PageSender) {
@@ -655,6 +728,11 @@ impl Reader {
                     (false, false) => Err(error),
                 };
             };
+            self.position.check_epoch(&self.job.client, &self.job.table, page.epoch).await?;
+            let own_key = (page.tablet_id == tablet_id).then_some(&request.from);
+            if let Some(key) = own_key.or(page.rows.last().map(|row| &row.key)) {
+                self.position = ReadPosition::new(key, page.position);
+            }
             (*progress, paused) = (true, true);
             let resume = page.resume.clone();
             if !self.take(page, out).await? {
@@ -693,8 +771,8 @@ impl Reader {
         self.rest = self.rest.as_ref().and_then(|rest| beyond(rest, &last.key, self.job.scan.reverse));
         let count = rows.len() as u64;
         self.left = self.left.map(|left| left.saturating_sub(count));
-        Ok(out.send(Ok(Page { rows, count, ts, schema_version, last: false })).await.is_ok()
-            && self.left != Some(0))
+        let page = Page { rows, count, ts, schema_version, position: page.position, last: false };
+        Ok(out.send(Ok(page)).await.is_ok() && self.left != Some(0))
     }
 }
 

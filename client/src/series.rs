@@ -6,7 +6,9 @@
 use crate::client::Client;
 use crate::error::Error;
 use crate::limits::COUNT_TABLETS_OPEN;
+use crate::pin::ReadPin;
 use crate::points::{SeriesPoints, refused};
+use crate::position::ReadPosition;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::limits::POINT_AHEAD_MS;
@@ -116,13 +118,16 @@ impl Client {
         if 2 * parts.len() <= COUNT_TABLETS_OPEN {
             parts = parts.into_iter().flat_map(halves).collect();
         }
+        let pin = &ReadPin::new(self, table, at);
         let sum = |rows: KeyRange| async move {
+            let mut position = ReadPosition::default();
             let (mut sums, mut rows) = (StepSums::default(), Some(rows));
             while let Some(left) = rows {
                 let range = Some(query.range(table, at, &left));
                 let all_together = step_us == 0;
                 let request = v1::QueryRequest { range, step_us, all_together, with_classes };
-                let answer = self.query_series(table, left.start(), request).await?;
+                let answer = self.query_series(table, left.start(), request, &mut position).await?;
+                pin.progress.note();
                 sums.join(StepSums { steps: answer.steps.into_iter().map(step).collect() });
                 check_steps(&sums, steps_max)?;
                 rows = rest(&left, answer.next);
@@ -167,12 +172,14 @@ impl Client {
         mut take: impl FnMut(SeriesPoints) -> Result<(), E>,
     ) -> Result<(), E> {
         let (at, parts) = self.parts(table, query).await?;
+        let pin = ReadPin::new(self, table, at);
         for part in parts {
-            let mut rows = Some(part);
+            let (mut rows, mut position) = (Some(part), ReadPosition::default());
             while let Some(left) = rows {
                 let range = Some(query.range(table, at, &left));
                 let request = v1::QueryRequest { range, ..v1::QueryRequest::default() };
-                let answer = self.query_series(table, left.start(), request).await?;
+                let answer = self.query_series(table, left.start(), request, &mut position).await?;
+                pin.progress.note();
                 for v1::SeriesPoints { series, times_us, values } in answer.points {
                     let width = values.len() / times_us.len().max(1);
                     take(SeriesPoints { series, points: Points { times_us, width, values } })?;
@@ -221,11 +228,12 @@ impl Client {
         take: impl FnMut(Vec<Bytes>) -> Result<(), E>,
     ) -> Result<(), E> {
         let (at, parts) = self.parts(table, query).await?;
-        let take = &Mutex::new(take);
+        let (take, pin) = (&Mutex::new(take), &ReadPin::new(self, table, at));
         let list = |rows: KeyRange| async move {
             let mut rows = Some(rows);
             while let Some(left) = rows {
                 let answer = self.names(table, left.start(), query.range(table, at, &left)).await?;
+                pin.progress.note();
                 give(take, answer.series)?;
                 rows = rest(&left, answer.next);
             }
@@ -268,12 +276,16 @@ impl Client {
         table: &str,
         key: &Bytes,
         request: v1::QueryRequest,
+        position: &mut ReadPosition,
     ) -> Result<v1::QueryResponse, Error> {
         let call = |address: String| {
             let request = request.clone();
             async move { Ok(self.series_service(&address)?.query(request).await?.into_inner()) }
         };
-        self.at_leader(table, key, call).await
+        let answer: v1::QueryResponse = self.at_leader(table, key, call).await?;
+        position.check(self, table, answer.position).await?;
+        *position = ReadPosition::new(key, answer.position);
+        Ok(answer)
     }
 
     /// What a query reads of each tablet, as inputs of [`Self::run_fragment`].

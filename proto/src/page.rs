@@ -53,6 +53,12 @@ const TS: u8 = number_field(3);
 const COUNTER: u8 = number_field(4);
 const EXPIRES_MS: u8 = number_field(5);
 
+/// Whether replication lagged when a page named this position.
+#[must_use]
+pub fn is_unreplicated(position: &v1::SessionToken) -> bool {
+    position.ts == u64::MAX
+}
+
 /// A row to write. Its fields are those of [`v1::Row`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PlainRow<'a> {
@@ -254,6 +260,11 @@ fn read_in_place(page: &Bytes) -> Option<v1::ScanResponse> {
         tablet_id: fields.number(6)?,
         epoch: fields.number(7)?,
         schema_version: fields.number(8)?,
+        position: if fields.has_bytes(9) {
+            Some(v1::SessionToken::decode(fields.bytes(9)?).ok()?)
+        } else {
+            None
+        },
     };
     fields.is_done().then_some(read)
 }
@@ -315,6 +326,8 @@ mod tests {
                 tablet_id: self.number(),
                 epoch: self.number(),
                 schema_version: self.number(),
+                position: (self.below(2) == 0)
+                    .then(|| v1::SessionToken { seq: self.number(), ..Default::default() }),
             }
         }
     }
@@ -379,7 +392,7 @@ mod tests {
     #[test]
     fn whatever_else_comes_is_read_as_prost_does_it() {
         // A field that no release has yet, in the page and in a row.
-        let page = [&[ROWS, 5, KEY, 1, b'k', number_field(9), 1][..], &[number_field(9), 1]].concat();
+        let page = [&[ROWS, 5, KEY, 1, b'k', number_field(9), 1][..], &[number_field(15), 1]].concat();
         assert_eq!(read(page.into()).unwrap().rows[0].key, "k");
         for seed in 0..300 {
             let mut random = Random(seed);

@@ -124,10 +124,20 @@ impl Routes {
         if self.backup_holds.is_empty() && self.safe_ts != Hlc::MIN {
             return self.safe_ts;
         }
-        let covers = |hold: &&v1::BackupHold| {
-            hold.all_tables && !is_system_name(&table.table.name) || hold.table_ids.contains(&table.id.0)
-        };
-        self.backup_holds.iter().filter(covers).map(|hold| Hlc(hold.ts)).min().unwrap_or(Hlc::MAX)
+        self.holds_of(table).map(|hold| Hlc(hold.ts)).min().unwrap_or(Hlc::MAX)
+    }
+
+    /// The timestamp at which a running backup reads a table.
+    #[must_use]
+    pub fn backup_read_ts(&self, table: &TableInfo) -> Option<Hlc> {
+        self.holds_of(table).map(|hold| Hlc(hold.read_ts)).find(|ts| *ts != Hlc::MIN)
+    }
+
+    fn holds_of(&self, table: &TableInfo) -> impl Iterator<Item = &v1::BackupHold> {
+        let (id, is_system) = (table.id.0, is_system_name(&table.table.name));
+        self.backup_holds
+            .iter()
+            .filter(move |hold| hold.all_tables && !is_system || hold.table_ids.contains(&id))
     }
 
     /// Every table.

@@ -49,7 +49,7 @@ use crate::service::{Lines, Metadata, Services};
 use crate::slow_log::SlowLog;
 use crate::store::Store;
 use crate::store::cache::RowCache;
-use crate::store::gc::ReadPins;
+use crate::store::pins::ReadPins;
 use crate::tickets::Tickets;
 use crate::transactions::Transactions;
 use crate::upkeep::{Flusher, Janitor, MemoryKeeper, Regulator, Sweeper, rest};

@@ -47,6 +47,7 @@ mod http_headers;
 mod large_data;
 mod load;
 mod logs;
+mod long_reads;
 mod long_rows;
 mod lost;
 mod lost_ends;

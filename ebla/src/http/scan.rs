@@ -12,7 +12,7 @@ use crate::operations::schema::Typed;
 use crate::output::{Notation, RowObject};
 use crate::parse;
 use bytes::Bytes;
-use ebla_client::{Hlc, Row, Scan, ScanStream};
+use ebla_client::{Hlc, ReadPosition, Row, Scan, ScanStream, SessionToken, v1};
 use ebla_kernel::key::successor;
 
 /// `ebla range`.
@@ -23,6 +23,7 @@ pub async fn rows(returns: Returns<RowObject>, mut call: Call) -> Answer {
     let limit = call.query.take("limit", lines::limit)?;
     let (reverse, keys_only) = (call.query.take_switch("reverse")?, call.query.take_switch("keys_only")?);
     let at = call.query.take("at", parse::at)?;
+    let position = call.query.take("position", parse::session)?;
     let cells = Cells::to_read(&mut call.query)?;
     call.query.end()?;
     let place = call.site.place_for_stream()?;
@@ -34,8 +35,16 @@ pub async fn rows(returns: Returns<RowObject>, mut call: Call) -> Answer {
         return cells.scan(returns, &table, scan, place).await;
     }
     let typed = if keys_only { Typed(None) } else { Typed::cached(&client, &table).await? };
-    let rows = client.scan(&table, scan.clone())?;
+    let rows =
+        client.scan_after(&table, scan.clone(), 0, position.map(|position| earlier(&scan, position)))?;
     lines::answer(returns, Rows { typed, table, scan, last: None }, rows, place).await
+}
+
+/// What the page before `scan` depends on. [`rest`] has made a bound of its last key.
+fn earlier(scan: &Scan, SessionToken { lineage, epoch, seq, ts }: SessionToken) -> ReadPosition {
+    let last =
+        if scan.reverse { scan.to.clone() } else { scan.from.slice(..scan.from.len().saturating_sub(1)) };
+    ReadPosition::new(&last, Some(v1::SessionToken { lineage, epoch, seq, ts }))
 }
 
 struct Rows {
@@ -63,7 +72,11 @@ impl Listing for Rows {
     }
 
     fn rest(&self, rows: &ScanStream) -> Option<String> {
-        Some(rest(&self.table, &self.scan, self.last.as_ref()?, rows.ts()))
+        let next = rest(&self.table, &self.scan, self.last.as_ref()?, rows.ts());
+        let Some(v1::SessionToken { lineage, epoch, seq, ts }) = rows.unreplicated() else {
+            return Some(next);
+        };
+        Some(format!("{next}&position={}", SessionToken { lineage, epoch, seq, ts }))
     }
 }
 

@@ -50,6 +50,7 @@ fn reads() -> [Route; 2] {
                 Parameter::limit("Maximum number of rows."),
                 Parameter::switch("reverse", "Read in descending key order."),
                 Parameter::switch("keys_only", "Return keys without values."),
+                Parameter::query("position", "A log position that the page before depends on. Only `next` sets it."),
                 at(),
                 column(),
                 versions(),

@@ -1,7 +1,7 @@
 //! The pages of a scan over all tablets of its range.
 
 use crate::RESPONSE_BYTES;
-use ebla_client::{Bytes, Client, Error, Hlc, Reason, Row, Scan, ScanStream, Value, v1};
+use ebla_client::{Bytes, Client, Error, Hlc, ReadPosition, Reason, Row, Scan, ScanStream, Value, v1};
 use ebla_kernel::key::successor;
 use ebla_kernel::limits::KEY_BYTES_MAX;
 use ebla_proto::convert::scan_range;
@@ -14,8 +14,11 @@ use tonic::Status;
 /// Begins a resume token, and tells it from that of a tablet server.
 const MARK: &[u8] = b"worker 1";
 
+/// Begins it instead while replication lags. A log position follows.
+const UNREPLICATED_MARK: &[u8] = b"worker 2";
+
 /// What a page has beside its rows.
-const BESIDE_BYTES: usize = KEY_BYTES_MAX + 128;
+const BESIDE_BYTES: usize = KEY_BYTES_MAX + 176;
 
 pub(crate) async fn pages(
     client: &Client,
@@ -43,12 +46,13 @@ pub(crate) async fn pages(
     let Some(range) = scan_range(&from, &to, &prefix)? else { return only(0, at_ts) };
     let (mut scan, mut at_ts, mut given) =
         (Scan { from, to, prefix, reverse, keys_only, ..Scan::all() }, at_ts, 0);
+    let mut earlier = None;
     if !resume.is_empty() {
         let foreign =
             || Error::new(Reason::BadRequest, "the resume token is not from this scan: restart the scan");
         let key;
-        (at_ts, given, key) =
-            parse_resume(&resume).filter(|(.., key)| range.contains(key)).ok_or_else(foreign)?;
+        (at_ts, given, key, earlier) =
+            parse_resume(&resume).filter(|(.., key, _)| range.contains(key)).ok_or_else(foreign)?;
         if reverse { scan.to = successor(&key) } else { scan.from = key }
     }
     (scan.at, scan.limit) =
@@ -63,7 +67,7 @@ pub(crate) async fn pages(
         let counted = client.count(&table, scan).await?;
         return only(counted.count, counted.ts.0);
     }
-    let mut rows = client.scan_merged(&table, scan, merged_copies)?;
+    let mut rows = client.scan_after(&table, scan, merged_copies, earlier)?;
     let first = Pager { next: rows.try_next().await?.map(to_wire), rows, reader, given };
     let pages = stream::try_unfold(Some(first), async |pager| {
         let Some(mut pager) = pager else { return Ok::<_, Status>(None) };
@@ -73,11 +77,17 @@ pub(crate) async fn pages(
     Ok(pages.try_flatten().boxed())
 }
 
-/// The timestamp, the number of rows given, and the next key.
-fn parse_resume(token: &Bytes) -> Option<(u64, u64, Bytes)> {
-    let (ts, rest) = token.strip_prefix(MARK)?.split_first_chunk()?;
+/// The timestamp, the number of rows given, the next key, and what its tablet must still have.
+fn parse_resume(token: &Bytes) -> Option<(u64, u64, Bytes, Option<ReadPosition>)> {
+    let (position, rest) = match token.strip_prefix(UNREPLICATED_MARK) {
+        Some(mut rest) => (Some(v1::SessionToken::decode_length_delimited(&mut rest).ok()?), rest),
+        None => (None, token.strip_prefix(MARK)?),
+    };
+    let (ts, rest) = rest.split_first_chunk()?;
     let (given, key) = rest.split_first_chunk()?;
-    Some((u64::from_be_bytes(*ts), u64::from_be_bytes(*given), token.slice_ref(key)))
+    let key = token.slice_ref(key);
+    let position = position.map(|position| ReadPosition::new(&key, Some(position)));
+    Some((u64::from_be_bytes(*ts), u64::from_be_bytes(*given), key, position))
 }
 
 fn to_wire(Row { key, value, ts, expires_ms }: Row) -> v1::Row {
@@ -96,10 +106,13 @@ impl Pager {
     /// A page without rows that continues with the next one.
     fn position(&self) -> v1::ScanResponse {
         let ts = self.rows.ts().unwrap_or_default().0;
-        let resume = self
-            .next
-            .as_ref()
-            .map(|row| [MARK, &ts.to_be_bytes(), &self.given.to_be_bytes(), &row.key].concat());
+        let (mark, position) = match self.rows.unreplicated() {
+            Some(position) => (UNREPLICATED_MARK, position.encode_length_delimited_to_vec()),
+            None => (MARK, Vec::new()),
+        };
+        let resume = self.next.as_ref().map(|row| {
+            [mark, &position[..], &ts.to_be_bytes(), &self.given.to_be_bytes(), &row.key].concat()
+        });
         v1::ScanResponse {
             tablet_done: resume.is_none(),
             resume: resume.unwrap_or_default().into(),

@@ -15,6 +15,8 @@ pub struct BackupHold {
     pub ts: Hlc,
     /// `None` stands for all tables except system tables.
     pub tables: Option<Vec<TableId>>,
+    /// The timestamp at which a running backup reads, or a lower bound of it. `None` for a schedule.
+    pub read_ts: Option<Hlc>,
 }
 
 impl State {
@@ -25,12 +27,17 @@ impl State {
             let JobKind::Backup(backup) = &job.kind else { return None };
             let tables = backup.wish.tables.iter().map(|(table, _)| *table).collect();
             let are_final = backup.ts.is_some() || !self.backs_up_all;
-            Some(BackupHold { ts: backup.wish.safe, tables: are_final.then_some(tables) })
+            let read_ts = Some(backup.ts.unwrap_or(backup.wish.safe));
+            Some(BackupHold { ts: backup.wish.safe, tables: are_final.then_some(tables), read_ts })
         });
         let hold = |schedule: &Schedule| {
             let ts = safe_point(now_ms, schedule.rhythm(), schedule.so_far())?;
             let named = schedule.tables.iter().filter_map(|name| Some(self.table_named(name)?.id));
-            Some(BackupHold { ts, tables: (!schedule.tables.is_empty()).then(|| named.collect()) })
+            Some(BackupHold {
+                ts,
+                tables: (!schedule.tables.is_empty()).then(|| named.collect()),
+                read_ts: None,
+            })
         };
         running.into_iter().chain(self.schedules.values().filter_map(hold)).collect()
     }

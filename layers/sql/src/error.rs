@@ -81,7 +81,7 @@ pub fn sqlstate(error: &Error) -> &str {
         Reason::TableNotFound => "42P01",
         Reason::TableExists => "42P07",
         Reason::SchemaMismatch => "23514",
-        Reason::ConditionFailed | Reason::Conflict | Reason::Reverted => CONFLICT,
+        Reason::ConditionFailed | Reason::Conflict | Reason::Reverted | Reason::WriteLost => CONFLICT,
         Reason::Deadlock => DEADLOCK,
         Reason::Locked => "55P03",
         Reason::BatchSpansTablets => "0A000",

@@ -280,6 +280,7 @@ fn empty_map(shared: &Shared, state: &State) -> RouteMap {
         ts: hold.ts.0,
         table_ids: hold.tables.iter().flatten().map(|table| table.0).collect(),
         all_tables: hold.tables.is_none(),
+        read_ts: hold.read_ts.map_or(0, |ts| ts.0),
     };
     RouteMap {
         version: state.version(),

@@ -264,6 +264,8 @@ pub static CALLS: &[Call] = &[
     Call::between_servers("/ebla.v1.PromiseService/Promise").streaming(),
     Call::new("/ebla.v1.QueryService/Query", Token, "the worker makes its calls with the same token")
         .streaming(),
+    Call::new("/ebla.v1.ReaderService/CheckPosition", Named(Read), "the key"),
+    Call::new("/ebla.v1.ReaderService/Pin", Named(Read), "any key of the table").streaming(),
     Call::between_servers("/ebla.v1.ReplicationService/Replicate").streaming(),
     Call::new("/ebla.v1.RightsService/CheckRight", Named(Read), "the range"),
     Call::new("/ebla.v1.RightsService/ListRights", Token, "lists its own rights"),

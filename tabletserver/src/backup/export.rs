@@ -11,7 +11,7 @@ use super::walk::{Walk, Window};
 use super::{Answers, Stop, open_repository};
 use crate::limits;
 use crate::request::Node;
-use crate::store::gc::ReadPin;
+use crate::store::pins::{PinKind, ReadPin};
 use crate::tablets::TabletHandle;
 use ebla_backup::{
     FileEntry, MANIFEST_FORMAT, Pace as _, Part, Scratch, Tombstone, Worker, Written, background,
@@ -67,7 +67,7 @@ impl Export {
             handle.table == window.table && handle.range.covers(&window.range) && !handle.is_sealed()
         };
         let handle = handle.filter(is_meant).ok_or_else(|| gone(request.tablet_id))?;
-        let pin = node.pins.pin(window.floor());
+        let pin = node.pins.pin(window.table, PinKind::Firm, window.floor());
         let (pace, progress) = (Arc::new(pace), Progress::default());
         let export = Self { node, handle, window, request, pace, progress, _pin: pin };
         export.check_table()?;

@@ -7,7 +7,7 @@ use crate::oplog::Oplog;
 use crate::pipeline::{Control, RecordsQuery};
 use crate::registry::kept_checkpoint;
 use crate::request::Node;
-use crate::store::gc::ReadPin;
+use crate::store::pins::{PinKind, ReadPin};
 use crate::store::{Cursor, StoreError};
 use crate::tablets::TabletHandle;
 use bytes::{Bytes, BytesMut};
@@ -91,7 +91,8 @@ impl BootstrapService for Source {
         };
         log_pin.raise(base.seq());
         let (answers, out) = mpsc::channel(limits::BOOTSTRAP_CHUNKS_WAITING);
-        let (node, rate, pin) = (Arc::clone(&self.node), Arc::clone(&self.rate), self.node.pins.pin(base.ts));
+        let (node, rate) = (Arc::clone(&self.node), Arc::clone(&self.rate));
+        let pin = node.pins.pin(handle.table, PinKind::Firm, base.ts);
         info!(tablet = %handle.id, to = %run.server, upto = %base.pos, "sending a copy");
         let sending =
             Sending { node, rate, handle, base, past, after, epoch, answers, pin, log_pin, _permit: permit };
@@ -215,7 +216,8 @@ impl Sending {
         };
         debug!(%tablet, "sending a copy ended early");
         // The target may ask for it again, so its versions stay for a while.
-        let pin = self.pin;
+        let pin = self.node.pins.pin(self.handle.table, PinKind::Revocable, self.base.ts);
+        drop(self.pin);
         self.node.spawn(async move {
             tokio::time::sleep(limits::BOOTSTRAP_PIN_TTL).await;
             drop(pin);

@@ -326,6 +326,7 @@ impl Target {
         if let Some(table) = self.node.routes.now().table_of(record.table) {
             self.node.record_retention(table, base.collected)?;
         }
+        self.node.pins.inherited.raise(record.table, base.collected.min(self.node.clock.now()));
         // Clear, flush, ingest, range tombstones, flush.
         incoming.install(&base.tombstones)?;
         // The last entry stands in the log: it proves where the log ends.

@@ -167,13 +167,14 @@ impl CheckedEdits {
         if let Some(at) = at {
             node.reach(&self.tablet, &self.tablet.range, at).await?;
         }
+        let position = at.and_then(|at| node.position(&self.tablet, self.tablet.read_upto(at)));
         let (call, node) = (Arc::clone(self), Arc::clone(node));
         let read = from_file(move || match at {
             Some(at) => call.read_snapshot(&node, at),
             None => call.read_newest(&node, node.clock.now_ms(), Files::Read),
         });
         read.await??
-            .map(|answers| response(answers, at.unwrap_or(Hlc(0))))
+            .map(|answers| EditResponse { position, ..response(answers, at.unwrap_or(Hlc(0))) })
             .ok_or_else(|| ApiError::new(Reason::Overloaded, "the row changed during the read: try again"))
     }
 

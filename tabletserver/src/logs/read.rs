@@ -10,7 +10,7 @@ use crate::backlog::{Burst, PageSender, PageStream};
 use crate::heat::Counts;
 use crate::limits::{SCAN_CLIENT_PATIENCE, SCAN_PAGE_ROWS, SCAN_PAGE_WORK};
 use crate::request::{LogTable, Node, store_error};
-use crate::store::gc::ReadPin;
+use crate::store::pins::{PinKind, ReadPin};
 use crate::store::scan::{Order, Page, PageLimits, Projection, ScanSpec, scan_page};
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
@@ -133,7 +133,7 @@ pub async fn read(
     let from = if request.from.is_empty() { topic.start() } else { &request.from };
     let tablet = node.replica_of(&table, from)?;
     let at = closed_at(node, &tablet, Hlc(request.at_ts)).await?;
-    let pin = node.pin(&table, at)?;
+    let pin = node.pin_as(&table, PinKind::Revocable, at)?;
     let after = request.after.map(convert::offset).transpose()?.unwrap_or(Offset::FIRST);
     let before = request.before.map(convert::offset).transpose()?;
     let upto = before.map_or(Offset::end_of(Hlc::MAX), Offset::prev).min(Offset::end_of(at));
@@ -188,7 +188,7 @@ pub async fn closed_at(node: &Node, tablet: &Arc<TabletHandle>, asked: Hlc) -> R
 pub(super) fn oldest_read(node: &Node, tablet: &TabletHandle) -> Hlc {
     let recent = Hlc::new(node.clock.now_ms().saturating_sub(limits::READ_AGE_MS), 0);
     // Below the floor nothing can be read: tables in memory that are nearly full keep a fraction of a second.
-    recent.max(node.floors.floor(tablet.table))
+    recent.max(node.floors.floor(tablet.table)).max(node.pins.inherited.floor(tablet.table))
 }
 
 /// Up to where the copy here can be read.
@@ -292,6 +292,9 @@ impl Merge {
         }
         // What was read counts only if it was all still there.
         self.node.check_replica(&self.tablet)?;
+        if let Some(table) = self.node.routes.now().table_of(self.tablet.table) {
+            self.node.check_floor(table, self.at)?;
+        }
         Ok(v1::ReadResponse { messages, at_ts: self.at.0, next: self.next.clone() })
     }
 
@@ -396,7 +399,7 @@ mod tests {
             left: None,
             last: None,
             next: Bytes::new(),
-            _pin: server.node.pins.pin(at),
+            _pin: server.node.pins.pin(server.tablet.table, PinKind::Revocable, at),
         };
         let lengths = [(); 3].map(|()| merge.response(limits::PAGE_BYTES).unwrap().messages.len());
         assert_eq!(lengths, [3, 1, 0]);

@@ -3,6 +3,7 @@
 use super::Node;
 use crate::registry::{RegistryError, RetentionRecord};
 use crate::routes::TableInfo;
+use crate::store::pins::PinKind;
 use ebla_kernel::hlc::Hlc;
 
 impl Node {
@@ -23,7 +24,8 @@ impl Node {
     #[must_use]
     pub fn collected_until(&self, table: &TableInfo) -> Hlc {
         let kept = self.oldest_held(table).min(self.routes.now().held_at(table));
-        kept.max(self.floors.floor(table.id)).max(self.complete_from(table))
+        let floor = self.floors.floor(table.id).max(self.pins.inherited.floor(table.id));
+        kept.min(self.pins.oldest(table.id, PinKind::Shared, floor)).max(floor).max(self.complete_from(table))
     }
 
     /// How far back the retention of a table reaches, or the hold of its feeds.

@@ -6,6 +6,7 @@
 //! | `read.rs` | the way of a read of the leader |
 //! | `replica_read.rs`, `part_read.rs` | reads from other copies; long values in parts |
 //! | `snapshot.rs` | reads at a timestamp: what they wait for, which versions stay for them |
+//! | `position.rs` | the log position that a page depends on, and whether a later leader has it |
 //! | `history.rs` | how far back versions are complete after a change of the retention |
 //! | `reader.rs` | rows out of the cache and the store |
 //! | `file_reads.rs` | reads that may wait for a file |
@@ -27,6 +28,7 @@ mod meters;
 mod node;
 mod part_read;
 mod points;
+mod position;
 mod read;
 mod reader;
 mod refusal;

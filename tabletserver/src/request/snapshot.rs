@@ -4,7 +4,7 @@
 use super::node::Node;
 use crate::pipeline::Ask;
 use crate::routes::TableInfo;
-use crate::store::gc::ReadPin;
+use crate::store::pins::{PinKind, ReadPin};
 use crate::tablets::TabletHandle;
 use ebla_kernel::hlc::{ClockError, Hlc};
 use ebla_kernel::ids::Seq;
@@ -113,7 +113,7 @@ impl Node {
     }
 
     /// Waits until no failover can drop what a read at `at` has seen. A scan does that before it returns a part of a
-    /// tablet: it may continue at the next leader, and would then show a part of a dropped batch.
+    /// tablet: it may continue at the next leader, and would then fail (`position.rs`).
     ///
     /// # Errors
     /// As [`Self::check_serving`].
@@ -172,7 +172,24 @@ impl Node {
     /// # Errors
     /// `TIMESTAMP_OUT_OF_RANGE` when they may be gone already.
     pub fn pin(&self, table: &TableInfo, at: Hlc) -> Result<ReadPin, ApiError> {
-        let (pin, Hlc(rewritten)) = (self.pins.pin(at), table.definitions.rewritten_at());
+        self.pin_as(table, PinKind::Firm, at)
+    }
+
+    /// Pins `at` for a read of several calls. Those are admitted also when `at` has left the retention.
+    ///
+    /// # Errors
+    /// As [`Self::pin`].
+    pub fn pin_shared(&self, table: &TableInfo, at: Hlc) -> Result<[ReadPin; 2], ApiError> {
+        let checked = self.pin_as(table, PinKind::Revocable, at)?;
+        Ok([self.pins.pin(table.id, PinKind::Shared, at), checked])
+    }
+
+    /// As [`Self::pin`], for a firm or a revocable pin.
+    ///
+    /// # Errors
+    /// As [`Self::pin`].
+    pub fn pin_as(&self, table: &TableInfo, kind: PinKind, at: Hlc) -> Result<ReadPin, ApiError> {
+        let (pin, Hlc(rewritten)) = (self.pins.pin(table.id, kind, at), table.definitions.rewritten_at());
         if at.0 < rewritten {
             let hint = format!(
                 "table {:?} was rewritten after timestamp {}: read again, at {rewritten} or later",
@@ -180,7 +197,9 @@ impl Node {
             );
             return Err(ApiError::new(Reason::TimestampOutOfRange, hint).with("oldest", rewritten));
         }
-        if at < self.oldest_kept(table) {
+        // The floor alone proves nothing: it begins anew with each process.
+        let is_kept = at >= self.oldest_kept(table) || self.pins.oldest(table.id, PinKind::Shared, at) == at;
+        if !is_kept || !self.pins.inherited.can_read(table.id, at) {
             return Err(self.too_old(table, at));
         }
         self.check_floor(table, at)?;
@@ -203,8 +222,11 @@ impl Node {
 
     fn too_old(&self, table: &TableInfo, at: Hlc) -> ApiError {
         let (kept, name) = (self.oldest_kept(table), &table.table.name);
-        let oldest = kept.max(self.complete_from(table));
-        let why = if oldest > kept {
+        let complete = kept.max(self.complete_from(table));
+        let oldest = complete.max(self.floors.floor(table.id)).max(self.pins.inherited.floor(table.id));
+        let why = if oldest > complete && table.memory_bytes_max.is_some() {
+            format!("the old versions that fit into the memory limit of table {name:?}")
+        } else if complete > kept {
             format!("what table {name:?} kept before its retention was raised")
         } else {
             format!("the {} ms that table {name:?} keeps old versions", table.retention_ms)

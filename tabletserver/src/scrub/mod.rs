@@ -37,6 +37,7 @@ pub use rounds::Rounds;
 use crate::oplog::Oplog;
 use crate::request::{Node, store_error};
 use crate::store::digest::{LookSpec, Sight, look};
+use crate::store::pins::PinKind;
 use crate::tablets::TabletHandle;
 use arc_swap::ArcSwap;
 use ebla_backup::background;
@@ -83,7 +84,7 @@ impl Scrub {
         bytes_max: u64,
     ) -> Result<Sight, ApiError> {
         // First, because garbage collection continues while this waits.
-        let _pin = self.node.pins.pin(at);
+        let _pin = self.node.pins.pin(tablet.table, PinKind::Revocable, at);
         self.check_kept(tablet, at)?;
         self.node.wait_closed(tablet, at, limits::CLOSED_WITHIN).await?;
         let _turn = self.reads.acquire().await.map_err(|error| failed(&error))?;

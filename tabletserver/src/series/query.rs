@@ -66,7 +66,11 @@ pub async fn query(node: Arc<Node>, request: v1::QueryRequest) -> Result<v1::Que
         None => return Err(no_range()),
     };
     let steps = Steps { from_us, to_us, step_us, with_histogram: with_classes };
-    let read = move |part: &Part| part.answer(wants_sums.then_some(steps));
+    let read = move |part: &Part| {
+        let position = part.node.position(&part.tablet, part.tablet.read_upto(part.at));
+        part.answer(wants_sums.then_some(steps))
+            .map(|(answer, next)| (v1::QueryResponse { position, ..answer }, next))
+    };
     let (mut answer, next, ts) = run(node, range, read).await?;
     answer.next = next;
     answer.ts = ts.0;

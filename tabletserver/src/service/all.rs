@@ -4,6 +4,7 @@ use super::change::Changes;
 use super::connections;
 use super::edit::Edit;
 use super::fragment::Fragments;
+use super::reader::Readers;
 use super::subscription::Subscriptions;
 use super::transaction::Transaction;
 use super::{
@@ -37,6 +38,7 @@ use ebla_proto::v1::kv_service_server::KvServiceServer;
 use ebla_proto::v1::log_service_server::LogServiceServer;
 use ebla_proto::v1::lost_service_server::LostServiceServer;
 use ebla_proto::v1::metadata_service_server::MetadataServiceServer;
+use ebla_proto::v1::reader_service_server::ReaderServiceServer;
 use ebla_proto::v1::replication_service_server::ReplicationServiceServer;
 use ebla_proto::v1::rights_service_server::RightsServiceServer;
 use ebla_proto::v1::room_peer_service_server::RoomPeerServiceServer;
@@ -127,6 +129,7 @@ impl Services {
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
         let fragments = FragmentServiceServer::new(Fragments::new(Arc::clone(&node)));
+        let readers = ReaderServiceServer::new(Readers::new(Arc::clone(&node), ended.clone()));
         let heat = HeatServiceServer::new(HeatReport { node: Arc::clone(&node) });
         let lost = LostServiceServer::new(Lost { node: Arc::clone(&node), ledger });
         let replication = ReplicationServiceServer::new(replication)
@@ -156,6 +159,7 @@ impl Services {
             .add_service(transaction_peer)
             .add_service(changes)
             .add_service(fragments)
+            .add_service(readers)
             .add_service(route)
             .add_service(watch)
             .add_service(log)

@@ -71,6 +71,7 @@ impl Call {
         // First, so that calls that wait for a row in doubt do not take all turns.
         let (tablet, spec) = scan.reach_stretch().await?;
         let (node, table, at) = (Arc::clone(&self.node), Arc::clone(&scan.table), scan.at);
+        let (epoch, upto) = (tablet.serving(), tablet.read_upto(at));
         let (call, read) = (self.in_turn().await, Arc::clone(&tablet));
         let response = at_low_priority(move || {
             let mut response = call.feed(scan, &read, &spec, call.function(&rows.table)?)?;
@@ -84,7 +85,11 @@ impl Call {
         if !response.next.is_empty() {
             node.await_replication(&table, &tablet, at).await?;
         }
-        Ok(response)
+        let position = node.position(&tablet, upto);
+        if tablet.serving() != epoch {
+            return Err(node.elsewhere(&table, tablet.range.start()));
+        }
+        Ok(RunResponse { position, ..response })
     }
 
     async fn points(self, range: SeriesRange) -> Result<RunResponse, ApiError> {
@@ -94,7 +99,7 @@ impl Call {
         let read = series::query(Arc::clone(&self.node), query).await?;
         at_low_priority(move || {
             let response = self.apply(&table, Input::Points(&read.points), read.encoded_len())?;
-            Ok(RunResponse { next: read.next, ..response })
+            Ok(RunResponse { next: read.next, position: read.position, ..response })
         })
         .await
     }

@@ -50,3 +50,6 @@ pub const SUBSCRIPTION_RESPONSES_WAITING: usize = 32;
 
 /// Requests of one such subscription that wait for its token's rate limit. A gateway's own credit is far lower.
 pub const SUBSCRIPTION_REQUEST_BYTES_MAX: usize = 512 << 10;
+
+/// How long a pin outlasts its call. A client whose connection broke has several tries to pin again.
+pub const PIN_GRACE: Duration = Duration::from_secs(5);

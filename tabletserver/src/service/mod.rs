@@ -11,6 +11,7 @@
 //! | `line.rs`, `local_line.rs` | the same without gRPC; the same without a socket |
 //! | `scan.rs`, `scan_call.rs`, `scan_messages.rs` | its scans: streams of pages; one page as a call; messages that fit |
 //! | `scan_alone.rs` | scans of what the copy here shows alone |
+//! | `reader.rs` | `ReaderService`: pins and positions of long reads |
 //! | `transaction.rs` | `TransactionService`; the work is in `transactions/` |
 //! | `route.rs` | `RouteService` from the cached map |
 //! | `watch.rs` | `WatchService`; the work is in `watch/` |
@@ -45,6 +46,7 @@ mod pace;
 mod pipe;
 mod pipe_delays;
 mod pipe_frames;
+mod reader;
 mod rights;
 mod room;
 mod room_peer;

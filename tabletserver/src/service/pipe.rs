@@ -732,14 +732,16 @@ mod tests {
         let mut answers = open(&node, &secret, futures::stream::iter([frame([scan, denied])])).await;
         assert_eq!(errors(&mut answers, 1).await[0].reason, "PERMISSION_DENIED");
         tokio::task::yield_now().await;
-        assert!(node.pins.oldest().is_some(), "it waits for writes");
+        let (table, never) = (node.table("own").unwrap().id, ebla_kernel::hlc::Hlc::MAX);
+        let held_at = || node.pins.held_at(table, node.floors.floor(table));
+        assert!(held_at() < never, "it waits for writes");
 
         let Reply::Once(barrier) = asked.try_recv().unwrap().all.remove(0).reply else {
             panic!("a task asks")
         };
         barrier.send(Answer::Reached).unwrap();
         tokio::task::yield_now().await;
-        assert_eq!(node.pins.oldest(), None);
+        assert_eq!(held_at(), never);
         assert_eq!(answers.message().await.unwrap().unwrap().answers[0].id, 0);
     }
 

@@ -6,6 +6,8 @@
 //!
 //! A scan reads in stretches. Each ends with its tablet or before a prepared row, so only a scan that reaches such a
 //! row waits for it. A stretch also ends with its [`Burst`], so a scan that waits for its reader holds only its pin.
+//!
+//! A page that is a part of its tablet names its log position (`request/position.rs`).
 
 use super::scan_alone;
 use super::scan_messages::{first_message, messages};
@@ -15,15 +17,15 @@ use crate::limits;
 use crate::request::{FRAME_PAGE, Node, SCAN_PAGE, folded, not_merged, row_to_wire, store_error};
 use crate::routes::TableInfo;
 use crate::store::StoreError;
-use crate::store::gc::ReadPin;
 use crate::store::page_rows::LentRows;
+use crate::store::pins::{PinKind, ReadPin};
 use crate::store::scan::{Order, Page, PageLimits, Projection, Row, ScanSpec, Scanner};
 use crate::store::short_scan::ShortScan;
 use crate::tablets::TabletHandle;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::ids::Epoch;
+use ebla_kernel::ids::{Epoch, Seq};
 use ebla_kernel::key::successor;
 use ebla_kernel::limits::KEY_BYTES_MAX;
 use ebla_kernel::op::{Body, Cause, Version};
@@ -31,7 +33,7 @@ use ebla_kernel::range::KeyRange;
 use ebla_proto::convert;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::message::ReaderLimit;
-use ebla_proto::page::RowWriter;
+use ebla_proto::page::{RowWriter, is_unreplicated};
 use ebla_proto::v1;
 use prost::Message as _;
 use std::sync::Arc;
@@ -66,15 +68,31 @@ pub(super) struct Resume {
     pub(super) key: Bytes,
     /// Rows given so far, for the limit.
     pub(super) given: u64,
+    /// What the tablet of `key` must still have. It follows the other fields. Older servers refuse such a token.
+    #[borsh(skip)]
+    unreplicated: Option<v1::SessionToken>,
 }
 
 impl Resume {
     pub(super) fn new(at: Hlc, key: Bytes, given: u64) -> Self {
-        Self { format: RESUME_FORMAT, at, key, given }
+        Self { format: RESUME_FORMAT, at, key, given, unreplicated: None }
     }
 
     pub(super) fn encode(&self) -> Bytes {
-        borsh::to_vec(self).expect("writing to a vector does not fail").into()
+        let mut token = borsh::to_vec(self).expect("writing to a vector does not fail");
+        if let Some(position) = self.unreplicated {
+            token.extend(position.encode_to_vec());
+        }
+        token.into()
+    }
+
+    fn decode(mut token: &[u8]) -> Option<Self> {
+        let mut resume =
+            Self::deserialize(&mut token).ok().filter(|resume| resume.format == RESUME_FORMAT)?;
+        if !token.is_empty() {
+            resume.unreplicated = Some(v1::SessionToken::decode(token).ok().filter(is_unreplicated)?);
+        }
+        Some(resume)
     }
 }
 
@@ -86,6 +104,8 @@ pub(super) struct Scan {
     pub(super) at: Hlc,
     /// The epoch of its current tablet, from before the first read there (x2).
     epoch: Epoch,
+    /// What its pages of the current tablet depend on.
+    position: Option<v1::SessionToken>,
     /// Whether the current stretch has waited for replication.
     has_waited: bool,
     order: Order,
@@ -135,13 +155,8 @@ pub(super) fn resume(token: &Bytes) -> Result<Option<Resume>, ApiError> {
     if token.is_empty() {
         return Ok(None);
     }
-    match borsh::from_slice::<Resume>(token) {
-        Ok(resume) if resume.format == RESUME_FORMAT => Ok(Some(resume)),
-        Ok(_) | Err(_) => {
-            let hint = "the resume token is not from a scan of this version: restart the scan";
-            Err(ApiError::new(Reason::BadRequest, hint))
-        }
-    }
+    let hint = "the resume token is not from a scan of this version: restart the scan";
+    Resume::decode(token).map(Some).ok_or_else(|| ApiError::new(Reason::BadRequest, hint))
 }
 
 /// What of `range` is left from `key` on.
@@ -217,7 +232,7 @@ impl Scan {
             Some(resume) => asked.and_then(|range| cut(&range, order, &resume.key)),
         };
         let left = (request.limit > 0).then(|| request.limit.saturating_sub(given));
-        let pin = node.pin(&table, at)?;
+        let pin = node.pin_as(&table, PinKind::Revocable, at)?;
         let Some(range) = range.filter(|_| left != Some(0)) else { return Ok(None) };
         let projection = match (request.count_only, request.keys_only) {
             (true, _) => Projection::Count,
@@ -230,6 +245,7 @@ impl Scan {
             range,
             at,
             epoch: Epoch(0),
+            position: resume.and_then(|resume| resume.unreplicated),
             has_waited: false,
             order,
             projection,
@@ -247,7 +263,7 @@ impl Scan {
 
     /// Holds garbage collection back again. False if it has passed the timestamp meanwhile.
     pub(super) fn pin_again(&mut self) -> bool {
-        self.pin = self.node.pin(&self.table, self.at).ok();
+        self.pin = self.node.pin_as(&self.table, PinKind::Revocable, self.at).ok();
         self.pin.is_some()
     }
 
@@ -256,6 +272,9 @@ impl Scan {
         let tablet = self.locate(&self.range)?;
         let spec = self.spec(&tablet).ok_or_else(|| self.node.elsewhere(&self.table, self.range.start()))?;
         self.epoch = tablet.serving().unwrap_or_default();
+        if let Some(earlier) = self.position.take_if(|position| position.epoch != self.epoch.0) {
+            self.node.check_position(&self.table, &tablet, earlier)?;
+        }
         Ok((tablet, spec))
     }
 
@@ -314,7 +333,9 @@ impl Scan {
             let (given, next) = (self.given, page.next.clone());
             let bytes = page.bytes + page.rows.len() * size_of::<v1::Row>();
             let page = self.answer(&tablet, &spec, rest.as_ref(), page)?;
-            let resume_at = |row: &v1::Row, before| self.resume_token(self.key_at(row), given + before);
+            let position = page.position;
+            let resume_at =
+                |row: &v1::Row, before| self.resume_token(self.key_at(row), given + before, position);
             burst.send(messages(page, self.reader, resume_at), bytes);
             return Ok(StretchEnd::Sent(match next {
                 _ if self.left == Some(0) => None,
@@ -397,18 +418,19 @@ impl Scan {
     ) -> Result<Bytes, ApiError> {
         let (rest, given) = (self.beyond(spec), self.given);
         let (rows, page) = page.split();
-        let page = match rows {
+        let (page, position) = match rows {
             Rows::Written(rows) => {
                 let first = rows.first_key().unwrap_or(spec.range.start());
                 self.node.heat.note_page(tablet, first, Counts::read(page.bytes));
-                rows.finish(&self.end(tablet, spec, rest.as_ref(), &page)?)
+                let end = self.end(tablet, spec, rest.as_ref(), &page)?;
+                (rows.finish(&end), end.position)
             }
             Rows::Kept(rows) => {
                 let page = self.answer(tablet, spec, rest.as_ref(), page.map(|()| rows))?;
-                Bytes::from(page.encode_to_vec())
+                (Bytes::from(page.encode_to_vec()), page.position)
             }
         };
-        let resume_at = |row: &v1::Row, before| self.resume_token(self.key_at(row), given + before);
+        let resume_at = |row: &v1::Row, before| self.resume_token(self.key_at(row), given + before, position);
         Ok(first_message(page, self.reader.in_frame(), resume_at))
     }
 
@@ -465,14 +487,16 @@ impl Scan {
         rest: Option<&KeyRange>,
         page: &Page<R>,
     ) -> Result<v1::ScanResponse, ApiError> {
+        let position = self.position_of(tablet, spec, page);
         self.node.check_floor(&self.table, self.at)?;
         self.node.check_serving_at(&self.table, tablet, spec.range.start(), self.at)?;
         let tablet_done = !self.continues_in(tablet, spec, page);
+        self.position = position.filter(|_| !tablet_done);
         self.given += page.count;
         self.left = self.left.map(|left| left.saturating_sub(page.count));
         let is_full = self.left == Some(0);
         let next = page.next.clone().or_else(|| rest.map(|rest| self.resume_key(rest)));
-        let resume = next.filter(|_| !is_full).map(|key| self.resume_token(key, self.given));
+        let resume = next.filter(|_| !is_full).map(|key| self.resume_token(key, self.given, self.position));
         Ok(v1::ScanResponse {
             rows: Vec::new(),
             resume: resume.unwrap_or_default(),
@@ -482,7 +506,26 @@ impl Scan {
             tablet_id: tablet.id.0,
             epoch: self.epoch.0,
             schema_version: self.table.schema_version,
+            position,
         })
+    }
+
+    /// What a page depends on, if its reader may continue in the same tablet. Behind a limit, a gateway does that.
+    fn position_of<R>(
+        &self,
+        tablet: &TabletHandle,
+        spec: &ScanSpec,
+        page: &Page<R>,
+    ) -> Option<v1::SessionToken> {
+        let is_needed = self.position.is_some()
+            || self.is_partial(tablet, spec, page)
+            || self.left == Some(page.count) && tablet.lags(tablet.applied_seq(), self.at);
+        if !is_needed {
+            return None;
+        }
+        // Entries that came after an earlier page lie above the scan's timestamp.
+        let earlier = Seq(self.position.map_or(u64::MAX, |position| position.seq));
+        self.node.position(tablet, tablet.read_upto(self.at).min(earlier))
     }
 
     /// Where a page ends that is to end by `limits`, or with the scan.
@@ -510,8 +553,8 @@ impl Scan {
         }
     }
 
-    fn resume_token(&self, key: Bytes, given: u64) -> Bytes {
-        Resume::new(self.at, key, given).encode()
+    fn resume_token(&self, key: Bytes, given: u64, position: Option<v1::SessionToken>) -> Bytes {
+        Resume { unreplicated: position.filter(is_unreplicated), ..Resume::new(self.at, key, given) }.encode()
     }
 }
 
@@ -547,6 +590,16 @@ mod tests {
         assert_eq!(resume(&Bytes::new()), Ok(None));
         let error = resume(&Bytes::from_static(b"garbage")).unwrap_err();
         assert_eq!(error.reason, Reason::BadRequest);
+    }
+
+    #[test]
+    fn only_an_unreplicated_position_extends_a_token() {
+        let plain = Resume::new(Hlc(1), "k".into(), 2);
+        assert_eq!(plain.encode().len(), 22);
+        let unreplicated = Some(v1::SessionToken { lineage: 3, epoch: 4, seq: 5, ts: u64::MAX });
+        for token in [plain.clone(), Resume { unreplicated, ..plain }] {
+            assert_eq!(resume(&token.encode()), Ok(Some(token)));
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@ use ebla_proto::v1;
 use prost::Message as _;
 
 /// Bytes of a message beside its rows: most of them are the key in its token.
-const BESIDE_BYTES: usize = KEY_BYTES_MAX + 112;
+const BESIDE_BYTES: usize = KEY_BYTES_MAX + 208;
 
 /// A page in as many messages as it needs. `resume_at` makes the token that continues with a row, from
 /// the row and the number of rows that the page has before it.
@@ -19,10 +19,27 @@ pub(super) fn messages(
     if page.encoded_len() <= reader.together {
         return vec![page];
     }
-    let v1::ScanResponse { rows, resume, count: _, ts, tablet_done, tablet_id, epoch, schema_version } = page;
+    let v1::ScanResponse {
+        rows,
+        resume,
+        count: _,
+        ts,
+        tablet_done,
+        tablet_id,
+        epoch,
+        schema_version,
+        position,
+    } = page;
     let empty = || {
         (
-            v1::ScanResponse { ts, tablet_id, epoch, schema_version, ..v1::ScanResponse::default() },
+            v1::ScanResponse {
+                ts,
+                tablet_id,
+                epoch,
+                schema_version,
+                position,
+                ..v1::ScanResponse::default()
+            },
             reader.together - BESIDE_BYTES,
         )
     };
@@ -90,6 +107,12 @@ mod tests {
             tablet_id: u64::MAX,
             epoch: u64::MAX,
             schema_version: u64::MAX,
+            position: Some(v1::SessionToken {
+                lineage: u64::MAX,
+                epoch: u64::MAX,
+                seq: u64::MAX,
+                ts: u64::MAX,
+            }),
         }
     }
 

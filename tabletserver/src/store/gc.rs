@@ -1,7 +1,7 @@
-//! Garbage collection: garbage floors, pinned reads, the compaction filter, the pass.
+//! Garbage collection: garbage floors, the compaction filter, the pass.
 //!
-//! The **floor** of a table here is min(its retention's safe timestamp, the oldest read in
-//! use here). At or below it only the newest version of a row can still be read. Two ways
+//! The **floor** of a table here is min(its retention's safe timestamp, its oldest
+//! pin here). At or below it only the newest version of a row can still be read. Two ways
 //! use that:
 //! - the compaction filter drops a version only when the *same* compaction has shown it a
 //!   newer version of the same row at or below the floor, so it never drops a row's newest
@@ -16,7 +16,7 @@
 pub(crate) use super::limits::REPLACED_VERSION_BYTES;
 
 use super::leftovers::{Leftovers, Noted};
-use super::limits::{GC_BATCH_VERSIONS_MAX, GC_ROW_VERSIONS_MAX, READ_PIN_SHARDS, SPACE_GARBAGE_BYTES_MIN};
+use super::limits::{GC_BATCH_VERSIONS_MAX, GC_ROW_VERSIONS_MAX, SPACE_GARBAGE_BYTES_MIN};
 use super::value::{Head, TOMBSTONE_VALUE};
 use super::{Cursor, Store, StoreError, VersionName, split_stored, ts_of, user_key};
 use arc_swap::ArcSwap;
@@ -33,8 +33,7 @@ use rocksdb::compaction_filter::CompactionFilter;
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 use std::collections::BTreeMap;
 use std::ffi::CStr;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The versions of a table that may go.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -107,73 +106,6 @@ fn later(new: TableGarbage, old: Option<TableGarbage>) -> TableGarbage {
             TableGarbage::Dropped
         }
         (TableGarbage::Below(_), None) => new,
-    }
-}
-
-/// The timestamps of the reads that are under way.
-pub struct ReadPins {
-    shards: [Mutex<BTreeMap<Hlc, usize>>; READ_PIN_SHARDS],
-    next: AtomicUsize,
-}
-
-impl Default for ReadPins {
-    fn default() -> Self {
-        Self { shards: std::array::from_fn(|_| Mutex::default()), next: AtomicUsize::new(0) }
-    }
-}
-
-impl ReadPins {
-    /// No reads.
-    #[must_use]
-    pub fn new() -> Arc<Self> {
-        Arc::default()
-    }
-
-    /// Keeps floors computed from now on at or below `at` until the pin is dropped. A floor
-    /// computed just before may still pass it: check with [`Floors::can_read`] after the work.
-    #[must_use]
-    pub fn pin(self: &Arc<Self>, at: Hlc) -> ReadPin {
-        let shard = self.next.fetch_add(1, Ordering::Relaxed) % READ_PIN_SHARDS;
-        *self.shard(shard).entry(at).or_default() += 1;
-        ReadPin { pins: Arc::clone(self), shard, at }
-    }
-
-    /// The oldest timestamp in use.
-    #[must_use]
-    pub fn oldest(&self) -> Option<Hlc> {
-        (0..READ_PIN_SHARDS).filter_map(|shard| self.shard(shard).keys().next().copied()).min()
-    }
-
-    fn shard(&self, shard: usize) -> MutexGuard<'_, BTreeMap<Hlc, usize>> {
-        // Counts are whole after every statement, so a panic elsewhere leaves them right.
-        self.shards[shard].lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// A read under way; holds the floors back while it lives.
-pub struct ReadPin {
-    pins: Arc<ReadPins>,
-    shard: usize,
-    at: Hlc,
-}
-
-impl ReadPin {
-    /// The timestamp of the read.
-    #[must_use]
-    pub fn at(&self) -> Hlc {
-        self.at
-    }
-}
-
-impl Drop for ReadPin {
-    fn drop(&mut self) {
-        let mut shard = self.pins.shard(self.shard);
-        if let Some(count) = shard.get_mut(&self.at) {
-            *count -= 1;
-            if *count == 0 {
-                shard.remove(&self.at);
-            }
-        }
     }
 }
 

@@ -133,7 +133,10 @@ impl MemoryStore {
         let before = known.as_ref().map(|known| known.heat().load(Ordering::Relaxed));
         new.heat().store(self.tables.heat_of_write(table, before), Ordering::Relaxed);
         if new.is_tombstone() || known.is_some() {
-            table.note_garbage(ts, row);
+            // Older versions sort later. A tombstone counts once, with its own note.
+            let replaced = known.as_ref().map(|known| known.max(new)).filter(|old| !old.is_tombstone());
+            let own = if new.is_tombstone() { size(new) } else { 0 };
+            table.note_garbage(ts, row, own + replaced.map_or(0, size));
         }
     }
 
@@ -186,7 +189,7 @@ impl MemoryStore {
     /// there is more. Exact: each change left a note.
     pub fn collect(&self, table: &MemoryTable, floor: Hlc, rows_max: usize) -> bool {
         let notes = table.take_garbage(floor, rows_max);
-        for (_, row) in &notes {
+        for (_, row, _) in &notes {
             self.collect_row(table, row, floor);
         }
         notes.len() == rows_max

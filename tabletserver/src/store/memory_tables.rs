@@ -51,8 +51,8 @@ const FREQUENCY_FACTOR: u32 = 10;
 /// Heat ticks (of 100 ms) in which a counter of `lfu` falls by one: a minute, as in Redis.
 const FREQUENCY_FALLS_EVERY: u32 = 600;
 
-/// A note about a row with versions that may go later: up to when, and which.
-pub type Note = (Hlc, Box<[u8]>);
+/// A note about a row with versions that may go later: from which floor on, which row, and about how many bytes.
+pub type Note = (Hlc, Box<[u8]>, u64);
 
 /// One table in memory.
 #[derive(Default)]
@@ -69,6 +69,8 @@ pub struct MemoryTable {
     excess: AtomicU64,
     eviction: AtomicU8,
     garbage: Mutex<VecDeque<Note>>,
+    /// The sum over `garbage`.
+    garbage_bytes: AtomicU64,
 }
 
 /// A write that found no space and tries again.
@@ -197,25 +199,47 @@ impl MemoryTable {
         self.used.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Notes that versions of a row may go once the floor has reached `ts`.
-    pub(super) fn note_garbage(&self, ts: Hlc, row: &[u8]) {
-        self.add(NOTE_BYTES + row.len() as u64);
-        self.notes().push_back((ts, row.into()));
+    /// Notes that so many bytes of a row may go once the floor has reached `ts`.
+    pub(super) fn note_garbage(&self, ts: Hlc, row: &[u8], bytes: u64) {
+        let own = NOTE_BYTES + row.len() as u64;
+        self.add(own);
+        self.garbage_bytes.fetch_add(own + bytes, Ordering::Relaxed);
+        self.notes().push_back((ts, row.into(), own + bytes));
     }
 
     /// Takes up to `count` notes at or below `floor`, oldest first.
     pub(super) fn take_garbage(&self, floor: Hlc, count: usize) -> Vec<Note> {
         let mut notes = self.notes();
         let mut taken = Vec::new();
-        while taken.len() < count && notes.front().is_some_and(|(ts, _)| *ts <= floor) {
+        while taken.len() < count && notes.front().is_some_and(|(ts, ..)| *ts <= floor) {
             taken.extend(notes.pop_front());
         }
         if notes.len() < notes.capacity() / 4 {
             notes.shrink_to_fit();
         }
-        let bytes = taken.iter().map(|(_, row)| NOTE_BYTES + row.len() as u64);
+        let bytes = taken.iter().map(|(_, row, _)| NOTE_BYTES + row.len() as u64);
         self.sub(bytes.sum());
+        self.garbage_bytes.fetch_sub(taken.iter().map(|(.., bytes)| bytes).sum(), Ordering::Relaxed);
         taken
+    }
+
+    /// About how many bytes it would take without old versions.
+    #[must_use]
+    pub fn live(&self) -> u64 {
+        self.used().saturating_sub(self.garbage_bytes.load(Ordering::Relaxed))
+    }
+
+    /// The least floor that frees `bytes`, or as many as a floor of `upto` would. None if it frees nothing.
+    #[must_use]
+    pub fn floor_freeing(&self, mut bytes: u64, upto: Hlc) -> Option<Hlc> {
+        let mut floor = None;
+        for (ts, _, freed) in &*self.notes() {
+            if bytes == 0 || *ts > upto {
+                break;
+            }
+            (floor, bytes) = (floor.max(Some(*ts)), bytes.saturating_sub(*freed));
+        }
+        floor
     }
 
     /// Whether something may go one day.

@@ -30,6 +30,7 @@
 //! | `manifests.rs` | how far the engines are durable, to detect a store that went back |
 //! | `digest.rs` | what a read at a timestamp sees, to be compared with other copies |
 //! | `gc.rs`, `leftovers.rs` | garbage floors and collection; files that still hold removed versions |
+//! | `pins.rs` | the timestamps that reads hold against garbage collection |
 //! | `split_points.rs` | keys that cut a range into parts of the same size |
 //! | `limits.rs` | bounds |
 
@@ -54,6 +55,7 @@ mod newest;
 mod page_bytes;
 pub mod page_cache;
 pub mod page_rows;
+pub mod pins;
 mod prefetch;
 pub mod range_cache;
 pub mod rocks;

@@ -5,7 +5,7 @@
 //! by bytes *and* by work: a field of tombstones gives an empty page with the key to continue from.
 //! A [`Scanner`] keeps its cursor for as many pages as its caller wants; [`scan_page`] opens one for a single page.
 //! It skips long runs of dead rows (`dead/`), and may then continue on a newer snapshot. The timestamp keeps
-//! the reads equal, so it must be pinned ([`super::gc::ReadPins`]).
+//! the reads equal, so it must be pinned ([`super::pins::ReadPins`]).
 
 pub use super::scan_spec::{Order, PageLimits, Projection, ScanSpec};
 

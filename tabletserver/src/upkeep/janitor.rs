@@ -107,7 +107,7 @@ impl Janitor {
         }
         let routes = self.node.routes.now();
         let now = self.node.clock.now();
-        let oldest_read = self.node.pins.oldest().unwrap_or(Hlc::MAX);
+        let oldest_read = |table: TableId| self.node.pins.held_at(table, self.node.floors.floor(table));
         let mut unsafe_above: BTreeMap<TableId, Hlc> = BTreeMap::new();
         for tablet in self.node.directory.load().tablets() {
             let least = unsafe_above.entry(tablet.table).or_insert(Hlc::MAX);
@@ -239,12 +239,12 @@ fn pause_between_looks(copies: usize) -> Duration {
 fn floors(
     routes: &Routes,
     now: Hlc,
-    oldest_read: Hlc,
+    oldest_read: impl Fn(TableId) -> Hlc,
     unsafe_above: &BTreeMap<TableId, Hlc>,
 ) -> BTreeMap<TableId, TableGarbage> {
     let floor = |table: &Arc<TableInfo>| {
         let kept = table.kept_from(now);
-        let held = oldest_read.min(routes.held_at(table));
+        let held = oldest_read(table.id).min(routes.held_at(table));
         let undecided = unsafe_above.get(&table.id).copied().unwrap_or(Hlc::MAX);
         (table.id, TableGarbage::Below(kept.min(held).min(undecided)))
     };
@@ -406,7 +406,7 @@ mod tests {
             ..v1::WatchRoutesResponse::default()
         });
         let undecided = BTreeMap::from([(TableId(1), undecided)]);
-        floors(&cache.now(), Hlc::new(5_000, 0), oldest_read, &undecided)[&TableId(1)]
+        floors(&cache.now(), Hlc::new(5_000, 0), |_| oldest_read, &undecided)[&TableId(1)]
     }
 
     #[test]
@@ -416,14 +416,15 @@ mod tests {
         let tables =
             tables.map(|(id, name)| v1::Table { id, name: name.into(), ..Default::default() }).collect();
         let backup_holds = vec![
-            v1::BackupHold { ts: at(1).0, table_ids: vec![1], all_tables: false },
-            v1::BackupHold { ts: at(2).0, table_ids: Vec::new(), all_tables: true },
+            v1::BackupHold { ts: at(1).0, table_ids: vec![1], all_tables: false, read_ts: 0 },
+            v1::BackupHold { ts: at(2).0, table_ids: Vec::new(), all_tables: true, read_ts: 0 },
         ];
         let routes =
             Some(v1::RouteMap { version: 1, tables, safe_ts: at(1).0, backup_holds, ..Default::default() });
         let cache = RouteCache::default();
         let _ = cache.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() });
-        let floors: Vec<_> = floors(&cache.now(), at(3), Hlc::MAX, &BTreeMap::new()).into_values().collect();
+        let floors: Vec<_> =
+            floors(&cache.now(), at(3), |_| Hlc::MAX, &BTreeMap::new()).into_values().collect();
         assert_eq!(floors, [1, 2, 3].map(at).map(TableGarbage::Below));
     }
 

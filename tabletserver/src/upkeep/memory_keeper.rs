@@ -5,12 +5,16 @@
 //! [`limits::MEMORY_HISTORY_MS`] instead of its retention. Versions that a running read needs stay, and
 //! so do those below a write that may still be reverted.
 //!
+//! Versions that stay for readers never cause an eviction. When they fill the table, the floor passes the oldest
+//! revocable pins, and their readers fail. Writes wait for a firm pin.
+//!
 //! With eviction, the leader of a tablet removes its coldest rows when the table passes
 //! [`limits::MEMORY_EVICT_ABOVE`], and as many more as refused writes need. An eviction is an ordinary
 //! write in the log: a delete that names its cause, on the condition that the row has not changed since
 //! the keeper saw it. Followers remove nothing on their own. To find cold rows, the keeper looks at one
 //! stretch of the table after the other, like the hand of a clock, and evicts the coldest rows there.
 
+use super::limits::{BACKUP_START_MS, HEADROOM_PART};
 use crate::edits;
 use crate::limits;
 use crate::pipeline::{Answered, Ask, Reply, Request};
@@ -18,6 +22,7 @@ use crate::request::Node;
 use crate::routes::TableInfo;
 use crate::store::memory::Evictable;
 use crate::store::memory_tables::MemoryTable;
+use crate::store::pins::PinKind;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
@@ -48,6 +53,8 @@ pub struct MemoryKeeper {
 /// Where the hand of a table stands, and what is on its way out.
 struct Hand {
     next: Bytes,
+    /// Whether readers hold the floor back.
+    is_held: bool,
     /// Bytes of evictions that were asked for.
     asked: u64,
     /// Bytes of rows that are evicted, and take space until the floor has passed their ends.
@@ -61,7 +68,15 @@ struct Hand {
 impl Default for Hand {
     fn default() -> Self {
         let (answer_to, answers) = mpsc::unbounded_channel();
-        Self { next: Bytes::new(), asked: 0, freeing: VecDeque::new(), edits: Vec::new(), answers, answer_to }
+        Self {
+            next: Bytes::new(),
+            is_held: false,
+            asked: 0,
+            freeing: VecDeque::new(),
+            edits: Vec::new(),
+            answers,
+            answer_to,
+        }
     }
 }
 
@@ -111,14 +126,7 @@ impl MemoryKeeper {
             metrics::gauge!("ebla_memory_used_bytes").set(used as f64);
             for (id, table) in tables {
                 let Some(info) = routes.table_of(id) else { continue };
-                table.set_limit(info.memory_bytes_max, info.eviction);
-                let hand = hands.entry(id).or_default();
-                let short = table.short_bytes();
-                self.collect(info, &table, short > 0);
-                // An eviction on one copy would be undone by the versions that the next one takes in.
-                if info.table.restoring_job_id == 0 {
-                    self.evict(info, &table, short, hand);
-                }
+                self.keep(info, &table, hands.entry(id).or_default());
             }
         }
     }
@@ -134,22 +142,43 @@ impl MemoryKeeper {
         if is_idle { limits::MEMORY_KEEPER_IDLE_PACE } else { limits::MEMORY_KEEPER_PACE }
     }
 
-    /// Lets go what no read can see.
-    fn collect(&self, info: &TableInfo, table: &MemoryTable, is_short: bool) {
-        if !table.has_garbage() {
-            return;
-        }
-        let floor = self.floor(info, table, is_short);
-        self.node.floors.raise(info.id, floor);
-        while self.node.memory.collect(table, self.node.floors.floor(info.id), limits::GC_STEP_VERSIONS) {
-            if self.stop.load(Ordering::Relaxed) {
-                return;
-            }
+    /// Collects and evicts in one table.
+    fn keep(&self, info: &Arc<TableInfo>, table: &MemoryTable, hand: &mut Hand) {
+        table.set_limit(info.memory_bytes_max, info.eviction);
+        let short = table.short_bytes();
+        hand.is_held = self.collect(info, table, short);
+        // An eviction on one copy would be undone by the versions that the next one takes in.
+        if info.table.restoring_job_id == 0 {
+            self.evict(info, table, short, hand);
         }
     }
 
+    /// Lets go what no read can see. Tells whether readers hold the floor back.
+    fn collect(&self, info: &TableInfo, table: &MemoryTable, short: u64) -> bool {
+        if !table.has_garbage() {
+            return false;
+        }
+        let unread = self.floor_without_readers(info, table, short > 0);
+        // Pins are looked at last: a read that pins later is checked against the floor.
+        let firm = unread.min(self.firmly_held(info));
+        let revocable = self.node.pins.oldest(info.id, PinKind::Revocable, self.node.floors.floor(info.id));
+        let mut floor = firm.min(revocable).min(self.held_for_backups(info));
+        if floor < firm
+            && let Some(needed) = table.floor_freeing(excess(table, short), firm)
+        {
+            floor = floor.max(needed);
+        }
+        self.node.floors.raise(info.id, floor);
+        while self.node.memory.collect(table, self.node.floors.floor(info.id), limits::GC_STEP_VERSIONS) {
+            if self.stop.load(Ordering::Relaxed) {
+                break;
+            }
+        }
+        floor < unread
+    }
+
     /// Up to where versions that were replaced may go now.
-    fn floor(&self, info: &TableInfo, table: &MemoryTable, is_short: bool) -> Hlc {
+    fn floor_without_readers(&self, info: &TableInfo, table: &MemoryTable, is_short: bool) -> Hlc {
         let is_above = |limit| table.used() > part(limit, limits::MEMORY_TIGHT_ABOVE);
         let is_tight = is_short || table.limit().is_some_and(is_above);
         let kept_ms = if is_tight { limits::MEMORY_HISTORY_MS } else { info.retention_ms };
@@ -157,10 +186,14 @@ impl MemoryKeeper {
         let directory = self.node.directory.load();
         let tablets = directory.table(info.id).into_iter().flat_map(|tablets| tablets.iter());
         let undecided = tablets.map(|tablet| tablet.kept_ts()).min().unwrap_or(Hlc::MAX);
-        let held = self.held_for_backups(info);
-        // Pins are looked at last: a read that pins later is checked against the floor.
-        let oldest_read = self.node.pins.oldest().unwrap_or(Hlc::MAX);
-        kept.min(undecided).min(held).min(oldest_read)
+        kept.min(undecided)
+    }
+
+    /// What not even a full table gives up.
+    fn firmly_held(&self, info: &TableInfo) -> Hlc {
+        let is_starting = |ts: &Hlc| self.node.clock.now().ms() < ts.ms() + BACKUP_START_MS;
+        let backup = self.node.routes.now().backup_read_ts(info).filter(is_starting);
+        self.node.pins.oldest(info.id, PinKind::Firm, Hlc::MIN).min(backup.unwrap_or(Hlc::MAX))
     }
 
     /// What backups still need. Incremental ones want nothing of tables in memory, so what is held
@@ -174,7 +207,7 @@ impl MemoryKeeper {
     fn evict(&self, info: &Arc<TableInfo>, table: &MemoryTable, short: u64, hand: &mut Hand) {
         hand.take_answers(self.node.floors.floor(info.id));
         let Some(limit) = table.limit().filter(|_| table.eviction() != Eviction::None) else { return };
-        let used = table.used();
+        let used = if hand.is_held { table.live() } else { table.used() };
         if hand.asked > 0
             || !hand.edits.is_empty()
             || (used <= part(limit, limits::MEMORY_EVICT_ABOVE) && short == 0)
@@ -182,7 +215,7 @@ impl MemoryKeeper {
             return;
         }
         let aim = part(limit, limits::MEMORY_EVICT_TO).min(limit.saturating_sub(short));
-        let freeing: u64 = hand.freeing.iter().map(|(_, bytes)| bytes).sum();
+        let freeing: u64 = if hand.is_held { 0 } else { hand.freeing.iter().map(|(_, bytes)| bytes).sum() };
         let wanted = used.saturating_sub(freeing).saturating_sub(aim);
         if wanted == 0 {
             return;
@@ -289,7 +322,70 @@ fn eviction(row: &Evictable) -> Op {
     Op { condition: Some(Condition::TsIs(row.ts)), action }
 }
 
+/// The bytes of old versions that must go, although readers need them. Waiting writes need `short` bytes.
+fn excess(table: &MemoryTable, short: u64) -> u64 {
+    let Some(limit) = table.limit() else { return 0 };
+    let headroom = limit.saturating_sub(table.live()) / HEADROOM_PART;
+    (table.used() + headroom.max(short)).saturating_sub(limit)
+}
+
 /// So many thousandths of a limit.
 fn part(limit: u64, thousandths: u64) -> u64 {
     (limit / 1_000).saturating_mul(thousandths)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pipeline::SequencerHandle;
+    use crate::shared_by_tests::{open_server_with, settings};
+    use crate::store::{Applied, Store as _};
+    use crate::tablets::{Directory, HandleSpec};
+    use crossbeam::channel::unbounded;
+    use ebla_kernel::ids::{Epoch, ReplicaId};
+    use ebla_kernel::op::{Body, Change};
+    use ebla_proto::v1;
+
+    const TABLE: TableId = TableId(1);
+    const LIMIT: u64 = 1_000_000;
+
+    /// Writes so many versions of 10 KB to 20 rows of a cache, above a pin. Asserts that no row is evicted. Tells whether
+    /// the pin still holds, and whether the table is within its limit.
+    fn overwrite(versions: u64, (pinned, kind): (TableId, PinKind)) -> (bool, bool) {
+        let (dir, (requests, asked)) = (tempfile::tempdir().unwrap(), unbounded());
+        let (_opened, node) =
+            open_server_with(&settings(dir.path()), SequencerHandle::new(requests, unbounded().0));
+        node.clock.hear(None);
+        let (memory_bytes_max, eviction) = (Some(LIMIT), v1::Eviction::Lru as i32);
+        let spec = Some(v1::TableSpec { memory_bytes_max, eviction, ..Default::default() });
+        let tables = vec![v1::Table { id: TABLE.0, name: "t".to_owned(), spec, ..Default::default() }];
+        let routes = Some(v1::RouteMap { version: 1, tables, ..Default::default() });
+        assert!(node.routes.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() }));
+        let tablet = Arc::new(TabletHandle::new(HandleSpec::blank(TabletId(1), TABLE, ReplicaId(1))));
+        tablet.set_serving(Some(Epoch(1)));
+        tablet.set_kept(Hlc::MAX);
+        let mut directory = Directory::default();
+        directory.insert(tablet);
+        node.directory.store(Arc::new(directory));
+        let keeper = MemoryKeeper { node: Arc::new(node), stop: Arc::default(), runtime: Handle::current() };
+        let (node, mut hand) = (&keeper.node, Hand::default());
+        let (info, table) = (node.table("t").unwrap(), node.memory.tables().add(TABLE));
+        let _pin = node.pins.pin(pinned, kind, Hlc(20));
+        for number in 1..=versions {
+            let (key, body) = ((number % 20).to_string().into(), Body::Value(vec![0_u8; 10_000].into()));
+            let change = Change::Put { key, body, expires_ms: None };
+            node.memory.apply(&[Applied { table: TABLE, ts: Hlc(number), change: &change }]).unwrap();
+            keeper.keep(&info, &table, &mut hand);
+        }
+        assert!(asked.is_empty() && (200_000..210_000).contains(&table.live()));
+        (node.floors.can_read(TABLE, Hlc(20)), table.used() < LIMIT)
+    }
+
+    #[tokio::test]
+    async fn no_reader_costs_a_cache_its_rows() {
+        assert_eq!(overwrite(200, (TableId(2), PinKind::Firm)), (false, true));
+        assert_eq!(overwrite(70, (TABLE, PinKind::Revocable)), (true, true));
+        assert_eq!(overwrite(200, (TABLE, PinKind::Revocable)), (false, true));
+        assert_eq!(overwrite(200, (TABLE, PinKind::Firm)), (true, false));
+    }
 }

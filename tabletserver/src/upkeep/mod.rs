@@ -8,6 +8,7 @@
 //! | `regulator.rs` | sets backpressure by how far compaction is behind |
 //! | `sweeper.rs` | deletes expired rows of watched tablets, so that watchers are told |
 //! | `counting.rs` | rows and bytes of tablets: writes adjust them, the janitor counts them now and then |
+//! | `limits.rs` | bounds, each with its reason |
 //!
 //! `server.rs` starts them. Elsewhere: `store/leftovers.rs` compacts what was removed, `clock.rs`
 //! extends the bound of timestamps.
@@ -15,6 +16,7 @@
 mod counting;
 mod flusher;
 mod janitor;
+mod limits;
 mod memory_keeper;
 mod regulator;
 mod sweeper;

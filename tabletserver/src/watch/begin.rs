@@ -10,7 +10,7 @@ use crate::oplog::{Oplog, OplogError};
 use crate::pipeline::Control;
 use crate::request::{Node, from_file};
 use crate::routes::TableInfo;
-use crate::store::gc::ReadPin;
+use crate::store::pins::{PinKind, ReadPin};
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
@@ -394,7 +394,7 @@ impl Planning<'_> {
     }
 
     fn pin(&self, at: Hlc) -> Result<ReadPin, ApiError> {
-        self.watches.node.pin(self.table, at).map_err(|error| match error.reason {
+        self.watches.node.pin_as(self.table, PinKind::Revocable, at).map_err(|error| match error.reason {
             Reason::TimestampOutOfRange => too_old(self.table, at),
             _ => error,
         })

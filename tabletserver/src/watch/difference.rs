@@ -13,6 +13,7 @@ use crate::request::{body_to_wire, from_file, shown_event, store_error};
 use crate::routes::TableInfo;
 use crate::store::changes::{ChangesLimits, ChangesSpec, changes_page};
 use crate::store::neighbours::{Declined, Neighbours};
+use crate::store::pins::PinKind;
 use crate::store::scan::{Order, PageLimits, Projection, ScanSpec, scan_page};
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
@@ -130,7 +131,7 @@ impl Read {
         let skips_log = logged.is_none();
         let oldest =
             if self.since > Hlc::MIN && (self.with_old || skips_log) { self.since } else { self.upto };
-        let _pin = node.pins.pin(oldest);
+        let _pin = node.pins.pin(self.table.id, PinKind::Firm, oldest);
         let page = match logged {
             _ if oldest < node.oldest_held(&self.table) => return Err(too_old(&self.table, oldest)),
             _ if self.since == Hlc::MIN => self.all_rows()?,

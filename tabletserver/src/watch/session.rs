@@ -13,7 +13,7 @@ use super::past::{Page, Pages, Past};
 use crate::backlog::Account;
 use crate::limits;
 use crate::oplog::Logged;
-use crate::store::gc::ReadPin;
+use crate::store::pins::ReadPin;
 use ebla_kernel::closed::Closed;
 use ebla_kernel::edit::InOrder;
 use ebla_kernel::entry::Entry;

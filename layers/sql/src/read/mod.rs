@@ -48,7 +48,7 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::logical_expr::{Expr, SortExpr};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::filter::batch_filter;
-use ebla_client::{Client, Hlc, Reason, v1};
+use ebla_client::{Client, Hlc, ReadProgress, Reason, v1};
 use ebla_feed::Feeds;
 use ebla_kernel::key::{is_entry, successor};
 use ebla_kernel::meta::draft_of;
@@ -75,6 +75,8 @@ pub(crate) struct Reading {
     pub(crate) pushes_down: bool,
     /// The timestamp, and the counts of rows.
     pub(crate) summary: Mutex<v1::QuerySummary>,
+    /// Keeps the pins of its plans alive.
+    pub(crate) progress: ReadProgress,
 }
 
 impl Reading {
@@ -92,6 +94,7 @@ impl Reading {
             table_parameter: None,
             confinement: None,
             summary,
+            progress: ReadProgress::default(),
         }
     }
 
@@ -174,6 +177,7 @@ impl Reading {
     }
 
     pub(crate) fn count(&self, read: u64, sent: u64, misfits: u64) {
+        self.progress.note();
         let mut summary = self.summary();
         summary.rows_read += read;
         summary.rows_sent += sent;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::ipc::reader::StreamReader;
 use ebla_client::v1::run_request::Input;
-use ebla_client::{Hlc, Reason, ScanStream, Value, v1};
+use ebla_client::{Hlc, ReadPosition, Reason, ScanStream, Value, v1};
 use ebla_kernel::definition::{LEASE, TABLE};
 use ebla_kernel::range::KeyRange;
 use ebla_schema::is_seeded;
@@ -38,9 +38,15 @@ pub(super) struct Piece {
     pub(super) range: KeyRange,
     /// The points that are wanted of a series table.
     pub(super) series: Option<v1::SeriesRange>,
+    /// What the calls before it depend on. None before the first one.
+    position: Option<ReadPosition>,
 }
 
 impl Piece {
+    pub(super) fn new(range: KeyRange, series: Option<v1::SeriesRange>) -> Self {
+        Self { range, series, position: None }
+    }
+
     /// Splits the unread range at the response's cuts. Each unread key is in exactly one piece (q2).
     fn rest(&self, response: &v1::RunResponse, is_reverse: bool) -> Vec<Self> {
         let (next, mut cuts) = (response.next.clone(), response.cuts.clone());
@@ -52,7 +58,16 @@ impl Piece {
         cuts.sort();
         cuts.dedup();
         let parts = KeyRange::cut_at(&cuts).unwrap_or_else(|_| vec![KeyRange::all()]);
-        let part = |part| Some(Self { range: rest.as_ref()?.intersect(&part)?, series: self.series.clone() });
+        // A reverse call may have begun in another tablet than the range.
+        let key = if is_reverse { &response.next } else { self.range.start() };
+        let position = Some(ReadPosition::new(key, response.position));
+        let part = |part| {
+            Some(Self {
+                range: rest.as_ref()?.intersect(&part)?,
+                series: self.series.clone(),
+                position: position.clone(),
+            })
+        };
         parts.into_iter().filter_map(part).collect()
     }
 
@@ -179,7 +194,7 @@ impl Job {
             fragment: self.encoded.clone(),
             parts_max: parts_max as u32,
         };
-        let response = match reading.client.run_fragment(&request).await {
+        let response = match self.run_at_leader(piece, &request).await {
             // A wide row needs several pages.
             Ok(response)
                 if !is_reverse && !response.next.is_empty() && response.next == piece.range.start() =>
@@ -201,6 +216,20 @@ impl Job {
         }
         reading.count(response.rows_read, count(&output) as u64, response.misfits);
         Ok(Some((output, piece.rest(&response, *is_reverse))))
+    }
+
+    /// Fails if a failover has dropped rows that the calls before have read.
+    async fn run_at_leader(
+        &self,
+        piece: &Piece,
+        request: &v1::RunRequest,
+    ) -> std::result::Result<v1::RunResponse, ebla_client::Error> {
+        let Scan { table, reading, .. } = &*self.scan;
+        let response = reading.client.run_fragment(request).await?;
+        if let Some(position) = &piece.position {
+            position.check(&reading.client, &table.name, response.position).await?;
+        }
+        Ok(response)
     }
 
     fn input(&self, piece: &Piece) -> Option<Input> {
@@ -246,15 +275,14 @@ impl Job {
             Layout::Rows => {
                 let ((from, to), at) = (piece.bounds(), Some(self.scan.at()));
                 let scan = ebla_client::Scan { from, to, reverse: *is_reverse, at, ..Default::default() };
-                self.next_rows(client.scan(&table.name, scan)?).await
+                self.next_rows(client.scan_after(&table.name, scan, 0, piece.position.clone())?).await
             }
             Layout::Wide(_) => {
                 self.next_wide_rows(Box::new(client.wide(&table.name).scan(self.wide_read(piece))?)).await
             }
             Layout::Log { .. } | Layout::Series => {
-                let read = client
-                    .run_fragment(&v1::RunRequest { input: self.input(piece), ..Default::default() })
-                    .await?;
+                let request = v1::RunRequest { input: self.input(piece), ..Default::default() };
+                let read = self.run_at_leader(piece, &request).await?;
                 let rest = piece.rest(&read, false).pop();
                 Ok((self.run_on(&read.rows).await?, State::Fetched(read.points.into(), rest)))
             }
@@ -340,7 +368,7 @@ mod tests {
     proptest! {
         #[test]
         fn each_unread_key_is_in_one_part(next in "[b-e]", cuts in prop::collection::vec("[a-g]?", 0..5), key in "[a-g]x?") {
-            let piece = Piece { range: KeyRange::new("b".into(), Some("f".into())).unwrap(), series: None };
+            let piece = Piece::new(KeyRange::new("b".into(), Some("f".into())).unwrap(), None);
             let is_unread = (next.as_str().."f").contains(&key.as_str());
             let response = v1::RunResponse { next: next.into(), cuts: cuts.into_iter().map(Into::into).collect(), ..Default::default() };
             let parts = piece.rest(&response, false);

@@ -32,7 +32,7 @@ pub(super) async fn pieces(scan: &Scan) -> Result<Vec<Piece>> {
             Layout::Wide(_) => client.wide(&table.name).tablet_ranges(&range).await?,
             _ => client.tablet_ranges(&table.name, &range).await?,
         };
-        pieces.extend(tablets.into_iter().map(|range| Piece { range, series: None }));
+        pieces.extend(tablets.into_iter().map(|range| Piece::new(range, None)));
     }
     Ok(pieces)
 }
@@ -100,7 +100,7 @@ async fn series_pieces(scan: &Scan) -> Result<Vec<Piece>> {
         let query = SeriesQuery { at: Some(reading.at()), ..query.between(times.start, times.end) };
         for series in reading.client.series_ranges(&table.name, &query).await? {
             let range = ebla_proto::convert::range(series.from_key.clone(), series.to_key.clone());
-            pieces.extend(range.map(|range| Piece { range, series: Some(series) }));
+            pieces.extend(range.map(|range| Piece::new(range, Some(series))));
         }
     }
     Ok(pieces)

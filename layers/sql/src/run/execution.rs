@@ -8,7 +8,8 @@ use crate::governor::batching::Batching;
 use crate::governor::guard::guarded;
 use crate::optimizer::trees::any_node;
 use crate::pushdown::{push_down, sees_order};
-use crate::read::{AnyOrder, guard_limits, point};
+use crate::read::{AnyOrder, Reading, guard_limits, point};
+use crate::table::Content;
 use crate::traversal::Tree as _;
 use chrono::DateTime;
 use datafusion::execution::memory_pool::MemoryConsumer;
@@ -17,10 +18,11 @@ use datafusion::logical_expr::{LogicalPlan, Sort};
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
-use ebla_client::v1;
+use ebla_client::{Hlc, ReadPin, v1};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::sync::Arc;
+use std::task::Poll;
 
 /// A physical plan, with its memory and temporary files.
 struct Executable {
@@ -80,9 +82,17 @@ impl Run {
         })
     }
 
+    /// Pins all its tables, because a plan may come to one long after it has begun.
+    fn pin_tables(&self) -> Vec<ReadPin> {
+        let (Reading { client, progress, .. }, at) = (&*self.reading, self.reading.at());
+        let stored =
+            self.tables().filter(|table| at != Hlc::MIN && matches!(table.content, Content::Tablets));
+        stored.map(|table| ReadPin::with_progress(client, &table.name, at, progress.clone())).collect()
+    }
+
     /// Runs a plan up to its first batch. It starts again if it needs shorter batches.
     async fn start(&self, plan: LogicalPlan) -> Result<(Executable, SendableRecordBatchStream)> {
-        let mut batching = None;
+        let (mut batching, mut pins) = (None, self.pin_tables());
         loop {
             let attempt = self.physical(&plan, batching).await?;
             let batches = execute_stream(Arc::clone(&attempt.plan), Arc::clone(&attempt.task))?;
@@ -93,7 +103,12 @@ impl Run {
             let first = batches.next().await;
             batching = attempt.batching.retry();
             if batching.is_none() {
-                let batches = RecordBatchStreamAdapter::new(schema, stream::iter(first).chain(batches));
+                let unpin = stream::poll_fn(move |_| {
+                    pins.clear();
+                    Poll::Ready(None)
+                });
+                let batches =
+                    RecordBatchStreamAdapter::new(schema, stream::iter(first).chain(batches).chain(unpin));
                 return Ok((attempt, Box::pin(batches)));
             }
         }

@@ -7,7 +7,7 @@ use crate::cell::Row;
 use crate::page::{Page, ReadStats};
 use crate::request::Request;
 use bytes::Bytes;
-use ebla_client::{Error, Hlc, Reason, v1};
+use ebla_client::{Error, Hlc, ReadPin, ReadPosition, Reason, v1};
 use std::collections::VecDeque;
 
 /// A scan. It reads a page when its caller has used the one before. After an error, calling it again continues it.
@@ -24,10 +24,14 @@ pub struct RowScan {
     pieces: VecDeque<Piece>,
     /// What [`Self::next_row`] has collected of a long row.
     collected: Option<Row>,
+    /// None unless a further page follows.
+    pin: Option<ReadPin>,
+    /// What the pages of an unfinished row depend on.
+    position: ReadPosition,
 }
 
 impl WideTable {
-    /// Begins a scan. If it outlasts the table's retention, it continues at a new timestamp between two rows, unless
+    /// Begins a scan. If its versions are no longer kept, it continues at a new timestamp between two rows, unless
     /// the caller has named one.
     ///
     /// # Errors
@@ -45,6 +49,8 @@ impl WideTable {
             cursor,
             pieces: VecDeque::new(),
             collected: None,
+            pin: None,
+            position: ReadPosition::default(),
         })
     }
 }
@@ -112,8 +118,12 @@ impl RowScan {
         let key = self.key().await?;
         let read = Request::Read(Box::new(self.cursor.read(key.clone()))).encode();
         let (snapshot, at_ts) = (self.needs_timestamp, self.at_ts);
-        let request =
-            v1::EditRequest { reads_only: true, snapshot, at_ts, ..self.table.request(key, vec![read]) };
+        let request = v1::EditRequest {
+            reads_only: true,
+            snapshot,
+            at_ts,
+            ..self.table.request(key.clone(), vec![read])
+        };
         // A rate limit slows a scan down once it has begun.
         let is_throttled: fn(&Error) -> bool =
             if at_ts == 0 { |_| false } else { |error| error.throttled_for().is_some() };
@@ -123,12 +133,18 @@ impl RowScan {
                 return Ok(());
             }
             Err(error) if error.reason() == Reason::TimestampOutOfRange && !self.is_fixed && at_ts != 0 => {
-                self.at_ts = 0;
-                self.cursor.restart_row(&mut self.pieces);
+                self.restart_row();
                 return Ok(());
             }
             response => response?,
         };
+        match self.position.check(&self.table.client, &self.table.name, response.position).await {
+            Err(error) if !self.is_fixed && !error.is_retryable() => {
+                self.restart_row();
+                return Ok(());
+            }
+            checked => checked?,
+        }
         let page =
             Page::decode(&answer(response.results.pop().unwrap_or_default())?).ok_or_else(malformed)?;
         if self.needs_common_time && !self.cursor.ends_with(&page) && self.take_common_time().await? {
@@ -138,9 +154,24 @@ impl RowScan {
             self.needs_timestamp = true;
         } else {
             self.at_ts = response.ts;
+            self.position = ReadPosition::new(&key, response.position.filter(|_| page.next.rest.is_some()));
             self.cursor.take(page, &mut self.pieces);
         }
+        match self.timestamp().filter(|_| !self.has_all_pages()) {
+            Some(at) => self
+                .pin
+                .get_or_insert_with(|| ReadPin::new(&self.table.client, &self.table.name, at))
+                .progress
+                .note(),
+            None => self.pin = None,
+        }
         Ok(())
+    }
+
+    /// Continues at a new timestamp, from the beginning of the current row.
+    fn restart_row(&mut self) {
+        (self.at_ts, self.pin, self.position) = (0, None, ReadPosition::default());
+        self.cursor.restart_row(&mut self.pieces);
     }
 
     /// Tells whether several leaders have given the scan its timestamp.

@@ -2,7 +2,7 @@
 
 use super::model::Model;
 use super::*;
-use crate::store::gc::{GcPass, ReadPins, gc_pass};
+use crate::store::gc::{GcPass, gc_pass};
 use crate::store::scan::{Order, PageLimits, Projection, ScanSpec, scan_page};
 use ebla_kernel::op::{Cause, Version};
 
@@ -249,20 +249,10 @@ fn a_dropped_table_leaves_nothing() {
 }
 
 #[test]
-fn floors_never_go_back_and_pins_give_the_oldest_read() {
+fn floors_never_go_back() {
     let floors = Floors::new();
     floors.publish(BTreeMap::from([(TABLE, TableGarbage::Below(at(5)))]));
     floors.publish(BTreeMap::from([(TABLE, TableGarbage::Below(at(3)))]));
     assert_eq!(floors.floor(TABLE), at(5));
     assert!(floors.can_read(TABLE, at(5)) && !floors.can_read(TABLE, at(4)));
-
-    let pins = ReadPins::new();
-    let (a, b, again) = (pins.pin(at(7)), pins.pin(at(4)), pins.pin(at(4)));
-    assert_eq!(pins.oldest(), Some(at(4)));
-    drop(b);
-    assert_eq!(pins.oldest(), Some(at(4)));
-    drop(again);
-    assert_eq!(pins.oldest(), Some(a.at()));
-    drop(a);
-    assert_eq!(pins.oldest(), None);
 }

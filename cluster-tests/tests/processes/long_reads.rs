@@ -1,0 +1,136 @@
+//! Reads of many pages keep their snapshot, or fail.
+
+use anyhow::{Context as _, Result, ensure};
+use ebla_client::{Batch, Bytes, Client, Outcome, ReadPosition, Reason, Row, Scan, ScanStream, WriteOptions};
+use ebla_cluster_tests::cli::exit;
+use ebla_cluster_tests::cluster::{Cluster, eventually};
+use ebla_kernel::limits::LEASE_MS;
+use ebla_tiers::DEADLINE;
+use futures::TryStreamExt as _;
+use std::time::{Duration, Instant};
+
+fn run(cluster: &Cluster, words: &str) {
+    let _ = cluster.cli().run(&words.split_whitespace().collect::<Vec<_>>()).expect(exit::OK);
+}
+
+async fn connect(cluster: &Cluster) -> Result<Client> {
+    Ok(Client::builder().endpoints([cluster.masters[0].address.clone()]).timeout(DEADLINE).connect().await?)
+}
+
+async fn rest(rows: ScanStream) -> Result<Vec<Row>, Reason> {
+    rows.try_collect::<Vec<_>>().await.map_err(|error| error.reason())
+}
+
+/// A forward and a reverse scan that have returned their first row.
+async fn paused_scans(client: &Client) -> Result<Vec<ScanStream>> {
+    let mut scans = Vec::new();
+    for reverse in [false, true] {
+        let mut rows = client.scan("t", Scan { reverse, ..Scan::all() })?;
+        rows.try_next().await?.context("the table has rows")?;
+        scans.push(rows);
+    }
+    Ok(scans)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_paused_scan_outlasts_the_retention_also_at_a_new_copy() -> Result<()> {
+    let cluster = Cluster::start(1, 2)?;
+    let splits: Vec<_> = (1..10).map(|row| format!("--split-at {row}")).collect();
+    run(&cluster, &format!("table create t --replicas 1 --retention 5s {}", splits.join(" ")));
+    let client = connect(&cluster).await?;
+    for row in 0..10 {
+        let _ = client.set("t", row.to_string(), "old").await?.committed()?;
+    }
+    let scans = paused_scans(&client).await?;
+    for row in 0..10 {
+        let _ = client.set("t", row.to_string(), "new").await?.committed()?;
+    }
+    let later = client.now("t").await?.0.to_string();
+    let is_refused = || cluster.cli().run(&["get", "t", "0", "--at", &later]).stderr.contains("older than");
+    eventually("the retention has passed for other readers", DEADLINE, is_refused)?;
+    run(&cluster, "table set t --replicas 2");
+    cluster.wait_until_whole(2, &[])?;
+    cluster.let_lead(cluster.id_of(0)?);
+    for rows in scans {
+        let values: Vec<Bytes> = rows.map_ok(|row| row.value.into_bytes()).try_collect().await?;
+        assert_eq!(values, ["old"; 9]);
+    }
+    let is_free = || cluster.servers[0].metric("ebla_read_pins_count").is_ok_and(|pins| pins < 1.0);
+    eventually("the pins end with their scans", DEADLINE, is_free).map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_paused_scan_survives_a_split_and_fails_when_its_rows_are_lost() -> Result<()> {
+    // More than the buffers of a scan take.
+    const ROWS: usize = 24;
+    let mut cluster = Cluster::start(1, 1)?;
+    run(&cluster, "table create t --kind memory --max-memory 64MiB");
+    let client = connect(&cluster).await?;
+    for row in 0..ROWS {
+        let _ = client.set("t", format!("k{row:02}"), vec![1_u8; 1 << 20]).await?.committed()?;
+    }
+    let (split, lost) = (paused_scans(&client).await?, paused_scans(&client).await?);
+    run(&cluster, &format!("tablet split {} --at k12", cluster.tablet_ids()[0]));
+    for rows in split {
+        assert_eq!(rest(rows).await.map(|rows| rows.len()), Ok(ROWS - 1));
+    }
+    cluster.servers[0].kill_and_restart()?;
+    for rows in lost {
+        assert_eq!(rest(rows).await.map(|rows| rows.len()), Err(Reason::WriteLost));
+    }
+    Ok(())
+}
+
+/// Reads the first row of a batch that only the leader has, and lets a failover drop it. None if the lease ended first.
+async fn read_half_of_a_lost_batch(cluster: &mut Cluster) -> Result<Option<ScanStream>> {
+    cluster.cli().pause_balancer();
+    run(cluster, "table create t --replicas 3");
+    cluster.wait_until_whole(3, &[])?;
+    run(cluster, "set t z 100 --ack in-sync");
+    let (client, leader) = (connect(cluster).await?, cluster.leader_of(cluster.tablet_ids()[0])?);
+    client.get("t", "z").await?;
+    // Replication counts as lagging once the last safe entry is this old.
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    let others = [(leader + 1) % 3, (leader + 2) % 3];
+    for other in others {
+        cluster.servers[other].process().kill()?;
+    }
+    let client = client.with_timeout(Duration::from_millis(LEASE_MS));
+    let written =
+        client.write("t", Batch::new().set("a", "40").set("z", "60"), WriteOptions::default()).await;
+    let mut page = client.scan("t", Scan { limit: Some(1), ..Scan::all() })?;
+    if !matches!((written, page.try_next().await), (Ok(Outcome::Committed(_)), Ok(Some(_)))) {
+        return Ok(None);
+    }
+    cluster.servers[leader].process().kill()?;
+    for other in others {
+        cluster.servers[other].start()?;
+    }
+    Ok(Some(page))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_page_follows_one_whose_batch_a_failover_has_dropped() -> Result<()> {
+    let began = Instant::now();
+    let (mut cluster, page) = loop {
+        let mut cluster = Cluster::start(1, 3)?;
+        if let Some(page) = read_half_of_a_lost_batch(&mut cluster).await? {
+            break (cluster, page);
+        }
+        ensure!(began.elapsed() < DEADLINE, "the leader never answers alone");
+    };
+    let client = connect(&cluster).await?;
+    let position = ReadPosition::new(&Bytes::from_static(b"a"), page.unreplicated());
+    let next =
+        || client.scan_after("t", Scan { at: page.ts(), ..Scan::range("n", "") }, 0, Some(position.clone()));
+    assert_eq!(rest(next()?).await.err(), Some(Reason::WriteLost));
+    for server in &mut cluster.servers {
+        if server.process().exit_status()?.is_some() {
+            server.start()?;
+        }
+    }
+    cluster.wait_until_whole(3, &[])?;
+    run(&cluster, &format!("tablet split {} --at m", cluster.tablet_ids()[0]));
+    assert_eq!(rest(next()?).await.err(), Some(Reason::WriteLost));
+    Ok(())
+}
