@@ -87,7 +87,9 @@ impl Profile {
                 self.patience_us = (20_000, 200_000);
                 self.deadline_ms = (20, 400);
             }
-            Mutation::PackedTokensForgotten | Mutation::PackTimeGoesBack | Mutation::ExpiredWriteSequenced => {
+            Mutation::PackedTokensForgotten
+            | Mutation::PackTimeGoesBack
+            | Mutation::ExpiredWriteSequenced => {
                 self.pack_writes();
                 self.patience_us = (20_000, 200_000);
             }
