@@ -7,7 +7,8 @@
 //! This file sends nothing and reads no clock: `read.rs` does.
 
 use crate::limits::{
-    COPY_READ_TIMEOUT, HEDGE_AFTER, HEDGES_SAVED_MAX, READS_PER_HEDGE, SLOW_FORGOTTEN_AFTER, SLOW_PROBE_EVERY,
+    COPY_READ_TIMEOUT, HEDGE_READ_AFTER, HEDGES_SAVED_MAX, READS_PER_HEDGE, SLOW_FORGOTTEN_AFTER,
+    SLOW_PROBE_EVERY,
 };
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -28,7 +29,7 @@ struct State {
 
 #[derive(Debug)]
 struct SlowServer {
-    /// At least [`HEDGE_AFTER`].
+    /// At least [`HEDGE_READ_AFTER`].
     latency: Duration,
     probe_at: Instant,
 }
@@ -55,7 +56,7 @@ impl Hedging {
         let mut state = self.state();
         state.credit = (state.credit + 1).min(HEDGES_SAVED_MAX * READS_PER_HEDGE);
         let best = copies.iter().map(|copy| state.latency(copy)).min().unwrap_or_default();
-        let hedge_after = (best * 2).clamp(HEDGE_AFTER, COPY_READ_TIMEOUT);
+        let hedge_after = (best * 2).clamp(HEDGE_READ_AFTER, COPY_READ_TIMEOUT);
         copies.sort_by_key(|copy| Some(state.latency(copy)).filter(|latency| *latency >= hedge_after));
         let probe = state.take_probe(copies.get(1..).unwrap_or_default(), hedge_after, now);
         ReadPlan { copies, hedge_after, probe }
@@ -94,7 +95,7 @@ impl State {
 
     fn set_latency(&mut self, address: &str, latency: Duration, now: Instant) {
         let server = SlowServer { latency, probe_at: now + SLOW_PROBE_EVERY };
-        if latency < HEDGE_AFTER {
+        if latency < HEDGE_READ_AFTER {
             self.slow.remove(address);
         } else if self.slow.insert(address.to_owned(), server).is_none() {
             self.slow.retain(|_, known| now < known.probe_at + SLOW_FORGOTTEN_AFTER);

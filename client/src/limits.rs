@@ -82,7 +82,7 @@ pub const DELETE_STEP_ROWS: u64 = 500;
 pub const COPY_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a copy may take before a second one gets the same read: far more than a disk or a close needs.
-pub(crate) const HEDGE_AFTER: Duration = Duration::from_millis(50);
+pub(crate) const HEDGE_READ_AFTER: Duration = Duration::from_millis(50);
 
 /// Reads that earn one hedge or probe, so that a busy cluster gets only 4 % more requests.
 pub(crate) const READS_PER_HEDGE: u32 = 25;

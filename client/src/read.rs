@@ -3,7 +3,7 @@
 use crate::client::{Client, Place, Shared, Taker};
 use crate::error::Error;
 use crate::hedge::Hedging;
-use crate::limits::{COPY_READ_TIMEOUT, HEDGE_AFTER};
+use crate::limits::{COPY_READ_TIMEOUT, HEDGE_READ_AFTER};
 use crate::pipe::{Call, expect_get};
 use crate::retry::Deadline;
 use crate::row::Cell;
@@ -229,7 +229,7 @@ struct CopyWait<'a> {
 impl Drop for CopyWait<'_> {
     fn drop(&mut self) {
         let now = Instant::now();
-        if now - self.since >= HEDGE_AFTER {
+        if now - self.since >= HEDGE_READ_AFTER {
             self.hedging.note_silence(self.address, now - self.since, now);
         }
     }

@@ -425,14 +425,14 @@ mod tests {
             let mut model = BTreeMap::<Seq, (Change, bool)>::new();
             for (seq, (step, row, back)) in (1_u64..).zip(steps) {
                 let (key, before) = (Bytes::from(vec![row]), Seq(seq.saturating_sub(back)));
-                let both = [&mut early, &mut late].into_iter();
+                let both = [&mut early, &mut late];
                 if step <= 4 {
                     let body = if step < 2 { Body::Counter(0) } else { Body::Tombstone(Cause::Deleted) };
                     let change = match step {
                         4 => Change::RangeTombstone { from: key.clone(), to: None },
                         _ => Change::Put { key: key.clone(), body, expires_ms: None },
                     };
-                    both.for_each(|it| it.note(Seq(seq), Hlc(seq), std::slice::from_ref(&change), back > 0));
+                    for it in both { it.note(Seq(seq), Hlc(seq), std::slice::from_ref(&change), back > 0); }
                     model.insert(Seq(seq), (change, back > 0));
                 } else if step > 5 {
                     let forgotten = if step == 7 { before } else { Seq(0) };
@@ -443,7 +443,7 @@ mod tests {
                     model.range_mut(..=before).for_each(|(_, (_, is_pending))| *is_pending = false);
                     model.retain(|seq, _| *seq > forgotten);
                 } else if let Some((change, true)) = model.get(&before).cloned() {
-                    both.for_each(|recent| recent.revert(before, &[RevertedRow::of(&change)]));
+                    for recent in both { recent.revert(before, &[RevertedRow::of(&change)]); }
                     model.remove(&before);
                 }
                 let newest = model.iter().rfind(|(_, (change, _))| match change {
