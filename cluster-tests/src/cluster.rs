@@ -329,6 +329,7 @@ impl Dev {
 
     /// The default cluster, with pages, for tests that kill nothing and use only tables with names of their
     /// own. Tests that overlap share it. The last one stops it, and fails if a server has panicked.
+    /// Its balancer is paused.
     ///
     /// # Errors
     /// When it does not come up.
@@ -339,6 +340,7 @@ impl Dev {
             return Ok(dev);
         }
         let dev = Arc::new(Self::start_as(&[], |node| node.with_pages(&free_addresses(1)[0]))?);
+        dev.cli().pause_balancer();
         *shared = Arc::downgrade(&dev);
         Ok(dev)
     }
@@ -355,11 +357,17 @@ impl Dev {
     }
 
     /// One master and so many tablet servers. [`Node::metric`] gives the metrics of the whole process.
+    /// With several servers the balancer is paused, so leaders stay where they are.
     ///
     /// # Errors
     /// When it does not come up.
     pub fn with_servers(count: usize) -> Result<Self> {
-        Self::start_as(&["--servers", &count.to_string()], |node| node.with_pages(&free_addresses(1)[0]))
+        let flags = ["--servers", &count.to_string()];
+        let dev = Self::start_as(&flags, |node| node.with_pages(&free_addresses(1)[0]))?;
+        if count > 1 {
+            dev.cli().pause_balancer();
+        }
+        Ok(dev)
     }
 
     /// One master and one tablet server that require tokens. [`Self::cli`] has the admin token.
@@ -405,7 +413,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster and waits until every server is up.
+    /// Starts a cluster and waits until every server is up. Its balancer is off, so leaders stay where they are.
     ///
     /// # Errors
     /// When it does not come up in time.
@@ -418,10 +426,10 @@ impl Cluster {
     /// # Errors
     /// When it does not come up in time.
     pub fn start_with(masters: usize, servers: usize, flags: &[&str]) -> Result<Self> {
-        Self::start_all_with(masters, servers, &[], flags)
+        Self::start_all_with(masters, servers, &["--balance-interval", "off"], flags)
     }
 
-    /// As [`Self::start`], with further flags for the masters and the tablet servers.
+    /// As [`Self::start`], with further flags for the masters and the tablet servers. The balancer runs.
     ///
     /// # Errors
     /// When it does not come up in time.
@@ -436,7 +444,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// As [`Self::start`], with further variables in the environment of every process.
+    /// As [`Self::start`], with further variables in the environment of every process. The balancer runs.
     ///
     /// # Errors
     /// When it does not come up in time.
@@ -447,7 +455,7 @@ impl Cluster {
         })
     }
 
-    /// As [`Self::start`], with something done to every node before it starts.
+    /// As [`Self::start`], with something done to every node before it starts. The balancer runs.
     ///
     /// # Errors
     /// When that fails, or the cluster does not come up in time.

@@ -59,6 +59,7 @@ class Cluster(Deployment):
     """A master, tablet servers and workers, each in a process that is known by its address.
 
     The first server has the Bigtable port. The first worker has the other ports, and gets `worker_flags`.
+    The balancer is off, so leaders stay where they are.
     """
 
     def __init__(self, *, servers: int = 3, workers: int = 2, worker_flags: Sequence[str] = ()) -> None:
@@ -66,7 +67,7 @@ class Cluster(Deployment):
         addresses = free_addresses(servers + workers)
         self.servers, self.workers = addresses[:servers], addresses[servers:]
         self.processes: dict[str, Process] = {}
-        self.start("master", self.master, "--id", "1", "--peers", f"1={self.master}")
+        self.start("master", self.master, "--id", "1", "--peers", f"1={self.master}", "--balance-interval", "off")
         for address in self.servers:
             self.start_server(address)
         wait(lambda: [server["state"] for server in self.ebla("server", "list")] == ["up"] * servers)

@@ -181,7 +181,6 @@ fn tablets_become_one_while_every_copy_counts() -> Result<()> {
 fn tablets_are_merged_soon_after_a_copy_was_moved() -> Result<()> {
     let dev = Dev::with_servers(3)?;
     let cli = dev.cli();
-    let _ = cli.run(&["balancer", "pause"]).expect(exit::OK);
     let create = ["table", "create", "carts", "--shape", "crdt", "--replicas", "1", "--split-at", "m"];
     let _ = cli.run(&create).expect(exit::OK);
     cli.wait_until_whole(1, &[])?;

@@ -290,6 +290,7 @@ impl Made {
 async fn a_chain_comes_back(to: String, environment: &[(&'static str, String)]) -> Result<()> {
     let since = Instant::now();
     let dev = Dev::start_in(environment, &["--servers", "3"])?;
+    block_in_place(|| dev.cli().pause_balancer());
     let (cli, client) = (dev.cli().with_patience(patience()), dev.connect(DEADLINE).await?);
     let _ = block_in_place(|| cli.run(&["table", "create", "t", "--replicas", "3", "--retention", "6h"]))
         .expect(exit::OK);

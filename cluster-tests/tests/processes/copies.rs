@@ -40,11 +40,6 @@ fn create_table(cli: &Cli) {
     let _ = created.expect(exit::OK);
 }
 
-/// Three servers, for a test that relies on where leaders are.
-fn start_without_balancer() -> Result<Cluster> {
-    Cluster::start_all_with(1, 3, &["--balance-interval", "off"], &[])
-}
-
 /// What writers have had acknowledged, by level.
 #[derive(Default)]
 struct Acknowledged {
@@ -251,7 +246,7 @@ fn what_a_failover_takes_is_in_the_ledger() -> Result<()> {
 
 /// Returns whether the write came within the lease. Only then is there a row to lose.
 fn fail_over_after_a_lone_write() -> Result<bool> {
-    let mut cluster = start_without_balancer()?;
+    let mut cluster = Cluster::start(1, 3)?;
     let _ = cluster.cli().run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
     cluster.wait_until_whole(3, &[])?;
     let tablet = id_in(&cluster.first_tablet()?)?;
@@ -312,7 +307,7 @@ fn hand_over(cli: &Cli, tablet: &str) -> bool {
 
 #[test]
 fn leadership_goes_where_the_operator_wants() -> Result<()> {
-    let mut cluster = start_without_balancer()?;
+    let mut cluster = Cluster::start(1, 3)?;
     let cli = cluster.cli();
     let _ = cli.run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
     cluster.wait_until_whole(3, &[])?;
@@ -410,7 +405,7 @@ fn bad_input_is_refused_with_a_next_step() -> Result<()> {
 /// A frozen leader comes back to a cluster that has continued: it must not answer.
 #[test]
 fn a_frozen_leader_does_not_answer_for_a_tablet_it_has_lost() -> Result<()> {
-    let mut cluster = start_without_balancer()?;
+    let mut cluster = Cluster::start(1, 3)?;
     let cli = cluster.cli();
     let _ = cli.run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
     cluster.wait_until_whole(3, &[])?;
@@ -441,7 +436,7 @@ fn a_frozen_leader_does_not_answer_for_a_tablet_it_has_lost() -> Result<()> {
 /// allow older rows.
 #[test]
 fn the_last_copy_answers_what_it_may() -> Result<()> {
-    let mut cluster = start_without_balancer()?;
+    let mut cluster = Cluster::start(1, 3)?;
     let cli = cluster.cli();
     let _ = cli.run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
     cluster.wait_until_whole(3, &[])?;
@@ -467,7 +462,7 @@ fn the_last_copy_answers_what_it_may() -> Result<()> {
 /// continues with the third, a strict one waits. So does a leader that is left alone.
 #[test]
 fn a_degraded_table_goes_on_with_its_last_copy() -> Result<()> {
-    let mut cluster = start_without_balancer()?;
+    let mut cluster = Cluster::start(1, 3)?;
     let cli = cluster.cli();
     for (name, policy) in [("d", "degraded"), ("s", "strict")] {
         let _ = cli.run(&["table", "create", name, "--replicas", "3", "--policy", policy]).expect(exit::OK);

@@ -40,9 +40,8 @@ async fn lose_two_rows(start: fn() -> Result<Cluster>) -> Result<Lossy> {
 /// Two tablets, cut at `m`, with their copies on the same servers, led by one of them; it writes `a` and
 /// `z` when both other copies have just died, and dies itself before they are back.
 async fn try_to_lose_two_rows(mut cluster: Cluster) -> Result<Option<Lossy>> {
-    cluster.cli().pause_balancer();
     // The balancer would spread the leaders of the two tablets.
-    let _ = cluster.cli().run(&["balancer", "pause"]).expect(exit::OK);
+    cluster.cli().pause_balancer();
     let _ = cluster.cli().run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
     cluster.wait_until_whole(3, &[])?;
     let whole = id_in(&cluster.first_tablet()?)?.to_string();
@@ -170,7 +169,8 @@ impl Lossy {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn losses_of_a_split_tablet_and_a_replaced_copy_are_reported_in_time() -> Result<()> {
-    let mut lossy = lose_two_rows(|| Cluster::start_all_with(1, 4, &["--replace-after", "2s"], &[])).await?;
+    let flags = ["--replace-after", "2s", "--balance-interval", "off"];
+    let mut lossy = lose_two_rows(|| Cluster::start_all_with(1, 4, &flags, &[])).await?;
     // No client has written since.
     for (key, session) in ["a", "z"].iter().zip(&lossy.sessions) {
         let since = Instant::now();

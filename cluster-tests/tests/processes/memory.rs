@@ -195,7 +195,6 @@ fn a_cluster_in_one_process_comes_back_empty_in_time() -> Result<()> {
 async fn tablets_split_merge_and_move_under_load() -> Result<()> {
     let dev = Dev::with_servers(4)?;
     let cli = dev.cli();
-    cli.pause_balancer();
     let _ = cli.run(&["table", "create", "t", "--kind", "memory"]).expect(exit::OK);
     let client = dev.connect(DEADLINE).await?;
     let writers = Writers::start(&client, (0..8).map(mixed_level)).and_scan(&client);

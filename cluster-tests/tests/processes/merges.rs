@@ -87,7 +87,6 @@ async fn measure_merges() -> Result<[Duration; 1]> {
 async fn copies_on_different_servers_are_brought_together() -> Result<()> {
     let dev = Dev::with_servers(4)?;
     let cli = dev.cli();
-    let _ = cli.run(&["balancer", "pause"]).expect(exit::OK);
     let _ = cli.run(&["table", "create", "t", "--replicas", "2", "--split-at", "050"]).expect(exit::OK);
     settle(&cli, 2).await?;
     // One tablet on the servers 1 and 2, the other on 3 and 4.
@@ -274,7 +273,6 @@ fn ids_of(cli: &Cli, table: &str) -> Vec<u64> {
 fn what_makes_no_sense_is_refused_with_the_reason() -> Result<()> {
     let dev = Dev::with_servers(2)?;
     let cli = dev.cli();
-    let _ = cli.run(&["balancer", "pause"]).expect(exit::OK);
     let create = ["table", "create", "t", "--replicas", "1", "--split-at", "g", "--split-at", "p"];
     let _ = cli.run(&create).expect(exit::OK);
     let _ = cli.run(&["table", "create", "u", "--replicas", "1"]).expect(exit::OK);

@@ -531,7 +531,6 @@ async fn a_token_ends_with_the_log_and_the_versions() -> Result<()> {
 async fn a_watch_follows_its_tablet_from_server_to_server() -> Result<()> {
     let dev = Dev::with_servers(4)?;
     let cli = dev.cli();
-    let _ = cli.run(&["balancer", "pause"]).expect(exit::OK);
     create(&cli, &["--replicas", "3"]);
     let client = dev.connect(DEADLINE).await?;
     let mut events = client.watch("t", Watch::all())?;
