@@ -27,7 +27,7 @@ struct Lossy {
 }
 
 /// Starts new clusters until both writes come within the lease.
-async fn lose_two_rows(start: fn() -> Result<Cluster>) -> Result<Lossy> {
+async fn lose_two_rows(start: impl Fn() -> Result<Cluster>) -> Result<Lossy> {
     let began = Instant::now();
     loop {
         if let Some(lossy) = try_to_lose_two_rows(start()?).await? {
@@ -40,8 +40,6 @@ async fn lose_two_rows(start: fn() -> Result<Cluster>) -> Result<Lossy> {
 /// Two tablets, cut at `m`, with their copies on the same servers, led by one of them; it writes `a` and
 /// `z` when both other copies have just died, and dies itself before they are back.
 async fn try_to_lose_two_rows(mut cluster: Cluster) -> Result<Option<Lossy>> {
-    // The balancer would spread the leaders of the two tablets.
-    cluster.cli().pause_balancer();
     let _ = cluster.cli().run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
     cluster.wait_until_whole(3, &[])?;
     let whole = id_in(&cluster.first_tablet()?)?.to_string();
@@ -74,7 +72,6 @@ async fn try_to_lose_two_rows(mut cluster: Cluster) -> Result<Option<Lossy>> {
     for other in &others {
         cluster.servers[*other].start()?;
     }
-    let _ = cluster.cli().run(&["balancer", "resume"]).expect(exit::OK);
     let sessions = sessions.try_into().ok().context("two rows were written")?;
     let lossy = Lossy { cluster, leader, away: ids[leader], tablets, sessions };
     let led = || ["a", "z"].iter().all(|key| lossy.read(&["get", "t", key]).as_deref() == Some("before"));
