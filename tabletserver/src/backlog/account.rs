@@ -25,6 +25,7 @@ pub struct Account {
     /// Only a reader that can be evicted is charged. A client in this process cannot.
     is_evictable: bool,
     is_evicted: AtomicBool,
+    is_writer: AtomicBool,
     /// The sum of its charges. It changes under the lock of the backlog.
     bytes: AtomicUsize,
     /// Bytes that have left, and that do not count as progress yet.
@@ -63,8 +64,8 @@ impl Account {
     #[must_use]
     pub fn current(backlog: &Arc<Backlog>) -> Arc<Self> {
         let new = |is_evictable| {
-            let (is_evicted, bytes, sent, task) = Default::default();
-            Arc::new(Self { backlog: Arc::clone(backlog), is_evictable, is_evicted, bytes, sent, task })
+            let (is_evicted, is_writer, bytes, sent, task) = Default::default();
+            Arc::new(Self { backlog: Arc::clone(backlog), is_evictable, is_evicted, is_writer, bytes, sent, task })
         };
         ACCOUNT
             .try_with(|account| Arc::clone(account.get_or_init(|| new(true))))
@@ -98,6 +99,17 @@ impl Account {
             self.sent.store(0, SeqCst);
             self.backlog.state().holders.entry(self.key()).and_modify(|(since, _)| *since = Instant::now());
         }
+    }
+
+    /// Notes that the reader also sends writes which it cannot retry.
+    pub fn note_writer(&self) {
+        if !self.is_writer() {
+            self.is_writer.store(true, SeqCst);
+        }
+    }
+
+    pub(super) fn is_writer(&self) -> bool {
+        self.is_writer.load(SeqCst)
     }
 
     /// Ready when nothing is charged. Only the task of the call may ask.

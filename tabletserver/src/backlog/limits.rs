@@ -20,6 +20,10 @@ pub(super) const PATIENCE_MAX: Duration = Duration::from_secs(1);
 /// paused readers would advance by only one budget per second.
 pub(super) const PATIENCE_MIN: Duration = Duration::from_millis(100);
 
+/// The patience with a pipe that has carried changing edits. They have no token, so an eviction leaves their outcome
+/// unknown. The reads that wait meanwhile still meet the default timeout.
+pub(super) const WRITER_PATIENCE: Duration = Duration::from_secs(3);
+
 /// How often a full backlog is searched for paused readers.
 pub(super) const EVICTION_INTERVAL: Duration = Duration::from_millis(20);
 

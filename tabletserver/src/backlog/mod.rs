@@ -156,6 +156,9 @@ impl Backlog {
             if staying <= self.bytes_max() / 4 * 3 || now < *since + patience {
                 break;
             }
+            if account.is_writer() && now < *since + limits::WRITER_PATIENCE {
+                continue;
+            }
             staying -= account.bytes();
             account.evict();
             metrics::counter!("ebla_readers_evicted_total").increment(1);

@@ -1,6 +1,6 @@
 //! Tests of the budget, of evictions and of streams.
 
-use super::limits::{BYTES_MIN, PATIENCE_MAX, PROGRESS_BYTES};
+use super::limits::{BYTES_MIN, PATIENCE_MAX, PROGRESS_BYTES, WRITER_PATIENCE};
 use super::{Account, Backlog, LONG_BYTES, PageSender, evictable};
 use ebla_tiers::DEADLINE;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
@@ -34,6 +34,21 @@ fn only_the_longest_paused_readers_are_evicted_and_only_as_many_as_needed() {
     }
     drop(charges);
     assert!(!backlog.is_full() && backlog.state().holders.is_empty());
+}
+
+#[test]
+fn a_writer_outlasts_a_short_pause_and_shields_no_other_reader() {
+    let backlog = Arc::<Backlog>::default();
+    let readers = [(); 2].map(|()| reader(&backlog));
+    readers[0].note_writer();
+    let (_charges, began) = (readers.each_ref().map(|reader| reader.charge(BYTES_MIN)), Instant::now());
+    for (since, account) in backlog.state().holders.values_mut() {
+        *since = began + Duration::from_millis(u64::from(!account.is_writer()));
+    }
+    for (pause, evicted) in [(2 * PATIENCE_MAX, [false, true]), (WRITER_PATIENCE, [true, true])] {
+        backlog.evict(began + pause);
+        assert_eq!(readers.each_ref().map(|reader| reader.is_evicted()), evicted);
+    }
 }
 
 #[tokio::test]

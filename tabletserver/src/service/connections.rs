@@ -7,7 +7,7 @@ use super::answer_body::{AnswerBody, ConnectionBacklog};
 use super::limits::{CONNECTION_WINDOW_BYTES, EARLY_RESETS_MAX, RESET_PATIENCE};
 use crate::backlog::{Backlog, evictable};
 use crate::limits::KEEPALIVE_INTERVAL;
-use ebla_proto::access::Call;
+use ebla_proto::access::{Call, Needs};
 use ebla_proto::clock::grpc_timeout;
 use ebla_proto::message::WIRE_FRAME_BYTES;
 use ebla_tls::{Connection, Connections, OneTask};
@@ -127,9 +127,10 @@ async fn run(
     }
 }
 
-/// Whether the answers of a call are charged to the backlog. Those for other servers are not.
+/// Whether the answers of a call are charged to the backlog. Those for other servers and for the cluster's operators
+/// are not: they are few, and cannot resume.
 fn is_charged(path: &str) -> bool {
-    Call::find(path).is_some_and(|call| !call.is_between_servers)
+    Call::find(path).is_some_and(|call| !matches!(call.needs, Needs::Cluster(_)))
         && !NEVER_EVICTED.iter().any(|exempt| path.starts_with(exempt))
 }
 
@@ -192,9 +193,10 @@ mod tests {
     }
 
     #[test]
-    fn other_servers_and_consumers_are_never_evicted() {
+    fn other_servers_operators_and_consumers_are_never_evicted() {
         assert!(is_charged("/ebla.v1.LogService/Read"));
         assert!(!is_charged("/ebla.v1.LogService/ConsumeBatches"));
         assert!(!is_charged("/ebla.v1.BootstrapService/Bootstrap"));
+        assert!(!is_charged("/ebla.v1.MetadataService/GetMetadata"));
     }
 }

@@ -47,6 +47,7 @@ impl Pipe {
 
     /// Queues edits at once, even if the client is slow to read.
     fn edit(&mut self, id: u64, edits: CheckedEdits) -> Option<PipeAnswer> {
+        self.share.account.note_writer();
         let node = Arc::clone(&self.node);
         // Past the task's budget, each poll of the set would visit all finished calls in vain.
         let mut call = Box::pin(tokio::task::coop::unconstrained(async move {

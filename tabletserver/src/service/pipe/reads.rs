@@ -16,6 +16,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// What a task of its own reads.
@@ -71,7 +72,7 @@ impl Share {
     }
 
     /// Reads something. While too many long answers wait, it is read again later instead of being kept.
-    async fn read(&self, node: &Arc<Node>, id: u64, mut what: Read) -> Done {
+    async fn read(&self, node: &Arc<Node>, id: u64, mut what: Read, to: &UnboundedSender<Done>) -> Done {
         let done = answer(id, what.run(node).await);
         let bytes = done.encoded_len();
         let units = (bytes / PIPE_UNIT_BYTES).min(self.units_max);
@@ -85,7 +86,11 @@ impl Share {
             return Done::Answer(done, Some((permits, self.account.charge(bytes))));
         }
         drop(done);
-        let permits = Arc::clone(&self.units).acquire_many_owned(units).await;
+        let permits = tokio::select! {
+            permits = Arc::clone(&self.units).acquire_many_owned(units) => permits,
+            // An answer that was sent just as the pipe ended keeps its permits until all senders are gone.
+            () = to.closed() => return Done::Answer(PipeAnswer::default(), None),
+        };
         let _turn = if self.holds_up(bytes) { Some(self.account.backlog.turn().await) } else { None };
         let done = answer(id, what.run(node).await);
         let charge = self.account.charge(done.encoded_len());
@@ -99,7 +104,7 @@ impl Pipe {
         let (node, share, done) = (Arc::clone(&self.node), Arc::clone(&self.share), self.done.to.clone());
         self.waiting += 1;
         self.node.spawn(async move {
-            let mut read = pin!(share.read(&node, id, what));
+            let mut read = pin!(share.read(&node, id, what, &done));
             // Each wait of a read is short or ends with the pipe, so the pipe's end need not wake the task.
             let wanted = poll_fn(|context| {
                 if done.is_closed() {
