@@ -54,6 +54,17 @@ pub struct OplogConfig {
     pub wanted: Extent,
 }
 
+impl OplogConfig {
+    /// Settings with which a purge can bring the log below `bytes_max`.
+    #[must_use]
+    pub fn within(bytes_max: u64) -> Self {
+        let file_bytes =
+            (bytes_max / limits::FILES_WITHIN_LIMIT).clamp(limits::FILE_BYTES_MIN, OPLOG_FILE_BYTES_DEFAULT);
+        let purge_bytes = file_bytes * (OPLOG_PURGE_BYTES_DEFAULT / OPLOG_FILE_BYTES_DEFAULT);
+        Self { file_bytes, purge_bytes, ..Self::default() }
+    }
+}
+
 impl Default for OplogConfig {
     fn default() -> Self {
         Self {

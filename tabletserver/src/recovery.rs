@@ -166,7 +166,7 @@ pub fn open_in(config: &Config, mut dir: DataDir) -> Result<Opened, Error> {
     let marks = Marks::new(Arc::clone(&dir), Arc::clone(&registry));
     let store = Arc::new(WithLarge::open(small, &data, &rocks)?.recording(move || marks.note_store(&data)));
     let wanted = Extent { first_file: log_first_file, end: reached.log };
-    let oplog_config = OplogConfig { wanted, ..OplogConfig::default() };
+    let oplog_config = OplogConfig { wanted, ..OplogConfig::within(config.oplog_bytes_max) };
     let log_dir = config.data_dir.join(LOG);
     if config.accepts_loss {
         let path = config.data_dir.join(crate::accepted_loss::FILE);

@@ -597,6 +597,7 @@ fn db_options() -> Options {
     // With one column family, this only bounds the space that is allocated ahead.
     options.set_max_total_wal_size(ALLOCATED_AHEAD_BYTES as u64);
     options.set_keep_log_file_num(2);
+    options.set_max_log_file_size(1 << 20);
     options.set_stats_dump_period_sec(0);
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(&Cache::new_lru_cache(REGISTRY_BLOCK_CACHE_BYTES));

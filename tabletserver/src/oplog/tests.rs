@@ -470,3 +470,12 @@ fn worked_bytes_of_the_documentation() {
     crate::documented::check("oplog-record", &stored);
     assert_eq!(read_record(T, Seq(1), &stored).unwrap(), entry);
 }
+
+#[test]
+fn purges_begin_before_the_log_reaches_a_small_limit() {
+    for bytes_max in [64 << 20, 100 << 20, 128 << 20] {
+        let config = OplogConfig::within(bytes_max);
+        assert!(config.purge_bytes + 2 * config.file_bytes < bytes_max);
+    }
+    assert_eq!(OplogConfig::within(256 << 20), OplogConfig::default());
+}

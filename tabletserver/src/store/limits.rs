@@ -303,3 +303,6 @@ pub const MULTI_GET_BYTES_MAX: usize = 4 << 20;
 
 /// Removed versions at which one step gives up.
 pub const MULTI_GET_REMOVED_KEYS_MAX: u64 = 256;
+
+/// An engine starts a new manifest above this size, if most of the old one is obsolete. A start reads all of it.
+pub const MANIFEST_BYTES_MAX: usize = 8 << 20;

@@ -220,7 +220,7 @@ impl Flusher {
             debug!(tablets = unflushed.len(), ms = started.elapsed().as_millis(), "flushed");
         }
         for flushed in &unflushed {
-            progress.entry(flushed.tablet).or_default().raise(flushed.end.pos.seq);
+            progress.entry(flushed.tablet).or_default().raise(flushed.end.pos.seq, Instant::now());
         }
         self.store_checkpoints(checkpoints, progress)?;
         failpoint!("flush.purge");
@@ -429,11 +429,14 @@ impl DiskLog {
 
 impl Progress {
     /// Rows up to `flushed` are durable.
-    fn raise(&mut self, flushed: Seq) {
+    fn raise(&mut self, flushed: Seq, now: Instant) {
         self.flushed = flushed;
-        self.marks.push_back((Instant::now(), flushed));
+        self.marks.push_back((now, flushed));
         if self.marks.len() > MARKS_PER_TABLET_MAX {
-            self.marks.remove(1);
+            // Entries stay until the next mark leaves the window, so the gaps between marks must stay even.
+            let gap = |index: &usize| self.marks[index + 1].0.duration_since(self.marks[index - 1].0);
+            let closest = (1..MARKS_PER_TABLET_MAX).min_by_key(gap).unwrap_or(1);
+            self.marks.remove(closest);
         }
     }
 
@@ -567,6 +570,16 @@ mod tests {
         assert_eq!(of(1 << 30, 1_001), DiskLog::Long);
         assert_eq!(of((1 << 30) + 1, 1_001), DiskLog::Over);
         assert_eq!(of(2 << 30, 1), DiskLog::Full);
+    }
+
+    #[test]
+    fn frequent_flushes_leave_marks_all_over_the_window() {
+        let (began, mut progress) = (Instant::now(), Progress::default());
+        for second in 0..TOKEN_WINDOW.as_secs() {
+            progress.raise(Seq(second), began + Duration::from_secs(second));
+        }
+        let marks = progress.marks.make_contiguous();
+        assert!(marks.windows(2).all(|pair| pair[1].0.duration_since(pair[0].0) < TOKEN_WINDOW / 5));
     }
 
     #[test]

@@ -243,6 +243,7 @@ fn options(config: &RocksConfig) -> Options {
     options.set_bytes_per_sync(LARGE_SYNC_BYTES);
     options.set_writable_file_max_buffer_size(LARGE_SYNC_BYTES);
     options.set_manifest_preallocation_size(crate::full_disk::ALLOCATED_AHEAD_BYTES);
+    options.set_max_manifest_file_size(crate::store::limits::MANIFEST_BYTES_MAX);
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(1 << 20);
     options.set_stats_dump_period_sec(0);
