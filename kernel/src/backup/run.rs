@@ -3,6 +3,8 @@
 //! - Orders of one run never overlap each other or finished parts. Orders of two masters may overlap: then
 //!   the backup uses only some of the parts ([`cover`]).
 //! - A range is asked of a copy that is in sync, a follower if there is one: the leader has work.
+//! - Tables in memory come first, because their old versions take the space of writes. An order for a table on disk
+//!   tells its server that they are done.
 //! - A range fails the backup only if no in-sync copy can export it.
 //! - If a copy lacks the changes since the parent, the export of its table starts again in full.
 //! - Nothing is assumed to be done. If a tablet was split or merged, or its server is gone, the rest of its
@@ -71,6 +73,7 @@ impl Progress {
 #[derive(Clone, Debug)]
 pub struct BackupRun {
     tables: BTreeMap<TableId, TableRun>,
+    in_memory: BTreeSet<TableId>,
     running: BTreeMap<PartId, Running>,
     next: PartId,
     effort: Effort<TabletId>,
@@ -113,12 +116,18 @@ impl BackupRun {
         };
         Self {
             tables: tables.into_iter().map(table).collect(),
+            in_memory: BTreeSet::new(),
             running: BTreeMap::new(),
             next: first,
             effort: Effort::new(now),
             unable: BTreeMap::new(),
             progress: Progress::default(),
         }
+    }
+
+    /// Names the tables in memory. No other table is ordered until they are done.
+    pub fn set_in_memory(&mut self, tables: BTreeSet<TableId>) {
+        self.in_memory = tables;
     }
 
     /// The tables, for the map that [`Self::plan`] wants.
@@ -204,6 +213,8 @@ impl BackupRun {
         self.running.retain(|_, running| usable.contains(&running.order.server));
         let mut slots = Slots::new(usable, self.running.values().map(|running| running.order.server));
         let mut orders = Vec::new();
+        let awaits_memory =
+            self.in_memory.iter().filter_map(|id| self.tables.get(id)).any(|table| !table.left.is_empty());
         for (id, table) in &self.tables {
             let free = table.free(self.running.values().filter(|running| running.order.table == *id));
             let Some(sites) = map.get(id) else {
@@ -213,7 +224,7 @@ impl BackupRun {
                 continue;
             };
             for (site, range) in pieces(&free, sites) {
-                if slots.are_full() {
+                if slots.are_full() || (awaits_memory && !self.in_memory.contains(id)) {
                     break;
                 }
                 let in_sync = site.replicas.iter().filter(|replica| replica.in_sync);
@@ -325,6 +336,21 @@ mod tests {
 
     fn servers(ids: &[u64]) -> BTreeSet<ServerId> {
         ids.iter().map(|id| ServerId(*id)).collect()
+    }
+
+    #[test]
+    fn tables_on_disk_wait_for_those_in_memory() {
+        let (cache, mut map, all) = (TableId(8), map(&[]), servers(&[1, 2, 3]));
+        map.insert(cache, testing::sites(200, &[], |_| vec![1, 2, 3]));
+        let mut run = BackupRun::new(Tick(0), [(TABLE, Hlc::MIN), (cache, Hlc::MIN)], &[], PartId(1));
+        run.set_in_memory([cache].into());
+        for table in [cache, TABLE] {
+            let orders = run.plan(Tick(0), &map, &all);
+            assert_eq!((orders.len(), orders[0].table), (1, table));
+            assert!(run.plan(Tick(0), &map, &all).is_empty());
+            run.ended(Tick(0), orders[0].part, Ended::Done);
+        }
+        assert_eq!(run.standing(Tick(0)), Standing::Done);
     }
 
     #[test]

@@ -27,7 +27,8 @@ impl State {
             let JobKind::Backup(backup) = &job.kind else { return None };
             let tables = backup.wish.tables.iter().map(|(table, _)| *table).collect();
             let are_final = backup.ts.is_some() || !self.backs_up_all;
-            let read_ts = Some(backup.ts.unwrap_or(backup.wish.safe));
+            // The safe point of an incremental backup is that of its parent.
+            let read_ts = Some(backup.ts.unwrap_or(backup.wish.safe.max(Hlc::new(job.started_ms, 0))));
             Some(BackupHold { ts: backup.wish.safe, tables: are_final.then_some(tables), read_ts })
         });
         let hold = |schedule: &Schedule| {

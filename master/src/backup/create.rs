@@ -21,7 +21,9 @@ use ebla_kernel::backup::{Ended, Standing};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::limits::{BACKUP_PATIENCE_MS, CLOCK_OFFSET_MS_MAX};
-use ebla_kernel::meta::{BackupJob, BackupStep, Command, Job, JobKind, Totals, encode_snapshot_without_keys};
+use ebla_kernel::meta::{
+    BackupJob, BackupStep, Command, Job, JobKind, TableKind, Totals, encode_snapshot_without_keys,
+};
 use ebla_kernel::plan::Size;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::v1::ExportRequest;
@@ -227,6 +229,7 @@ async fn export_all(
     let first = PartId(u64::from(rand::random::<u32>()) << 32);
     let now = || shared.backups.now();
     let mut run = BackupRun::new(now(), backup.wish.tables.iter().copied(), &done, first);
+    run.set_in_memory(tables_in_memory(shared));
     let mut orders = Orders::new();
     loop {
         match run.standing(now()) {
@@ -266,6 +269,11 @@ fn apply_restarts(backup: &BackupJob, parts: &mut Vec<Part>) -> BackupJob {
         *since = Hlc::MIN;
     }
     backup
+}
+
+fn tables_in_memory(shared: &Shared) -> BTreeSet<TableId> {
+    let state = shared.raft.view().state();
+    state.tables().filter(|table| table.spec.kind == TableKind::Memory).map(|table| table.id).collect()
 }
 
 fn plan(shared: &Shared, run: &mut BackupRun) -> Vec<Order> {

@@ -6,7 +6,7 @@
 //! so do those below a write that may still be reverted.
 //!
 //! Versions that stay for readers never cause an eviction. When they fill the table, the floor passes the oldest
-//! revocable pins, and their readers fail. Writes wait for a firm pin.
+//! revocable pins, and their readers fail. Writes wait for a firm pin, and for a backup to export the table.
 //!
 //! With eviction, the leader of a tablet removes its coldest rows when the table passes
 //! [`limits::MEMORY_EVICT_ABOVE`], and as many more as refused writes need. An eviction is an ordinary
@@ -14,7 +14,7 @@
 //! the keeper saw it. Followers remove nothing on their own. To find cold rows, the keeper looks at one
 //! stretch of the table after the other, like the hand of a clock, and evicts the coldest rows there.
 
-use super::limits::{BACKUP_START_MS, HEADROOM_PART};
+use super::limits::HEADROOM_PART;
 use crate::edits;
 use crate::limits;
 use crate::pipeline::{Answered, Ask, Reply, Request};
@@ -191,8 +191,11 @@ impl MemoryKeeper {
 
     /// What not even a full table gives up.
     fn firmly_held(&self, info: &TableInfo) -> Hlc {
-        let is_starting = |ts: &Hlc| self.node.clock.now().ms() < ts.ms() + BACKUP_START_MS;
-        let backup = self.node.routes.now().backup_read_ts(info).filter(is_starting);
+        let is_awaited = |ts: &Hlc| {
+            ts.0 != self.node.pins.memory_exported.load(Ordering::Relaxed)
+                && self.node.clock.now().ms() < ts.ms() + limits::MEMORY_SAFE_POINT_MS
+        };
+        let backup = self.node.routes.now().backup_read_ts(info).filter(is_awaited);
         self.node.pins.oldest(info.id, PinKind::Firm, Hlc::MIN).min(backup.unwrap_or(Hlc::MAX))
     }
 
@@ -338,7 +341,7 @@ fn part(limit: u64, thousandths: u64) -> u64 {
 mod tests {
     use super::*;
     use crate::pipeline::SequencerHandle;
-    use crate::shared_by_tests::{open_server_with, settings};
+    use crate::shared_by_tests::{open_server, open_server_with, settings};
     use crate::store::{Applied, Store as _};
     use crate::tablets::{Directory, HandleSpec};
     use crossbeam::channel::unbounded;
@@ -379,6 +382,23 @@ mod tests {
         }
         assert!(asked.is_empty() && (200_000..210_000).contains(&table.live()));
         (node.floors.can_read(TABLE, Hlc(20)), table.used() < LIMIT)
+    }
+
+    #[tokio::test]
+    async fn a_cache_waits_for_a_backup_until_it_is_exported() {
+        let dir = tempfile::tempdir().unwrap();
+        let (_opened, node) = open_server(dir.path());
+        node.clock.hear(None);
+        let at = Hlc::new(node.clock.now().ms() - limits::MEMORY_SAFE_POINT_MS / 5, 0);
+        let tables = vec![v1::Table { id: TABLE.0, name: "t".to_owned(), ..Default::default() }];
+        let backup_holds = vec![v1::BackupHold { all_tables: true, read_ts: at.0, ..Default::default() }];
+        let routes = Some(v1::RouteMap { version: 1, tables, backup_holds, ..Default::default() });
+        assert!(node.routes.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() }));
+        let info = node.table("t").unwrap();
+        let keeper = MemoryKeeper { node: Arc::new(node), stop: Arc::default(), runtime: Handle::current() };
+        assert_eq!(keeper.firmly_held(&info), at);
+        keeper.node.pins.memory_exported.store(at.0, Ordering::Relaxed);
+        assert_eq!(keeper.firmly_held(&info), Hlc::MAX);
     }
 
     #[tokio::test]
