@@ -96,7 +96,8 @@ async fn keep_at(client: Client, address: String, request: v1::PinRequest) {
 }
 
 async fn call(client: &Client, address: &str, request: v1::PinRequest) -> Result<(), Error> {
-    let mut service = ReaderServiceClient::new(client.shared.channels.get(address, Lane::Scans)?);
+    // Its response is always read, so it needs no place among the scans, nor their connection.
+    let mut service = ReaderServiceClient::new(client.shared.channels.get(address, Lane::Calls)?);
     let mut responses = service.pin(request).await?.into_inner();
     while responses.message().await?.is_some() {}
     Ok(())

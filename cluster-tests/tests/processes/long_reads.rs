@@ -32,22 +32,41 @@ async fn paused_scans(client: &Client) -> Result<Vec<ScanStream>> {
     Ok(scans)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_paused_scan_outlasts_the_retention_also_at_a_new_copy() -> Result<()> {
-    let cluster = Cluster::start(1, 2)?;
-    let splits: Vec<_> = (1..10).map(|row| format!("--split-at {row}")).collect();
-    run(&cluster, &format!("table create t --replicas 1 --retention 5s {}", splits.join(" ")));
-    let client = connect(&cluster).await?;
+fn all_have_pins(cluster: &Cluster, count: f64) -> bool {
+    let mut counts = cluster.servers.iter().map(|server| server.metric("ebla_read_pins_count"));
+    counts.all(|pins| pins.is_ok_and(|pins| (pins - count).abs() < 0.5))
+}
+
+/// Paused scans of rows that are overwritten since. Fails if the retention ended before they were pinned.
+async fn scans_beyond_the_retention(cluster: &Cluster, client: &Client) -> Result<Vec<ScanStream>> {
+    eventually("no earlier pin is left", DEADLINE, || all_have_pins(cluster, 0.0))?;
     for row in 0..10 {
         let _ = client.set("t", row.to_string(), "old").await?.committed()?;
     }
-    let scans = paused_scans(&client).await?;
+    let scans = paused_scans(client).await?;
     for row in 0..10 {
         let _ = client.set("t", row.to_string(), "new").await?.committed()?;
     }
     let later = client.now("t").await?.0.to_string();
     let is_refused = || cluster.cli().run(&["get", "t", "0", "--at", &later]).stderr.contains("older than");
     eventually("the retention has passed for other readers", DEADLINE, is_refused)?;
+    ensure!(all_have_pins(cluster, 2.0), "the scans are not pinned");
+    Ok(scans)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_paused_scan_outlasts_the_retention_also_at_a_new_copy() -> Result<()> {
+    let cluster = Cluster::start(1, 2)?;
+    let splits: Vec<_> = (1..10).map(|row| format!("--split-at {row}")).collect();
+    run(&cluster, &format!("table create t --replicas 1 --retention 3s {}", splits.join(" ")));
+    let client = connect(&cluster).await?;
+    let began = Instant::now();
+    let scans = loop {
+        match scans_beyond_the_retention(&cluster, &client).await {
+            Ok(scans) => break scans,
+            Err(error) => ensure!(began.elapsed() < DEADLINE, "{error:#}"),
+        }
+    };
     run(&cluster, "table set t --replicas 2");
     cluster.wait_until_whole(2, &[])?;
     cluster.let_lead(cluster.id_of(0)?);
@@ -55,8 +74,7 @@ async fn a_paused_scan_outlasts_the_retention_also_at_a_new_copy() -> Result<()>
         let values: Vec<Bytes> = rows.map_ok(|row| row.value.into_bytes()).try_collect().await?;
         assert_eq!(values, ["old"; 9]);
     }
-    let is_free = || cluster.servers[0].metric("ebla_read_pins_count").is_ok_and(|pins| pins < 1.0);
-    eventually("the pins end with their scans", DEADLINE, is_free).map(drop)
+    eventually("the pins end with their scans", DEADLINE, || all_have_pins(&cluster, 0.0)).map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,7 @@
 //! What the HTTP server keeps for each access token: a client that presents the token, and the rooms of its
 //! WebSockets. [`ebla_gateway::Accounts`] caches them.
 
+use super::page_pins::PagePins;
 use super::rooms::Hub;
 use ebla_client::{Client, Endpoints, Error, TlsSettings};
 use ebla_gateway::LazyClient;
@@ -21,12 +22,13 @@ pub struct Cluster {
 /// The holder of one token, or everybody who shows none.
 pub struct Account {
     pub(super) client: LazyClient,
+    pub(super) pins: PagePins,
     hub: OnceCell<Arc<Hub>>,
 }
 
 impl From<LazyClient> for Account {
     fn from(client: LazyClient) -> Self {
-        Self { client, hub: OnceCell::new() }
+        Self { client, pins: PagePins::default(), hub: OnceCell::new() }
     }
 }
 

@@ -5,6 +5,7 @@ use super::api::Call;
 use super::conditions::{Conditions, Judge};
 use super::limits::{ROW_BYTES_MAX, ROW_CELLS_MAX};
 use super::lines::{self, Listing};
+use super::page_pins::PagePin;
 use super::percent::encode;
 use super::query::Query;
 use super::trouble::Trouble;
@@ -110,13 +111,14 @@ impl Cells {
         returns: Returns<RowObject>,
         table: &WideTable,
         scan: Scan,
+        pin: PagePin,
         place: OwnedSemaphorePermit,
     ) -> Answer {
         let read = cells::rows(scan.from.clone(), scan.to.clone(), scan.prefix.clone())
             .filter(self.filter(scan.keys_only));
         let read = (if scan.reverse { read.reversed() } else { read }).limit(scan.limit.unwrap_or(u64::MAX));
         let source = cells::lines(cells::scan(table, read, scan.at)?);
-        let rows = Rows { table: table.name().to_owned(), scan, cells: self, last: None, rows: 0 };
+        let rows = Rows { table: table.name().to_owned(), scan, pin, cells: self, last: None, rows: 0 };
         lines::answer(returns, rows, source, place).await
     }
 
@@ -177,6 +179,7 @@ impl Cells {
 struct Rows {
     table: String,
     scan: Scan,
+    pin: PagePin,
     cells: Cells,
     /// The key and the timestamp of the last line.
     last: Option<(Bytes, Hlc)>,
@@ -205,6 +208,7 @@ impl Listing for Rows {
     /// After an error the last row may be unfinished, and no address continues it.
     fn rest(&self, _: &Self::Source) -> Option<String> {
         let (last, ts) = self.last.as_ref().filter(|_| self.limit().is_some())?;
+        self.pin.renew(*ts);
         let column = self.cells.column.as_ref().map(|column| format!("&column={}", encode(column)));
         let versions = self.cells.versions.map(|versions| format!("&versions={versions}"));
         Some(

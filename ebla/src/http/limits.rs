@@ -21,6 +21,15 @@ pub const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest that a stop waits for a streamed response. A short scan finishes, and events never would.
 pub const STOP_STREAM_TIMEOUT: Duration = Duration::from_millis(100);
 
+/// How long a scan stays pinned after a page. With the default retention, a pin makes its first call later than this.
+pub const PAGE_PIN_LEASE: Duration = Duration::from_secs(25);
+
+/// Scans of one account that are pinned between their pages. Each may keep a call open at every tablet server.
+pub const PAGE_PINS_MAX: usize = 64;
+
+/// A first page is pinned only below this number, because most callers never ask for a second one.
+pub const FIRST_PAGE_PINS_MAX: usize = 16;
+
 /// Longest body with one value.
 pub const VALUE_BODY_BYTES_MAX: usize = VALUE_BYTES_MAX;
 

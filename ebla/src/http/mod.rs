@@ -30,6 +30,7 @@
 //! | `trouble.rs` | errors as responses |
 //! | `cells.rs` | what the routes for rows do on a wide table |
 //! | `rows.rs`, `scan.rs` | single rows; rows of a range |
+//! | `page_pins.rs` | keeps a scan pinned between its pages |
 //! | `files/` | the files of buckets |
 //! | `batch.rs`, `load.rs` | batches and transactions; files of rows |
 //! | `messages.rs`, `consumer.rs` | topics and messages of logs; one consumer |
@@ -70,6 +71,7 @@ mod listen;
 mod load;
 mod messages;
 mod origin;
+mod page_pins;
 mod pages;
 mod percent;
 mod points;

@@ -5,6 +5,7 @@ use super::answers::Answer;
 use super::api::Call;
 use super::cells::Cells;
 use super::lines::{self, Listing, address};
+use super::page_pins::PagePin;
 use super::percent::encode;
 use crate::operations::Returns;
 use crate::operations::rows::timestamp;
@@ -30,14 +31,15 @@ pub async fn rows(returns: Returns<RowObject>, mut call: Call) -> Answer {
     let client = call.client().await?;
     let at = timestamp(&client, &table, at).await?;
     let scan = Scan { from, to, prefix, limit, reverse, keys_only, at };
+    let pin = call.account.pins.page(&client, &table, &scan);
     // Asked first, so that a missing table is an error even of an empty range.
     if let Some(table) = cells.table(&client, &table).await? {
-        return cells.scan(returns, &table, scan, place).await;
+        return cells.scan(returns, &table, scan, pin, place).await;
     }
     let typed = if keys_only { Typed(None) } else { Typed::cached(&client, &table).await? };
     let rows =
         client.scan_after(&table, scan.clone(), 0, position.map(|position| earlier(&scan, position)))?;
-    lines::answer(returns, Rows { typed, table, scan, last: None }, rows, place).await
+    lines::answer(returns, Rows { typed, table, scan, pin, last: None }, rows, place).await
 }
 
 /// What the page before `scan` depends on. [`rest`] has made a bound of its last key.
@@ -51,6 +53,7 @@ struct Rows {
     typed: Typed,
     table: String,
     scan: Scan,
+    pin: PagePin,
     /// The key of the last row that was sent.
     last: Option<Bytes>,
 }
@@ -73,6 +76,9 @@ impl Listing for Rows {
 
     fn rest(&self, rows: &ScanStream) -> Option<String> {
         let next = rest(&self.table, &self.scan, self.last.as_ref()?, rows.ts());
+        if let Some(at) = rows.ts() {
+            self.pin.renew(at);
+        }
         let Some(v1::SessionToken { lineage, epoch, seq, ts }) = rows.unreplicated() else {
             return Some(next);
         };
