@@ -172,6 +172,7 @@ pub(super) fn db_options(config: &RocksConfig, cache: &Cache, filter: FloorFilte
     // would hold up every log's sync meanwhile.
     options.set_bytes_per_sync(DATA_SYNC_BYTES);
     options.set_manifest_preallocation_size(ALLOCATED_AHEAD_BYTES);
+    options.set_max_manifest_file_size(crate::store::limits::MANIFEST_BYTES_MAX);
     options.set_keep_log_file_num(4);
     options.set_max_log_file_size(4 * 1024 * 1024);
     options.set_stats_dump_period_sec(0);
