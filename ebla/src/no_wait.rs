@@ -1,10 +1,10 @@
 //! `pread`, `open` and `readahead` as RocksDB calls them in this program: the linker's `--wrap` puts these functions in their
 //! place (`build.rs`).
 //!
-//! They change nothing, except within a get that must not wait for the disk
-//! ([`ebla_tabletserver::store::page_cache`]). There a call that would wait fails with `EAGAIN`.
+//! They change nothing, except within a get ([`ebla_tabletserver::store::page_cache`]). If it must not wait for the disk,
+//! a call that would wait fails with `EAGAIN`. If it may wait, it can read ahead.
 
-use ebla_tabletserver::store::page_cache::{may_wait, note_miss};
+use ebla_tabletserver::store::page_cache::{ahead_of, may_wait, note_miss};
 use libc::{c_char, c_int, c_void, mode_t, off_t};
 
 /// Longest read of such a get. A longer block takes more than 100 µs to copy and decompress.
@@ -21,6 +21,10 @@ unsafe extern "C" {
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __wrap_pread(file: c_int, buffer: *mut c_void, bytes: usize, offset: off_t) -> isize {
     if may_wait() {
+        if let Some((start, bytes)) = ahead_of(offset) {
+            // Only a hint: the read reports errors.
+            __real_readahead(file, start, bytes);
+        }
         // SAFETY: the caller's arguments, unchanged.
         return unsafe { __real_pread(file, buffer, bytes, offset) };
     }

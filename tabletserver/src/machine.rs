@@ -35,26 +35,46 @@ pub fn raise_file_limit() {
 /// A memory budget of one `share`th of the memory that the process may use.
 #[must_use]
 pub fn memory_budget(share: u64) -> u64 {
-    let bytes = memory_bytes(Path::new("/"));
-    bytes.map_or(MEMORY_BYTES_DEFAULT, |bytes| (bytes / share).max(MEMORY_BYTES_MIN))
+    memory().map_or(MEMORY_BYTES_DEFAULT, |memory| (memory.bytes / share).max(MEMORY_BYTES_MIN))
 }
 
-/// The machine's memory, or the lowest limit of the process's cgroup and its ancestors.
-fn memory_bytes(root: &Path) -> Option<u64> {
+/// The memory of the machine, within the limits of the process's cgroup and its ancestors.
+#[derive(Clone, Copy)]
+pub(crate) struct Memory {
+    pub(crate) bytes: u64,
+    /// What neither programs nor the page cache use.
+    pub(crate) free_bytes: u64,
+}
+
+pub(crate) fn memory() -> Option<Memory> {
+    memory_under(Path::new("/"))
+}
+
+fn memory_under(root: &Path) -> Option<Memory> {
     let read = |path: &Path| fs::read_to_string(root.join(path)).unwrap_or_default();
     let meminfo = read(Path::new("proc/meminfo"));
-    let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let mut least = total.split_whitespace().next()?.parse::<u64>().ok()?.saturating_mul(1024);
+    let field = |name: &str| {
+        let kib = meminfo.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?;
+        Some(kib.parse::<u64>().ok()?.saturating_mul(1024))
+    };
+    let mut least = Memory { bytes: field("MemTotal:")?, free_bytes: field("MemFree:").unwrap_or(0) };
     for line in read(Path::new("proc/self/cgroup")).lines() {
-        let (mount, files, group): (_, &[_], _) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
-            [_, "", group] => ("sys/fs/cgroup", &["memory.max", "memory.high"], group),
-            [_, "memory", group] => ("sys/fs/cgroup/memory", &["memory.limit_in_bytes"], group),
+        let (mount, limits, usage, group): (_, &[_], _, _) = match line.splitn(3, ':').collect::<Vec<_>>()[..]
+        {
+            [_, "", group] => ("sys/fs/cgroup", &["memory.max", "memory.high"], "memory.current", group),
+            [_, "memory", group] => {
+                ("sys/fs/cgroup/memory", &["memory.limit_in_bytes"], "memory.usage_in_bytes", group)
+            }
             _ => continue,
         };
         // A container sees its own group at the root, whatever its path is.
         for group in Path::new(group.trim_start_matches('/')).ancestors() {
-            let limit = |file| read(&Path::new(mount).join(group).join(file)).trim().parse::<u64>().ok();
-            least = files.iter().filter_map(limit).fold(least, u64::min);
+            let number =
+                |file: &str| read(&Path::new(mount).join(group).join(file)).trim().parse::<u64>().ok();
+            if let Some(limit) = limits.iter().copied().filter_map(number).min() {
+                least.bytes = least.bytes.min(limit);
+                least.free_bytes = least.free_bytes.min(limit.saturating_sub(number(usage).unwrap_or(limit)));
+            }
         }
     }
     Some(least)
@@ -65,6 +85,10 @@ mod tests {
     use super::*;
 
     fn memory_with(cgroup: &str, limits: &[(&str, &str)]) -> Option<u64> {
+        read_with(cgroup, limits).map(|memory| memory.bytes)
+    }
+
+    fn read_with(cgroup: &str, limits: &[(&str, &str)]) -> Option<Memory> {
         let root = tempfile::tempdir().unwrap();
         let write = |path: &str, text: &str| {
             let path = root.path().join(path);
@@ -74,7 +98,15 @@ mod tests {
         write("proc/meminfo", "MemTotal:        1000 kB\nMemFree: 5 kB\n");
         write("proc/self/cgroup", cgroup);
         limits.iter().for_each(|(path, text)| write(&format!("sys/fs/cgroup/{path}"), text));
-        memory_bytes(root.path())
+        memory_under(root.path())
+    }
+
+    #[test]
+    fn a_full_cgroup_has_no_free_memory() {
+        let free = |used| {
+            read_with("0::/\n", &[("memory.max", "9000"), ("memory.current", used)]).unwrap().free_bytes
+        };
+        assert_eq!(["1000", "8000", "9001"].map(free), [5_120, 1_000, 0]);
     }
 
     #[test]

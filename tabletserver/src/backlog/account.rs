@@ -65,7 +65,15 @@ impl Account {
     pub fn current(backlog: &Arc<Backlog>) -> Arc<Self> {
         let new = |is_evictable| {
             let (is_evicted, is_writer, bytes, sent, task) = Default::default();
-            Arc::new(Self { backlog: Arc::clone(backlog), is_evictable, is_evicted, is_writer, bytes, sent, task })
+            Arc::new(Self {
+                backlog: Arc::clone(backlog),
+                is_evictable,
+                is_evicted,
+                is_writer,
+                bytes,
+                sent,
+                task,
+            })
         };
         ACCOUNT
             .try_with(|account| Arc::clone(account.get_or_init(|| new(true))))

@@ -68,6 +68,20 @@ pub const MISSES_IN_A_ROW: u8 = 6;
 /// How many do, before one is tried again.
 pub const MISSES_SKIPPED: u8 = 15;
 
+/// The aligned part of a file that a get reads while the page cache is cold. An SSD delivers it in about twice the time
+/// of one block.
+pub const WARMING_READ_BYTES: u32 = 128 * 1024;
+
+/// Gets do that only if the data files take at most one in so many bytes of the machine's memory. The rest is for
+/// `--memory` and the log.
+pub const WARMING_FILES_SHARE: u64 = 2;
+
+/// And only while one in so many bytes is unused, so that they evict nothing.
+pub const WARMING_FREE_SHARE: u64 = 8;
+
+/// How often both are checked, at most. A check reads several files of the kernel.
+pub const WARMING_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// With a full block cache, one in so many gets adds the blocks that it has found in the page cache. An eviction costs
 /// about as much as such a read.
 pub const GETS_PER_CACHE_FILL: usize = 8;

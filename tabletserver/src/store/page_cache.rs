@@ -8,7 +8,7 @@
 //!
 //! A program that embeds Ebla intercepts nothing. There every file read goes to another thread.
 
-use super::limits::{MISSES_IN_A_ROW, MISSES_SKIPPED};
+use super::limits::{MISSES_IN_A_ROW, MISSES_SKIPPED, WARMING_READ_BYTES};
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
@@ -25,6 +25,8 @@ enum Doing {
     Other,
     /// A get that may wait.
     Get,
+    /// The same, and it reads ahead.
+    GetAhead,
     /// A get that must not wait.
     GetAtOnce,
     /// The same, and one of its system calls would have waited.
@@ -62,12 +64,19 @@ impl Misses {
 pub fn may_wait() -> bool {
     match DOING.get() {
         Doing::Other => true,
-        Doing::Get => {
+        Doing::Get | Doing::GetAhead => {
             IS_INTERCEPTED.store(true, Ordering::Relaxed);
             true
         }
         Doing::GetAtOnce | Doing::Missed => false,
     }
+}
+
+/// The offset and length that this thread should read ahead before it reads at `offset`.
+#[must_use]
+pub fn ahead_of(offset: i64) -> Option<(i64, usize)> {
+    let start = offset - offset % i64::from(WARMING_READ_BYTES);
+    (DOING.get() == Doing::GetAhead).then_some((start, WARMING_READ_BYTES as usize))
 }
 
 /// Notes that a system call of this thread has failed because it must not wait.
@@ -81,8 +90,8 @@ pub(super) fn is_intercepted() -> bool {
 }
 
 /// Runs a get that may wait.
-pub(super) fn waiting<T>(get: impl FnOnce() -> T) -> T {
-    run(Doing::Get, get).0
+pub(super) fn waiting<T>(reads_ahead: bool, get: impl FnOnce() -> T) -> T {
+    run(if reads_ahead { Doing::GetAhead } else { Doing::Get }, get).0
 }
 
 /// Runs a get that must not wait. None if it needs the disk.
@@ -109,6 +118,15 @@ fn run<T>(doing: Doing, get: impl FnOnce() -> T) -> (T, Doing) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_warming_get_reads_ahead() {
+        let ahead = || ahead_of(300_000);
+        assert_eq!(
+            [waiting(true, ahead), waiting(false, ahead), ahead()],
+            [Some((256 << 10, 128 << 10)), None, None]
+        );
+    }
 
     #[test]
     fn only_a_get_at_once_must_not_wait_and_a_miss_voids_its_result() {

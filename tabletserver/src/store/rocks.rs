@@ -18,6 +18,7 @@
 //! | `rocks/merged.rs` | a cursor over the engine and the buffer |
 //! | `rocks/space.rs` | compacts tablets with much garbage |
 //! | `rocks/pinning.rs` | keeps indexes and filters in memory while they fit |
+//! | `rocks/warming.rs` | whether gets read ahead |
 //! | `rocks/options.rs` | how the engine is set up |
 
 mod cursor;
@@ -30,6 +31,7 @@ mod options;
 mod pinning;
 mod run;
 mod space;
+mod warming;
 
 pub use options::RocksConfig;
 

@@ -8,6 +8,7 @@
 use super::insert_buffer::InsertBuffer;
 use super::multi_get::multi_get;
 use super::run::{Stored, row_of};
+use super::warming::Warming;
 use crate::store::limits::GETS_PER_CACHE_FILL;
 use crate::store::page_cache::{self, Misses};
 use crate::store::{StoreError, Unread, split_stored, value};
@@ -36,6 +37,7 @@ pub(super) struct Lookups {
     is_cache_full: AtomicBool,
     threads: ThreadLocal<CachePadded<Mutex<Iterators>>>,
     misses: Misses,
+    warming: Warming,
 }
 
 /// The iterators of one thread.
@@ -49,8 +51,8 @@ struct Iterators {
 
 impl Lookups {
     pub(super) fn new(db: Arc<DB>, cache: Cache, cache_bytes: usize) -> Self {
-        let (is_cache_full, threads, misses) = Default::default();
-        Self { db, cache, cache_bytes, is_cache_full, threads, misses }
+        let (is_cache_full, threads, misses, warming) = Default::default();
+        Self { db, cache, cache_bytes, is_cache_full, threads, misses, warming }
     }
 
     /// The first version of a row at or behind the stored key `wanted`. It may wait for the disk.
@@ -60,7 +62,7 @@ impl Lookups {
         wanted: &[u8],
         failed: impl FnOnce(rocksdb::Error) -> StoreError,
     ) -> Result<Option<Version>, StoreError> {
-        page_cache::waiting(|| {
+        page_cache::waiting(self.warming.is_on(&self.db), || {
             let (buffered, mut rows) =
                 buffer.seek(wanted, read_version, || self.db.raw_iterator_opt(options()));
             seek(&mut rows, wanted, buffered.transpose()?, failed)

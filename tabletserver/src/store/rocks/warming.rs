@@ -1,0 +1,40 @@
+//! Decides whether gets read ahead, to warm a cold page cache in few large reads.
+//!
+//! They do only while the page cache can keep what they read. Otherwise each miss would evict more than it brings.
+
+use crate::machine::{self, Memory};
+use crate::store::limits::{WARMING_CHECK_INTERVAL, WARMING_FILES_SHARE, WARMING_FREE_SHARE};
+use rocksdb::{DB, properties};
+use std::sync::{Mutex, PoisonError};
+use std::time::Instant;
+
+/// The last decision, and its time.
+#[derive(Default)]
+pub(super) struct Warming(Mutex<Option<(Instant, bool)>>);
+
+impl Warming {
+    pub(super) fn is_on(&self, db: &DB) -> bool {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        last.take_if(|(at, _)| at.elapsed() >= WARMING_CHECK_INTERVAL);
+        let decide = || {
+            let file_bytes = db.property_int_value(properties::LIVE_SST_FILES_SIZE).ok()??;
+            Some(can_keep(machine::memory()?, file_bytes))
+        };
+        last.get_or_insert_with(|| (Instant::now(), decide() == Some(true))).1
+    }
+}
+
+fn can_keep(memory: Memory, file_bytes: u64) -> bool {
+    file_bytes <= memory.bytes / WARMING_FILES_SHARE && memory.free_bytes >= memory.bytes / WARMING_FREE_SHARE
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gets_read_ahead_only_if_the_files_fit_and_memory_is_free() {
+        let is_on = |free_bytes, file_bytes| can_keep(Memory { bytes: 1_000, free_bytes }, file_bytes);
+        assert_eq!([is_on(900, 500), is_on(900, 501), is_on(100, 10)], [true, false, false]);
+    }
+}
