@@ -146,7 +146,8 @@ impl Operation {
     /// Its bytes in a journal.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = vec![OPERATION_FORMAT];
+        let mut out = Vec::with_capacity(1 + borsh::object_length(self).unwrap_or(0));
+        out.push(OPERATION_FORMAT);
         self.serialize(&mut out).expect("writing to a vector does not fail");
         out
     }
@@ -347,7 +348,8 @@ impl Row {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let count = u8::try_from(self.values.len()).expect("an insert keeps the limit of a byte");
-        let mut out = vec![ROW_KIND, count];
+        let mut out = Vec::with_capacity(self.bytes());
+        out.extend([ROW_KIND, count]);
         for value in &self.values {
             out.extend_from_slice(&value.id.writer.0.to_be_bytes());
             out.extend_from_slice(&value.id.seq.0.to_be_bytes());

@@ -21,7 +21,6 @@ use ebla_kernel::tablet::Refusal as TabletRefusal;
 use ebla_proto::convert::{committed_to_wire, route_key};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
-use ring::rand::{SecureRandom as _, SystemRandom};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -137,7 +136,7 @@ impl Node {
                         ops: write.ops.clone(),
                         token: Some(write.token),
                         now: self.time_alone(),
-                        writer: Writer(random()?),
+                        writer: Writer(rand::random()),
                     };
                     let read = self.read_folded(&tablet, &write.ops, at)?;
                     if self.clock.tick() >= write.deadline {
@@ -323,16 +322,6 @@ fn response(
     };
     let response = committed_to_wire(committed, Some(write.token));
     v1::WriteResponse { session: Some(session), tablet_id: tablet.id.0, ..response }
-}
-
-/// A random number for the name of a writer.
-fn random() -> Result<u64, ApiError> {
-    let mut bytes = [0; 8];
-    let filled = SystemRandom::new().fill(&mut bytes);
-    let hint =
-        "the system's random number generator failed, and copies could not be told apart: check the machine";
-    filled.map_err(|_| ApiError::new(Reason::Internal, hint))?;
-    Ok(u64::from_be_bytes(bytes))
 }
 
 fn full() -> ApiError {
