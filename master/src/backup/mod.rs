@@ -48,6 +48,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
+use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::{info, warn};
 
@@ -60,6 +61,8 @@ pub(crate) struct Backups {
     /// For files that are checked. The code that uses it clears it.
     scratch: PathBuf,
     start: Instant,
+    /// Tells of a new job.
+    begun: Notify,
 }
 
 /// Why a job comes to nothing here.
@@ -85,6 +88,7 @@ impl From<BackupError> for Stop {
 impl Backups {
     pub fn new(scratch: PathBuf) -> Self {
         Self {
+            begun: Notify::new(),
             progress: Mutex::default(),
             revisions: Mutex::default(),
             led_since: Mutex::new((0, Instant::now())),
@@ -135,7 +139,7 @@ pub(crate) async fn run(shared: Shared) {
             looked = Instant::now();
             schedule::look(&shared).await;
         }
-        tokio::time::sleep(BACKUP_LOOK_EVERY).await;
+        let _ = tokio::time::timeout(BACKUP_LOOK_EVERY, shared.backups.begun.notified()).await;
     }
 }
 

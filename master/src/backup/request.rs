@@ -73,7 +73,10 @@ fn can_list_later(shared: &Shared) -> bool {
 async fn begin(shared: &Shared, wish: Wish, origin: Origin) -> Result<Job, ApiError> {
     let command = Command::StartJob { wish, origin, time_ms: shared.now_ms() };
     match shared.propose(command).await? {
-        Reply::Job(job) => Ok(*job),
+        Reply::Job(job) => {
+            shared.backups.begun.notify_one();
+            Ok(*job)
+        }
         other => Err(unexpected(&other)),
     }
 }
