@@ -11,14 +11,15 @@
 //!   fact and drops the bytes;
 //! - the garbage pass reads whole rows, so it may remove such a tombstone, together with
 //!   everything that it hides, by exact name. Each removal leaves a deletion marker that gets step
-//!   over, so the pass spares a row with a long history until compactions have shortened that.
+//!   over, so the pass spares a row with a long history until compactions have shortened that. If only a
+//!   range tombstone hides such a row, the pass turns the newest hidden version into a tombstone.
 
 pub(crate) use super::limits::REPLACED_VERSION_BYTES;
 
 use super::leftovers::{Leftovers, Noted};
 use super::limits::{GC_BATCH_VERSIONS_MAX, GC_ROW_VERSIONS_MAX, SPACE_GARBAGE_BYTES_MIN};
 use super::value::{Head, TOMBSTONE_VALUE};
-use super::{Cursor, Store, StoreError, VersionName, split_stored, ts_of, user_key};
+use super::{Applied, Cursor, Store, StoreError, VersionName, split_stored, ts_of, user_key};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use ebla_backup::background;
@@ -26,6 +27,7 @@ use ebla_kernel::garbage::Passing;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::key;
+use ebla_kernel::op::{Body, Cause, Change};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstones;
 use rocksdb::CompactionDecision;
@@ -332,6 +334,8 @@ impl GcPass {
                 }
                 let name = VersionName::Row { table: self.table, key: row.key.clone(), ts };
                 row.collect(name, &mut garbage);
+            } else if !is_replaced && row.newest == Some(Newest::Spared) && head.is_live(self.floor) {
+                self.replace_with_tombstone(store, &row.key, ts)?;
             }
             if garbage.len() >= GC_BATCH_VERSIONS_MAX {
                 store.remove_garbage(&std::mem::take(&mut garbage))?;
@@ -341,6 +345,14 @@ impl GcPass {
         garbage.extend(row.head.take());
         store.remove_garbage(&garbage)?;
         self.finish(store)
+    }
+
+    /// Keeps a spared row deleted after the pass has removed the range tombstone over its version of `ts`.
+    fn replace_with_tombstone(&mut self, store: &dyn Store, key: &Bytes, ts: Hlc) -> Result<(), StoreError> {
+        self.removed.push(key.clone());
+        let body = Body::Tombstone(Cause::Deleted);
+        let change = Change::Put { key: key.clone(), body, expires_ms: None };
+        store.apply(&[Applied { table: self.table, ts, change: &change }])
     }
 
     /// Counts a version. `newer_ts` is that of the next newer one of its row.
@@ -357,7 +369,8 @@ impl GcPass {
         }
     }
 
-    /// Removes the range tombstones at or below the floor: the versions that they hid are gone.
+    /// Removes the range tombstones at or below the floor: the versions that they hid are gone, or spared
+    /// below a tombstone.
     fn finish(&mut self, store: &dyn Store) -> Result<GcProgress, StoreError> {
         self.next = None;
         let done = |ts: Hlc, range: &KeyRange| ts <= self.floor && self.range.covers(range);
@@ -448,13 +461,13 @@ impl RowGarbage {
             Some(Newest::Spared) => false,
             // No compaction filter drops the replaced versions of a large row.
             Some(Newest::Live) => is_covered || key::is_large(&self.key),
-            None if !is_covered && !head.is_live(self.floor) && !key::is_large(&self.key) && is_long() => {
-                self.newest = Some(Newest::Spared);
+            None if !is_covered && head.is_live(self.floor) => {
+                self.newest = Some(Newest::Live);
                 false
             }
             None => {
-                let is_gone = is_covered || !head.is_live(self.floor);
-                self.newest = Some(if is_gone { Newest::Gone } else { Newest::Live });
+                let is_gone = key::is_large(&self.key) || !is_long();
+                self.newest = Some(if is_gone { Newest::Gone } else { Newest::Spared });
                 is_gone
             }
         }

@@ -348,3 +348,21 @@ fn a_garbage_pass_leaves_no_markers_before_a_get() {
     rig.store.remove_garbage(&rig.model.names()[..500]).unwrap();
     assert_eq!(after_pass(&mut rig), Some(at(501)));
 }
+
+#[test]
+fn a_range_delete_or_an_expiry_leaves_no_markers_before_a_get() {
+    let (mut rig, keys) = (Rig::new(TableKind::Durable), ["expired", "hidden", "twice"].map(Bytes::from));
+    let puts = [put(keys[0].clone(), Some(201)), put(keys[1].clone(), None), put(keys[2].clone(), None)];
+    (0..200).for_each(|_| rig.write(&puts, 0));
+    rig.write(&[delete(keys[2].clone())], 0);
+    rig.write(&[Change::RangeTombstone { from: keys[1].clone(), to: None }], 0);
+    rig.collect(rig.time);
+    assert!(rig.tombstones.is_empty());
+    for key in &keys {
+        let newest = rig.store.get(TABLE, key, Hlc::MAX).unwrap().expect("a version ends the search");
+        assert!(!newest.is_live(at(rig.time)), "{key:?}");
+    }
+    for order in ORDERS {
+        rig.check(&spec(&KeyRange::all(), order, rig.time), &FIRST);
+    }
+}
