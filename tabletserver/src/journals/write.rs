@@ -30,6 +30,10 @@ fn written_as(journal: &CopyJournal, token: Token) -> Option<OpId> {
     journal.with(|open: &mut Open| open.tokens.get(token).or(open.journal.written(token))).flatten()
 }
 
+fn is_range_delete(op: &Op) -> bool {
+    matches!(op.action, Action::DeleteRange { .. })
+}
+
 impl Node {
     /// Runs a write at the copy here.
     ///
@@ -113,6 +117,9 @@ impl Node {
         &self,
         write: &CheckedWrite,
     ) -> Result<(Arc<TabletHandle>, Arc<CopyJournal>, Taken), ApiError> {
+        if write.ops.iter().any(is_range_delete) {
+            Box::pin(self.preload_ranges(write)).await?;
+        }
         loop {
             if self.stopping.load(Ordering::Relaxed) {
                 let hint = "this server is stopping; nothing was written: try another copy";
@@ -171,6 +178,14 @@ impl Node {
                 return Err(ApiError::new(Reason::Unavailable, hint).with("tablet", tablet.id.0));
             }
         }
+    }
+
+    /// Lets another thread read the files and dead rows of the ranges, so that [`Self::read_folded`] finds cached blocks
+    /// and dead ranges. That read stays on the runtime, because any fold during a thread hop would outdate it.
+    async fn preload_ranges(&self, write: &CheckedWrite) -> Result<(), ApiError> {
+        let tablet = self.replica_of(&write.table, route_key(&write.ops))?;
+        let deletes: Vec<Op> = write.ops.iter().filter(|op| is_range_delete(op)).cloned().collect();
+        self.evidence_anywhere(&tablet, &deletes).await.map(drop)
     }
 
     /// The time that decides between values which did not know of each other. Before the server has
