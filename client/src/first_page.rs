@@ -13,7 +13,7 @@
 
 use crate::error::Error;
 use crate::limits::SHORT_SCAN_ROWS;
-use crate::position::ReadPosition;
+use crate::position::{ReadPosition, position_of};
 use crate::retry::Deadline;
 use crate::row::Row;
 use crate::scan::{Job, Page, Pages, Rest, Wanted, beyond, cut_at_tablet};
@@ -89,6 +89,7 @@ impl Job {
     ) -> Result<First, Error> {
         let is_cut = !answer.resume.is_empty();
         let (ts, schema_version) = (Hlc(answer.ts), Some(answer.schema_version));
+        let (position, ends_tablet) = (position_of(&answer), answer.tablet_done);
         let keys_only = self.scan.keys_only;
         let rows = answer.rows.into_iter().map(|row| Row::from_wire(row, keys_only));
         let rows = rows.collect::<Result<Vec<_>, _>>()?;
@@ -102,7 +103,7 @@ impl Job {
             None if is_cut || after.is_some() => return Ok(self.by_streams(range, None)),
             None => None,
         };
-        let page = Page { rows, count, ts, schema_version, position: answer.position, last: rest.is_none() };
+        let page = Page { rows, count, ts, schema_version, position, ends_tablet, last: rest.is_none() };
         let Some(rest) = rest else {
             return Ok(First { page, more: None });
         };
@@ -110,7 +111,7 @@ impl Job {
             return Ok(self.by_streams(range, None));
         }
         let last = page.rows.last().filter(|_| is_cut);
-        let position = last.map(|row| ReadPosition::new(&row.key, page.position)).unwrap_or_default();
+        let position = last.map(|row| ReadPosition::new(&row.key, answer.position)).unwrap_or_default();
         let more = self.stream(Rest { range: rest, left, at: Some(ts), deadline: None, position });
         Ok(First { page, more: Some(more) })
     }

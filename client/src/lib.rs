@@ -30,6 +30,7 @@
 // - `workers.rs`, `changes.rs`: searches and other calls of workers; what feeds read and write
 // - `pipe.rs`, `silence.rs`, `retry.rs`: calls in frames, servers that do not answer, pauses
 // - `scan.rs`, `first_page.rs`: scans over tablets, and scans that one call answers
+// - `common_time.rs`: the timestamp of a read over several leaders
 // - `pin.rs`, `position.rs`: how a long read keeps its versions, and notices a failover that drops its rows
 // - `route.rs`, `route_source.rs`, `survey.rs`: the map of tablets, its sources, what they agree on
 // - `users.rs`, `subscriptions.rs`: the routes of a gateway's many users; their rooms and watches
@@ -45,6 +46,7 @@ mod admin;
 mod changes;
 mod channel;
 mod client;
+mod common_time;
 mod consumer;
 mod copies;
 mod edit;
@@ -121,7 +123,7 @@ pub use outcome::{Committed, MalformedTicket, Outcome, Ticket};
 pub use pin::{ReadPin, ReadProgress};
 pub use points::{SeriesPoints, UnwrittenPoints};
 #[doc(hidden)]
-pub use position::ReadPosition;
+pub use position::{ReadPosition, ReadPositions};
 pub use publisher::{RoomPublisher, Sending};
 pub use query::{Query, QueryRows};
 pub use read::Consistency;

@@ -419,5 +419,8 @@ pub(crate) const PIN_DELAY_MAX: Duration = Duration::from_secs(30);
 /// How often a pin looks for new servers, and repeats a broken call. A server waits five times as long for that.
 pub(crate) const PIN_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long a page waits to hear that it is replicated. A leader answers within a quarter of this.
+pub(crate) const POSITION_PATIENCE: Duration = Duration::from_secs(1);
+
 /// How long a pin lasts without progress, so that a forgotten scan or cursor does not fill the disks.
 pub(crate) const PIN_IDLE_MAX: Duration = Duration::from_secs(600);

@@ -6,11 +6,15 @@
 use crate::channel::Lane;
 use crate::client::Client;
 use crate::error::Error;
+use crate::limits::POSITION_PATIENCE;
 use bytes::Bytes;
+use ebla_kernel::hlc::Hlc;
 use ebla_proto::page::is_unreplicated;
 use ebla_proto::v1;
 use ebla_proto::v1::reader_service_client::ReaderServiceClient;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use tonic::Code;
 
 /// What the last page of a read depends on. The default is for a read that has not begun.
@@ -41,27 +45,105 @@ impl ReadPosition {
     pub(crate) async fn check_epoch(&self, client: &Client, table: &str, epoch: u64) -> Result<(), Error> {
         match &self.0 {
             Some((key, last)) if last.epoch != epoch && (epoch != 0 || is_unreplicated(last)) => {
-                ask(client, table, key, *last).await
+                ask(client, table, key, *last, false).await.map(drop)
             }
             Some(_) | None => Ok(()),
         }
     }
 }
 
+/// A table, a key in one of its tablets, and a position there.
+type Seen = (String, Bytes, v1::SessionToken);
+
+/// What the separate reads of a query depend on, by tablet and timestamp.
+#[derive(Default, Debug)]
+pub struct ReadPositions(Mutex<BTreeMap<(u64, Hlc), Seen>>);
+
+impl ReadPositions {
+    /// Adds a read of the tablet of `key`, in any order. A position whose `seq` is 0 only names the epoch.
+    ///
+    /// # Errors
+    /// `WRITE_LOST` if a failover between two reads has dropped what the first one saw, or as [`Client::get`].
+    pub async fn add(
+        &self,
+        client: &Client,
+        table: &str,
+        key: &Bytes,
+        at: Hlc,
+        position: Option<v1::SessionToken>,
+    ) -> Result<(), Error> {
+        let Some((position, tablet)) = position.zip(client.shared.routes.tablet_id(table, key)) else {
+            return Ok(());
+        };
+        // A key may hold its whole page in memory.
+        let new = (table.to_owned(), Bytes::copy_from_slice(key), position);
+        let known = self.lock().entry((tablet, at)).or_insert_with(|| new.clone()).clone();
+        if known.2.epoch == position.epoch {
+            return Ok(());
+        }
+        let ((_, key, earlier), later) = if known.2.epoch < position.epoch { (known, new) } else { (new, known) };
+        if earlier.seq != 0 {
+            ask(client, table, &key, earlier, false).await?;
+        }
+        self.lock().insert((tablet, at), later);
+        Ok(())
+    }
+
+    /// Waits briefly for replication, and takes out the positions that a failover may still drop.
+    pub async fn take_unreplicated(&self, client: &Client) -> Vec<v1::CheckPositionRequest> {
+        let all = std::mem::take(&mut *self.lock());
+        let mut waits = Vec::new();
+        for (table, key, position) in all.into_values() {
+            waits.push(async move {
+                let position = Some(await_replication(client, &table, &key, position).await?);
+                Some(v1::CheckPositionRequest { table, key, position, awaits_replication: false })
+            });
+        }
+        join_all(waits).await.into_iter().flatten().collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(u64, Hlc), Seen>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The position of a page, or only its epoch if it is replicated.
+pub(crate) fn position_of(page: &v1::ScanResponse) -> Option<v1::SessionToken> {
+    let only_epoch = v1::SessionToken { epoch: page.epoch, ..Default::default() };
+    page.position.or((page.epoch != 0).then_some(only_epoch))
+}
+
+/// Waits briefly until no failover can drop a position. Otherwise gives it back, marked as unreplicated.
+pub(crate) async fn await_replication(
+    client: &Client,
+    table: &str,
+    key: &Bytes,
+    position: v1::SessionToken,
+) -> Option<v1::SessionToken> {
+    if position.seq == 0 {
+        return None;
+    }
+    let answer = tokio::time::timeout(POSITION_PATIENCE, ask(client, table, key, position, true)).await;
+    (!matches!(answer, Ok(Ok(true)))).then_some(v1::SessionToken { ts: u64::MAX, ..position })
+}
+
+/// Fails if the position is lost, and tells whether it is replicated.
 fn ask<'a>(
     client: &'a Client,
     table: &'a str,
     key: &'a Bytes,
     position: v1::SessionToken,
-) -> BoxFuture<'a, Result<(), Error>> {
+    awaits_replication: bool,
+) -> BoxFuture<'a, Result<bool, Error>> {
     let call = move |address: String| async move {
         let mut service = ReaderServiceClient::new(client.shared.channels.get(&address, Lane::Calls)?);
-        let request =
-            v1::CheckPositionRequest { table: table.to_owned(), key: key.clone(), position: Some(position) };
+        let (table, key, position) = (table.to_owned(), key.clone(), Some(position));
+        let request = v1::CheckPositionRequest { table, key, position, awaits_replication };
         match service.check_position(request).await {
-            Err(status) if status.code() != Code::Unimplemented => Err(Error::from(status)),
+            Ok(response) => Ok(response.into_inner().replicated),
             // An older release cannot tell.
-            Ok(_) | Err(_) => Ok(()),
+            Err(status) if status.code() == Code::Unimplemented => Ok(true),
+            Err(status) => Err(Error::from(status)),
         }
     };
     Box::pin(client.at_leader(table, key, call))

@@ -21,27 +21,23 @@ use crate::channel::Lane;
 use crate::client::{Client, Place, Taker, Tries};
 use crate::error::Error;
 use crate::first_page::First;
-use crate::limits::{COUNT_TABLETS_OPEN, LEADER_TIME_PATIENCE, SCAN_PAGES_AHEAD, SCAN_TABLETS_OPEN};
+use crate::limits::{COUNT_TABLETS_OPEN, SCAN_PAGES_AHEAD, SCAN_TABLETS_OPEN};
 use crate::pin::ReadPin;
-use crate::position::ReadPosition;
+use crate::position::{ReadPosition, await_replication, position_of};
 use crate::retry::Deadline;
 use crate::route::TabletRoute;
 use crate::row::Row;
 use crate::silence::Sent;
 use bytes::Bytes;
-use ebla_kernel::clocks::latest;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::key::{LARGE_MARK, successor};
-use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, KEY_BYTES_MAX};
+use ebla_kernel::key::successor;
 use ebla_kernel::op::BadRequest;
 use ebla_kernel::range::KeyRange;
-use ebla_kernel::shape::Shape;
-use ebla_proto::clock::whole_ms;
 use ebla_proto::convert::non_empty;
 use ebla_proto::error::Reason;
 use ebla_proto::page::is_unreplicated;
 use ebla_proto::v1;
-use futures::future::{BoxFuture, FutureExt as _, join_all, select_ok};
+use futures::future::{BoxFuture, FutureExt as _};
 use std::collections::VecDeque;
 use std::fmt;
 use std::pin::Pin;
@@ -155,6 +151,7 @@ impl Client {
             ts: None,
             schema_version: None,
             position: None,
+            may_lag: false,
         })
     }
 
@@ -178,99 +175,6 @@ impl Client {
                 return Ok(counted);
             }
         }
-    }
-
-    /// The time of the cluster, above everything that was acknowledged before. It is not the wall
-    /// clock of this machine: count by it how long ago something was.
-    ///
-    /// # Errors
-    /// As [`Self::count`].
-    pub async fn now(&self, table: &str) -> Result<Hlc, Error> {
-        let first = Bytes::new();
-        self.route(table, &first).await?;
-        match self.latest(table, self.shared.routes.key_per_leader(table, &KeyRange::all())).await? {
-            Some(latest) => Ok(latest),
-            None => self.time_at(table, first).await,
-        }
-    }
-
-    /// The timestamp for a read of `range`, if several servers lead it: the first one may be behind what another has
-    /// acknowledged. With none, the first leader chooses the timestamp.
-    ///
-    /// # Errors
-    /// As [`Self::route`], and when no leader answers.
-    pub async fn common_time(&self, table: &str, range: &KeyRange) -> Result<Option<Hlc>, Error> {
-        self.route(table, range.start()).await?;
-        match self.shared.routes.key_per_leader(table, range) {
-            keys if keys.len() > 1 => self.latest(table, keys).await,
-            _ => Ok(None),
-        }
-    }
-
-    /// A time above all that the leaders of `keys` have acknowledged: the latest of their clocks. One that is too far
-    /// ahead is left out, because the others would refuse its time.
-    ///
-    /// A silent leader must not block a scan that may never reach its tablets. After the greatest clock offset, every
-    /// other clock has passed its writes. So any reading from then on will do.
-    async fn latest(&self, table: &str, keys: Vec<Bytes>) -> Result<Option<Hlc>, Error> {
-        let began = tokio::time::Instant::now();
-        let ask = |key| tokio::time::timeout(LEADER_TIME_PATIENCE, self.time_at(table, key));
-        let answers = join_all(keys.clone().into_iter().map(ask)).await;
-        let chosen = latest(answers.iter().flatten().flatten().copied().collect());
-        // A late answer can make a clock seem too far ahead.
-        let plausible_ms = chosen.map_or(0, Hlc::ms) + CLOCK_OFFSET_MS_MAX + whole_ms(began.elapsed());
-        let misses_one = answers.iter().any(|answer| match answer {
-            Ok(Ok(time)) => Some(*time) > chosen && time.ms() <= plausible_ms,
-            Ok(Err(error)) => matches!(error.reason(), Reason::TimedOut | Reason::Unavailable),
-            Err(_) => true,
-        });
-        if !misses_one {
-            return Ok(chosen);
-        }
-        tokio::time::sleep_until(began + LEADER_TIME_PATIENCE).await;
-        let again: Vec<_> = (keys.iter().zip(answers))
-            .filter(|(_, answer)| matches!(answer, Ok(Ok(_))))
-            .map(|(key, _)| ask(key.clone()))
-            .collect();
-        let times = join_all(again).await;
-        if let Some(time) = latest(times.into_iter().flatten().flatten().collect()) {
-            return Ok(Some(time));
-        }
-        let (time, _) = select_ok(keys.into_iter().map(|key| self.time_at(table, key))).await?;
-        Ok(Some(time))
-    }
-
-    /// A key in the tablet of `key` that cannot have a row. So a read of it waits for no prepared row.
-    fn reserved_key_near(&self, table: &str, key: &Bytes) -> Option<Bytes> {
-        let (near, routes) = (Bytes::from([key, &[0; 16][..], LARGE_MARK].concat()), &self.shared.routes);
-        (near.len() < KEY_BYTES_MAX && routes.tablet_id(table, &near) == routes.tablet_id(table, key))
-            .then_some(near)
-    }
-
-    /// The time of the server that leads the tablet of `key`.
-    fn time_at<'a>(&'a self, table: &'a str, key: Bytes) -> BoxFuture<'a, Result<Hlc, Error>> {
-        Box::pin(async move {
-            let told = match self.known_shape(table) {
-                Shape::Series { .. } => self.series_time(table, &key).await,
-                // Scans of what copies have taken locally have no common time.
-                Shape::Log { .. } | Shape::Crdt { .. } => self.log_time(table, &key).await,
-                Shape::Dialect => self.edit_time(table, key).await,
-                Shape::Rows => {
-                    let key = self.reserved_key_near(table, &key).unwrap_or(key);
-                    let end = successor(&key);
-                    self.count(table, Scan::range(key, end)).await.map(|counted| counted.ts)
-                }
-            };
-            match told {
-                Ok(ts) => Ok(ts),
-                // A server says the time also to a caller that may not read the key, and of a table of any shape.
-                Err(error) if matches!(error.reason(), Reason::PermissionDenied | Reason::WrongShape) => {
-                    let time_ms = error.fact("time_ms").and_then(|ms| ms.parse().ok());
-                    time_ms.map(|ms| Hlc::new(ms, u16::MAX)).ok_or(error)
-                }
-                Err(error) => Err(error),
-            }
-        })
     }
 }
 
@@ -316,6 +220,8 @@ pub(crate) struct Page {
     pub(crate) schema_version: Option<u64>,
     /// What its rows depend on.
     pub(crate) position: Option<v1::SessionToken>,
+    /// Its server may not have waited for replication, as it does if more of the tablet follows.
+    pub(crate) ends_tablet: bool,
     /// Nothing follows.
     pub(crate) last: bool,
 }
@@ -348,6 +254,8 @@ pub struct ScanStream {
     ts: Option<Hlc>,
     schema_version: Option<u64>,
     position: Option<v1::SessionToken>,
+    /// Nobody has waited for the replication of `position`.
+    may_lag: bool,
 }
 
 enum Source {
@@ -404,6 +312,22 @@ impl ScanStream {
     pub fn unreplicated(&self) -> Option<v1::SessionToken> {
         self.position.filter(is_unreplicated)
     }
+
+    /// The position of the last row, or else of the first page.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn log_position(&self) -> Option<v1::SessionToken> {
+        self.position
+    }
+
+    /// Makes [`Self::unreplicated`] exact, before a token continues the scan at the `last` row.
+    #[doc(hidden)]
+    pub async fn await_replication(&mut self, client: &Client, table: &str, last: &Bytes) {
+        if let Some(position) = self.position.filter(|_| self.may_lag) {
+            self.position = await_replication(client, table, last, position).await;
+            self.may_lag = false;
+        }
+    }
 }
 
 impl futures::Stream for ScanStream {
@@ -429,8 +353,9 @@ impl futures::Stream for ScanStream {
                 self.ts.get_or_insert(page.ts);
             }
             self.schema_version = self.schema_version.max(page.schema_version);
-            if !page.rows.is_empty() {
+            if !page.rows.is_empty() || self.position.is_none() {
                 self.position = page.position;
+                self.may_lag = page.ends_tablet;
             }
             self.rows = page.rows.into_iter();
         }
@@ -758,6 +683,7 @@ impl Reader {
         if self.job.wanted == Wanted::Count {
             self.counted_here += page.count;
         }
+        let (position, ends_tablet) = (position_of(&page), page.tablet_done);
         let keys_only = self.job.scan.keys_only;
         let mut rows =
             page.rows.into_iter().map(|row| Row::from_wire(row, keys_only)).collect::<Result<Vec<_>, _>>()?;
@@ -766,12 +692,12 @@ impl Reader {
         }
         let Some(last) = rows.last() else {
             // Even an empty page tells the timestamp, for which the next tablet waits.
-            return Ok(out.send(Ok(Page { ts, schema_version, ..Page::default() })).await.is_ok());
+            return Ok(out.send(Ok(Page { ts, schema_version, position, ..Page::default() })).await.is_ok());
         };
         self.rest = self.rest.as_ref().and_then(|rest| beyond(rest, &last.key, self.job.scan.reverse));
         let count = rows.len() as u64;
         self.left = self.left.map(|left| left.saturating_sub(count));
-        let page = Page { rows, count, ts, schema_version, position: page.position, last: false };
+        let page = Page { rows, count, ts, schema_version, position, ends_tablet, last: false };
         Ok(out.send(Ok(page)).await.is_ok() && self.left != Some(0))
     }
 }

@@ -1,7 +1,9 @@
 //! Reads of many pages keep their snapshot, or fail.
 
 use anyhow::{Context as _, Result, ensure};
-use ebla_client::{Batch, Bytes, Client, Outcome, ReadPosition, Reason, Row, Scan, ScanStream, WriteOptions};
+use ebla_client::{
+    Batch, Bytes, Client, Outcome, ReadPosition, ReadPositions, Reason, Row, Scan, ScanStream, WriteOptions,
+};
 use ebla_cluster_tests::cli::exit;
 use ebla_cluster_tests::cluster::{Cluster, eventually};
 use ebla_kernel::limits::LEASE_MS;
@@ -107,8 +109,6 @@ async fn read_half_of_a_lost_batch(cluster: &mut Cluster) -> Result<Option<ScanS
     run(cluster, "set t z 100 --ack in-sync");
     let (client, leader) = (connect(cluster).await?, cluster.leader_of(cluster.tablet_ids()[0])?);
     client.get("t", "z").await?;
-    // Replication counts as lagging once the last safe entry is this old.
-    tokio::time::sleep(Duration::from_millis(300)).await;
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     for other in others {
         cluster.servers[other].process().kill()?;
@@ -120,6 +120,7 @@ async fn read_half_of_a_lost_batch(cluster: &mut Cluster) -> Result<Option<ScanS
     if !matches!((written, page.try_next().await), (Ok(Outcome::Committed(_)), Ok(Some(_)))) {
         return Ok(None);
     }
+    page.await_replication(&client, "t", &Bytes::from_static(b"a")).await;
     cluster.servers[leader].process().kill()?;
     for other in others {
         cluster.servers[other].start()?;
@@ -142,6 +143,16 @@ async fn no_page_follows_one_whose_batch_a_failover_has_dropped() -> Result<()> 
     let next =
         || client.scan_after("t", Scan { at: page.ts(), ..Scan::range("n", "") }, 0, Some(position.clone()));
     assert_eq!(rest(next()?).await.err(), Some(Reason::WriteLost));
+    // The ranges of a query answer in any order.
+    let (key, at) = (Bytes::from_static(b"z"), page.ts().context("a page has a timestamp")?);
+    let mut other = client.scan("t", Scan { at: Some(at), ..Scan::prefix("z") })?;
+    other.try_next().await?;
+    for [first, second] in [[&page, &other], [&other, &page]] {
+        let positions = ReadPositions::default();
+        positions.add(&client, "t", &key, at, first.log_position()).await?;
+        let added = positions.add(&client, "t", &key, at, second.log_position()).await;
+        assert_eq!(added.map_err(|error| error.reason()), Err(Reason::WriteLost));
+    }
     for server in &mut cluster.servers {
         if server.process().exit_status()?.is_some() {
             server.start()?;

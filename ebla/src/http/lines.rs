@@ -18,6 +18,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use ebla_client::Error;
+use futures::future::BoxFuture;
 use futures::stream::unfold;
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use serde::Serialize;
@@ -39,6 +40,11 @@ pub trait Listing: Send + 'static {
 
     /// The next thing as an object.
     fn object(&mut self, item: Self::Item) -> Self::Object;
+
+    /// Runs before [`Self::rest`] when the limit is reached.
+    fn prepare_rest<'a>(&'a self, _source: &'a mut Self::Source) -> BoxFuture<'a, ()> {
+        Box::pin(std::future::ready(()))
+    }
 
     /// The address of what follows behind the last thing.
     fn rest(&self, source: &Self::Source) -> Option<String>;
@@ -114,10 +120,18 @@ impl<L: Listing> Lines<L> {
                     None => break,
                 },
             };
+            if next.is_none() && self.is_cut() {
+                let prepared = self.listing.prepare_rest(&mut self.source);
+                prepared.await;
+            }
             text.push_str(&self.line(next));
             text.push('\n');
         }
         (!text.is_empty()).then(|| text.into())
+    }
+
+    fn is_cut(&self) -> bool {
+        self.listing.limit().is_some_and(|limit| self.sent >= limit)
     }
 
     fn line(&mut self, next: Option<Result<L::Item, Error>>) -> String {
@@ -132,8 +146,8 @@ impl<L: Listing> Lines<L> {
             }
             None => {
                 self.is_done = true;
-                let is_cut = self.listing.limit().is_some_and(|limit| self.sent >= limit);
-                json!({ "next": if is_cut { self.listing.rest(&self.source) } else { None } }).to_string()
+                let rest = if self.is_cut() { self.listing.rest(&self.source) } else { None };
+                json!({ "next": rest }).to_string()
             }
         }
     }

@@ -13,8 +13,9 @@ use crate::operations::schema::Typed;
 use crate::output::{Notation, RowObject};
 use crate::parse;
 use bytes::Bytes;
-use ebla_client::{Hlc, ReadPosition, Row, Scan, ScanStream, SessionToken, v1};
+use ebla_client::{Client, Hlc, ReadPosition, Row, Scan, ScanStream, SessionToken, v1};
 use ebla_kernel::key::successor;
+use futures::future::BoxFuture;
 
 /// `ebla range`.
 pub async fn rows(returns: Returns<RowObject>, mut call: Call) -> Answer {
@@ -39,7 +40,7 @@ pub async fn rows(returns: Returns<RowObject>, mut call: Call) -> Answer {
     let typed = if keys_only { Typed(None) } else { Typed::cached(&client, &table).await? };
     let rows =
         client.scan_after(&table, scan.clone(), 0, position.map(|position| earlier(&scan, position)))?;
-    lines::answer(returns, Rows { typed, table, scan, pin, last: None }, rows, place).await
+    lines::answer(returns, Rows { client, typed, table, scan, pin, last: None }, rows, place).await
 }
 
 /// What the page before `scan` depends on. [`rest`] has made a bound of its last key.
@@ -50,6 +51,7 @@ fn earlier(scan: &Scan, SessionToken { lineage, epoch, seq, ts }: SessionToken) 
 }
 
 struct Rows {
+    client: Client,
     typed: Typed,
     table: String,
     scan: Scan,
@@ -72,6 +74,15 @@ impl Listing for Rows {
             self.typed.show(Notation::default().row(&row, self.scan.keys_only), &row.key, &row.value);
         self.last = Some(row.key);
         object
+    }
+
+    fn prepare_rest<'a>(&'a self, rows: &'a mut ScanStream) -> BoxFuture<'a, ()> {
+        let Self { client, table, last, .. } = self;
+        Box::pin(async move {
+            if let Some(last) = last {
+                rows.await_replication(client, table, last).await;
+            }
+        })
     }
 
     fn rest(&self, rows: &ScanStream) -> Option<String> {

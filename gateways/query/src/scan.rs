@@ -68,7 +68,8 @@ pub(crate) async fn pages(
         return only(counted.count, counted.ts.0);
     }
     let mut rows = client.scan_after(&table, scan, merged_copies, earlier)?;
-    let first = Pager { next: rows.try_next().await?.map(to_wire), rows, reader, given };
+    let next = rows.try_next().await?.map(to_wire);
+    let first = Pager { client: client.clone(), table, rows, next, reader, given };
     let pages = stream::try_unfold(Some(first), async |pager| {
         let Some(mut pager) = pager else { return Ok::<_, Status>(None) };
         let messages = stream::iter(pager.page().await?).map(Ok);
@@ -96,6 +97,8 @@ fn to_wire(Row { key, value, ts, expires_ms }: Row) -> v1::Row {
 }
 
 struct Pager {
+    client: Client,
+    table: String,
     rows: ScanStream,
     next: Option<v1::Row>,
     reader: ReaderLimit,
@@ -128,6 +131,9 @@ impl Pager {
         while let Some(row) = self.next.take_if(|row| filling.takes(row.encoded_len())) {
             rows.push(row);
             self.next = self.rows.try_next().await?.map(to_wire);
+        }
+        if let Some(next) = &self.next {
+            self.rows.await_replication(&self.client, &self.table, &next.key).await;
         }
         let (count, mut messages) = (rows.len() as u64, Vec::new());
         self.given += count;

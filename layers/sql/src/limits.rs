@@ -141,6 +141,9 @@ pub(crate) const FRAGMENT_PAGE_TIME: Duration = Duration::from_millis(700);
 /// Rows of a page.
 pub const PAGE_ROWS_MAX: usize = 10_000;
 
+/// Log positions in a page token, which must fit into a URL.
+pub(crate) const PAGE_POSITIONS_MAX: usize = 16;
+
 /// Rows of a batch that the worker decodes or writes itself.
 pub(crate) const BATCH_ROWS: usize = 1_000;
 

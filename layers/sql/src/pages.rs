@@ -1,15 +1,17 @@
 //! Pages. A token holds the timestamp, a hash of the statement and its parameters, and a place. So any worker
 //! continues it. It grants nothing: each page is read with its caller's rights.
+//!
+//! While replication lags, log positions follow, each behind a dot. Older workers refuse such a token.
 
 use crate::answer::Answer;
 use crate::binder::Planned;
 use crate::error::{Result, bad_query, failure};
 use crate::fragment::layout::KEY_BYTES;
-use crate::limits::PAGE_ROWS_MAX;
+use crate::limits::{PAGE_POSITIONS_MAX, PAGE_ROWS_MAX};
 use crate::optimizer::trees::any_node;
 use crate::pushdown::sorted_scan;
-use crate::read::Source;
 use crate::read::ranges::key_order;
+use crate::read::{Reading, Source};
 use crate::run::Run;
 use crate::traversal::Tree as _;
 use base64::Engine as _;
@@ -21,6 +23,7 @@ use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, ident, lit};
 use ebla_client::{Reason, v1};
 use ebla_schema::{Datum, is_seeded};
+use prost::Message as _;
 use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -28,7 +31,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 const PLACE: &str = "page place";
 
 /// Where a page begins.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Page {
     statement_hash: u64,
     /// 0 for the first page.
@@ -38,6 +41,8 @@ pub(crate) struct Page {
     skipped: u32,
     /// The last key before, if rows come in key order.
     last_key: Vec<u8>,
+    /// What the pages before depend on, and a failover may drop.
+    unreplicated: Vec<v1::CheckPositionRequest>,
 }
 
 impl Page {
@@ -69,11 +74,14 @@ impl Page {
     }
 
     fn decode(token: &str, statement_hash: u64) -> Option<Self> {
-        let mut bytes = &BASE64_URL_SAFE_NO_PAD.decode(token).ok()?[..];
+        let mut parts = token.split('.').map(|part| BASE64_URL_SAFE_NO_PAD.decode(part).ok());
+        let mut bytes = &parts.next()??[..];
+        let position = |part: Option<Vec<u8>>| v1::CheckPositionRequest::decode(part?.as_slice()).ok();
+        let unreplicated = parts.take(PAGE_POSITIONS_MAX).map(position).collect::<Option<_>>()?;
         let (ts, size, skipped) =
             (bytes.try_get_u64().ok()?, bytes.try_get_u32().ok()?, bytes.try_get_u32().ok()?);
-        let page =
-            Self { statement_hash, ts, size, skipped, last_key: bytes.split_last_chunk::<8>()?.0.to_vec() };
+        let last_key = bytes.split_last_chunk::<8>()?.0.to_vec();
+        let page = Self { statement_hash, ts, size, skipped, last_key, unreplicated };
         (page.encode() == token).then_some(page)
     }
 
@@ -86,7 +94,12 @@ impl Page {
         ]
         .concat();
         bytes.extend(xxh3_64_with_seed(&bytes, self.statement_hash).to_be_bytes());
-        BASE64_URL_SAFE_NO_PAD.encode(bytes)
+        let mut token = BASE64_URL_SAFE_NO_PAD.encode(bytes);
+        for position in self.unreplicated.iter().take(PAGE_POSITIONS_MAX) {
+            token.push('.');
+            BASE64_URL_SAFE_NO_PAD.encode_string(position.encode_to_vec(), &mut token);
+        }
+        token
     }
 
     /// Reads the page, and one more row to learn whether another page follows.
@@ -111,6 +124,10 @@ impl Page {
         };
         let mut rows =
             run.collect(LogicalPlanBuilder::from(plan).limit(skipped, Some(size + 1))?.build()?).await?;
+        let Reading { client, positions, .. } = &*run.reading;
+        for earlier in &self.unreplicated {
+            positions.add(client, &earlier.table, &earlier.key, run.reading.at(), earlier.position).await?;
+        }
         if rows.len() > size {
             if !is_ordered {
                 return Err(bad_query("42P10", "the result has several pages, and no order: add ORDER BY"));
@@ -119,6 +136,7 @@ impl Page {
             if let Some(Datum::Bytes(key)) = rows[size - 1].get(columns.len()) {
                 self.last_key = key.to_vec();
             }
+            self.unreplicated = positions.take_unreplicated(client).await;
             let next =
                 Self { ts: run.reading.at().0, skipped: self.skipped.saturating_add(self.size), ..self };
             run.reading.summary().next = next.encode();
@@ -204,7 +222,9 @@ mod tests {
     proptest! {
         #[test]
         fn a_token_reads_back_only_whole_and_for_its_statement(ts: u64, last_key: Vec<u8>, cut in 0..32_usize) {
-            let page = Page { statement_hash: 1, ts, size: 10, skipped: 20, last_key };
+            let position = v1::CheckPositionRequest { table: "t".to_owned(), ..Default::default() };
+            let unreplicated = vec![position; cut % 3];
+            let page = Page { statement_hash: 1, ts, size: 10, skipped: 20, last_key, unreplicated };
             let token = page.encode();
             prop_assert_eq!(Page::decode(&token, 1), Some(page));
             prop_assert_eq!(Page::decode(&token, 2), None);

@@ -4,6 +4,7 @@
 //! get a part of a batch. So a page names its position, and the next leader judges it like that of a session.
 
 use super::node::Node;
+use super::snapshot::REPLICATION_POLL;
 use crate::routes::TableInfo;
 use crate::tablets::TabletHandle;
 use ebla_kernel::ancestry::{Fate, Known, Written};
@@ -11,6 +12,7 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, Lineage, Pos, Seq};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::SessionToken;
+use std::time::{Duration, Instant};
 
 /// Replication lags if the last safe entry is older. A round between continents takes less.
 const LAG_MS: u64 = 250;
@@ -25,8 +27,7 @@ impl TabletHandle {
     }
 
     /// Whether `seq` is not safe, and may not become so soon after `now`.
-    #[must_use]
-    pub fn lags(&self, seq: Seq, now: Hlc) -> bool {
+    fn lags(&self, seq: Seq, now: Hlc) -> bool {
         let (held, safe) = (self.held_by_survivors(), self.safe_seq());
         seq > safe && (held > safe || self.kept_ts().ms() < now.ms().saturating_sub(LAG_MS))
     }
@@ -71,6 +72,30 @@ impl Node {
             ),
         };
         Err(ApiError::new(reason, hint).with("tablet", tablet.id.0))
+    }
+
+    /// Checks a position, and tells whether no failover can drop it. If it `waits`, then until replication lags.
+    ///
+    /// # Errors
+    /// As [`Self::check_position`].
+    pub async fn confirm_position(
+        &self,
+        table: &TableInfo,
+        tablet: &TabletHandle,
+        position: SessionToken,
+        waits: bool,
+    ) -> Result<bool, ApiError> {
+        let began = Instant::now();
+        loop {
+            let (held, safe) = (tablet.held_by_survivors(), tablet.safe_seq());
+            self.check_position(table, tablet, position)?;
+            // A merge takes only safe entries.
+            let is_safe = position.seq <= safe.0 || position.lineage != tablet.ancestry.lineage.0;
+            if is_safe || !waits || held > safe || began.elapsed() > Duration::from_millis(LAG_MS) {
+                return Ok(is_safe);
+            }
+            tokio::time::sleep(REPLICATION_POLL).await;
+        }
     }
 }
 

@@ -24,7 +24,7 @@ const REPLICATION_PATIENCE_MS: u64 = 2 * LEASE_MS;
 const PREPARE_PATIENCE_MS: u64 = REQUEST_TIMEOUT_MS_DEFAULT / 2;
 
 /// About one round of replication.
-const REPLICATION_POLL: Duration = Duration::from_millis(1);
+pub(super) const REPLICATION_POLL: Duration = Duration::from_millis(1);
 
 impl Node {
     /// Whether a copy answers reads at `at` although it does not lead: its server has reached no master, and all
@@ -103,11 +103,12 @@ impl Node {
     /// Whether [`Self::await_replication`] would return at once.
     #[must_use]
     pub fn is_replicated(&self, tablet: &TabletHandle, upto: Seq, at: Hlc) -> bool {
-        let safe = tablet.safe_seq();
+        // In this order, because the safe position is published first.
+        let (held, safe) = (tablet.held_by_survivors(), tablet.safe_seq());
         // Below D copies, no entry becomes safe.
-        let is_degraded = tablet.held_by_survivors() > safe;
+        let is_degraded = held > safe;
         safe >= upto
-            || tablet.kept_ts() >= at
+            || (at..Hlc::MAX).contains(&tablet.kept_ts())
             || is_degraded
             || self.clock.now().ms() > at.ms() + REPLICATION_PATIENCE_MS
     }

@@ -85,11 +85,11 @@ impl Call {
         if !response.next.is_empty() {
             node.await_replication(&table, &tablet, at).await?;
         }
-        let position = node.position(&tablet, upto);
+        let (position, replicated) = (node.position(&tablet, upto), upto <= tablet.safe_seq());
         if tablet.serving() != epoch {
             return Err(node.elsewhere(&table, tablet.range.start()));
         }
-        Ok(RunResponse { position, ..response })
+        Ok(RunResponse { position, replicated, ..response })
     }
 
     async fn points(self, range: SeriesRange) -> Result<RunResponse, ApiError> {

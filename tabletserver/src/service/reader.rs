@@ -61,13 +61,13 @@ impl ReaderService for Readers {
         &self,
         request: Request<CheckPositionRequest>,
     ) -> Result<Response<CheckPositionResponse>, Status> {
-        let CheckPositionRequest { table, key, position } = request.get_ref();
+        let CheckPositionRequest { table, key, position, awaits_replication } = request.get_ref();
         Caller::of(&request)?.check(Action::Read, Object::Table(table, Keys::One(key)))?;
         let hint = "the request has no position: give that of a page";
         let position = position.ok_or_else(|| ApiError::new(Reason::BadRequest, hint))?;
         let table = self.node.table(table)?;
         let tablet = self.node.locate(&table, key)?;
-        self.node.check_position(&table, &tablet, position)?;
-        Ok(Response::new(CheckPositionResponse {}))
+        let replicated = self.node.confirm_position(&table, &tablet, position, *awaits_replication).await?;
+        Ok(Response::new(CheckPositionResponse { replicated }))
     }
 }

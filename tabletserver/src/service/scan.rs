@@ -510,7 +510,7 @@ impl Scan {
         })
     }
 
-    /// What a page depends on, if its reader may continue in the same tablet. Behind a limit, a gateway does that.
+    /// What a page depends on, if more of its tablet follows or a failover may drop it. A gateway can cut any page.
     fn position_of<R>(
         &self,
         tablet: &TabletHandle,
@@ -519,7 +519,7 @@ impl Scan {
     ) -> Option<v1::SessionToken> {
         let is_needed = self.position.is_some()
             || self.is_partial(tablet, spec, page)
-            || self.left == Some(page.count) && tablet.lags(tablet.applied_seq(), self.at);
+            || tablet.applied_seq() > tablet.safe_seq();
         if !is_needed {
             return None;
         }

@@ -91,6 +91,10 @@ impl Fetch<'_> {
             bytes += rows.push_mut(wire_row(row.key, row.value, row.ts, row.expires_ms)).value.len();
             require(bytes <= INLINE_VALUE_BYTES)?;
         }
+        if let Some(at) = at.filter(|_| self.ranges.len() > 1) {
+            let (reading, table, position) = (&self.run.reading, &self.path.table.name, stream.log_position());
+            Box::pin(reading.positions.add(&reading.client, table, range.start(), at, position)).await?;
+        }
         self.path.compare(&self.run.reading.client, stream.schema_version())?;
         Ok((rows, stream.ts().unwrap_or_default()))
     }

@@ -48,7 +48,7 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::logical_expr::{Expr, SortExpr};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::filter::batch_filter;
-use ebla_client::{Client, Hlc, ReadProgress, Reason, v1};
+use ebla_client::{Client, Hlc, ReadPositions, ReadProgress, Reason, v1};
 use ebla_feed::Feeds;
 use ebla_kernel::key::{is_entry, successor};
 use ebla_kernel::meta::draft_of;
@@ -77,6 +77,8 @@ pub(crate) struct Reading {
     pub(crate) summary: Mutex<v1::QuerySummary>,
     /// Keeps the pins of its plans alive.
     pub(crate) progress: ReadProgress,
+    /// What its scans depend on.
+    pub(crate) positions: ReadPositions,
 }
 
 impl Reading {
@@ -95,6 +97,7 @@ impl Reading {
             confinement: None,
             summary,
             progress: ReadProgress::default(),
+            positions: ReadPositions::default(),
         }
     }
 

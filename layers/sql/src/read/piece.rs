@@ -58,9 +58,7 @@ impl Piece {
         cuts.sort();
         cuts.dedup();
         let parts = KeyRange::cut_at(&cuts).unwrap_or_else(|_| vec![KeyRange::all()]);
-        // A reverse call may have begun in another tablet than the range.
-        let key = if is_reverse { &response.next } else { self.range.start() };
-        let position = Some(ReadPosition::new(key, response.position));
+        let position = Some(ReadPosition::new(self.key_in(response, is_reverse), response.position));
         let part = |part| {
             Some(Self {
                 range: rest.as_ref()?.intersect(&part)?,
@@ -69,6 +67,11 @@ impl Piece {
             })
         };
         parts.into_iter().filter_map(part).collect()
+    }
+
+    /// A key in the tablet that has answered. A reverse call may have begun in another one than the range.
+    fn key_in<'a>(&'a self, response: &'a v1::RunResponse, is_reverse: bool) -> &'a Bytes {
+        if is_reverse && !response.next.is_empty() { &response.next } else { self.range.start() }
     }
 
     fn bounds(&self) -> (Bytes, Bytes) {
@@ -181,7 +184,7 @@ impl Job {
             State::Fetched(mut runs, rest) => {
                 (self.next_points(&mut runs).await?, State::Fetched(runs, rest))
             }
-            State::Fetching(rows) => self.next_rows(rows).await?,
+            State::Fetching(rows) => self.next_rows(rows, None).await?,
             State::FetchingWide(rows) => self.next_wide_rows(rows).await?,
         }))
     }
@@ -229,6 +232,12 @@ impl Job {
         if let Some(position) = &piece.position {
             position.check(&reading.client, &table.name, response.position).await?;
         }
+        let mut position = response.position;
+        if let Some(position) = position.as_mut().filter(|_| response.replicated) {
+            position.seq = 0;
+        }
+        let key = piece.key_in(&response, self.scan.is_reverse);
+        reading.positions.add(&reading.client, &table.name, key, reading.at(), position).await?;
         Ok(response)
     }
 
@@ -275,7 +284,8 @@ impl Job {
             Layout::Rows => {
                 let ((from, to), at) = (piece.bounds(), Some(self.scan.at()));
                 let scan = ebla_client::Scan { from, to, reverse: *is_reverse, at, ..Default::default() };
-                self.next_rows(client.scan_after(&table.name, scan, 0, piece.position.clone())?).await
+                let rows = client.scan_after(&table.name, scan, 0, piece.position.clone())?;
+                self.next_rows(rows, Some(piece.range.start())).await
             }
             Layout::Wide(_) => {
                 self.next_wide_rows(Box::new(client.wide(&table.name).scan(self.wide_read(piece))?)).await
@@ -289,12 +299,18 @@ impl Job {
         }
     }
 
-    async fn next_rows(&self, mut scan: ScanStream) -> Result<(Output, State)> {
+    /// Only the first call has the `start` of the range. The scan checks its later pages itself.
+    async fn next_rows(&self, mut scan: ScanStream, mut start: Option<&Bytes>) -> Result<(Output, State)> {
         let (Scan { table, reading, .. }, mut rows, mut bytes) = (&*self.scan, Vec::new(), 0);
         // A row beyond the limit may be in doubt.
         let rows_max = self.rows_needed().map_or(BATCH_ROWS, |rows| rows.clamp(1, BATCH_ROWS));
         while rows.len() < rows_max && bytes < BATCH_BYTES {
-            let Some(row) = scan.try_next().await? else {
+            let row = scan.try_next().await?;
+            if let Some(start) = start.take() {
+                let (key, position) = (row.as_ref().map_or(start, |row| &row.key), scan.log_position());
+                reading.positions.add(&reading.client, &table.name, key, reading.at(), position).await?;
+            }
+            let Some(row) = row else {
                 return Ok((self.run_on(&rows).await?, State::Done));
             };
             let row = wire_row(row.key, row.value, row.ts, row.expires_ms);

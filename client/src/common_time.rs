@@ -1,0 +1,111 @@
+//! The timestamp of a read over several leaders: the latest of their clocks.
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::limits::LEADER_TIME_PATIENCE;
+use crate::scan::Scan;
+use bytes::Bytes;
+use ebla_kernel::clocks::latest;
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::key::{LARGE_MARK, successor};
+use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, KEY_BYTES_MAX};
+use ebla_kernel::range::KeyRange;
+use ebla_kernel::shape::Shape;
+use ebla_proto::clock::whole_ms;
+use ebla_proto::error::Reason;
+use futures::future::{BoxFuture, join_all, select_ok};
+
+impl Client {
+    /// The time of the cluster, above everything that was acknowledged before. It is not the wall
+    /// clock of this machine: count by it how long ago something was.
+    ///
+    /// # Errors
+    /// As [`Self::count`].
+    pub async fn now(&self, table: &str) -> Result<Hlc, Error> {
+        let first = Bytes::new();
+        self.route(table, &first).await?;
+        match self.latest(table, self.shared.routes.key_per_leader(table, &KeyRange::all())).await? {
+            Some(latest) => Ok(latest),
+            None => self.time_at(table, first).await,
+        }
+    }
+
+    /// The timestamp for a read of `range`, if several servers lead it: the first one may be behind what another has
+    /// acknowledged. With none, the first leader chooses the timestamp.
+    ///
+    /// # Errors
+    /// As [`Self::route`], and when no leader answers.
+    pub async fn common_time(&self, table: &str, range: &KeyRange) -> Result<Option<Hlc>, Error> {
+        self.route(table, range.start()).await?;
+        match self.shared.routes.key_per_leader(table, range) {
+            keys if keys.len() > 1 => self.latest(table, keys).await,
+            _ => Ok(None),
+        }
+    }
+
+    /// A time above all that the leaders of `keys` have acknowledged: the latest of their clocks. One that is too far
+    /// ahead is left out, because the others would refuse its time.
+    ///
+    /// A silent leader must not block a scan that may never reach its tablets. After the greatest clock offset, every
+    /// other clock has passed its writes. So any reading from then on will do.
+    async fn latest(&self, table: &str, keys: Vec<Bytes>) -> Result<Option<Hlc>, Error> {
+        let began = tokio::time::Instant::now();
+        let ask = |key| tokio::time::timeout(LEADER_TIME_PATIENCE, self.time_at(table, key));
+        let answers = join_all(keys.clone().into_iter().map(ask)).await;
+        let chosen = latest(answers.iter().flatten().flatten().copied().collect());
+        // A late answer can make a clock seem too far ahead.
+        let plausible_ms = chosen.map_or(0, Hlc::ms) + CLOCK_OFFSET_MS_MAX + whole_ms(began.elapsed());
+        let misses_one = answers.iter().any(|answer| match answer {
+            Ok(Ok(time)) => Some(*time) > chosen && time.ms() <= plausible_ms,
+            Ok(Err(error)) => matches!(error.reason(), Reason::TimedOut | Reason::Unavailable),
+            Err(_) => true,
+        });
+        if !misses_one {
+            return Ok(chosen);
+        }
+        tokio::time::sleep_until(began + LEADER_TIME_PATIENCE).await;
+        let again: Vec<_> = (keys.iter().zip(answers))
+            .filter(|(_, answer)| matches!(answer, Ok(Ok(_))))
+            .map(|(key, _)| ask(key.clone()))
+            .collect();
+        let times = join_all(again).await;
+        if let Some(time) = latest(times.into_iter().flatten().flatten().collect()) {
+            return Ok(Some(time));
+        }
+        let (time, _) = select_ok(keys.into_iter().map(|key| self.time_at(table, key))).await?;
+        Ok(Some(time))
+    }
+
+    /// A key in the tablet of `key` that cannot have a row. So a read of it waits for no prepared row.
+    fn reserved_key_near(&self, table: &str, key: &Bytes) -> Option<Bytes> {
+        let (near, routes) = (Bytes::from([key, &[0; 16][..], LARGE_MARK].concat()), &self.shared.routes);
+        (near.len() < KEY_BYTES_MAX && routes.tablet_id(table, &near) == routes.tablet_id(table, key))
+            .then_some(near)
+    }
+
+    /// The time of the server that leads the tablet of `key`.
+    fn time_at<'a>(&'a self, table: &'a str, key: Bytes) -> BoxFuture<'a, Result<Hlc, Error>> {
+        Box::pin(async move {
+            let told = match self.known_shape(table) {
+                Shape::Series { .. } => self.series_time(table, &key).await,
+                // Scans of what copies have taken locally have no common time.
+                Shape::Log { .. } | Shape::Crdt { .. } => self.log_time(table, &key).await,
+                Shape::Dialect => self.edit_time(table, key).await,
+                Shape::Rows => {
+                    let key = self.reserved_key_near(table, &key).unwrap_or(key);
+                    let end = successor(&key);
+                    self.count(table, Scan::range(key, end)).await.map(|counted| counted.ts)
+                }
+            };
+            match told {
+                Ok(ts) => Ok(ts),
+                // A server says the time also to a caller that may not read the key, and of a table of any shape.
+                Err(error) if matches!(error.reason(), Reason::PermissionDenied | Reason::WrongShape) => {
+                    let time_ms = error.fact("time_ms").and_then(|ms| ms.parse().ok());
+                    time_ms.map(|ms| Hlc::new(ms, u16::MAX)).ok_or(error)
+                }
+                Err(error) => Err(error),
+            }
+        })
+    }
+}
