@@ -3,8 +3,7 @@
 //! - Orders of one run never overlap each other or finished parts. Orders of two masters may overlap: then
 //!   the backup uses only some of the parts ([`cover`]).
 //! - A range is asked of a copy that is in sync, a follower if there is one: the leader has work.
-//! - Tables in memory come first, because their old versions take the space of writes. An order for a table on disk
-//!   tells its server that they are done.
+//! - Tables in memory come first, because their old versions take the space of writes.
 //! - A range fails the backup only if no in-sync copy can export it.
 //! - If a copy lacks the changes since the parent, the export of its table starts again in full.
 //! - Nothing is assumed to be done. If a tablet was split or merged, or its server is gone, the rest of its
@@ -128,6 +127,12 @@ impl BackupRun {
     /// Names the tables in memory. No other table is ordered until they are done.
     pub fn set_in_memory(&mut self, tables: BTreeSet<TableId>) {
         self.in_memory = tables;
+    }
+
+    /// The tables in memory that are done, each once. Their servers can stop waiting for the backup.
+    pub fn take_exported(&mut self) -> Vec<TableId> {
+        let is_done = |id: &TableId| self.tables.get(id).is_some_and(|table| table.left.is_empty());
+        self.in_memory.extract_if(.., is_done).collect()
     }
 
     /// The tables, for the map that [`Self::plan`] wants.
@@ -347,8 +352,9 @@ mod tests {
         for table in [cache, TABLE] {
             let orders = run.plan(Tick(0), &map, &all);
             assert_eq!((orders.len(), orders[0].table), (1, table));
-            assert!(run.plan(Tick(0), &map, &all).is_empty());
+            assert!(run.plan(Tick(0), &map, &all).is_empty() && run.take_exported().is_empty());
             run.ended(Tick(0), orders[0].part, Ended::Done);
+            assert_eq!(run.take_exported() == [cache], table == cache);
         }
         assert_eq!(run.standing(Tick(0)), Standing::Done);
     }

@@ -4,7 +4,7 @@ use super::history::check_no_loss;
 use super::journals::deliver;
 use super::orders::{Heard, Orders};
 use super::revisions::table_at;
-use super::servers::{Sight, cluster_id, connected, export, probe};
+use super::servers::{Sight, cluster_id, connected, export, probe, release};
 use super::{Stop, keys, open, step};
 use crate::limits::{BACKUP_MANIFEST_TRIES, BACKUP_PLAN_EVERY, BACKUP_SIGN_TIMEOUT};
 use crate::liveness::Counted;
@@ -232,6 +232,7 @@ async fn export_all(
     run.set_in_memory(tables_in_memory(shared));
     let mut orders = Orders::new();
     loop {
+        release(shared, &run.take_exported(), ts);
         match run.standing(now()) {
             Standing::Done => return Ok(run.parts().map(part_name).collect()),
             Standing::GivenUp(why) => return Err(Stop::Failed(why)),

@@ -9,6 +9,7 @@ use crate::service::Shared;
 use bytes::Bytes;
 use ebla_backup::{PROBES, Repository};
 use ebla_kernel::backup::Ended;
+use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{ServerId, TableId};
 use ebla_kernel::meta::ClusterVersion;
 use ebla_proto::access::Line;
@@ -17,6 +18,7 @@ use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::backup_service_client::BackupServiceClient;
 use ebla_proto::v1::{
     ExportRequest, ExportResponse, FoldJournalsRequest, ImportRequest, ImportResponse, ProbeRequest,
+    ReleaseTablesRequest,
 };
 use std::collections::BTreeSet;
 use tokio::time::{sleep, timeout};
@@ -144,6 +146,20 @@ pub(super) async fn fold_journals(
     let answer = timeout(BACKUP_FOLD_PATIENCE + BACKUP_CONNECT_TIMEOUT, ask).await;
     let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {BACKUP_FOLD_PATIENCE:?}")))?;
     Ok(answer.into_inner().left_table_ids.into_iter().map(TableId).collect())
+}
+
+/// Tells all servers that the backup at `ts` has exported these tables. One that misses it ends its wait by itself.
+pub(super) fn release(shared: &Shared, tables: &[TableId], ts: Hlc) {
+    if tables.is_empty() {
+        return;
+    }
+    let table_ids = tables.iter().map(|table| table.0).collect();
+    let request = ReleaseTablesRequest { cluster_id: cluster_id(shared), table_ids, ts: ts.0 };
+    for server in connected(shared) {
+        let (shared, request) = (shared.clone(), request.clone());
+        let tell = async move { client(&shared, server).await.ok()?.release_tables(request).await.ok() };
+        tokio::spawn(timeout(BACKUP_PROBE_TIMEOUT, tell));
+    }
 }
 
 /// What a server says of its work again and again.

@@ -173,6 +173,7 @@ pub static CALLS: &[Call] = &[
     Call::between_servers("/ebla.v1.BackupService/FoldJournals"),
     Call::between_servers("/ebla.v1.BackupService/Import").streaming(),
     Call::between_servers("/ebla.v1.BackupService/Probe"),
+    Call::between_servers("/ebla.v1.BackupService/ReleaseTables"),
     Call::between_servers("/ebla.v1.BootstrapService/Bootstrap").streaming(),
     Call::between_servers("/ebla.v1.BootstrapService/HandOver"),
     Call::new("/ebla.v1.ChangeService/GetWrappedKey", Cluster(Admin), CLUSTER),

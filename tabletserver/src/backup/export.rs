@@ -18,7 +18,6 @@ use ebla_backup::{
 };
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, TabletId};
-use ebla_kernel::meta::TableKind;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstone;
 use ebla_proto::convert::{non_empty, time_text};
@@ -26,7 +25,6 @@ use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Instant;
 use tokio::runtime::Handle;
 
@@ -69,10 +67,6 @@ impl Export {
             handle.table == window.table && handle.range.covers(&window.range) && !handle.is_sealed()
         };
         let handle = handle.filter(is_meant).ok_or_else(|| gone(request.tablet_id))?;
-        // The master orders a table on disk only when those in memory are done.
-        if handle.kind == TableKind::Durable {
-            node.pins.memory_exported.store(window.upto.0, Ordering::Relaxed);
-        }
         let pin = node.pins.pin(window.table, PinKind::Firm, window.floor());
         let (pace, progress) = (Arc::new(pace), Progress::default());
         let export = Self { node, handle, window, request, pace, progress, _pin: pin };

@@ -159,6 +159,18 @@ impl BackupService for Backups {
         Ok(Response::new(v1::FoldJournalsResponse { left_table_ids }))
     }
 
+    async fn release_tables(
+        &self,
+        request: Request<v1::ReleaseTablesRequest>,
+    ) -> Result<Response<v1::ReleaseTablesResponse>, Status> {
+        let request = request.into_inner();
+        self.check_caller(&request.cluster_id).await?;
+        for table in request.table_ids {
+            self.node.pins.exported.raise(TableId(table), Hlc(request.ts));
+        }
+        Ok(Response::new(v1::ReleaseTablesResponse {}))
+    }
+
     async fn export(
         &self,
         request: Request<v1::ExportRequest>,

@@ -5,7 +5,7 @@ use super::limits::READ_PIN_SHARDS;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// How a pin holds its table.
@@ -27,8 +27,8 @@ type Key = (TableId, PinKind, Hlc);
 pub struct ReadPins {
     /// The floors of the servers that copies came from. A pin here has kept nothing below them.
     pub inherited: Floors,
-    /// The timestamp of the last backup that is known to have exported its tables in memory.
-    pub memory_exported: AtomicU64,
+    /// For each table in memory, the timestamp of the latest backup that has exported it.
+    pub exported: Floors,
     shards: [Mutex<BTreeMap<Key, usize>>; READ_PIN_SHARDS],
     next: AtomicUsize,
 }

@@ -192,7 +192,7 @@ impl MemoryKeeper {
     /// What not even a full table gives up.
     fn firmly_held(&self, info: &TableInfo) -> Hlc {
         let is_awaited = |ts: &Hlc| {
-            ts.0 != self.node.pins.memory_exported.load(Ordering::Relaxed)
+            *ts > self.node.pins.exported.floor(info.id)
                 && self.node.clock.now().ms() < ts.ms() + limits::MEMORY_SAFE_POINT_MS
         };
         let backup = self.node.routes.now().backup_read_ts(info).filter(is_awaited);
@@ -396,8 +396,9 @@ mod tests {
         assert!(node.routes.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() }));
         let info = node.table("t").unwrap();
         let keeper = MemoryKeeper { node: Arc::new(node), stop: Arc::default(), runtime: Handle::current() };
+        keeper.node.pins.exported.raise(TableId(2), at);
         assert_eq!(keeper.firmly_held(&info), at);
-        keeper.node.pins.memory_exported.store(at.0, Ordering::Relaxed);
+        keeper.node.pins.exported.raise(TABLE, at);
         assert_eq!(keeper.firmly_held(&info), Hlc::MAX);
     }
 
