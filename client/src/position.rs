@@ -81,7 +81,8 @@ impl ReadPositions {
         if known.2.epoch == position.epoch {
             return Ok(());
         }
-        let ((_, key, earlier), later) = if known.2.epoch < position.epoch { (known, new) } else { (new, known) };
+        let ((_, key, earlier), later) =
+            if known.2.epoch < position.epoch { (known, new) } else { (new, known) };
         if earlier.seq != 0 {
             ask(client, table, &key, earlier, false).await?;
         }

@@ -92,7 +92,8 @@ impl Fetch<'_> {
             require(bytes <= INLINE_VALUE_BYTES)?;
         }
         if let Some(at) = at.filter(|_| self.ranges.len() > 1) {
-            let (reading, table, position) = (&self.run.reading, &self.path.table.name, stream.log_position());
+            let (reading, table, position) =
+                (&self.run.reading, &self.path.table.name, stream.log_position());
             Box::pin(reading.positions.add(&reading.client, table, range.start(), at, position)).await?;
         }
         self.path.compare(&self.run.reading.client, stream.schema_version())?;
