@@ -221,6 +221,8 @@ fn a_scan_sees_every_write_that_ended_before_it() {
 #[test]
 fn the_cache_keeps_its_bound_and_what_is_read_often() {
     let cached = Cached::with_rows(5_000);
+    // A fill gives up if it steps over many rows that enter the memtable meanwhile.
+    cached.store.flush().unwrap();
     cached.scan(0..20, 9);
     for from in (20..5_000).step_by(20) {
         cached.scan(from..from + 20, 9);
