@@ -79,8 +79,11 @@ async fn unread_gets_and_pipes_stay_within_the_budget() -> Result<()> {
                     return kv.get(get).await.map(drop);
                 }
                 let calls = vec![PipeCall { id: 1, call: Some(Call::Get(get)) }];
-                let frames =
-                    stream::iter([PipeRequest { calls, message_bytes_max: 0 }]).chain(stream::pending());
+                // The client resets a call only when its requests have ended too.
+                let (_reading, left) = tokio::sync::oneshot::channel::<()>();
+                let frames = stream::iter([PipeRequest { calls, message_bytes_max: 0 }])
+                    .chain(stream::pending())
+                    .take_until(left);
                 kv.pipe(frames).await?.into_inner().message().await.map(drop)
             });
         }

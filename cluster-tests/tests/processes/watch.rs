@@ -217,8 +217,8 @@ async fn every_change_is_shown_whatever_becomes_of_its_tablet() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_joins_the_streams_of_merged_tablets() -> Result<()> {
-    let dev = Dev::with_servers(1)?;
-    create(&dev.cli(), &["--replicas", "1"]);
+    let dev = Dev::with_servers(2)?;
+    create(&dev.cli(), &["--replicas", "2"]);
     let client = dev.connect(DEADLINE).await?;
     let (admin, mut events, mut seen) = (client.admin(), client.watch("t", Watch::all())?, Seen::default());
     let tablets = || dev.cli().tablet_ids();

@@ -265,6 +265,8 @@ fn cost_of_head(rig: &mut Rig, queue: u8, (order, death, is_collected): (Order, 
         Death::Expiry => Vec::new(),
     };
     rig.write(&deletes, 0);
+    // Rows that enter the memtable during a scan would count as steps.
+    rig.store.flush().unwrap();
     if is_collected {
         rig.collect(rig.time);
     }
