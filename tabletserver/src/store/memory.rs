@@ -169,10 +169,18 @@ impl MemoryStore {
     }
 
     fn delete_between(&self, table: &MemoryTable, from: &[u8], to: &[u8]) {
-        let bounds = (Bound::Included(from), Bound::Excluded(to));
-        for entry in self.rows.range::<[u8], _>(bounds) {
+        for entry in self.between(from, to) {
             self.delete(table, entry.key().stored_key());
         }
+    }
+
+    /// The versions from a stored key on. `SkipMap::range` of crossbeam-skiplist 0.1.3 leaks every node that it passes.
+    fn starting_at(&self, from: &[u8]) -> impl Iterator<Item = Entry<'_, Held, ()>> {
+        std::iter::successors(self.rows.lower_bound::<[u8]>(Bound::Included(from)), Entry::next)
+    }
+
+    fn between(&self, from: &[u8], to: &[u8]) -> impl Iterator<Item = Entry<'_, Held, ()>> {
+        self.starting_at(from).take_while(move |entry| entry.key().stored_key() < to)
     }
 
     /// The version that the list has at or behind `wanted`, if it is one of the same row.
@@ -198,8 +206,7 @@ impl MemoryStore {
     /// Older versions go before the tombstone that hides them.
     fn collect_row(&self, table: &MemoryTable, row: &[u8], floor: Hlc) {
         let newest = [row, &(!floor.0).to_be_bytes()].concat();
-        let from = (Bound::Included(&newest[..]), Bound::Unbounded);
-        let versions = self.rows.range::<[u8], _>(from).map(|entry| entry.key().clone());
+        let versions = self.starting_at(&newest).map(|entry| entry.key().clone());
         let mut gone: Vec<Held> =
             versions.take_while(|version| version.stored_key().starts_with(row)).collect();
         if gone.first().is_some_and(|newest| !newest.is_tombstone()) {
@@ -223,11 +230,10 @@ impl MemoryStore {
     ) -> Result<(Vec<Evictable>, Option<Bytes>), StoreError> {
         let eviction = self.tables.get(table).map(|table| table.eviction()).unwrap_or_default();
         let (from, to) = key::row_bounds(table, range);
-        let bounds = (Bound::Included(&from[..]), Bound::Excluded(&to[..]));
         let mut rows: Vec<Evictable> = Vec::new();
         let mut row: Vec<u8> = Vec::new();
         let mut is_live = false;
-        for (at, entry) in self.rows.range::<[u8], _>(bounds).enumerate() {
+        for (at, entry) in self.between(&from, &to).enumerate() {
             let version = entry.key();
             let (prefix, ts) = super::split_stored(version.stored_key())?;
             let bytes = size(version);
@@ -318,7 +324,7 @@ impl Store for MemoryStore {
         let from = key::range_tombstones_of(table);
         let mut found = Vec::new();
         let _whole = self.cutting.read().expect("no holder of this lock panics");
-        for entry in self.rows.range::<[u8], _>((Bound::Included(&from[..]), Bound::Unbounded)) {
+        for entry in self.starting_at(&from) {
             let stored = entry.key();
             if !stored.stored_key().starts_with(&from) {
                 break;
@@ -356,8 +362,7 @@ impl Store for MemoryStore {
 
     fn approximate_bytes(&self, table: TableId, range: &KeyRange) -> u64 {
         let (from, to) = key::row_bounds(table, range);
-        let bounds = (Bound::Included(&from[..]), Bound::Excluded(&to[..]));
-        let rows = self.rows.range::<[u8], _>(bounds);
+        let rows = self.between(&from, &to);
         rows.map(|entry| (entry.key().stored_key().len() + entry.key().value().len()) as u64).sum()
     }
 
@@ -469,5 +474,31 @@ impl Cursor for MemoryCursor<'_> {
     fn keep_value(&self, from: usize, _: &mut PageBytes) -> Bytes {
         let value = self.here.as_ref().map(|entry| entry.key().value());
         value.filter(|value| value.len() > from).map(|value| value.slice(from..)).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ebla_kernel::op::Body;
+    use std::time::Instant;
+
+    #[test]
+    fn collected_and_cleared_versions_are_freed() {
+        let (store, table, all) = (MemoryStore::new(), TableId(1), KeyRange::all());
+        for ts in 1..=20_u8 {
+            let change = Change::Put { key: vec![ts % 4].into(), body: Body::Counter(0), expires_ms: None };
+            store.apply(&[Applied { table, ts: Hlc(ts.into()), change: &change }]).unwrap();
+        }
+        let slots: Vec<_> = store.starting_at(&[]).map(|entry| Arc::downgrade(&entry.key().0)).collect();
+        assert_eq!((slots.len(), store.sample(table, &all, 99).unwrap().0.len()), (20, 4));
+        assert!(store.approximate_bytes(table, &all) > 0);
+        store.collect(&store.tables.add(table), Hlc(20), 99);
+        store.clear_range(table, &all).unwrap();
+        let began = Instant::now();
+        while slots.iter().any(|slot| slot.strong_count() > 0) {
+            assert!(began.elapsed() < ebla_tiers::DEADLINE, "a removed version is still allocated");
+            crossbeam::epoch::pin().flush();
+        }
     }
 }
