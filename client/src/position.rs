@@ -77,7 +77,7 @@ impl ReadPositions {
         };
         // A key may hold its whole page in memory.
         let new = (table.to_owned(), Bytes::copy_from_slice(key), position);
-        let known = self.lock().entry((tablet, at)).or_insert_with(|| new.clone()).clone();
+        let known = self.note((tablet, at), &new);
         if known.2.epoch == position.epoch {
             return Ok(());
         }
@@ -88,6 +88,16 @@ impl ReadPositions {
         }
         self.lock().insert((tablet, at), later);
         Ok(())
+    }
+
+    /// Returns what is known of a tablet. Within an epoch, the greatest position covers all others.
+    fn note(&self, read: (u64, Hlc), new: &Seen) -> Seen {
+        let mut all = self.lock();
+        let known = all.entry(read).or_insert_with(|| new.clone());
+        if known.2.epoch == new.2.epoch && known.2.seq < new.2.seq {
+            known.clone_from(new);
+        }
+        known.clone()
     }
 
     /// Waits briefly for replication, and takes out the positions that a failover may still drop.
@@ -148,4 +158,19 @@ fn ask<'a>(
         }
     };
     Box::pin(client.at_leader(table, key, call))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_epoch_is_checked_against_the_greatest_position() {
+        let positions = ReadPositions::default();
+        let known_after = |(epoch, seq)| {
+            let seen = (String::new(), Bytes::new(), v1::SessionToken { epoch, seq, ..Default::default() });
+            positions.note((1, Hlc(1)), &seen).2.seq
+        };
+        assert_eq!([(1, 0), (1, 7), (1, 3), (2, 9)].map(known_after), [0, 7, 7, 7]);
+    }
 }
