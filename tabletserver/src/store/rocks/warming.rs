@@ -5,22 +5,36 @@
 use crate::machine::{self, Memory};
 use crate::store::limits::{WARMING_CHECK_INTERVAL, WARMING_FILES_SHARE, WARMING_FREE_SHARE};
 use rocksdb::{DB, properties};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Instant;
 
 /// The last decision, and its time.
 #[derive(Default)]
-pub(super) struct Warming(Mutex<Option<(Instant, bool)>>);
+pub(super) struct Warming {
+    is_on: AtomicBool,
+    checked: Mutex<Option<Instant>>,
+}
 
 impl Warming {
     pub(super) fn is_on(&self, db: &DB) -> bool {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        last.take_if(|(at, _)| at.elapsed() >= WARMING_CHECK_INTERVAL);
-        let decide = || {
-            let file_bytes = db.property_int_value(properties::LIVE_SST_FILES_SIZE).ok()??;
-            Some(can_keep(machine::memory()?, file_bytes))
-        };
-        last.get_or_insert_with(|| (Instant::now(), decide() == Some(true))).1
+        if self.takes_check() {
+            let file_bytes = db.property_int_value(properties::LIVE_SST_FILES_SIZE).ok().flatten();
+            let is_on =
+                machine::memory().zip(file_bytes).is_some_and(|(memory, bytes)| can_keep(memory, bytes));
+            self.is_on.store(is_on, Relaxed);
+        }
+        self.is_on.load(Relaxed)
+    }
+
+    /// True for one caller in each interval. The others do not wait for it.
+    fn takes_check(&self) -> bool {
+        let Ok(mut checked) = self.checked.try_lock() else { return false };
+        let is_due = checked.is_none_or(|at| at.elapsed() >= WARMING_CHECK_INTERVAL);
+        if is_due {
+            *checked = Some(Instant::now());
+        }
+        is_due
     }
 }
 
