@@ -81,7 +81,7 @@ pub struct ScanSpec {
     pub order: Order,
     /// What of each row to give.
     pub projection: Projection,
-    /// Whether to leave out [hidden rows](is_hidden) and [entries](is_entry).
+    /// Whether to leave out hidden rows and the entries of constraints.
     pub skips_hidden: bool,
 }
 
