@@ -243,6 +243,8 @@ pub enum Mutation {
     OldRunsBitCounts,
     /// A server does not send its bits again when another leads the row.
     DoubtIgnored,
+    /// A leader confirms a room's bit before its map has the incarnation of the bit's server.
+    UnknownRunConfirmed,
     /// A subscriber is told that it is in before the bit is set.
     SubscribedBeforeSet,
     /// Packed points win over those that were written later.
@@ -454,8 +456,13 @@ impl Mutation {
 
     /// Those that show themselves only where there are rooms; a smaller world of its own finds them
     /// all (`kernel/tests/kernel/room_world.rs`).
-    pub const OF_ROOMS: [Self; 4] =
-        [Self::ClearUnconditional, Self::OldRunsBitCounts, Self::DoubtIgnored, Self::SubscribedBeforeSet];
+    pub const OF_ROOMS: [Self; 5] = [
+        Self::ClearUnconditional,
+        Self::OldRunsBitCounts,
+        Self::DoubtIgnored,
+        Self::SubscribedBeforeSet,
+        Self::UnknownRunConfirmed,
+    ];
 
     /// Those that show themselves only in series; a smaller world of its own finds them all
     /// (`kernel/tests/kernel/series_world.rs`).

@@ -114,6 +114,7 @@ impl Mutation {
             Self::ClearUnconditional
             | Self::OldRunsBitCounts
             | Self::DoubtIgnored
+            | Self::UnknownRunConfirmed
             | Self::SubscribedBeforeSet => "d14 rooms",
             Self::PackedWins => "s1",
             Self::PackDeletesUnread => "s1, s2",
@@ -256,6 +257,7 @@ impl Mutation {
             Self::ClearUnconditional
             | Self::OldRunsBitCounts
             | Self::DoubtIgnored
+            | Self::UnknownRunConfirmed
             | Self::SubscribedBeforeSet => &["d14"],
             Self::PackedWins => &["s1"],
             Self::PackDeletesUnread => &["s1", "s2"],

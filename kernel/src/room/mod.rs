@@ -22,6 +22,7 @@ pub mod subscriptions;
 
 use crate::ids::{Incarnation, Ordinal};
 use crate::limits::{ROOM_MESSAGE_BYTES_MAX, ROOM_NAME_BYTES_MAX};
+use crate::mutated;
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -64,6 +65,13 @@ impl ServerRuns {
     #[must_use]
     pub fn is_present(&self, ordinal: Ordinal, incarnation: Incarnation) -> bool {
         self.runs.get(&ordinal) == Some(&incarnation)
+    }
+
+    /// Whether a leader may confirm the bits of a run. It sends messages only to present runs, so the
+    /// subscribers of a new or restarted server must wait until the leader's map has that run.
+    #[must_use]
+    pub fn may_confirm(&self, ordinal: Ordinal, incarnation: Incarnation) -> bool {
+        self.is_present(ordinal, incarnation) || mutated!(UnknownRunConfirmed)
     }
 }
 

@@ -107,6 +107,9 @@ impl Rooms {
     /// Changes bits in rows that are led here.
     pub async fn change_bits(&self, bits: v1::RoomBits) -> v1::RoomBitsDone {
         let (ordinal, incarnation) = (Ordinal(bits.ordinal), Incarnation(bits.incarnation));
+        if !self.servers().runs.may_confirm(ordinal, incarnation) {
+            return v1::RoomBitsDone { refused: (0..).take(bits.bits.len()).collect() };
+        }
         let wanted = bits.bits.into_iter().zip(0..).map(|(bit, at)| {
             let stamp = Stamp { incarnation, sub_seq: SubSeq(bit.sub_seq) };
             let change = if bit.clear { BitChange::Clear } else { BitChange::Set };

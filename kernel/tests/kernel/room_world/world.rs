@@ -234,6 +234,11 @@ impl World {
     }
 
     fn change(&mut self, server: Ordinal, run: Incarnation, room: RoomId, change: BitChange) {
+        if let BitChange::Set(_, Stamp { sub_seq, .. }) | BitChange::Clear(_, Stamp { sub_seq, .. }) = change
+            && !self.known.may_confirm(server, run)
+        {
+            return self.send(Event::Answer { server, run, room, sub_seq, holds: false });
+        }
         self.pending.push((room, change));
         let (delay, epoch) = (self.chance.delay(), self.epoch);
         self.send_in(delay, Event::Durable { server, run, room, change, epoch });
@@ -308,10 +313,7 @@ impl World {
             self.send(Event::Deliver { server, stamp, room, number });
         }
         let is_after_a_loss = self.lost_at.is_some_and(|lost| self.now < lost + LOSS_MS);
-        // The leader does not know every run yet.
-        let known =
-            self.servers.iter().filter(|(ordinal, server)| self.known.runs.get(ordinal) == Some(&server.run));
-        let told = known.flat_map(|(ordinal, server)| {
+        let told = self.servers.iter().flat_map(|(ordinal, server)| {
             let members = server.members.get(&room).into_iter().flat_map(BTreeMap::values);
             members.filter(|member| member.is_told).map(|member| (*ordinal, member.stay))
         });
@@ -369,7 +371,7 @@ impl World {
         let ordinal = Ordinal(u32::try_from(self.chance.below(u64::from(SERVERS))).expect("few servers"));
         let run = self.servers[&ordinal].run.next();
         self.start(ordinal, run);
-        self.send_in(1 + self.chance.0.0 % 100, Event::Runs { server: ordinal, run });
+        self.send_in(1 + self.chance.0.0 % 490, Event::Runs { server: ordinal, run });
     }
 
     /// Another leads: what only the former leader had is gone.
