@@ -15,8 +15,9 @@ use ebla_proto::v1;
 use ebla_proto::v1::room_call::Call;
 use ebla_proto::v1::room_peer_service_client::RoomPeerServiceClient;
 use ebla_proto::v1::room_reply::Reply;
+use futures::{StreamExt as _, stream};
 use prost::Message as _;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -65,8 +66,9 @@ pub struct Link {
 }
 
 struct State {
-    /// Where calls go: there while the server is not down.
-    mailbox: Option<Arc<Mailbox<v1::RoomCall>>>,
+    /// Where calls go. A connection takes them once the other server has greeted.
+    mailbox: Arc<Mailbox<v1::RoomCall>>,
+    is_down: bool,
     waiting: HashMap<u64, Waiting>,
     next: u64,
     heard: Instant,
@@ -101,8 +103,7 @@ impl Links {
     pub fn heard_of(&self, server: ServerId) {
         let link = self.links.lock().expect("no holder of this lock panics").get(&server).map(Arc::clone);
         if let Some(link) = link {
-            link.state().heard = Instant::now();
-            link.open_mailbox();
+            link.hear();
             link.wake.notify_one();
         }
     }
@@ -129,7 +130,8 @@ impl Link {
     fn new(server: ServerId, failed: FailedPublications) -> Self {
         let now = Instant::now();
         let state = State {
-            mailbox: Some(Mailbox::new(limits::ROOM_CALLS_BYTES_MAX)),
+            mailbox: Mailbox::new(limits::ROOM_CALLS_BYTES_MAX),
+            is_down: false,
             waiting: HashMap::new(),
             next: 0,
             heard: now,
@@ -150,19 +152,18 @@ impl Link {
             return Some((call, waiting));
         }
         state.used = Instant::now();
-        let is_full = state.waiting.len() >= limits::ROOM_CALLS_WAITING_MAX;
-        let Some(mailbox) = state.mailbox.clone().filter(|_| !is_full) else {
+        if state.is_down || state.waiting.len() >= limits::ROOM_CALLS_WAITING_MAX {
             drop(state);
             self.fail(waiting, CallFailed::NotSent);
             return None;
-        };
+        }
         let id = state.next;
         state.next += 1;
         state.waiting.insert(id, waiting);
         let call = v1::RoomCall { id, call: Some(call) };
         let bytes = call.encoded_len() + super::PARCEL_BYTES;
         // Still under the lock: calls leave in the order in which they were made.
-        let refused = mailbox.put(call, bytes).is_err().then(|| state.waiting.remove(&id)).flatten();
+        let refused = state.mailbox.put(call, bytes).is_err().then(|| state.waiting.remove(&id)).flatten();
         drop(state);
         if let Some(waiting) = refused {
             self.fail(waiting, CallFailed::NotSent);
@@ -194,29 +195,28 @@ impl Link {
         }
     }
 
-    /// Where calls wait for the next connection, unless the server is down.
-    fn open_mailbox(&self) -> Arc<Mailbox<v1::RoomCall>> {
+    fn hear(&self) {
         let mut state = self.state();
-        let is_down = state.heard.elapsed() >= limits::ROOM_SILENCE;
-        if let Some(mailbox) = &state.mailbox {
-            return Arc::clone(mailbox);
-        }
-        let mailbox = Mailbox::new(limits::ROOM_CALLS_BYTES_MAX);
-        state.mailbox = (!is_down).then(|| Arc::clone(&mailbox));
-        mailbox
+        (state.heard, state.is_down) = (Instant::now(), false);
     }
 
-    /// The connection is gone: all waiting calls fail.
-    fn broke(&self) {
-        let (mailbox, waiting) = {
-            let mut state = self.state();
-            (state.mailbox.take(), std::mem::take(&mut state.waiting))
-        };
-        if let Some(mailbox) = mailbox {
-            mailbox.end(None);
+    /// An attempt to connect has failed. If the server was heard after it `began`, the calls wait for the next one.
+    fn did_not_connect(&self, began: Instant) {
+        let state = self.state();
+        if state.heard <= began {
+            self.fail_all(state, CallFailed::NotSent);
         }
-        for waiting in waiting.into_values() {
-            self.fail(waiting, CallFailed::Lost);
+    }
+
+    fn fail_all(&self, mut state: MutexGuard<'_, State>, why: CallFailed) {
+        state.is_down = state.heard.elapsed() >= limits::ROOM_SILENCE;
+        let mailbox = std::mem::replace(&mut state.mailbox, Mailbox::new(limits::ROOM_CALLS_BYTES_MAX));
+        let waiting = std::mem::take(&mut state.waiting);
+        drop(state);
+        mailbox.end(None);
+        // Publications are retried in the order of their calls.
+        for waiting in BTreeMap::from_iter(waiting).into_values() {
+            self.fail(waiting, why);
         }
     }
 
@@ -234,11 +234,9 @@ async fn keep(node: Arc<Node>, link: Arc<Link>) {
         if let Err(status) = connect(&node, &link).await {
             tracing::debug!(server = %link.server, %status, "cannot connect for rooms");
         }
-        link.broke();
         if link.close_if_idle() {
             return;
         }
-        link.open_mailbox();
         // It is over earlier when the server itself says something.
         let _ = tokio::time::timeout(limits::ROOM_RETRY_PAUSE, link.wake.notified()).await;
     }
@@ -246,21 +244,28 @@ async fn keep(node: Arc<Node>, link: Arc<Link>) {
 
 /// Connects and serves the connection until it breaks or is idle.
 async fn connect(node: &Node, link: &Link) -> Result<(), Status> {
-    let mailbox = link.open_mailbox();
-    let opening = open(node, link.server, &mailbox);
-    let opened = tokio::time::timeout(limits::ROOM_SILENCE, opening).await;
-    let mut replies = opened.map_err(|_| Status::deadline_exceeded("the server sends no greeting"))??;
-    {
-        let mut state = link.state();
-        (state.heard, state.mailbox) = (Instant::now(), Some(Arc::clone(&mailbox)));
-    }
+    let (began, mailbox) = (Instant::now(), Arc::clone(&link.state().mailbox));
+    let opened = tokio::time::timeout(limits::ROOM_SILENCE, open(node, link.server, &mailbox)).await;
+    let opened = opened.unwrap_or_else(|_| Err(Status::deadline_exceeded("the server sends no greeting")));
+    let replies = opened.inspect_err(|_| link.did_not_connect(began))?;
+    link.hear();
+    let ended = take_replies(link, &mailbox, replies).await;
+    link.fail_all(link.state(), CallFailed::Lost);
+    ended
+}
+
+async fn take_replies(
+    link: &Link,
+    mailbox: &Mailbox<v1::RoomCall>,
+    mut replies: Streaming<v1::TalkResponse>,
+) -> Result<(), Status> {
     let mut nudges = tokio::time::interval(limits::ROOM_NUDGE_EVERY);
     loop {
         tokio::select! {
             heard = tokio::time::timeout(limits::ROOM_SILENCE, replies.message()) => {
                 let heard = heard.map_err(|_| Status::deadline_exceeded("the server does not answer"))??;
                 let Some(frame) = heard else { return Ok(()) };
-                link.state().heard = Instant::now();
+                link.hear();
                 frame.replies.into_iter().for_each(|reply| link.answered(reply));
             }
             _ = nudges.tick() => {
@@ -284,11 +289,11 @@ async fn open(
         .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
         .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
     let greeting = v1::TalkRequest { greeting: Some(own.greeting(server)), calls: Vec::new() };
-    let frames = Frames::new(Arc::clone(mailbox), FRAME, |calls| v1::TalkRequest { greeting: None, calls });
-    let requests = tokio_stream::StreamExt::chain(
-        tokio_stream::once(greeting),
-        tokio_stream::StreamExt::map_while(frames, Result::ok),
-    );
+    let (attach, attached) = oneshot::channel();
+    let frames = stream::once(attached)
+        .flat_map(stream::iter)
+        .flat_map(|mailbox| Frames::new(mailbox, FRAME, |calls| v1::TalkRequest { greeting: None, calls }));
+    let requests = stream::iter([greeting]).chain(frames.flat_map(stream::iter)).boxed();
     let mut replies = client.talk(requests).await?.into_inner();
     let greeted = replies.message().await?.and_then(|frame| frame.greeting);
     let greeting = greeted.ok_or_else(|| Status::unavailable("the server sent no greeting"))?;
@@ -297,5 +302,31 @@ async fn open(
         let hint = format!("server {} answered for {server}", run.server);
         return Err(ApiError::new(Reason::StaleRoute, hint).into());
     }
+    attach.send(Arc::clone(mailbox)).map_err(|_| Status::unavailable("the stream has ended"))?;
     Ok(replies)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_outlast_an_attempt_that_began_before_the_server_returned() {
+        let link = Link::new(ServerId(1), mpsc::unbounded_channel().0);
+        let ask = || {
+            let (task, answer) = oneshot::channel();
+            assert!(link.call(Call::Count(v1::RoomCount::default()), Waiting::Task(task)).is_none());
+            answer
+        };
+        let long_ago = Instant::now().checked_sub(limits::ROOM_SILENCE).unwrap();
+        link.state().heard = long_ago;
+        link.did_not_connect(long_ago);
+        assert_eq!(ask().try_recv(), Ok(Err(CallFailed::NotSent)));
+        link.hear();
+        let mut answer = ask();
+        link.did_not_connect(long_ago);
+        assert_eq!(answer.try_recv(), Err(oneshot::error::TryRecvError::Empty));
+        link.did_not_connect(Instant::now());
+        assert_eq!(answer.try_recv(), Ok(Err(CallFailed::NotSent)));
+    }
 }
