@@ -4,14 +4,18 @@
 //! leader still has that position. The epoch of a row rises with each election, split and merge.
 
 use crate::channel::Lane;
-use crate::client::Client;
+use crate::client::{Client, Taker};
 use crate::error::Error;
 use crate::limits::POSITION_PATIENCE;
+use crate::{Cell, Consistency, Row, Scan, Value};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
+use ebla_kernel::key::{is_entry, successor};
+use ebla_kernel::limits::KEY_BYTES_MAX;
 use ebla_proto::page::is_unreplicated;
 use ebla_proto::v1;
 use ebla_proto::v1::reader_service_client::ReaderServiceClient;
+use futures::TryStreamExt as _;
 use futures::future::{BoxFuture, join_all};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -88,6 +92,62 @@ impl ReadPositions {
         }
         self.lock().insert((tablet, at), later);
         Ok(())
+    }
+
+    /// Reads the value and timestamp of a row or of a constraint's entry, and adds the read.
+    ///
+    /// A get names only its epoch. So the first read of a tablet in each epoch is a scan, whose position covers the gets.
+    ///
+    /// # Errors
+    /// As [`Self::add`].
+    pub async fn get(
+        &self,
+        client: &Client,
+        table: &str,
+        key: &Bytes,
+        at: Hlc,
+    ) -> Result<Option<(Value, Hlc)>, Error> {
+        let how = v1::GetRequest { at_ts: at.0, ..Consistency::Linearizable.to_wire() };
+        let tablet = client.shared.routes.tablet_id(table, key);
+        let known = tablet.and_then(|tablet| self.lock().get(&(tablet, at)).map(|seen| seen.2.epoch));
+        if let Some(epoch) = known {
+            let answer = client.get_response((table, key), Taker::Leader, &how).await?;
+            if answer.epoch == epoch {
+                return Ok(Cell::from_wire(answer)?.map(|cell| (cell.value, cell.ts)));
+            }
+        }
+        let row = self.scan_row(client, table, key, at).await?;
+        if !is_entry(key) {
+            return Ok(row.map(|row| (row.value, row.ts)));
+        }
+        // Scans skip entries.
+        let answer = client.get_response((table, key), Taker::Leader, &how).await?;
+        let only_epoch = v1::SessionToken { epoch: answer.epoch, ..Default::default() };
+        self.add(client, table, key, at, Some(only_epoch)).await?;
+        Ok(Cell::from_wire(answer)?.map(|cell| (cell.value, cell.ts)))
+    }
+
+    /// Reads a row with its expiry, and adds the read.
+    ///
+    /// # Errors
+    /// As [`Self::add`].
+    pub async fn scan_row(
+        &self,
+        client: &Client,
+        table: &str,
+        key: &Bytes,
+        at: Hlc,
+    ) -> Result<Option<Row>, Error> {
+        // The successor of a longest key is too long for a bound.
+        let only = if key.len() < KEY_BYTES_MAX {
+            Scan::range(key.clone(), successor(key))
+        } else {
+            Scan::prefix(key.clone())
+        };
+        let mut rows = client.scan(table, Scan { at: Some(at), limit: Some(1), ..only })?;
+        let row = rows.try_next().await?;
+        self.add(client, table, key, at, rows.log_position()).await?;
+        Ok(row)
     }
 
     /// Returns what is known of a tablet. Within an epoch, the greatest position covers all others.

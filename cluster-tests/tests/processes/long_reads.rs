@@ -102,7 +102,7 @@ async fn a_paused_scan_survives_a_split_and_fails_when_its_rows_are_lost() -> Re
 }
 
 /// Reads the first row of a batch that only the leader has, and lets a failover drop it. None if the lease ended first.
-async fn read_half_of_a_lost_batch(cluster: &mut Cluster) -> Result<Option<ScanStream>> {
+async fn read_half_of_a_lost_batch(cluster: &mut Cluster) -> Result<Option<(ScanStream, ReadPositions)>> {
     cluster.cli().pause_balancer();
     run(cluster, "table create t --replicas 3");
     cluster.wait_until_whole(3, &[])?;
@@ -120,21 +120,25 @@ async fn read_half_of_a_lost_batch(cluster: &mut Cluster) -> Result<Option<ScanS
     if !matches!((written, page.try_next().await), (Ok(Outcome::Committed(_)), Ok(Some(_)))) {
         return Ok(None);
     }
+    let (gets, at) = (ReadPositions::default(), page.ts().context("a page has a timestamp")?);
+    if gets.get(&client, "t", &Bytes::from_static(b"a"), at).await.is_err() {
+        return Ok(None);
+    }
     page.await_replication(&client, "t", &Bytes::from_static(b"a")).await;
     cluster.servers[leader].process().kill()?;
     for other in others {
         cluster.servers[other].start()?;
     }
-    Ok(Some(page))
+    Ok(Some((page, gets)))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_page_follows_one_whose_batch_a_failover_has_dropped() -> Result<()> {
     let began = Instant::now();
-    let (mut cluster, page) = loop {
+    let (mut cluster, (page, gets)) = loop {
         let mut cluster = Cluster::start(1, 3)?;
-        if let Some(page) = read_half_of_a_lost_batch(&mut cluster).await? {
-            break (cluster, page);
+        if let Some(reads) = read_half_of_a_lost_batch(&mut cluster).await? {
+            break (cluster, reads);
         }
         ensure!(began.elapsed() < DEADLINE, "the leader never answers alone");
     };
@@ -153,6 +157,12 @@ async fn no_page_follows_one_whose_batch_a_failover_has_dropped() -> Result<()> 
         let added = positions.add(&client, "t", &key, at, second.log_position()).await;
         assert_eq!(added.map_err(|error| error.reason()), Err(Reason::WriteLost));
     }
+    // So do the rows that an index names.
+    let lost = gets.get(&client, "t", &key, at).await;
+    assert_eq!(lost.err().map(|error| error.reason()), Some(Reason::WriteLost));
+    let retry = ReadPositions::default();
+    assert!(retry.get(&client, "t", &Bytes::from_static(b"a"), at).await?.is_none());
+    assert_eq!(retry.get(&client, "t", &key, at).await?.context("the row exists")?.0.into_bytes(), "100");
     for server in &mut cluster.servers {
         if server.process().exit_status()?.is_some() {
             server.start()?;

@@ -152,22 +152,14 @@ impl Job {
 
     async fn row(&self, key: Bytes) -> Result<Option<v1::Row>> {
         let Scan { table, reading, .. } = &*self.scan;
+        let (client, at) = (&reading.client, self.scan.at());
         if self.program.decoder.output.column_with_name("_expires").is_none() {
-            let cell = reading.client.get_at(&table.name, key.clone(), self.scan.at()).await?;
-            return Ok(cell.map(|cell| wire_row(key, cell.value, cell.ts, None)));
+            let found = Box::pin(reading.positions.get(client, &table.name, &key, at)).await?;
+            return Ok(found.map(|(value, ts)| wire_row(key, value, ts, None)));
         }
         // A get does not tell when a row expires.
-        let only = ebla_client::Scan {
-            at: Some(self.scan.at()),
-            limit: Some(1),
-            ..ebla_client::Scan::range(key.clone(), ebla_kernel::key::successor(&key))
-        };
-        Ok(reading
-            .client
-            .scan(&table.name, only)?
-            .try_next()
-            .await?
-            .map(|row| wire_row(row.key, row.value, row.ts, row.expires_ms)))
+        let row = reading.positions.scan_row(client, &table.name, &key, at).await?;
+        Ok(row.map(|row| wire_row(row.key, row.value, row.ts, row.expires_ms)))
     }
 
     async fn step(self: Arc<Self>, state: State) -> Result<Option<(Output, State)>> {
