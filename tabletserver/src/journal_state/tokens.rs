@@ -27,6 +27,8 @@ pub struct Tokens {
     since: Instant,
     /// One that was issued before this may be forgotten, milliseconds since 1970.
     floor_ms: u64,
+    /// Higher floors, for the clients whose tokens were forgotten before their issue time.
+    client_floors_ms: BTreeMap<u128, u64>,
 }
 
 /// Names that are forgotten together. All but the newest are packed.
@@ -68,7 +70,8 @@ fn op_id([writer, seq]: [u64; 2]) -> OpId {
 
 impl Default for Tokens {
     fn default() -> Self {
-        Self { young: Generation::default(), old: Generation::default(), since: Instant::now(), floor_ms: 0 }
+        let (young, old, client_floors_ms) = Default::default();
+        Self { young, old, since: Instant::now(), floor_ms: 0, client_floors_ms }
     }
 }
 
@@ -91,12 +94,14 @@ impl Tokens {
     #[must_use]
     pub fn may_have_had(&self, token: Token) -> bool {
         token.issued_ms < self.floor_ms
+            || self.client_floors_ms.get(&token.client).is_some_and(|floor_ms| token.issued_ms < *floor_ms)
     }
 
     /// One that was issued before this may be forgotten, milliseconds since 1970.
     #[must_use]
     pub fn floor_ms(&self) -> u64 {
-        self.floor_ms
+        let highest = self.client_floors_ms.values().copied().max();
+        highest.map_or(0, |floor_ms| floor_ms.min(issued_by(wall_ms()))).max(self.floor_ms)
     }
 
     /// Another journal may have taken whatever was issued up to `now_ms`.
@@ -111,7 +116,7 @@ impl Tokens {
 
     /// Takes in those of a tablet that this one continues from.
     pub fn join(&mut self, other: &Self) {
-        self.floor_ms = other.floor_ms.max(self.floor_ms);
+        self.floor_ms = other.floor_ms().max(self.floor_ms);
         // Two children of one tablet have its names in common.
         let new: Vec<_> = other.iter().filter(|(token, id)| self.young.get(*token) != Some(*id)).collect();
         self.add(new);
@@ -139,6 +144,13 @@ impl Tokens {
     fn turn(&mut self) {
         // The clock of a client may be ahead: that must not make later names old.
         self.floor_ms = self.old.issued_before_ms.min(wall_ms()).max(self.floor_ms);
+        self.client_floors_ms.retain(|_, floor_ms| *floor_ms > self.floor_ms);
+        if self.old.issued_before_ms > self.floor_ms {
+            for (token, _) in self.old.iter().filter(|(token, _)| token.issued_ms >= self.floor_ms) {
+                let floor_ms = self.client_floors_ms.entry(token.client).or_default();
+                *floor_ms = token.issued_ms.saturating_add(1).max(*floor_ms);
+            }
+        }
         (self.old, self.since) = (std::mem::take(&mut self.young), Instant::now());
     }
 }
@@ -200,6 +212,19 @@ mod tests {
             assert_eq!(tokens.forget_old().is_some(), left > 0);
             assert_eq!(tokens.iter().count(), left);
         }
+    }
+
+    #[test]
+    fn a_forgotten_token_of_a_fast_clock_is_not_new() {
+        let ahead = Token { issued_ms: u64::MAX / 2, client: 1, seq: 1 };
+        let mut tokens = Tokens::told(vec![(ahead, op_id([7, 1]))], 0);
+        for _ in 0..3 {
+            tokens.turn();
+        }
+        assert!(tokens.get(ahead).is_none() && tokens.may_have_had(ahead));
+        assert!(!tokens.may_have_had(Token { client: 2, ..ahead }));
+        assert!(!tokens.may_have_had(Token { issued_ms: ahead.issued_ms + 1, ..ahead }));
+        assert!(tokens.floor_ms() > tokens.floor_ms);
     }
 
     #[test]

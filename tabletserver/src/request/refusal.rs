@@ -106,7 +106,7 @@ impl Node {
             ),
             Refusal::TokenTooOld => ApiError::new(
                 Reason::TokenTooOld,
-                "the token is older than the five minutes that servers remember; the write did not run now: \
+                "the token is older than servers remember (five minutes at most); the write did not run now: \
                  read the row to see whether the write took effect earlier, or check the client's clock",
             )
             .with("now_ms", self.time_alone().ms()),
