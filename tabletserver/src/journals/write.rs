@@ -4,9 +4,11 @@
 use crate::journal_state::copy::{CopyJournal, Open, Taken, Untaken};
 use crate::journal_state::limits;
 use crate::journal_state::ways::Purpose;
+use crate::limits::FRAME_PAGE_WORK;
 use crate::request::{CheckedWrite, Node, store_error, undecided};
 use crate::routes::TableInfo;
-use crate::store::scan::{Order, PageLimits, Projection, ScanSpec, scan_page};
+use crate::store::scan::{Order, PageLimits, Projection, ScanSpec};
+use crate::store::short_scan::{Files, ShortScan};
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::entry::LogEnd;
@@ -117,9 +119,7 @@ impl Node {
         &self,
         write: &CheckedWrite,
     ) -> Result<(Arc<TabletHandle>, Arc<CopyJournal>, Taken), ApiError> {
-        if write.ops.iter().any(is_range_delete) {
-            Box::pin(self.preload_ranges(write)).await?;
-        }
+        let mut files = Files::NotRead;
         loop {
             if self.stopping.load(Ordering::Relaxed) {
                 let hint = "this server is stopping; nothing was written: try another copy";
@@ -139,13 +139,17 @@ impl Node {
             self.admit(&tablet, write)?;
             let untaken = match open {
                 Some((journal, Some(at))) => {
+                    let Some(read) = self.read_folded(&tablet, &write.ops, at, files)? else {
+                        Box::pin(self.preload_ranges(write)).await?;
+                        files = Files::Read;
+                        continue;
+                    };
                     let request = Request {
                         ops: write.ops.clone(),
                         token: Some(write.token),
                         now: self.time_alone(),
                         writer: Writer(rand::random()),
                     };
-                    let read = self.read_folded(&tablet, &write.ops, at)?;
                     if self.clock.tick() >= write.deadline {
                         return Err(self.refusal(&tablet, TabletRefusal::Busy));
                     }
@@ -198,8 +202,16 @@ impl Node {
         }
     }
 
-    /// The rows and ranges that operations look at, as of an entry of the log.
-    fn read_folded(&self, tablet: &TabletHandle, ops: &[Op], at: LogEnd) -> Result<FoldedRows, ApiError> {
+    /// The rows and ranges that operations look at, as of an entry of the log. With `Files::NotRead`, none if the
+    /// ranges need a file or a long scan.
+    fn read_folded(
+        &self,
+        tablet: &TabletHandle,
+        ops: &[Op],
+        at: LogEnd,
+        files: Files,
+    ) -> Result<Option<FoldedRows>, ApiError> {
+        let mut work_left = if files == Files::Read { usize::MAX } else { FRAME_PAGE_WORK };
         let mut read = FoldedRows { as_of: at.pos.seq, ..FoldedRows::default() };
         for op in ops {
             match &op.action {
@@ -209,12 +221,14 @@ impl Node {
                     }
                 }
                 Action::DeleteRange { from, to } => {
-                    read.ranges.push(self.folded_keys(tablet, from, to.as_ref(), at)?);
+                    let keys = self.folded_keys(tablet, (from, to.as_ref()), at, files, &mut work_left)?;
+                    let Some(keys) = keys else { return Ok(None) };
+                    read.ranges.push(keys);
                 }
                 Action::Set { .. } | Action::Delete { .. } | Action::Append { .. } | Action::Room { .. } => {}
             }
         }
-        Ok(read)
+        Ok(Some(read))
     }
 
     /// A row as the log has it up to an entry.
@@ -225,27 +239,37 @@ impl Node {
         })
     }
 
-    /// Keys of a range, one more than may be deleted at once.
+    /// Keys of a range, one more than may be deleted at once. None as in [`Self::read_folded`].
     fn folded_keys(
         &self,
         tablet: &TabletHandle,
-        from: &Bytes,
-        to: Option<&Bytes>,
+        (from, to): (&Bytes, Option<&Bytes>),
         at: LogEnd,
-    ) -> Result<Vec<Bytes>, ApiError> {
+        files: Files,
+        work_left: &mut usize,
+    ) -> Result<Option<Vec<Bytes>>, ApiError> {
         let asked = KeyRange::new(from.clone(), to.cloned()).ok();
         let Some(range) = asked.and_then(|asked| asked.intersect(&tablet.range)) else {
-            return Ok(Vec::new());
+            return Ok(Some(Vec::new()));
         };
         let (order, projection) = (Order::Forward, Projection::Keys);
         let spec = ScanSpec { table: tablet.table, range, at: at.ts, order, projection, skips_hidden: false };
         let limits = PageLimits {
             rows_max: DELETE_RANGE_EXPANDED_ROWS_MAX + 1,
             bytes_max: usize::MAX,
-            work_max: usize::MAX,
+            work_max: *work_left,
         };
-        let page = scan_page(&*self.reader.store, &tablet.overlay.tombstones.load(), &spec, &limits);
-        Ok(page.map_err(store_error)?.rows.into_iter().map(|row| row.key).collect())
+        let tombstones = tablet.overlay.tombstones.load();
+        let page = ShortScan { store: &*self.reader.store, tombstones: &tombstones, spec: &spec, files }
+            .page(&limits);
+        let is_whole = page.as_ref().is_ok_and(|page| page.next.is_none() && page.work <= *work_left);
+        if files == Files::NotRead && !is_whole {
+            // The read that may wait meets a real error again.
+            return Ok(None);
+        }
+        let page = page.map_err(store_error)?;
+        *work_left -= page.work;
+        Ok(Some(page.rows.into_iter().map(|row| row.key).collect()))
     }
 
     /// The answer to a retry of a write that is there: counters have the value that the copy shows now.
