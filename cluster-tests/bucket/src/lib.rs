@@ -36,9 +36,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
+use tokio::sync::Notify;
 use uploads::Uploads;
 
 /// Name of the one bucket.
@@ -66,6 +67,9 @@ struct Shared {
     uploads: Uploads,
 }
 
+/// Chooses requests by their method and URI.
+type Filter = Box<dyn FnMut(&str, &str) -> bool + Send>;
+
 /// What the server does wrong.
 #[derive(Default)]
 struct Faults {
@@ -77,6 +81,15 @@ struct Faults {
     refuses_deletes: AtomicBool,
     /// Seconds by which its clock is behind.
     behind_s: AtomicU64,
+    held: Mutex<Option<Filter>>,
+    released: Notify,
+}
+
+impl Faults {
+    fn holds(&self, request: &Request<Incoming>) -> bool {
+        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        held.as_mut().is_some_and(|filter| filter(request.method().as_str(), &request.uri().to_string()))
+    }
 }
 
 impl Bucket {
@@ -157,6 +170,17 @@ impl Bucket {
         self.shared.speed.set(None);
     }
 
+    /// Holds the requests that `filter` chooses by method and URI, until [`Self::release`].
+    pub fn hold(&self, filter: impl FnMut(&str, &str) -> bool + Send + 'static) {
+        *self.shared.faults.held.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(filter));
+    }
+
+    /// Fails the held requests with `503 SlowDown`, and holds no more.
+    pub fn release(&self) {
+        *self.shared.faults.held.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        self.shared.faults.released.notify_waiters();
+    }
+
     /// Sets the clock of its answers behind that of this machine. Times of objects are those of their
     /// files.
     pub fn set_clock_behind(&self, behind: Duration) {
@@ -224,6 +248,11 @@ async fn answer(request: Request<Incoming>, shared: &Shared) -> Result<Response<
         if (number / every).is_multiple_of(2) {
             return Err(HttpError::new(Box::new(io::Error::other("a fault of the test"))));
         }
+        return Ok(refusal(StatusCode::SERVICE_UNAVAILABLE, "SlowDown"));
+    }
+    let released = faults.released.notified();
+    if faults.holds(&request) {
+        released.await;
         return Ok(refusal(StatusCode::SERVICE_UNAVAILABLE, "SlowDown"));
     }
     let is_upload = matches!(*request.method(), Method::PUT | Method::POST);

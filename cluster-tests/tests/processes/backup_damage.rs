@@ -12,6 +12,7 @@ use serde_json::Value as Json;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Instant;
 
 fn create_table(cli: &Cli) {
     let create = ["table", "create", "t", "--replicas", "1", "--split-at", "00200"];
@@ -275,6 +276,32 @@ fn kill_within(cluster: &mut Dev, to: &str, rate: &str, is_within: impl Fn() -> 
     Ok(begun)
 }
 
+/// The same for a quick backup to a directory, which cannot hold a write. It repeats until a kill comes in time.
+fn kill_within_file(cluster: &mut Dev, dir: &Path, is_within: impl Fn() -> bool) -> Result<()> {
+    let is_complete = || files(dir).iter().any(|name| name.ends_with("/manifest.json"));
+    let until = Instant::now() + DEADLINE;
+    loop {
+        let begun = kill_within(cluster, &url(dir), "3MiB/s", || is_within() || is_complete())?;
+        if is_within() && !is_complete() {
+            return Ok(());
+        }
+        ensure!(Instant::now() < until, "no kill has left an unfinished file");
+        restart_and_finish(cluster)?;
+        fs::remove_dir_all(dir.join("backups").join(id(&begun)?))?;
+    }
+}
+
+/// Starts a killed cluster, and waits until its backup has ended.
+fn restart_and_finish(cluster: &mut Dev) -> Result<()> {
+    cluster.node.start()?;
+    cluster.node.wait_for_ready_line()?;
+    let cli = cluster.node.cli();
+    eventually("the job has ended", DEADLINE, || {
+        cli.list(&["backup", "log"]).is_some_and(|all| all.iter().all(|job| job["state"] != "running"))
+    })?;
+    Ok(())
+}
+
 /// A table of 12 MB, which a bucket gets in more than one part.
 fn create_big(cli: &Cli) {
     let _ = cli.run(&["table", "create", "big", "--replicas", "1"]).expect(exit::OK);
@@ -314,16 +341,19 @@ fn what_a_killed_backup_has_left_goes_when_it_is_wanted() -> Result<()> {
         })?;
 
         // Another backup dies, and its cluster is down.
-        kill_within(&mut cluster, &to, "3MiB/s", within)?;
+        if is_bucket {
+            // The upload cannot complete before the kill.
+            bucket.hold(|method, uri| method == "POST" && uri.contains("uploadId="));
+            kill_within(&mut cluster, &to, "3MiB/s", within)?;
+            bucket.release();
+        } else {
+            kill_within_file(&mut cluster, &dir, within)?;
+        }
         let gone = alone.json(&["backup", "prune", "--to", &to, "--min-age", "0s", "--yes"]);
         ensure!(gone["state"] == "removed" && gone["uploads"].as_u64() > Some(0) && !within(), "{gone}");
         ensure!(alone.json(&["backup", "list", "--to", &to]) == serde_json::json!([]));
         // The job continues when its cluster is back: from the beginning, to a good end.
-        cluster.node.start()?;
-        cluster.node.wait_for_ready_line()?;
-        eventually("the job has ended", DEADLINE, || {
-            cli.list(&["backup", "log"]).is_some_and(|all| all.iter().all(|job| job["state"] != "running"))
-        })?;
+        restart_and_finish(&mut cluster)?;
         let _ = alone.run(&["backup", "verify", "--from", &to]).expect(exit::OK);
     }
     Ok(())

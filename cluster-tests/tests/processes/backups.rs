@@ -12,6 +12,7 @@ use ebla_tiers::{DEADLINE, size};
 use futures::{StreamExt as _, TryStreamExt as _};
 use memchr::memmem;
 use serde_json::Value as Json;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 use tokio::task::block_in_place;
@@ -65,7 +66,10 @@ fn wait_for_job(cli: &Cli, job: &Json) -> Result<Json> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_refused_says_why_and_leaves_nothing() -> Result<()> {
-    let dev = Dev::with_servers(2)?;
+    let objects = tempfile::tempdir()?;
+    let bucket = Bucket::start(objects.path())?;
+    let dev = Dev::start_in(&bucket.environment(), &["--servers", "2"])?;
+    dev.cli().pause_balancer();
     let (cli, client) = (dev.cli(), dev.connect(DEADLINE).await?);
     let _ = block_in_place(|| cli.run(&["table", "create", "t", "--replicas", "2"])).expect(exit::OK);
     fill(&client, "t", 2_000).await?;
@@ -93,11 +97,7 @@ async fn what_is_refused_says_why_and_leaves_nothing() -> Result<()> {
     let refused: Vec<_> = log.iter().filter(|attempt| attempt["state"] == "failed").collect();
     ensure!(refused.len() == 3 && refused.iter().all(|it| it["url"] == to.as_str()), "{log:?}");
 
-    // At the first rate the files are checked for five seconds, and then the rows come for five.
-    if !cancel_restore(&cli, &restore, "3KiB/s")? {
-        let _ = run(&["table", "drop", "u", "--yes"]).expect(exit::OK);
-        ensure!(cancel_restore(&cli, &restore, "1KiB/s")?, "the restore ends before its cancel");
-    }
+    cancel_restore(&cli, &bucket)?;
     block_in_place(|| {
         eventually("the table is gone", DEADLINE, || run(&["get", "u", "a"]).code == exit::NOT_FOUND)
     })?;
@@ -110,30 +110,31 @@ async fn what_is_refused_says_why_and_leaves_nothing() -> Result<()> {
     Ok(())
 }
 
-/// Restores into `u`, checks that clients cannot use the table meanwhile, and cancels the job. Returns false if
-/// the job was done first.
-fn cancel_restore(cli: &Cli, restore: &[&str], rate: &str) -> Result<bool> {
-    let restoring = json(cli, &[restore, &["--as", "u", "--rate", rate, "--no-wait"]].concat());
-    let job = restoring["job"].to_string();
+/// Restores into `u`, checks that clients cannot use the table meanwhile, and cancels the job.
+fn cancel_restore(cli: &Cli, bucket: &Bucket) -> Result<()> {
     let run = |args: &[&str]| block_in_place(|| cli.run(args));
-    let is_done = || json(cli, &["job", "show", &job])["state"] == "done";
+    let from = bucket.url("held");
+    let _ = run(&["backup", "create", "--to", &from, "--wait"]).expect(exit::OK);
+    // The master checks each file before it creates the table. Later reads are those of the imports.
+    let mut checked = BTreeSet::new();
+    bucket
+        .hold(move |method, uri| method == "GET" && uri.contains(".sst") && !checked.insert(uri.to_owned()));
+    let restoring =
+        json(cli, &["backup", "restore", "--from", &from, "--table", "t", "--as", "u", "--no-wait"]);
     let is_refusal =
         |output: &Output| output.code == exit::UNAVAILABLE && output.stderr.contains("is being restored");
     let get = ["get", "u", "000007-fill"];
-    let is_there = || {
-        let output = run(&get);
-        is_refusal(&output) || output.code == exit::OK
-    };
-    block_in_place(|| eventually("the table is there", DEADLINE, is_there))?;
+    block_in_place(|| eventually("the table is there", DEADLINE, || is_refusal(&run(&get))))?;
     for args in
         [&get[..], &["set", "u", "a", "b"], &["range", "u"], &["delete-range", "u", "a", "b", "--yes"]]
     {
         let output = run(args);
-        ensure!(is_refusal(&output) || is_done(), "{output}");
+        ensure!(is_refusal(&output), "{output}");
     }
-    let cancel = run(&["job", "cancel", &job]);
-    ensure!(cancel.code == exit::OK || is_done(), "{cancel}");
-    Ok(wait_for_job(cli, &restoring["job"])?["state"] != "done")
+    let _ = run(&["job", "cancel", &restoring["job"].to_string()]).expect(exit::OK);
+    bucket.release();
+    ensure!(wait_for_job(cli, &restoring["job"])?["state"] == "cancelled");
+    Ok(())
 }
 
 /// Names of all files below a directory.
