@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 pub struct ReadProgress(Arc<AtomicU64>);
 
 impl ReadProgress {
-    /// Notes that the read goes on.
+    /// Notes that the read continues.
     pub fn note(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }

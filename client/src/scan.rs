@@ -254,7 +254,7 @@ pub struct ScanStream {
     ts: Option<Hlc>,
     schema_version: Option<u64>,
     position: Option<v1::SessionToken>,
-    /// Nobody has waited for the replication of `position`.
+    /// The replication of `position` has not been awaited.
     may_lag: bool,
 }
 

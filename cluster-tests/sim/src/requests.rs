@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 /// How often a request reads again before it gives up.
 pub(super) const READS_MAX: u32 = 5;
 
-/// Each round ends with a write whose deadline has passed. Nobody waits for it, and no log may get it (d15).
+/// Each round ends with a write whose deadline has passed. No client waits for it, and no log may get it (d15).
 pub(super) const EXPIRED_REQUEST: RequestId = RequestId(u64::MAX);
 /// The client in its token.
 pub(super) const EXPIRED_CLIENT: u128 = 0xD15 << 100;

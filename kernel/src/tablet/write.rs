@@ -243,7 +243,7 @@ impl Tablet {
     }
 }
 
-/// Whether nobody waits for a write any more. Unless the log has its token, it is refused (d15).
+/// Whether a write's client has stopped waiting. Unless the log has its token, it is refused (d15).
 pub(super) fn is_expired(now: Tick, deadline: Tick) -> bool {
     deadline <= now && !mutated!(ExpiredWriteSequenced)
 }

@@ -109,7 +109,7 @@ pub enum Files {
 /// A version of a row.
 #[derive(Clone, Copy)]
 pub(super) struct Stored<'a> {
-    /// The user's key; empty if nobody needs it.
+    /// The user's key; empty if it is not needed.
     pub(super) key: &'a [u8],
     pub(super) ts: Hlc,
     /// The stored value.
