@@ -2,11 +2,11 @@
 //!
 //! | Part | Share | When the share is used up |
 //! |---|---|---|
-//! | data store | half | blocks leave the cache for memtables, and writes wait for flushes |
+//! | data store, unsent answers | half | blocks leave the cache for memtables and answers; writes wait for flushes; paused readers are evicted |
 //! | row cache | an eighth | rows that are read seldom leave |
 //! | range cache | an eighth | ranges that are scanned seldom leave |
 //! | index of the log | an eighth | entries leave the log after seconds, not after minutes |
-//! | entries on their way to the log, transactions, unsent answers | an eighth | clients and other servers wait; paused readers are evicted |
+//! | entries on their way to the log, transactions | an eighth | clients and other servers wait |
 //!
 //! Of the memory above [`MEMORY_BYTES_AMPLE`], the row cache gets half, the data store a quarter, and entries nothing.
 //!
@@ -93,7 +93,7 @@ impl MemoryShares {
         self.entries_bytes / 2
     }
 
-    /// Size of all answers that wait for their readers.
+    /// Size of all answers that wait for their readers. They borrow it from the store's share.
     #[must_use]
     pub fn unsent_bytes(&self) -> usize {
         self.entries_bytes

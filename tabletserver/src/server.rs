@@ -256,6 +256,8 @@ impl TabletServer {
         };
         self.keep(Transactions::of(&node).keep(config.memory));
         self.keep(node.extensions.get::<Backlog>().keep(config.memory.unsent_bytes()));
+        let lender = Arc::clone(&node.reader.store);
+        self.keep(node.extensions.get::<Backlog>().keep_reserved(move |bytes| lender.reserve_memory(bytes)));
         self.keep(services.serve(incoming.grpc, self.ending.subscribe()));
         self.keep(Lines { node: Arc::clone(&node), tickets }.serve(incoming.lines));
         self.keep(replication.serve_lines(incoming.peer_lines));

@@ -27,6 +27,12 @@ pub(super) const WRITER_PATIENCE: Duration = Duration::from_secs(3);
 /// How often a full backlog is searched for paused readers.
 pub(super) const EVICTION_INTERVAL: Duration = Duration::from_millis(20);
 
+/// The block cache is resized in such steps. The few pages of a quick reader stay below one.
+pub(super) const RESERVE_STEP_BYTES: usize = 2 << 20;
+
+/// The least time between two resizes, because each locks all shards of that cache.
+pub(super) const RESERVE_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Bulk reads that run at once, for each core. Some of them wait for the disk.
 pub(super) const TURNS_PER_CORE: usize = 2;
 

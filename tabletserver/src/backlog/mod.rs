@@ -7,6 +7,7 @@
 //! - The length of an answer is known only after the read. So a charge never fails, and the budget can be exceeded by
 //!   one answer for each turn.
 //! - While the budget is full, bulk reads wait, and the readers that have paused the longest are evicted.
+//! - The block cache shrinks by the charges, so they count against the memory of the server.
 //! - A charge never waits for a turn, and no holder of a turn takes another one. So waiting cannot deadlock.
 //! - Only a future that is polled whatever its reader does may wait for a turn.
 //!
@@ -44,6 +45,8 @@ pub struct Backlog {
     is_full: AtomicBool,
     /// Tells of each change of `is_full`.
     changed: Notify,
+    /// Tells that the charges have crossed a step of the reservation.
+    stepped: Notify,
     state: Mutex<State>,
     turns: Arc<Semaphore>,
     /// Each stream of pages has a clone.
@@ -68,6 +71,7 @@ impl Default for Backlog {
             bytes_max: AtomicUsize::new(limits::BYTES_MIN),
             is_full: AtomicBool::new(false),
             changed: Notify::new(),
+            stepped: Notify::new(),
             state: Mutex::default(),
             turns: Arc::new(Semaphore::new(turns.clamp(*limits::TURNS.start(), *limits::TURNS.end()))),
             streams: Arc::default(),
@@ -84,6 +88,17 @@ impl Backlog {
             self.until(Self::is_full).await;
             self.evict(Instant::now());
             tokio::time::sleep(limits::EVICTION_INTERVAL).await;
+        }
+    }
+
+    /// Calls `reserve` with the sum of the charges, in whole steps, whenever that has changed. It may block.
+    pub async fn keep_reserved(self: Arc<Self>, reserve: impl Fn(usize) + Clone + Send + 'static) {
+        loop {
+            self.stepped.notified().await;
+            let bytes = self.state().bytes / limits::RESERVE_STEP_BYTES * limits::RESERVE_STEP_BYTES;
+            let reserve = reserve.clone();
+            let _ = tokio::task::spawn_blocking(move || reserve(bytes)).await;
+            tokio::time::sleep(limits::RESERVE_INTERVAL).await;
         }
     }
 
@@ -171,6 +186,9 @@ impl Backlog {
     fn set_bytes(&self, state: &mut State, bytes: usize) {
         // The servers of one process share the gauge.
         self.gauge.increment(bytes as f64 - state.bytes as f64);
+        if bytes / limits::RESERVE_STEP_BYTES != state.bytes / limits::RESERVE_STEP_BYTES {
+            self.stepped.notify_one();
+        }
         state.bytes = bytes;
         let is_full = bytes >= self.bytes_max();
         if is_full != self.is_full() {

@@ -36,6 +36,18 @@ fn only_the_longest_paused_readers_are_evicted_and_only_as_many_as_needed() {
     assert!(!backlog.is_full() && backlog.state().holders.is_empty());
 }
 
+#[tokio::test]
+async fn charges_are_reserved_until_they_are_freed() {
+    let backlog = Arc::<Backlog>::default();
+    let (sender, mut reserved) = tokio::sync::mpsc::unbounded_channel();
+    tokio::spawn(Arc::clone(&backlog).keep_reserved(move |bytes| sender.send(bytes).unwrap()));
+    let account = reader(&backlog);
+    let charge = account.charge(BYTES_MIN / 2);
+    assert_eq!(timeout(DEADLINE, reserved.recv()).await.unwrap(), Some(BYTES_MIN / 2));
+    drop(charge);
+    assert_eq!(timeout(DEADLINE, reserved.recv()).await.unwrap(), Some(0));
+}
+
 #[test]
 fn a_writer_outlasts_a_short_pause_and_shields_no_other_reader() {
     let backlog = Arc::<Backlog>::default();

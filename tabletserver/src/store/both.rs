@@ -181,6 +181,10 @@ impl Store for BothStores {
         self.of(table).probe_cursor(table, range)
     }
 
+    fn reserve_memory(&self, bytes: usize) {
+        self.disk.reserve_memory(bytes);
+    }
+
     fn dead_ranges(&self, _: TableId) -> Option<&DeadRanges> {
         Some(&self.dead)
     }

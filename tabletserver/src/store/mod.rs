@@ -419,6 +419,9 @@ pub trait Store: Send + Sync {
         None
     }
 
+    /// Keeps `bytes` of the block cache free for other uses, at most half of it. Replaces the last reservation.
+    fn reserve_memory(&self, _bytes: usize) {}
+
     /// The dead ranges that apply to `table`, if the store keeps them.
     fn dead_ranges(&self, _table: TableId) -> Option<&DeadRanges> {
         None

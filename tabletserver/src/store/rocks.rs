@@ -208,6 +208,10 @@ impl RocksStore {
 }
 
 impl Store for RocksStore {
+    fn reserve_memory(&self, bytes: usize) {
+        self.lookups.reserve_memory(bytes);
+    }
+
     fn get(&self, table: TableId, key: &[u8], at: Hlc) -> Result<Option<Version>, StoreError> {
         let failed = |error| self.failed("read a row", error);
         self.lookups.waiting(&self.buffer, &key::encode_row(table, key, at), failed)
@@ -645,6 +649,17 @@ mod tests {
             store.apply(&[Applied { table: TableId(3), ts: Hlc(5), change: &change }]).unwrap();
         }
         assert!(used() >= before + 4 * MIB as u64, "{before}, then {}", used());
+    }
+
+    #[test]
+    fn a_reservation_takes_up_to_half_of_the_cache() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = RocksConfig { block_cache_bytes: 24 << 20, ..RocksConfig::default() };
+        let store = RocksStore::open(dir.path(), &config, Arc::new(Floors::new())).unwrap();
+        for (reserved_mib, left_mib) in [(4_usize, 20_u64), (100, 12), (0, 24)] {
+            store.reserve_memory(reserved_mib << 20);
+            assert_eq!(store.property(properties::BLOCK_CACHE_CAPACITY), left_mib << 20);
+        }
     }
 
     #[test]

@@ -215,6 +215,10 @@ impl<S: Store> Store for WithLarge<S> {
         self.small.dead_ranges(table).filter(|_| self.of(table).is_none())
     }
 
+    fn reserve_memory(&self, bytes: usize) {
+        self.small.reserve_memory(bytes);
+    }
+
     fn range_cache(&self, table: TableId) -> Option<&RangeCache> {
         self.small.range_cache(table).filter(|_| self.of(table).is_none())
     }

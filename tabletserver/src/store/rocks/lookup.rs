@@ -15,7 +15,7 @@ use crate::store::{StoreError, Unread, split_stored, value};
 use crossbeam::utils::CachePadded;
 use ebla_kernel::op::Version;
 use rocksdb::{Cache, DB, DBRawIterator, ReadOptions, ReadTier};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use thread_local::ThreadLocal;
 
@@ -34,6 +34,8 @@ pub(super) struct Lookups {
     db: Arc<DB>,
     cache: Cache,
     cache_bytes: usize,
+    /// The part of `cache_bytes` that the cache may not use now.
+    reserved_bytes: AtomicUsize,
     is_cache_full: AtomicBool,
     threads: ThreadLocal<CachePadded<Mutex<Iterators>>>,
     misses: Misses,
@@ -51,8 +53,8 @@ struct Iterators {
 
 impl Lookups {
     pub(super) fn new(db: Arc<DB>, cache: Cache, cache_bytes: usize) -> Self {
-        let (is_cache_full, threads, misses, warming) = Default::default();
-        Self { db, cache, cache_bytes, is_cache_full, threads, misses, warming }
+        let (reserved_bytes, is_cache_full, threads, misses, warming) = Default::default();
+        Self { db, cache, cache_bytes, reserved_bytes, is_cache_full, threads, misses, warming }
     }
 
     /// The first version of a row at or behind the stored key `wanted`. It may wait for the disk.
@@ -111,6 +113,13 @@ impl Lookups {
         OwnedIterator::new(Arc::clone(&self.db), |db| db.raw_iterator_opt(options))
     }
 
+    /// Shrinks the cache by `bytes` from its full size. Half of it stays, for memtables and indexes.
+    pub(super) fn reserve_memory(&self, bytes: usize) {
+        let bytes = bytes.min(self.cache_bytes / 2);
+        self.reserved_bytes.store(bytes, Ordering::Relaxed);
+        self.cache.clone().set_capacity(self.cache_bytes - bytes);
+    }
+
     /// Drops all iterators, so that the engine can free replaced memtables and files. Also notes how full the cache is.
     pub(super) fn release(&self) {
         for thread in &self.threads {
@@ -120,7 +129,8 @@ impl Lookups {
                 [own.filling.take(), own.passing.take()]
             };
         }
-        self.is_cache_full.store(self.cache.get_usage() >= self.cache_bytes / 16 * 15, Ordering::Relaxed);
+        let capacity = self.cache_bytes - self.reserved_bytes.load(Ordering::Relaxed);
+        self.is_cache_full.store(self.cache.get_usage() >= capacity / 16 * 15, Ordering::Relaxed);
     }
 }
 
