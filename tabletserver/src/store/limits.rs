@@ -54,6 +54,9 @@ pub const FILTER_BITS_PER_ROW: u8 = 10;
 /// Indexes and filters may pin one in so many bytes of the block cache.
 pub const PINNED_INDEXES_SHARE: u64 = 4;
 
+/// The shortest rows take about ten bytes of a file each.
+pub const DATA_BYTES_PER_FILTER_BYTE_MIN: u64 = 8;
+
 /// An index has about 16 bytes for a block, which compresses to half.
 pub const DATA_BYTES_PER_INDEX_BYTE: u64 = 128;
 

@@ -111,7 +111,7 @@ impl RocksStore {
         let buffer = InsertBuffer::start(move |run| put_run(&engine, run))
             .map_err(|e| StoreError::Engine { tried: "start its thread", source: e.into() })?;
         Ok(Self {
-            pinning: pinning::Pinning::new(&db, cache.clone(), config.block_cache_bytes),
+            pinning: pinning::Pinning::new(&db, cache.clone(), config),
             lookups: Lookups::new(Arc::clone(&db), cache.clone(), config.block_cache_bytes),
             db,
             buffer,

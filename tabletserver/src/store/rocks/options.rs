@@ -10,11 +10,11 @@ use crate::machine;
 use crate::store::gc::FloorFilterFactory;
 use crate::store::limits::{
     BLOCK_BYTES, BLOCK_CACHE_SHARD_BITS, BLOCK_CACHE_SHARD_BYTES, COMPACTION_PENDING_BYTES,
-    COMPACTION_PENDING_DEBT_MAX, DATA_FILE_BYTES, DATA_FILE_BYTES_MAX, DATA_FILE_IN_ZSTD_LEVEL,
-    DATA_FILE_OPEN_BYTES, DATA_FILES_OPEN_MIN, DATA_FILES_OPEN_SHARE, DATA_SYNC_BYTES, FILTER_BITS_PER_ROW,
-    FIRST_LEVEL_BYTES_MAX, FIRST_LEVEL_FILES_MAX, FIRST_LEVEL_FILES_MIN, INDEX_RESTART_INTERVAL,
-    LAST_LEVEL_ZSTD_LEVEL, MEMTABLE_PART_BYTES, MEMTABLE_PARTS_MAX, STORE_THREADS,
-    UPPER_LEVELS_LZ4_ACCELERATION,
+    COMPACTION_PENDING_DEBT_MAX, DATA_BYTES_PER_FILTER_BYTE_MIN, DATA_FILE_BYTES, DATA_FILE_BYTES_MAX,
+    DATA_FILE_IN_ZSTD_LEVEL, DATA_FILE_OPEN_BYTES, DATA_FILES_OPEN_MIN, DATA_FILES_OPEN_SHARE,
+    DATA_SYNC_BYTES, FILTER_BITS_PER_ROW, FIRST_LEVEL_BYTES_MAX, FIRST_LEVEL_FILES_MAX,
+    FIRST_LEVEL_FILES_MIN, INDEX_RESTART_INTERVAL, LAST_LEVEL_ZSTD_LEVEL, MEMTABLE_PART_BYTES,
+    MEMTABLE_PARTS_MAX, STORE_THREADS, UPPER_LEVELS_LZ4_ACCELERATION,
 };
 use ebla_kernel::key;
 use rocksdb::{
@@ -81,6 +81,18 @@ impl RocksConfig {
     fn pins_top_levels(&self) -> bool {
         let files = self.block_cache_bytes as u64 / DATA_FILE_OPEN_BYTES;
         self.disk_bytes / DATA_FILE_BYTES <= files.max(DATA_FILES_OPEN_MIN)
+    }
+
+    fn cache_shard_bits(&self) -> i32 {
+        let bits = (self.block_cache_bytes / BLOCK_CACHE_SHARD_BYTES).max(1).ilog2().cast_signed();
+        bits.clamp(*BLOCK_CACHE_SHARD_BITS.start(), *BLOCK_CACHE_SHARD_BITS.end())
+    }
+
+    /// Whether a shard of the cache holds the whole filter of any file. Each get would read a larger one again, once
+    /// it is no longer pinned.
+    pub(super) fn caches_whole_filters(&self) -> bool {
+        self.file_bytes() / DATA_BYTES_PER_FILTER_BYTE_MIN
+            <= (self.block_cache_bytes as u64) >> self.cache_shard_bits()
     }
 
     /// Size of level 0 that starts a compaction, and of the level below it. It is at most the size at which
@@ -152,8 +164,7 @@ impl DebtScale {
 pub(super) fn block_cache(config: &RocksConfig) -> Cache {
     let mut options = LruCacheOptions::default();
     options.set_capacity(config.block_cache_bytes);
-    let bits = (config.block_cache_bytes / BLOCK_CACHE_SHARD_BYTES).max(1).ilog2().cast_signed();
-    options.set_num_shard_bits(bits.clamp(*BLOCK_CACHE_SHARD_BITS.start(), *BLOCK_CACHE_SHARD_BITS.end()));
+    options.set_num_shard_bits(config.cache_shard_bits());
     Cache::new_lru_cache_opts(&options)
 }
 

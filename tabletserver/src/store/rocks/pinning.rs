@@ -1,8 +1,9 @@
 //! Keeps the indexes and filters of data files pinned in the block cache, while they fit their share of it.
 //!
 //! A get then needs no cache lookup for them, and data blocks cannot evict them. The setting applies to files that are
-//! opened later, and changes no file.
+//! opened later. Meanwhile new files get one index and one filter instead of partitions, which saves two searches.
 
+use super::options::RocksConfig;
 use crate::store::limits::{DATA_BYTES_PER_INDEX_BYTE, FILTER_BITS_PER_ROW, PINNED_INDEXES_SHARE};
 use rocksdb::{Cache, DB, properties};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -10,13 +11,15 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 pub(super) struct Pinning {
     cache: Cache,
     bytes_max: u64,
+    may_write_whole: bool,
     is_on: AtomicBool,
 }
 
 impl Pinning {
-    pub(super) fn new(db: &DB, cache: Cache, cache_bytes: usize) -> Self {
+    pub(super) fn new(db: &DB, cache: Cache, config: &RocksConfig) -> Self {
+        let bytes_max = config.block_cache_bytes as u64 / PINNED_INDEXES_SHARE;
         let pinning =
-            Self { cache, bytes_max: cache_bytes as u64 / PINNED_INDEXES_SHARE, is_on: false.into() };
+            Self { cache, bytes_max, may_write_whole: config.caches_whole_filters(), is_on: false.into() };
         pinning.adjust(db);
         pinning
     }
@@ -35,7 +38,12 @@ impl Pinning {
             return;
         }
         let tier = if is_on { "kAll" } else { "kNone" };
-        let table = format!("{{metadata_cache_options={{partition_pinning={tier}}}}}");
+        let layout = match is_on && self.may_write_whole {
+            true => "index_type=kBinarySearch;partition_filters=false",
+            false => "index_type=kTwoLevelIndexSearch;partition_filters=true",
+        };
+        let pins = format!("partition_pinning={tier};unpartitioned_pinning={tier}");
+        let table = format!("{{{layout};metadata_cache_options={{{pins}}}}}");
         // On a full disk it fails, but may take effect. So pinning counts as off only after a success.
         let has_failed = db.set_options(&[("block_based_table_factory", &table)]).is_err();
         self.is_on.store(is_on || has_failed, Relaxed);
@@ -44,17 +52,34 @@ impl Pinning {
 
 #[cfg(test)]
 mod tests {
-    use super::super::options::{RocksConfig, block_cache, file_options};
+    use super::super::options::{block_cache, file_options};
     use super::*;
 
     #[test]
     fn indexes_are_pinned_only_while_they_fit() {
+        fill(false);
+    }
+
+    #[test]
+    fn indexes_are_whole_only_while_they_fit() {
+        fill(true);
+    }
+
+    fn fill(may_write_whole: bool) {
         let (dir, config) = (tempfile::tempdir().unwrap(), RocksConfig::default());
         let cache = block_cache(&config);
         let mut options = file_options(&config, &cache);
         options.create_if_missing(true);
         let db = DB::open(&options, dir.path()).unwrap();
-        let pinning = Pinning::new(&db, cache.clone(), 80_000);
+        let pinning =
+            Pinning { cache: cache.clone(), bytes_max: 20_000, may_write_whole, is_on: false.into() };
+        pinning.adjust(&db);
+        let has_partitions = || {
+            db.property_value(properties::AGGREGATED_TABLE_PROPERTIES)
+                .unwrap()
+                .unwrap()
+                .contains("index partitions")
+        };
         let pinned_by_new_file = |file: u8| {
             let before = cache.get_pinned_usage();
             (0..20_000).for_each(|row| db.put(format!("{file}{row:08}timestamp"), "").unwrap());
@@ -63,6 +88,13 @@ mod tests {
             cache.get_pinned_usage() - before
         };
         assert!(pinned_by_new_file(1) > 20_000);
+        assert_eq!(has_partitions(), !may_write_whole);
         assert!(pinned_by_new_file(2) < 5_000);
+        assert!(has_partitions());
+        drop(db);
+        let db = DB::open(&options, dir.path()).unwrap();
+        assert!(
+            ["100000007timestamp", "200000007timestamp"].iter().all(|key| db.get(key).unwrap().is_some())
+        );
     }
 }
