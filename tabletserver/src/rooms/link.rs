@@ -15,7 +15,7 @@ use ebla_proto::v1;
 use ebla_proto::v1::room_call::Call;
 use ebla_proto::v1::room_peer_service_client::RoomPeerServiceClient;
 use ebla_proto::v1::room_reply::Reply;
-use futures::{StreamExt as _, stream};
+use futures::{Stream, StreamExt as _, stream};
 use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -290,11 +290,7 @@ async fn open(
         .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
     let greeting = v1::TalkRequest { greeting: Some(own.greeting(server)), calls: Vec::new() };
     let (attach, attached) = oneshot::channel();
-    let frames = stream::once(attached)
-        .flat_map(stream::iter)
-        .flat_map(|mailbox| Frames::new(mailbox, FRAME, |calls| v1::TalkRequest { greeting: None, calls }));
-    let requests = stream::iter([greeting]).chain(frames.flat_map(stream::iter)).boxed();
-    let mut replies = client.talk(requests).await?.into_inner();
+    let mut replies = client.talk(requests(greeting, attached)).await?.into_inner();
     let greeted = replies.message().await?.and_then(|frame| frame.greeting);
     let greeting = greeted.ok_or_else(|| Status::unavailable("the server sent no greeting"))?;
     let run = node.peers.check_address(&greeting)?;
@@ -304,6 +300,16 @@ async fn open(
     }
     attach.send(Arc::clone(mailbox)).map_err(|_| Status::unavailable("the stream has ended"))?;
     Ok(replies)
+}
+
+/// The greeting, and then the calls of the mailbox, once it is attached.
+fn requests(
+    greeting: v1::TalkRequest,
+    attached: oneshot::Receiver<Arc<Mailbox<v1::RoomCall>>>,
+) -> impl Stream<Item = v1::TalkRequest> + Send + 'static {
+    let frames = |mailbox| Frames::new(mailbox, FRAME, |calls| v1::TalkRequest { greeting: None, calls });
+    let calls = stream::once(attached).flat_map(stream::iter).flat_map(frames).flat_map(stream::iter);
+    stream::iter([greeting]).chain(calls)
 }
 
 #[cfg(test)]
