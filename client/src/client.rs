@@ -11,7 +11,7 @@ use crate::outcome::{Committed, Outcome, Ticket};
 use crate::pipe::{Call, Pipes, Service, expect_get};
 use crate::read::Consistency;
 use crate::remembered;
-use crate::retry::{Backoff, Deadline};
+use crate::retry::{Backoff, Deadline, Outwaited};
 use crate::route::{RouteCache, TabletRoute};
 use crate::row::Cell;
 use crate::silence::{Sent, Unanswered};
@@ -142,7 +142,7 @@ impl Builder {
         if let Some(path) = self.remember {
             tokio::spawn(remembered::keep(path, shared.routes.watch_addresses()));
         }
-        Ok(Client { shared: Arc::new(shared), timeout: self.timeout, outwaits_commits: false })
+        Ok(Client { shared: Arc::new(shared), timeout: self.timeout, outwaited: None })
     }
 
     /// A client that reaches no cluster, for code that only plans.
@@ -150,7 +150,7 @@ impl Builder {
     #[must_use]
     pub fn unconnected(self) -> Client {
         let shared = Shared::new(Endpoints::default(), Channels::new(Transport::default()), None);
-        Client { shared: Arc::new(shared), timeout: self.timeout, outwaits_commits: false }
+        Client { shared: Arc::new(shared), timeout: self.timeout, outwaited: None }
     }
 }
 
@@ -159,7 +159,7 @@ impl Builder {
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
     pub(crate) timeout: Duration,
-    outwaits_commits: bool,
+    pub(crate) outwaited: Option<Outwaited>,
 }
 
 /// What the clones of a client share.
@@ -462,12 +462,12 @@ impl Client {
     #[doc(hidden)]
     #[must_use]
     pub fn outwaiting_commits(self) -> Self {
-        Self { outwaits_commits: true, ..self }
+        Self { outwaited: Some(Outwaited::Commits), ..self }
     }
 
     /// Whether the timeout of a read begins again after this error.
     pub(crate) fn outwaits(&self, error: &Error) -> bool {
-        self.outwaits_commits && error.fact("waits_for") == Some("transaction")
+        self.outwaited == Some(Outwaited::Commits) && error.fact("waits_for") == Some("transaction")
     }
 
     /// A client for one caller of a gateway, with that caller's token. All such clients of this one share their
@@ -714,6 +714,8 @@ impl Client {
         };
         if self.outwaits(&error) {
             tries.deadline = Deadline::after(self.timeout);
+        } else if let (Some(Outwaited::RateLimits), Some(wait)) = (self.outwaited, error.throttled_for()) {
+            tries.deadline = tries.deadline.throttled(wait + self.timeout);
         }
         if tries.again(&self.shared, table, &error).await {
             return Ok(());

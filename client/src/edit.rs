@@ -5,7 +5,7 @@
 use crate::client::{Client, Place, Tries};
 use crate::error::Error;
 use crate::pipe::{Call, Failure, mismatch};
-use crate::retry::Deadline;
+use crate::retry::{Deadline, Outwaited};
 use crate::route::TabletRoute;
 use crate::silence::Unanswered;
 use bytes::Bytes;
@@ -18,6 +18,13 @@ use ebla_proto::v1::{EditRequest, EditResponse, EditResult};
 use prost::Message as _;
 
 impl Client {
+    /// The same client, whose edits wait for the rate limits of its token beyond its timeout.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn outwaiting_rate_limits(self) -> Self {
+        Self { outwaited: Some(Outwaited::RateLimits), ..self }
+    }
+
     /// Runs the first edits of `request` at the leader of its key. The response has a result for at least one. The
     /// others have not run.
     ///

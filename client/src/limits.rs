@@ -279,6 +279,10 @@ pub const BACKOFF_FIRST: Duration = Duration::from_millis(10);
 /// See [`BACKOFF_FIRST`].
 pub const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
+/// Longest timeout of a request that outwaits rate limits. A debt of bytes lasts up to a minute, and the receipt of a
+/// Redis command must outlast its retries.
+pub(crate) const THROTTLED_TIMEOUT_MAX: Duration = Duration::from_secs(70);
+
 /// Time that a try after `OVERLOADED` must have left. With less, a refusal could become an unknown outcome.
 pub const OVERLOADED_TRY_MIN: Duration = Duration::from_millis(100);
 

@@ -1,11 +1,18 @@
 //! When to try again: a deadline and a pause with full jitter below a doubling bound.
 
 use crate::error::Error;
-use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, COPIES_PATIENCE, OVERLOADED_TRY_MIN};
+use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, COPIES_PATIENCE, OVERLOADED_TRY_MIN, THROTTLED_TIMEOUT_MAX};
 use ebla_proto::error::Reason;
 use rand::Rng as _;
 use std::time::Duration;
 use tokio::time::Instant;
+
+/// What a request waits for beyond its timeout.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Outwaited {
+    Commits,
+    RateLimits,
+}
 
 /// The deadline of one request and how it was set, for messages.
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +24,12 @@ pub(crate) struct Deadline {
 impl Deadline {
     pub(crate) fn after(timeout: Duration) -> Self {
         Self { at: Instant::now() + timeout, timeout }
+    }
+
+    /// The deadline of a request that a rate limit has delayed, and that needs `left` from now on.
+    pub(crate) fn throttled(self, left: Duration) -> Self {
+        let timeout = (self.start().elapsed() + left).min(THROTTLED_TIMEOUT_MAX).max(self.timeout);
+        Self { at: self.start() + timeout, timeout }
     }
 
     /// When it was set.
@@ -81,6 +94,15 @@ impl Backoff {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_rate_limit_extends_a_deadline_up_to_a_bound() {
+        let first = Deadline::after(THROTTLED_TIMEOUT_MAX / 10);
+        let second = first.throttled(THROTTLED_TIMEOUT_MAX / 2);
+        assert!(second.at >= first.start() + THROTTLED_TIMEOUT_MAX / 2);
+        assert!(second.throttled(Duration::ZERO).at >= second.at);
+        assert_eq!(second.throttled(2 * THROTTLED_TIMEOUT_MAX).at, first.start() + THROTTLED_TIMEOUT_MAX);
+    }
 
     #[test]
     fn pauses_stay_below_a_bound_that_doubles_and_ends() {

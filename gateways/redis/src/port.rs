@@ -52,6 +52,8 @@ impl Account {
             return verdict.clone();
         }
         let verdict = self.client.get().await?.authenticate().await;
+        // Only an accepted token can be throttled.
+        let verdict = verdict.or_else(|error| error.throttled_for().map(drop).ok_or(error));
         lock(&self.checked).insert((Instant::now(), verdict)).1.clone()
     }
 

@@ -3,6 +3,7 @@
 //! | What | Above the limit |
 //! |---|---|
 //! | a call, alone or in a frame of `Pipe` | it is refused, and told how long to wait |
+//! | several edits in one call | the first ones run, and the client sends the others again |
 //! | a message to a room, a request of a subscriber | it waits |
 //! | the next piece of a stream of answers | it waits ([`Metered`](super::metered::Metered)) |
 //!
@@ -40,6 +41,24 @@ impl Caller {
     pub fn count_calls(&self, calls: u32) -> Result<(), ApiError> {
         let Some(usage) = self.usage() else { return Ok(()) };
         usage.count_calls(calls).or_else(|reached| self.refuse(refusal(self.name(), &reached)))
+    }
+
+    /// Counts the first of these calls, up to one second's quota, and gives their number. More would never pass.
+    ///
+    /// # Errors
+    /// As [`Self::count_call`].
+    #[doc(hidden)]
+    pub fn count_burst(&self, calls: u32) -> Result<u32, ApiError> {
+        let enforced = self.usage().filter(|_| self.mode() == Mode::Required);
+        let calls = enforced.map_or(calls, |usage| calls.min(usage.burst()));
+        self.count_calls(calls).map(|()| calls)
+    }
+
+    /// Counts a further part of an admitted call. False if that part has to come again later.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn count_part(&self) -> bool {
+        self.usage().is_none_or(|usage| usage.count_requests(1).is_ok() || self.mode() != Mode::Required)
     }
 
     /// Counts a message that waits for its turn in place of being refused. Whether it had to wait.

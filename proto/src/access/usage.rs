@@ -93,6 +93,16 @@ impl Usage {
             let limit = self.bytes.per_s.load(Ordering::Relaxed);
             return Err(Reached { limit, what: "bytes per second", wait });
         }
+        self.count_requests(calls)
+    }
+
+    /// The most calls that can pass at once.
+    pub fn burst(&self) -> u32 {
+        self.requests.rate().and_then(|rate| rate.0.try_into().ok()).unwrap_or(u32::MAX)
+    }
+
+    /// Counts calls whose bytes are already admitted.
+    pub fn count_requests(&self, calls: u32) -> Result<(), Reached> {
         let Some(rate) = self.requests.rate() else { return Ok(()) };
         let counted = self.requests.change(|bucket, now| bucket.take(rate, calls.into(), now));
         counted.map_err(|wait| Reached { limit: rate.0, what: "requests per second", wait: duration(wait) })

@@ -75,7 +75,10 @@ impl CheckedEdits {
         let count = u32::try_from(edits.len()).ok().filter(|_| (1..=CALL_EDITS_MAX).contains(&edits.len()));
         let count =
             count.ok_or_else(|| bad_request(format!("a call has 1 to {CALL_EDITS_MAX} edits: split it")))?;
-        caller.count_calls(count)?;
+        // A pipeline takes what is left of the quota. If it waited for more, single calls would starve it.
+        let is_paced =
+            caller.has_rate_limit() && node.table(&name).is_ok_and(|table| table.definitions.is_hashed());
+        let mut count = caller.count_burst(if is_paced { 1 } else { count })?;
         caller.check_knows(&name)?;
         let table = node.table(&name)?;
         if table.definitions.dialect() != Some(&dialect) {
@@ -92,7 +95,7 @@ impl CheckedEdits {
             };
             decoded.unwrap_or_else(|stop| Box::new(Malformed { key: key.clone(), stop }))
         };
-        let edits: SmallVec<[_; 1]> = edits.iter().map(decode).collect();
+        let mut edits: SmallVec<[_; 1]> = edits.iter().map(decode).collect();
         if !caller.is_free() {
             for (action, keys) in edits.iter().flat_map(|edit| edit.needs()) {
                 caller.check(action, Object::Table(&name, keys))?;
@@ -106,6 +109,11 @@ impl CheckedEdits {
         }
         let tablet = node.locate(&table, &key)?;
         node.keys.check(&table)?;
+        if is_paced {
+            let here = edits[1..].iter().take_while(|edit| tablet.range.contains(edit.key()));
+            count += here.take_while(|_| caller.count_part()).count() as u32;
+        }
+        edits.truncate(count as usize);
         let at = snapshot.then(|| if at_ts == 0 { node.clock.now() } else { Hlc(at_ts) });
         match (are_reads, snapshot) {
             (true, true) => node.meters.scan(),
