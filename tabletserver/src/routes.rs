@@ -8,7 +8,7 @@ use crate::checked::CheckedWrites;
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
 use ebla_kernel::definition::Definitions;
-use ebla_kernel::edit::TableDialect;
+use ebla_kernel::edit::{Counter, TableDialect};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, TabletId};
 use ebla_kernel::meta::{Eviction, is_system_name};
@@ -20,7 +20,7 @@ use ebla_proto::convert;
 use ebla_proto::hooks::{Constraints, WriteCheck};
 use ebla_proto::v1;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::{broadcast, watch};
@@ -74,7 +74,12 @@ pub struct OpenDialect {
     pub name: &'static str,
     /// Decodes the edits.
     pub edits: Arc<dyn TableDialect>,
+    /// What they have counted.
+    pub counters: Counters,
 }
+
+/// The value of each [`Counter`] of a table.
+pub type Counters = Arc<[AtomicU64; Counter::COUNT]>;
 
 impl TableInfo {
     /// The garbage floor by its retention and its hold.

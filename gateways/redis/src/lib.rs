@@ -9,6 +9,7 @@
 //! | `hub.rs` | the subscriptions of a token |
 //! | `table.rs` | calls to the leaders of a table |
 //! | `import/` | `ebla redis import` |
+//! | `statistics.rs` | the figures of a table for `INFO` |
 //! | `limits.rs` | bounds, each with its reason |
 
 mod hub;
@@ -18,6 +19,7 @@ mod peer;
 mod port;
 mod session;
 mod socket;
+mod statistics;
 mod table;
 
 pub use port::{Account, Settings, start};

@@ -44,6 +44,12 @@ pub const IMPORT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Keys that an import names as left out. It counts the others.
 pub const IMPORT_NAMED: usize = 100;
 
+/// How long an `INFO` without sections waits for the leaders. Libraries send it before they use a connection.
+pub const INFO_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Runs of servers whose counters a port remembers. Each restart of a leader adds one.
+pub const COUNTED_RUNS_MAX: usize = 10_000;
+
 /// When TCP begins to probe an idle connection.
 pub const KEEPALIVE: Duration = Duration::from_secs(60);
 

@@ -7,6 +7,7 @@ use ebla_redis::Topic;
 use ebla_redis::protocol::Resp;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 use tokio::sync::Notify;
@@ -19,6 +20,7 @@ pub(crate) struct Peer {
     /// Notified after another task has changed its state.
     pub news: Notify,
     began: Instant,
+    commands: AtomicU64,
     state: Mutex<State>,
 }
 
@@ -65,8 +67,18 @@ impl Peer {
             killed: Notify::new(),
             news: Notify::new(),
             began: Instant::now(),
+            commands: AtomicU64::new(0),
             state: Mutex::default(),
         }
+    }
+
+    pub(crate) fn commands(&self) -> u64 {
+        self.commands.load(Ordering::Relaxed)
+    }
+
+    /// Only its session counts, so it needs no atomic addition.
+    pub(crate) fn count_command(&self) {
+        self.commands.store(self.commands() + 1, Ordering::Relaxed);
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {

@@ -6,6 +6,7 @@ use crate::lock;
 use crate::peer::Peer;
 use crate::session::Session;
 use crate::socket::Socket;
+use crate::statistics::Statistics;
 use crate::table::RedisTable;
 use ebla_client::Error;
 use ebla_gateway::{Accounts, Budget, ConnectionLimit, Incoming, LazyClient, Port};
@@ -68,6 +69,10 @@ pub(crate) struct Gateway {
     /// Names it as a node of Redis Cluster.
     pub id: String,
     pub accepted: AtomicU64,
+    pub rejected: AtomicU64,
+    pub statistics: Mutex<Statistics>,
+    /// Those of closed connections.
+    past_commands: AtomicU64,
     peers: Mutex<BTreeMap<u64, Arc<Peer>>>,
     buffers: Budget,
 }
@@ -81,6 +86,9 @@ pub fn start(listener: TcpListener, limit: ConnectionLimit, settings: Settings) 
         began: Instant::now(),
         id,
         accepted: 0.into(),
+        rejected: 0.into(),
+        statistics: Mutex::default(),
+        past_commands: 0.into(),
         peers: Mutex::default(),
         buffers,
     });
@@ -93,7 +101,16 @@ impl Gateway {
     }
 
     pub(crate) fn forget(&self, peer: &Peer) {
-        lock(&self.peers).remove(&peer.id);
+        let mut peers = lock(&self.peers);
+        if peers.remove(&peer.id).is_some() {
+            self.past_commands.fetch_add(peer.commands(), Ordering::Relaxed);
+        }
+    }
+
+    /// The commands that all its connections have sent.
+    pub(crate) fn commands(&self) -> u64 {
+        let peers = lock(&self.peers);
+        self.past_commands.load(Ordering::Relaxed) + peers.values().map(|peer| peer.commands()).sum::<u64>()
     }
 
     async fn attend(self: Arc<Self>, incoming: Incoming) -> io::Result<()> {
@@ -108,6 +125,7 @@ impl Gateway {
             return connection.write_all(b"-ERR this port needs TLS: connect with rediss://\r\n").await;
         }
         if lock(&self.peers).len() >= CLIENTS_MAX {
+            self.rejected.fetch_add(1, Ordering::Relaxed);
             return connection.write_all(b"-ERR max number of clients reached\r\n").await;
         }
         lock(&self.peers).insert(id, Arc::clone(&peer));

@@ -20,6 +20,7 @@
 //! | `editor.rs` | the open batch, the batch in flight, and the answers that wait for them |
 //! | `waiters.rs` | edits that wait for rows |
 //! | `events.rs` | brings the events of stored rows together by group and by time, for watches |
+//! | `usage.rs` | the statistics of a table |
 //! | `bug.rs` | the bugs that `tests.rs` seeds |
 
 pub(crate) mod bug;
@@ -31,6 +32,7 @@ pub mod limits;
 mod rows;
 #[cfg(test)]
 mod tests;
+mod usage;
 mod waiters;
 
 pub use changes::Message;
@@ -40,4 +42,5 @@ pub use dialect::{
 pub use editor::{Answers, Editor, Ended, Step, Submission, WouldWait, has_room, is_overtaken, read};
 pub use events::{InOrder, Part, parts};
 pub use rows::{Chunk, Order, Rows, Scope, Stored, sees_newest};
+pub use usage::{Counter, Tally, Usage};
 pub use waiters::WaiterId;

@@ -4,6 +4,7 @@ use super::bug::{Bug, is_seeded};
 use super::changes::{Changes, Message, Put};
 use super::dialect::{Fault, Stop};
 use super::limits::{EDIT_BYTES_MAX, ROW_OVERHEAD_BYTES, STORED_KEY_BYTES_MAX, STORED_VALUE_BYTES_MAX};
+use super::usage::{Counter, Tally, Usage};
 use super::waiters::Awaited;
 use crate::hlc::Hlc;
 use crate::limits::RANGE_TOMBSTONES_PER_TABLET_MAX;
@@ -65,6 +66,16 @@ pub trait Stored {
     /// Whether this thread may be busy for long. If not, an edit that needs much work ends with [`Stop::WouldWait`].
     fn may_wait(&self) -> bool {
         true
+    }
+
+    /// What the edits of the call have counted; none if the store keeps no statistics.
+    fn tally(&mut self) -> Option<&mut Tally> {
+        None
+    }
+
+    /// The statistics of the table at this server.
+    fn usage(&self) -> Usage {
+        Usage::default()
     }
 
     /// Whether edits run only to load their rows into the caches. They may then stop at any point.
@@ -151,6 +162,24 @@ impl<'a> Rows<'a> {
     #[must_use]
     pub fn may_wait(&self) -> bool {
         self.stored.may_wait()
+    }
+
+    /// As [`Stored::tally`].
+    pub fn tally(&mut self) -> Option<&mut Tally> {
+        self.stored.tally()
+    }
+
+    /// Adds one to the tally.
+    pub fn count(&mut self, counter: Counter) {
+        if let Some(tally) = self.tally() {
+            tally.count(counter);
+        }
+    }
+
+    /// As [`Stored::usage`].
+    #[must_use]
+    pub fn usage(&self) -> Usage {
+        self.stored.usage()
     }
 
     /// As [`Stored::is_warming`].

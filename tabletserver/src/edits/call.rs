@@ -5,7 +5,7 @@ use super::limits::CALL_EDITS_MAX;
 use super::messages::room_of;
 use super::queue::{Call, Class, Queue, Ran, Wait};
 use super::stored::{TabletRows, scope};
-use super::task;
+use super::{task, usage};
 use crate::request::{Node, check_level, from_file, stopping, wrong_shape};
 use crate::routes::TableInfo;
 use crate::store::Unread;
@@ -223,7 +223,8 @@ impl CheckedEdits {
     /// Reads at the tablet's applied timestamp. None if the read has to be repeated.
     fn read_newest(&self, node: &Node, now_ms: u64, files: Files) -> Result<Option<Answers>, ApiError> {
         let mut rows = TabletRows::new(node, &self.tablet, self.tablet.applied_ts(), files);
-        Ok(self.read_from(node, &mut rows, now_ms)?.filter(|_| rows.was_whole()))
+        let answers = self.read_from(node, &mut rows, now_ms)?.filter(|_| rows.was_whole());
+        Ok(answers.inspect(|_| usage::record(&self.table, rows.tally)))
     }
 
     fn read_snapshot(&self, node: &Node, at: Hlc) -> Result<Option<Answers>, ApiError> {

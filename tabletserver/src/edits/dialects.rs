@@ -1,5 +1,6 @@
 //! The dialects that the program has handed to this server.
 
+use super::usage::counters_of;
 use crate::request::Node;
 use crate::routes::{OpenDialect, TableInfo};
 use ebla_kernel::edit::{Dialect, Fault, Stop, TableDialect};
@@ -36,7 +37,8 @@ pub(super) fn dialect_of<'a>(
         return Err(ApiError::new(Reason::WrongShape, hint));
     };
     let edits = (dialect.open)(&table.definitions).map_err(stopped)?;
-    Ok(&table.dialect.get_or_init(|| OpenDialect { name: dialect.name, edits }).edits)
+    let counters = counters_of(node, table.id);
+    Ok(&table.dialect.get_or_init(|| OpenDialect { name: dialect.name, edits, counters }).edits)
 }
 
 /// The error for a caller whose edit has stopped.

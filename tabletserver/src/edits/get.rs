@@ -5,10 +5,11 @@
 
 use super::stored::TabletRows;
 use crate::request::Node;
+use crate::routes::OpenDialect;
 use crate::store::Unread;
 use crate::store::short_scan::Files;
 use bytes::Bytes;
-use ebla_kernel::edit::{Stop, Stored as _};
+use ebla_kernel::edit::{Counter, Stop, Stored as _};
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::error::ApiError;
 use ebla_proto::fields::Fields;
@@ -48,7 +49,8 @@ impl<'a> EditTarget<'a> {
         }
         let (routes, directory) = (node.routes.look(), node.directory.load());
         let table = routes.table(name).filter(|table| table.table.restoring_job_id == 0)?;
-        let dialect = &table.dialect.get().filter(|open| open.name.as_bytes() == dialect)?.edits;
+        let OpenDialect { edits: dialect, counters, .. } =
+            table.dialect.get().filter(|open| open.name.as_bytes() == dialect)?;
         let row = dialect.row_of_get(edit, key)?;
         if !caller.is_free()
             && let Err(denied) = caller
@@ -61,8 +63,8 @@ impl<'a> EditTarget<'a> {
         node.keys.check(table).ok()?;
         let at = tablet.applied_ts();
         let mut rows = TabletRows::new(node, tablet, at, Files::NotRead);
-        let answer = match rows.get(key) {
-            Ok(value) => dialect.answer_get(edit, value.as_ref(), now_ms())?,
+        let (answer, is_hit) = match rows.get(key) {
+            Ok(value) => (dialect.answer_get(edit, value.as_ref(), now_ms())?, value.is_some()),
             Err(Stop::WouldWait) => return Some(Err(Unread::InFile)),
             Err(Stop::Failed(..)) => return None,
         };
@@ -71,6 +73,8 @@ impl<'a> EditTarget<'a> {
         }
         rows.note_read(key);
         node.meters.get();
+        let counter = if is_hit { Counter::Hits } else { Counter::Misses };
+        counters[counter as usize].fetch_add(1, Ordering::Relaxed);
         Some(Ok(answer))
     }
 }

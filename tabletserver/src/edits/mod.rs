@@ -21,6 +21,7 @@
 //! | `commit.rs` | writes one batch |
 //! | `events.rs` | what a watch shows |
 //! | `tidy.rs` | lets dialects remove their garbage |
+//! | `usage.rs` | the statistics of each table |
 //! | `limits.rs` | bounds, each with its reason |
 
 mod call;
@@ -36,6 +37,7 @@ mod queue;
 mod stored;
 mod task;
 mod tidy;
+mod usage;
 mod wait;
 
 pub use call::CheckedEdits;

@@ -3,6 +3,7 @@
 use super::limits::{AT_ONCE_ROWS_MAX, CHUNK_BYTES_MAX, CHUNK_WORK_MAX};
 use super::preload::Preloaded;
 use super::queue::Class;
+use super::usage::usage_of;
 use crate::heat::Counts;
 use crate::request::{Node, body_to_wire, store_error};
 use crate::routes::TableInfo;
@@ -11,7 +12,7 @@ use crate::store::scan::{self, PageLimits, Projection, ScanSpec};
 use crate::store::short_scan::{Files, ShortScan};
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
-use ebla_kernel::edit::{Chunk, Fault, Order, Scope, Stop, Stored, sees_newest};
+use ebla_kernel::edit::{Chunk, Fault, Order, Scope, Stop, Stored, Tally, Usage, sees_newest};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::{Body, Version};
 use ebla_kernel::range::KeyRange;
@@ -31,6 +32,7 @@ pub(super) struct TabletRows<'a> {
     is_full: bool,
     rows_read: usize,
     bytes_read: usize,
+    pub tally: Tally,
 }
 
 impl<'a> TabletRows<'a> {
@@ -46,6 +48,7 @@ impl<'a> TabletRows<'a> {
             is_full: false,
             rows_read: 0,
             bytes_read: 0,
+            tally: Tally::default(),
         }
     }
 
@@ -130,6 +133,14 @@ impl Stored for TabletRows<'_> {
 
     fn is_full(&self) -> bool {
         self.is_full
+    }
+
+    fn tally(&mut self) -> Option<&mut Tally> {
+        Some(&mut self.tally)
+    }
+
+    fn usage(&self) -> Usage {
+        usage_of(self.node, self.tablet.table)
     }
 
     fn changed_at(&mut self, key: &[u8]) -> Result<Hlc, Stop> {

@@ -6,11 +6,12 @@ use super::limits::{FILL_MS_MAX, WAITERS_CHECKED_EVERY};
 use super::messages::publish;
 use super::queue::{Call, Class, Queue, Queued, Ran, Reply};
 use super::stored::{TabletRows, scope};
+use super::usage;
 use crate::request::{Node, from_file, stopping};
 use crate::routes::TableInfo;
 use crate::store::short_scan::Files;
 use crate::tablets::TabletHandle;
-use ebla_kernel::edit::{self, Answers, Editor, Message, Stop, WaiterId, WouldWait};
+use ebla_kernel::edit::{self, Answers, Editor, Message, Stop, Tally, WaiterId, WouldWait};
 use ebla_kernel::ids::Pos;
 use ebla_kernel::tablet::Refusal;
 use ebla_proto::error::{ApiError, Reason};
@@ -89,6 +90,7 @@ impl Drop for Running<'_> {
 struct Held {
     queued: Queued,
     messages: Vec<(usize, Message)>,
+    tally: Tally,
     /// It ran because of another call, which a refusal of the batch may be about.
     was_woken: bool,
 }
@@ -106,7 +108,9 @@ struct Work {
 impl Work {
     /// The next call for the open batch, with its answers so far.
     fn next(&mut self, queue: &Queue) -> Option<(Held, Answers)> {
-        let fresh = |queued, was_woken| (Held { queued, messages: Vec::new(), was_woken }, Answers::new());
+        let fresh = |queued, was_woken| {
+            (Held { queued, messages: Vec::new(), tally: Tally::default(), was_woken }, Answers::new())
+        };
         if self.editor.is_full() {
             return None;
         }
@@ -194,7 +198,8 @@ impl Task {
                 work.end(&outcome);
                 return None;
             };
-            for (Held { queued, messages, .. }, answers) in work.editor.committed(pos) {
+            for (Held { queued, messages, tally, .. }, answers) in work.editor.committed(pos) {
+                usage::record(&queued.table, tally);
                 let deliveries = publish(&self.node, &queued.table.table.name, messages);
                 queued.reply(Reply::Ran(Ran { answers, ts: Some(ts), deliveries }));
             }
@@ -270,6 +275,7 @@ impl Task {
             }
             (Ok(step), _) => {
                 work.class = Some(call.class);
+                held.tally.append(rows.tally);
                 held.messages.extend(step.messages.into_iter().map(|(edit, message)| (done + edit, message)));
                 if done == 0 {
                     answers = step.answers

@@ -1,4 +1,4 @@
-//! What clients ask about the server: `INFO`, `CONFIG`, `COMMAND`, `CLUSTER` and `WAIT`.
+//! What clients ask about the server: `CONFIG`, `COMMAND`, `CLUSTER` and `WAIT`.
 
 use super::{Answer, Session};
 use crate::limits::CLIENTS_MAX;
@@ -8,7 +8,6 @@ use ebla_proto::definition::definitions;
 use ebla_redis::limits::{DATABASES, REDIS_VALUE_BYTES_MAX};
 use ebla_redis::protocol::{Args, Refusal, Reply, err, is, matches, text};
 use ebla_redis::{Command, Events, Settings, Slot};
-use std::sync::atomic::Ordering;
 
 /// The release of Redis whose replies it gives.
 pub(super) const VERSION: &str = "7.0.15";
@@ -35,11 +34,11 @@ pub(super) fn verbatim(text: &str) -> Reply {
 }
 
 /// Words such as `role:master` as lines.
-fn lines(fields: &str) -> String {
+pub(super) fn lines(fields: &str) -> String {
     fields.split_whitespace().flat_map(|field| [field, "\r\n"]).collect()
 }
 
-fn policy(spec: &v1::TableSpec) -> &'static str {
+pub(super) fn policy(spec: &v1::TableSpec) -> &'static str {
     match spec.eviction() {
         v1::Eviction::Lru => "allkeys-lru",
         v1::Eviction::Lfu => "allkeys-lfu",
@@ -98,58 +97,6 @@ impl Session {
             Some(AckLevel::Leader | AckLevel::Local) | None => 1,
         };
         Ok((i64::from(copies) - 1).into())
-    }
-
-    pub(super) async fn info(&mut self, wanted: Args<'_>) -> Answer {
-        let is_named = |names: &[&str]| {
-            wanted.iter().any(|word| names.iter().chain(&["all", "everything"]).any(|name| is(word, name)))
-        };
-        let (spec, has_slots, mut keyspace) =
-            (self.spec().await?, self.table().await?.has_slots, String::new());
-        // Counting keys reads them, and libraries send `INFO` with each connection.
-        for db in (0..if has_slots { 1 } else { DATABASES }).filter(|_| is_named(&["keyspace"])) {
-            if let Some(keys @ 1..) = self.ask(db, &[b"dbsize"]).await?.number() {
-                keyspace += &format!("db{db}:keys={keys} ");
-            }
-        }
-        let (peers, uptime, port) =
-            (self.gateway.peers(), self.gateway.began.elapsed().as_secs(), self.peer.own_address.port());
-        let (own, mode, blocked) = (
-            env!("CARGO_PKG_VERSION"),
-            mode(has_slots),
-            peers.iter().filter(|peer| peer.state().is_blocked).count(),
-        );
-        let server = format!("redis_version:{VERSION} ebla_version:{own} redis_mode:{mode} arch_bits:64");
-        let sections = [
-            (
-                "Server",
-                format!("{server} run_id:{} tcp_port:{port} uptime_in_seconds:{uptime}", self.gateway.id),
-            ),
-            (
-                "Clients",
-                format!(
-                    "connected_clients:{} maxclients:{CLIENTS_MAX} blocked_clients:{blocked}",
-                    peers.len()
-                ),
-            ),
-            ("Memory", format!("maxmemory:{} maxmemory_policy:{}", spec.memory_bytes_max(), policy(&spec))),
-            ("Persistence", "loading:0".to_owned()),
-            (
-                "Stats",
-                format!("total_connections_received:{}", self.gateway.accepted.load(Ordering::Relaxed)),
-            ),
-            ("Replication", "role:master connected_slaves:0".to_owned()),
-            ("Cluster", format!("cluster_enabled:{}", u8::from(has_slots))),
-            ("Keyspace", keyspace),
-        ];
-        let is_default = |name| name != "Keyspace" && (wanted.is_empty() || is_named(&["default"]));
-        let shown = sections.iter().filter(|(name, _)| is_default(*name) || is_named(&[name]));
-        Ok(verbatim(
-            &shown
-                .map(|(name, fields)| format!("# {name}\r\n{}", lines(fields)))
-                .collect::<Vec<_>>()
-                .join("\r\n"),
-        ))
     }
 
     pub(super) async fn config(&mut self, action: &str, args: Args<'_>) -> Answer {

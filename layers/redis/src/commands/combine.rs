@@ -6,7 +6,7 @@ use super::sets::as_set;
 use super::sorted::scored;
 use crate::protocol::{Args, Options, Refusal, Reply, at_least, double, err, integer, is, text};
 use crate::store::sorted::{ordinal, score_in};
-use crate::store::{Cx, Head, Item, Kind, Result};
+use crate::store::{Cx, Head, Item, Kind, Result, WRONG_TYPE};
 use bytes::Bytes;
 use std::collections::HashMap;
 
@@ -34,10 +34,10 @@ impl Source {
     /// Sets, or else keys of this type.
     fn open_all(cx: Cx, names: Args<'_>, kind: Kind) -> Result<Vec<Self>> {
         let open = |name: &&[u8]| {
-            let head = cx
-                .find(name)?
-                .filter(|head| head.kind == Kind::Set)
-                .map_or_else(|| cx.open(name, kind), Ok)?;
+            let head = cx.find(name)?.unwrap_or_else(|| Head::new(cx.key_of(name), kind));
+            if head.kind != kind && head.kind != Kind::Set {
+                return Err(WRONG_TYPE.into());
+            }
             cx.hold(1, head.body.len()).map(|()| Self { head, weight: 1.0 })
         };
         names.iter().map(open).collect()

@@ -214,11 +214,26 @@ impl Command {
         match self
             .check(cx, args)
             .and_then(|()| self.note_misses(cx, args))
-            .and_then(|()| (self.run)(cx, args))
+            .and_then(|()| self.run_counted(cx, args))
         {
             Err(Fail::Refused(refusal)) => Ok(Reply::Error(refusal)),
             reply => reply,
         }
+    }
+
+    /// As in Redis, the keys that it only reads count as hits or misses. A command that will run again counts then.
+    fn run_counted(&self, cx: Cx, args: Args<'_>) -> Result<Reply> {
+        let before = cx.rows.tally().copied().unwrap_or_default();
+        cx.counts_lookups = self.has(STORES | COPIES) || self.has(READ) && !self.has(WRITE | LOCAL);
+        let reply = (self.run)(cx, args);
+        cx.counts_lookups = false;
+        if matches!(reply, Err(Fail::Again))
+            && cx.is_read
+            && let Some(tally) = cx.rows.tally()
+        {
+            (tally.counts, tally.is_closed) = (before.counts, true);
+        }
+        reply
     }
 
     fn note_misses(&self, cx: Cx, args: Args<'_>) -> Result<()> {

@@ -79,12 +79,32 @@ pub(super) fn keys(cx: Cx, args: Args<'_>) -> Result<Reply> {
     Ok(Reply::Array(Filter { pattern: args[1], ..Filter::ALL }.names(cx, from)?.0))
 }
 
-/// Beyond a limit, it takes the keys for evenly spread over the cursors. A slot with many keys is estimated apart.
 pub(super) fn dbsize(cx: Cx, _: Args<'_>) -> Result<Reply> {
+    count_keys(cx, |_| {}).map(Reply::from)
+}
+
+/// One row for `INFO`: the keys, those with an expiry, and their mean time to live in milliseconds.
+pub(super) fn keyspace(cx: Cx, _: Args<'_>) -> Result<Reply> {
+    let (now_ms, mut seen, mut expiring, mut ttls_ms) = (cx.now_ms, 0_u128, 0_u128, 0_u128);
+    let keys = count_keys(cx, |expires_ms| {
+        seen += 1;
+        if let Some(last_ms) = expires_ms {
+            expiring += 1;
+            ttls_ms += u128::from(last_ms.saturating_sub(now_ms));
+        }
+    })?;
+    let (expires, ttl_ms) = (u128::from(keys) * expiring / seen.max(1), ttls_ms / expiring.max(1));
+    Ok(Reply::array([Reply::array([keys, expires as u64, ttl_ms as u64])]))
+}
+
+/// Counts keys, and visits the expiry of each that it reads.
+/// Beyond a limit, it takes the keys for evenly spread over the cursors. A slot with many keys is estimated apart.
+fn count_keys(cx: Cx, mut visit: impl FnMut(Option<u64>)) -> Result<u64> {
     let (Range { mut start, end }, mut total) = (cursors(cx), 0);
     while start < end {
         let mut counts = BTreeMap::<u16, u64>::new();
         let next = cx.list(start, COUNTED_KEYS_MAX, |_, head| {
+            visit(head.expires_ms);
             *counts.entry(Slot::of_row(&head.key).unwrap_or_default().0.0).or_default() += 1;
             Ok(())
         })?;
@@ -98,7 +118,7 @@ pub(super) fn dbsize(cx: Cx, _: Args<'_>) -> Result<Reply> {
         total += (count as f64 * (upto - next) as f64 / (next - start) as f64) as u64;
         start = upto;
     }
-    Ok(total.into())
+    Ok(total)
 }
 
 pub(super) fn randomkey(cx: Cx, _: Args<'_>) -> Result<Reply> {

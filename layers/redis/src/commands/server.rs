@@ -49,6 +49,13 @@ pub(super) fn psubscribe(cx: Cx, args: Args<'_>) -> Result<Reply> {
     cx.enter_patterns(&args[1..]).map(|()| Reply::OK)
 }
 
+/// One row for `INFO`: the bytes of the tablet, and the run, memory and counters of its leader.
+pub(super) fn usage(cx: Cx, _: Args<'_>) -> Result<Reply> {
+    let usage = cx.rows.usage();
+    let row = [cx.rows.scope().tablet_bytes, usage.run, usage.memory_bytes].into_iter().chain(usage.counts);
+    Ok(Reply::array([Reply::array(row)]))
+}
+
 /// Checks the right for a command of the port.
 pub(super) fn operate(cx: Cx, _: Args<'_>) -> Result<Reply> {
     cx.require(Action::Operate, Keys::All).map(|()| Reply::OK)

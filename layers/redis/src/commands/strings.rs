@@ -83,7 +83,7 @@ pub(super) fn msetnx(cx: Cx, args: Args<'_>) -> Result<Reply> {
 }
 
 pub(super) fn get(cx: Cx, args: Args<'_>) -> Result<Reply> {
-    Ok(cx.open(args[1], Kind::String)?.string().into())
+    Ok(cx.read_string(args[1])?.string().into())
 }
 
 pub(super) fn mget(cx: Cx, args: Args<'_>) -> Result<Reply> {
@@ -100,7 +100,7 @@ pub(super) fn getdel(cx: Cx, args: Args<'_>) -> Result<Reply> {
 }
 
 pub(super) fn getex(cx: Cx, args: Args<'_>) -> Result<Reply> {
-    let (([persists], time), head) = (options(&args[2..], ["persist"])?, cx.open(args[1], Kind::String)?);
+    let (([persists], time), head) = (options(&args[2..], ["persist"])?, cx.read_string(args[1])?);
     let value = head.string();
     if head.exists && (persists || time.is_some()) {
         let expires_ms = time.map(|(unit, count)| unit.time(cx, count, 1, args[0])).transpose()?;

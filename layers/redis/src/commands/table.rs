@@ -279,6 +279,7 @@ pub(super) static COMMANDS: &[Command] = &[
     command("echo", 2, LOCAL, NONE, server::ping),
     local("hello", -1),
     local("info", -1),
+    command("keyspace", 1, INTERNAL | EVERYWHERE, NONE, scans::keyspace),
     command("operate", 1, INTERNAL, NONE, server::operate),
     command("ping", -1, LOCAL, NONE, server::ping),
     local("quit", -1),
@@ -287,6 +288,7 @@ pub(super) static COMMANDS: &[Command] = &[
     local("reset", 1),
     command("select", 2, LOCAL, NONE, server::select),
     command("time", 1, 0, NONE, server::time),
+    command("usage", 1, INTERNAL | EVERYWHERE, NONE, server::usage),
     local("wait", 3),
 ];
 

@@ -7,6 +7,7 @@ use crate::bug::Bug;
 use crate::limits::CHUNK_ROWS;
 use crate::protocol::{Refusal, packed};
 use bytes::Bytes;
+use ebla_kernel::edit::Counter;
 use ebla_kernel::range::KeyRange;
 
 pub(crate) const WRONG_TYPE: Refusal =
@@ -19,7 +20,11 @@ impl Context<'_, '_> {
 
     /// A key of any type.
     pub(crate) fn find(&mut self, name: &[u8]) -> Result<Option<Head>> {
-        self.find_row(self.key_of(name))
+        let head = self.find_row(self.key_of(name))?;
+        if self.counts_lookups {
+            self.rows.count(if head.is_some() { Counter::Hits } else { Counter::Misses });
+        }
+        Ok(head)
     }
 
     /// The same by the key of its head. It deletes an expired key (r3).
@@ -43,10 +48,18 @@ impl Context<'_, '_> {
         }
     }
 
+    /// A string. It counts as a hit or miss even in a command that writes.
+    pub(crate) fn read_string(&mut self, name: &[u8]) -> Result<Head> {
+        let counts_others = std::mem::replace(&mut self.counts_lookups, true);
+        let head = self.open(name, Kind::String);
+        self.counts_lookups = counts_others;
+        head
+    }
+
     /// An empty value that will replace a key. For a string, only keyspace events need a read.
     pub(crate) fn replacing(&mut self, name: &[u8], kind: Kind) -> Result<Head> {
         let is_blind = kind == Kind::String && !self.table.events.has(b'n') && !self.table.events.has(b'x');
-        let exists = is_blind || self.find(name)?.is_some();
+        let exists = is_blind || self.find_row(self.key_of(name))?.is_some();
         Ok(Head { exists, ..Head::new(self.key_of(name), kind) })
     }
 
@@ -94,6 +107,11 @@ impl Context<'_, '_> {
     pub(crate) fn delete(&mut self, key: &Bytes, class: u8, event: &str) -> Result<()> {
         self.has_effect = true;
         self.rows.delete(key.clone())?;
+        match class {
+            b'x' => self.rows.count(Counter::Expired),
+            b'e' => self.rows.count(Counter::Evicted),
+            _ => {}
+        }
         self.notify(key, class, event)
     }
 
