@@ -25,6 +25,14 @@ pub struct Web {
     /// Serve Redis's protocol for a table at this address; the default table is `redis`; may be repeated
     #[arg(long, value_name = "[TABLE=]HOST:PORT")]
     pub redis: Vec<String>,
+    /// Address to advertise to Redis Cluster clients; without TABLE, for all Redis ports; may be repeated
+    #[arg(long, value_parser = table_address, value_name = "[TABLE=]HOST[:PORT]", requires = "redis")]
+    pub redis_advertise: Vec<(Option<String>, Advertised)>,
+}
+
+fn table_address(text: &str) -> Result<(Option<String>, Advertised), &'static str> {
+    let (table, address) = text.split_once('=').unzip();
+    Ok((table.map(str::to_owned), address.unwrap_or(text).parse()?))
 }
 
 fn domain(text: &str) -> Result<String, &'static str> {

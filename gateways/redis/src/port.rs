@@ -23,6 +23,8 @@ use tokio::net::TcpListener;
 pub struct Settings {
     /// The name of the table.
     pub table: String,
+    /// The host and port that `CLUSTER` names. By default it is the address at which the connection arrived.
+    pub advertised: Option<(String, u16)>,
     /// A client for each token.
     pub accounts: Accounts<Account>,
     /// The TLS of connections.

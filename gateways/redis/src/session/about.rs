@@ -165,8 +165,10 @@ impl Session {
     pub(super) async fn cluster(&mut self, action: &str, args: Args<'_>) -> Answer {
         self.check_slots().await?;
         let (id, address, count) = (&*self.gateway.id, self.peer.own_address, u64::from(Slot::COUNT));
-        let (ip, port, last) =
-            (&*address.ip().to_canonical().to_string(), u64::from(address.port()), count - 1);
+        let own = (address.ip().to_canonical().to_string(), address.port());
+        let (host, port) = self.gateway.settings.advertised.as_ref().unwrap_or(&own);
+        // Redis writes an IPv6 address without brackets, even before a port.
+        let (ip, port, last) = (host.trim_matches(['[', ']']), u64::from(*port), count - 1);
         Ok(match action {
             "keyslot" => u64::from(Slot::of(args[2]).0).into(),
             "myid" => id.into(),
