@@ -6,12 +6,15 @@
 //! |---|---|
 //! | `command.rs`, `table.rs` | what is known of a command, and its checks; all commands |
 //! | `strings.rs`, `lcs.rs`, `hashes.rs`, `sets.rs`, `lists.rs`, `streams/` | those of one type |
+//! | `bits.rs`, `bitfield.rs` | strings as bitmaps; integers within them |
 //! | `sorted.rs`, `ranges.rs` | sorted sets; their ranges |
 //! | `combine.rs` | unions, intersections and differences |
 //! | `pops.rs` | pops of lists and sorted sets, and how they block |
 //! | `keys.rs`, `expiry.rs`, `scans.rs` | keys of any type; their expiry; walks through a database |
 //! | `transaction.rs`, `scripts.rs`, `server.rs` | `WATCH` and `EXEC`; `EVAL` and `SCRIPT`; commands without keys |
 
+mod bitfield;
+mod bits;
 mod combine;
 mod command;
 mod expiry;

@@ -9,8 +9,8 @@ use super::lists::End::{First, Last};
 use super::ranges::By::{Lex, Rank, Score};
 use super::streams::{entries, groups, info, pending, read};
 use super::{
-    combine, expiry, hashes, keys, lcs, lists, pops, ranges, scans, scripts, server, sets, sorted, strings,
-    transaction,
+    bitfield, bits, combine, expiry, hashes, keys, lcs, lists, pops, ranges, scans, scripts, server, sets,
+    sorted, strings, transaction,
 };
 use crate::protocol::{Reply, integer};
 use crate::store::Kind::{Hash, List, Set, Sorted};
@@ -61,6 +61,14 @@ pub(super) static COMMANDS: &[Command] = &[
     command("setrange", 4, ADD, ONE, strings::setrange),
     command("strlen", 2, READ, ONE, strings::strlen),
     command("substr", 4, READ, ONE, strings::getrange),
+    // Bitmaps.
+    command("bitcount", -2, READ, ONE, bits::bitcount),
+    command("bitfield", -2, READ | ADD, ONE, bitfield::bitfield),
+    command("bitfield_ro", -2, READ, ONE, bitfield::bitfield),
+    command("bitop", -4, STORE, Fixed(2, -1, 1), bits::bitop),
+    command("bitpos", -3, READ, ONE, bits::bitpos),
+    command("getbit", 3, READ, ONE, bits::getbit),
+    command("setbit", 4, READ | ADD, ONE, bits::setbit),
     // Keys.
     command("copy", -3, READ | ADD | COPIES, TWO, keys::copy),
     command("dbsize", 1, READ | EVERYWHERE, NONE, scans::dbsize),
@@ -309,7 +317,7 @@ pub(super) const REFUSED: &[(&str, &str)] = &[
     ("client|caching client|no-evict client|tracking client|trackinginfo", "turn it off in the client"),
     ("fcall fcall_ro module function|delete function|dump function|kill", "use EVAL"),
     ("function|load function|restore function|stats", "use EVAL"),
-    ("bitcount bitfield bitfield_ro bitop bitpos getbit setbit pfadd pfcount pfmerge", "use a set"),
+    ("pfadd pfcount pfmerge", "use a set"),
     ("sort sort_ro geoadd geodist geohash geopos geosearch geosearchstore", "use a sorted set"),
     ("georadius georadius_ro georadiusbymember georadiusbymember_ro", "use a sorted set"),
 ];
