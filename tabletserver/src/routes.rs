@@ -226,6 +226,12 @@ impl Routes {
         }
     }
 
+    /// Whether there is a hashed table of this name.
+    #[must_use]
+    pub fn is_hashed(&self, name: &str) -> bool {
+        self.table(name).is_some_and(|info| info.definitions.is_hashed())
+    }
+
     /// The master that leads, as far as is known.
     fn leading(&self) -> Option<String> {
         self.masters.iter().find(|master| master.leader).map(|master| master.address.clone())

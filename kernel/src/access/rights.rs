@@ -4,7 +4,7 @@
 use super::grant::{Action, Grant};
 use crate::meta::{draft_of, is_system_name};
 use crate::range::{KeyRange, RangeSet};
-use crate::room::ROOMS_TABLE;
+use crate::room::{ROOMS_TABLE, rooms_of};
 use std::collections::BTreeMap;
 
 /// The subject of a call.
@@ -132,6 +132,12 @@ impl Rights {
     #[must_use]
     pub fn know_table(&self, name: &str) -> bool {
         self.seen_of(name, &KeyRange::all()).is_some()
+    }
+
+    /// Whether they allow some room that begins with `TABLE/`.
+    #[must_use]
+    pub fn allow_rooms_of(&self, table: &str) -> bool {
+        self.holds_everywhere(Action::Room) || self.rooms.overlaps(&rooms_of(table))
     }
 
     /// The part of a tablet of the table `name` that the caller may see: see [`RangeSet::seen_of`].

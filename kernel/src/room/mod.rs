@@ -23,6 +23,7 @@ pub mod subscriptions;
 use crate::ids::{Incarnation, Ordinal};
 use crate::limits::{ROOM_MESSAGE_BYTES_MAX, ROOM_NAME_BYTES_MAX};
 use crate::mutated;
+use crate::range::KeyRange;
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -104,6 +105,12 @@ impl fmt::Display for BadRoom {
 }
 
 impl std::error::Error for BadRoom {}
+
+/// The names that begin with `TABLE/`.
+#[must_use]
+pub fn rooms_of(table: &str) -> KeyRange {
+    KeyRange::prefix(format!("{table}/").into())
+}
 
 /// Checks the name of a room.
 ///

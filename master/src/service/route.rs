@@ -74,7 +74,7 @@ impl RouteService for Route {
         let (caller, address, request) = (Caller::of(&request)?, address_of(&request), request.into_inner());
         let name = &request.table;
         if !name.is_empty() {
-            caller.check_knows(name)?;
+            caller.check_reaches(name, || is_hashed(&self.shared, name))?;
         }
         if !request.reads_old_ms {
             self.keep_back(address).await;
@@ -116,7 +116,10 @@ impl RouteService for Route {
             return Err(cut_off().into());
         }
         let (caller, request) = (Caller::of(&request)?, request.into_inner());
-        request.tables.iter().try_for_each(|name| caller.check_knows(name))?;
+        request
+            .tables
+            .iter()
+            .try_for_each(|name| caller.check_reaches(name, || is_hashed(&self.shared, name)))?;
         let names = request.tables.iter().cloned().collect();
         let (answers, stream) = mpsc::channel(ROUTE_QUEUE_MAX);
         let watcher = Watcher { shared: self.shared.clone(), caller, request, names, answers };
@@ -303,6 +306,10 @@ fn whole_map(shared: &Shared, names: &Names) -> RouteMap {
     map.tablets = tablets.map(|tablet: &Tablet| tablet_to_wire(&state, tablet)).collect();
     map.servers = state.servers().map(|server| one_server(shared, server)).collect();
     map
+}
+
+fn is_hashed(shared: &Shared, name: &str) -> bool {
+    shared.raft.view().state().table_named(name).is_some_and(|table| table.definitions.is_hashed())
 }
 
 /// Leaves in a map what the caller may know.

@@ -228,6 +228,26 @@ impl Caller {
         }
     }
 
+    /// The same, but for a hashed table a right to some of its rooms is enough. Its leaders publish to them.
+    ///
+    /// # Errors
+    /// As [`Self::check_knows`].
+    pub fn check_reaches(&self, table: &str, is_hashed: impl FnOnce() -> bool) -> Result<(), ApiError> {
+        match self.asked().map(|parts| &*parts.identity) {
+            Some(Identity::Token(holder)) if holder.rights.know_table(table) => Ok(()),
+            Some(Identity::Token(holder)) if holder.rights.allow_rooms_of(table) && is_hashed() => Ok(()),
+            Some(Identity::Anonymous | Identity::Cluster | Identity::Token(_)) | None => {
+                self.check_knows(table)
+            }
+        }
+    }
+
+    /// Whether its token allows some room that begins with `TABLE/`.
+    pub(super) fn has_rooms_of(&self, table: &str) -> bool {
+        let identity = self.asked().map(|parts| &*parts.identity);
+        matches!(identity, Some(Identity::Token(holder)) if holder.rights.allow_rooms_of(table))
+    }
+
     /// Insists that the caller has a right to at least something.
     ///
     /// # Errors

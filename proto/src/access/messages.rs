@@ -94,12 +94,16 @@ impl Caller {
     }
 
     /// Takes out of a map of tablets what the caller may not know. `name_of` gives the name of a table, and whether
-    /// its keys are hashed. Any right to such a table shows all of its tablets.
+    /// its keys are hashed. Any right to such a table or to its rooms shows all of its tablets.
     pub fn narrow(&self, map: &mut v1::RouteMap, name_of: impl Fn(u32) -> Option<(String, bool)>) {
         if !self.is_limited() {
             return;
         }
-        map.tables.retain(|table| self.seen_of(&table.name, &KeyRange::all()).is_some());
+        map.tables.retain(|table| {
+            self.seen_of(&table.name, &KeyRange::all()).is_some()
+                || (self.has_rooms_of(&table.name)
+                    && name_of(table.id).is_some_and(|(_, is_hashed)| is_hashed))
+        });
         let mut known: Option<(u32, Option<(String, bool)>)> = None;
         map.tablets.retain_mut(|tablet| {
             // Tablets of one table stand together.
@@ -108,7 +112,7 @@ impl Caller {
             }
             let Some((_, Some((name, is_hashed)))) = &known else { return false };
             if *is_hashed {
-                return self.seen_of(name, &KeyRange::all()).is_some();
+                return self.seen_of(name, &KeyRange::all()).is_some() || self.has_rooms_of(name);
             }
             let Some(seen) = convert::tablet_range(tablet).ok().and_then(|range| self.seen_of(name, &range))
             else {

@@ -79,7 +79,7 @@ impl CheckedEdits {
         let is_paced =
             caller.has_rate_limit() && node.table(&name).is_ok_and(|table| table.definitions.is_hashed());
         let mut count = caller.count_burst(if is_paced { 1 } else { count })?;
-        caller.check_knows(&name)?;
+        caller.check_reaches(&name, || node.routes.look().is_hashed(&name))?;
         let table = node.table(&name)?;
         if table.definitions.dialect() != Some(&dialect) {
             return Err(wrong_shape(&table));

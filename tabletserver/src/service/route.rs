@@ -67,7 +67,7 @@ impl RouteService for Route {
         let (caller, address, request) = (Caller::of(&request)?, address_of(&request), request.into_inner());
         let name = &request.table;
         if !name.is_empty() {
-            caller.check_knows(name)?;
+            caller.check_reaches(name, || self.node.routes.look().is_hashed(name))?;
         }
         if !request.reads_old_ms {
             self.keep_back(address).await;
@@ -101,7 +101,10 @@ impl RouteService for Route {
         request: Request<WatchRoutesRequest>,
     ) -> Result<Response<Self::WatchRoutesStream>, Status> {
         let (caller, request) = (Caller::of(&request)?, request.into_inner());
-        request.tables.iter().try_for_each(|name| caller.check_knows(name))?;
+        request
+            .tables
+            .iter()
+            .try_for_each(|name| caller.check_reaches(name, || self.node.routes.look().is_hashed(name)))?;
         let (to, out) = mpsc::channel(CHANGES_WAITING);
         let watcher = Watcher { node: Arc::clone(&self.node), caller, request, to };
         self.node.spawn(watcher.push_changes());
