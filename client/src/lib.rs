@@ -127,7 +127,7 @@ pub use position::{ReadPosition, ReadPositions};
 pub use publisher::{RoomPublisher, Sending};
 pub use query::{Query, QueryRows};
 pub use read::Consistency;
-pub use relay::{RelayEvent, RelayRooms, RoomRelay};
+pub use relay::{RelayEvent, RelayRooms, RelayUpdate, RoomRelay};
 pub use room::{Published, RoomEvent, RoomMessage, RoomSubscriber, Who};
 pub use route::TabletRoute;
 pub use row::{Cell, Row, Value};

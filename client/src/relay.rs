@@ -10,7 +10,7 @@
 //! - [`RelayRooms::set`] never waits. Changes of the same room become one, and many rooms share a request.
 //! - While rooms are joined, messages of others come as before.
 //! - When the stream breaks, the relay goes to another server and joins its rooms there. What was published
-//!   meanwhile is missing, and numbers that jump show it.
+//!   meanwhile is missing. [`RoomRelay::next_update`] reports that.
 
 use crate::client::Client;
 use crate::error::Error;
@@ -82,6 +82,17 @@ pub enum RelayEvent {
     Joined(Vec<Bytes>),
     /// The server does not let the relay into this room, which it has given up.
     Refused(Bytes, Error),
+}
+
+/// An event, or a gap.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum RelayUpdate {
+    /// What [`RoomRelay::next`] gives.
+    Event(RelayEvent),
+    /// Messages of these rooms may be missing: the stream broke, or a server has reported a loss in channels of a Redis table.
+    /// The relay stays in them.
+    Missed(Vec<Bytes>),
 }
 
 /// What is wanted of each room, and what the server of the present stream knows of it.
@@ -212,6 +223,15 @@ impl Rooms {
         Some(RelayEvent::Refused(room, Error::from_api(ApiError::from(error))))
     }
 
+    /// The stream has broken. Gives the rooms that it had joined.
+    fn lose(&mut self) -> Vec<Bytes> {
+        let mut joined = Vec::new();
+        for (room, wish) in &mut self.known {
+            joined.extend(std::mem::take(&mut wish.is_joined).then(|| room.clone()));
+        }
+        joined
+    }
+
     /// A new stream has joined nothing.
     fn begin(&mut self) {
         for wish in self.known.values_mut() {
@@ -228,7 +248,7 @@ pub struct RoomRelay {
     client: Client,
     rooms: RelayRooms,
     link: Option<Stream>,
-    events: VecDeque<RelayEvent>,
+    events: VecDeque<RelayUpdate>,
 }
 
 /// The way to a server.
@@ -304,6 +324,18 @@ impl RoomRelay {
     /// `UNAUTHENTICATED` when the access token is not accepted, `UNAVAILABLE` when no server can be reached.
     pub async fn next(&mut self) -> Result<RelayEvent, Error> {
         loop {
+            if let RelayUpdate::Event(event) = self.next_update().await? {
+                return Ok(event);
+            }
+        }
+    }
+
+    /// The same, but it also reports gaps.
+    ///
+    /// # Errors
+    /// As [`Self::next`].
+    pub async fn next_update(&mut self) -> Result<RelayUpdate, Error> {
+        loop {
             if let Some(event) = self.events.pop_front() {
                 return Ok(event);
             }
@@ -323,10 +355,18 @@ impl RoomRelay {
                     if !answers.is_empty() {
                         self.rooms.0.progress.notify_waiters();
                     }
-                    self.events.extend(answers.into_iter().filter_map(|answer| rooms.hear(answer)));
-                    self.events.extend(messages(frame).map(RelayEvent::Message));
+                    self.events.extend(
+                        answers.into_iter().filter_map(|answer| rooms.hear(answer)).map(RelayUpdate::Event),
+                    );
+                    if !frame.missed.is_empty() {
+                        self.events.push_back(RelayUpdate::Missed(std::mem::take(&mut frame.missed)));
+                    }
+                    self.events.extend(messages(frame).map(RelayEvent::Message).map(RelayUpdate::Event));
                 }
-                Turn::Lost => self.link = None,
+                Turn::Lost => {
+                    self.link = None;
+                    return Ok(RelayUpdate::Missed(self.rooms.rooms().lose()));
+                }
                 Turn::Asked => self.rooms.0.progress.notify_waiters(),
             }
         }
@@ -391,6 +431,17 @@ mod tests {
             Some(RelayEvent::Joined(rooms)) => rooms,
             Some(RelayEvent::Message(_) | RelayEvent::Refused(..)) | None => Vec::new(),
         }
+    }
+
+    #[test]
+    fn a_lost_stream_names_the_rooms_that_it_had_joined() {
+        let mut rooms = Rooms::default();
+        rooms.set(name("joined"), 1);
+        let id = rooms.request().unwrap().id;
+        rooms.hear(accept(id));
+        rooms.set(name("wanted"), 1);
+        assert_eq!(rooms.lose(), [name("joined")]);
+        assert!(!rooms.set(name("joined"), 2), "a new listener waits for the next stream");
     }
 
     #[test]

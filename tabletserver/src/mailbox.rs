@@ -40,7 +40,8 @@ pub struct Mailbox<T> {
 }
 
 struct State<T> {
-    items: VecDeque<(T, usize)>,
+    /// Each with its size, and whether that counts for `bytes`.
+    items: VecDeque<(T, usize, bool)>,
     bytes: usize,
     /// Send a frame, be it an empty one.
     is_nudged: bool,
@@ -61,15 +62,23 @@ impl<T> Mailbox<T> {
     /// # Errors
     /// When it is not taken; it is gone.
     pub fn put(&self, item: T, bytes: usize) -> Result<(), NotTaken> {
+        self.put_within(item, bytes, Some(self.bytes_max))
+    }
+
+    /// The same with a lower bound than that of the queue. Without one, the caller accounts for the item's memory.
+    ///
+    /// # Errors
+    /// As [`Self::put`].
+    pub fn put_within(&self, item: T, bytes: usize, bytes_max: Option<usize>) -> Result<(), NotTaken> {
         let mut state = self.state();
         if state.end.is_some() {
             return Err(NotTaken::Ended);
         }
-        if state.bytes + bytes > self.bytes_max && !state.items.is_empty() {
+        if bytes_max.is_some_and(|most| state.bytes + bytes > most) && !state.items.is_empty() {
             return Err(NotTaken::Full);
         }
-        state.bytes += bytes;
-        state.items.push_back((item, bytes));
+        state.bytes += bytes_max.map_or(0, |_| bytes);
+        state.items.push_back((item, bytes, bytes_max.is_some()));
         let was_empty = state.items.len() == 1;
         drop(state);
         if was_empty {
@@ -134,11 +143,11 @@ impl<T> Mailbox<T> {
         let mut items = Vec::with_capacity(state.items.len().min(limits.items));
         let mut bytes = 0;
         while items.len() < limits.items && (bytes < limits.bytes || items.is_empty()) {
-            let Some((item, size)) = state.items.pop_front() else { break };
+            let Some((item, size, is_counted)) = state.items.pop_front() else { break };
             bytes += size;
+            state.bytes -= if is_counted { size } else { 0 };
             items.push(item);
         }
-        state.bytes -= bytes;
         // Only a busy stream keeps its memory.
         if state.items.is_empty() && (state.items.capacity() > limits.items || items.len() == 1) {
             state.items = VecDeque::new();

@@ -1,5 +1,6 @@
 //! Publishes the messages of edits that have committed.
 
+use super::limits::{PACED_MESSAGES_BYTES, PACED_MESSAGES_TIMEOUT};
 use crate::request::Node;
 use bytes::Bytes;
 use ebla_kernel::edit::Message;
@@ -7,6 +8,7 @@ use ebla_proto::error::ApiError;
 use ebla_proto::v1::PublishResponse;
 use std::sync::{Arc, OnceLock, Weak};
 use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
 
 /// Takes the number of subscribers that a message has reached.
 pub type Count = oneshot::Sender<Result<PublishResponse, ApiError>>;
@@ -15,6 +17,9 @@ pub type Count = oneshot::Sender<Result<PublishResponse, ApiError>>;
 pub trait Publish: Send + Sync + 'static {
     /// Publishes a message without waiting.
     fn send(self: Arc<Self>, room: Bytes, message: Bytes, count: Option<Count>);
+
+    /// Tells the subscribers of a room that a message may be missing.
+    fn lose(&self, room: &[u8]);
 }
 
 /// An extension of the [`Node`]: the way to its rooms.
@@ -29,9 +34,11 @@ impl Outlet {
     }
 }
 
-/// Messages whose subscribers are being counted, each with the place of its edit in the call.
+type Delivery = oneshot::Receiver<Result<PublishResponse, ApiError>>;
+
+/// The messages that a call waits for. Those that are counted have the place of their edit in the call.
 #[derive(Default)]
-pub(super) struct Deliveries(Vec<(usize, oneshot::Receiver<Result<PublishResponse, ApiError>>)>);
+pub(super) struct Deliveries(Vec<(Option<usize>, Delivery)>);
 
 /// The room that the edits of a table know as `name`.
 pub(super) fn room_of(table: &str, name: &[u8]) -> Vec<u8> {
@@ -42,19 +49,34 @@ pub(super) fn publish(node: &Node, table: &str, messages: Vec<(usize, Message)>)
     let mut deliveries = Deliveries::default();
     let rooms = messages.first().and_then(|_| node.extensions.get::<Outlet>().0.get()?.upgrade());
     let Some(rooms) = rooms else { return deliveries };
+    let bytes: usize = messages.iter().map(|(_, message)| message.room.len() + message.body.len()).sum();
     for (edit, Message { room, body, is_counted }) in messages {
-        let (to, count) = is_counted.then(oneshot::channel).unzip();
-        deliveries.0.extend(count.map(|count| (edit, count)));
+        let (to, count) = (is_counted || bytes >= PACED_MESSAGES_BYTES).then(oneshot::channel).unzip();
+        deliveries.0.extend(count.map(|count| (is_counted.then_some(edit), count)));
         Arc::clone(&rooms).send(room_of(table, &room).into(), body, to);
     }
     deliveries
 }
 
+/// Gives up the messages of edits that may have committed.
+pub(super) fn lose(node: &Node, table: &str, messages: &[(usize, Message)]) {
+    let Some(rooms) = node.extensions.get::<Outlet>().0.get().and_then(Weak::upgrade) else { return };
+    for (_, message) in messages {
+        rooms.lose(&room_of(table, &message.room));
+    }
+}
+
 impl Deliveries {
     /// For `EditResponse.delivered`. A message that was lost has reached nobody.
     pub(super) async fn counts(self) -> Vec<u64> {
-        let mut counts = vec![0; self.0.last().map_or(0, |(edit, _)| edit + 1)];
+        let last = self.0.iter().rev().find_map(|(edit, _)| *edit);
+        let (mut counts, mut deadline) = (vec![0; last.map_or(0, |edit| edit + 1)], None);
         for (edit, count) in self.0 {
+            let Some(edit) = edit else {
+                let deadline = *deadline.get_or_insert_with(|| Instant::now() + PACED_MESSAGES_TIMEOUT);
+                Box::pin(timeout_at(deadline, count)).await.ok();
+                continue;
+            };
             counts[edit] += count.await.ok().and_then(Result::ok).map_or(0, |published| published.delivered);
         }
         counts

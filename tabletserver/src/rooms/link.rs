@@ -4,6 +4,7 @@
 //! have been carried out. Calls wait while a connection is being made. A server that is silent for three
 //! seconds is *down*: calls to it fail at once, until a message from it arrives.
 
+use super::losses::note_loss;
 use super::publish::{Flight, Publication};
 use crate::limits;
 use crate::mailbox::{FrameLimits, Frames, Mailbox};
@@ -18,7 +19,7 @@ use ebla_proto::v1::room_reply::Reply;
 use futures::{StreamExt as _, stream};
 use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tonic::{Status, Streaming};
@@ -58,6 +59,7 @@ pub struct Links {
 
 /// The way to one server.
 pub struct Link {
+    node: Weak<Node>,
     server: ServerId,
     state: Mutex<State>,
     failed: FailedPublications,
@@ -119,7 +121,7 @@ impl Links {
         if let Some(link) = links.get(&server).filter(|link| !link.state().is_closed) {
             return Arc::clone(link);
         }
-        let link = Arc::new(Link::new(server, self.failed.clone()));
+        let link = Arc::new(Link::new(Arc::downgrade(&self.node), server, self.failed.clone()));
         links.insert(server, Arc::clone(&link));
         self.node.spawn(keep(Arc::clone(&self.node), Arc::clone(&link)));
         link
@@ -127,7 +129,7 @@ impl Links {
 }
 
 impl Link {
-    fn new(server: ServerId, failed: FailedPublications) -> Self {
+    fn new(node: Weak<Node>, server: ServerId, failed: FailedPublications) -> Self {
         let now = Instant::now();
         let state = State {
             mailbox: Mailbox::new(limits::ROOM_CALLS_BYTES_MAX),
@@ -138,7 +140,7 @@ impl Link {
             used: now,
             is_closed: false,
         };
-        Self { server, state: Mutex::new(state), failed, wake: Notify::new() }
+        Self { node, server, state: Mutex::new(state), failed, wake: Notify::new() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -175,8 +177,17 @@ impl Link {
         match waiting {
             // The receiver is gone when the server ends.
             Waiting::Publication(publication) => drop(self.failed.send((publication, why))),
-            Waiting::Flight(flight) => flight.landed(0),
+            Waiting::Flight(flight) => {
+                self.note_loss(&flight.room, Some(self.server));
+                flight.landed(0);
+            }
             Waiting::Task(task) => drop(task.send(Err(why))),
+        }
+    }
+
+    fn note_loss(&self, room: &[u8], server: Option<ServerId>) {
+        if let Some(node) = self.node.upgrade() {
+            note_loss(&node, room, server);
         }
     }
 
@@ -187,7 +198,7 @@ impl Link {
                 publication.answer(Ok(published));
             }
             (Waiting::Publication(publication), Some(Reply::Error(error))) => {
-                publication.refused(error.into(), &self.failed);
+                publication.refused(error.into(), &self.failed, |room| self.note_loss(room, None));
             }
             (Waiting::Flight(flight), Some(Reply::Reached(reached))) => flight.landed(reached),
             (Waiting::Task(task), Some(reply)) => drop(task.send(Ok(reply))),
@@ -312,7 +323,7 @@ mod tests {
 
     #[test]
     fn calls_outlast_an_attempt_that_began_before_the_server_returned() {
-        let link = Link::new(ServerId(1), mpsc::unbounded_channel().0);
+        let link = Link::new(Weak::new(), ServerId(1), mpsc::unbounded_channel().0);
         let ask = || {
             let (task, answer) = oneshot::channel();
             assert!(link.call(Call::Count(v1::RoomCount::default()), Waiting::Task(task)).is_none());

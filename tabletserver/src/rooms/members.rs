@@ -1,17 +1,24 @@
 //! Who is in a room on this server, small for the common room of one.
 
+use super::limits::{OVERFLOW_FROM_BYTES, OVERFLOW_TIMEOUT};
+use super::overflow::{Overflow, Share};
 use crate::mailbox::{Mailbox, NotTaken};
 use bytes::Bytes;
 use ebla_kernel::ids::TableId;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use tokio::sync::oneshot;
 
 /// A message to a subscriber.
 pub enum Parcel {
     /// A message of a room.
     Message(Message),
+    /// The same beyond the bound of the queue.
+    Overflow(Box<(Message, Share)>),
+    /// A message of this room may be missing.
+    Missed(Bytes),
     /// A request is done.
     Answer(v1::SubscribeAnswer),
 }
@@ -45,23 +52,66 @@ pub struct Subscriber {
     pub number: u64,
     /// Its queue.
     pub mailbox: Arc<Mailbox<Parcel>>,
+    /// Set if it is a relay of channels.
+    pub(super) overflow: OnceLock<Arc<Overflow>>,
 }
 
 impl Subscriber {
     /// Hands a message over. A subscriber that does not keep up is cut off: others must not
-    /// wait for it.
-    fn deliver(&self, message: &Message) -> bool {
-        match self.mailbox.put(Parcel::Message(message.clone()), message.size()) {
-            Ok(()) => true,
-            Err(NotTaken::Ended) => false,
-            Err(NotTaken::Full) => {
-                let hint = "this subscriber read too slowly and was disconnected; it misses messages \
-                            published since: read faster, or spread the rooms over more streams, and \
-                            subscribe again";
-                self.mailbox.end(Some(ApiError::new(Reason::SubscriberTooSlow, hint).into()));
-                metrics::counter!("ebla_room_subscribers_cut_total").increment(1);
-                false
+    /// wait for it. A relay of channels first uses the overflow.
+    fn deliver(self: &Arc<Self>, message: &Message, unsent: &mut Vec<Unsent>) -> bool {
+        let (parcel, size, overflow) =
+            (Parcel::Message(message.clone()), message.size(), self.overflow.get());
+        let put = match overflow {
+            Some(_) => self.mailbox.put_within(parcel, size, Some(OVERFLOW_FROM_BYTES)),
+            None => self.mailbox.put(parcel, size),
+        };
+        if put != Err(NotTaken::Full) {
+            return put.is_ok();
+        }
+        match overflow.map(|overflow| overflow.reserve(&message.room, size)) {
+            Some(Some((share, freed))) => {
+                unsent.push(Unsent { subscriber: Arc::clone(self), freed });
+                let parcel = Parcel::Overflow(Box::new((message.clone(), share)));
+                return self.mailbox.put_within(parcel, size, None).is_ok();
             }
+            Some(None) => self.report_missed(&message.room),
+            None => self.cut(),
+        }
+        false
+    }
+
+    fn report_missed(&self, room: &[u8]) {
+        if self.overflow.get().is_some() {
+            self.mailbox
+                .put_or_end(Parcel::Missed(Bytes::copy_from_slice(room)), room.len() + super::PARCEL_BYTES);
+        }
+    }
+
+    fn cut(&self) {
+        let hint = "this subscriber read too slowly and was disconnected; it misses messages \
+                    published since: read faster, or spread the rooms over more streams, and \
+                    subscribe again";
+        self.mailbox.end(Some(ApiError::new(Reason::SubscriberTooSlow, hint).into()));
+        metrics::counter!("ebla_room_subscribers_cut_total").increment(1);
+    }
+}
+
+/// A message in the overflow. Its publisher waits for it, which is the backpressure of channels.
+pub struct Unsent {
+    subscriber: Arc<Subscriber>,
+    freed: oneshot::Receiver<()>,
+}
+
+impl Unsent {
+    /// Waits until it has left the queue, or cuts its relay off.
+    pub async fn wait(self) {
+        let Self { subscriber, freed } = self;
+        tokio::select! {
+            biased;
+            _ = freed => {}
+            () = subscriber.mailbox.ended() => {}
+            () = tokio::time::sleep(OVERFLOW_TIMEOUT) => subscriber.cut(),
         }
     }
 }
@@ -77,8 +127,8 @@ pub struct Member {
 
 impl Member {
     /// Hands a message over; gives how many listeners get it.
-    fn deliver(&self, message: &Message) -> u64 {
-        if self.subscriber.deliver(message) { u64::from(self.listeners) } else { 0 }
+    fn deliver(&self, message: &Message, unsent: &mut Vec<Unsent>) -> u64 {
+        if self.subscriber.deliver(message, unsent) { u64::from(self.listeners) } else { 0 }
     }
 }
 
@@ -140,13 +190,22 @@ impl Members {
         }
     }
 
+    /// Tells the relays of channels among them that a message may be missing.
+    pub fn report_missed(&self, room: &[u8]) {
+        match self {
+            Self::None => {}
+            Self::One(one) => one.subscriber.report_missed(room),
+            Self::Many(many) => lock(many).values().for_each(|one| one.subscriber.report_missed(room)),
+        }
+    }
+
     /// Hands a message to all members; gives how many took it.
     #[must_use]
-    pub fn deliver(&self, message: &Message) -> u64 {
+    pub fn deliver(&self, message: &Message, unsent: &mut Vec<Unsent>) -> u64 {
         match self {
             Self::None => 0,
-            Self::One(one) => one.deliver(message),
-            Self::Many(many) => lock(many).values().map(|one| one.deliver(message)).sum(),
+            Self::One(one) => one.deliver(message, unsent),
+            Self::Many(many) => lock(many).values().map(|one| one.deliver(message, unsent)).sum(),
         }
     }
 }
@@ -158,9 +217,44 @@ fn lock(many: &Many) -> MutexGuard<'_, HashMap<u64, Member>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::SUBSCRIBER_BYTES_WAITING_MAX;
+    use crate::mailbox::{FrameLimits, Frames};
+    use futures::StreamExt as _;
 
     fn member(number: u64, listeners: u32) -> Member {
-        Member { subscriber: Arc::new(Subscriber { number, mailbox: Mailbox::new(1_000) }), listeners }
+        Member {
+            subscriber: Arc::new(Subscriber {
+                number,
+                mailbox: Mailbox::new(SUBSCRIBER_BYTES_WAITING_MAX),
+                overflow: OnceLock::new(),
+            }),
+            listeners,
+        }
+    }
+
+    #[tokio::test]
+    async fn a_burst_beyond_the_overflow_costs_only_its_own_room() {
+        let (relay, mut unsent, body) =
+            (member(1, 1).subscriber, Vec::new(), Bytes::from(vec![0_u8; 1 << 20]));
+        relay.overflow.get_or_init(Arc::default);
+        let burst =
+            Message { room: "burst".into(), message: body, seq: 1, is_row_change: false, sealed_in: None };
+        let limits = FrameLimits { items: usize::MAX, bytes: usize::MAX };
+        let mut frames = Frames::new(Arc::clone(&relay.mailbox), limits, |parcels: Vec<Parcel>| parcels);
+        // The second round needs the space of the first.
+        for _ in 0..2 {
+            let taken = (0..200).take_while(|_| relay.deliver(&burst, &mut unsent)).count();
+            assert!((90..110).contains(&taken), "{taken}");
+            assert!(relay.deliver(&Message { room: "calm".into(), ..burst.clone() }, &mut unsent));
+            let mut freed = unsent.pop().unwrap().freed;
+            assert_eq!(freed.try_recv(), Err(oneshot::error::TryRecvError::Empty));
+            let parcels = frames.next().await.unwrap().unwrap();
+            assert!(
+                matches!(&parcels[taken..], [Parcel::Missed(room), Parcel::Overflow(_)] if *room == burst.room)
+            );
+            drop(parcels);
+            assert_eq!(freed.try_recv(), Err(oneshot::error::TryRecvError::Closed));
+        }
     }
 
     #[test]
@@ -170,13 +264,13 @@ mod tests {
         let mut members = Members::default();
         members.insert(member(1, 1));
         members.insert(member(1, 5));
-        assert_eq!((members.count(), members.deliver(&message)), (5, 5));
+        assert_eq!((members.count(), members.deliver(&message, &mut Vec::new())), (5, 5));
         let ended = member(2, 7);
         ended.subscriber.mailbox.end(None);
         members.insert(ended);
         members.insert(member(3, 2));
         members.insert(member(3, 3));
-        assert_eq!((members.count(), members.deliver(&message)), (15, 8));
+        assert_eq!((members.count(), members.deliver(&message, &mut Vec::new())), (15, 8));
         (1..=3).for_each(|number| members.remove(number));
         assert!(matches!(members, Members::None));
     }

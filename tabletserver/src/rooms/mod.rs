@@ -8,10 +8,12 @@
 //!                 ▲─────────────────────── service/room_peer.rs
 //! ```
 //!
-//! - No message is kept after it was sent, and no sender waits for a subscriber.
+//! - No message is kept after it was sent. A publisher waits only for a relay of channels that has overflowed.
 //! - Every queue is bounded in bytes. The server disconnects a subscriber that does not keep up.
 //! - An idle room costs its row, its name and its subscribers, and no task or timer. Its bit is
 //!   repeated twice a minute, with a thousand others in one call.
+//!
+//! A *channel* is a room `TABLE/…` of a hashed table, whose edits publish to it. A *relay* is a subscriber that stands for many.
 //!
 //! | File | What it holds |
 //! |---|---|
@@ -23,12 +25,19 @@
 //! | `link.rs` | streams to other servers |
 //! | `changes.rs` | publishes the changes of tables with `--publish-changes` |
 //! | `outlet.rs` | takes the messages that edits publish |
+//! | `overflow.rs` | memory for bursts to relays of channels |
+//! | `losses.rs`, `gaps.rs` | the channels in which this server has lost messages; tells relays of the losses of all servers |
+//! | `limits.rs` | bounds of channels, each with its reason |
 
 mod bits;
 mod changes;
+mod gaps;
+mod limits;
 mod link;
+mod losses;
 mod members;
 mod outlet;
+mod overflow;
 mod publish;
 mod registry;
 mod seqs;
@@ -36,6 +45,7 @@ mod sweep;
 mod who;
 
 pub use link::FRAME;
+pub use losses::list_losses;
 pub use members::{Message, Parcel, Subscriber};
 pub use publish::{Publication, Publisher, Unpublished};
 pub use registry::{Joined, Registry, RoomLimits};

@@ -1,5 +1,6 @@
 //! Takes the messages that edits publish.
 
+use super::losses::note_loss;
 use super::{Publication, Publisher, Rooms};
 use crate::edits::{Count, Publish};
 use bytes::Bytes;
@@ -18,5 +19,9 @@ impl Publish for Rooms {
             publisher,
             deadline,
         });
+    }
+
+    fn lose(&self, room: &[u8]) {
+        note_loss(&self.node, room, None);
     }
 }

@@ -11,7 +11,8 @@
 
 use super::Rooms;
 use super::link::{CallFailed, FailedPublications, Waiting};
-use super::members::Message;
+use super::losses::note_loss;
+use super::members::{Message, Unsent};
 use crate::limits;
 use crate::mailbox::{Held, Mailbox};
 use crate::request::store_error;
@@ -23,6 +24,7 @@ use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use ebla_proto::v1::room_call::Call;
 use ebla_proto::v1::room_reply::Reply;
+use futures::future::join_all;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -88,13 +90,14 @@ impl Publication {
         self.publisher.answer(result);
     }
 
-    /// It was refused, so no subscriber has it: it is retried if that may help.
-    pub fn refused(self: Box<Self>, error: ApiError, failed: &FailedPublications) {
+    /// It was refused, so no subscriber has it: it is retried if that may help. Otherwise `lost` gets its room.
+    pub fn refused(self: Box<Self>, error: ApiError, failed: &FailedPublications, lost: impl FnOnce(&[u8])) {
         let is_passing = matches!(
             error.reason,
             Reason::NotLeader | Reason::StaleRoute | Reason::Unavailable | Reason::TableNotFound
         );
         if !is_passing {
+            lost(&self.room);
             self.answer(Err(error));
         } else if let Err(gone) = failed.send((self, CallFailed::NotSent)) {
             gone.0.0.answer(Err(error));
@@ -112,6 +115,7 @@ pub struct Unpublished {
 
 /// A message on its way to several servers.
 pub struct Flight {
+    pub(super) room: Bytes,
     under_way: AtomicUsize,
     reached: AtomicU64,
     seq: u64,
@@ -173,11 +177,12 @@ impl Rooms {
             publication.answer(Err(ApiError::new(Reason::BadRequest, bad.to_string())));
             return;
         }
+        let lost = |room: &[u8]| note_loss(&self.node, room, None);
         match self.leader(&publication.room) {
             Ok(Leader::Here) => {
                 if let Err(unpublished) = self.publish_here(publication) {
                     let Unpublished { publication, error } = *unpublished;
-                    Box::new(publication).refused(error, &self.failed);
+                    Box::new(publication).refused(error, &self.failed, lost);
                 }
             }
             Ok(Leader::At(server)) => {
@@ -187,7 +192,7 @@ impl Rooms {
                 let call = Call::Publish(v1::RoomPublish { room, message, row_change, sealed_table_id });
                 self.links.call(server, call, Waiting::Publication(Box::new(publication)));
             }
-            Err(error) => Box::new(publication).refused(error, &self.failed),
+            Err(error) => Box::new(publication).refused(error, &self.failed, lost),
         }
     }
 
@@ -245,6 +250,7 @@ impl Rooms {
         let mut numbers = self.seqs.lock(&room);
         let message = Message { seq: numbers.next(epoch, &room), room, message, is_row_change, sealed_in };
         let flight = Arc::new(Flight {
+            room: message.room.clone(),
             under_way: AtomicUsize::new(present.len()),
             reached: AtomicU64::new(0),
             seq: message.seq,
@@ -254,7 +260,8 @@ impl Rooms {
             match servers.by_ordinal.get(&ordinal) {
                 Some(server) if servers.own == Some(ordinal) => {
                     debug_assert_eq!(self.node.peers.identity().map(|own| own.run.server), Some(*server));
-                    flight.landed(self.deliver(&message, stamp));
+                    let flight = Arc::clone(&flight);
+                    self.deliver(&message, stamp, move |reached| flight.landed(reached));
                 }
                 Some(server) => self.send(*server, &message, stamp, &flight),
                 None => flight.landed(0),
@@ -299,7 +306,21 @@ impl Rooms {
     }
 
     /// Sends a message to the subscribers of this server. If there are none, the server clears its bit.
-    pub fn deliver(&self, message: &Message, stamp: Stamp) -> u64 {
+    /// `done` gets their number once the message is in no overflow.
+    pub fn deliver(&self, message: &Message, stamp: Stamp, done: impl FnOnce(u64) + Send + 'static) {
+        let mut unsent = Vec::new();
+        let reached = self.enqueue(message, stamp, &mut unsent);
+        if unsent.is_empty() {
+            return done(reached);
+        }
+        let sent = join_all(unsent.into_iter().map(Unsent::wait));
+        self.node.spawn(async move {
+            sent.await;
+            done(reached);
+        });
+    }
+
+    fn enqueue(&self, message: &Message, stamp: Stamp, unsent: &mut Vec<Unsent>) -> u64 {
         let own = self.node.peers.identity().map(|own| own.run.incarnation);
         if own != Some(stamp.incarnation) {
             return 0;
@@ -315,7 +336,7 @@ impl Rooms {
             }
         };
         let message = opened.as_ref().unwrap_or(message);
-        self.registry.deliver(message).unwrap_or_else(|| {
+        self.registry.deliver(message, unsent).unwrap_or_else(|| {
             self.registry.stray(self.node.clock.tick(), &message.room, stamp.sub_seq);
             0
         })
@@ -342,7 +363,10 @@ impl Rooms {
                     Some((publication, CallFailed::NotSent)) if may_wait(&parked, &publication) => {
                         parked.push(publication);
                     }
-                    Some((publication, why)) => publication.answer(Err(unpublished(why))),
+                    Some((publication, why)) => {
+                        note_loss(&self.node, &publication.room, None);
+                        publication.answer(Err(unpublished(why)));
+                    }
                     None => return,
                 },
                 _ = looks.tick(), if !parked.is_empty() => {

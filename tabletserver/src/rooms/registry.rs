@@ -1,7 +1,7 @@
 //! The rooms of this server: their names, who is in them, and the core that decides about their
 //! bits. One lock, held for lookups and steps of the core and never while something is sent.
 
-use super::members::{Member, Members, Message, Parcel, Subscriber};
+use super::members::{Member, Members, Message, Parcel, Subscriber, Unsent};
 use crate::limits;
 use crate::mailbox::Mailbox;
 use ebla_kernel::ids::Tick;
@@ -11,7 +11,7 @@ use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use tokio::sync::Notify;
 
 /// The name of a room, kept once.
@@ -89,7 +89,7 @@ struct State {
     subscriptions: usize,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Room {
     name: Name,
     members: Members,
@@ -122,7 +122,11 @@ impl Registry {
     #[must_use]
     pub fn subscriber(&self) -> Arc<Subscriber> {
         let number = self.next_subscriber.fetch_add(1, Ordering::Relaxed);
-        Arc::new(Subscriber { number, mailbox: Mailbox::new(limits::SUBSCRIBER_BYTES_WAITING_MAX) })
+        Arc::new(Subscriber {
+            number,
+            mailbox: Mailbox::new(limits::SUBSCRIBER_BYTES_WAITING_MAX),
+            overflow: OnceLock::new(),
+        })
     }
 
     /// Takes a request of a stream whose names were checked; it is answered when all bits are set.
@@ -171,7 +175,7 @@ impl Registry {
 
     /// Sends a message to the subscribers of its room here; none when the room has none.
     #[must_use]
-    pub fn deliver(&self, message: &Message) -> Option<u64> {
+    pub fn deliver(&self, message: &Message, unsent: &mut Vec<Unsent>) -> Option<u64> {
         let members = {
             let state = self.state();
             let room = state.by_name.get(&message.room[..])?;
@@ -179,7 +183,16 @@ impl Registry {
         };
         match members {
             Members::None => None,
-            members @ (Members::One(_) | Members::Many(_)) => Some(members.deliver(message)),
+            members @ (Members::One(_) | Members::Many(_)) => Some(members.deliver(message, unsent)),
+        }
+    }
+
+    /// Tells the relays of the channels that `is_meant` names that a message may be missing.
+    pub fn report_missed(&self, is_meant: impl Fn(&[u8]) -> bool) {
+        let meant: Vec<Room> =
+            self.state().rooms.iter().filter(|room| is_meant(&room.name)).cloned().collect();
+        for room in meant {
+            room.members.report_missed(&room.name);
         }
     }
 

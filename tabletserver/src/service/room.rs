@@ -92,15 +92,18 @@ fn subscribe_frame(node: &Node, caller: &Caller, parcels: Vec<Parcel>) -> v1::Su
     let routes = caller.is_limited().then(|| node.routes.now());
     let is_hidden =
         |message: &Message| routes.as_ref().is_some_and(|routes| !may_hear(caller, routes, message));
+    let heard = |message: Message| {
+        if is_hidden(&message) {
+            return None;
+        }
+        Some(v1::RoomMessage { room: message.room, message: message.message, seq: message.seq })
+    };
     for parcel in parcels {
         match parcel {
             Parcel::Answer(answer) => frame.answers.push(answer),
-            Parcel::Message(message) if is_hidden(&message) => {}
-            Parcel::Message(message) => frame.messages.push(v1::RoomMessage {
-                room: message.room,
-                message: message.message,
-                seq: message.seq,
-            }),
+            Parcel::Missed(room) => frame.missed.push(room),
+            Parcel::Message(message) => frame.messages.extend(heard(message)),
+            Parcel::Overflow(held) => frame.messages.extend(heard(held.0)),
         }
     }
     frame
@@ -108,7 +111,7 @@ fn subscribe_frame(node: &Node, caller: &Caller, parcels: Vec<Parcel>) -> v1::Su
 
 /// Takes the requests of a subscriber until it is gone.
 async fn serve(rooms: Arc<Rooms>, caller: Caller, subscriber: Arc<Subscriber>, mut requests: Requests) {
-    let mut joined = Joined::default();
+    let (mut joined, mut gap_watches) = (Joined::default(), Vec::new());
     loop {
         let request = tokio::select! {
             request = requests.next() => request.transpose().map(|request| request.map(Box::new)),
@@ -121,7 +124,10 @@ async fn serve(rooms: Arc<Rooms>, caller: Caller, subscriber: Arc<Subscriber>, m
                     _ = Box::pin(caller.take_turn()) => {}
                     () = subscriber.mailbox.ended() => break,
                 }
-                take_request(&rooms, &caller, &subscriber, &mut joined, &request);
+                if admit(&rooms, &caller, &subscriber, &request) {
+                    rooms.watch_gaps(&subscriber, &request, &mut gap_watches);
+                    rooms.registry().request(rooms.node.clock.tick(), &subscriber, &mut joined, &request);
+                }
             }
             // It asks for nothing more and continues listening.
             Ok(None) => {
@@ -135,20 +141,15 @@ async fn serve(rooms: Arc<Rooms>, caller: Caller, subscriber: Arc<Subscriber>, m
     rooms.registry().gone(rooms.node.clock.tick(), &subscriber, joined);
 }
 
-fn take_request(
-    rooms: &Rooms,
-    caller: &Caller,
-    subscriber: &Arc<Subscriber>,
-    joined: &mut Joined,
-    request: &v1::SubscribeRequest,
-) {
+/// Whether the subscriber may make a request. If not, it gets the reason.
+fn admit(rooms: &Rooms, caller: &Caller, subscriber: &Subscriber, request: &v1::SubscribeRequest) -> bool {
     let checked = check_names(request).and_then(|()| check_joins(caller, &rooms.node, &request.join));
     if let Err(error) = checked {
         let answer = v1::SubscribeAnswer { id: request.id, error: Some(error.into()) };
         subscriber.mailbox.put_or_end(Parcel::Answer(answer), PARCEL_BYTES);
-        return;
+        return false;
     }
-    rooms.registry().request(rooms.node.clock.tick(), subscriber, joined, request);
+    true
 }
 
 fn check_names(request: &v1::SubscribeRequest) -> Result<(), ApiError> {

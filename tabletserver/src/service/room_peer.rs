@@ -2,7 +2,7 @@
 
 use crate::limits;
 use crate::mailbox::{Frames, Mailbox};
-use crate::rooms::{FRAME, Message, PARCEL_BYTES, Publication, Publisher, Rooms, Unpublished};
+use crate::rooms::{FRAME, Message, PARCEL_BYTES, Publication, Publisher, Rooms, Unpublished, list_losses};
 use ebla_kernel::ids::{Incarnation, TableId};
 use ebla_kernel::room::{Stamp, SubSeq};
 use ebla_proto::error::{ApiError, Reason};
@@ -79,7 +79,8 @@ fn take_call(rooms: &Arc<Rooms>, replies: &Replies, id: u64, call: Option<Call>)
                 is_row_change: deliver.row_change,
                 sealed_in: sealed_in(deliver.sealed_table_id),
             };
-            answer(replies, id, Reply::Reached(rooms.deliver(&message, stamp)));
+            let replies = Arc::clone(replies);
+            rooms.deliver(&message, stamp, move |reached| answer(&replies, id, Reply::Reached(reached)));
         }
         Some(Call::Publish(v1::RoomPublish { room, message, row_change, sealed_table_id })) => {
             let publisher = Publisher::Peer(id, Arc::clone(replies));
@@ -102,6 +103,7 @@ fn take_call(rooms: &Arc<Rooms>, replies: &Replies, id: u64, call: Option<Call>)
             };
             answer(replies, id, reply);
         }
+        Some(Call::Losses(query)) => answer(replies, id, Reply::Losses(list_losses(&rooms.node, &query))),
         Some(Call::Bits(bits)) => {
             let (node, rooms, replies) = (&rooms.node, Arc::clone(rooms), Arc::clone(replies));
             node.spawn(async move { answer(&replies, id, Reply::Bits(rooms.change_bits(bits).await)) });
