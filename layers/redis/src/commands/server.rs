@@ -1,7 +1,7 @@
 //! Commands without keys, as the leader runs them.
 
 use crate::limits::DATABASES;
-use crate::protocol::{Args, Refusal, Reply, err, within};
+use crate::protocol::{Args, Refusal, Reply, err, packed, within};
 use crate::store::channels::Topic;
 use crate::store::{Cx, Result};
 use ebla_kernel::access::{Action, Keys};
@@ -45,8 +45,15 @@ pub(super) fn publish(cx: Cx, args: Args<'_>, topic: Topic) -> Result<Reply> {
     cx.publish(topic, args[1], args[2]).map(|()| Reply::Integer(0))
 }
 
+/// Ports of release 0.4.0 enter their patterns so.
 pub(super) fn psubscribe(cx: Cx, args: Args<'_>) -> Result<Reply> {
-    cx.enter_patterns(&args[1..]).map(|()| Reply::OK)
+    cx.lease_patterns([0; 4], &args[1..]).map(|_| Reply::OK)
+}
+
+/// Renews a [`crate::PatternLease`].
+pub(super) fn patterns(cx: Cx, args: Args<'_>) -> Result<Reply> {
+    let (lease, _) = packed::read_record(args[1]).ok_or(Refusal::SYNTAX)?;
+    cx.lease_patterns(lease, &args[2..]).map(|is_held| Reply::Integer(is_held.into()))
 }
 
 /// One row for `INFO`: the bytes of the tablet, and the run, memory and counters of its leader.

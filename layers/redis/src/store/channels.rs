@@ -1,16 +1,14 @@
 //! Messages, patterns and keyspace events. Channels and patterns are rooms.
 //!
-//! Ports enter the patterns of their subscribers in one row. The leader matches each message against them.
+//! Ports enter the patterns of their subscribers in one row (`patterns.rs`). The leader matches each message against them.
 
 use super::context::{Context, Result};
 use super::keys::{self, PATTERNS};
-use crate::limits::{PATTERN_KEPT_MS, PATTERNS_MAX};
-use crate::protocol::{Args, Refusal, Reply, err, matches, packed};
+use crate::protocol::{Refusal, Reply, err, matches, packed};
 use bytes::Bytes;
 use ebla_kernel::access::{Action, Keys};
 use ebla_kernel::edit::Message;
 use ebla_kernel::limits::{ROOM_MESSAGE_BYTES_MAX, ROOM_NAME_BYTES_MAX, TABLE_NAME_BYTES_MAX};
-use std::collections::BTreeMap;
 
 /// What a connection subscribes to.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -51,8 +49,9 @@ impl Topic {
 }
 
 /// The patterns of a row that have not expired, each with its end.
-fn live(row: &[u8], now_ms: u64) -> impl Iterator<Item = (&[u8], u64)> {
-    let all = packed::unpack(row).filter_map(packed::read_record);
+pub(super) fn live(row: &[u8], now_ms: u64) -> impl Iterator<Item = (&[u8], u64)> {
+    let all =
+        packed::unpack(row).filter_map(packed::read_record::<1>).take_while(|([until_ms], _)| *until_ms > 0);
     all.filter_map(move |([until_ms], pattern)| (until_ms > now_ms).then_some((pattern, until_ms)))
 }
 
@@ -112,24 +111,5 @@ impl Context<'_, '_> {
     pub(crate) fn fits(&mut self, pattern: &[u8], name: &[u8]) -> Result<bool> {
         self.spend(pattern.len() * name.len() / self.table.page_bytes)?;
         Ok(matches(pattern, name))
-    }
-
-    /// Enters patterns, or renews them.
-    pub(crate) fn enter_patterns(&mut self, patterns: Args<'_>) -> Result<()> {
-        let row = self.get(&PATTERNS)?.unwrap_or_default();
-        let mut all: BTreeMap<_, _> = live(&row, self.now_ms).collect();
-        for pattern in patterns {
-            self.require(Action::Room, Keys::One(&Topic::Pattern.room(pattern)?))?;
-            all.insert(pattern, self.now_ms + PATTERN_KEPT_MS);
-            if all.len() > PATTERNS_MAX {
-                return Err(
-                    err(format!("a table may have {PATTERNS_MAX} patterns: subscribe to channels")).into()
-                );
-            }
-        }
-        self.put(
-            PATTERNS,
-            packed::pack(all.into_iter().map(|(pattern, until_ms)| packed::record(&[until_ms], pattern))),
-        )
     }
 }

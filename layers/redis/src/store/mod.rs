@@ -13,7 +13,8 @@
 //! | `keys.rs`, `head.rs` | the keys of rows; the value of a head |
 //! | `context.rs` | what a command sees: rows, time, rights and budgets |
 //! | `keyspace.rs` | finds, writes and expires heads |
-//! | `channels.rs` | messages, patterns and keyspace events |
+//! | `channels.rs` | messages and keyspace events |
+//! | `patterns.rs` | the patterns that have subscribers |
 //! | `page.rs`, `tree.rs` | one page; the tree |
 //! | `members.rs`, `sorted.rs`, `stream.rs` | hashes and sets; sorted sets; streams |
 
@@ -24,6 +25,7 @@ pub(crate) mod keys;
 mod keyspace;
 mod members;
 mod page;
+mod patterns;
 pub(crate) mod sorted;
 pub(crate) mod stream;
 mod tree;
