@@ -1,18 +1,24 @@
 //! The subscriptions of all connections with one token. The cluster sees one relay, which says how many listen in each room.
+//!
+//! Redis's protocol cannot report a gap, so the hub closes the connections that may have missed a message.
 
 use crate::limits::{HUB_PAUSE, PATTERNS_RENEWED_EVERY, SUBSCRIBE_TIMEOUT};
 use crate::lock;
 use crate::peer::Peer;
 use crate::table::{RedisTable, refusal};
 use bytes::Bytes;
-use ebla_client::{Error, Reason, RelayEvent, RelayRooms, RoomRelay};
+use ebla_client::{Error, Reason, RelayEvent, RelayRooms, RelayUpdate, RoomRelay};
+use ebla_redis::limits::PATTERN_KEPT_MS;
 use ebla_redis::protocol::{Refusal, Reply};
-use ebla_redis::{Request, Topic};
-use std::collections::{BTreeMap, HashMap};
+use ebla_redis::{PatternLease, Renewal, Request, Topic};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
-use tokio::sync::SetOnce;
+use std::time::{Duration, Instant};
+use tokio::sync::{Notify, SetOnce};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+
+const LATE: Refusal = Refusal::of("LOADING no server took the subscription: try again");
 
 pub(crate) struct Hub {
     pub rooms: Arc<Rooms>,
@@ -21,9 +27,12 @@ pub(crate) struct Hub {
 }
 
 impl Hub {
-    pub(crate) fn start(table: RedisTable) -> Self {
+    pub(crate) fn start(table: RedisTable, token: &str) -> Self {
         let ((stream, relay), mut tasks) = (table.client.relay(), JoinSet::new());
-        let rooms = Arc::new(Rooms { table, relay, known: Mutex::default() });
+        let lease = PatternLease::new(token, rand::random());
+        let patterns = Patterns { lease, held: BTreeSet::new(), renewed: Instant::now() }.into();
+        let rooms =
+            Arc::new(Rooms { table, relay, known: Mutex::default(), patterns, pattern_ended: Notify::new() });
         tasks.spawn(Arc::clone(&rooms).pass_on(stream));
         tasks.spawn(Arc::clone(&rooms).renew_patterns());
         Self { rooms, _tasks: tasks }
@@ -34,6 +43,16 @@ pub(crate) struct Rooms {
     table: RedisTable,
     relay: RelayRooms,
     known: Mutex<HashMap<Bytes, Room>>,
+    /// Locked during a renewal.
+    patterns: tokio::sync::Mutex<Patterns>,
+    pattern_ended: Notify,
+}
+
+struct Patterns {
+    lease: PatternLease,
+    /// Those of the last successful renewal, and when that began.
+    held: BTreeSet<Bytes>,
+    renewed: Instant,
 }
 
 #[derive(Default)]
@@ -56,8 +75,12 @@ impl Room {
             refusal(error.clone())
         };
         if self.joined.set(Err(why)).is_err() {
-            self.listeners.values().flat_map(BTreeMap::values).for_each(|peer| peer.killed.notify_one());
+            self.close();
         }
+    }
+
+    fn close(self) {
+        self.listeners.values().flat_map(BTreeMap::values).for_each(|peer| peer.killed.notify_one());
     }
 }
 
@@ -78,14 +101,16 @@ impl Rooms {
             }
             Arc::clone(&there.joined)
         };
-        let late = |_| Refusal::of("LOADING no server took the subscription: try again");
-        timeout(SUBSCRIBE_TIMEOUT, joined.wait()).await.map_err(late)?.clone()?;
+        timeout(SUBSCRIBE_TIMEOUT, joined.wait()).await.map_err(|_| LATE)?.clone()?;
         self.confirmed(topic, name).await;
         Ok(())
     }
 
     pub(crate) fn leave(&self, peer: &Peer, topic: Topic, name: &Bytes) {
         let (room, mut known) = (self.room(topic, name).unwrap_or_default(), lock(&self.known));
+        if topic == Topic::Pattern && known.get(&room).is_none_or(|there| there.count() <= 1) {
+            self.pattern_ended.notify_one();
+        }
         let Some(there) = known.get_mut(&room) else { return };
         there.listeners.entry((topic, name.clone())).or_default().remove(&peer.id);
         there.listeners.retain(|_, peers| !peers.is_empty());
@@ -113,32 +138,109 @@ impl Rooms {
             .collect()
     }
 
-    /// Tells the leader to match messages against these patterns.
-    pub(crate) async fn enter_patterns(&self, patterns: &[Bytes]) -> Result<(), Refusal> {
-        if patterns.is_empty() {
+    /// Tells the leader to match messages against the joined patterns, among which are the caller's `added` ones.
+    /// Concurrent callers share a renewal.
+    pub(crate) async fn enter_patterns(&self, added: &[Bytes]) -> Result<(), Refusal> {
+        let came = Instant::now();
+        let entering = async {
+            let mut patterns = self.patterns.lock().await;
+            if patterns.renewed > came && added.iter().all(|name| patterns.held.contains(name)) {
+                return Ok(());
+            }
+            if self.renew(&mut patterns, None).await.is_ok() {
+                return Ok(());
+            }
+            // The patterns of another caller may be over the limit.
+            let own: BTreeSet<Bytes> = patterns.held.iter().chain(added).cloned().collect();
+            self.renew(&mut patterns, Some(&own)).await
+        };
+        timeout(SUBSCRIBE_TIMEOUT, entering).await.unwrap_or(Err(LATE))
+    }
+
+    /// The patterns whose rooms the cluster has accepted.
+    fn joined_patterns(&self, among: Option<&BTreeSet<Bytes>>) -> Vec<Bytes> {
+        let known = lock(&self.known);
+        known
+            .values()
+            .filter(|room| room.joined.initialized())
+            .flat_map(|room| room.listeners.keys())
+            .filter(|(topic, name)| {
+                *topic == Topic::Pattern && among.is_none_or(|among| among.contains(name))
+            })
+            .map(|(_, name)| name.clone())
+            .collect()
+    }
+
+    async fn renew(&self, patterns: &mut Patterns, among: Option<&BTreeSet<Bytes>>) -> Result<(), Refusal> {
+        loop {
+            let (began, names) = (Instant::now(), self.joined_patterns(among));
+            let reply = self.ask(patterns.lease.renew(&names)?).await?;
+            match patterns.lease.take(reply)? {
+                Renewal::Lapsed => {
+                    self.lose_patterns(patterns);
+                    continue;
+                }
+                Renewal::Unsupported if !names.is_empty() => {
+                    let request = Request::of([Bytes::from("psubscribe")].iter().chain(&names))?;
+                    if let Reply::Error(refusal) = self.ask(request).await? {
+                        return Err(refusal);
+                    }
+                }
+                Renewal::Held | Renewal::Unsupported => {}
+            }
+            (patterns.held, patterns.renewed) = (names.into_iter().collect(), began);
             return Ok(());
         }
-        let request = Request::of([&["psubscribe".into()], patterns].concat())?;
-        if let Reply::Error(refusal) = self.table.ask(0, request).await.map_err(refusal)? {
-            Err(refusal)
-        } else {
-            Ok(())
+    }
+
+    /// Repeats an idempotent request until its outcome is known.
+    async fn ask(&self, request: Request) -> Result<Reply, Refusal> {
+        loop {
+            match self.table.ask(0, request.clone()).await {
+                Err(error) if !error.is_definite() => sleep(HUB_PAUSE).await,
+                outcome => return outcome.map_err(refusal),
+            }
+        }
+    }
+
+    fn lose_patterns(&self, patterns: &mut Patterns) {
+        for name in std::mem::take(&mut patterns.held) {
+            self.close(self.room(Topic::Pattern, &name).unwrap_or_default());
         }
     }
 
     async fn renew_patterns(self: Arc<Self>) {
         loop {
-            sleep(PATTERNS_RENEWED_EVERY).await;
-            if let Err(Refusal(error)) = self.enter_patterns(&self.names(Topic::Pattern)).await {
-                tracing::debug!(%error, "the patterns of Redis clients were not renewed");
+            timeout(PATTERNS_RENEWED_EVERY, self.pattern_ended.notified()).await.ok();
+            if self.patterns.lock().await.held.is_empty() {
+                continue;
             }
+            if let Err(Refusal(error)) = self.enter_patterns(&[]).await {
+                tracing::debug!(%error, "the patterns of Redis clients were not renewed");
+                let mut patterns = self.patterns.lock().await;
+                if patterns.renewed.elapsed() >= Duration::from_millis(PATTERN_KEPT_MS) {
+                    self.lose_patterns(&mut patterns);
+                }
+            }
+        }
+    }
+
+    /// Closes the connections in a room that may have missed a message. Those that are still joining it have missed none.
+    fn close(&self, room: Bytes) {
+        let mut known = lock(&self.known);
+        if known.get(&room).is_some_and(|there| there.joined.initialized()) {
+            tracing::debug!("Redis subscribers may have missed a message, and are disconnected");
+            known.remove(&room).unwrap_or_default().close();
+            self.relay.set(room, 0);
         }
     }
 
     async fn pass_on(self: Arc<Self>, mut stream: RoomRelay) {
         loop {
-            match stream.next().await {
-                Ok(event) => self.take(event),
+            match stream.next_update().await {
+                Ok(RelayUpdate::Event(event)) => self.take(event),
+                Ok(RelayUpdate::Missed(rooms)) => rooms.into_iter().for_each(|room| self.close(room)),
+                Ok(_) => {}
                 Err(error) => {
                     tracing::debug!(%error, "the subscriptions of Redis clients are cut off");
                     if matches!(error.reason(), Reason::Unauthenticated | Reason::PermissionDenied) {

@@ -7,6 +7,7 @@
 //! | `port.rs`, `peer.rs` | what the connections of a port share; what they know of each other |
 //! | `socket.rs`, `session/` | the buffers of a connection; its commands |
 //! | `hub.rs` | the subscriptions of a token |
+//! | `order.rs` | keeps a message behind earlier subscriptions |
 //! | `table.rs` | calls to the leaders of a table |
 //! | `import/` | `ebla redis import` |
 //! | `statistics.rs` | the figures of a table for `INFO` |
@@ -15,6 +16,7 @@
 mod hub;
 pub mod import;
 mod limits;
+mod order;
 mod peer;
 mod port;
 mod session;

@@ -22,11 +22,14 @@ impl Session {
             let names = std::mem::take(self.peer.state().names(topic));
             names.iter().for_each(|name| rooms.leave(&self.peer, topic, name));
         }
+        // No message follows the reply to `RESET`.
+        self.peer.state().take_mail(&mut self.socket.output);
     }
 
     async fn rooms(&mut self) -> Result<Arc<Rooms>, Refusal> {
         let (table, account) = (self.table().await?, self.account.as_ref().ok_or(NO_AUTH)?);
-        Ok(Arc::clone(self.rooms.get_or_insert_with(|| Arc::clone(&account.hub(&table).rooms))))
+        let token = self.peer.state().token.clone().unwrap_or_default();
+        Ok(Arc::clone(self.rooms.get_or_insert_with(|| Arc::clone(&account.hub(&table, &token).rooms))))
     }
 
     /// Runs `SUBSCRIBE`, `UNSUBSCRIBE` or one of their kin, which reply once for each name.
@@ -74,10 +77,8 @@ impl Session {
 
     async fn join(&mut self, topic: Topic, names: &[Bytes]) -> Result<(), Refusal> {
         let rooms = self.rooms().await?;
-        if topic == Topic::Pattern {
-            rooms.enter_patterns(names).await?;
-        }
-        try_join_all(names.iter().map(|name| rooms.join(&self.peer, topic, name))).await.map(drop)
+        try_join_all(names.iter().map(|name| rooms.join(&self.peer, topic, name))).await?;
+        if topic == Topic::Pattern && !names.is_empty() { rooms.enter_patterns(names).await } else { Ok(()) }
     }
 
     async fn leave(&mut self, topic: Topic, names: &[Bytes]) {
