@@ -10,15 +10,19 @@ use crate::silence::Unanswered;
 use ebla_proto::v1::pipe_answer::Answer;
 use ebla_proto::v1::wait_service_client::WaitServiceClient;
 use ebla_proto::v1::{EditRequest, EditResponse};
-use futures::{FutureExt as _, StreamExt as _, stream};
+use futures::FutureExt as _;
+use futures::channel::mpsc;
 use std::pin::pin;
-use tokio::sync::oneshot;
 use tokio::time::timeout;
-use tonic::Status;
+use tonic::metadata::MetadataValue;
+use tonic::{Request, Status};
 
 impl Client {
     /// As [`Self::edit`] for one edit, which may wait for rows until `give_up` resolves. It then runs once more without
     /// waiting. `waits` is called whenever a leader has queued it. It follows its tablet to another leader.
+    ///
+    /// Dropping the future cancels the edit, with an unknown outcome. The leader usually checks for that before the edit
+    /// changes rows.
     ///
     /// # Errors
     /// As [`Self::edit`].
@@ -62,21 +66,29 @@ impl Client {
     ) -> Result<EditResponse, Error> {
         let line = self.shared.channels.get(address, Lane::Calls)?;
         let mut leader = WaitServiceClient::new(line).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let (open, closed) = oneshot::channel::<()>();
-        let requests = stream::iter([request]).chain(stream::pending().take_until(closed));
+        let (sender, requests) = mpsc::unbounded::<EditRequest>();
+        sender.unbounded_send(request).ok();
+        let mut requests = Request::new(requests);
+        requests.metadata_mut().insert(ebla_proto::PROBES_HEADER, MetadataValue::from_static("1"));
         let mut call = pin!(async {
             let mut responses = leader.wait_edit(requests).await.map_err(failure)?.into_inner();
             while let Some(next) = responses.message().await.map_err(failure)? {
                 if !next.results.is_empty() {
                     return response(Answer::Edit(next), 1);
                 }
-                notice();
+                if next.ts == 0 {
+                    notice();
+                } else {
+                    // The caller gets a turn, in which it may find that its own client has gone.
+                    tokio::task::yield_now().await;
+                    sender.unbounded_send(EditRequest { at_ts: next.ts, ..EditRequest::default() }).ok();
+                }
             }
             Err(unknown("its leader has stopped"))
         });
         tokio::select! {
             outcome = &mut call => return outcome,
-            () = give_up => drop(open),
+            () = give_up => drop(sender.unbounded_send(EditRequest::default())),
         }
         timeout(self.timeout, call).await.map_err(|_| unknown("its leader did not answer in time"))?
     }

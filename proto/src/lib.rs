@@ -59,3 +59,6 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/ebla_de
 
 /// With this gRPC header, `DropTable` drops only the table with this id, and no later one of the same name.
 pub const TABLE_ID_HEADER: &str = "ebla-table-id";
+
+/// The header with which a client of `WaitEdit` says that it answers probes.
+pub const PROBES_HEADER: &str = "ebla-probes";

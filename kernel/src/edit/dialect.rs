@@ -1,5 +1,6 @@
 //! What a dialect provides. It lives in a crate of its own, and the program hands it to the tablet server.
 
+use super::changes::Message;
 use super::rows::Rows;
 use crate::access::{Action, Keys};
 use crate::definition::Definitions;
@@ -156,6 +157,33 @@ pub trait RowEdit: Send + Sync {
     /// # Errors
     /// Any [`Stop`] drops its changes.
     fn run(&self, rows: &mut Rows<'_>) -> Result<Bytes, Stop>;
+
+    /// The receipt of the call that this edit begins. `bytes_max` is the space that the batch has for answers and messages.
+    fn receipt(&self, _call: CallEffects<'_>, _bytes_max: usize) -> Option<Receipt> {
+        None
+    }
+}
+
+/// What a call has done so far.
+#[derive(Clone, Copy, Debug)]
+pub struct CallEffects<'a> {
+    /// The answers up to the last edit that has changed a row. Later edits may run twice.
+    pub answers: &'a [Result<Bytes, (Fault, String)>],
+    /// All its messages, each with the place of its edit.
+    pub messages: &'a [(usize, Message)],
+    /// As [`Rows::is_full`].
+    pub is_full: bool,
+}
+
+/// A row that commits with the changes of a call, and tells its outcome to the next leader.
+#[derive(Clone, Debug)]
+pub struct Receipt {
+    /// It lies in the group of the call's first edit.
+    pub key: Bytes,
+    /// In the format of the dialect.
+    pub value: Bytes,
+    /// Not zero.
+    pub ttl_ms: u64,
 }
 
 /// Why an edit has no answer.

@@ -9,9 +9,9 @@
 //! In the last two cases the editor ends, and the next one begins from the store.
 
 use super::bug::{Bug, is_seeded};
-use super::changes::{Changes, Message};
-use super::dialect::{Fault, RowEdit, Stop};
-use super::limits::{ANSWERS_END_AT_BYTES, BATCH_CLOSES_AT_BYTES};
+use super::changes::{Changes, Message, Put};
+use super::dialect::{CallEffects, Fault, Receipt, RowEdit, Stop};
+use super::limits::{ANSWERS_END_AT_BYTES, BATCH_CLOSES_AT_BYTES, EDIT_BYTES_MAX};
 use super::rows::{Rows, Scope, Stored};
 use super::waiters::{Awaited, WaiterId, Waiters};
 use crate::ids::Pos;
@@ -43,6 +43,8 @@ pub struct Step {
     pub messages: Vec<(usize, Message)>,
     /// The last edit has changed an awaited row. The call may continue after [`Editor::next_woken`] has given all waiters.
     pub has_woken: bool,
+    /// The number of edits up to the last one that has changed a row.
+    pub changed: usize,
     changes: Changes,
     awaited: Vec<Awaited>,
 }
@@ -126,17 +128,43 @@ impl<C> Editor<C> {
         scope: Scope<'_>,
         stored: &mut dyn Stored,
     ) -> Result<Step, WouldWait> {
+        let step = self.attempt(edits, scope, stored)?;
+        Ok(self.accept(step, waiter))
+    }
+
+    /// The first half of [`Self::run_or_wait`]. The step has no effect unless [`Self::accept`] follows at once.
+    ///
+    /// # Errors
+    /// [`WouldWait`].
+    pub fn attempt(
+        &self,
+        edits: &[Box<dyn RowEdit>],
+        scope: Scope<'_>,
+        stored: &mut dyn Stored,
+    ) -> Result<Step, WouldWait> {
         let none = Changes::default();
         let in_flight = self.in_flight.as_ref().filter(|_| !is_seeded(Bug::BatchInFlightUnseen));
         let earlier = [in_flight.map_or(&none, |batch| &batch.changes), &self.open.changes];
-        let mut step = run_call(edits, scope, stored, earlier, &self.waiters)?;
+        run_call(edits, scope, stored, earlier, &self.waiters)
+    }
+
+    /// Adds the changes of a step to the open batch, or lets its edit wait.
+    pub fn accept(&mut self, mut step: Step, waiter: Option<WaiterId>) -> Step {
         if let Some(id) = waiter.filter(|_| !step.awaited.is_empty()) {
             self.waiters.insert(id, step.awaited);
-            return Ok(Step::default());
+            return Step::default();
         }
         self.waiters.wake(&step.changes);
         self.open.changes.append(take(&mut step.changes));
-        Ok(step)
+        step
+    }
+
+    /// Adds the receipt of a call to the open batch, if its `first` edit has one. It follows each step that has changed rows.
+    pub fn add_receipt(&mut self, first: &dyn RowEdit, call: CallEffects<'_>) {
+        let bytes_max = EDIT_BYTES_MAX.saturating_sub(self.open.changes.bytes());
+        if let Some(Receipt { key, value, ttl_ms }) = first.receipt(call, bytes_max) {
+            self.open.changes.change(key, Some(Put { value, ttl_ms: Some(ttl_ms) }));
+        }
     }
 
     /// The next waiter whose row has changed. It waits no more, and the shell runs it before other calls.
@@ -203,7 +231,7 @@ pub fn has_room(answers: &Answers) -> bool {
     answers.iter().flatten().map(Bytes::len).sum::<usize>() < ANSWERS_END_AT_BYTES
 }
 
-/// Runs edits until one belongs to another tablet or wakes a waiter, or the batch or the answers are large enough.
+/// Runs edits until one belongs to another tablet, wakes a waiter or ends the call, or the batch or the answers are large enough.
 fn run_call(
     edits: &[Box<dyn RowEdit>],
     scope: Scope<'_>,
@@ -221,9 +249,13 @@ fn run_call(
             Err(Stop::Failed(fault, text)) => Err((fault, text)),
             Err(Stop::WouldWait) => return Err(WouldWait),
         };
+        let ends_call = rows.ends_call;
         let (own, messages, awaited) = rows.into_effects();
         if answer.is_ok() || is_seeded(Bug::StoppedEditLeavesRows) {
             step.has_woken = waiters.touched(&own).iter().any(|(_, differs)| *differs);
+            if own.keys().next().is_some() || own.has_ranges() {
+                step.changed = step.answers.len() + 1;
+            }
             step.changes.append(own);
             step.messages.extend(messages.into_iter().map(|message| (step.answers.len(), message)));
             step.awaited = awaited;
@@ -231,6 +263,7 @@ fn run_call(
         answered_bytes += answer.as_ref().map_or_else(|(_, text)| text.len(), Bytes::len);
         step.answers.push(answer);
         if step.has_woken
+            || ends_call
             || open.bytes() + step.changes.bytes() >= BATCH_CLOSES_AT_BYTES
             || answered_bytes >= ANSWERS_END_AT_BYTES
         {

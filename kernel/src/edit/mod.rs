@@ -37,7 +37,8 @@ mod waiters;
 
 pub use changes::Message;
 pub use dialect::{
-    Context, Demand, Dialect, Fault, GroupChange, Permits, RowEdit, Stop, TableDialect, Tidied,
+    CallEffects, Context, Demand, Dialect, Fault, GroupChange, Permits, Receipt, RowEdit, Stop, TableDialect,
+    Tidied,
 };
 pub use editor::{Answers, Editor, Ended, Step, Submission, WouldWait, has_room, is_overtaken, read};
 pub use events::{InOrder, Part, parts};

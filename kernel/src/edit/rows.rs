@@ -123,6 +123,7 @@ pub struct Rows<'a> {
     own: Changes,
     messages: Vec<Message>,
     awaited: Vec<Awaited>,
+    pub(super) ends_call: bool,
 }
 
 impl<'a> Rows<'a> {
@@ -145,6 +146,7 @@ impl<'a> Rows<'a> {
             own: Changes::default(),
             messages: Vec::new(),
             awaited: Vec::new(),
+            ends_call: false,
         }
     }
 
@@ -215,6 +217,11 @@ impl<'a> Rows<'a> {
         let exists = self.get(&key)?.is_some();
         self.awaited.push(Awaited { key, exists });
         Ok(())
+    }
+
+    /// The later edits of the call do not run, also if this one fails.
+    pub fn end_call(&mut self) {
+        self.ends_call = true;
     }
 
     /// Publishes a message after the commit.

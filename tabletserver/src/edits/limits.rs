@@ -17,6 +17,13 @@ pub const WAITERS_MAX: usize = 50_000;
 /// A long waiting call counts once more for so many bytes.
 pub const WAITER_UNIT_BYTES: usize = 1_024;
 
+/// The budget that a probe needs, and the most that a tablet saves up: a round trip between zones, and a stall of a busy client.
+pub const PROBE_TIME: std::ops::RangeInclusive<Duration> =
+    Duration::from_millis(5)..=Duration::from_millis(200);
+
+/// The time of a probe returns to the budget within so many times as long. Probes then take an eighth of an editor's time at most.
+pub const PROBE_REST_FACTOR: u32 = 8;
+
 /// How soon waiting calls leave a server that has stopped leading their tablet.
 pub const WAITERS_CHECKED_EVERY: Duration = Duration::from_millis(100);
 

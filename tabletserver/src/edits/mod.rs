@@ -15,7 +15,7 @@
 //! | `stored.rs` | the store as edits read it |
 //! | `preload.rs` | reads the rows of a long call together |
 //! | `queue.rs`, `task.rs` | the calls that wait at a tablet; the task of its editor |
-//! | `wait.rs` | a call that waits for rows |
+//! | `wait.rs`, `probe.rs` | a call that waits for rows; the check that its client is still there |
 //! | `messages.rs` | publishes the messages of edits |
 //! | `eviction.rs` | lets dialects evict their objects |
 //! | `commit.rs` | writes one batch |
@@ -33,6 +33,7 @@ mod get;
 mod limits;
 mod messages;
 mod preload;
+mod probe;
 mod queue;
 mod stored;
 mod task;
@@ -46,5 +47,6 @@ pub use events::{check_watch, group_events};
 pub use eviction::{evict, is_evictable};
 pub use get::EditTarget;
 pub use messages::{Count, Outlet, Publish};
+pub use probe::Probe;
 pub use tidy::keep_tidy;
 pub use wait::wait;

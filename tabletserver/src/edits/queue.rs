@@ -3,6 +3,7 @@
 use super::limits::{QUEUE_BYTES_MAX, QUEUE_CALLS_MAX};
 use super::messages::Deliveries;
 use super::preload::Preloader;
+use super::probe::{Probe, ProbeBudget};
 use crate::request::Node;
 use crate::routes::TableInfo;
 use ebla_kernel::edit::{Answers, RowEdit, WaiterId};
@@ -46,6 +47,10 @@ pub(super) struct Call {
 }
 
 impl Call {
+    pub(super) fn probe(&self) -> Option<&Probe> {
+        self.wait.as_ref()?.probe.as_ref()
+    }
+
     /// A call that no client has sent.
     pub(super) fn of_server(node: &Node, edits: Edits) -> Self {
         Self {
@@ -66,6 +71,8 @@ pub(super) struct Wait {
     pub parked: Notify,
     /// From now on it runs as other calls do.
     pub has_ended: AtomicBool,
+    /// Set if its client answers probes.
+    pub probe: Option<Probe>,
 }
 
 /// The first edits of a call have run.
@@ -113,6 +120,7 @@ pub(super) struct Queue {
     state: Mutex<State>,
     pub arrived: Notify,
     pub preloader: Preloader,
+    pub probe_budget: ProbeBudget,
 }
 
 #[derive(Default)]

@@ -11,14 +11,16 @@ use crate::request::{Node, from_file, stopping};
 use crate::routes::TableInfo;
 use crate::store::short_scan::Files;
 use crate::tablets::TabletHandle;
-use ebla_kernel::edit::{self, Answers, Editor, Message, Stop, Tally, WaiterId, WouldWait};
+use ebla_kernel::edit::{self, Answers, CallEffects, Editor, Message, Stop, Tally, WaiterId, WouldWait};
 use ebla_kernel::ids::Pos;
 use ebla_kernel::tablet::Refusal;
+use ebla_proto::clock::whole_ms;
 use ebla_proto::error::{ApiError, Reason};
 use futures::FutureExt as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 use tokio::sync::oneshot;
 
 /// Runs the first edits of a call.
@@ -93,6 +95,7 @@ struct Held {
     tally: Tally,
     /// It ran because of another call, which a refusal of the batch may be about.
     was_woken: bool,
+    was_probed: bool,
 }
 
 /// An editor and its calls.
@@ -103,14 +106,20 @@ struct Work {
     parked: BTreeMap<WaiterId, Queued>,
     /// A call that has woken others, with its answers so far. It continues after them.
     paused: Option<(Held, Answers)>,
+    /// A waiting call that would change rows. It runs next, after a probe of its client.
+    probed: Option<Held>,
 }
 
 impl Work {
     /// The next call for the open batch, with its answers so far.
     fn next(&mut self, queue: &Queue) -> Option<(Held, Answers)> {
         let fresh = |queued, was_woken| {
-            (Held { queued, messages: Vec::new(), tally: Tally::default(), was_woken }, Answers::new())
+            let (messages, tally) = (Vec::new(), Tally::default());
+            (Held { queued, messages, tally, was_woken, was_probed: false }, Answers::new())
         };
+        if let Some(held) = self.probed.take() {
+            return Some((Held { was_probed: true, ..held }, Answers::new()));
+        }
         if self.editor.is_full() {
             return None;
         }
@@ -172,7 +181,8 @@ impl Task {
 
     /// Runs an editor until it is idle, and gives its position. Gives none if a batch did not commit.
     async fn edit(&self, editor: Editor<Held>) -> Option<Pos> {
-        let mut work = Box::new(Work { editor, class: None, parked: BTreeMap::new(), paused: None });
+        let mut work =
+            Box::new(Work { editor, class: None, parked: BTreeMap::new(), paused: None, probed: None });
         let mut in_flight = None;
         loop {
             work = self.fill(work).await?;
@@ -220,7 +230,7 @@ impl Task {
                 queued.reply(Reply::Again);
             }
         }
-        let until = self.node.clock.tick().plus_ms(FILL_MS_MAX);
+        let mut until = self.node.clock.tick().plus_ms(FILL_MS_MAX);
         while let Some((held, answers)) = work.next(&self.queue) {
             let Queued { call, replier, .. } = &held.queued;
             if call.wait.is_some() && replier.is_closed() {
@@ -238,6 +248,13 @@ impl Task {
                     work
                 };
                 work = from_file(run).await.ok()?;
+            }
+            if let Some(Held { queued: Queued { call, replier, .. }, .. }) = &mut work.probed
+                && let Some(probe) = call.probe()
+            {
+                let took = Box::pin(probe.ask(&self.queue.probe_budget, replier.closed())).await;
+                until = until.plus_ms(whole_ms(took));
+                continue;
             }
             tokio::task::coop::consume_budget().await;
             if self.node.clock.tick() > until {
@@ -268,7 +285,17 @@ impl Task {
         let mut scope = scope(table, &self.tablet, now.ms());
         scope.is_outdated = !self.node.routes.confirms(table);
         let wait = call.wait.as_ref().filter(|wait| !wait.has_ended.load(Ordering::Relaxed));
-        match (work.editor.run_or_wait(edits, wait.map(|wait| wait.id), scope, &mut rows), wait) {
+        let attempt = work.editor.attempt(edits, scope, &mut rows);
+        if call.probe().is_some()
+            && !held.was_probed
+            && attempt.as_ref().is_ok_and(|step| step.changed > 0)
+            && self.queue.probe_budget.left(Instant::now()).is_some()
+        {
+            work.probed = Some(held);
+            return None;
+        }
+        let accepted = attempt.map(|step| work.editor.accept(step, wait.map(|wait| wait.id)));
+        match (accepted, wait) {
             (Ok(step), Some(wait)) if step.answers.is_empty() => {
                 wait.parked.notify_one();
                 work.parked.insert(wait.id, held.queued);
@@ -281,6 +308,11 @@ impl Task {
                     answers = step.answers
                 } else {
                     answers.extend(step.answers)
+                }
+                if step.changed > 0 {
+                    let (answers, is_full) = (&answers[..done + step.changed], call.class.frees_space);
+                    let effects = CallEffects { answers, messages: &held.messages, is_full };
+                    work.editor.add_receipt(&*call.edits[0], effects);
                 }
                 if step.has_woken && answers.len() < call.count && edit::has_room(&answers) {
                     work.paused = Some((held, answers));

@@ -2,11 +2,12 @@
 
 use super::call::CheckedEdits;
 use super::limits::{WAITER_UNIT_BYTES, WAITERS_MAX};
+use super::probe::Probe;
 use super::queue::{Queue, Wait};
 use crate::request::Node;
 use ebla_kernel::edit::WaiterId;
 use ebla_proto::error::{ApiError, Reason};
-use ebla_proto::v1::EditResponse;
+use ebla_proto::v1::{EditRequest, EditResponse, EditResult};
 use futures::{FutureExt as _, Stream, StreamExt as _, stream};
 use std::pin::pin;
 use std::sync::Arc;
@@ -34,14 +35,15 @@ impl Drop for Waiting {
     }
 }
 
-/// The responses of `WaitEdit`. After `give_up`, the edit runs without waiting.
+/// The responses of `WaitEdit`. `requests` are those after the first.
 ///
 /// # Errors
 /// `LIMIT_REACHED` if too many edits wait.
 pub fn wait(
     node: Arc<Node>,
     edit: CheckedEdits,
-    give_up: impl Future<Output = ()>,
+    requests: impl Stream<Item = EditRequest>,
+    probe: Option<Probe>,
 ) -> Result<impl Stream<Item = Result<EditResponse, ApiError>>, ApiError> {
     let waits = node.extensions.get::<Waits>();
     let units = u32::try_from(1 + edit.bytes() / WAITER_UNIT_BYTES).unwrap_or(u32::MAX);
@@ -50,18 +52,41 @@ pub fn wait(
         ApiError::new(Reason::LimitReached, hint)
     })?;
     let id = WaiterId(waits.next_id.fetch_add(1, Ordering::Relaxed));
-    let wait = Arc::new(Wait { id, parked: Notify::new(), has_ended: AtomicBool::new(false) });
+    let wait = Arc::new(Wait { id, parked: Notify::new(), has_ended: AtomicBool::new(false), probe });
     let (waiting, noticed) = (Waiting(edit.queue(), Arc::clone(&wait)), Arc::clone(&wait));
     let outcome = async move {
-        let (_place, mut running) = (place, pin!(edit.write_or_wait(&node, Some(wait))));
+        let (_place, mut running) = (place, pin!(edit.write_or_wait(&node, Some(Arc::clone(&wait)))));
         tokio::select! {
             biased;
             outcome = &mut running => return outcome,
-            () = give_up => drop(waiting),
+            () = listen(requests, waiting) => {}
+        }
+        if wait.probe.is_some() {
+            return Ok(EditResponse {
+                results: vec![EditResult::default()],
+                unknown: true,
+                ..EditResponse::default()
+            });
         }
         running.await
     };
     let outcome = outcome.shared();
+    let probes = stream::unfold(Arc::clone(&noticed), |wait: Arc<Wait>| async move {
+        wait.probe.as_ref()?.asked.notified().await;
+        Some((Ok::<_, ApiError>(EditResponse { ts: 1, ..EditResponse::default() }), wait))
+    });
     let notice = async move { noticed.parked.notified().map(|()| Ok(EditResponse::default())).await };
-    Ok(stream::once(notice).take_until(outcome.clone()).chain(stream::once(outcome)))
+    Ok(stream::select(stream::once(notice), probes).take_until(outcome.clone()).chain(stream::once(outcome)))
+}
+
+/// Takes the answers to probes. Any other request ends the wait, and so does the end of the requests.
+async fn listen(requests: impl Stream<Item = EditRequest>, waiting: Waiting) {
+    let (mut requests, Waiting(queue, wait)) = (pin!(requests), &waiting);
+    while let Some(request) = requests.next().await {
+        match &wait.probe {
+            Some(probe) if request.at_ts != 0 => probe.answered.notify_waiters(),
+            Some(_) => queue.end_wait(wait),
+            None => return,
+        }
+    }
 }

@@ -3,7 +3,7 @@
 
 use super::pipe::Pipe;
 use crate::backlog::Backlog;
-use crate::edits::{CheckedEdits, check_watch, wait};
+use crate::edits::{CheckedEdits, Probe, check_watch, wait};
 use crate::request::{Node, stopping};
 use crate::watch::{self, Kind, Watches};
 use ebla_proto::access::Caller;
@@ -65,6 +65,7 @@ impl WaitService for Edit {
         &self,
         request: Request<Streaming<EditRequest>>,
     ) -> Result<Response<Self::WaitEditStream>, Status> {
+        let probe = request.metadata().contains_key(ebla_proto::PROBES_HEADER).then(Probe::default);
         let (caller, mut requests) = (Caller::of(&request)?, request.into_inner());
         let first = requests.message().await?.unwrap_or_default();
         caller.check_knows(&first.table)?;
@@ -73,7 +74,11 @@ impl WaitService for Edit {
             return Err(ApiError::new(Reason::BadRequest, hint).into());
         }
         let edit = CheckedEdits::new(&self.node, &caller, first)?;
-        let responses = wait(Arc::clone(&self.node), edit, async move { drop(requests.message().await) })?;
+        let later = futures::stream::unfold(requests, |mut requests: Streaming<EditRequest>| async move {
+            let next = requests.message().await.ok().flatten()?;
+            Some((next, requests))
+        });
+        let responses = wait(Arc::clone(&self.node), edit, later, probe)?;
         Ok(Response::new(responses.map(|response| response.map_err(Status::from)).boxed()))
     }
 }
