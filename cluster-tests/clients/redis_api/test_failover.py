@@ -47,12 +47,12 @@ def test_no_acknowledged_write_is_lost_or_repeated():
 
     def produce():
         sent.append(len(sent))
-        with suppress(redis.ConnectionError):
-            client.lpush("jobs", sent[-1])
+        with suppress(redis.BusyLoadingError):
+            before, _, after = client.pipeline(transaction=False).get("n").lpush("jobs", sent[-1]).incr("n").execute()
+            assert after == int(before or 0) + 1
             acknowledged.add(sent[-1])
 
     def consume():
-        # These commands have receipts, so their connection stays open.
         with suppress(redis.BusyLoadingError):
             if job := client.brpop("jobs", 1):
                 done.append(int(job[1]))

@@ -17,6 +17,9 @@ pub const READ_BYTES: usize = 4 << 10;
 /// Commands that wait while their connection is blocked or does not read. Clients send a whole pipeline before they read.
 pub const UNREAD_BYTES_MAX: usize = 128 << 20;
 
+/// Unread commands behind which a pop still looks for the end of its connection. More would defeat the backpressure of TCP.
+pub const LOOKAHEAD_BYTES_MAX: usize = 1 << 20;
+
 /// Unsent replies at which a connection runs no further command.
 pub const UNSENT_BYTES_MAX: usize = 1 << 20;
 
@@ -54,7 +57,10 @@ pub const COUNTED_RUNS_MAX: usize = 10_000;
 pub const KEEPALIVE: Duration = Duration::from_secs(60);
 
 /// How long a connection asks for the outcome of a command. Its receipt stays much longer.
-pub const INQUIRY_TIMEOUT: Duration = Duration::from_secs(20);
+pub const INQUIRY_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// Memory from which a table with slots has receipts for all writes. One in each slot takes 4 MiB, for each port.
+pub const SLOT_RECEIPTS_MEMORY_MIN: u64 = 64 << 20;
 
 /// Pause before it asks. The first tries may still go to the leader that has died.
 pub const INQUIRY_PAUSE: Duration = Duration::from_millis(50);

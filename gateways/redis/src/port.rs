@@ -133,10 +133,12 @@ impl Gateway {
         lock(&self.peers).insert(id, Arc::clone(&peer));
         let mut session =
             Session::new(Socket::new(connection, self.buffers.clone()), self, Arc::clone(&peer), stop);
-        tokio::select! {
+        let ended = tokio::select! {
             biased;
             () = peer.killed.notified() => Ok(()),
             ended = session.run() => ended,
-        }
+        };
+        Box::pin(session.finish()).await;
+        ended
     }
 }

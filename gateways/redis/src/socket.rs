@@ -1,8 +1,9 @@
 //! The buffers of a connection. Large ones count for the budget of the port.
 
-use crate::limits::{OWN_BUFFER_BYTES, READ_BYTES, UNREAD_BYTES_MAX};
+use crate::limits::{LOOKAHEAD_BYTES_MAX, OWN_BUFFER_BYTES, READ_BYTES, UNREAD_BYTES_MAX};
 use ebla_gateway::{Budget, Connection, Reservation};
 use ebla_redis::protocol::{Parser, Refusal};
+use futures::FutureExt as _;
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
@@ -54,6 +55,18 @@ impl Socket {
     /// Reads more input. False at its end. Cancel safe.
     pub(crate) async fn fill(&mut self) -> io::Result<bool> {
         poll_fn(|context| self.poll_fill(context)).await
+    }
+
+    /// Whether the client has closed the connection. It does not wait.
+    pub(crate) fn has_ended(&mut self) -> bool {
+        while self.input.len() - self.parsed < LOOKAHEAD_BYTES_MAX {
+            match tokio::task::coop::unconstrained(self.fill()).now_or_never() {
+                None => break,
+                Some(Ok(true)) => {}
+                Some(Ok(false) | Err(_)) => return true,
+            }
+        }
+        false
     }
 
     fn poll_fill(&mut self, context: &mut Context<'_>) -> Poll<io::Result<bool>> {

@@ -1,10 +1,11 @@
 //! Calls to the leaders of a Redis table.
 
+use crate::limits::SLOT_RECEIPTS_MEMORY_MIN;
 use bytes::Bytes;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_proto::definition::{definitions, to_wire};
 use ebla_redis::protocol::{Refusal, Reply, err};
-use ebla_redis::{Call, DIALECT, Events, Outcome, Pipeline, Request, Settings};
+use ebla_redis::{Call, DIALECT, Events, Outcome, Pipeline, Receipts, Request, Settings};
 
 /// A Redis table, with the rights of a client.
 #[derive(Clone, Debug)]
@@ -13,6 +14,7 @@ pub struct RedisTable {
     pub(crate) name: String,
     pub(crate) has_slots: bool,
     pub(crate) is_in_memory: bool,
+    pub(crate) receipts: Receipts,
 }
 
 impl RedisTable {
@@ -68,7 +70,15 @@ impl RedisTable {
         let Settings { has_slots, .. } =
             Settings::of(&definitions(&table)).ok_or_else(|| none(Reason::WrongShape))?;
         let is_in_memory = table.spec.is_some_and(|spec| spec.kind() == v1::TableKind::Memory);
-        Ok(Self { client, name: name.to_owned(), has_slots, is_in_memory })
+        let (copies, memory) = table.spec.map_or((1, None), |spec| (spec.replicas, spec.memory_bytes_max));
+        let is_tight = has_slots && memory.is_some_and(|bytes| bytes < SLOT_RECEIPTS_MEMORY_MIN);
+        let receipts = match is_in_memory {
+            false => Receipts::Full,
+            // A single copy loses its receipts when it fails.
+            true if copies == 1 || is_tight => Receipts::OnlyPops,
+            true => Receipts::Small,
+        };
+        Ok(Self { client, name: name.to_owned(), has_slots, is_in_memory, receipts })
     }
 
     /// Runs one command that needs no connection. It does not block.

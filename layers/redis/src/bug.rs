@@ -23,6 +23,10 @@ pub(crate) enum Bug {
     UnknownSentAgain,
     /// A command runs although it has a receipt (r7).
     ReceiptIgnored,
+    /// A call can still run after an inquiry has found no receipt (r7).
+    InquiryLeavesNoFence,
+    /// What a pop has taken for a disconnected client is dropped (r8).
+    PopNotUndone,
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! ```text
 //! edit   := flags (1) · database (1) · slot (2) · ticket, if any · packed arguments
 //! answer := a reply in the client's protocol | 00 00 | 01 · timeout · packed arguments | 02 · slot · reply | 03 00
+//!           | 04 00 · packed answers
 //! ```
 
 use crate::commands::Command;
@@ -11,6 +12,12 @@ use crate::protocol::{Refusal, Resp, err, packed};
 use crate::store::keys::Slot;
 use bytes::Bytes;
 use smallvec::SmallVec;
+
+/// With a ticket, this packed command asks for the outcome of that ticket's call. A leader of 0.4 can answer it too.
+pub(crate) const INQUIRY: &[u8] = b"\x04ping";
+
+/// The error for an edit that a leader cannot decode. Ports recognize a leader of 0.4 by this text.
+pub(crate) const MALFORMED: &str = "the command does not fit the table: connect again";
 
 pub(crate) type ArgList<'a> = SmallVec<[&'a [u8]; 8]>;
 
@@ -93,17 +100,17 @@ impl Request {
     }
 }
 
-/// Names a command for its receipt.
-#[derive(Clone, Copy, Debug)]
+/// Names a call for its receipt.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) struct Ticket {
     /// Random.
     pub connection: [u64; 2],
-    /// It rises with each command.
+    /// It rises with each call.
     pub number: u64,
 }
 
 /// What an edit says beside its arguments.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Header {
     pub resp: Resp,
     pub db: u8,
@@ -113,13 +120,25 @@ pub(crate) struct Header {
     pub is_blocked: bool,
     /// It is a `GET` that travels alone, and its key is that of the head.
     pub is_get: bool,
+    /// Only the first edit of a call has it.
     pub ticket: Option<Ticket>,
+    /// The edits of its call share one receipt. All have this flag, so that a leader of 0.4 refuses them all.
+    pub shares_receipt: bool,
+    /// Its receipt takes the memory of keys. A leader of 0.4 refuses this flag too.
+    pub has_small_receipt: bool,
 }
 
 impl Header {
     pub(crate) fn encode(self, packed: &[u8]) -> Bytes {
-        let flags =
-            [self.ticket.is_some(), self.is_get, self.is_blocked, self.is_read, self.resp == Resp::Three];
+        let flags = [
+            self.has_small_receipt,
+            self.shares_receipt,
+            self.ticket.is_some(),
+            self.is_get,
+            self.is_blocked,
+            self.is_read,
+            self.resp == Resp::Three,
+        ];
         let flags = flags.into_iter().fold(0, |all, flag| all << 1 | u8::from(flag));
         let ticket = self
             .ticket
@@ -130,16 +149,27 @@ impl Header {
     }
 
     pub(crate) fn decode(edit: &[u8]) -> Option<(Self, &[u8])> {
-        let [flags @ ..32, db @ ..crate::limits::DATABASES, high, low, ref packed @ ..] = *edit else {
+        let [flags @ ..128, db @ ..crate::limits::DATABASES, high, low, ref packed @ ..] = *edit else {
             return None;
         };
-        let [is_get, is_blocked, is_read, is_three] = [8, 4, 2, 1].map(|bit| flags & bit != 0);
+        let [has_small_receipt, shares_receipt, has_ticket, is_get, is_blocked, is_read, is_three] =
+            [64, 32, 16, 8, 4, 2, 1].map(|bit| flags & bit != 0);
         let (resp, slot) = (
             if is_three { Resp::Three } else { Resp::Two },
             Slot(u16::from_be_bytes([high, low]).min(Slot::SHARED.0)),
         );
-        let header = Self { resp, db, slot, is_read, is_blocked, is_get, ticket: None };
-        if flags < 16 {
+        let header = Self {
+            resp,
+            db,
+            slot,
+            is_read,
+            is_blocked,
+            is_get,
+            ticket: None,
+            shares_receipt,
+            has_small_receipt,
+        };
+        if !has_ticket {
             return Some((header, packed));
         }
         let ([high, low, number], packed) = packed::read_record(packed)?;
@@ -157,7 +187,7 @@ impl Header {
 
 /// An answer that is not yet a reply. No reply begins as these do.
 pub(crate) enum Interim<'a> {
-    /// A read has to run as a write, or the other way round.
+    /// A read has to run as a write, or the other way round. To an inquiry: the call has not run, and never will.
     Again,
     /// The timeout, and the command that waits.
     Blocked(u64, &'a [u8]),
@@ -165,12 +195,15 @@ pub(crate) enum Interim<'a> {
     Partial(Slot, &'a [u8]),
     /// The command has run, and its receipt lacks the reply.
     Forgotten,
+    /// To an inquiry: the packed answers of the first edits of the call.
+    Replayed(&'a [u8]),
 }
 
 impl<'a> Interim<'a> {
     pub(crate) fn encode(&self) -> Bytes {
         match *self {
             Self::Forgotten => packed::record(&[3, 0], &[]),
+            Self::Replayed(answers) => packed::record(&[4, 0], answers),
             Self::Again => packed::record(&[0, 0], &[]),
             Self::Blocked(timeout_ms, command) => packed::record(&[1, timeout_ms], command),
             Self::Partial(next, reply) => packed::record(&[2, next.0.into()], reply),
@@ -184,6 +217,7 @@ impl<'a> Interim<'a> {
             ([1, timeout_ms], command) => Some(Self::Blocked(timeout_ms, command)),
             ([2, next], reply) => Some(Self::Partial(Slot(next as u16), reply)),
             ([3, _], _) => Some(Self::Forgotten),
+            ([4, _], answers) => Some(Self::Replayed(answers)),
             _ => None,
         }
     }

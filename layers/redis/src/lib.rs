@@ -14,6 +14,7 @@
 //! - (r5) A full `SCAN` returns every key that was there throughout.
 //! - (r6) A token reaches no name outside of its places.
 //! - (r7) A write whose outcome is unknown never runs twice.
+//! - (r8) What a blocking pop takes goes to a connected client, or back to its key.
 //!
 //! | File | What it holds |
 //! |---|---|
@@ -25,6 +26,7 @@
 //! | `table.rs` | the settings of a table |
 //! | `edit.rs` | requests and answers between port and leader |
 //! | `pipeline.rs` | which commands of a connection travel together, and what follows an answer |
+//! | `tickets.rs`, `undo.rs` | the names of receipts; the command that undoes a pop |
 //! | `limits.rs`, `bug.rs` | bounds, each with its reason; the bugs that `tests/` seeds |
 
 mod bug;
@@ -39,6 +41,8 @@ mod store;
 mod table;
 #[cfg(test)]
 mod tests;
+mod tickets;
+mod undo;
 
 pub use commands::{Command, database};
 pub use edit::Request;
@@ -47,3 +51,4 @@ pub use pipeline::{Call, Lost, Outcome, Pipeline};
 pub use store::channels::Topic;
 pub use store::keys::Slot;
 pub use table::{Events, Settings};
+pub use tickets::{Receipts, Tickets};

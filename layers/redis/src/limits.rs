@@ -113,8 +113,14 @@ pub const PATTERNS_MAX: usize = 1_000;
 /// How long a pattern stays after its port last entered it.
 pub const PATTERN_KEPT_MS: u64 = 60_000;
 
-/// Longest reply that a receipt keeps. Each is written once more.
-pub const RECEIPT_BYTES_MAX: usize = 256 << 10;
+/// Bytes of replies and messages that a receipt keeps: those of a full call that ends with the longest element.
+pub const RECEIPT_BYTES_MAX: usize = 10 << 20;
+
+/// The same in memory or on a full disk, where receipts take the space of keys.
+pub const SMALL_RECEIPT_BYTES_MAX: usize = 64 << 10;
+
+/// Unused tickets that a process keeps: eight for each slot, in a few MiB.
+pub const FREE_TICKETS_MAX: usize = 1 << 17;
 
 /// How long a receipt stays. A port asks for it within a few timeouts of 10 s.
 pub const RECEIPT_KEPT_MS: u64 = 120_000;

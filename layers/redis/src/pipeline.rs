@@ -1,10 +1,15 @@
 //! The commands of a connection on their way to the leader. One call is under way at a time, which keeps their order.
+//!
+//! After a call with an unknown outcome, the next one is an inquiry. It brings the replies from the call's receipt, or ensures that
+//! the call never runs (r7). The same inquiry finds what a blocking pop has taken for a client that has gone (r8).
 
 use crate::bug::Bug;
-use crate::edit::{Header, Interim, Request, Ticket};
+use crate::edit::{Header, INQUIRY, Interim, MALFORMED, Request};
 use crate::limits::{CALL_BYTES_MAX, CALL_COMMANDS_MAX, CALL_SCRIPTS_MAX, REPLY_BYTES_MAX};
-use crate::protocol::{Refusal, Reply, Resp};
+use crate::protocol::{Refusal, Reply, Resp, packed};
 use crate::store::random_below;
+use crate::tickets::{Lease, Receipts, Tickets};
+use crate::undo::undo;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
@@ -54,6 +59,20 @@ enum Retry {
     Waiting(u64),
 }
 
+/// What is known of the last call.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Stage {
+    #[default]
+    Answered,
+    UnderWay,
+    /// It may have run. Inquiries follow until one has an answer.
+    InDoubt,
+    /// A leader of 0.4 has refused its kind of receipt. The next call has none.
+    Unsupported,
+    /// A leader of 0.4 has found no receipt, and has written none. The first command goes alone, with the same ticket.
+    Unfenced,
+}
+
 /// Commands that have no reply yet. Its settings change only while it is empty.
 #[derive(Debug, Default)]
 pub struct Pipeline {
@@ -67,23 +86,48 @@ pub struct Pipeline {
     earlier: Option<Reply>,
     /// The most commands for the next call, if a leader has run only a few.
     window: Option<usize>,
-    /// The commands of the last call, and whether they only read.
-    sent: (usize, bool),
-    /// That of the first command; none if it uses no receipts.
-    ticket: Option<Ticket>,
-    /// The first command may have run.
-    is_in_doubt: bool,
+    /// The number of commands in the last call, and the header of the first. Inquiries do not count.
+    sent: (usize, Header),
+    stage: Stage,
+    /// None if it uses no receipts.
+    lease: Option<Lease>,
+    is_delayed: bool,
+    is_abandoned: bool,
+    is_undoing: bool,
 }
 
 impl Pipeline {
-    /// From now on it asks the next leader for the outcome of a blocking command, transaction or script that travelled alone.
-    pub fn use_receipts(&mut self, random: [u64; 2]) {
-        self.ticket = Some(Ticket { connection: random, number: 0 });
+    /// From now on it asks the next leader for the outcome of a write.
+    pub fn use_receipts(&mut self, tickets: &'static Tickets, receipts: Receipts) {
+        self.lease = Some(Lease::new(tickets, receipts));
     }
 
-    /// That of the call which is under way.
-    fn sent_ticket(&self) -> Option<Ticket> {
-        self.ticket.filter(|_| self.sent == (1, false) && self.requests[0].command.has_receipt())
+    /// Whether the last call has failed, and another one follows. The port pauses before it, and limits the total time.
+    #[must_use]
+    pub fn is_delayed(&self) -> bool {
+        self.is_delayed
+    }
+
+    /// Whether a blocking pop may have run, and has no reply yet. Such a command ends its call.
+    #[must_use]
+    pub fn awaits_pop(&self) -> bool {
+        matches!(self.stage, Stage::UnderWay | Stage::InDoubt)
+            && self.requests.get(self.sent.0 - 1).is_some_and(|last| last.command.is_blocking_pop())
+    }
+
+    /// The client has gone. If a pop is awaited, further calls finish the commands before it, and put back what it has taken.
+    /// The call that is under way need not be answered.
+    pub fn abandon(&mut self) {
+        if !std::mem::replace(&mut self.is_abandoned, true) {
+            let kept = if self.awaits_pop() { self.sent.0 } else { 0 };
+            self.requests.truncate(kept);
+        }
+    }
+
+    /// Whether its commands put back what a pop has taken.
+    #[must_use]
+    pub fn is_undoing(&self) -> bool {
+        self.is_undoing
     }
 
     /// Adds a command for a table with or without slots.
@@ -102,8 +146,14 @@ impl Pipeline {
             || self.requests.back().is_some_and(|last| last.bytes() >= CALL_BYTES_MAX)
     }
 
-    /// The next call. [`Self::take`] must follow.
+    /// The next call. [`Self::take`] or [`Self::abandon`] must follow.
     pub fn next_call(&mut self) -> Option<Call> {
+        if matches!(self.stage, Stage::UnderWay | Stage::InDoubt) {
+            return self.inquiry();
+        }
+        if self.is_abandoned {
+            self.requests.pop_back_if(|last| last.command.is_blocking_pop());
+        }
         let (first, mut bytes) = (self.requests.front()?, 0);
         let ends_call = |request: &Request| {
             bytes += request.bytes()
@@ -115,22 +165,41 @@ impl Pipeline {
         let is_read = self.retry == Retry::None && requests.clone().all(|request| request.command.is_read());
         let wait_ms = if let Retry::Waiting(timeout_ms) = self.retry { Some(timeout_ms) } else { None };
         let (is_blocked, is_get) = (wait_ms.is_some(), is_read && count == 1 && first.command.name == "get");
-        self.sent = (requests.len(), is_read);
-        let ticket = self.sent_ticket();
-        let header = |request: &Request| Header {
-            resp: self.resp,
-            db: self.db,
-            slot: request.slot,
-            is_read,
-            is_blocked,
-            is_get,
-            ticket,
-        };
-        let (key, edits) = (
-            header(first).key(&first.packed),
-            requests.map(|request| header(request).encode(&request.packed)),
-        );
-        Some(Call { key, edits: edits.collect(), is_read, wait_ms })
+        let (resp, db, slot) = (self.resp, self.db, first.slot);
+        let mut header = Header { resp, db, slot, is_read, is_blocked, is_get, ..Header::default() };
+        if !is_read
+            && self.stage != Stage::Unsupported
+            && let Some(lease) = &mut self.lease
+            && requests.clone().any(|request| match lease.receipts {
+                Receipts::Full | Receipts::Small => request.command.has_receipt(),
+                Receipts::OnlyPops => request.command.is_blocking_pop() || self.is_undoing,
+            })
+        {
+            header.ticket =
+                if self.stage == Stage::Unfenced { self.sent.1.ticket } else { Some(lease.issue(slot)) };
+            header.shares_receipt = requests.len() > 1;
+            header.has_small_receipt = lease.receipts != Receipts::Full;
+        }
+        (self.sent, self.stage) = ((requests.len(), header), Stage::UnderWay);
+        let mut ticket = header.ticket;
+        let edits = requests
+            .map(|request| {
+                Header { slot: request.slot, ticket: ticket.take(), ..header }.encode(&request.packed)
+            })
+            .collect();
+        Some(Call { key: header.key(&first.packed), edits, is_read, wait_ms })
+    }
+
+    fn inquiry(&mut self) -> Option<Call> {
+        let ticket = self.sent.1.ticket.filter(|_| !self.requests.is_empty())?;
+        let header = Header { slot: self.sent.1.slot, ticket: Some(ticket), ..Header::default() };
+        self.stage = Stage::InDoubt;
+        Some(Call {
+            key: header.key(INQUIRY),
+            edits: vec![header.encode(INQUIRY)],
+            is_read: false,
+            wait_ms: None,
+        })
     }
 
     /// Appends the replies that a call has brought.
@@ -138,20 +207,61 @@ impl Pipeline {
     /// # Errors
     /// [`Lost`]. The pipeline must not be used again.
     pub fn take(&mut self, outcome: Outcome, out: &mut Vec<u8>) -> Result<(), Lost> {
-        let ((count, was_read), retry) = (self.sent, std::mem::take(&mut self.retry));
+        let ((count, header), is_inquiry) = (self.sent, self.stage == Stage::InDoubt);
+        self.is_delayed = true;
         let (answers, delivered) = match outcome {
-            Outcome::Unknown if self.sent_ticket().is_some() => {
-                (self.retry, self.is_in_doubt) = (retry, true);
-                return Ok(());
+            Outcome::Ran(answers, delivered) => (answers, delivered),
+            Outcome::Refused(refusal) => (vec![Err(refusal); count], Vec::new()),
+            Outcome::Unknown => {
+                let writes = self.requests.iter().take(count).any(|request| request.command.has_receipt());
+                let is_in_doubt = writes && !Bug::UnknownSentAgain.is_seeded();
+                self.stage = if is_in_doubt { Stage::InDoubt } else { Stage::Answered };
+                return if is_in_doubt && header.ticket.is_none() { Err(Lost) } else { Ok(()) };
             }
-            Outcome::Unknown if Bug::UnknownSentAgain.is_seeded() => return Ok(()),
-            // A failed inquiry says nothing about the first try.
-            Outcome::Ran(answers, delivered) if !self.is_in_doubt || answers.iter().all(Result::is_ok) => {
-                (answers, delivered)
-            }
-            Outcome::Refused(refusal) if !self.is_in_doubt => (vec![Err(refusal); count], Vec::new()),
-            Outcome::Ran(..) | Outcome::Refused(_) | Outcome::Unknown => return Err(Lost),
         };
+        match answers.first() {
+            Some(Ok(answer)) if is_inquiry => self.take_receipt(answer, out),
+            // A failed inquiry says nothing about the call.
+            Some(Err(refusal)) if is_inquiry => is_transient(refusal).then_some(()).ok_or(Lost),
+            Some(Err(Refusal(text)))
+                if (header.shares_receipt || header.has_small_receipt) && text.ends_with(MALFORMED) =>
+            {
+                (self.stage, self.is_delayed) = (Stage::Unsupported, false);
+                Ok(())
+            }
+            Some(Err(refusal))
+                if self.is_undoing && is_transient(refusal) && answers.iter().all(Result::is_err) =>
+            {
+                self.stage = Stage::Answered;
+                Ok(())
+            }
+            _ => self.take_answers(answers, &delivered, out),
+        }
+    }
+
+    fn take_receipt(&mut self, answer: &Bytes, out: &mut Vec<u8>) -> Result<(), Lost> {
+        match Interim::decode(answer) {
+            Some(Interim::Again) => self.stage = Stage::Answered,
+            None if answer == "+PONG\r\n" => (self.stage, self.window) = (Stage::Unfenced, Some(1)),
+            Some(Interim::Replayed(answers)) => {
+                let answers = packed::unpack(answers).map(|kept| Ok(answer.slice_ref(kept))).collect();
+                return self.take_answers(answers, &[], out);
+            }
+            Some(Interim::Blocked(..) | Interim::Partial(..) | Interim::Forgotten) | None => {
+                return self.take_answers(vec![Ok(answer.clone())], &[], out);
+            }
+        }
+        Ok(())
+    }
+
+    fn take_answers(
+        &mut self,
+        answers: Vec<Result<Bytes, Refusal>>,
+        delivered: &[u64],
+        out: &mut Vec<u8>,
+    ) -> Result<(), Lost> {
+        let (was_read, retry) = (self.sent.1.is_read, std::mem::take(&mut self.retry));
+        (self.stage, self.is_delayed) = (Stage::Answered, false);
         self.window =
             (answers.len() < self.requests.len()).then(|| CALL_COMMANDS_MAX.min(2 * answers.len() + 1));
         for (at, answer) in answers.into_iter().enumerate() {
@@ -162,13 +272,16 @@ impl Pipeline {
                 }
                 // Only reads can follow it in its call, and those run again.
                 (Some(interim), _) => return self.prepare_retry(&interim, was_read),
+                (None, _) if self.is_abandoned && self.requests[0].command.is_blocking_pop() => {
+                    let requests = undo(&self.requests[0], &decode(&answer));
+                    self.is_undoing = !requests.is_empty();
+                    self.requests.extend(requests.into_iter().filter(|_| !Bug::PopNotUndone.is_seeded()));
+                }
                 (None, Some(&subscribers @ 1..)) => Reply::from(subscribers).write(self.resp, out),
                 (None, _) if self.earlier.is_none() => out.extend_from_slice(&answer),
                 (None, _) => merge(decode(&answer), self.earlier.take().into()).write(self.resp, out),
             }
             self.requests.pop_front();
-            self.is_in_doubt = false;
-            self.ticket.iter_mut().for_each(|ticket| ticket.number += 1);
         }
         Ok(())
     }
@@ -176,7 +289,7 @@ impl Pipeline {
     fn prepare_retry(&mut self, interim: &Interim<'_>, was_read: bool) -> Result<(), Lost> {
         let first = self.requests.front_mut().ok_or(Lost)?;
         match *interim {
-            Interim::Forgotten => return Err(Lost),
+            Interim::Forgotten | Interim::Replayed(_) => return Err(Lost),
             Interim::Again => self.retry = if was_read { Retry::AsWrite } else { Retry::None },
             Interim::Blocked(timeout_ms, command) => {
                 (self.retry, first.packed) = (Retry::Waiting(timeout_ms), command.to_vec())
@@ -193,6 +306,10 @@ impl Pipeline {
         }
         Ok(())
     }
+}
+
+fn is_transient(Refusal(text): &Refusal) -> bool {
+    text.starts_with("LOADING") || text.starts_with("OOM")
 }
 
 fn decode(mut reply: &[u8]) -> Reply {

@@ -23,7 +23,7 @@ use crate::table::{RedisTable, refusal};
 use ebla_client::{Error, Reason};
 use ebla_gateway::StopSignal;
 use ebla_redis::protocol::{Refusal, Reply, is};
-use ebla_redis::{Call, Outcome, Pipeline, Request};
+use ebla_redis::{Call, Outcome, Pipeline, Request, Tickets};
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -41,6 +41,8 @@ enum Replies {
     Skipped(u8),
 }
 
+static TICKETS: Tickets = Tickets::new(rand::random::<[u64; 2]>);
+
 /// How long calls have had no known outcome.
 #[derive(Default)]
 struct Doubt {
@@ -48,16 +50,19 @@ struct Doubt {
 }
 
 impl Doubt {
-    /// The outcome of a call; none if the connection must close.
-    fn judge(&mut self, sent: Result<Outcome, Error>) -> Option<Outcome> {
-        let since = self.since.take();
-        match sent {
-            Ok(outcome) => Some(outcome),
-            Err(error) if error.reason() == Reason::Unauthenticated => None,
-            Err(error) if error.is_definite() => Some(Outcome::Refused(refusal(error))),
-            Err(_) => (self.since.insert(since.unwrap_or_else(Instant::now)).elapsed() < INQUIRY_TIMEOUT)
-                .then_some(Outcome::Unknown),
-        }
+    /// Gives the pipeline the outcome of its call. False if no further call may follow.
+    fn report(&mut self, sent: Result<Outcome, Error>, pipeline: &mut Pipeline, out: &mut Vec<u8>) -> bool {
+        let outcome = match sent {
+            // The receipt may have expired while the inquiry waited.
+            _ if self.since.is_some_and(|since| since.elapsed() > 2 * INQUIRY_TIMEOUT) => return false,
+            Ok(outcome) => outcome,
+            Err(error) if error.reason() == Reason::Unauthenticated => return false,
+            Err(error) if error.is_definite() => Outcome::Refused(refusal(error)),
+            Err(_) => Outcome::Unknown,
+        };
+        let is_taken = pipeline.take(outcome, out).is_ok();
+        self.since = pipeline.is_delayed().then(|| self.since.unwrap_or_else(Instant::now));
+        is_taken && self.since.is_none_or(|since| since.elapsed() < INQUIRY_TIMEOUT)
     }
 }
 
@@ -129,6 +134,27 @@ impl Session {
                 biased;
                 is_open = self.socket.fill() => self.is_closing = !is_open?,
                 () = self.peer.news.notified() => {}
+            }
+        }
+    }
+
+    /// Closes the connection, and puts back what a blocking pop has taken for it.
+    pub(crate) async fn finish(mut self) {
+        let (mut pipeline, table) = (std::mem::take(&mut self.pipeline), self.table.take());
+        drop(self);
+        pipeline.abandon();
+        let mut doubt = Doubt::default();
+        while let Some((call, table)) = pipeline.next_call().zip(table.as_ref()) {
+            let (is_undoing, sent, mut out) = (pipeline.is_undoing(), table.send(call).await, Vec::new());
+            let continues = doubt.report(sent, &mut pipeline, &mut out);
+            if is_undoing && (!continues || out.starts_with(b"-")) {
+                tracing::warn!(table = %table.name, "cannot put back an element that was popped for a disconnected client");
+            }
+            if !continues {
+                return;
+            }
+            if doubt.since.is_some() {
+                tokio::time::sleep(INQUIRY_PAUSE).await;
             }
         }
     }
@@ -231,10 +257,7 @@ impl Session {
             RedisTable::open(account.client.get().await?, &self.gateway.settings.table).await
         });
         let table = table.await.map_err(refusal)?;
-        // Receipts would take the place of keys in memory.
-        if !table.is_in_memory {
-            self.pipeline.use_receipts(rand::random());
-        }
+        self.pipeline.use_receipts(&TICKETS, table.receipts);
         Ok(Arc::clone(self.table.insert(Arc::new(table))))
     }
 
@@ -262,20 +285,40 @@ impl Session {
             if call.wait_ms.is_some() || self.socket.output.len() >= UNSENT_BYTES_MAX {
                 self.socket.flush().await?;
             }
+            let has_pop = self.pipeline.awaits_pop();
             let sent = match call.wait_ms {
+                _ if has_pop && call.edits.len() == 1 && self.socket.has_ended() => {
+                    return self.hang_up("the client of a pop has gone").await;
+                }
                 Some(timeout_ms) => Box::pin(self.block(&table, call, timeout_ms, &mut doubt)).await?,
                 None => table.send(call).await,
             };
-            let outcome = doubt.judge(sent);
-            if outcome.is_none_or(|outcome| self.pipeline.take(outcome, &mut self.socket.output).is_err()) {
-                self.socket.close().await?;
-                return Err(io::Error::other("the outcome of a write is unknown, or the token has ended"));
+            let is_gone = has_pop && self.socket.has_ended();
+            if is_gone {
+                self.pipeline.abandon();
+            }
+            if !doubt.report(sent, &mut self.pipeline, &mut self.socket.output) {
+                self.pipeline = Pipeline::default();
+                return self.hang_up("the outcome of a write is unknown, or the token has ended").await;
+            }
+            if is_gone {
+                return self.hang_up("the client of a pop has gone").await;
+            }
+            // The client could leave during the commands that follow.
+            if has_pop && self.replies == Replies::On {
+                self.socket.flush().await?;
             }
             if doubt.since.is_some() {
                 Box::pin(tokio::time::sleep(INQUIRY_PAUSE)).await;
             }
         }
         Ok(())
+    }
+
+    /// Sends the replies so far, and ends the session.
+    async fn hang_up(&mut self, why: &'static str) -> io::Result<()> {
+        self.socket.close().await?;
+        Err(io::Error::other(why))
     }
 
     /// Lets a command wait at its leader. If the client disconnects, it stops waiting.
@@ -303,8 +346,10 @@ impl Session {
         };
         let waits = || (peer.state().is_blocked, doubt.since) = (true, None);
         let outcome = tokio::select! {
-            outcome = table.wait(call, give_up, waits) => outcome,
+            // The leader's probe is answered only after a look at the socket.
+            biased;
             lost = disconnected => return lost,
+            outcome = table.wait(call, give_up, waits) => outcome,
         };
         let mut state = peer.state();
         state.is_blocked = false;
@@ -312,7 +357,10 @@ impl Session {
             _ if !outcome.as_ref().is_ok_and(Outcome::is_blocked) => outcome,
             Some(true) => Ok(Outcome::Refused(Refusal::of("UNBLOCKED client unblocked via CLIENT UNBLOCK"))),
             // Its timeout has not passed, so it connects to another port.
-            None if state.is_stopping => return Err(io::Error::other("the port stops")),
+            None if state.is_stopping => {
+                self.pipeline = Pipeline::default();
+                return Err(io::Error::other("the port stops"));
+            }
             Some(false) | None => outcome,
         })
     }

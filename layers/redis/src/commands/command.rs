@@ -125,9 +125,14 @@ impl Command {
         self.has(BLOCKS | EVERYWHERE)
     }
 
-    /// Whether it is worth a receipt. Job queues rest on these commands, and a plain write would take twice the rows.
+    /// Whether it may change rows. A receipt would make a message wait for the disk.
     pub(crate) fn has_receipt(&self) -> bool {
-        self.has(BLOCKS) || self.name == "transaction" || self.is_script()
+        !self.is_read() && !self.name.ends_with("publish")
+    }
+
+    /// Whether it waits for an element of a list or sorted set.
+    pub(crate) fn is_blocking_pop(&self) -> bool {
+        self.has(BLOCKS) && !matches!(self.keys, Keys::Streams)
     }
 
     /// Whether it runs a script.

@@ -2,7 +2,7 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `receipt.rs` | runs a command at most once |
+//! | `receipt.rs` | runs a call at most once |
 //! | `upkeep.rs` | expiry, eviction, and the rows of deleted keys |
 
 mod receipt;
@@ -10,7 +10,7 @@ mod upkeep;
 
 use crate::bug::Bug;
 use crate::commands::{Command, flags};
-use crate::edit::{Header, Interim, arguments};
+use crate::edit::{Header, INQUIRY, Interim, MALFORMED, arguments};
 use crate::limits::{REPLY_BYTES_MAX, TIDY_PAUSE_MS_MAX};
 use crate::protocol::Reply;
 use crate::store::keys::{self, Slot};
@@ -31,7 +31,7 @@ pub const DIALECT: Dialect = Dialect {
 };
 
 fn malformed() -> Stop {
-    Stop::bad_request("the command does not fit the table: connect again")
+    Stop::bad_request(MALFORMED)
 }
 
 pub(crate) fn check_reply(bytes: usize) -> store::Result<()> {
@@ -123,6 +123,9 @@ impl Edit {
     }
 
     fn answer(&self, cx: Cx) -> store::Result<Bytes> {
+        if self.header.ticket.is_some() && self.packed == INQUIRY {
+            return Ok(receipt::fence(cx));
+        }
         let (Header { resp, db, slot, is_read, is_blocked, .. }, args) =
             (self.header, arguments(&self.packed));
         let command = Command::find(&args)?;
@@ -158,13 +161,14 @@ impl RowEdit for Edit {
         true
     }
 
+    fn receipt(&self, call: edit::CallEffects<'_>, bytes_max: usize) -> Option<edit::Receipt> {
+        receipt::of_call(self.header, call, bytes_max)
+    }
+
     fn run(&self, rows: &mut Rows<'_>) -> Result<Bytes, Stop> {
         let cx = &mut Context::new(rows, self.table, self.header.slot);
         cx.permits = self.permits.as_ref();
-        let answer = match self.header.ticket {
-            Some(ticket) => receipt::once(cx, ticket, |cx| self.answer(cx)),
-            None => self.answer(cx),
-        };
+        let answer = receipt::once(cx, self.header, |cx| self.answer(cx));
         match answer {
             Err(Fail::Again) => Ok(Interim::Again.encode()),
             Err(Fail::Blocked(timeout_ms, command)) => Ok(Interim::Blocked(timeout_ms, &command).encode()),

@@ -1,10 +1,10 @@
 //! Each invariant holds, and each of its seeded bugs breaks it.
 
 use super::world::{TINY_PAGES, World, request};
+use crate::Request;
 use crate::bug::{Bug, SEEDED};
 use crate::protocol::Reply;
 use crate::store::keys::hash;
-use crate::{Outcome, Pipeline, Request};
 use ebla_kernel::access::Keys;
 use ebla_kernel::edit::TableDialect as _;
 use ebla_kernel::hlc::Hlc;
@@ -12,7 +12,7 @@ use ebla_kernel::splitmix::SplitMix64;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-fn check(bugs: &[Bug], holds: impl Fn(&mut World) -> bool) {
+pub(super) fn check(bugs: &[Bug], holds: impl Fn(&mut World) -> bool) {
     assert!(holds(&mut World::new(TINY_PAGES)));
     for bug in bugs {
         SEEDED.set(Some(*bug));
@@ -141,28 +141,5 @@ fn r6_a_token_reaches_no_name_outside_of_its_places() {
         let mut requests = (0..20_000).filter_map(|_| Request::of(generator.command()).ok());
         requests.all(|request| !String::from_utf8_lossy(&world.send(request)).contains("secret"))
             && foreign.iter().all(|(key, value)| world.store.rows.get(key) == Some(value))
-    });
-}
-
-#[test]
-fn r7_a_write_whose_outcome_is_unknown_is_not_repeated() {
-    check(&[Bug::UnknownSentAgain, Bug::ReceiptIgnored], |world| {
-        let (mut random, script) = (SplitMix64(7), r#"eval "return redis.call('incr', 'n')" 0"#);
-        world.pipeline.use_receipts([0, 0]);
-        (1..=200).all(|sent| {
-            let (mut out, has_receipt, mut losses) = (Vec::new(), sent % 2 == 0, random.draw() % 4);
-            let is_answered = losses == 0 || has_receipt;
-            world.pipeline.push(request(if has_receipt { script } else { "incr n" }), false);
-            while let Some(call) = world.pipeline.next_call() {
-                let outcome = Some(world.serve(&call)).filter(|_| losses == 0).unwrap_or(Outcome::Unknown);
-                losses = losses.saturating_sub(1);
-                if world.pipeline.take(outcome, &mut out).is_err() {
-                    world.pipeline = Pipeline::default();
-                    world.pipeline.use_receipts([0, sent]);
-                }
-            }
-            is_answered == (out == format!(":{sent}\r\n").as_bytes())
-                && world.call("incrby n 0") == sent.into()
-        })
     });
 }

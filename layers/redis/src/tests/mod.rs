@@ -5,9 +5,11 @@
 //! | `world.rs` | one tablet and its editor |
 //! | `generator.rs`, `oracle.rs` | seeded commands from `commands.txt`; their comparison with Redis |
 //! | `recording.rs` | the recorded answers of Redis 7.0 |
-//! | `invariants.rs` | r1 to r7, and their seeded bugs |
+//! | `invariants.rs` | r1 to r6, and their seeded bugs |
+//! | `delivery.rs` | r7 and r8: lost calls, and clients that leave |
 //! | `properties.rs` | the tree against a vector; arbitrary input |
 
+mod delivery;
 mod generator;
 mod invariants;
 mod oracle;

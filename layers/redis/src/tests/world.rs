@@ -84,6 +84,13 @@ impl World {
     pub fn commit(&mut self, edits: &[Box<dyn RowEdit>]) -> Answers {
         let (mut editor, scope, store) = (Editor::new(Default::default()), self.scope(), &mut self.store);
         let step = editor.run_or_wait(edits, None, scope, store).unwrap();
+        if step.changed > 0 {
+            let (answers, messages) = (&step.answers[..step.changed], &step.messages[..]);
+            editor.add_receipt(
+                &*edits[0],
+                ebla_kernel::edit::CallEffects { answers, messages, is_full: false },
+            );
+        }
         editor.hold((), Vec::new());
         store.commits += 1;
         for op in editor.submit().unwrap().ops {
