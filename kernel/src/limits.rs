@@ -593,6 +593,9 @@ pub const GRANTS_BYTES_MAX: usize = 16 * 1024;
 /// A value of a claim that becomes part of a key, as `sub` in OpenID Connect.
 pub const CLAIM_BYTES_MAX: usize = 255;
 
+/// The digits to which such a value can be padded: those of a `bigint`.
+pub const CLAIM_DIGITS_MAX: u8 = 19;
+
 /// Keys of one identity provider. A JWT without a key id may cost one verification for each.
 pub const ISSUER_KEYS_MAX: usize = 32;
 

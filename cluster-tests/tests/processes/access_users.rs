@@ -41,7 +41,7 @@ fn users_have_their_own_rows_also_after_the_masters_are_lost() -> Result<()> {
     let mut cluster = Cluster::start_asking(SECRET, &[])?;
     let (admin, master, server) = (cluster.cli(), cluster.master_endpoints(), cluster.server_endpoints());
     let _ = admin.run(&["table", "create", "todos"]).expect(exit::OK);
-    for right in ["admin", "operate todos", "read ebla.secrets", "read todos/{sub}"] {
+    for right in ["admin", "operate todos", "read ebla.secrets", "read todos/{sub}:"] {
         ensure!(create(&admin, KEYS, right).code != exit::OK, "{right}");
     }
     let _ = create(&admin, KEYS, "read,write todos/{sub}/").expect(exit::OK);

@@ -5,9 +5,10 @@ use crate::cli::{Global, Token};
 use crate::credential::read_text;
 use crate::operations::token::{self, ChangedToken, CreateToken, SetKeys, TokenName};
 use crate::output::Output;
-use ebla_client::Client;
+use ebla_client::{Client, v1};
 use ebla_kernel::access::{Action, Grant};
 use ebla_kernel::meta::Issuer;
+use ebla_schema::Schema;
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
@@ -94,9 +95,25 @@ async fn note_missing_tables(client: &Client, rights: &[String]) {
     let Ok(tables) = client.admin().list_all_tables().await else { return };
     for table in tables.iter().filter_map(|summary| summary.table.as_ref()) {
         missing.remove(table.name.as_str());
+        note_padding(table, rights);
     }
     for name in missing {
         note(&format!("there is no table {name} yet: create it, or check the name in the rights"));
+    }
+}
+
+/// A placeholder with other digits than the first key column matches no row.
+fn note_padding(table: &v1::Table, rights: &[String]) {
+    let start = format!(" {}/{{", table.name);
+    for (placeholder, _) in rights.iter().filter_map(|right| right.split_once(&start)?.1.split_once('}')) {
+        if let Ok(Some(schema)) = Schema::of(table)
+            && let Some((first, _)) = schema.key().and_then(|key| key.text.strip_prefix('{')?.split_once('}'))
+            && let Some((_, digits)) = first.split_once(':')
+            && digits != "escaped"
+            && !placeholder.ends_with(&format!(":{digits}"))
+        {
+            note(&format!("the keys of {} begin with {digits} digits: write {{CLAIM:{digits}}}", table.name));
+        }
     }
 }
 

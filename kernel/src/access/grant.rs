@@ -9,7 +9,7 @@
 //! The changes of key K of table T are published in the room `T/K`, so that one place names both. A grant
 //! without a place holds everywhere.
 
-use super::template::Template;
+use super::template::{EXACT_END, Template};
 use crate::key::successor;
 use crate::limits::{KEY_BYTES_MAX, TABLE_NAME_BYTES_MAX};
 use crate::meta::{BadTable, check_table_name, is_system_name};
@@ -63,6 +63,9 @@ pub struct Grant {
     actions: BTreeSet<Action>,
     /// Empty: everywhere.
     place: Bytes,
+    /// Whether the place is one key. Only the grants of a user have that, and they are not stored.
+    #[borsh(skip)]
+    is_exact: bool,
 }
 
 /// A text that is no grant.
@@ -108,7 +111,7 @@ impl Grant {
     /// Every action, everywhere.
     #[must_use]
     pub fn everything() -> Self {
-        Self { actions: [Action::Admin].into(), place: Bytes::new() }
+        Self { actions: [Action::Admin].into(), place: Bytes::new(), is_exact: false }
     }
 
     /// Whether it holds everywhere.
@@ -135,7 +138,7 @@ impl Grant {
     pub fn table(&self) -> Option<(&str, KeyRange)> {
         let slash = self.place.iter().position(|byte| *byte == b'/');
         let name = std::str::from_utf8(&self.place[..slash.unwrap_or(self.place.len())]).ok()?;
-        let keys = slash.map_or_else(KeyRange::all, |at| KeyRange::prefix(self.place.slice(at + 1..)));
+        let keys = slash.map_or_else(KeyRange::all, |at| self.range_from(at + 1));
         (!name.is_empty()).then_some((name, keys))
     }
 
@@ -143,7 +146,7 @@ impl Grant {
     #[must_use]
     pub fn rooms(&self) -> Vec<KeyRange> {
         if self.place.contains(&b'/') {
-            return vec![KeyRange::prefix(self.place.clone())];
+            return vec![self.range_from(0)];
         }
         let below = [&self.place[..], b"/"].concat();
         let itself = KeyRange::new(self.place.clone(), Some(successor(&self.place)));
@@ -153,19 +156,43 @@ impl Grant {
     /// The grants of a user whose claims have these `values`; none if there are more than `most`.
     #[must_use]
     pub fn of_user(&self, values: impl Fn(&str) -> Vec<String>, most: usize) -> Option<Vec<Self>> {
-        let places = Template::parse(&self.place)?.fill(values, most)?;
-        Some(
-            places
-                .into_iter()
-                .map(|place| Self { actions: self.actions.clone(), place: place.into() })
-                .collect(),
-        )
+        let template = Template::parse(&self.place)?;
+        let is_exact = template.exact().is_some();
+        let grant = |place: Vec<u8>| Self { actions: self.actions.clone(), place: place.into(), is_exact };
+        Some(template.fill(values, most)?.into_iter().map(grant).collect())
+    }
+
+    /// The stored form of a right for JWTs. It differs if a placeholder ends the place.
+    #[must_use]
+    pub fn stored_form(right: &str) -> String {
+        let stored = right.trim_end().strip_suffix('}').map(|start| format!("{start}{EXACT_END}"));
+        stored.filter(|text| Self::names_one_key(text)).unwrap_or_else(|| right.to_owned())
+    }
+
+    /// The inverse of [`Self::stored_form`].
+    #[must_use]
+    pub fn written_form(right: &str) -> String {
+        let start = right.strip_suffix(EXACT_END).filter(|_| Self::names_one_key(right));
+        start.map_or_else(|| right.to_owned(), |start| format!("{start}}}"))
+    }
+
+    fn names_one_key(stored: &str) -> bool {
+        Template::parse(stored.as_bytes()).is_some_and(|template| template.exact().is_some())
     }
 
     /// The claims of its placeholders; none if one of them would not keep users apart.
     #[must_use]
     pub fn claims(&self) -> Option<Vec<&str>> {
         Some(Template::parse(&self.place)?.claims().collect())
+    }
+
+    /// What the place covers, without its first bytes.
+    fn range_from(&self, at: usize) -> KeyRange {
+        if self.is_exact {
+            KeyRange::only(&self.place[at..])
+        } else {
+            KeyRange::prefix(self.place.slice(at..))
+        }
     }
 
     fn check(self) -> Result<Self, BadGrant> {
@@ -193,7 +220,7 @@ impl FromStr for Grant {
         let action = |word: &str| Action::parse(word).ok_or_else(|| BadGrant::Action(word.to_owned()));
         let actions = actions.split(',').map(action).collect::<Result<_, _>>()?;
         let place = unescape(place.trim_start()).ok_or(BadGrant::Escape)?;
-        Self { actions, place: place.into() }.check()
+        Self { actions, place: place.into(), is_exact: false }.check()
     }
 }
 
@@ -257,6 +284,19 @@ mod tests {
     }
 
     #[test]
+    fn a_placeholder_at_the_end_names_one_key() {
+        let stored = Grant::stored_form("read,room t/{sub}");
+        assert_eq!(stored, "read,room t/{sub:exact}/");
+        assert_eq!(Grant::written_form(&stored), "read,room t/{sub}");
+        let own = grant(&stored).of_user(|_| vec!["ann".to_owned()], 1).unwrap();
+        assert_eq!(own[0].table(), Some(("t", KeyRange::only(b"ann"))));
+        assert_eq!(own[0].rooms(), [KeyRange::only(b"t/ann")]);
+        for right in ["read t/{sub}/", "read t/{sub}/a}", "read t/{a}{b}", "room {sub}"] {
+            assert_eq!(Grant::stored_form(right), right);
+        }
+    }
+
+    #[test]
     fn mistakes_are_told_with_an_example() {
         for (text, hint) in [
             ("", "read, write, room"),
@@ -280,7 +320,7 @@ mod tests {
             prefix in proptest::option::of(proptest::collection::vec(any::<u8>(), 0..6)),
         ) {
             let place = prefix.map(|prefix| [&b"orders/"[..], &prefix].concat()).unwrap_or_default();
-            let grant = Grant { actions, place: place.into() };
+            let grant = Grant { actions, place: place.into(), is_exact: false };
             prop_assert_eq!(grant.to_string().parse::<Grant>(), Ok(grant));
         }
     }

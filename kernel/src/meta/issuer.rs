@@ -156,9 +156,9 @@ impl fmt::Display for BadIssuer {
             Self::Placeholder(right) => write!(
                 f,
                 "the right `{right}` does not keep users apart: put a placeholder after \
-                 the first `/` and directly before another, as in 'read todos/{{sub}}/'"
+                 the first `/`, and directly before another or at the end, as in 'read todos/{{sub}}/'"
             ),
-            Self::OnlySubject => f.write_str("other placeholders than {sub} need cluster version 4: run `ebla upgrade finalize` first"),
+            Self::OnlySubject => f.write_str("other placeholders than {sub}/ need cluster version 4: run `ebla upgrade finalize` first"),
             Self::NoKeys(name) => write!(
                 f,
                 "access token {name} accepts no JWTs: create one that does with `ebla token create --jwt-keys`"

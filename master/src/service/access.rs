@@ -5,6 +5,7 @@ use super::Shared;
 use super::answers::{unexpected, within};
 use crate::limits::{ADMIN_TIMEOUT, SETTLE_POLL, TOKENS_CONFIRMED_TIMEOUT};
 use crate::{issuer_keys, jwks};
+use ebla_kernel::access::Grant;
 use ebla_kernel::ids::{AccessTokenId, ServerId};
 use ebla_kernel::meta::{
     AccessToken, ClusterId, ClusterVersion, Command, Issuer, IssuerKey, NewAccessToken, PublicKey, Rejection,
@@ -45,7 +46,8 @@ impl Tokens {
         &self,
         request: CreateJwtTokenRequest,
     ) -> Result<CreateJwtTokenResponse, ApiError> {
-        let token = request.token.unwrap_or_default();
+        let mut token = request.token.unwrap_or_default();
+        token.rights = token.rights.iter().map(|right| Grant::stored_form(right)).collect();
         if token.certificate {
             return Err(ApiError::new(
                 Reason::BadRequest,

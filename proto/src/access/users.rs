@@ -38,7 +38,13 @@ impl Users {
     pub fn log_in(&self, jwt: &Jwt<'_>, user: User) -> Result<Login, BadJwt> {
         let (id, subject) = (self.token.id, &user.subject);
         if subject.contains('%')
-            && self.token.grants.iter().filter_map(Grant::claims).any(|claims| claims.contains(&"sub"))
+            && self
+                .token
+                .grants
+                .iter()
+                .filter_map(Grant::claims)
+                .flatten()
+                .any(|claim| matches!(claim, "sub" | "sub:exact"))
         {
             return Err(BadJwt::Percent);
         }

@@ -26,10 +26,11 @@ pub fn token_to_wire(token: &AccessToken) -> v1::AccessToken {
         Some(id) => format!("{} {id}", key.public.algorithm()),
         None => key.public.algorithm().to_owned(),
     };
+    let written = |right: String| if issuer.is_some() { Grant::written_form(&right) } else { right };
     v1::AccessToken {
         id: token.id.0,
         name: token.name.clone(),
-        rights: rights(&token.grants),
+        rights: rights(&token.grants).into_iter().map(written).collect(),
         created_ms: token.created_ms,
         expires_ms: token.expires_ms.unwrap_or(0),
         former_until_ms: token.former.map_or(0, |(_, until_ms)| until_ms),
