@@ -1,9 +1,14 @@
 //! `LISTEN` and `NOTIFY`. A channel is the room of its name. Requests take effect after their transaction commits.
+//! Their rights are checked at once, because a commit cannot be undone.
 
 use crate::error::{Result, bad_query, failure};
 use crate::governor::lock;
 use crate::limits::{NOTIFICATIONS_MAX, PAYLOAD_BYTES_MAX};
+use crate::syntax::folded;
+use datafusion::sql::sqlparser::ast::Statement;
 use ebla_client::{Client, Reason, RoomEvent, RoomSubscriber};
+use ebla_kernel::range::KeyRange;
+use ebla_kernel::room::ROOMS_TABLE;
 use ebla_pgtypes::objects::names::truncated;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Mutex;
@@ -17,6 +22,45 @@ pub(crate) enum Request {
     Notify(String, String),
 }
 
+impl Request {
+    /// That of `LISTEN` or `NOTIFY`.
+    pub(crate) fn of(statement: &Statement) -> Option<Self> {
+        match statement {
+            Statement::LISTEN { channel } => Some(Self::Listen(folded(channel))),
+            Statement::NOTIFY { channel, payload } => {
+                Some(Self::Notify(folded(channel), payload.clone().unwrap_or_default()))
+            }
+            _ => None,
+        }
+    }
+
+    /// Checks its size, and the caller's right to its room.
+    pub(crate) async fn check(&self, client: &Client) -> Result<()> {
+        match self {
+            Self::Notify(channel, payload)
+                if channel.is_empty()
+                    || truncated(channel) != channel
+                    || payload.len() > PAYLOAD_BYTES_MAX =>
+            {
+                let hint = format!(
+                    "a channel has 1 to 63 bytes, and a payload at most {PAYLOAD_BYTES_MAX}: shorten them"
+                );
+                return Err(bad_query("22023", hint));
+            }
+            // The room of a published row also needs the right to read that row. Only a join checks both.
+            Self::Listen(channel) if channel.contains('/') => {
+                client.subscriber().await?.join([channel.clone()]).await?
+            }
+            // The right to a room includes reading its name. The client caches this answer.
+            Self::Listen(channel) | Self::Notify(channel, _) => {
+                client.check_read(ROOMS_TABLE, &KeyRange::only(channel.as_bytes()), false).await?;
+            }
+            Self::Unlisten(_) => {}
+        }
+        Ok(())
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Channels {
     /// Those of the open transaction.
@@ -27,14 +71,6 @@ pub(crate) struct Channels {
 
 impl Channels {
     pub(crate) fn request(&self, request: Request) -> Result<()> {
-        if let Request::Notify(channel, payload) = &request
-            && (channel.is_empty() || truncated(channel) != channel || payload.len() > PAYLOAD_BYTES_MAX)
-        {
-            let hint = format!(
-                "a channel has 1 to 63 bytes, and a payload at most {PAYLOAD_BYTES_MAX}: shorten them"
-            );
-            return Err(bad_query("22023", hint));
-        }
         let mut pending = lock(&self.pending);
         if pending.len() >= NOTIFICATIONS_MAX {
             let hint = format!("a transaction has at most {NOTIFICATIONS_MAX} notifications: divide it");

@@ -79,7 +79,9 @@ impl Actor {
                 Ok(nothing(()))
             }
             Effect::Notify(channel, payload) => {
-                self.backend.channels.request(channels::Request::Notify(channel, payload)).map(nothing)
+                let request = channels::Request::Notify(channel, payload);
+                Box::pin(request.check(&self.reading.client)).await?;
+                self.backend.channels.request(request).map(nothing)
             }
             Effect::Signal { id, terminates } => {
                 Ok(Datum::Boolean(self.engine.activities.signal(&self.backend, id, terminates)))
