@@ -47,10 +47,15 @@ class Api:
         """Gives a function that waits for the next change."""
         now = self.post(f"{{ readTimestamp {table}Collection {{ totalCount }} }}")["data"]["readTimestamp"]
         query = f'subscription {{ it: {table}Changes(since: "{now}" {arguments}) {{ {selection} }} }}'
+        with self.follow(query) as receive:
+            yield receive
+
+    @contextlib.contextmanager
+    def follow(self, query, operation="1"):
         with self.socket() as socket:
             socket.send(json.dumps({"type": "connection_init", "payload": self.headers}))
             assert json.loads(socket.recv(TIMEOUT_S)) == {"type": "connection_ack"}
-            socket.send(json.dumps({"type": "subscribe", "id": "1", "payload": {"query": query}}))
+            socket.send(json.dumps({"type": "subscribe", "id": operation, "payload": {"query": query}}))
 
             def receive():
                 message = json.loads(socket.recv(TIMEOUT_S))

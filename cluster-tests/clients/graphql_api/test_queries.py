@@ -238,6 +238,51 @@ def test_mutations_are_one_transaction(api, sql):
             assert edge["node"]["n"] == edge["node"]["a"]["n"]
 
 
+def test_a_missing_value_never_widens_a_mutation(api, sql):
+    sql("CREATE TABLE kept (id int PRIMARY KEY, n int); INSERT INTO kept VALUES (1, 0), (2, 0), (3, 0)")
+
+    def mutation(kind, where, head="deleteFromkeptCollection("):
+        return f"mutation ($v: {kind}) {{ {head} filter: {where}, atMost: 9) {{ affectedCount }} }}"
+
+    for kind, where in [
+        ("[Int!]", "{id: {in: $v}}"),
+        ("Int", "{id: {gt: 0, lt: $v}}"),
+        ("Int", "{or: [{id: {eq: $v}}]}"),
+        ("Int", "{not: {or: [{id: {eq: 1}}, {id: {eq: $v}}]}}"),
+        ("ID", "{nodeId: {eq: $v}}"),
+        ("IntFilter", "{n: {eq: 0}, id: $v}"),
+        ("[keptFilter!]", "{and: $v}"),
+        ("keptFilter", "{not: $v}"),
+        ("keptFilter", "$v"),
+    ]:
+        assert "widen" in api.error(mutation(kind, where)), where
+    assert "widen" in api.error(mutation("keptFilter", "$v", "updatekeptCollection(set: {n: 1}"), v={"id": {}})
+    assert api.one(mutation("Int", "{or: [{id: {eq: 1}}, {id: {eq: $v}}]}")) == {"affectedCount": 1}
+    assert api.one(mutation("Int = 2", "{id: {eq: $v}}")) == {"affectedCount": 1}
+
+
+def test_enums(api, sql):
+    sql("CREATE TYPE state AS ENUM ('todo', 'doing', 'done')")
+    sql("CREATE TYPE odd AS ENUM ('', 'null', 'a b')")
+    sql("CREATE TABLE cards (s state PRIMARY KEY, o odd, l state[])")
+    rows = '[{s: todo, o: "a b", l: [done]}, {s: doing}, {s: done}]'
+    made = api.one(f"mutation {{ insertIntocardsCollection(objects: {rows}) {{ records {{ s o l }} }} }}")
+    assert {"s": "todo", "o": "a b", "l": ["done"]} in made["records"]
+    labels = api.one('{ __type(name: "state") { enumValues { name } } }')["enumValues"]
+    assert [it["name"] for it in labels] == ["todo", "doing", "done"]
+    for declared, where, value, count in [
+        ("", "s: {neq: done}", None, 2),
+        ("($v: [state!])", "s: {in: $v}", ["todo", "doing"], 2),
+        ("($v: odd!)", "o: {in: [$v]}", "a b", 1),
+        # As release 0.4.0 has them.
+        ("", 's: {eq: "done"}', None, 1),
+        ("($v: Opaque)", "s: {eq: $v}", "done", 1),
+        ("($v: OpaqueFilter)", "o: $v", {"eq": "a b"}, 1),
+    ]:
+        query = f"query {declared} {{ cardsCollection(filter: {{{where}}}) {{ totalCount }} }}"
+        assert api.one(query, v=value) == {"totalCount": count}
+
+
 def test_a_retry_gets_the_first_response(api, sql):
     sql("CREATE TABLE once (id serial PRIMARY KEY)")
     delete = "mutation { deleteFromonceCollection(atMost: 9) { affectedCount } }"

@@ -1,8 +1,10 @@
 """What a token sees."""
 
 import json
+import uuid
 
 import graphql
+import psycopg
 import pytest
 from websockets.exceptions import ConnectionClosed
 
@@ -94,3 +96,65 @@ def test_a_subscription_has_the_rights_and_the_life_of_its_token():
         with api.socket() as socket, pytest.raises(ConnectionClosed, match=code):
             socket.send(json.dumps({"type": first}))
             socket.recv(TIMEOUT_S)
+
+
+def sign_in(rights, *flags):
+    """A JWT of `ann`, and the name of its access token."""
+    made = shared(start).ebla("dev", "token", "ann", *[f"--allow={it}" for it in rights], *flags)
+    return made["jwt"], made["name"]
+
+
+def admin():
+    return shared(start).connect(password=shared(start).token_file.read_text().strip())
+
+
+def test_a_subscription_continues_with_the_next_token():
+    dev, sql = shared(start), admin().execute
+    sql("CREATE TABLE ticks (id int PRIMARY KEY)")
+    tokens = [sign_in(["read ticks"]) for _ in range(3)]
+    now = Api(dev.web, tokens[0][0]).post("{ readTimestamp ticksCollection { totalCount } }")["data"]["readTimestamp"]
+    query = f'subscription {{ it: ticksChanges(since: "{now}") {{ node {{ id }} }} }}'
+    for number, (token, name) in enumerate(tokens):
+        sql(f"INSERT INTO ticks VALUES ({number})")
+        with Api(dev.web, token).follow(query) as receive:
+            assert receive() == {"node": {"id": number}}
+            dev.ebla("token", "revoke", name)
+            with pytest.raises(ConnectionClosed, match="4403"):
+                receive()
+
+
+def test_a_port_without_the_bookmark_sends_a_reset():
+    dev, subscription = shared(start), ("subscription { it: topicsChanges { type } }", str(uuid.uuid4()))
+    old, new = (Api(dev.web, sign_in(["read topics"], "--ttl", ttl)[0]) for ttl in ("60s", "1h"))
+    # The first socket stays open, so its port has saved nothing.
+    with old.follow(*subscription):
+        wait(lambda: b"subscription." in dev.output("range", "ebla.redo"))
+        with new.follow(*subscription) as receive:
+            assert receive() == {"type": "RESET"}
+            admin().execute("INSERT INTO topics VALUES (2)")
+            assert receive() == {"type": "INSERT"}
+
+
+def test_rights_name_padded_integers_and_whole_keys():
+    admin().execute("""CREATE TABLE docs (team int, id int, PRIMARY KEY (team, id));
+        CREATE TABLE profiles (id text PRIMARY KEY, n int);
+        INSERT INTO docs VALUES (-7, 1), (7, 1), (70, 1); INSERT INTO profiles VALUES ('anna', 0), ('ann/a', 0)""")
+    rights = ["read docs/{teams:10}/", "read,write profiles/{sub}"]
+    token, name = sign_in(rights, "--claim=teams=7", "--claim=teams=-7")
+    api = Api(shared(start).web, token)
+    assert shared(start).ebla("token", "describe", name)["rights"] == rights
+    assert api.column("docsCollection", "team") == [-7, 7]
+    insert = "mutation ($id: String) { insertIntoprofilesCollection(objects: {id: $id}) { affectedCount } }"
+    assert "rights" in api.error(insert, id="anne")
+    api.one(insert, id="ann")
+    assert api.one("mutation { updateprofilesCollection(set: {n: 1}) { affectedCount } }") == {"affectedCount": 1}
+    assert api.column("profilesCollection", "id") == ["ann"]
+
+
+def test_channels_need_the_right_to_their_room():
+    with shared(start).connect(password=sign_in(["room chat/{sub}", "read,write topics"])[0]) as db:
+        for statement in "LISTEN jobs", 'LISTEN "chat/anna"', "NOTIFY jobs", "SELECT pg_notify('jobs', '')":
+            with pytest.raises(psycopg.errors.InsufficientPrivilege):
+                db.execute(f"INSERT INTO topics VALUES (9); {statement}")
+        db.execute('LISTEN "chat/ann"; NOTIFY "chat/ann"')
+        assert not db.execute("SELECT id FROM topics WHERE id = 9").fetchall()

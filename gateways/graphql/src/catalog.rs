@@ -1,7 +1,7 @@
 //! The cached model, and what a token sees of it. Rights only narrow a request here. The servers enforce them.
 
 use crate::limits::SCHEMAS_MAX;
-use crate::model::{Entity, Model};
+use crate::model::{Entity, EnumNames, Model};
 use crate::{Result, sdl};
 use apollo_compiler::Schema;
 use apollo_compiler::validation::Valid;
@@ -9,7 +9,7 @@ use ebla_client::{Client, Error, Reason, v1};
 use ebla_kernel::range::KeyRange;
 use ebla_sql::{Confinement, Outline};
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::Mutex;
 
 /// What a caller may do with at least some rows of an entity.
@@ -27,8 +27,10 @@ struct Cached {
     /// That of the metadata.
     version: u64,
     model: Arc<Model>,
-    schemas: HashMap<Vec<Access>, Arc<Valid<Schema>>>,
+    schemas: HashMap<Vec<Access>, (Arc<Valid<Schema>>, LazySchema)>,
 }
+
+type LazySchema = Arc<OnceLock<Option<Valid<Schema>>>>;
 
 /// What one caller sees.
 #[derive(Clone)]
@@ -38,6 +40,8 @@ pub(crate) struct Api {
     /// The tables of which it may read only a part.
     pub confinement: Confinement,
     pub reads_everything: bool,
+    access: Vec<Access>,
+    opaque: LazySchema,
 }
 
 /// The keys of one action, by table. None for all.
@@ -91,24 +95,29 @@ impl Catalog {
             if schemas.len() >= SCHEMAS_MAX {
                 schemas.clear();
             }
-            let text = sdl::schema(model, &access);
+            let text = sdl::schema(model, &access, &model.enums);
             let schema = blocking(|| Schema::parse_and_validate(text, "schema").map_err(|it| bug(it.errors)))
                 .await??;
-            schemas.insert(access.clone(), Arc::new(schema));
+            schemas.insert(access.clone(), (Arc::new(schema), LazySchema::default()));
         }
         let reads_everything = read.0.is_none();
         let confinement =
             Arc::new(read.0.into_iter().flatten().filter(|(_, keys)| *keys != [KeyRange::all()]).collect());
-        Ok(Api {
-            model: Arc::clone(model),
-            schema: Arc::clone(&schemas[&access]),
-            confinement,
-            reads_everything,
-        })
+        let (schema, opaque) = schemas[&access].clone();
+        Ok(Api { model: Arc::clone(model), schema, confinement, reads_everything, access, opaque })
     }
 }
 
 impl Api {
+    /// The schema in which enums are `Opaque`, for documents that were written for release 0.4.0. It may block.
+    pub(crate) fn opaque_schema(&self) -> Option<&Valid<Schema>> {
+        if self.model.enums.is_empty() {
+            return None;
+        }
+        let text = || sdl::schema(&self.model, &self.access, &EnumNames::new());
+        self.opaque.get_or_init(|| Schema::parse_and_validate(text(), "schema").ok()).as_ref()
+    }
+
     /// The keys of a table that the caller may read.
     pub(crate) fn ranges(&self, entity: &Entity) -> Vec<KeyRange> {
         self.confinement.get(&entity.outline.name).cloned().unwrap_or_else(|| vec![KeyRange::all()])

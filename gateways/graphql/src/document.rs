@@ -9,14 +9,14 @@ use crate::limits::{
 use crate::model::NODE_ID;
 use crate::order::NodeId;
 use crate::wire::ExecuteRequest;
-use crate::{Result, bad_request};
+use crate::{Result, bad_request, widening};
 use apollo_compiler::collections::IndexMap;
 use apollo_compiler::executable::{self, OperationType, Selection, SelectionSet};
 use apollo_compiler::parser::Parser;
 use apollo_compiler::request::{RequestError, coerce_variable_values};
 use apollo_compiler::response::{GraphQLError, JsonMap};
-use apollo_compiler::validation::WithErrors;
-use apollo_compiler::{ExecutableDocument, Name, introspection};
+use apollo_compiler::validation::{Valid, WithErrors};
+use apollo_compiler::{ExecutableDocument, Name, Schema, introspection};
 use std::collections::{BTreeSet, HashSet};
 
 pub(crate) struct Operation {
@@ -70,7 +70,13 @@ impl Operation {
         check(parser.tokens_reached(), TOKENS_MAX, "tokens")?;
         let parsed = parsed?;
         check(parsed.definitions.len(), DEFINITIONS_MAX, "fragments and operations")?;
-        let document = parsed.to_executable_validate(&api.schema)?;
+        let (schema, document) = match parsed.to_executable_validate(&api.schema) {
+            Ok(document) => (&*api.schema, document),
+            Err(errors) => api
+                .opaque_schema()
+                .and_then(|schema| Some((schema, parsed.to_executable_validate(schema).ok()?)))
+                .ok_or_else(|| Invalid::from(errors))?,
+        };
 
         let invalid = |error: RequestError| Invalid(vec![error.to_graphql_error(&document.sources)]);
         let operation = document.operations.get(request.operation_name.as_deref()).map_err(invalid)?;
@@ -80,23 +86,28 @@ impl Operation {
         // Coercion copies a value at each of its levels, and rounds numbers.
         let exact = Input::from_json(request.variables.trim()).map_err(malformed)?;
         check(exact.weight(0), VARIABLES_WEIGHT_MAX, "values in variables, each counted with its depth")?;
-        let coerced = coerce_variable_values(&api.schema, operation, &given).map_err(invalid)?;
+        let coerced = coerce_variable_values(schema, operation, &given).map_err(invalid)?;
         let defaults = operation
             .variables
             .iter()
             .filter_map(|it| Some((it.name.as_str(), &**it.default_value.as_ref()?)));
         let mut variables = Input::object(defaults, &Members::new())?.members().clone();
         variables.extend(exact.members().clone());
+        let declared = operation.variables.iter().map(|it| {
+            (it.name.to_string(), variables.get(it.name.as_str()).cloned().unwrap_or_else(widening::missing))
+        });
+        let declared = declared.collect();
 
-        let mut expansion = Expansion { api, document: &document, variables, used: Used::default() };
+        let mut expansion =
+            Expansion { api, schema, document: &document, variables, declared, used: Used::default() };
         let name = operation.object_type();
         let fields = expansion.fields(vec![&operation.selection_set], name, 0)?;
         let mut introspected = JsonMap::new();
         if expansion.used.types.iter().any(|name| name.starts_with("__")) {
             introspection::check_max_depth(&document, operation).map_err(invalid)?;
-            let implementers = api.schema.implementers_map();
+            let implementers = schema.implementers_map();
             let response =
-                introspection::partial_execute(&api.schema, &implementers, &document, operation, &coerced)
+                introspection::partial_execute(schema, &implementers, &document, operation, &coerced)
                     .map_err(invalid)?;
             introspected =
                 response.data.filter(|_| response.errors.is_empty()).ok_or(Invalid(response.errors))?;
@@ -114,8 +125,11 @@ impl Operation {
 
 struct Expansion<'a> {
     api: &'a Api,
+    schema: &'a Valid<Schema>,
     document: &'a ExecutableDocument,
     variables: Members,
+    /// The same, with a marker for each that has no value.
+    declared: Members,
     used: Used,
 }
 
@@ -149,7 +163,7 @@ impl<'a> Expansion<'a> {
                     &self.document.fragments[&spread.fragment_name].selection_set
                 }
             };
-            if set.ty == *type_name || self.api.schema.is_subtype(&set.ty, type_name) {
+            if set.ty == *type_name || self.schema.is_subtype(&set.ty, type_name) {
                 open.extend(set.selections.iter().rev());
             }
         }
@@ -162,6 +176,20 @@ impl<'a> Expansion<'a> {
             Some(Input::from_literal(condition, &self.variables).ok()??.text() == Some("true"))
         };
         is_true("skip") == Some(true) || is_true("include") == Some(false)
+    }
+
+    fn check_filter(&self, mutation: &executable::Field) -> Result<()> {
+        if let Some(argument) = mutation.arguments.iter().find(|it| it.name == "filter")
+            && let Some(filter) = Input::from_literal(&argument.value, &self.declared)?
+            && let Some(entity) = self.api.model.of_type(&mutation.selection_set.ty)
+            && widening::is_widened(entity, &filter)
+        {
+            return Err(bad_request(format!(
+                "a missing value would widen the filter of {}: give each variable a value, and each column a test",
+                mutation.name
+            )));
+        }
+        Ok(())
     }
 
     /// Merges the fields of one key. Validation has shown that they have the same name and arguments.
@@ -184,7 +212,7 @@ impl<'a> Expansion<'a> {
             if arguments
                 .members()
                 .get(declared.name.as_str())
-                .is_some_and(|it| !it.fits(&declared.ty, &self.api.schema))
+                .is_some_and(|it| !it.fits(&declared.ty, self.schema))
             {
                 return Err(bad_request(format!(
                     "a variable does not fit its place in `{}`: check its type and value",
@@ -199,6 +227,9 @@ impl<'a> Expansion<'a> {
             type_name = Name::new_unchecked(&entity.name);
         }
         used.types.insert(type_name.clone());
+        if parent == "Mutation" {
+            self.check_filter(first)?;
+        }
         let fields =
             self.fields(group.iter().map(|it| &it.selection_set).collect(), &type_name, depth + 1)?;
         // Each table implements `Node`, so the result would be quadratic.

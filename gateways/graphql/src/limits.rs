@@ -82,6 +82,21 @@ pub(crate) const GETS_AT_ONCE: usize = 16;
 /// The pause of a subscription while a leader or all workers are missing.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
+/// How long a subscription can continue after its socket has closed. `graphql-ws` gives up within a minute.
+pub(crate) const BOOKMARK_KEPT_MS: u64 = 240_000;
+
+/// Memory for a port's saved bookmarks. Half of it holds some 20,000.
+pub(crate) const BOOKMARKS_BYTES_MAX: usize = 32 << 20;
+
+/// Unresolved changes that a bookmark remembers for one watch. They are those of about a second.
+pub(crate) const SENT_CHANGES_MAX: usize = 10_000;
+
+/// Bytes of an operation's id from which it counts as random. `graphql-ws` uses UUIDs, and other clients count from 1.
+pub(crate) const UNIQUE_ID_BYTES: usize = 20;
+
+/// How long before a JWT's expiry its subscriptions are recorded. It outlasts a failover.
+pub(crate) const EXPIRY_LEAD_MS: u64 = 60_000;
+
 pub(crate) fn check(count: usize, max: usize, what: &str) -> Result<()> {
     if count <= max {
         return Ok(());

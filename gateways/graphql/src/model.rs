@@ -3,17 +3,21 @@
 use crate::names::{Scope, lowered, spelled};
 use crate::sdl::{SUFFIXES, reserved_types};
 use crate::{Result, bad_request};
-use ebla_schema::{Column, State, Type};
+use ebla_schema::{Column, Enum, State, Type};
 use ebla_sql::Outline;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 pub(crate) const NODE_ID: &str = "nodeId";
 
 /// The key of a table without key columns.
 pub(crate) const KEY: &str = "_key";
 
+/// The GraphQL type of each enum, by its name in SQL.
+pub(crate) type EnumNames = HashMap<String, String>;
+
 pub(crate) struct Model {
     pub entities: Vec<Entity>,
+    pub enums: EnumNames,
     /// The entity of each type that is derived from one.
     by_type: HashMap<String, usize>,
 }
@@ -57,9 +61,14 @@ impl Model {
         entities.sort_by(|a, b| a.name.cmp(&b.name));
         let relations = relations(&entities);
         entities.iter_mut().zip(relations).for_each(|(entity, relations)| entity.add_relations(&relations));
+        // Enums come last, so that they take no name from a table.
+        let enums: BTreeSet<_> = entities.iter().flat_map(Entity::enums).map(Enum::name).collect();
+        let with_filter = |name: &str| vec![name.to_owned(), format!("{name}Filter")];
+        let enums =
+            enums.into_iter().map(|it| (it.to_owned(), types.claim_with(spelled(it), with_filter))).collect();
         let by_type =
             entities.iter().enumerate().flat_map(|(at, it)| types_of(&it.name).map(move |name| (name, at)));
-        Self { by_type: by_type.collect(), entities }
+        Self { by_type: by_type.collect(), entities, enums }
     }
 
     pub(crate) fn of_type(&self, name: &str) -> Option<&Entity> {
@@ -145,6 +154,11 @@ impl Entity {
                 });
             }
         }
+    }
+
+    /// Those of its columns.
+    pub(crate) fn enums(&self) -> impl Iterator<Item = &Enum> {
+        self.columns.iter().filter_map(|(_, it)| it.kind.enumeration())
     }
 
     pub(crate) fn is_table(&self) -> bool {

@@ -8,7 +8,7 @@ pub(crate) const OPAQUE: &str = "Opaque";
 pub(crate) const ORDERED: [&str; 10] =
     ["BigFloat", "BigInt", "Boolean", "Date", "Datetime", "Float", "Int", "String", "Time", "UUID"];
 
-fn scalar(kind: &Type) -> &'static str {
+pub(crate) fn scalar(kind: &Type) -> &'static str {
     match kind {
         Type::Text | Type::Varchar | Type::Char | Type::Name => "String",
         Type::Boolean => "Boolean",
@@ -22,14 +22,6 @@ fn scalar(kind: &Type) -> &'static str {
         Type::Uuid => "UUID",
         Type::Json | Type::Jsonb => "JSON",
         _ => OPAQUE,
-    }
-}
-
-pub(crate) fn type_name(kind: &Type) -> String {
-    if let Type::Array(element) = kind {
-        format!("[{}]", type_name(element))
-    } else {
-        scalar(kind).to_owned()
     }
 }
 

@@ -1,12 +1,13 @@
 //! The schema of a caller, in the schema definition language.
 
 use crate::catalog::Access;
-use crate::model::{Entity, Model};
-use crate::names::lowered;
-use crate::scalar::{ORDERED, filter_name, is_ordered, string, type_name};
+use crate::model::{Entity, EnumNames, Model};
+use crate::names::{lowered, spelled};
+use crate::scalar::{ORDERED, filter_name, is_ordered, scalar, string};
 use apollo_compiler::Schema;
-use ebla_schema::Column;
-use std::collections::HashSet;
+use apollo_compiler::collections::IndexSet;
+use ebla_schema::{Column, Type};
+use std::collections::{BTreeMap, HashSet};
 
 /// The types of an entity have its name, and one of these.
 pub(crate) const SUFFIXES: [&str; 11] = [
@@ -48,24 +49,51 @@ pub(crate) fn reserved_types() -> HashSet<String> {
     base.types.keys().map(ToString::to_string).chain(["Mutation".to_owned()]).collect()
 }
 
-/// `access` has an element for each entity.
-pub(crate) fn schema(model: &Model, access: &[Access]) -> String {
+/// `access` has an element for each entity. An enum without a name in `enums` is `Opaque`.
+pub(crate) fn schema(model: &Model, access: &[Access], enums: &EnumNames) -> String {
+    let mut labels = BTreeMap::<&str, IndexSet<&str>>::new();
     let (mut text, mut mutations) = (base(), String::new());
     for (entity, own) in model.entities.iter().zip(access).filter(|(_, it)| **it != Access::None) {
-        text += &object(entity, model, access);
-        text += &collection(entity);
+        // Each column has a copy of its type, and that of a restored table can differ.
+        for (name, kind) in entity.enums().filter_map(|it| Some((enums.get(it.name())?, it))) {
+            labels.entry(name.as_str()).or_default().extend(kind.labels().iter().map(String::as_str));
+        }
+        text += &object(entity, model, access, enums);
+        text += &collection(entity, enums);
         if entity.is_table() {
-            text += &table(entity);
+            text += &table(entity, enums);
         }
         if *own == Access::Write {
-            text += &mutation_types(entity);
+            text += &mutation_types(entity, enums);
             mutations += &mutation_fields(&entity.name);
         }
+    }
+    for (name, labels) in labels {
+        text += &enumeration(name, &Vec::from_iter(labels));
     }
     if !mutations.is_empty() {
         text += &format!("type Mutation {{ {mutations} }}");
     }
     text
+}
+
+/// Values are always the labels. If GraphQL cannot spell one, the type is a scalar, which takes the same arguments.
+fn enumeration(name: &str, labels: &[&str]) -> String {
+    let is_value = |label: &str| !matches!(label, "" | "true" | "false" | "null") && spelled(label) == label;
+    let definition = if !labels.is_empty() && labels.iter().copied().all(is_value) {
+        format!("enum {name} {{ {} }}", labels.join(" "))
+    } else {
+        format!("{} scalar {name}", string(&format!("One of {labels:?}.")))
+    };
+    format!("{definition} input {name}Filter {{ eq: {name}, neq: {name}, in: [{name}!], is: FilterIs }}")
+}
+
+fn type_name(kind: &Type, enums: &EnumNames) -> String {
+    match kind {
+        Type::Array(element) => format!("[{}]", type_name(element, enums)),
+        Type::Enum(it) if let Some(name) = enums.get(it.name()) => name.clone(),
+        _ => scalar(kind).to_owned(),
+    }
 }
 
 /// A field for each column that has a type.
@@ -80,8 +108,9 @@ fn description(entity: &Entity, column: &str) -> String {
     entity.outline.comments.get(column).map(|text| string(text)).unwrap_or_default()
 }
 
-fn object(entity: &Entity, model: &Model, access: &[Access]) -> String {
-    let mut fields = fields(entity, |it| Some(type_name(&it.kind) + if it.not_null { "!" } else { "" }));
+fn object(entity: &Entity, model: &Model, access: &[Access], enums: &EnumNames) -> String {
+    let mut fields =
+        fields(entity, |it| Some(type_name(&it.kind, enums) + if it.not_null { "!" } else { "" }));
     for relation in entity.relations.iter().filter(|it| access[it.target] != Access::None) {
         let (name, target) = (&relation.name, &model.entities[relation.target]);
         // A parent is nullable, because it may lie outside of the caller's prefixes.
@@ -111,8 +140,11 @@ fn collection_field(field: &str, entity @ Entity { name, .. }: &Entity) -> Strin
     )
 }
 
-fn collection(entity @ Entity { name, .. }: &Entity) -> String {
-    let mut filters = fields(entity, |it| filter_name(&it.kind));
+fn collection(entity @ Entity { name, .. }: &Entity, enums: &EnumNames) -> String {
+    let mut filters = fields(entity, |it| match it.kind {
+        Type::Enum(_) => Some(type_name(&it.kind, enums) + "Filter"),
+        _ => filter_name(&it.kind),
+    });
     let list = format!("[{name}Filter!]");
     for (operator, operand) in [("and", &list), ("or", &list), ("not", &format!("{name}Filter"))] {
         if entity.column(operator).ok().and_then(|it| filter_name(&it.kind)).is_none() {
@@ -133,9 +165,9 @@ fn collection(entity @ Entity { name, .. }: &Entity) -> String {
     text
 }
 
-fn table(Entity { name, key, .. }: &Entity) -> String {
+fn table(Entity { name, key, .. }: &Entity, enums: &EnumNames) -> String {
     let key: String =
-        key.iter().map(|(field, column)| format!("{field}: {}!,", type_name(&column.kind))).collect();
+        key.iter().map(|(field, column)| format!("{field}: {}!,", type_name(&column.kind, enums))).collect();
     let field = lowered(name);
     format!(
         "extend input {name}Filter {{ nodeId: IDFilter }}
@@ -145,8 +177,8 @@ fn table(Entity { name, key, .. }: &Entity) -> String {
     )
 }
 
-fn mutation_types(entity @ Entity { name, .. }: &Entity) -> String {
-    let values = fields(entity, |it| Some(type_name(&it.kind)));
+fn mutation_types(entity @ Entity { name, .. }: &Entity, enums: &EnumNames) -> String {
+    let values = fields(entity, |it| Some(type_name(&it.kind, enums)));
     let responses = ["Insert", "Update", "Delete"]
         .map(|verb| format!("type {name}{verb}Response {{ affectedCount: Int!, records: [{name}!]! }}"));
     format!(

@@ -3,6 +3,7 @@
 use crate::Result;
 use crate::catalog::{Api, Catalog, blocking};
 use crate::document::{Invalid, Operation};
+use crate::expiries;
 use crate::limits::{ATTEMPTS_MAX, MESSAGE_BYTES_MAX, RUNNING_MAX, TIMEOUT};
 use crate::run::Run;
 use crate::wire::execute_response::Outcome;
@@ -109,7 +110,12 @@ impl Call<'_> {
             OperationType::Mutation if request.may_write => vec![self.mutate(&request).await?],
             OperationType::Mutation => return Ok(Outcome::MustWrite(true)),
             OperationType::Subscription => {
-                return self.subscription(request.events).await;
+                let mut outcome = self.subscription(request.events).await?;
+                if let (Outcome::Changes(changes), Some(renewal)) = (&mut outcome, &request.renewal) {
+                    let own = self.service.feeds.client().await?;
+                    changes.expired_ms = expiries::answer(own, &self.token, renewal).await?;
+                }
+                return Ok(outcome);
             }
         };
         Ok(Outcome::Results(Results { data }))

@@ -48,6 +48,7 @@ impl Run<'_> {
                 .map(|it| Range { from: it.start().clone(), to: it.end().cloned().unwrap_or_default() })
                 .collect(),
             since_ts: arguments.unsigned("since")?.unwrap_or(0) as u64,
+            expired_ms: 0,
         })
     }
 

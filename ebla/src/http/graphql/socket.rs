@@ -8,6 +8,7 @@ use crate::http::limits::{
     GRAPHQL_INIT_BYTES_MAX, GRAPHQL_INIT_TIMEOUT, GRAPHQL_OPERATIONS_MAX, SOCKET_FAREWELL, SOCKET_PING_EVERY,
     SOCKET_READ_BYTES,
 };
+use crate::http::session::token_of;
 use crate::http::trouble::Trouble;
 use crate::http::websocket::frame::{self, Closing, Heard, Reader};
 use crate::http::websocket::{self, Handshake, Socket};
@@ -17,14 +18,17 @@ use bytes::Bytes;
 use ebla_client::{Error, Reason};
 use ebla_gateway::Reservation;
 use ebla_graphql::limits::REQUEST_BYTES_MAX;
-use ebla_graphql::{Reply, Request, Via};
+use ebla_graphql::{Batch, Bookmark, Reply, Request, Via};
+use ebla_proto::clock::wall_ms;
 use futures::TryStreamExt as _;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::convert::Infallible;
+use std::fmt::Display;
 use std::future::poll_fn;
+use std::io::ErrorKind;
 use std::sync::Arc;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::mpsc;
@@ -35,6 +39,9 @@ const PROTOCOL: &str = "graphql-transport-ws";
 
 /// The frame that closes the socket; empty if the connection is lost.
 type End = Bytes;
+
+/// The operations of a socket, by id.
+type Open = HashMap<String, (AbortHandle, Bookmark)>;
 
 #[derive(Deserialize)]
 struct Message {
@@ -49,7 +56,11 @@ fn malformed() -> End {
 
 /// A client connects again after both codes, and asks its application for a new token.
 fn refused(trouble: Trouble) -> End {
-    if trouble.may_pass() { Closing::Later.frame() } else { frame::close(4403, "Forbidden") }
+    if trouble.may_pass() { Closing::Later.frame() } else { forbidden() }
+}
+
+fn forbidden() -> End {
+    frame::close(4403, "Forbidden")
 }
 
 pub fn open(mut call: Call) -> Answer {
@@ -63,16 +74,22 @@ pub fn open(mut call: Call) -> Answer {
     }
     let mut response = Handshake::of(&mut call)?.accept(|socket| async {
         let mut link = Link { socket, reader: Reader::default(), memory: None, heard: Instant::now() };
-        let Err(end) = converse(&mut link, call).await;
-        if !end.is_empty() && link.write(&end).await.is_ok() {
-            // A close with unread bytes would discard the last frames.
-            let drain = async {
-                link.socket
-                    .shutdown()
-                    .await
-                    .and(tokio::io::copy(&mut link.socket, &mut tokio::io::sink()).await)
-            };
-            _ = timeout(SOCKET_FAREWELL, drain).await;
+        let (site, mut open) = (call.site.clone(), Open::new());
+        let Err(end) = converse(&mut link, call, &mut open).await;
+        let bookmarks = &site.0.bookmarks;
+        if end != forbidden() {
+            for (_, (_, bookmark)) in open.drain() {
+                bookmarks.save_as_lost(bookmark, wall_ms());
+            }
+        }
+        // The client may be back before this socket has closed.
+        for (_, bookmark) in open.values() {
+            bookmarks.save(bookmark, wall_ms());
+        }
+        if !link.close(&end).await {
+            for (_, bookmark) in open.values() {
+                bookmarks.invalidate(bookmark);
+            }
         }
     });
     response.headers_mut().insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(PROTOCOL));
@@ -91,6 +108,20 @@ impl Link {
     async fn write(&mut self, frame: &[u8]) -> Result<(), End> {
         let writing = async { self.socket.write_all(frame).await.and(self.socket.flush().await) };
         timeout(SOCKET_PING_EVERY, writing).await.ok().and_then(Result::ok).ok_or_else(End::new)
+    }
+
+    /// Whether the client has closed its side in turn, and so has read everything.
+    async fn close(&mut self, end: &[u8]) -> bool {
+        if end.is_empty() || self.write(end).await.is_err() {
+            return false;
+        }
+        // A close with unread bytes would discard the last frames.
+        let drain = async {
+            _ = self.socket.shutdown().await;
+            tokio::io::copy(&mut self.socket, &mut tokio::io::sink()).await.map_err(|error| error.kind())
+        };
+        // A client may end TLS without an alert.
+        matches!(timeout(SOCKET_FAREWELL, drain).await, Ok(Ok(_) | Err(ErrorKind::UnexpectedEof)))
     }
 
     /// It is cancel safe.
@@ -145,7 +176,7 @@ fn token(init: &Value) -> Option<&str> {
     value.as_str()?.split_whitespace().last()
 }
 
-async fn converse(link: &mut Link, mut call: Call) -> Result<Infallible, End> {
+async fn converse(link: &mut Link, mut call: Call, open: &mut Open) -> Result<Infallible, End> {
     let late = |_| frame::close(4408, "Connection initialisation timeout");
     let init = timeout(GRAPHQL_INIT_TIMEOUT, link.init(&call)).await.map_err(late)??;
     Box::pin(call.let_in(token(&init))).await.map_err(refused)?;
@@ -155,24 +186,24 @@ async fn converse(link: &mut Link, mut call: Call) -> Result<Infallible, End> {
 
     let (sender, mut outputs) = mpsc::channel(1);
     let call = Arc::new(call);
-    let mut operations =
-        Operations { call: Arc::clone(&call), sender, tasks: JoinSet::new(), open: HashMap::new() };
+    let mut operations = Operations { call: Arc::clone(&call), sender, tasks: JoinSet::new(), open };
     let mut pings = interval_at(Instant::now() + SOCKET_PING_EVERY, SOCKET_PING_EVERY);
     loop {
-        let frame = tokio::select! {
+        let frames: Vec<Bytes> = tokio::select! {
             biased;
             error = &mut token_end => return Err(refused(error.into())),
             heard = link.read(&call, REQUEST_BYTES_MAX) => match link.decode(heard?).await? {
-                Some(message) => operations.handle(message)?,
-                None => None,
+                Some(message) => operations.handle(message)?.into_iter().collect(),
+                None => Vec::new(),
             },
             _ = pings.tick() => match link.heard.elapsed() > 2 * SOCKET_PING_EVERY {
                 true => return Err(End::new()),
-                false => Some(frame::PING),
+                false => vec![frame::PING],
             },
-            Some(output) = outputs.recv() => operations.frame(output)?,
+            Some(output) = outputs.recv() => operations.frames(output)?,
         };
-        if let Some(frame) = frame {
+        // The bookmark counts the whole batch, so the end of the token does not interrupt it.
+        for frame in frames {
             link.write(&frame).await?;
         }
     }
@@ -180,7 +211,7 @@ async fn converse(link: &mut Link, mut call: Call) -> Result<Infallible, End> {
 
 /// A message of an operation. Its texts are JSON.
 enum Output {
-    Next(String),
+    Next(Batch),
     Complete,
     Invalid(String),
     Failed(Trouble),
@@ -195,26 +226,22 @@ impl From<Trouble> for Output {
     }
 }
 
-struct Operations {
+struct Operations<'a> {
     call: Arc<Call>,
     sender: mpsc::Sender<(task::Id, Output)>,
     tasks: JoinSet<()>,
-    open: HashMap<String, AbortHandle>,
+    open: &'a mut Open,
 }
 
-fn frame_of(id: &str, output: Output) -> Bytes {
-    let rest = match output {
-        Output::Next(data) => format!(r#""next","payload":{{"data":{data}}}"#),
-        Output::Complete => r#""complete""#.to_owned(),
-        Output::Invalid(errors) => format!(r#""error","payload":{errors}"#),
-        Output::Failed(trouble) | Output::Interrupted(trouble) => {
-            format!(r#""error","payload":{}"#, errors(&trouble))
-        }
-    };
+fn frame_of(id: &str, rest: &str) -> Bytes {
     frame::text(&format!(r#"{{"id":{},"type":{rest}}}"#, json!(id)))
 }
 
-impl Operations {
+fn error_frame(id: &str, errors: impl Display) -> Bytes {
+    frame_of(id, &format!(r#""error","payload":{errors}"#))
+}
+
+impl Operations<'_> {
     fn handle(&mut self, Message { r#type, id, payload }: Message) -> Result<Option<Bytes>, End> {
         while self.tasks.try_join_next().is_some() {}
         match (&r#type[..], id.filter(|id| !id.is_empty()), payload) {
@@ -224,40 +251,48 @@ impl Operations {
             }
             ("subscribe", Some(id), _) if self.open.len() >= GRAPHQL_OPERATIONS_MAX => {
                 let hint = format!("a socket has at most {GRAPHQL_OPERATIONS_MAX} operations: complete some");
-                return Ok(Some(frame_of(
-                    &id,
-                    Output::Failed(Error::new(Reason::LimitReached, hint).into()),
-                )));
+                let trouble = Trouble::from(Error::new(Reason::LimitReached, hint));
+                return Ok(Some(error_frame(&id, errors(&trouble))));
             }
             ("subscribe", Some(id), Some(payload)) => {
                 let request = Request::parse(payload.get().as_bytes()).map_err(|_| malformed())?;
                 let (call, sender, bytes) =
                     (Arc::clone(&self.call), self.sender.clone(), id.len() + payload.get().len());
+                let bookmark = request.bookmark(token_of(&call.headers).unwrap_or_default(), &id);
+                let bookmark = call.site.0.bookmarks.restore(bookmark, wall_ms());
+                let start = bookmark.clone();
                 let work = async move {
-                    let last = operate(&call, request, bytes, &sender).await.unwrap_or_else(Output::from);
+                    let last =
+                        operate(&call, request, &start, bytes, &sender).await.unwrap_or_else(Output::from);
                     _ = sender.send((task::id(), last)).await;
                 };
-                self.open.insert(id, self.tasks.spawn(apps::scope(apps::is_current(), work)));
+                let task = self.tasks.spawn(apps::scope(apps::is_current(), work));
+                self.open.insert(id, (task, bookmark));
             }
-            ("complete", Some(id), _) => self.open.remove(&id).iter().for_each(AbortHandle::abort),
+            ("complete", Some(id), _) => self.open.remove(&id).iter().for_each(|(task, _)| task.abort()),
             _ => return Err(malformed()),
         }
         Ok(None)
     }
 
-    /// None if the client has completed the operation. Another one may have its id by now.
-    fn frame(&mut self, (task, output): (task::Id, Output)) -> Result<Option<Bytes>, End> {
-        let Some(id) = self.open.iter().find(|(_, it)| it.id() == task).map(|(id, _)| id.clone()) else {
-            return Ok(None);
+    /// There are none if the client has completed the operation. Another one may have its id by now.
+    fn frames(&mut self, (task, output): (task::Id, Output)) -> Result<Vec<Bytes>, End> {
+        let Some((id, (_, bookmark))) = self.open.iter_mut().find(|(_, it)| it.0.id() == task) else {
+            return Ok(Vec::new());
         };
-        match output {
-            Output::Interrupted(trouble) => {
-                return Err(refused(trouble));
+        let id = id.clone();
+        let last = match output {
+            Output::Interrupted(trouble) => return Err(refused(trouble)),
+            Output::Next(batch) => {
+                let next = |data: String| frame_of(&id, &format!(r#""next","payload":{{"data":{data}}}"#));
+                return Ok(bookmark.advance(batch).into_iter().map(next).collect());
             }
-            Output::Next(_) => {}
-            Output::Complete | Output::Invalid(_) | Output::Failed(_) => _ = self.open.remove(&id),
-        }
-        Ok(Some(frame_of(&id, output)))
+            Output::Complete => frame_of(&id, r#""complete""#),
+            Output::Invalid(errors) => error_frame(&id, errors),
+            Output::Failed(trouble) => error_frame(&id, errors(&trouble)),
+        };
+        self.open.remove(&id);
+        Ok(vec![last])
     }
 }
 
@@ -265,22 +300,23 @@ impl Operations {
 async fn operate(
     call: &Call,
     request: Request,
+    start: &Bookmark,
     bytes: usize,
     sender: &mpsc::Sender<(task::Id, Output)>,
 ) -> Result<Output, Trouble> {
     let (_place, mut memory) = (call.site.place_for_stream()?, None);
     call.site.answers().reserve(&mut memory, bytes)?;
-    let send = async |data: String| {
+    let send = async |data: Batch| {
         // A short result is never refused, so other clients that do not read cannot end a subscription.
         let mut memory = None;
-        if data.len() > SOCKET_READ_BYTES {
-            call.site.answers().reserve(&mut memory, data.len())?;
+        if data.longest() > SOCKET_READ_BYTES {
+            call.site.answers().reserve(&mut memory, data.longest())?;
         }
         _ = sender.send((task::id(), Output::Next(data))).await;
         Ok::<_, Trouble>(())
     };
-    match Box::pin(request.send(&call.client().await?, Via::Socket)).await? {
-        Reply::Data(data) => send(data).await?,
+    match Box::pin(request.send(&call.client().await?, Via::Socket(start))).await? {
+        Reply::Data(data) => send(Batch::from(data)).await?,
         Reply::Invalid(errors) => return Ok(Output::Invalid(errors)),
         Reply::Mutation => return Err(Trouble::bad_request("the mutation was refused: use POST")),
         Reply::Subscription(mut results) => {

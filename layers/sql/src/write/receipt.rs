@@ -59,6 +59,16 @@ impl Receipt {
         Ok(Self { response, unchanged: Condition::TsIs(stored.ts), ..new })
     }
 
+    /// Stores a receipt that is only a key, with the worker's own client. It is not encrypted.
+    ///
+    /// # Errors
+    /// Those of a commit.
+    pub async fn store_empty(client: &Client, key: String, ttl_ms: u64) -> Result<(), Error> {
+        let table = create_table(client, false).await?;
+        let action = Action::Set { key: key.into(), value: Bytes::new(), ttl_ms: Some(ttl_ms) };
+        client.commit(request(table, [Op { condition: None, action }])).await?.committed().map(drop)
+    }
+
     /// Gives a commit its token, and stores the receipt.
     pub(super) async fn store(&self, commit: &mut v1::CommitRequest) -> Result<()> {
         let table = create_table(&self.client, self.is_encrypted).await?;
