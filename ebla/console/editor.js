@@ -61,7 +61,7 @@ async function openDialog({ title, kind, anchor, body, verb, run }) {
   }
   const close = () => dialog.close()
   /** @type {HTMLDialogElement} */
-  const dialog = make('dialog', { class: kind, 'aria-label': title }, make('form', { onsubmit: submit(save), onkeydown },
+  const dialog = make('dialog', { class: kind, 'aria-label': title }, make('form', { novalidate: true, onsubmit: submit(save), onkeydown },
     !anchor && make('h2', {}, title), body,
     make('div', { class: 'outcome' }, failed, make('p', { class: 'buttons' }, kind && make('small', {}, 'Shift+Enter: new line'),
       make('button', { type: 'button', onclick: close }, 'Cancel'), make('button', { class: 'strong' }, verb)))))

@@ -53,6 +53,7 @@ export class Grid {
   constructor(definition, actions) {
     this.#definition = definition
     this.#actions = actions
+    if (definition.isView) this.#table.ariaReadOnly = 'true'
     this.#table.addEventListener('keydown', event => this.#press(event))
     this.#table.addEventListener('change', ({ target }) => this.#select(target))
     this.#table.addEventListener('dblclick', () => this.#edit())
@@ -76,21 +77,25 @@ export class Grid {
   /** @param {Criteria} criteria */
   #header({ sort, isDescending }) {
     const order = isDescending ? 'descending' : 'ascending'
+    const isTable = !this.#definition.isView
     return make('tr', {},
-      make('th', { tabindex: -1, class: 'control' }, make('input', { type: 'checkbox', tabindex: -1, 'aria-label': 'Select all rows' }), make('span', { class: 'unseen' }, 'Selected')),
-      make('th', { tabindex: -1, class: 'control' }, this.#definition.key ? make('span', { class: 'unseen' }, 'Actions') : 'Key'),
-      this.#definition.columns.map(({ name, type, isKey }) =>
+      isTable && make('th', { tabindex: -1, class: 'control' }, make('input', { type: 'checkbox', tabindex: -1, 'aria-label': 'Select all rows' }), make('span', { class: 'unseen' }, 'Selected')),
+      isTable && make('th', { tabindex: -1, class: 'control' }, this.#definition.key ? make('span', { class: 'unseen' }, 'Actions') : 'Key'),
+      this.#definition.columns.map(({ name, type, isKey, isGenerated }) =>
         make('th', { tabindex: -1, class: isNumeric(type) && 'number', 'aria-sort': name === sort && order },
-          make('button', { tabindex: -1, onclick: () => this.#actions.sort(name) }, make('b', {}, name), ' ', make('small', {}, type, isKey && ' · key')))))
+          make('button', { tabindex: -1, onclick: () => this.#actions.sort(name) }, make('b', {}, name), ' ', make('small', {}, type, isKey && ' · key', isGenerated && ' · generated')))))
   }
 
   /** @param {Row} row @param {number} number */
   #line(row, number) {
+    const cells = this.#definition.columns.map((column, at) =>
+      make('td', { tabindex: -1, class: isNumeric(column.type) && 'number', 'aria-readonly': column.isGenerated && 'true' }, content(column, row.values[at])))
+    if (this.#definition.isView) return make('tr', {}, cells)
     const label = this.#definition.key ? ['Edit', make('span', { class: 'unseen' }, ` row ${number}`)] : make('span', { class: 'key' }, keyOf(row) || '(empty)')
     return make('tr', {},
       make('td', { tabindex: -1 }, make('input', { type: 'checkbox', tabindex: -1, 'aria-label': `Select row ${number}` })),
       make('td', { tabindex: -1 }, make('button', { class: 'link', tabindex: -1, onclick: () => this.#actions.edit(row) }, label)),
-      this.#definition.columns.map((column, at) => make('td', { tabindex: -1, class: isNumeric(column.type) && 'number' }, content(column, row.values[at]))))
+      cells)
   }
 
   /** Makes the nearest cell the tab stop. @param {number} row @param {number} column */
@@ -106,8 +111,9 @@ export class Grid {
     return this.#table.rows[this.#position[0]].cells[this.#position[1]]
   }
 
-  /** @returns {boolean} False if the current cell holds no value. */
+  /** @returns {boolean} False if the current cell holds no value of a table. */
   #edit() {
+    if (this.#definition.isView) return false
     const [row, column] = [this.#rows[this.#position[0] - 1], this.#definition.columns[this.#position[1] - 2]]
     if (row && column) this.#actions.edit(row, { column, element: this.#cell })
     return Boolean(row && column)

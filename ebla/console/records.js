@@ -46,10 +46,11 @@ export class Records {
     /** @type {HTMLElement} */
     this.element = make('section', { class: 'panel records' }, make('h2', { class: 'unseen' }, 'Rows'),
       make('div', { class: 'toolbar' }, filters.form, make('div', { class: 'buttons' }, this.#delete,
-        make('button', { onclick: () => this.load() }, 'Refresh'), make('button', { class: 'strong', onclick: () => this.#insert() }, 'New row'))),
+        make('button', { onclick: () => this.load() }, 'Refresh'),
+        !definition.isView && make('button', { class: 'strong', onclick: () => this.#insert() }, 'New row'))),
       filters.list, this.#messages, this.#grid.element,
       make('div', { class: 'toolbar pager' }, make('div', { class: 'buttons' }, this.#previous, this.#next, this.#range),
-        make('small', { class: 'wide' }, 'Double-click a cell or press Enter to edit it.')))
+        make('small', { class: 'wide' }, definition.isView ? 'A view is read-only.' : 'Double-click a cell or press Enter to edit it.')))
   }
 
   close() {
@@ -68,7 +69,7 @@ export class Records {
       if (signal.aborted) return
       this.#showPage([])
       show(this.#range)
-      throw new Error(error.status === 403 ? `${error.message}. If the token is limited to a key prefix, enter it above.` : withoutPosition(error))
+      throw new Error(error.status === 403 && !this.#definition.isView ? `${error.message}. If the token is limited to a key prefix, enter it above.` : withoutPosition(error))
     }))
     if (offset !== undefined) this.#grid.element.scrollTop = 0
   }
@@ -126,6 +127,7 @@ export class Records {
 
   /** The row keeps its place, whatever the order and the filters. @param {Row} row @param {{ column: Column, element: Element }} [cell] */
   async #edit(row, cell) {
+    if (cell?.column.isGenerated) return note(`The column ${cell.column.name} is generated, so it cannot be edited.`)
     if (this.#isEditing) return
     this.#isEditing = true
     const { signal } = this.#loading

@@ -74,14 +74,18 @@ function matching({ table, columns }, { prefix, filters }, bind) {
 
 /** @param {Definition} definition */
 const previews = definition =>
-  [`${KEY}::text`, '_ts::text', ...definition.columns.map(column => `left(${textOf(column)}, ${PREVIEW_CHARACTERS + 1})`)].join(', ')
+  [definition.isView ? "'', ''" : `${KEY}::text, _ts::text`, ...definition.columns.map(column => `left(${textOf(column)}, ${PREVIEW_CHARACTERS + 1})`)].join(', ')
 
 /** Decodes a row of `selectPage` or `selectRow`. @param {Value[]} row @returns {Row} */
 export const rowOf = ([key, version, ...values]) => ({ key: String(key), version: String(version), values })
 
-/** The key breaks ties, so pages do not overlap. @param {Definition} definition @param {Criteria} criteria @param {{ offset: number, limit: number }} page */
+/**
+ * The key breaks ties, so pages do not overlap. A view has no key, and is ordered by all its columns.
+ * @param {Definition} definition @param {Criteria} criteria @param {{ offset: number, limit: number }} page
+ */
 export function selectPage(definition, criteria, { offset, limit }) {
-  const order = [criteria.sort, KEY].filter(Boolean).map(name => `t.${quoted(name)} ${criteria.isDescending ? 'DESC' : 'ASC'}`)
+  const ties = definition.isView ? definition.columns.map(({ name }) => name) : [KEY]
+  const order = [...new Set([criteria.sort, ...ties])].filter(Boolean).map(name => `t.${quoted(name)} ${criteria.isDescending ? 'DESC' : 'ASC'}`)
   return statement(bind => `SELECT ${previews(definition)} FROM ${matching(definition, criteria, bind)} ORDER BY ${order.join(', ')} LIMIT ${limit} OFFSET ${offset}`)
 }
 

@@ -1,8 +1,9 @@
 // @ts-check
 // Chooses the view of a table of rows. With a schema it has three: the grid, its structure, and the stored keys and values.
+// An SQL view has only the grid.
 
 import { get, tablePath } from '/console/api.js'
-import { describe } from '/console/catalog.js'
+import { describe, describeView } from '/console/catalog.js'
 import { attempt, field, input, make, panel, quiet, reveal, show, submit } from '/console/dom.js'
 import { addressOf, criteriaOf } from '/console/filters.js'
 import { Records } from '/console/records.js'
@@ -87,8 +88,27 @@ async function prepare(place, name, fields, chooser) {
   }
 }
 
+/** @type {typeof prepare} */
+async function prepareView(place, name, fields, chooser) {
+  const header = () => make('div', { class: 'row' }, chooser)
+  try {
+    const definition = await describeView(name)
+    return () => {
+      const records = new Records(definition, { ...criteriaOf(fields, definition.columns), prefix: '' })
+      show(place, header(), records.element)
+      records.load(0)
+      return () => records.close()
+    }
+  } catch (error) {
+    return () => void show(place, header(), make('p', { class: 'failed', role: 'alert' }, /** @type {Error} */ (error).message))
+  }
+}
+
+/** @type {typeof openTable} */
+export const openView = (place, name, fields, chooser) => openTable(place, name, fields, chooser, prepareView)
+
 /** @param {HTMLElement} place @param {string} name @param {URLSearchParams} fields @param {HTMLElement} chooser @returns {() => void} */
-export function openTable(place, name, fields, chooser) {
+export function openTable(place, name, fields, chooser, load = prepare) {
   /** @type {(() => void) | undefined} */
   let close
   let isClosed = false
@@ -99,7 +119,7 @@ export function openTable(place, name, fields, chooser) {
     if (focused instanceof HTMLElement) focused.focus()
   }
   keepingFocus(() => show(place, make('div', { class: 'row' }, chooser), quiet('Loading…')))
-  prepare(place, name, fields, chooser).then(open => keepingFocus(() => {
+  load(place, name, fields, chooser).then(open => keepingFocus(() => {
     if (!isClosed) close = open()
   }))
   return () => {
