@@ -9,7 +9,7 @@ use crate::survey::route_client;
 use ebla_kernel::hlc::Hlc;
 use ebla_proto::access::Line;
 use ebla_proto::clock::whole_ms;
-use ebla_proto::error::Reason;
+use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use ebla_proto::v1::query_service_client::QueryServiceClient;
 use ebla_proto::v1::worker_service_client::WorkerServiceClient;
@@ -132,6 +132,12 @@ impl QueryRows {
     }
 }
 
+/// An unsupported statement has the same code.
+fn is_unknown_call(status: &tonic::Status) -> bool {
+    status.code() == tonic::Code::Unimplemented
+        && ApiError::from_status(status).reason != Reason::SqlUnsupported
+}
+
 /// Only the worker knows that a statement had no effect.
 fn failure(status: tonic::Status) -> Error {
     let error = Error::from(status);
@@ -145,11 +151,27 @@ impl Client {
     /// `BAD_QUERY`, `SQL_UNSUPPORTED`, `QUERY_FAILED`, `NO_WORKER`, and what reads and writes report.
     pub async fn query(&self, query: impl Into<Query>) -> Result<QueryRows, Error> {
         let Query(request) = query.into();
-        let call = |line| async {
-            QueryServiceClient::new(line)
-                .max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX)
-                .query(request.clone())
-                .await
+        self.query_typed(request, Vec::new()).await
+    }
+
+    /// As [`Self::query`], with the `types` of [`v1::TypedSqlRequest`]. A worker before release 0.5.0 gets none.
+    ///
+    /// # Errors
+    /// As [`Self::query`].
+    #[doc(hidden)]
+    pub async fn query_typed(&self, request: v1::SqlRequest, types: Vec<String>) -> Result<QueryRows, Error> {
+        let has_types = !types.iter().all(String::is_empty);
+        let call = |line: Line| async {
+            let mut service =
+                QueryServiceClient::new(line).max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX);
+            if has_types {
+                let typed = v1::TypedSqlRequest { request: Some(request.clone()), types: types.clone() };
+                match service.query_typed(typed).await {
+                    Err(status) if is_unknown_call(&status) => {}
+                    response => return response,
+                }
+            }
+            service.query(request.clone()).await
         };
         let (columns, rows, summary) = Default::default();
         let mut rows = QueryRows { responses: self.once_at_worker(call).await?, columns, rows, summary };

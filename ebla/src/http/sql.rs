@@ -20,8 +20,19 @@ pub async fn statement(call: Call, body: Body) -> Result<SqlResult, Trouble> {
             r#"the body is malformed ({error}): send JSON such as {{"sql":"SELECT 1"}}"#
         ))
     };
-    let Statement { sql, params, at, page_size, page, partial, fresh, bounded, timeout } =
+    let Statement { sql, params, mut types, at, page_size, page, partial, fresh, bounded, timeout } =
         serde_json::from_slice(&body.bytes).map_err(malformed)?;
+    if !types.is_empty() && types.len() != params.len() {
+        return Err(Trouble::bad_request("types and params differ in length: give a type or null for each"));
+    }
+    types.resize(params.len(), None);
+    for (name, json) in types.iter_mut().zip(&params) {
+        // A string and null have no type, as in SQL.
+        if name.is_none() && !json.get().starts_with(['"', 'n']) {
+            *name = Some("auto".to_owned());
+        }
+    }
+    let types: Vec<_> = types.into_iter().map(Option::unwrap_or_default).collect();
     let request = v1::SqlRequest {
         sql,
         params: params.iter().map(|json| v1::QueryValue { text: unquoted(json.get()) }).collect(),
@@ -38,7 +49,7 @@ pub async fn statement(call: Call, body: Body) -> Result<SqlResult, Trouble> {
             .map_or(0, whole_ms),
         ..request_at(at.as_deref().map(parse::at).transpose().map_err(Trouble::bad_request)?)
     };
-    run(&call, request).await
+    run(&call, request, types).await
 }
 
 /// Reads a view. Names are quoted and values are parameters, so neither can become SQL.
@@ -55,7 +66,7 @@ pub async fn view(mut call: Call) -> Result<SqlResult, Trouble> {
         request.params.push(v1::QueryValue { text: call.query.take_text(&column)? });
         request.sql += &format!(" AND {} = ${}", quoted(&column), request.params.len());
     }
-    run(&call, request).await.map_err(|trouble| match trouble.object()["sqlstate"].as_str() {
+    run(&call, request, Vec::new()).await.map_err(|trouble| match trouble.object()["sqlstate"].as_str() {
         Some("42P01") => {
             Error::new(Reason::TableNotFound, "there is no such view: see information_schema.views").into()
         }
@@ -63,8 +74,8 @@ pub async fn view(mut call: Call) -> Result<SqlResult, Trouble> {
     })
 }
 
-async fn run(call: &Call, request: v1::SqlRequest) -> Result<SqlResult, Trouble> {
-    let mut result = call.client().await?.query(request).await?;
+async fn run(call: &Call, request: v1::SqlRequest, types: Vec<String>) -> Result<SqlResult, Trouble> {
+    let mut result = call.client().await?.query_typed(request, types).await?;
     let (columns, mut rows, mut bytes, mut memory) = (columns_of(&result), Vec::new(), 0, None);
     while let Some(row) = result.next_row().await? {
         if rows.len() == PAGE_ROWS_MAX {

@@ -49,6 +49,9 @@ pub struct Statement {
     #[serde(default, alias = "param")]
     #[schemars(with = "Vec<Json>")]
     pub params: Vec<Box<RawValue>>,
+    /// For each parameter, null or a type that JSON lacks, by its name in `pg_type`: `timestamptz`, `bytea[]`.
+    #[serde(default)]
+    pub types: Vec<Option<String>>,
     /// Read as of a timestamp, a time, or a duration ago such as `-5m`.
     pub at: Option<String>,
     /// Rows in a page, at most 10,000.

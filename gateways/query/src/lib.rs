@@ -81,8 +81,16 @@ impl Services {
 #[ebla_service::service]
 impl QueryService for Services {
     type QueryStream = BoxStream<'static, Result<v1::SqlResponse, Status>>;
+    type QueryTypedStream = Self::QueryStream;
 
     async fn query(&self, request: Request<v1::SqlRequest>) -> Result<Response<Self::QueryStream>, Status> {
+        self.query_typed(request.map(|it| v1::TypedSqlRequest { request: Some(it), types: Vec::new() })).await
+    }
+
+    async fn query_typed(
+        &self,
+        request: Request<v1::TypedSqlRequest>,
+    ) -> Result<Response<Self::QueryStream>, Status> {
         let idle = || status(Error::new(Reason::NoWorker, "this worker runs no SQL: see `ebla worker list`"));
         let (engine, client) =
             (self.engine.clone().ok_or_else(idle)?, self.caller(request.metadata()).await?);
@@ -92,8 +100,11 @@ impl QueryService for Services {
             self.accounts.of(bearer_token(request.metadata())).token_end().await.map_err(status)?;
         let session = Session::new(engine, client);
         session.register(&bearer_token(request.metadata()).unwrap_or_default());
-        let answer =
-            session.query(request.into_inner(), Box::pin(token_end.clone())).await.map_err(status)?;
+        let v1::TypedSqlRequest { request, types } = request.into_inner();
+        let answer = session
+            .query(request.unwrap_or_default(), &types, Box::pin(token_end.clone()))
+            .await
+            .map_err(status)?;
         let columns = answer
             .columns
             .iter()

@@ -1,12 +1,13 @@
 //! The parameters of a statement. Their values become constants of its plan, and are never parsed as SQL.
 
 use crate::error::{Result, bad_query, refuse_if};
-use crate::limits::{INLINE_TEXT_BYTES, PARAMETERS_MAX};
+use crate::limits::{HINT_DIMENSIONS_MAX, INLINE_TEXT_BYTES, PARAMETERS_MAX};
 use crate::syntax::walk::visit_expressions;
 use crate::text::{array, output, unquoted};
 use datafusion::sql::sqlparser::ast::{Expr, Statement, Value};
 use ebla_pgtypes::containers::{dimension_count, literal_dimensions, with_dimensions};
-use ebla_pgtypes::{Context, Style, input};
+use ebla_pgtypes::types::{array_of, named};
+use ebla_pgtypes::{Context, Style, common_type, input};
 use ebla_schema::{Datum, Type};
 use serde_json::value::RawValue;
 use std::ops::ControlFlow;
@@ -16,6 +17,8 @@ use std::sync::Arc;
 pub(crate) struct Parameters {
     /// `Unknown` where no use has decided yet.
     pub(crate) types: Vec<Type>,
+    /// While the statement is described, the types that the values have in the caller's language, or `Unknown`.
+    pub(crate) hints: Vec<Type>,
     /// Empty while the statement is only described.
     pub(crate) values: Arc<[Option<String>]>,
     /// The settings when the statement was prepared. Its literals are read with them, and the values are not.
@@ -85,6 +88,61 @@ pub(crate) fn count(statement: &Statement) -> Result<usize> {
     malformed.break_value().map_or(Ok(count), |message| Err(bad_query("42P02", message)))
 }
 
+/// The hint for a value whose type has this name in a request.
+pub(crate) fn hint(name: &str, value: Option<&str>) -> Result<Type> {
+    let unknown = || bad_query("42704", format!("type {name:?} does not exist: give its name in pg_type"));
+    match name {
+        "" => Ok(Type::Unknown),
+        "auto" => Ok(value.map_or(Type::Unknown, type_of_json)),
+        _ => named(name).ok_or_else(unknown),
+    }
+}
+
+/// A rectangular list of like scalars is an array. Any other list is `jsonb`.
+fn type_of_json(json: &str) -> Type {
+    let mut items = vec![json];
+    for dimensions in 0..=HINT_DIMENSIONS_MAX {
+        if !items.iter().any(|item| item.starts_with(['[', '{'])) {
+            let mut types: Vec<_> = items.into_iter().filter_map(type_of_scalar).collect();
+            types.dedup();
+            return match common_type(&types, "ARRAY") {
+                _ if types.is_empty() && dimensions == 1 => array_of(Type::Text),
+                Ok(Type::Double) if types.contains(&Type::Numeric) || types.contains(&Type::Bigint) => {
+                    with_dimensions(Type::Numeric, dimensions)
+                }
+                Ok(element) if !types.is_empty() => with_dimensions(element, dimensions),
+                _ => Type::Jsonb,
+            };
+        }
+        let lists: Result<Vec<Vec<&RawValue>>, _> = items.into_iter().map(serde_json::from_str).collect();
+        match lists {
+            Ok(lists) if lists.iter().all(|list| list.len() == lists[0].len()) => {
+                items = lists.into_iter().flatten().map(RawValue::get).collect();
+            }
+            _ => break,
+        }
+    }
+    Type::Jsonb
+}
+
+/// A number gets a type that keeps all its digits. None for `null`.
+fn type_of_scalar(json: &str) -> Option<Type> {
+    let digits = |number: &str| {
+        let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
+        mantissa.replace(['-', '.'], "").trim_matches('0').to_owned()
+    };
+    let is_exact = |number: f64| digits(&format!("{number:e}")) == digits(json);
+    Some(match json {
+        "null" => return None,
+        "true" | "false" => Type::Boolean,
+        _ if json.starts_with('"') => Type::Text,
+        _ if json.parse::<i32>().is_ok() => Type::Integer,
+        _ if json.parse::<i64>().is_ok() => Type::Bigint,
+        _ if json.contains(['.', 'e', 'E']) && json.parse::<f64>().is_ok_and(is_exact) => Type::Double,
+        _ => Type::Numeric,
+    })
+}
+
 /// The type for a value in JSON that is too wide or too deep for the type which the statement implies.
 pub(crate) fn widened(implied: &Type, text: &str) -> Option<Type> {
     match implied {
@@ -136,4 +194,28 @@ pub(crate) fn from_json_forms(types: &[Type], values: &mut [Option<String>]) -> 
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_gets_a_type_that_loses_nothing() {
+        for (texts, kind) in [
+            ("0 -2147483648", Type::Integer),
+            ("2147483648", Type::Bigint),
+            ("2.0 -0.0 1e+21 0.30000000000000004", Type::Double),
+            ("9223372036854775808 9007199254740993.0 1e400 1e-400", Type::Numeric),
+            ("[null,1,2.5]", array_of(Type::Double)),
+            ("[9007199254740993,2.5]", array_of(Type::Numeric)),
+            (r#"[] [null] ["[1]"]"#, array_of(Type::Text)),
+            ("[[true],[null]]", with_dimensions(Type::Boolean, 2)),
+            (r#"{} [{}] [1,"a"] [[1],[]] [[1],null] [[]] [[[[[[[1]]]]]]] ["#, Type::Jsonb),
+        ] {
+            for text in texts.split(' ') {
+                assert_eq!(type_of_json(text), kind, "{text}");
+            }
+        }
+    }
 }

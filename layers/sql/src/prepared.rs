@@ -68,6 +68,7 @@ impl Prepared {
     pub(crate) fn with_values(&self, values: &[Option<String>]) -> Parameters {
         Parameters {
             types: self.parameters.clone(),
+            hints: Vec::new(),
             values: values.into(),
             literal_style: self.style.clone(),
         }
@@ -92,7 +93,8 @@ impl Prepared {
     ) -> Result<Self> {
         types.resize(types.len().max(parameter_count(&statement)?), None);
         let types = types.iter().map(|kind| kind.as_ref().map_or(Type::Unknown, base)).collect();
-        run.parameters = Parameters { types, ..Parameters::default() };
+        let hints = std::mem::take(&mut run.parameters.hints);
+        run.parameters = Parameters { types, hints, ..Parameters::default() };
         let columns = match &*statement.tree {
             ast::Statement::Insert(ast::Insert { source: Some(query), .. })
                 if matches!(statement.command(), Some(Command::CreateAs { .. })) =>

@@ -114,12 +114,14 @@ impl Session {
     }
 
     /// Runs the one statement of a request. A query fails if `token_end` comes before its first rows.
+    /// `types` are those of [`v1::TypedSqlRequest`].
     ///
     /// # Errors
     /// As `docs/sql.md` lists them.
     pub async fn query(
         mut self,
         request: v1::SqlRequest,
+        types: &[String],
         token_end: BoxFuture<'_, Error>,
     ) -> Result<Answer, Error> {
         let activity = self.activity().cloned().inspect(|it| it.begin_request(&request.sql));
@@ -153,7 +155,7 @@ impl Session {
             self.set(name, &value.to_string())?;
         }
         let mut values: Vec<_> = request.params.into_iter().map(|param| param.text).collect();
-        let prepared = self.prepare_for(statement, &mut values).await?;
+        let prepared = self.prepare_hinted(statement, &mut values, types).boxed().await?;
         tokio::select! {
             answer = self.execute(&prepared, &values) => answer.map(|it| it.with_activity(activity)),
             // The caller of a write must learn its outcome.

@@ -265,6 +265,8 @@ pub static CALLS: &[Call] = &[
     Call::between_servers("/ebla.v1.PromiseService/Promise").streaming(),
     Call::new("/ebla.v1.QueryService/Query", Token, "the worker makes its calls with the same token")
         .streaming(),
+    Call::new("/ebla.v1.QueryService/QueryTyped", Token, "the worker makes its calls with the same token")
+        .streaming(),
     Call::new("/ebla.v1.ReaderService/CheckPosition", Named(Read), "the key"),
     Call::new("/ebla.v1.ReaderService/Pin", Named(Read), "any key of the table").streaming(),
     Call::between_servers("/ebla.v1.ReplicationService/Replicate").streaming(),

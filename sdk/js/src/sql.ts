@@ -2,7 +2,7 @@
 
 import { duration, fromBinary, isByteArray, toBinary, toBytes } from './bytes.js'
 import type { Cluster } from './cluster.js'
-import { check } from './error.js'
+import { check, type EblaError } from './error.js'
 import { type Json, stringify } from './json.js'
 import { TIMER_MS_MAX } from './limits.js'
 import type { ReadOptions } from './rows.js'
@@ -51,8 +51,15 @@ export async function run<R>(cluster: Cluster, sql: string, params: readonly Sql
   const { at, pageSize, page, partial, fresh, bounded, idempotent } = options
   const timeout = duration(Math.min(options.timeout ?? cluster.timeout, TIMER_MS_MAX))
   const fields = { sql, params: params.map(encodeParam), at: at?.toString(), page_size: pageSize, page, partial, fresh, bounded, timeout }
-  const request = { method: 'POST', path: '/v1/sql', body: toBytes(stringify(fields)) }
-  const { columns, rows, command, changed, ts, next, notes } = await cluster.retry(options, async attempt => {
+  const requestWith = (types?: (string | null)[]) => ({ method: 'POST', path: '/v1/sql', body: toBytes(stringify({ ...fields, types })) })
+  let request = requestWith(params.some(typeOf) ? params.map(typeOf) : undefined)
+  // A server before release 0.5.0 takes no types.
+  const recovers = ({ reason, message }: EblaError) => {
+    const isOld = reason === 'BAD_REQUEST' && message.startsWith('the body is malformed (unknown field `types`')
+    if (isOld) request = requestWith()
+    return isOld
+  }
+  const { columns, rows, command, changed, ts, next, notes } = await cluster.retry({ ...options, recovers }, async attempt => {
     await cluster.probe(attempt)
     attempt.sent = isQuery(sql) ? 'read' : idempotent ? 'idempotent' : 'once'
     // A statement is silent while it runs. One that cannot be repeated waits until its deadline.
@@ -68,6 +75,18 @@ export async function run<R>(cluster: Cluster, sql: string, params: readonly Sql
 /** Whether a statement surely has no effect. A suspect word counts even in a literal. */
 const isQuery = (sql: string) =>
   /^[\s(]*(select|with|values|table|show)\b/i.test(sql) && !/;\s*\S|\b(into|update|delete|nextval|setval|pg_notify)\b/i.test(sql)
+
+/** The type of a parameter, if its JSON does not tell it. */
+function typeOf(param: unknown): string | null {
+  if (param instanceof Date) return 'timestamptz'
+  if (isByteArray(param)) return 'bytea'
+  if (typeof param === 'bigint') return BigInt.asIntN(64, param) === param ? 'int8' : 'numeric'
+  if (typeof param === 'number') return Math.abs(param) <= Number.MAX_SAFE_INTEGER ? null : 'float8'
+  if (!Array.isArray(param) || param.some(Array.isArray)) return null
+  const items = param.filter(item => item !== null)
+  const [element, ...others] = new Set(items.map(item => (typeof item === 'number' ? 'float8' : typeOf(item))))
+  return !others.length && items.some(typeOf) ? `${element}[]` : null
+}
 
 function encodeParam(param: unknown): unknown {
   check(!['undefined', 'function', 'symbol'].includes(typeof param), `a parameter is of type ${typeof param}: give a value, or null`)

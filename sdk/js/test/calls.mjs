@@ -128,6 +128,9 @@ export default {
     equal((await db.sql('INSERT INTO items VALUES ($1, $2, $3, $4, $5, $6, $7)', Object.values(row))).changed, 1)
     deepEqual((await db.sql('SELECT * FROM items')).rows, [row])
     deepEqual((await db.sql('SELECT $1::timestamptz < now(), $2::text[]', [new Date(0), ['a,"b']])).values, [[true, ['a,"b']]])
+    const typed = [5, 5n, 1.5, false, NaN, Uint8Array.of(255), [1n, null], [1, Infinity], { a: [1] }]
+    deepEqual((await db.sql(`SELECT ${typed.map((_, at) => `$${at + 1}`)}`, typed)).values, [typed])
+    deepEqual((await db.sql("SELECT $1 + interval '1 day' < $2", [new Date(0), new Date()])).values, [[true]])
     await rejects(db.sql('SELEC'), { reason: 'BAD_QUERY', definite: true })
     await dev.ebla('search', 'set', 'items', '--text', 'title')
     const { hits } = await db.search('items', 'keyb', { asYouType: true, highlight: ['title'], fresh: true, pageSize: 5 })

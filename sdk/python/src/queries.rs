@@ -10,13 +10,14 @@ pub(crate) fn sql(
     db: &Connection,
     sql: String,
     params: Vec<Option<String>>,
+    types: Vec<String>,
     fresh: bool,
     timeout_ms: u64,
 ) -> PyResult<Call> {
     let params = params.into_iter().map(|text| v1::QueryValue { text }).collect();
     let request = v1::SqlRequest { sql, params, fresh, timeout_ms, ..Default::default() };
     db.call(async move |client| {
-        let (mut result, mut rows) = (client.query(request).await?, Vec::new());
+        let (mut result, mut rows) = (client.query_typed(request, types).await?, Vec::new());
         while let Some(row) = result.next_row().await? {
             rows.push(row);
         }

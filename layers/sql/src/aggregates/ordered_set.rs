@@ -9,13 +9,16 @@ use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::AggregateFunction;
 use ebla_pgtypes::aggregates::ordered_set;
 use ebla_pgtypes::types::array_of;
+use ebla_schema::Type;
 
 pub(super) fn exists(name: &str) -> bool {
     ordered_set(name).is_some()
 }
 
 pub(super) fn bind(typer: &Typer, call: AggregateCall) -> Result<Typed> {
-    let AggregateCall { name, arguments: direct, within_group: order, filter, .. } = call;
+    let AggregateCall { name, arguments: mut direct, within_group: order, filter, .. } = call;
+    // Only its hint tells a list of fractions from one fraction.
+    typer.hint_operands(&mut direct, |types| matches!(types, [Type::Array(_)]));
     let all = direct.iter().chain(order.iter().map(|item| &item.value));
     let types: Vec<_> = all.clone().map(|value| value.kind.clone()).collect();
     let resolved = ebla_pgtypes::resolve(&name, &types, &[])?;

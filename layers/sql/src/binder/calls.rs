@@ -212,6 +212,7 @@ impl Binder<'_> {
             (_, 1)
                 if let Some(kind) = named(name).filter(|kind| coercion(&values[0].kind, kind).is_some()) =>
             {
+                self.typer.hint_cast(&mut values[0], &kind, Coercion::Explicit);
                 // For a parameter, PostgreSQL would choose among the functions of its casts.
                 let is_open = values[0].kind == Type::Unknown && values[0].value().is_none();
                 refuse_if(

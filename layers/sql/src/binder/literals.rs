@@ -187,11 +187,12 @@ impl Binder<'_> {
 
     pub(super) fn convert(
         &self,
-        value: Typed,
+        mut value: Typed,
         to: &Type,
         modifier: Option<i32>,
         permitted: Coercion,
     ) -> Result<Typed> {
+        self.typer.hint_cast(&mut value, to, permitted);
         let value = match (&value.kind, to) {
             // The fields of an interval decide what a bare number in it means.
             (Type::Unknown, Type::Interval) if let Some(Datum::Text(text)) = value.value() => {

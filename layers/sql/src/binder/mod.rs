@@ -105,21 +105,41 @@ pub(crate) enum Purpose<'a> {
 pub(crate) fn bind(run: &Run, query: &Query, purpose: Purpose<'_>) -> Result<Planned> {
     growth::check(query)?;
     let is_stored = matches!(purpose, Purpose::Stored(_) | Purpose::Inherited(_));
-    match bind_as(run, query, purpose, is_stored) {
+    match bind_hinted(run, query, purpose, is_stored) {
         Err(failure) if !is_stored && run.reading.settings.is_on(LENIENT) => {
-            bind_as(run, query, purpose, true).or(Err(failure))
+            bind_hinted(run, query, purpose, true).or(Err(failure))
         }
         planned => planned,
     }
 }
 
-fn bind_as(run: &Run, query: &Query, purpose: Purpose<'_>, is_stored: bool) -> Result<Planned> {
+/// A hint can suit the first use of its parameter and fail further out, as a float does in `round(n * $1, 2)`.
+/// Then floats count as `numeric`, and at last all hints are dropped.
+fn bind_hinted(run: &Run, query: &Query, purpose: Purpose<'_>, is_stored: bool) -> Result<Planned> {
+    let (hints, attempt) = (&run.parameters.hints, |hints| bind_as(run, query, purpose, is_stored, hints));
+    match attempt(hints.clone()) {
+        Err(failure) if !hints.is_empty() => {
+            let exact = |kind: &Type| if *kind == Type::Double { Type::Numeric } else { kind.clone() };
+            let second = hints.contains(&Type::Double).then(|| hints.iter().map(exact).collect::<Vec<_>>());
+            second.into_iter().chain([Vec::new()]).find_map(|hints| attempt(hints).ok()).ok_or(failure)
+        }
+        planned => planned,
+    }
+}
+
+fn bind_as(
+    run: &Run,
+    query: &Query,
+    purpose: Purpose<'_>,
+    is_stored: bool,
+    hints: Vec<Type>,
+) -> Result<Planned> {
     let context = if let Purpose::Stored(context) | Purpose::Inherited(context) = purpose {
         Arc::clone(context)
     } else {
         run.context()
     };
-    let typer = Typer::new(context, run.parameters.types.clone());
+    let typer = Typer { hints, ..Typer::new(context, run.parameters.types.clone()) };
     if let Some(style) = &run.parameters.literal_style {
         typer.literal_context.borrow_mut().style.clone_from(style);
     }

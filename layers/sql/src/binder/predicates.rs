@@ -12,7 +12,7 @@ use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
 use datafusion::sql::sqlparser::ast;
 use ebla_pgtypes::containers::with_dimensions;
 use ebla_pgtypes::types::base;
-use ebla_pgtypes::{Coercion, common_type};
+use ebla_pgtypes::{Coercion, common_type, resolve};
 use ebla_schema::{Datum, Type};
 
 /// A side of a comparison. Two row constructors are compared field by field, and a NULL field is unknown.
@@ -126,9 +126,13 @@ impl Binder<'_> {
             let tests = list.iter().map(|item| Ok(self.binary(left, symbol, item)?.expr));
             return Ok(connect(tests.collect::<Result<_>>()?, is_negated));
         };
+        let mut items = self.exprs(list)?;
+        items.insert(0, *value);
+        self.typer.hint_alike(&mut items);
+        let value = items.remove(0);
         let (mut others, constants): (Vec<_>, Vec<_>) =
-            self.exprs(list)?.into_iter().partition(|item| item.expr.any_column_refs());
-        let types: Vec<_> = [&*value].into_iter().chain(&constants).map(|item| base(&item.kind)).collect();
+            items.into_iter().partition(|item| item.expr.any_column_refs());
+        let types: Vec<_> = [&value].into_iter().chain(&constants).map(|item| base(&item.kind)).collect();
         let constants = match common_type(&types, "IN") {
             Ok(common) if constants.len() > 1 => constants
                 .into_iter()
@@ -145,7 +149,7 @@ impl Binder<'_> {
         others.extend(computed);
         let mut tests = self.memberships(&value, literals, is_negated)?;
         for item in others {
-            let value = if tests.is_empty() { (*value).clone() } else { self.copy(&value)? };
+            let value = if tests.is_empty() { value.clone() } else { self.copy(&value)? };
             tests.push(self.operator(value, symbol, item)?.expr);
         }
         Ok(connect(tests, is_negated))
@@ -179,7 +183,12 @@ impl Binder<'_> {
         if let ast::Expr::Subquery(query) = bare(right) {
             return self.quantified_subquery(left, symbol, query, is_all);
         }
-        let (value, array) = (self.expr(left)?, self.expr(right)?);
+        let mut operands = [self.expr(left)?, self.expr(right)?];
+        self.typer.hint_operands(&mut operands, |types| {
+            matches!(types[1], Type::Array(_))
+                && resolve(symbol, &[types[0].clone(), types[1].element().clone()], &[]).is_ok()
+        });
+        let [value, array] = operands;
         self.quantified_array(value, symbol, array, is_all)
     }
 

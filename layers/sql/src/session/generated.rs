@@ -3,8 +3,8 @@
 use super::Session;
 use crate::answer::Answer;
 use crate::arrays::Row;
-use crate::error::bad_query;
-use crate::parameters::{from_json_forms, widened};
+use crate::error::{bad_query, sqlstate};
+use crate::parameters::{from_json_forms, hint, widened};
 use crate::prepared::Prepared;
 use crate::syntax::Statement;
 use crate::table::{Content, Table};
@@ -65,8 +65,40 @@ impl Session {
         Ok(statement)
     }
 
+    /// As [`Self::prepare_for`], for values whose types have these names in the caller's language.
+    pub(super) async fn prepare_hinted(
+        &mut self,
+        statement: Statement,
+        values: &mut Vec<Option<String>>,
+        types: &[String],
+    ) -> Result<Prepared, Error> {
+        if types.is_empty() {
+            return self.prepare_for(statement, values).await;
+        }
+        if types.len() != values.len() {
+            return Err(
+                bad_query("42P02", "types and params differ in length: give one type for each").into()
+            );
+        }
+        for (name, value) in types.iter().zip(values.iter()) {
+            self.parameters.hints.push(hint(name, value.as_deref())?);
+        }
+        let given = values.clone();
+        let prepared = self.prepare_for(statement.clone(), values).await;
+        self.parameters.hints.clear();
+        let prepared = prepared?;
+        match self.bind(&prepared, values).await {
+            // A string does not fit the type of its neighbour, as in `coalesce($1, $2)` with 5 and "none".
+            Err(error) if sqlstate(&error).starts_with("22") => {
+                *values = given;
+                self.prepare_for(statement, values).await.or(Err(error))
+            }
+            checked => checked.map(|()| prepared),
+        }
+    }
+
     /// Prepares a statement for one run, and converts its values from the forms of JSON results.
-    pub(super) async fn prepare_for(
+    async fn prepare_for(
         &mut self,
         statement: Statement,
         values: &mut [Option<String>],

@@ -27,6 +27,7 @@ impl Typer {
 
     /// Chooses an overload of any kind of function. `names` belong to the last arguments.
     pub(crate) fn bind(&self, name: &str, mut given: Vec<Typed>, names: &[String]) -> Result<Bound> {
+        self.hint_call(name, &mut given, names);
         let types: Vec<_> = given.iter().map(|argument| argument.kind.clone()).collect();
         let resolved = match resolve(name, &types, names) {
             Err(error) if error.state == "42883" => {

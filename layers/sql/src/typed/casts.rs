@@ -54,7 +54,8 @@ impl Typer {
     }
 
     /// A literal or parameter is text if nothing decides its type.
-    pub(crate) fn known(&self, value: Typed) -> Result<Typed> {
+    pub(crate) fn known(&self, mut value: Typed) -> Result<Typed> {
+        self.hint_alone(&mut value);
         if value.kind == Type::Unknown {
             self.cast(value, &Type::Text, Coercion::Implicit)
         } else {
@@ -90,7 +91,8 @@ impl Typer {
     }
 
     /// Converts values to their common type, as `CASE` and `UNION` do. The first has the most weight.
-    pub(crate) fn unify(&self, values: Vec<Typed>, construct: &str) -> Result<Vec<Typed>> {
+    pub(crate) fn unify(&self, mut values: Vec<Typed>, construct: &str) -> Result<Vec<Typed>> {
+        self.hint_alike(&mut values);
         // A bare NULL has no scale, so it need not turn decimals into numerics.
         let types = |values: &[Typed]| -> Vec<Type> {
             let is_null = |value: &Typed| value.kind == Type::Unknown && value.value() == Some(Datum::Null);

@@ -7,6 +7,7 @@
 //! | `casts.rs` | casts, type modifiers and common types |
 //! | `calls.rs` | calls of the listed functions and operators |
 //! | `comparisons.rs` | comparisons, and keys for sorting, grouping and joining |
+//! | `hints.rs` | the types that parameters have in the caller's language |
 //! | `kernels.rs` | the calls that have a vectorized implementation |
 //! | `routine.rs` | runs any other call row by row |
 //! | `doubles.rs` | a fast path of routines on doubles |
@@ -17,6 +18,7 @@ mod calls;
 mod casts;
 mod comparisons;
 mod doubles;
+mod hints;
 mod kernels;
 pub(crate) mod lists;
 pub(crate) mod routine;
@@ -98,6 +100,8 @@ pub(crate) struct Typer {
     pub(crate) literal_context: RefCell<Context>,
     /// The types of `$1` and so on. The first cast of an `Unknown` one decides it.
     pub(crate) parameters: RefCell<Vec<Type>>,
+    /// The types that they prefer, or `Unknown`.
+    pub(crate) hints: Vec<Type>,
     /// The highest of all calls so far, folded ones too.
     pub(crate) volatility: Cell<Volatility>,
     pub(crate) lists: Lists,
@@ -110,6 +114,7 @@ impl Typer {
             literal_context: Context::clone(&context).into(),
             context,
             parameters: parameters.into(),
+            hints: Vec::new(),
             volatility: Cell::default(),
             lists: Lists::default(),
             settings: SettingUses::default(),

@@ -26,7 +26,7 @@ from ._types import (
     encode,
     milliseconds,
 )
-from ._values import from_text, to_text
+from ._values import from_text, to_text, type_of
 
 T = TypeVar("T")
 One: TypeAlias = tuple[_native.Call, Callable[[Any], T]]
@@ -294,7 +294,8 @@ def sql(
     if not isinstance(params, (list, tuple)):
         raise TypeError("the parameters are not a list: put them in brackets")
     texts = [None if value is None else to_text(value) for value in params]
-    return _native.sql(self._db, statement, texts, fresh, 0 if timeout is None else milliseconds(timeout)), _sql_result
+    timeout_ms = 0 if timeout is None else milliseconds(timeout)
+    return _native.sql(self._db, statement, texts, [*map(type_of, params)], fresh, timeout_ms), _sql_result
 
 
 def _sql_result(result: Any) -> SqlResult:

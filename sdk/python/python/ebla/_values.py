@@ -20,6 +20,34 @@ _PARSERS: dict[str, Callable[[Any], object]] = {
     "timestamptz": datetime.fromisoformat,
 }
 
+# With "auto", the worker takes the type from the value's JSON.
+_TYPES: dict[type, str] = {
+    int: "auto",
+    dict: "auto",
+    float: "float8",
+    Decimal: "numeric",
+    UUID: "uuid",
+    bytes: "bytea",
+    bytearray: "bytea",
+    memoryview: "bytea",
+    date: "date",
+    timedelta: "interval",
+}
+
+
+def type_of(value: object) -> str:
+    """The type of a parameter. It is empty for a string and for None, whose types the statement decides."""
+    match value:
+        case datetime():
+            return "timestamp" if value.utcoffset() is None else "timestamptz"
+        case time():
+            return "time" if value.utcoffset() is None else ""
+        case list() | tuple():
+            kinds = {type_of(item) for item in value if item is not None}
+            element = kinds.pop() if len(kinds) == 1 else ""
+            return "auto" if element in ("", "auto") or element.endswith("]") else f"{element}[]"
+    return next((name for kind, name in _TYPES.items() if isinstance(value, kind)), "")
+
 
 def to_text(value: object) -> str:
     match value:
