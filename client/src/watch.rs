@@ -224,7 +224,20 @@ impl Client {
     /// # Errors
     /// As [`Self::watch`], also those with which its stream would begin; `TIMED_OUT`.
     pub async fn open_watch(&self, table: &str, watch: Watch) -> Result<WatchStream, Error> {
-        let mut stream = self.watch(table, watch)?;
+        let stream = self.watch(table, watch)?;
+        self.await_first_events(stream).await
+    }
+
+    /// As [`Self::open_watch`], but the stream resumes after a pause of its consumer, without `WATCH_TOO_SLOW`.
+    ///
+    /// # Errors
+    /// As [`Self::open_watch`].
+    pub async fn open_resuming_watch(&self, table: &str, watch: Watch) -> Result<WatchStream, Error> {
+        let stream = self.begin_watch(table, Kind::ResumingRows, watch.bounds()?, watch.since)?;
+        self.await_first_events(stream).await
+    }
+
+    async fn await_first_events(&self, mut stream: WatchStream) -> Result<WatchStream, Error> {
         let first = tokio::time::timeout(self.timeout, stream.events.recv()).await;
         if let Some(events) = first.map_err(|_| Error::timed_out("the watch", self.timeout, None))? {
             stream.ready = events.map_err(|error| *error)?.into();

@@ -27,6 +27,8 @@ use tonic::{Status, Streaming};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     Rows,
+    /// The same call. It is made again when the server has disconnected a paused consumer.
+    ResumingRows,
     /// With the name of the dialect.
     Edits(&'static str),
     Commits,
@@ -95,7 +97,8 @@ impl Piece {
                 Ok(Enough) => return,
                 Err(error) => error,
             };
-            let is_held = !*self.go.borrow() && error.reason() == Reason::WatchTooSlow;
+            let may_pause = self.kind == Kind::ResumingRows || !*self.go.borrow();
+            let is_held = may_pause && error.reason() == Reason::WatchTooSlow;
             if !error.is_worth_a_retry() && !is_held {
                 let _ = self.out.send(Box::new(Told::Failed(error))).await;
                 return;
@@ -128,10 +131,12 @@ impl Piece {
         let (channels, request) = (&self.client.shared.channels, self.request());
         let watches = |line| WatchServiceClient::new(line).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let own = match self.kind {
-            Kind::Rows => match Subscription::open(channels, address, WATCH, &request).await? {
-                Some(shared) => return Ok(Responses::Shared(shared)),
-                None => watches(line).watch(request).await?,
-            },
+            Kind::Rows | Kind::ResumingRows => {
+                match Subscription::open(channels, address, WATCH, &request).await? {
+                    Some(shared) => return Ok(Responses::Shared(shared)),
+                    None => watches(line).watch(request).await?,
+                }
+            }
             Kind::Commits => {
                 let request = v1::WatchCommitsRequest { watch: Some(request), quiet: self.is_quiet };
                 match Subscription::open(channels, address, WATCH_COMMITS, &request).await? {

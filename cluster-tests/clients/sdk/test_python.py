@@ -6,14 +6,15 @@ import re
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from datetime import UTC, date, datetime, time
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from pathlib import Path
+from urllib.request import ProxyHandler, build_opener
 
 import ebla
 import pytest
 
-from harness import ROOT, TIMEOUT_S, Dev, directory, shared
+from harness import ROOT, TIMEOUT_S, Dev, directory, shared, wait
 
 
 @pytest.fixture
@@ -110,6 +111,21 @@ def test_a_watch_resumes_and_another_thread_closes_it(db, t):
     assert (rest.result(), failure(db.watch, "none").reason) == ([], "TABLE_NOT_FOUND")
 
 
+def test_a_paused_watch_resumes(db, t):
+    def is_cut_off():
+        with build_opener(ProxyHandler({})).open(f"http://{shared(Dev).web}/metrics") as metrics:
+            return re.search(rb"\nebla_watch_cut_off_total\S* [1-9]", metrics.read())
+
+    with db.watch(t) as events:
+        # More than all buffers hold.
+        keys = [b"%02d" % number for number in range(64)]
+        for key in keys:
+            db.set(t, key, bytes(2**20))
+        wait(is_cut_off)
+        db.set(t, "last", "")
+        assert [next(events).key for _ in range(65)] == [*keys, b"last"]
+
+
 def test_logs_and_files(db):
     db.create_table("queue", shape="log")
     offsets = [db.append("queue", "jobs", value, routing_key="k") for value in "ab"]
@@ -148,6 +164,9 @@ def test_sql_values_keep_their_types(db):
     }
     for kind, value in values.items():
         assert db.sql(f"SELECT $1::{kind}", [value]).rows == [(value,)], kind
+        assert db.sql("SELECT $1", [value]).rows == [(value,)], kind
+    computed = db.sql("SELECT $1 < $2, 7 / $3, now() - $4 < now()", [9, 10, 2.0, timedelta(hours=1)])
+    assert computed.rows == [(True, 3.5, True)]
     assert failure(db.sql, "SELECT 1 / 0").sqlstate == "22012"
 
 

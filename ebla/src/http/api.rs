@@ -11,7 +11,7 @@ use super::query::Query;
 use super::trouble::Trouble;
 use super::{
     Site, apps, batch, consumer, events, files, flags, graphql, heat_map, influx, load, messages, origin,
-    points, replica, rooms, rows, scan, series, session, sql, writes,
+    points, replica, rooms, rows, scan, series, session, sql, watches, writes,
 };
 use crate::operations::document::Document;
 use crate::operations::{Handler, ROUTES, Route, Target};
@@ -187,6 +187,7 @@ async fn run(route: &Route, call: Call, body: Body) -> Answer {
         Handler::Outcome(returns) => writes::answer(returns, rows::outcome(call).await?),
         Handler::Rows(returns) => scan::rows(returns, call).await,
         Handler::Watch => events::watch(call).await,
+        Handler::Watches => watches::open(call).await,
         Handler::WriteBatch(returns) => writes::answer(returns, batch::write(call, body).await?),
         Handler::Commit(returns) => writes::answer(returns, batch::commit(call, body).await?),
         Handler::Load(returns) => Ok(json(returns, &load::load(call, body).await?)),

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use ebla_client::Reason;
 
 /// The ids of its routes. A new route is not served there until it is listed.
-const SERVED: [&str; 34] = [
+const SERVED: [&str; 35] = [
     "abortUpload",
     "addToRow",
     "appendMessage",
@@ -39,6 +39,7 @@ const SERVED: [&str; 34] = [
     "topics",
     "view",
     "watch",
+    "watches",
     "write",
     "writeLines",
 ];

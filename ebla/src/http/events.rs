@@ -26,9 +26,8 @@ use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::{IntoResponse as _, Response};
-use bytes::Bytes;
 use ebla_client::{Error, MalformedWatchToken, Offset, Since, Watch, WatchEvent};
-use futures::stream::unfold;
+use futures::stream::{BoxStream, unfold};
 use futures::{FutureExt as _, StreamExt as _};
 use std::convert::Infallible;
 use std::fmt::{self, Write as _};
@@ -44,23 +43,30 @@ const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 /// `ebla watch`.
 pub async fn watch(mut call: Call) -> Answer {
     let table = call.parameters.next_text()?;
-    let key = call.query.take_bytes("key");
-    let mut bytes = |name: &str| call.query.take_bytes(name).unwrap_or_default();
+    let query = std::mem::take(&mut call.query);
+    let chunks = open(&call, &table, query).await?;
+    Ok(stream(Body::from_stream(chunks.map(Ok::<_, Infallible>))))
+}
+
+/// Starts a watch, and gives the text of its events.
+pub async fn open(call: &Call, table: &str, mut query: Query) -> Result<BoxStream<'static, String>, Trouble> {
+    let key = query.take_bytes("key");
+    let mut bytes = |name: &str| query.take_bytes(name).unwrap_or_default();
     let (from, to, prefix) = (bytes("from"), bytes("to"), bytes("prefix"));
-    let begin = begin(&mut call.query)?;
-    call.query.end()?;
+    let begin = begin(&mut query)?;
+    query.end()?;
     let begin = last_id(&call.headers).map_or(Ok(begin), resumed)?;
     let place = call.site.place_for_stream()?;
     let watch = Watch { key, from, to, prefix, since: Since::Now };
-    let (feed, mut events) = open_watch(&call.client().await?, &table, watch, begin).await?;
+    let (feed, mut events) = open_watch(&call.client().await?, table, watch, begin).await?;
     // What is refused is refused before the first event: then there is a status for it.
     let first = events.next().await.transpose()?;
     let told = Told { events, feed, first, is_begun: false, is_done: false, _place: place };
     let chunks = unfold(told, |mut told| async move {
         let chunk = told.next().await?;
-        Some((Ok::<_, Infallible>(chunk), told))
+        Some((chunk, told))
     });
-    Ok(stream(Body::from_stream(chunks)))
+    Ok(chunks.boxed())
 }
 
 /// Where a watch begins that has no last event.
@@ -116,7 +122,7 @@ struct Told {
 
 impl Told {
     /// What goes out together: all events that are there, or the next one.
-    async fn next(&mut self) -> Option<Bytes> {
+    async fn next(&mut self) -> Option<String> {
         let mut text = String::new();
         if !std::mem::replace(&mut self.is_begun, true) {
             write!(text, "retry: {EVENTS_RETRY_MS}\n\n").expect("a string takes everything");
@@ -130,13 +136,13 @@ impl Told {
                     None => match timeout(EVENTS_SILENCE, self.events.next()).await {
                         Ok(next) => next,
                         // A comment, for proxies that close what is silent.
-                        Err(_) => return Some(Bytes::from_static(b":\n\n")),
+                        Err(_) => return Some(":\n\n".to_owned()),
                     },
                 },
             };
             self.put(next, &mut text);
         }
-        (!text.is_empty()).then(|| text.into())
+        (!text.is_empty()).then_some(text)
     }
 
     fn put(&mut self, next: Option<Result<FeedEvent, Error>>, text: &mut String) {

@@ -109,6 +109,12 @@ pub const CONSUMER_REJECTIONS_KEPT: usize = 2_000;
 /// Rooms of one socket: some MiB here, and a fiftieth of those that all sockets with the same token may join.
 pub const SOCKET_ROOMS_MAX: usize = 10_000;
 
+/// Watches of one socket: a tenth of [`STREAMS_MAX`], towards which each counts.
+pub const SOCKET_WATCHES_MAX: usize = 1_000;
+
+/// Bytes of events in one message. A page sees no progress within a message, so a slow link must carry it in seconds.
+pub const WATCH_PART_BYTES: usize = 128 * 1024;
+
 /// How often a silent client is asked for a sign of life: proxies close what is idle for a minute.
 pub const SOCKET_PING_EVERY: Duration = Duration::from_secs(45);
 

@@ -39,6 +39,7 @@
 //! | `influx.rs` | what clients of InfluxDB ask before that |
 //! | `writes.rs`, `conditions.rs` | what all writes have in common; what must hold of a row |
 //! | `events.rs`, `rooms/` | changes, as browsers follow them; rooms |
+//! | `watches.rs` | many watches on one socket |
 //! | `replica/` | offline replicas |
 //! | `websocket/` | the sockets of rooms, consumers and replicas |
 //! | `heat_map.rs` | which keys were busy when |
@@ -84,6 +85,7 @@ mod series;
 mod session;
 mod sql;
 mod trouble;
+mod watches;
 mod websocket;
 mod writes;
 

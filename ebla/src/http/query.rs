@@ -9,7 +9,7 @@ use bytes::Bytes;
 use std::str::FromStr;
 
 /// The fields that no handler has taken yet.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Query(Vec<(String, Bytes)>);
 
 impl Query {

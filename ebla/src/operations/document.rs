@@ -11,7 +11,8 @@ use serde_json::{Map, Value as Json, json};
 
 const DESCRIPTION: &str = "Rows, events and operations of an Ebla cluster. Responses may gain fields in later \
     releases. docs/errors.md lists the reasons of errors. OpenAPI cannot describe WebSockets, so `x-websockets` \
-    has only their handshakes: docs/http.md describes `/v1/rooms`, docs/logs.md `/v1/tables/{table}/consume`, \
+    has only their handshakes: docs/http.md describes `/v1/rooms` and `/v1/watches`, \
+    docs/logs.md `/v1/tables/{table}/consume`, \
     and docs/replica-protocol.md `/v1/tables/{table}/replica`.";
 
 /// What the name of a table looks like.

@@ -25,6 +25,7 @@ pub enum Handler {
     Outcome(Returns<Written>),
     Rows(Returns<RowObject>),
     Watch,
+    Watches,
     WriteBatch(Returns<Written>),
     Commit(Returns<Written>),
     Load(Returns<LoadReport>),

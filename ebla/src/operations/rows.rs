@@ -22,7 +22,7 @@ pub const TTL_PATTERN: &str = "^[1-9][0-9]{0,5}s$";
 
 /// The routes of this file.
 pub fn routes() -> Vec<Route> {
-    reads().into_iter().chain(writes()).chain([watch()]).collect()
+    reads().into_iter().chain(writes()).chain([watch(), watches()]).collect()
 }
 
 fn reads() -> [Route; 2] {
@@ -104,6 +104,12 @@ fn watch() -> Route {
         ])
         .responds(200, events, &[Content::Bytes("text/event-stream")])
         .errors(&[410])
+}
+
+fn watches() -> Route {
+    Route::http("GET /v1/watches", "watches", Handler::Watches)
+        .about("events", "Read many watches on one connection")
+        .responds(101, "A WebSocket.", &[])
 }
 
 fn key_range() -> [Parameter; 3] {

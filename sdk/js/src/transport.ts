@@ -33,6 +33,8 @@ export interface RawSocket {
 }
 
 export interface Transport {
+  /** Whether the platform allows only a few HTTP connections to a host. */
+  readonly hasFewConnections?: boolean
   /** Rejects with a definite `EblaError` only if nothing was sent. */
   fetch(url: string, request: Request, signal: AbortSignal): Promise<Response>
   openSocket(url: string, options: SocketOptions): Promise<RawSocket>

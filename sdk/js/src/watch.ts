@@ -11,6 +11,7 @@ import { decodeRow, type KeyRange, type WireRow, wrongShape } from './rows.js'
 import { backoffMs, type CallOptions, checkOptions, onAbort, type Scope } from './scope.js'
 import { type Opening, openStream } from './stream.js'
 import { readLines } from './transport.js'
+import { openShared } from './watch-socket.js'
 
 export interface WatchOptions extends KeyRange, CallOptions {
   /** Only this row, file or topic. */
@@ -43,14 +44,14 @@ export function watch(cluster: Cluster, table: string, options: WatchOptions): O
     const { key, prefix, from, to, since, snapshot, timeout } = options
     const path = (start: object) => tablePath(table, '/watch', { key, prefix, from, to, ...start })
     const delivered = new Delivered()
-    let events = await connect(cluster, path({ since, snapshot }), scope, { timeout })
+    let events = await connect(cluster, table, path({ since, snapshot }), scope, { timeout })
     let token = ''
     return async () => {
       for (;;) {
         const { done, value: event } = await events.next()
         if (done) {
           await scope.sleep(backoffMs(3))
-          events = await connect(cluster, path({ since: token }), scope, { resumes: true })
+          events = await connect(cluster, table, path({ since: token }), scope, { resumes: true })
           continue
         }
         token = event.token
@@ -61,9 +62,10 @@ export function watch(cluster: Cluster, table: string, options: WatchOptions): O
 }
 
 /** Returns the events of one connection: at least one, so there is always a token. They end if the watch can resume. */
-async function connect(cluster: Cluster, path: string, scope: Scope, options: RetryOptions): Promise<AsyncGenerator<WatchEvent, void>> {
+async function connect(cluster: Cluster, table: string, path: string, scope: Scope, options: RetryOptions): Promise<AsyncGenerator<WatchEvent, void>> {
   const { lines, first, connection } = await cluster.retry({ ...options, signal: scope.signal }, async attempt => {
-    const lines = readLines((await cluster.send(attempt, { path, dedicated: true })).body)
+    const shared = cluster.transport.hasFewConnections ? await openShared(cluster, attempt, table, path.split('?')[1]) : null
+    const lines = readLines(shared ?? (await cluster.send(attempt, { path, dedicated: true })).body)
     return { lines, first: await readEvent(lines), connection: attempt.scope }
   })
   const unlink = onAbort(scope.signal, () => connection.abort(scope.error!))

@@ -5,6 +5,8 @@ import { onAbort } from './scope.js'
 import { bearer, readError, type Transport } from './transport.js'
 
 export const webTransport: Transport = {
+  hasFewConnections: true,
+
   async fetch(url, { method, path, headers, body }, signal) {
     // Without cookies, a request cannot get the rights of a console session.
     const init: RequestInit = { method, headers, body: body as BodyInit, signal, cache: 'no-store', credentials: 'omit', redirect: 'error' }
@@ -25,7 +27,7 @@ export const webTransport: Transport = {
     // Browsers hide why a handshake failed. A plain request gets the same refusal, or 426 if there is none.
     const response = await this.fetch(url, { path: '', headers: bearer(token) }, signal)
     if (response.status !== 426) throw await readError(response)
-    throw new EblaError('UNAVAILABLE', `cannot open a WebSocket to ${url}: check that proxies forward the header Upgrade`)
+    throw new EblaError('UNAVAILABLE', `cannot open a WebSocket to ${url}: check that proxies forward the header Upgrade`, { details: { upgrade: true } })
   },
 
   randomBytes: count => crypto.getRandomValues(new Uint8Array(count)),

@@ -206,8 +206,9 @@ pub(crate) fn watch(
             Begin::Token(token) => Since::Token(token.parse().map_err(bad_request)?),
         };
         let Scan { prefix, from, to, .. } = scan_of(keys, None, false);
-        let events =
-            client.open_watch(&table, Watch { key: key.map(Bytes::from), prefix, from, to, since }).await?;
+        let events = client
+            .open_resuming_watch(&table, Watch { key: key.map(Bytes::from), prefix, from, to, since })
+            .await?;
         Ok(events
             .try_filter(move |event| ready(resolved || !matches!(event.change, WatchChange::Resolved { .. })))
             .map_ok(event))
