@@ -1,0 +1,101 @@
+"""Many connections at once: seeded runs, and the bursts, order, limits and gaps of pub/sub."""
+
+import pytest
+import redis
+
+from harness import TIMEOUT_S, shared, size, wait
+
+from .generator import Connection, Run, elements
+from .ports import Port, connect, real_redis
+
+
+@pytest.fixture
+def port():
+    return shared(Port)
+
+
+def check_run(address, seed, *, races):
+    run = Run(address, seed, races=races)
+    delivered = run.play(size(120, 1_000))
+
+    # An element that was popped for a disconnected client returns in the background.
+    def is_complete():
+        assert sorted(delivered + run.stored()) == list(range(run.pushed)), f"seed {seed}"
+        return True
+
+    assert delivered and wait(is_complete)
+
+
+def test_redis_keeps_the_invariants_of_seeded_connections():
+    address, _ = real_redis()
+    for seed in range(size(3, 30)):
+        check_run(address, seed, races=False)
+
+
+@pytest.mark.parametrize(("first", "flags"), list(enumerate(["", "--kind memory --max-memory 64MiB", "--hash-slots"])))
+def test_each_element_is_delivered_once_or_stays_in_its_list(port, first, flags):
+    port.table(*flags.split())
+    for seed in range(first, size(3, 30), 3):
+        check_run(port.address, seed, races=True)
+
+
+def test_a_burst_reaches_every_subscriber(port):
+    client, count = port.table(), 30
+    subscribers = [Connection(port.address).call(f"subscribe user:{number}") for number in range(count)]
+    script = "for n = 0, ARGV[1] - 1 do redis.call('publish', 'user:' .. n, ARGV[2]) end"
+    pipeline, bursts = client.pipeline(transaction=False), list(range(size(1, 12)))
+    for burst in bursts:
+        pipeline.eval(script, 0, count, "x" * 500_000 + f"<{burst}>")
+    pipeline.execute()
+    for subscriber in subscribers:
+        assert subscriber.hears(f"<{bursts[-1]}>") and elements(subscriber.received) == bursts
+
+
+@pytest.mark.parametrize("command", ["subscribe", "psubscribe"])
+def test_a_message_waits_for_earlier_subscriptions(port, command):
+    port.table()
+    subscriber, publisher = Connection(port.address).call(f"{command} own"), Connection(port.address).call("get a")
+    forms = ["publish {} {}", "multi\npublish {} {}\nexec", "eval \"redis.call('publish', '{}', '{}')\" 0"] * 5
+    for number, form in enumerate(forms):
+        subscriber.send(f"{command} first:{number}", f"{command} room:{number}")
+        publisher.call(form.format(f"room:{number}", f"<{number}>"))
+        subscriber.call()
+    publisher.call("publish own end")
+    # As with Redis, two connections have no certain order.
+    assert subscriber.hears("end") and len(elements(subscriber.received)) >= len(forms) - 3
+
+
+def test_a_subscriber_of_a_lost_pattern_is_disconnected(port):
+    port.table()
+    lost = Connection(port.address).call("psubscribe lost*")
+    port.table()
+    Connection(port.address).send("psubscribe new*")
+    lost.rest()
+
+
+def test_the_room_right_allows_channels_and_patterns_up_to_the_limit_of_the_token():
+    port = Port("--auth", "required")
+    secrets = [
+        port.ebla("token", "create", name, "--allow", f"room redis/{name}:")["secret"]
+        for name in ("shop", "chat")
+    ]
+    shop, chat = (connect(port.address, password=secret) for secret in secrets)
+    greedy, modest = shop.pubsub(), chat.pubsub()
+
+    def counts(subscriber, replies):
+        return [subscriber.get_message(timeout=TIMEOUT_S)["data"] for _ in range(replies)]
+
+    greedy.psubscribe(*(f"shop:{number}:*" for number in range(1_000)))
+    assert counts(greedy, 1_000)[-1] == 1_000
+    greedy.psubscribe("shop:more*")
+    with pytest.raises(redis.ResponseError, match="1000 patterns"):
+        counts(greedy, 1)
+    greedy.punsubscribe("shop:0:*")
+    greedy.psubscribe("shop:more*")
+    assert counts(greedy, 2) == [999, 1_000]
+    modest.psubscribe("chat:*")
+    modest.subscribe("chat:1")
+    assert counts(modest, 2) == [1, 2] and chat.publish("chat:1", "hi") == 2
+    for command in "get chat:1", "set chat:1 a", "publish shop:1 a", "psubscribe *":
+        with pytest.raises(redis.exceptions.NoPermissionError):
+            chat.execute_command(*command.split())
