@@ -7,6 +7,7 @@ import rq
 
 from harness import Cluster, free_addresses, meanwhile, shared, size, spawn, wait
 
+from .generator import Connection
 from .ports import blocked, connect, send
 
 
@@ -33,10 +34,11 @@ def test_a_blocked_command_follows_a_handover():
     cluster = shared(Replicated)
     client, waiter = connect(cluster.address), send(cluster.address, b"blpop handed 0\r\n")
     blocked(client, 1)
-    tablet = cluster.tablet()
+    tablet, subscriber = cluster.tablet(), Connection(cluster.address).call("subscribe handed")
     cluster.ebla("tablet", "transfer-leader", tablet["id"], "--to", tablet["leader"] % 3 + 1)
     assert client.lpush("handed", "job") == 1 and waiter.recv(99).endswith(b"job\r\n")
     assert client.wait(1, 0) == 1
+    assert client.publish("handed", "still here") == 1 and subscriber.hears("still here")
 
 
 def test_no_acknowledged_write_is_lost_or_repeated():
@@ -87,5 +89,9 @@ def test_an_rq_worker_continues_after_a_failover():
         blocked(queue.connection, 1)
 
     work()
+    subscribers = [Connection(cluster.address).call(line) for line in ("subscribe news", "psubscribe n*")]
     cluster.fail_over()
     work()
+    # The leader may have had messages in flight.
+    for subscriber in subscribers:
+        subscriber.rest()

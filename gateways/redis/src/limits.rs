@@ -32,7 +32,16 @@ pub const TOKEN_CHECK_KEPT: Duration = Duration::from_secs(1);
 /// How long a subscription waits for the cluster, as other commands do.
 pub const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Pause before a hub connects again.
+/// How long a message waits for an earlier subscription of its token: about a failover of the room's leader.
+pub const SUBSCRIPTION_AWAITED: Duration = Duration::from_secs(2);
+
+/// The same for another token, whose rate limit must not stall the publisher.
+pub const FOREIGN_SUBSCRIPTION_AWAITED: Duration = Duration::from_millis(100);
+
+/// Commands such as `HELLO` and `CLIENT SETNAME` that libraries send before they subscribe.
+pub const GREETING_COMMANDS: u8 = 8;
+
+/// Pause before a hub connects or asks again.
 pub const HUB_PAUSE: Duration = Duration::from_millis(200);
 
 /// How often a hub renews its patterns. A table in memory forgets them when it loses all copies.

@@ -3,6 +3,7 @@
 use crate::hub::Hub;
 use crate::limits::{BUFFERS_BYTES_MAX, CLIENTS_MAX, TOKEN_CHECK_KEPT};
 use crate::lock;
+use crate::order::{Order, Turn};
 use crate::peer::Peer;
 use crate::session::Session;
 use crate::socket::Socket;
@@ -60,8 +61,8 @@ impl Account {
         lock(&self.checked).insert((Instant::now(), verdict)).1.clone()
     }
 
-    pub(crate) fn hub(&self, table: &RedisTable) -> &Hub {
-        self.hub.get_or_init(|| Hub::start(table.clone()))
+    pub(crate) fn hub(&self, table: &RedisTable, token: &str) -> &Hub {
+        self.hub.get_or_init(|| Hub::start(table.clone(), token))
     }
 }
 
@@ -77,6 +78,7 @@ pub(crate) struct Gateway {
     past_commands: AtomicU64,
     peers: Mutex<BTreeMap<u64, Arc<Peer>>>,
     buffers: Budget,
+    order: Arc<Order>,
 }
 
 /// Serves Redis's protocol until the port is stopped.
@@ -93,6 +95,7 @@ pub fn start(listener: TcpListener, limit: ConnectionLimit, settings: Settings) 
         past_commands: 0.into(),
         peers: Mutex::default(),
         buffers,
+        order: Arc::default(),
     });
     Port::start(listener, "redis", limit, move |incoming| Arc::clone(&gateway).attend(incoming))
 }
@@ -131,8 +134,9 @@ impl Gateway {
             return connection.write_all(b"-ERR max number of clients reached\r\n").await;
         }
         lock(&self.peers).insert(id, Arc::clone(&peer));
+        let turn = Turn::new(Arc::clone(&self.order), Arc::clone(&peer));
         let mut session =
-            Session::new(Socket::new(connection, self.buffers.clone()), self, Arc::clone(&peer), stop);
+            Session::new(Socket::new(connection, self.buffers.clone(), turn), self, Arc::clone(&peer), stop);
         let ended = tokio::select! {
             biased;
             () = peer.killed.notified() => Ok(()),

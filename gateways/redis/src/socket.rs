@@ -1,6 +1,7 @@
 //! The buffers of a connection. Large ones count for the budget of the port.
 
 use crate::limits::{LOOKAHEAD_BYTES_MAX, OWN_BUFFER_BYTES, READ_BYTES, UNREAD_BYTES_MAX};
+use crate::order::Turn;
 use ebla_gateway::{Budget, Connection, Reservation};
 use ebla_redis::protocol::{Parser, Refusal};
 use futures::FutureExt as _;
@@ -18,6 +19,7 @@ pub(crate) struct Socket {
     pub is_stranger: bool,
     /// Input has come since the parser last ran out of it, as during a flush or a blocked command.
     pub has_input: bool,
+    pub turn: Turn,
     connection: Connection,
     input: Vec<u8>,
     parsed: usize,
@@ -27,13 +29,14 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    pub(crate) fn new(connection: Connection, budget: Budget) -> Self {
+    pub(crate) fn new(connection: Connection, budget: Budget, turn: Turn) -> Self {
         let (output, input, parser) = Default::default();
         Self {
             output,
             kept_bytes: 0,
             is_stranger: true,
             has_input: false,
+            turn,
             connection,
             input,
             parsed: 0,
@@ -69,6 +72,20 @@ impl Socket {
         false
     }
 
+    /// As [`Self::fill`], after all earlier commands have run. Messages may wait for this input; see [`Turn`].
+    pub(crate) async fn await_commands(&mut self) -> io::Result<bool> {
+        poll_fn(|context| {
+            let Some(waker) = self.turn.waker(context) else { return self.poll_fill(context) };
+            let filled = self.poll_fill(&mut Context::from_waker(&waker));
+            match filled {
+                Poll::Pending => self.turn.idle(),
+                Poll::Ready(_) => self.turn.read(self.input.capacity() - self.input.len()),
+            }
+            filled
+        })
+        .await
+    }
+
     fn poll_fill(&mut self, context: &mut Context<'_>) -> Poll<io::Result<bool>> {
         if 2 * self.parsed > self.input.len() {
             self.input.drain(..std::mem::take(&mut self.parsed));
@@ -78,6 +95,7 @@ impl Socket {
         self.account()?;
         let is_open = ready!(pin!(self.connection.read_buf(&mut self.input)).poll(context))? > 0;
         self.has_input |= is_open;
+        self.turn.has_waited = false;
         Poll::Ready(Ok(is_open))
     }
 
@@ -98,7 +116,12 @@ impl Socket {
         let mut sent = 0;
         let write = |context: &mut Context<'_>| {
             while sent < self.output.len() {
-                match Pin::new(&mut self.connection).poll_write(context, &self.output[sent..])? {
+                let written = Pin::new(&mut self.connection).poll_write(context, &self.output[sent..])?;
+                if written.is_pending() {
+                    // No publisher waits for a slow reader.
+                    self.turn.release();
+                }
+                match written {
                     Poll::Ready(0) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                     Poll::Ready(bytes) => sent += bytes,
                     Poll::Pending if !self.is_stranger && ready!(self.poll_fill(context))? => {}

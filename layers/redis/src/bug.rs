@@ -27,6 +27,10 @@ pub(crate) enum Bug {
     InquiryLeavesNoFence,
     /// What a pop has taken for a disconnected client is dropped (r8).
     PopNotUndone,
+    /// A renewal restores lost patterns, and does not say so (r9).
+    LapseUnnoticed,
+    /// A delayed renewal replaces a newer one (r9).
+    LateLeaseWins,
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@
 //! - (r6) A token reaches no name outside of its places.
 //! - (r7) A write whose outcome is unknown never runs twice.
 //! - (r8) What a blocking pop takes goes to a connected client, or back to its key.
+//! - (r9) The leader matches every pattern of a lease, or its next renewal says that it has lapsed.
 //!
 //! | File | What it holds |
 //! |---|---|
@@ -27,12 +28,14 @@
 //! | `edit.rs` | requests and answers between port and leader |
 //! | `pipeline.rs` | which commands of a connection travel together, and what follows an answer |
 //! | `tickets.rs`, `undo.rs` | the names of receipts; the command that undoes a pop |
+//! | `lease.rs` | how a port keeps its patterns in the table |
 //! | `limits.rs`, `bug.rs` | bounds, each with its reason; the bugs that `tests/` seeds |
 
 mod bug;
 mod commands;
 mod edit;
 mod leader;
+mod lease;
 pub mod limits;
 mod pipeline;
 pub mod protocol;
@@ -47,6 +50,7 @@ mod undo;
 pub use commands::{Command, database};
 pub use edit::Request;
 pub use leader::DIALECT;
+pub use lease::{PatternLease, Renewal};
 pub use pipeline::{Call, Lost, Outcome, Pipeline};
 pub use store::channels::Topic;
 pub use store::keys::Slot;

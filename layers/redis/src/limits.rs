@@ -108,7 +108,13 @@ pub const SCRIPTS_MAX: u64 = 10_000;
 pub const INTERPRETER_BYTES_KEPT: usize = 8 << 20;
 
 /// Subscribed patterns of a table. Each message is matched against all of them.
+pub const TABLE_PATTERNS_MAX: usize = 10_000;
+
+/// Those of one token. Each change sends all that it has at its port.
 pub const PATTERNS_MAX: usize = 1_000;
+
+/// A token leaves space for so many times its own patterns. So a crowded table refuses its heaviest users first.
+pub const PATTERNS_LEFT_FACTOR: usize = 4;
 
 /// How long a pattern stays after its port last entered it.
 pub const PATTERN_KEPT_MS: u64 = 60_000;

@@ -27,6 +27,12 @@ pub const PROBE_REST_FACTOR: u32 = 8;
 /// How soon waiting calls leave a server that has stopped leading their tablet.
 pub const WAITERS_CHECKED_EVERY: Duration = Duration::from_millis(100);
 
+/// Bytes of uncounted messages from which a call waits for their delivery, so that a burst gets backpressure.
+pub const PACED_MESSAGES_BYTES: usize = 64 << 10;
+
+/// How long it waits at most. Its edits have committed, so it must answer before its client gives up.
+pub const PACED_MESSAGES_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Objects that one call evicts. More would evict too much where some of them are large.
 pub const EVICTIONS_AT_ONCE: usize = 64;
 

@@ -3,7 +3,7 @@
 use super::commit::{Outcome, commit};
 use super::dialects::stopped;
 use super::limits::{FILL_MS_MAX, WAITERS_CHECKED_EVERY};
-use super::messages::publish;
+use super::messages::{lose, publish};
 use super::queue::{Call, Class, Queue, Queued, Ran, Reply};
 use super::stored::{TabletRows, scope};
 use super::usage;
@@ -133,9 +133,12 @@ impl Work {
     }
 
     /// Answers all calls after a batch that did not commit.
-    fn end(mut self, outcome: &Outcome) {
+    fn end(mut self, node: &Node, outcome: &Outcome) {
         let ended = self.editor.end();
         for (held, answers) in ended.in_flight {
+            if matches!(outcome, Outcome::Unknown) {
+                lose(node, &held.queued.table.table.name, &held.messages);
+            }
             held.queued.reply(match outcome {
                 Outcome::Refused(_) if held.was_woken => Reply::Again,
                 Outcome::Refused(error) => Reply::Refused(error.clone()),
@@ -205,7 +208,7 @@ impl Task {
             };
             in_flight = None;
             let Outcome::Committed(pos, ts) = outcome else {
-                work.end(&outcome);
+                work.end(&self.node, &outcome);
                 return None;
             };
             for (Held { queued, messages, tally, .. }, answers) in work.editor.committed(pos) {

@@ -132,7 +132,7 @@ impl Session {
             }
             tokio::select! {
                 biased;
-                is_open = self.socket.fill() => self.is_closing = !is_open?,
+                is_open = self.socket.await_commands() => self.is_closing = !is_open?,
                 () = self.peer.news.notified() => {}
             }
         }
@@ -194,6 +194,9 @@ impl Session {
 
     async fn take(&mut self, request: Result<Request, Refusal>) -> io::Result<()> {
         self.last_command = request.as_ref().ok().map(|request| request.command.name);
+        if request.as_ref().is_ok_and(|request| self.socket.turn.must_wait(request)) {
+            self.socket.turn.wait().await;
+        }
         let is_plain =
             self.transaction.queued().is_none() && self.replies == Replies::On && !self.only_listens();
         match (request, &self.table) {

@@ -116,7 +116,9 @@ impl Command {
         self.has(LOCAL)
     }
 
-    pub(crate) fn is_read(&self) -> bool {
+    /// Whether it changes nothing.
+    #[must_use]
+    pub fn is_read(&self) -> bool {
         !self.has(WRITE | EDITS)
     }
 

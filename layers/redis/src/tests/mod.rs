@@ -7,12 +7,14 @@
 //! | `recording.rs` | the recorded answers of Redis 7.0 |
 //! | `invariants.rs` | r1 to r6, and their seeded bugs |
 //! | `delivery.rs` | r7 and r8: lost calls, and clients that leave |
+//! | `patterns.rs` | leases on patterns: r9 and their limits |
 //! | `properties.rs` | the tree against a vector; arbitrary input |
 
 mod delivery;
 mod generator;
 mod invariants;
 mod oracle;
+mod patterns;
 mod properties;
 mod recording;
 mod world;
