@@ -7,7 +7,7 @@ use crate::operations::redis::call;
 use crate::output::counted;
 use anyhow::Context as _;
 use ebla_redis_port::RedisTable;
-use ebla_redis_port::import::{Import, Report, Source};
+use ebla_redis_port::transfer::{Import, Report, Source};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 use std::path::Path;

@@ -9,12 +9,11 @@
 //! | `hub.rs` | the subscriptions of a token |
 //! | `order.rs` | keeps a message behind earlier subscriptions |
 //! | `table.rs` | calls to the leaders of a table |
-//! | `import/` | `ebla redis import` |
+//! | `transfer/` | `ebla redis import` and `ebla redis export` |
 //! | `statistics.rs` | the figures of a table for `INFO` |
 //! | `limits.rs` | bounds, each with its reason |
 
 mod hub;
-pub mod import;
 mod limits;
 mod order;
 mod peer;
@@ -23,6 +22,7 @@ mod session;
 mod socket;
 mod statistics;
 mod table;
+pub mod transfer;
 
 pub use port::{Account, Settings, start};
 pub use table::RedisTable;
