@@ -58,7 +58,7 @@ pub use log::{AppendLog, ConsumeLog, GetResult, LoadLog, Log, LogGroupName, LogN
 pub use lost::{DiscardLost, ListLost, Lost, LostRecord, ReplayLost};
 pub use masters::{Masters, RebuildMasters};
 pub use module::{LoadModule, Module};
-pub use redis::{ImportRedis, Redis};
+pub use redis::{ExportRedis, ImportRedis, Redis};
 pub use replica::{CreateReplica, Replica, ReplicaDir, ReplicaRange, ReplicaRow, Side, SyncReplica};
 pub use restarts::Restarts;
 pub use room::{ListRooms, PublishRoom, Room, RoomName, SubscribeRooms};
@@ -180,7 +180,7 @@ pub enum Command {
     /// List and control the feeds that maintain indexes, materialized views and migrations
     #[command(subcommand)]
     Feed(Feed),
-    /// Run commands on Redis tables, and import keys from Redis
+    /// Run commands on Redis tables, and import or export their keys
     #[command(subcommand)]
     Redis(Redis),
     /// Run SQL statements, or open a shell

@@ -1,13 +1,13 @@
-//! `ebla redis`: runs one command, and imports keys.
+//! `ebla redis`: runs one command, and imports or exports keys.
 
-use super::{connect, context, output};
-use crate::cli::{Global, ImportRedis, Redis};
+use super::{connect, context, note, output};
+use crate::cli::{ExportRedis, Global, ImportRedis, Redis};
 use crate::load::{json_lines, open};
 use crate::operations::redis::call;
 use crate::output::counted;
 use anyhow::Context as _;
 use ebla_redis_port::RedisTable;
-use ebla_redis_port::transfer::{Import, Report, Source};
+use ebla_redis_port::transfer::{self, Import, Remote, Report, Source};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 use std::path::Path;
@@ -21,7 +21,22 @@ pub async fn run(global: &Global, command: Redis) -> anyhow::Result<ExitCode> {
             output(global).one(&answer, || format!("{:#}", answer.reply)).map(|()| ExitCode::SUCCESS)
         }
         Redis::Import(args) => import(global, args).await,
+        Redis::Export(args) => export(global, args).await,
     }
+}
+
+/// Only commands go to stdout, whatever the output format.
+async fn export(global: &Global, args: ExportRedis) -> anyhow::Result<ExitCode> {
+    let table = RedisTable::open(connect(global, args.wait).await?, &args.table).await?;
+    let report = transfer::export(table, args.db, std::io::stdout())
+        .await
+        .map_err(|error| {
+            error.downcast::<ebla_client::Error>().map_or_else(anyhow::Error::new, anyhow::Error::new)
+        })
+        .context("the export is incomplete")?;
+    note(&format!("exported {}; {} left out", counted(report.keys, "key", "keys"), report.left_out));
+    report.examples.iter().for_each(|what| note(what));
+    Ok(if report.left_out == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// The first line of a file, however it was saved.
@@ -37,8 +52,9 @@ fn password(path: &Path) -> anyhow::Result<String> {
 
 async fn import(global: &Global, args: ImportRedis) -> anyhow::Result<ExitCode> {
     let password = args.from_password_file.as_deref().map(password).transpose()?;
-    let source =
-        args.file.map_or_else(|| Source::Server(args.from.unwrap_or_default(), password), Source::Dump);
+    let identity = args.from_cert.zip(args.from_key);
+    let remote = Remote { url: args.from.unwrap_or_default(), password, ca: args.from_ca, identity };
+    let source = args.file.map_or(Source::Server(remote), Source::Dump);
     let table = RedisTable::open(connect(global, args.wait).await?, &args.table).await?;
     // It draws only on a terminal.
     let bar = ProgressBar::new(0)

@@ -53,6 +53,12 @@ pub const IMPORT_BATCH: usize = 500;
 /// How long an import waits for the other server.
 pub const IMPORT_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// How much earlier than by the importer's clock a key may expire. Such a key does not count as lost.
+pub const IMPORT_CLOCK_OFFSET_MS: u64 = 10_000;
+
+/// Commands whose replies an export holds at a time. Every third may be a string of 8 MiB.
+pub const EXPORT_PIPELINE: usize = 96;
+
 /// Keys that an import names as left out. It counts the others.
 pub const IMPORT_NAMED: usize = 100;
 

@@ -25,7 +25,13 @@ const PLACES: &[(&str, &[&str])] = &[
     ("rusqlite", &["layers/replica/"]),
     (
         "rustls",
-        &["libs/tls/", "layers/replica/src/socket.rs", "master/src/jwks.rs", "libs/backup/src/target/s3/"],
+        &[
+            "libs/tls/",
+            "layers/replica/src/socket.rs",
+            "master/src/jwks.rs",
+            "gateways/redis/src/transfer/tls.rs",
+            "libs/backup/src/target/s3/",
+        ],
     ),
     ("tantivy", &["layers/search/", "bench/src/suites/search/"]),
     (

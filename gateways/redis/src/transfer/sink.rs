@@ -3,14 +3,18 @@
 use crate::limits::IMPORT_BATCH;
 use ebla_redis::Request;
 use ebla_redis::limits::{CALL_BYTES_MAX, REDIS_KEY_BYTES_MAX, REDIS_VALUE_BYTES_MAX};
+use std::collections::BTreeSet;
 use std::io;
 use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 
 /// Commands for one database, and what the source has counted meanwhile.
 #[derive(Default)]
 pub(super) struct Batch {
     pub db: u8,
     pub requests: Vec<Request>,
+    /// The first batch names all databases of the source.
+    pub named: BTreeSet<u8>,
     pub expected: u64,
     pub keys: u64,
     pub left_out: Vec<String>,
@@ -31,14 +35,25 @@ pub(super) struct Sink {
 }
 
 impl Sink {
-    pub(super) fn new(to: mpsc::Sender<Batch>, databases: u8) -> Self {
-        Self { batch: Batch::default(), to, databases, db: 0, bytes: 0, name: None }
+    /// Runs `read` on a thread, for a table with so many databases.
+    pub(super) fn start(
+        databases: u8,
+        read: impl FnOnce(&mut Self) -> io::Result<()> + Send + 'static,
+    ) -> (mpsc::Receiver<Batch>, JoinHandle<io::Result<()>>) {
+        let (to, batches) = mpsc::channel(2);
+        let mut sink = Self { batch: Batch::default(), to, databases, db: 0, bytes: 0, name: None };
+        (batches, tokio::task::spawn_blocking(move || read(&mut sink).and_then(|()| sink.send())))
     }
 
-    pub(super) fn send(&mut self) -> io::Result<()> {
+    /// Names a database of the source, before the first key of any.
+    pub(super) fn announce(&mut self, db: u32) {
+        self.batch.named.extend(u8::try_from(db).ok().filter(|db| *db < self.databases));
+    }
+
+    fn send(&mut self) -> io::Result<()> {
         self.bytes = 0;
         let batch = Batch { db: self.db as u8, ..std::mem::take(&mut self.batch) };
-        self.to.blocking_send(batch).map_err(|_| io::Error::other("the import has ended"))
+        self.to.blocking_send(batch).map_err(|_| io::Error::other("the transfer has ended"))
     }
 
     pub(super) fn select(&mut self, db: u32) -> io::Result<()> {
