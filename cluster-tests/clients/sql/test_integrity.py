@@ -39,7 +39,8 @@ def test_key_value_writes_are_checked(dev):
     db.execute("INSERT INTO teams VALUES ('d', 2)")
     with pytest.raises(psycopg.errors.UniqueViolation):
         db.execute("INSERT INTO teams VALUES ('e', 3)")
-    assert dev.refusal("load", "teams", "-", "--format", "jsonl", input=json.dumps({"id": "e", "code": 4}))
+    loaded = dev.run("load", "teams", "-", "--format", "jsonl", input=json.dumps({"id": "e", "code": 4}))
+    assert loaded.returncode == 1 and "teams_code_key" in loaded.stderr
     assert "constraint" in dev.refusal("delete-range", "teams", "a", "z", "--yes")["message"]
     assert "constraint" in dev.refusal("set", "teams", "f", "{}", "--ttl", "1h")["message"]
     assert b"entry" not in dev.output("range", "teams")

@@ -8,6 +8,7 @@ use crate::operations::schema::Typed;
 use crate::output::{Field, Output};
 use ebla_client::Reason;
 use ebla_schema::Schema;
+use ebla_sql::LoadTarget;
 use serde_json::{Value as Json, json};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -29,8 +30,8 @@ pub async fn run(global: &Global, args: Load) -> anyhow::Result<ExitCode> {
                 wide::load(None, file, &mut account).await?;
                 Vec::new()
             }
-            Table::Rows(schema) => {
-                let (read_as, chunks) = read(shape.of_table(schema), file).await?;
+            Table::Rows(schema, target) => {
+                let (read_as, chunks) = read(shape.of_table(schema).with_target(target), file).await?;
                 account.begin(read_as);
                 count(&output(global), &mut account, chunks).await?
             }
@@ -51,7 +52,7 @@ fn exit_code(account: &Account) -> ExitCode {
 
 /// What a dry run knows of its table.
 enum Table {
-    Rows(Option<Arc<Schema>>),
+    Rows(Option<Arc<Schema>>, Option<Arc<LoadTarget>>),
     Wide,
 }
 
@@ -62,7 +63,8 @@ async fn describe(global: &Global, args: &Load) -> Table {
         if is_wide(&client, &args.table).await? {
             return Ok(Table::Wide);
         }
-        anyhow::Ok(Table::Rows(Typed::cached(&client, &args.table).await?.0))
+        let target = LoadTarget::open(&client, &args.table).await?.map(|it| Arc::new(it.for_dry_run()));
+        anyhow::Ok(Table::Rows(Typed::cached(&client, &args.table).await?.0, target))
     };
     found.await.unwrap_or_else(|error| {
         let is_absent = |error: &ebla_client::Error| {
@@ -71,7 +73,7 @@ async fn describe(global: &Global, args: &Load) -> Table {
         if !error.downcast_ref().is_some_and(is_absent) {
             super::note(&format!("note: the rows are not checked against a schema: {error}"));
         }
-        Table::Rows(None)
+        Table::Rows(None, None)
     })
 }
 

@@ -22,6 +22,8 @@ pub struct Account {
     pub rejected: u64,
     /// Whether an error ended the load before the end of the file.
     pub is_cut_short: bool,
+    /// Whether some keys are not from the file, so that the load is not idempotent.
+    pub has_new_rows: bool,
     rejected_lines: Vec<u64>,
     told: u64,
     /// Lines whose key had come before: the first ones, and how many.
@@ -42,6 +44,7 @@ impl Account {
             rows: 0,
             rejected: 0,
             is_cut_short: false,
+            has_new_rows: false,
             rejected_lines: Vec::new(),
             told: 0,
             repeated_lines: Vec::new(),
@@ -74,6 +77,12 @@ impl Account {
             let note = format!("line {line}: {what}");
             self.tell(&format!("note: {note}"));
             self.notes.push(note);
+        }
+        if !self.has_new_rows && chunk.rows.iter().any(|at| at.row.is_new) {
+            self.has_new_rows = true;
+            let note = "lines without a key get a new one, so a second load does not replace their rows";
+            self.tell(&format!("note: {note}"));
+            self.notes.push(note.to_owned());
         }
         for Said { line, what } in &chunk.rejected {
             self.reject(*line, what);

@@ -111,7 +111,7 @@ impl Filling {
         let number = line.number;
         match line.parsed {
             Ok((row, oddity)) => {
-                let is_new = |oddity: &Oddity| seen.oddities.insert(*oddity);
+                let is_new = |oddity: &Oddity| seen.oddities.insert(oddity.clone());
                 self.chunk.oddities.extend(oddity.filter(is_new).map(|what| Said { line: number, what }));
                 self.chunk.repeated.extend(seen.has(&row.key).then_some(number));
                 self.bytes += row.bytes();

@@ -6,7 +6,7 @@ use super::json::utf8;
 use super::layout::{Exported, Layout, Name};
 use super::oddity::Oddity;
 use super::records::{Fault, Records};
-use super::row::{Line, LoadedRow, Parsed, is_blank};
+use super::row::{Line, LoadedRow, NO_KEY, Parsed, is_blank};
 use crate::output::counted;
 use ebla_kernel::limits::VALUE_BYTES_MAX;
 use std::io::{self, BufRead};
@@ -44,7 +44,7 @@ impl<R: BufRead> CsvRows<R> {
         if let Some(fault) = records.fault() {
             return Err(fault.to_string());
         }
-        if records.cells().all(is_blank) {
+        if records.cells().all(is_blank) && !(layout.makes_keys && records.raw().contains(&b'"')) {
             return Ok(None);
         }
         utf8(records.raw())?;
@@ -65,7 +65,7 @@ impl<R: BufRead> CsvRows<R> {
                 layout.line
             ));
         }
-        let key = cell(layout.key);
+        let key = if layout.makes_keys { NO_KEY } else { cell(layout.key) };
         let row = match (layout.value, layout.exported) {
             (Some(at), Some(Exported { kind, expires_ms })) => {
                 let (kind, expires_ms) = (kind.map_or("", cell), expires_ms.map_or("", cell));
@@ -158,7 +158,8 @@ impl<R: BufRead> CsvRows<R> {
             object.push(if object.is_empty() { '{' } else { ',' });
             object.push_str(name);
             object.push(':');
-            object.push_str(&serde_json::Value::from(cell).to_string());
+            let is_null = cell.is_empty() && self.layout.has_nulls && !self.records.is_quoted(*at);
+            object.push_str(&serde_json::Value::from((!is_null).then_some(cell)).to_string());
         }
         object.push('}');
         object
@@ -193,7 +194,7 @@ mod tests {
     type Line = (u64, Result<(String, String), String>);
 
     fn layout(text: &str, value: Option<&str>) -> Layout {
-        let fields = Fields { key: "key".to_owned(), value: value.map(str::to_owned) };
+        let fields = Fields { key: "key".to_owned(), value: value.map(str::to_owned), ..Fields::default() };
         let wanted = Wanted { fields, separator: None, header_row: None, takes_short_rows: false };
         find(text.as_bytes(), true, &wanted).unwrap()
     }

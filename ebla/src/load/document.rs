@@ -246,7 +246,7 @@ mod tests {
 
     /// Lines and values, or why there is none.
     fn rows(text: &str) -> Vec<(u64, Result<String, String>)> {
-        let fields = Fields { key: "k".to_owned(), value: Some("v".to_owned()) };
+        let fields = Fields { key: "k".to_owned(), value: Some("v".to_owned()), ..Fields::default() };
         let elements = Elements::new(BufReader::with_capacity(3, text.as_bytes()), fields);
         let value = |line: Line| {
             let value = line.parsed.map(|(row, _)| match row.value {

@@ -47,7 +47,7 @@ impl Cells<'_> {
         let expires_ms = expires_ms.map(str::parse).transpose().map_err(|_| {
             format!("{EXPIRY_COLUMN} is not a number of milliseconds since 1970: write all of its digits")
         })?;
-        Ok(LoadedRow { key: bytes(self.key)?, value, expires_ms })
+        Ok(LoadedRow { key: bytes(self.key)?, value, expires_ms, is_new: false })
     }
 }
 

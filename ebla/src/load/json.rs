@@ -2,7 +2,7 @@
 //! `1.10`, `1e400` and numbers of any length stay as they are, and so do objects and lists.
 
 use super::oddity::Oddity;
-use super::row::{BYTE_ORDER_MARK, LoadedRow, Parsed, is_blank};
+use super::row::{BYTE_ORDER_MARK, LoadedRow, NO_KEY, Parsed, is_blank};
 use ebla_client::Value;
 use ebla_kernel::text::unescape;
 use ebla_proto::hex::from_hex;
@@ -24,10 +24,12 @@ const LOST: [&str; 2] = ["epoch", "seq"];
 const DELETED: [&str; 2] = ["deleted", "deleted_to"];
 
 /// Which field is the key, and which the value; the whole object by default.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Fields {
     pub key: String,
     pub value: Option<String>,
+    /// Whether the table makes the keys that lines lack. In a CSV file, `key` then only finds the header.
+    pub makes_keys: bool,
 }
 
 impl Fields {
@@ -54,11 +56,14 @@ impl Fields {
     }
 
     fn row(&self, text: &str, object: &Object<'_>) -> Result<Parsed, String> {
-        let key = object.get(&self.key).ok_or_else(|| object.lacks(&self.key, "key"))?;
-        if !key.starts_with(|c: char| c == '"' || c == '-' || c.is_ascii_digit()) {
-            return Err(format!("field {:?} is neither a string nor a number", self.key));
-        }
-        let key = text_of(key)?;
+        let key = match object.get(&self.key) {
+            Some(key) if key.starts_with(|c: char| c == '"' || c == '-' || c.is_ascii_digit()) => {
+                text_of(key)?
+            }
+            Some(_) => return Err(format!("field {:?} is neither a string nor a number", self.key)),
+            None if self.makes_keys => Cow::Borrowed(NO_KEY),
+            None => return Err(object.lacks(&self.key, "key")),
+        };
         let value = match &self.value {
             None => on_one_line(text),
             Some(field) => text_of(object.get(field).ok_or_else(|| object.lacks(field, "value"))?)?,
@@ -100,7 +105,7 @@ impl Fields {
         };
         let expires_ms = object.get("expires_ms").and_then(|text| text.parse().ok());
         let key = marked_bytes(object, "key", &key);
-        Some(key.and_then(|key| Ok(LoadedRow { key: key.into(), value: value?, expires_ms })))
+        Some(key.and_then(|key| Ok(LoadedRow { key: key.into(), value: value?, expires_ms, is_new: false })))
     }
 }
 
@@ -238,7 +243,7 @@ mod tests {
     use super::*;
 
     fn fields(value: Option<&str>) -> Fields {
-        Fields { key: "key".to_owned(), value: value.map(str::to_owned) }
+        Fields { key: "key".to_owned(), value: value.map(str::to_owned), ..Fields::default() }
     }
 
     fn row(key: &str, value: &str) -> Result<Option<Parsed>, String> {

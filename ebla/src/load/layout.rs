@@ -47,6 +47,10 @@ pub struct Layout {
     pub key: usize,
     pub value: Option<usize>,
     pub takes_short_rows: bool,
+    /// As in [`Fields`].
+    pub makes_keys: bool,
+    /// Whether an empty cell without quotes is `null`.
+    pub has_nulls: bool,
     /// None unless `ebla export` wrote the file.
     pub exported: Option<Exported>,
     has_open_quote: bool,
@@ -239,6 +243,8 @@ fn layout_at(head: &[u8], line: u64, separator: u8, wanted: &Wanted) -> Option<L
         key: 0,
         value: None,
         takes_short_rows: wanted.takes_short_rows,
+        makes_keys: wanted.fields.makes_keys,
+        has_nulls: false,
         exported: None,
         has_open_quote: records.fault() == Some(Fault::OpenQuote),
     })
@@ -302,7 +308,7 @@ mod tests {
     use super::*;
 
     fn wanted(key: &str) -> Wanted {
-        let fields = Fields { key: key.to_owned(), value: None };
+        let fields = Fields { key: key.to_owned(), ..Fields::default() };
         Wanted { fields, separator: None, header_row: None, takes_short_rows: false }
     }
 

@@ -2,7 +2,7 @@
 //! accounts for every line.
 //!
 //! - A later line of the same key wins: a row is not written while an earlier one of its key
-//!   is in flight.
+//!   is in flight. The same holds for a unique value, so the later line is the rejected one.
 //! - A line is loaded, rejected, or the load ends with an error that says how far it came.
 //!
 //! The way of a file:
@@ -18,19 +18,25 @@
 //! | `patient.rs` | writes a group, and waits for an overloaded server |
 //! | `account.rs` | counts and reports every line |
 //! | `export.rs` | the other way: rows as lines that a load reads back |
-//! | `typed.rs` | converts rows for a table with a schema |
+//! | `typed.rs`, `cell.rs`, `defaults.rs` | converts rows for a table with a schema; one cell; fetches defaults |
+//! | `constrained.rs` | finds the lines that violate a constraint, and writes parents first |
+//! | `limits.rs` | the bounds of those two steps |
 //! | `wide.rs` | parses and writes the lines for a wide table |
 
 mod account;
+mod cell;
 mod chunk;
+mod constrained;
 mod csv;
 mod decode;
+mod defaults;
 mod document;
 pub mod export;
 mod exported;
 mod input;
 mod json;
 mod layout;
+mod limits;
 mod line;
 mod oddity;
 mod patient;
@@ -61,6 +67,7 @@ use ebla_client::{
     Action, Cause, Client, Error, Hlc, Outcome, Reason, Shape as Meaning, Value, WriteOptions,
 };
 use ebla_proto::clock::{wall_ms, whole_ms};
+use ebla_sql::LoadTarget;
 use ebla_wide::WideClient as _;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use patient::Ended;
@@ -68,6 +75,7 @@ use row::LoadedRow;
 use shape::ReadAs;
 use std::collections::HashSet;
 use std::io;
+use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::mpsc;
 
@@ -106,12 +114,17 @@ pub async fn load(
         if let Some(level) = args.ack.ack {
             client.check_ack(&args.table, level).await?;
         }
-        let (read_as, chunks) =
-            read(shape.of_table(Typed::cached(&client, &args.table).await?.0), file).await?;
+        let schema = Typed::cached(&client, &args.table).await?.0;
+        let target = LoadTarget::open(&client, &args.table).await?.map(Arc::new);
+        let (read_as, chunks) = read(shape.of_table(schema).with_target(target.clone()), file).await?;
         account.begin(read_as);
         let options = WriteOptions { ack: args.ack.ack };
         let to = Destination { client, table: args.table, options, waits };
-        Loading { account: &mut account, clock: None }.run(&to, chunks).await
+        let mut loading = Loading { account: &mut account, clock: None };
+        match target.as_deref().filter(|target| target.has_constraints()) {
+            Some(target) if target.refers_to_itself() => loading.run_sorted(&to, target, chunks).await,
+            constrained => loading.run(&to, constrained, chunks).await,
+        }
     };
     if result.is_ok() {
         account.note_if_empty();
@@ -119,9 +132,13 @@ pub async fn load(
     account.is_cut_short = result.is_err();
     account.close();
     let loaded = account.rows;
-    let result = result.with_context(|| {
-        format!("the load ended early, {loaded} rows were written; it is safe to load the file again")
-    });
+    let advice = if account.has_new_rows {
+        "delete them before you load the file again"
+    } else {
+        "it is safe to load the file again"
+    };
+    let result =
+        result.with_context(|| format!("the load ended early, {loaded} rows were written; {advice}"));
     Ok((account, result))
 }
 
@@ -147,8 +164,23 @@ pub type Chunks = mpsc::Receiver<io::Result<Chunk>>;
 pub async fn read(shape: Shape, file: Source) -> anyhow::Result<(ReadAs, Chunks)> {
     let (read_as, lines) = tokio::task::spawn_blocking(move || shape.open(file)).await??;
     let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
-    tokio::task::spawn_blocking(move || chunk::read_all(lines, &sender));
+    let runtime = tokio::runtime::Handle::current();
+    // The input functions of SQL recurse into nested values.
+    std::thread::Builder::new().name("load".to_owned()).stack_size(ebla_sql::limits::STACK_BYTES).spawn(
+        move || {
+            let _context = runtime.enter();
+            chunk::read_all(lines, &sender);
+        },
+    )?;
     Ok((read_as, chunks))
+}
+
+/// The error of a chunk. One of the cluster concerns a default.
+fn unreadable(error: io::Error) -> anyhow::Error {
+    match error.downcast::<Error>() {
+        Ok(error) => error.into(),
+        Err(error) => anyhow::Error::new(error).context("cannot read the rest of the file"),
+    }
 }
 
 /// A load under way.
@@ -182,6 +214,8 @@ struct Written {
     rows: Vec<Loaded>,
     /// Row by row.
     ends: Vec<End>,
+    /// Their keys and unique values.
+    keys: Vec<Bytes>,
 }
 
 /// How one row ended.
@@ -189,6 +223,10 @@ struct Written {
 enum End {
     Loaded,
     Rejected(String),
+    /// Rejected by a foreign key.
+    Orphaned(String),
+    /// Not written yet.
+    Skipped,
     /// The outcome is unknown, or nothing more can be written.
     Failed(Error),
 }
@@ -197,13 +235,18 @@ impl End {
     fn is_loaded(&self) -> bool {
         match self {
             Self::Loaded => true,
-            Self::Rejected(_) | Self::Failed(_) => false,
+            Self::Rejected(_) | Self::Orphaned(_) | Self::Skipped | Self::Failed(_) => false,
         }
     }
 }
 
 impl Loading<'_> {
-    async fn run(&mut self, to: &Destination, mut chunks: Chunks) -> anyhow::Result<()> {
+    async fn run(
+        &mut self,
+        to: &Destination,
+        constrained: Option<&LoadTarget>,
+        mut chunks: Chunks,
+    ) -> anyhow::Result<()> {
         let mut writes = FuturesUnordered::new();
         let mut keys: HashSet<Bytes> = HashSet::new();
         let mut result = Ok(());
@@ -220,12 +263,18 @@ impl Loading<'_> {
                 None => break,
                 Some(Ok(chunk)) => chunk,
                 Some(Err(error)) => {
-                    result = Err(anyhow::Error::new(error).context("cannot read the rest of the file"));
+                    result = Err(unreadable(error));
                     break;
                 }
             };
             self.account.read(&chunk);
-            let is_free = |keys: &HashSet<Bytes>| chunk.rows.iter().all(|at| !keys.contains(&at.row.key));
+            let own: Vec<Bytes> = match constrained {
+                Some(target) => {
+                    chunk.rows.iter().flat_map(|at| constrained::links(target, &at.row).own).collect()
+                }
+                None => chunk.rows.iter().map(|at| at.row.key.clone()).collect(),
+            };
+            let is_free = |keys: &HashSet<Bytes>| own.iter().all(|key| !keys.contains(key));
             while writes.len() >= CHUNKS_IN_FLIGHT || !is_free(&keys) {
                 let Some(written) = writes.next().await else { break };
                 result = result.and(self.settle(written, &mut keys));
@@ -233,7 +282,7 @@ impl Loading<'_> {
             if result.is_err() {
                 break;
             }
-            keys.extend(chunk.rows.iter().map(|at| at.row.key.clone()));
+            keys.extend(own.iter().cloned());
             if self.clock.is_none() && chunk.rows.iter().any(|at| at.row.expires_ms.is_some()) {
                 // Writes in flight must not wait for the clock.
                 while let Some(written) = writes.next().await {
@@ -241,7 +290,17 @@ impl Loading<'_> {
                 }
                 self.clock = Some(Clock::of(&to.client, &to.table).await);
             }
-            writes.push(write(to, self.clock, chunk.rows));
+            let (clock, rows) = (self.clock, chunk.rows);
+            let may_be_refused = constrained.is_some() || rows.iter().any(|at| at.row.is_new);
+            writes.push(async move {
+                let ends = if may_be_refused {
+                    let units: Vec<_> = (0..rows.len()).map(|place| vec![place]).collect();
+                    constrained::write(to, &rows, &units).await
+                } else {
+                    write(to, clock, &rows).await
+                };
+                Written { rows, ends, keys: own }
+            });
         }
         // Whatever happened, what is in flight is accounted for.
         while let Some(written) = writes.next().await {
@@ -253,17 +312,19 @@ impl Loading<'_> {
     /// Books a written chunk; the first row that failed ends the load.
     fn settle(&mut self, written: Written, keys: &mut HashSet<Bytes>) -> anyhow::Result<()> {
         let mut result = Ok(());
+        for key in &written.keys {
+            keys.remove(key);
+        }
         for (row, end) in written.rows.into_iter().zip(written.ends) {
-            keys.remove(&row.row.key);
             match end {
                 End::Loaded => self.account.take(row.row.bytes()),
-                End::Rejected(why) => self.account.reject(row.line, &why),
+                End::Rejected(why) | End::Orphaned(why) => self.account.reject(row.line, &why),
                 End::Failed(error) if result.is_ok() => {
                     result =
                         Err(anyhow::Error::new(error)
                             .context(format!("line {} could not be written", row.line)));
                 }
-                End::Failed(_) => {}
+                End::Failed(_) | End::Skipped => {}
             }
         }
         self.account.show();
@@ -271,7 +332,7 @@ impl Loading<'_> {
     }
 }
 
-async fn write(to: &Destination, clock: Option<Clock>, rows: Vec<Loaded>) -> Written {
+async fn write(to: &Destination, clock: Option<Clock>, rows: &[Loaded]) -> Vec<End> {
     let mut ends = vec![End::Loaded; rows.len()];
     // What a counter held before does not count: loading a file again is safe.
     let is_counter = |place: &usize| matches!(rows[*place].row.value, Value::Counter(_));
@@ -280,7 +341,7 @@ async fn write(to: &Destination, clock: Option<Clock>, rows: Vec<Loaded>) -> Wri
     let places = (0..rows.len()).filter(|place| ends[*place].is_loaded()).collect();
     let make = |place: usize| action(&rows[place].row, clock.map_or_else(wall_ms, Clock::now_ms));
     note_ends(to.write(places, make).await, &mut ends);
-    Written { rows, ends }
+    ends
 }
 
 /// What makes a row of a table that it is not in; one whose time is over goes.
@@ -302,23 +363,19 @@ fn delete(row: &LoadedRow) -> Action {
 /// Notes how each row ended.
 fn note_ends(ended: Vec<Ended>, ends: &mut [End]) {
     for (places, result) in ended {
-        let end = match result {
-            Ok(Outcome::Committed(_)) => End::Loaded,
-            Ok(Outcome::Reverted) => End::Rejected("the write was undone".to_owned()),
-            Ok(unknown @ Outcome::Unknown(_)) => {
-                unknown.committed().map_or_else(End::Failed, |_| End::Loaded)
-            }
-            Err(error) => end_of_error(error),
-        };
+        let end = end_of(result);
         for place in places {
             ends[place] = end.clone();
         }
     }
 }
 
-fn end_of_error(error: Error) -> End {
-    match error.reason() {
-        Reason::BadRequest => End::Rejected(error.message().to_owned()),
-        _ => End::Failed(error),
+fn end_of(result: Result<Outcome, Error>) -> End {
+    match result {
+        Ok(Outcome::Committed(_)) => End::Loaded,
+        Ok(Outcome::Reverted) => End::Rejected("the write was undone".to_owned()),
+        Ok(unknown @ Outcome::Unknown(_)) => unknown.committed().map_or_else(End::Failed, |_| End::Loaded),
+        Err(error) if error.reason() == Reason::BadRequest => End::Rejected(error.message().to_owned()),
+        Err(error) => End::Failed(error),
     }
 }

@@ -4,7 +4,7 @@
 use std::fmt;
 
 /// An odd row. The command names the first one of each kind.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Oddity {
     /// Key or value is not UTF-8.
     OtherBytes,
@@ -42,6 +42,8 @@ pub enum Oddity {
     FieldTwice,
     /// A quoted cell holds lines that look like rows.
     RowsInCell,
+    /// `COPY` reads the cell of this column differently.
+    UnlikeCopy(String),
 }
 
 impl Oddity {
@@ -69,6 +71,10 @@ impl Oddity {
 impl fmt::Display for Oddity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
+            Self::UnlikeCopy(column) => {
+                let how = "a load decodes base64, and applies the offset of a timestamp";
+                return write!(f, "COPY would give column {column:?} another value: {how}");
+            }
             Self::OtherBytes => {
                 "not UTF-8, loaded byte by byte: if it is text, give its encoding, such as --encoding windows-1252"
             }

@@ -33,6 +33,17 @@ impl Destination {
         write(self, self.waits, rows, action).await
     }
 
+    /// Writes all rows of a batch or none. `key` is one of them.
+    pub async fn write_atomically(&self, batch: Batch, key: &Bytes) -> Result<Outcome, Error> {
+        let mut waits = self.waits;
+        loop {
+            let result = self.client.write(&self.table, batch.clone(), self.options).await;
+            if let Some(result) = settle(self, &mut waits, key, result).await {
+                return result;
+            }
+        }
+    }
+
     /// Waits for the end of a write that has failed with `error`; none if it must be repeated. `key` names its server
     /// if the error does not.
     pub async fn settle(&mut self, key: Bytes, error: Error) -> Option<Result<Outcome, Error>> {

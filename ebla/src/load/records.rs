@@ -55,6 +55,8 @@ pub struct Records<R> {
     /// The cells of the record, one behind the other, and where each ends.
     text: Vec<u8>,
     ends: Vec<usize>,
+    /// The indexes of the cells that begin with a quote.
+    quoted: Vec<usize>,
     fault: Option<Fault>,
     /// The first line of the record, and the line behind it.
     lines: Range<u64>,
@@ -73,6 +75,7 @@ impl<R: BufRead> Records<R> {
             record: 0..0,
             text: Vec::new(),
             ends: Vec::new(),
+            quoted: Vec::new(),
             fault: None,
             lines: line..line,
             searched_to: 0,
@@ -126,6 +129,7 @@ impl<R: BufRead> Records<R> {
     fn begin(&mut self) -> io::Result<bool> {
         self.text.clear();
         self.ends.clear();
+        self.quoted.clear();
         self.fault = None;
         loop {
             // Moving the rest costs no more than reading what is dropped.
@@ -176,7 +180,10 @@ impl<R: BufRead> Records<R> {
     fn split(&mut self, line: Range<usize>, mut state: State) -> State {
         for &byte in &self.buffer[line] {
             state = match (state, byte) {
-                (State::Start, b'"') => State::Quoted,
+                (State::Start, b'"') => {
+                    self.quoted.push(self.ends.len());
+                    State::Quoted
+                }
                 (State::Quoted, b'"') => State::Closed,
                 (State::Quoted, _) | (State::Closed, b'"') => {
                     self.text.push(byte);
@@ -209,6 +216,11 @@ impl<R: BufRead> Records<R> {
     pub fn cells(&self) -> impl Iterator<Item = &[u8]> {
         let begins = std::iter::once(&0).chain(&self.ends);
         begins.zip(&self.ends).map(|(begin, end)| &self.text[*begin..*end])
+    }
+
+    /// Whether a cell stands in quotes.
+    pub fn is_quoted(&self, cell: usize) -> bool {
+        self.quoted.binary_search(&cell).is_ok()
     }
 
     /// What is wrong with the record, if anything.

@@ -9,6 +9,9 @@ use std::io;
 /// What some programs write in front of UTF-8. In files that were joined it stands in their midst.
 pub const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
+/// Stands for the key of a line that has none, until the table gives it one.
+pub const NO_KEY: &str = "ebla:no-key";
+
 /// The rows of a file, and what is none, in their order.
 pub type Lines = Box<dyn Iterator<Item = io::Result<Line>> + Send>;
 
@@ -30,11 +33,13 @@ pub struct LoadedRow {
     pub value: Value,
     /// When it expires, milliseconds since 1970.
     pub expires_ms: Option<u64>,
+    /// Whether its key is not from the file. It then must not replace a row.
+    pub is_new: bool,
 }
 
 impl LoadedRow {
     pub fn new(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
-        Self { key: key.into(), value: Value::Bytes(value.into()), expires_ms: None }
+        Self { key: key.into(), value: Value::Bytes(value.into()), expires_ms: None, is_new: false }
     }
 
     /// Bytes of key and value.

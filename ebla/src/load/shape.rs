@@ -12,6 +12,7 @@ use crate::cli::{Load, LoadFormat};
 use crate::exit::Failure;
 use crate::operations::load::{CsvFormat, FileFormat};
 use ebla_schema::{CellStyle, Schema};
+use ebla_sql::LoadTarget;
 use encoding_rs::{Encoding, UTF_8};
 use std::fmt;
 use std::io::BufReader;
@@ -28,6 +29,7 @@ pub struct Shape {
     style: CellStyle,
     wanted: Wanted,
     schema: Option<Arc<Schema>>,
+    target: Option<Arc<LoadTarget>>,
 }
 
 /// How a file is read, for people and programs.
@@ -76,7 +78,7 @@ impl Shape {
         }
         let key = args.key_field.clone().unwrap_or_else(|| "key".to_owned());
         let wanted = Wanted {
-            fields: Fields { key, value: args.value_field.clone() },
+            fields: Fields { key, value: args.value_field.clone(), makes_keys: false },
             separator: args.separator,
             header_row: args.header_row,
             takes_short_rows: args.short_rows,
@@ -84,7 +86,7 @@ impl Shape {
         let names_fields = args.key_field.is_some() || args.value_field.is_some();
         let mut style = CellStyle::default();
         (style.has_decimal_comma, style.has_day_first) = (args.decimal, args.dates);
-        Ok(Self { style, format, encoding: args.encoding, names_fields, wanted, schema: None })
+        Ok(Self { style, format, encoding: args.encoding, names_fields, wanted, schema: None, target: None })
     }
 
     /// The format that the flags or the name of the file give.
@@ -95,6 +97,45 @@ impl Shape {
     /// Converts the rows for a table with this schema.
     pub fn of_table(self, schema: Option<Arc<Schema>>) -> Self {
         Self { schema, ..self }
+    }
+
+    /// Also applies the rules of SQL.
+    pub fn with_target(self, target: Option<Arc<LoadTarget>>) -> Self {
+        let schema = target.as_ref().map(|target| Arc::clone(target.schema())).or(self.schema);
+        Self { schema, target, ..self }
+    }
+
+    /// Accepts a file without keys if the primary key has a default, or if the table has none.
+    fn allow_missing_keys(&mut self, head: &[u8]) {
+        let Some(target) = &self.target else { return };
+        let (schema, fields) = (target.schema(), &mut self.wanted.fields);
+        if schema.key().is_some_and(|pattern| !target.has_default(&pattern.columns[0].column)) {
+            return;
+        }
+        let head = String::from_utf8_lossy(head);
+        let separators: Vec<char> = match self.format {
+            LoadFormat::Json | LoadFormat::Jsonl => {
+                fields.makes_keys = schema.key().is_some() || !head.contains("\"key\"");
+                return;
+            }
+            LoadFormat::Tsv => vec!['\t'],
+            LoadFormat::Csv => {
+                self.wanted.separator.map_or_else(|| vec![',', ';', '|', '\t'], |own| vec![own.into()])
+            }
+        };
+        let is_column =
+            |name: &str| schema.fields().iter().any(|column| column.name.eq_ignore_ascii_case(name));
+        for line in head.split(['\r', '\n']) {
+            let names = line.split(&separators[..]).map(|name| name.trim_matches([' ', '"', '\u{feff}']));
+            let names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
+            if names.iter().any(|name| name.eq_ignore_ascii_case(&fields.key)) {
+                return;
+            }
+            if !names.is_empty() && names.iter().all(|name| is_column(name)) {
+                (fields.key, fields.makes_keys, self.names_fields) = (names[0].to_owned(), true, true);
+                return;
+            }
+        }
     }
 
     /// Looks for the first column of the schema's key instead of `key`, unless flags or the file say otherwise.
@@ -120,8 +161,12 @@ impl Shape {
         let first_line = head.split(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii();
         let is_export = self.wanted.fields.is_exported(first_line)
             || first_line == csv_header().trim_start_matches('\u{feff}').trim().as_bytes();
+        let names_keys = self.names_fields || is_export;
         self.follow_schema(&head, is_export);
-        let Fields { key: key_field, value: value_field } = self.wanted.fields.clone();
+        if !names_keys {
+            self.allow_missing_keys(&head);
+        }
+        let Fields { key: key_field, value: value_field, .. } = self.wanted.fields.clone();
         let format = self.format_of_text(&head);
         let mut read_as = ReadAs { format, encoding: text.encoding, is_packed: text.is_packed, layout: None };
         let by_line = |text: Text| BufReader::with_capacity(READ_BYTES, text.source);
@@ -138,7 +183,8 @@ impl Shape {
                     wanted.separator = Some(b'\t');
                     hint = "; a TSV file without a header needs neither --key-field nor --value-field";
                 }
-                let (layout, text) = layout_of(text, &wanted, hint)?;
+                let (mut layout, text) = layout_of(text, &wanted, hint)?;
+                layout.has_nulls = self.schema.is_some();
                 read_as.layout = Some(layout.clone());
                 layout.rows(text.source)?
             }
@@ -154,7 +200,7 @@ impl Shape {
             None if !is_export && value_field.is_none() && format != LoadFormat::Tsv => Values::Objects,
             Some(_) | None => Values::Final,
         };
-        Ok((read_as, Conversion { schema, values, key_field }.apply(lines)))
+        Ok((read_as, Conversion { schema, target: self.target, values, key_field }.apply(lines)))
     }
 
     /// The format, unless it is certainly a kindred one: JSON that takes several lines, a TSV file of

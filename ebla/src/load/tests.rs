@@ -155,8 +155,12 @@ fn stored_row() -> impl Strategy<Value = Row> {
 /// Exports rows in every format, and checks what comes back.
 fn check_round_trip(stored: &[Row]) {
     let plain = Output::new(Format::Jsonl, false);
-    let loaded =
-        |row: &Row| LoadedRow { key: row.key.clone(), value: row.value.clone(), expires_ms: row.expires_ms };
+    let loaded = |row: &Row| LoadedRow {
+        key: row.key.clone(),
+        value: row.value.clone(),
+        expires_ms: row.expires_ms,
+        is_new: false,
+    };
     let exact = Ok((stored.iter().map(loaded).collect(), vec![]));
     let json: String = stored.iter().map(|row| export::json_line(&plain, row)).collect();
     let csv = export::csv_header() + &stored.iter().map(export::csv_line).collect::<String>();
@@ -258,7 +262,7 @@ proptest! {
         let (plain, hex) = (Output::new(Format::Jsonl, false), Output::new(Format::Jsonl, true));
         let row = |value| Row { key: Bytes::from(key.clone()), value, ts: Hlc(7), expires_ms: None };
         let (bytes, counter) = (row(Value::Bytes(value.clone().into())), row(Value::Counter(count)));
-        let want = |value| Ok((vec![LoadedRow { key: Bytes::from(key.clone()), value, expires_ms: None }], vec![]));
+        let want = |value| Ok((vec![LoadedRow { key: Bytes::from(key.clone()), value, expires_ms: None, is_new: false }], vec![]));
         prop_assert_eq!(rows(&["t.tsv"], export::tsv_line(&bytes).as_bytes()), want(bytes.value.clone()));
         prop_assert_eq!(rows(&["t.jsonl"], export::json_line(&plain, &bytes).as_bytes()), want(bytes.value.clone()));
         prop_assert_eq!(rows(&["t.jsonl"], export::json_line(&hex, &bytes).as_bytes()), want(bytes.value));

@@ -95,4 +95,5 @@ pub use syntax::{Statement, parse, split};
 pub use transaction::Status;
 pub use write::copy::{CopyInput, CopyLine};
 pub use write::definitions::rename_table;
+pub use write::loading::{LoadTarget, RowLinks};
 pub use write::receipt::Receipt;

@@ -128,6 +128,20 @@ impl Queue {
     }
 }
 
+/// Draws values without a worker, with the rights of `client`.
+pub(crate) async fn draw_as(client: &Client, name: &str, count: usize) -> Result<Vec<i64>> {
+    let mut values = Vec::new();
+    while values.len() < count {
+        let table = Table::of(client.cached_table(name).await?)?;
+        let drawn = Queue::default().draw(client, &table, count - values.len()).await?;
+        if drawn.is_empty() {
+            client.current_table(name).await?;
+        }
+        values.extend(drawn);
+    }
+    Ok(values)
+}
+
 impl Actor {
     /// From the routes of `client` if possible, so without a master.
     async fn sequence(&self, client: &Client, name: &str) -> Result<Arc<Table>> {

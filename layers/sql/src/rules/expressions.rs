@@ -66,6 +66,22 @@ pub(crate) fn sequence_of(default: &str) -> Option<&str> {
     (!name.contains('\'')).then(|| name.trim_matches('"'))
 }
 
+/// A default that reads a column in place of each sequence.
+pub(crate) fn numbered(default: &str, column: &str) -> String {
+    let mut parts = default.split(NEXT_VALUE);
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |text, part| match part.split_once("'::regclass)") {
+        Some((_, rest)) => format!("{text}{column}{rest}"),
+        None => format!("{text}{NEXT_VALUE}{part}"),
+    })
+}
+
+/// Whether a default may be volatile: it calls another function than `now`.
+pub(crate) fn varies_by_row(default: &str) -> bool {
+    let is_call = |pair: &[u8]| pair[1] == b'(' && !b" (".contains(&pair[0]);
+    default.replace("now()", "").as_bytes().windows(2).any(is_call)
+}
+
 /// A default that means the same with any `search_path`. Within a string, a quote is doubled.
 pub(crate) fn qualified(default: &str) -> String {
     let mut parts = default.split(NEXT_VALUE);

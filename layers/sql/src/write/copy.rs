@@ -218,7 +218,7 @@ fn answer(rows: usize) -> Answer {
 }
 
 /// As the assignment of a literal.
-fn value_of(
+pub(super) fn value_of(
     text: String,
     Column { kind, modifier, is_rectangular, .. }: &Column,
     context: &Context,

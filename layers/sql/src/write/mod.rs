@@ -12,6 +12,7 @@
 //! | `defaults.rs` | the values of defaults |
 //! | `enforce.rs`, `references.rs` | checks constraints and runs their actions; the checks of foreign keys |
 //! | `copy.rs`, `truncate.rs` | `COPY FROM`; `TRUNCATE` |
+//! | `loading.rs` | the rows of `COPY`, for a client that writes them itself |
 //! | `locking.rs`, `memory.rs` | their row locks; the memory of their changes |
 //! | `changes.rs`, `commit.rs`, `commit_draft.rs` | conditional changes; their commit; the same with definitions |
 //! | `receipt.rs` | makes a transaction idempotent |
@@ -26,6 +27,7 @@ mod defaults;
 pub(crate) mod definitions;
 mod enforce;
 mod insert;
+pub(crate) mod loading;
 mod locking;
 pub(crate) mod memory;
 pub(crate) mod receipt;

@@ -208,7 +208,7 @@ impl Target {
     }
 }
 
-fn generated_key() -> Bytes {
+pub(super) fn generated_key() -> Bytes {
     uuid::Uuid::now_v7().to_string().into()
 }
 

@@ -1,0 +1,75 @@
+"""`ebla load` gives a table the rows that COPY gives it, and rejects exactly the lines that violate a constraint."""
+
+import json
+
+import pytest
+
+from harness import Dev, shared, size
+
+COLUMNS = """nick text DEFAULT 'x', tags text[], doc jsonb, mood mood, price numeric(6,2), raw bytea, day date,
+    active boolean NOT NULL DEFAULT true, rounded int DEFAULT 1.6, usual mood DEFAULT 'NA',
+    size int GENERATED ALWAYS AS (length(nick)) STORED"""
+
+FILE = r"""nick,tags,doc,mood,price,raw,day
+ann,"{a,""b c"",NULL}",null,NA,1.005,\x00ff,0044-03-15 BC
+"",{},"{""b"":1, ""a"":2}",ok,2,"",infinity
+,,,,3,,
+"""
+
+
+@pytest.fixture
+def dev():
+    return shared(Dev)
+
+
+def load(dev, table, text, *flags, kind="csv"):
+    """The rejected lines."""
+    done = dev.run("load", table, "-", "--format", kind, *flags, input=text)
+    report = json.loads(done.stdout)
+    assert report.get("complete", True) and done.returncode == bool(report["rejected"]), done.stderr
+    return report["rejected_lines"]
+
+
+def test_a_load_gives_the_rows_of_copy(dev):
+    db = dev.connect()
+    db.execute("CREATE TYPE mood AS ENUM ('ok', 'NA')")
+    for n, key in enumerate(["id serial PRIMARY KEY", "id int GENERATED ALWAYS AS IDENTITY"]):
+        tables = copied, loaded = f"copied{n}", f"loaded{n}"
+        for table in tables:
+            db.execute(f"CREATE TABLE {table} ({key}, {COLUMNS})")
+        with db.cursor().copy(f"COPY {copied} ({FILE.split()[0]}) FROM STDIN CSV HEADER") as copy:
+            copy.write(FILE)
+        db.execute(f"INSERT INTO {copied} (nick) VALUES (DEFAULT), (NULL)")
+        assert load(dev, loaded, FILE, "--dry-run") == load(dev, loaded, FILE) == []
+        assert load(dev, loaded, '{}\n{"nick": null}\n', kind="jsonl") == []
+        expected, found = (db.execute(f"SELECT t::text FROM {table} t ORDER BY id").fetchall() for table in tables)
+        assert found == expected
+
+
+def test_a_drawn_key_replaces_no_row(dev):
+    db = dev.connect()
+    db.execute("CREATE TABLE drawn (id serial PRIMARY KEY, name text, token uuid UNIQUE DEFAULT gen_random_uuid())")
+    assert load(dev, "drawn", "id,name\n2,old\n") == []
+    assert load(dev, "drawn", "name\na\nb\nc\n") == [3]
+    assert db.execute("SELECT id, name FROM drawn ORDER BY id").fetchall() == [(1, "a"), (2, "old"), (3, "c")]
+
+
+def test_only_the_lines_that_violate_a_constraint_are_rejected(dev):
+    db, end = dev.connect(), size(300, 6_000)
+    db.execute("CREATE TABLE clubs (id int PRIMARY KEY)")
+    db.execute("CREATE TABLE fans (id int PRIMARY KEY, u int UNIQUE, n int CHECK (9 / n > 0), c int REFERENCES clubs)")
+    bad = {7: "2,1,", 8: "8,-1,", 9: "9,0,", 10: "10,1,5", 290: "250,1,"}
+    lines = [f"{end - line}," + bad.get(line, f"{line},1,") for line in range(2, end)]
+    assert load(dev, "fans", "\n".join(["id,u,n,c", *lines])) == list(bad)
+    assert db.execute("SELECT count(*) FROM fans").fetchone() == (len(lines) - len(bad),)
+
+
+def test_rows_may_precede_their_parents(dev):
+    db, count = dev.connect(), size(300, 6_000)
+    db.execute("CREATE TABLE staff (id int PRIMARY KEY, boss int DEFAULT 1 REFERENCES staff)")
+    chain = [f"{n},{n + 1}" for n in range(1, count)]
+    assert load(dev, "staff", "\n".join(["id,boss", "-1,-2", "-2,-3", "0,", *chain, f"{count},20"])) == [2, 3]
+    rows, export = db.execute("SELECT * FROM staff ORDER BY id").fetchall(), dev.output("export", "staff").decode()
+    db.execute("TRUNCATE staff")
+    assert load(dev, "staff", export, kind="jsonl") == []
+    assert db.execute("SELECT * FROM staff ORDER BY id").fetchall() == rows and len(rows) == count + 1
