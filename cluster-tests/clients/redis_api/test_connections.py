@@ -69,15 +69,14 @@ def test_a_subscriber_of_a_lost_pattern_is_disconnected(port):
     port.table()
     lost = Connection(port.address).call("psubscribe lost*")
     port.table()
-    Connection(port.address).send("psubscribe new*")
+    Connection(port.address).call("psubscribe new*")
     lost.rest()
 
 
 def test_the_room_right_allows_channels_and_patterns_up_to_the_limit_of_the_token():
     port = Port("--auth", "required")
     secrets = [
-        port.ebla("token", "create", name, "--allow", f"room redis/{name}:")["secret"]
-        for name in ("shop", "chat")
+        port.ebla("token", "create", name, "--allow", f"room redis/{name}:")["secret"] for name in ("shop", "chat")
     ]
     shop, chat = (connect(port.address, password=secret) for secret in secrets)
     greedy, modest = shop.pubsub(), chat.pubsub()

@@ -60,6 +60,8 @@ struct Room {
     /// By what they have subscribed to, and then by their ids.
     listeners: BTreeMap<(Topic, Bytes), BTreeMap<u64, Arc<Peer>>>,
     joined: Arc<SetOnce<Result<(), Refusal>>>,
+    /// It is that of a pattern, and the leader has accepted that.
+    is_leased: bool,
 }
 
 impl Room {
@@ -189,6 +191,12 @@ impl Rooms {
                 Renewal::Held | Renewal::Unsupported => {}
             }
             (patterns.held, patterns.renewed) = (names.into_iter().collect(), began);
+            for room in lock(&self.known).values_mut() {
+                room.is_leased |= room
+                    .listeners
+                    .keys()
+                    .any(|(topic, name)| *topic == Topic::Pattern && patterns.held.contains(name));
+            }
             return Ok(());
         }
     }
@@ -205,7 +213,7 @@ impl Rooms {
 
     fn lose_patterns(&self, patterns: &mut Patterns) {
         for name in std::mem::take(&mut patterns.held) {
-            self.close(self.room(Topic::Pattern, &name).unwrap_or_default());
+            self.close(self.room(Topic::Pattern, &name).unwrap_or_default(), |there| there.is_leased);
         }
     }
 
@@ -225,10 +233,10 @@ impl Rooms {
         }
     }
 
-    /// Closes the connections in a room that may have missed a message. Those that are still joining it have missed none.
-    fn close(&self, room: Bytes) {
+    /// Closes the connections in a room that may have missed a message, if their subscription was in effect.
+    fn close(&self, room: Bytes, was_in_effect: fn(&Room) -> bool) {
         let mut known = lock(&self.known);
-        if known.get(&room).is_some_and(|there| there.joined.initialized()) {
+        if known.get(&room).is_some_and(was_in_effect) {
             tracing::debug!("Redis subscribers may have missed a message, and are disconnected");
             known.remove(&room).unwrap_or_default().close();
             self.relay.set(room, 0);
@@ -239,7 +247,9 @@ impl Rooms {
         loop {
             match stream.next_update().await {
                 Ok(RelayUpdate::Event(event)) => self.take(event),
-                Ok(RelayUpdate::Missed(rooms)) => rooms.into_iter().for_each(|room| self.close(room)),
+                Ok(RelayUpdate::Missed(rooms)) => {
+                    rooms.into_iter().for_each(|room| self.close(room, |there| there.joined.initialized()))
+                }
                 Ok(_) => {}
                 Err(error) => {
                     tracing::debug!(%error, "the subscriptions of Redis clients are cut off");
