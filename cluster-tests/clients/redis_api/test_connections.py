@@ -34,6 +34,8 @@ def test_redis_keeps_the_invariants_of_seeded_connections():
 
 @pytest.mark.parametrize(("first", "flags"), list(enumerate(["", "--kind memory --max-memory 64MiB", "--hash-slots"])))
 def test_each_element_is_delivered_once_or_stays_in_its_list(port, first, flags):
+    # A port remembers for some seconds whether its table has slots.
+    port = Port() if "slots" in flags else port
     port.table(*flags.split())
     for seed in range(first, size(3, 30), 3):
         check_run(port.address, seed, races=True)

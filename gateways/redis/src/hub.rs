@@ -204,7 +204,10 @@ impl Rooms {
     /// Repeats an idempotent request until its outcome is known.
     async fn ask(&self, request: Request) -> Result<Reply, Refusal> {
         loop {
-            match self.table.ask(0, request.clone()).await {
+            // The hub may be older than the table, and its slots.
+            let table =
+                RedisTable::open(self.table.client.clone(), &self.table.name).await.map_err(refusal)?;
+            match table.ask(0, request.clone()).await {
                 Err(error) if !error.is_definite() => sleep(HUB_PAUSE).await,
                 outcome => return outcome.map_err(refusal),
             }
