@@ -20,7 +20,7 @@ pub async fn export(table: RedisTable, only: Option<u8>, mut out: impl Write) ->
     }
     let databases: Vec<u32> = only.map_or(0..count, |db| db..db + 1).map(u32::from).collect();
     let (mut batches, reader) =
-        Sink::start(count, move |sink| server::copy(&mut Link::to_table(table), &databases, sink));
+        Sink::start(count, move |sink| server::copy(&mut Link::of_table(table), &databases, sink));
     let (mut report, mut selected, mut written) = (Report::default(), None, Ok(()));
     while written.is_ok() {
         let Some(mut batch) = batches.recv().await else { break };

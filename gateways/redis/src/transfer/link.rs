@@ -67,7 +67,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn to_table(table: RedisTable) -> Self {
+    pub(super) fn of_table(table: RedisTable) -> Self {
         Self {
             end: End::Table { table: Box::new(table), db: 0, replies: VecDeque::new() },
             unsent: VecDeque::new(),
