@@ -10,6 +10,7 @@
 //! | 2 | release 0.2.0 | reigns, runs, debts of deposed leaders, unclean recovery, tokens, keys, new masters, shapes |
 //! | 3 | release 0.3.0 | reconfigured tables, dead servers, undelivered journals, tries of groups, long series names, definitions |
 //! | 4 | release 0.4.0 | revisions of tables, records of degraded elections, arrived copies, migrations of keys, transactions, drafts |
+//! | 5 | release 0.5.0 | deferred removals in dialects |
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::fmt;
@@ -31,8 +32,11 @@ impl ClusterVersion {
     /// That of release 0.4.0.
     pub const FOURTH: Self = Self(4);
 
+    /// That of release 0.5.0.
+    pub const FIFTH: Self = Self(5);
+
     /// The newest one that this program knows.
-    pub const NEWEST: Self = Self::FOURTH;
+    pub const NEWEST: Self = Self::FIFTH;
 
     /// The newest one that a member knows, by its own word. A member of release 0.1.0 says nothing, which
     /// arrives as 0.

@@ -32,7 +32,10 @@ use std::fmt;
 
 /// The newest version of the command layout, the first byte of every command. A master that reads one that it
 /// does not know must halt: skipping it would split the group.
-pub const COMMAND_FORMAT: u8 = 15;
+pub const COMMAND_FORMAT: u8 = 16;
+
+/// That of commands that need version 4.
+const FORMAT_15: u8 = 15;
 
 /// That of release 0.3.0.
 const FORMAT_14: u8 = 14;
@@ -607,6 +610,7 @@ impl Command {
         let mut out = vec![match self.since() {
             ClusterVersion::FIRST | ClusterVersion::SECOND => FORMAT_13,
             ClusterVersion::THIRD => FORMAT_14,
+            ClusterVersion::FOURTH => FORMAT_15,
             _ => COMMAND_FORMAT,
         }];
         self.serialize(&mut out).expect("writing to a vector does not fail");
@@ -636,7 +640,8 @@ impl Command {
             ..FORMAT_13 => ClusterVersion::FIRST,
             FORMAT_13 => ClusterVersion::SECOND,
             FORMAT_14 => ClusterVersion::THIRD,
-            COMMAND_FORMAT.. => ClusterVersion::FOURTH,
+            FORMAT_15 => ClusterVersion::FOURTH,
+            COMMAND_FORMAT.. => ClusterVersion::FIFTH,
         }
     }
 
@@ -672,10 +677,10 @@ mod tests {
     #[test]
     fn a_command_has_the_format_of_the_version_that_it_needs() {
         let format = |version| Command::Finalize { version }.encode()[0];
-        assert_eq!([2, 3, 4].map(ClusterVersion).map(format), [13, 14, 15]);
+        assert_eq!([2, 3, 4, 5].map(ClusterVersion).map(format), [13, 14, 15, 16]);
         assert_eq!(Command::PauseBalancer { paused: true }.encode()[0], 13);
-        let versions = [12, 13, 14, 15].map(|format| Command::version_of_format(format).0);
-        assert_eq!(versions, [1, 2, 3, 4]);
+        let versions = [12, 13, 14, 15, 16].map(|format| Command::version_of_format(format).0);
+        assert_eq!(versions, [1, 2, 3, 4, 5]);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! the end, since format 11: a cluster that never had one stays at format 10. A cluster of version 3 writes
 //! format 12, which has all of these and then the records of that version. The definitions of tables and
 //! the issuers of tokens come last. A cluster of version 4 writes format 13, which release 0.3.0 refuses.
+//! Version 5 writes the same body as format 14, so that release 0.4.0 refuses it.
 
 use super::access_token::AccessTokens;
 use super::cluster_version::ClusterVersion;
@@ -17,7 +18,9 @@ use std::fmt;
 use xxhash_rust::xxh3::xxh3_64;
 
 const MAGIC: &[u8; 8] = b"EBLAMETA";
-const FORMAT: u8 = 13;
+const FORMAT: u8 = 14;
+/// That of a cluster of version 4.
+const FORMAT_0_4: u8 = 13;
 /// That of a cluster of version 3.
 const FORMAT_0_3: u8 = 12;
 /// That of a cluster before version 3.
@@ -79,7 +82,8 @@ fn encode(state: &State, keys: &Keyring) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEADER_BYTES + body.len());
     out.extend_from_slice(MAGIC);
     out.push(match (state.has_secrets(), state.has_news()) {
-        _ if state.is_of_version_4() => FORMAT,
+        _ if state.cluster_version >= ClusterVersion::FIFTH => FORMAT,
+        _ if state.is_of_version_4() => FORMAT_0_4,
         _ if state.is_of_version_3() => FORMAT_0_3,
         (true, _) => FORMAT_0_2,
         (false, true) => FORMAT_WITHOUT_SECRETS,
@@ -284,6 +288,9 @@ mod tests {
         assert_eq!(decode_snapshot(&encode_snapshot(&state)).as_ref(), Ok(&state));
         let _ = apply(&mut state, 4, Command::Finalize { version: ClusterVersion::FOURTH });
         assert_eq!(encode_snapshot(&state)[8], 13);
+        assert_eq!(decode_snapshot(&encode_snapshot(&state)).as_ref(), Ok(&state));
+        let _ = apply(&mut state, 5, Command::Finalize { version: ClusterVersion::FIFTH });
+        assert_eq!(encode_snapshot(&state)[8], 14);
         assert_eq!(decode_snapshot(&encode_snapshot(&state)), Ok(state));
     }
 

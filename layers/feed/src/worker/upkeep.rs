@@ -59,7 +59,7 @@ impl Feeds {
         let (mut is_finalized, mut version_asked) = (known.is_finalized, known.version_asked);
         if !is_finalized && !feeds.is_empty() && version_asked.is_none_or(|at| at.elapsed() >= VERSION_EVERY)
         {
-            is_finalized = client.admin().status().await?.cluster_version >= ClusterVersion::NEWEST.0;
+            is_finalized = client.admin().status().await?.cluster_version >= ClusterVersion::FOURTH.0;
             version_asked = Some(Instant::now());
         }
         let catalog = Arc::new(Catalog { version, tables, feeds, workers, is_finalized, version_asked });
