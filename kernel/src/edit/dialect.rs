@@ -76,13 +76,32 @@ pub trait TableDialect: Send + Sync + fmt::Debug {
         None
     }
 
+    /// As [`Self::tidy`], for a walk that visits only what removed data has left behind. A full table in memory takes
+    /// it before it evicts an object or refuses a write.
+    ///
+    /// # Errors
+    /// When rows cannot be read.
+    fn reclaim(self: Arc<Self>, _rows: &mut Rows<'_>, _place: &Bytes) -> Result<Tidied, Stop> {
+        Ok(Tidied::default())
+    }
+
+    /// The least stored key from `key` on that may be evictable.
+    fn next_evictable(&self, _key: Bytes) -> Option<Bytes> {
+        None
+    }
+
+    /// The object of an evictable row.
+    fn object(&self, _key: &[u8], _value: &Bytes) -> StoredObject {
+        StoredObject::default()
+    }
+
     /// Whether a stored row stands for an object that a full table may evict.
     fn is_evictable(&self, _key: &[u8]) -> bool {
         false
     }
 
-    /// The edit that evicts that object, unless its row was written after `ts`. If it has, it answers with the memory that
-    /// the object's other rows took, in 8 bytes.
+    /// The edit that evicts that object, unless its row was written after `ts`. Its answer is empty unless it has evicted
+    /// a live object.
     fn eviction(self: Arc<Self>, _key: &Bytes, _ts: Hlc) -> Option<Box<dyn RowEdit>> {
         None
     }
@@ -123,6 +142,15 @@ pub enum Context<'a, 'r> {
     Snapshot(&'a mut Rows<'r>),
 }
 
+/// What eviction needs to know of an object.
+#[derive(Default)]
+pub struct StoredObject {
+    /// Its last millisecond.
+    pub expires_ms: Option<u64>,
+    /// Its other rows.
+    pub parts: Option<KeyRange>,
+}
+
 /// What a step of a walk has found.
 #[derive(Default)]
 pub struct Tidied {
@@ -134,6 +162,13 @@ pub struct Tidied {
     pub due_ms: Option<u64>,
     /// There is so much garbage that the next step should follow at once.
     pub is_urgent: bool,
+    /// About how much memory the edits of [`TableDialect::reclaim`] free. `u64::MAX` if that is unknown.
+    pub garbage_bytes: u64,
+}
+
+impl Tidied {
+    /// The answer of one of its edits that has more to remove. The server runs that edit again.
+    pub const UNFINISHED: &'static [u8] = b"unfinished";
 }
 
 /// One edit.

@@ -37,8 +37,8 @@ mod waiters;
 
 pub use changes::Message;
 pub use dialect::{
-    CallEffects, Context, Demand, Dialect, Fault, GroupChange, Permits, Receipt, RowEdit, Stop, TableDialect,
-    Tidied,
+    CallEffects, Context, Demand, Dialect, Fault, GroupChange, Permits, Receipt, RowEdit, Stop, StoredObject,
+    TableDialect, Tidied,
 };
 pub use editor::{Answers, Editor, Ended, Step, Submission, WouldWait, has_room, is_overtaken, read};
 pub use events::{InOrder, Part, parts};

@@ -8,6 +8,7 @@ use super::usage::{Counter, Tally, Usage};
 use super::waiters::Awaited;
 use crate::hlc::Hlc;
 use crate::limits::RANGE_TOMBSTONES_PER_TABLET_MAX;
+use crate::meta::ClusterVersion;
 use crate::range::KeyRange;
 use crate::shape::row_groups::RowGroups;
 use bytes::Bytes;
@@ -86,6 +87,16 @@ pub trait Stored {
     /// Whether the table has no space for more data.
     fn is_full(&self) -> bool {
         false
+    }
+
+    /// The percentage of its memory limit that the table's live rows would take with more bytes. None if it has no limit.
+    fn fill_percent(&self, _more_bytes: u64) -> Option<u64> {
+        None
+    }
+
+    /// The finalized version of the cluster. An edit writes no format of a later one.
+    fn cluster_version(&self) -> ClusterVersion {
+        ClusterVersion::NEWEST
     }
 }
 
@@ -194,6 +205,30 @@ impl<'a> Rows<'a> {
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.stored.is_full()
+    }
+
+    /// As [`Stored::fill_percent`], including the changes that have not committed.
+    #[must_use]
+    pub fn fill_percent(&self, more_bytes: usize) -> Option<u64> {
+        self.stored.fill_percent((self.changes().map(Changes::bytes).sum::<usize>() + more_bytes) as u64)
+    }
+
+    /// As [`Stored::cluster_version`].
+    #[must_use]
+    pub fn cluster_version(&self) -> ClusterVersion {
+        self.stored.cluster_version()
+    }
+
+    /// How much of [`EDIT_BYTES_MAX`] this edit has used.
+    #[must_use]
+    pub fn changed_bytes(&self) -> usize {
+        self.own.bytes()
+    }
+
+    /// Whether this edit has changed a row.
+    #[must_use]
+    pub fn has_changed(&self, key: &[u8]) -> bool {
+        self.own.get(key).is_some()
     }
 
     /// As [`Stored::changed_at`], and the greatest timestamp for a change that has not committed.

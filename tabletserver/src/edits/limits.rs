@@ -33,8 +33,18 @@ pub const PACED_MESSAGES_BYTES: usize = 64 << 10;
 /// How long it waits at most. Its edits have committed, so it must answer before its client gives up.
 pub const PACED_MESSAGES_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Objects that one call evicts. More would evict too much where some of them are large.
+/// Objects that one call evicts. The writes of clients run between two calls.
 pub const EVICTIONS_AT_ONCE: usize = 64;
+
+/// Objects among which the coldest are chosen. They take some milliseconds to read.
+pub const SAMPLE_OBJECTS: usize = 32_768;
+
+/// Versions that a sample reads before it skips to the next evictable row. They cost about as much as a few seeks.
+pub const SAMPLE_CHUNK_VERSIONS: usize = 32;
+
+/// A write waits for garbage only if one in so many bytes of the limit then stays free. Otherwise a table would get ever
+/// slower, and never full.
+pub const SPARE_PART: u64 = 32;
 
 /// Edits in one call. All are decoded before the first one runs.
 pub const CALL_EDITS_MAX: usize = 10_000;

@@ -17,6 +17,7 @@
 //! | `queue.rs`, `task.rs` | the calls that wait at a tablet; the task of its editor |
 //! | `wait.rs`, `probe.rs` | a call that waits for rows; the check that its client is still there |
 //! | `messages.rs` | publishes the messages of edits |
+//! | `reclaim.rs` | frees the garbage of a full table in memory |
 //! | `eviction.rs` | lets dialects evict their objects |
 //! | `commit.rs` | writes one batch |
 //! | `events.rs` | what a watch shows |
@@ -35,6 +36,7 @@ mod messages;
 mod preload;
 mod probe;
 mod queue;
+mod reclaim;
 mod stored;
 mod task;
 mod tidy;
@@ -44,9 +46,10 @@ mod wait;
 pub use call::CheckedEdits;
 pub use dialects::Dialects;
 pub use events::{check_watch, group_events};
-pub use eviction::{evict, is_evictable};
+pub use eviction::evict;
 pub use get::EditTarget;
 pub use messages::{Count, Outlet, Publish};
 pub use probe::Probe;
+pub use reclaim::deleted_ranges;
 pub use tidy::keep_tidy;
 pub use wait::wait;

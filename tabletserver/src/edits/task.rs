@@ -5,6 +5,7 @@ use super::dialects::stopped;
 use super::limits::{FILL_MS_MAX, WAITERS_CHECKED_EVERY};
 use super::messages::{lose, publish};
 use super::queue::{Call, Class, Queue, Queued, Ran, Reply};
+use super::reclaim::check_full;
 use super::stored::{TabletRows, scope};
 use super::usage;
 use crate::request::{Node, from_file, stopping};
@@ -30,6 +31,7 @@ pub(super) async fn run(
     mut call: Call,
 ) -> Result<Ran, ApiError> {
     let (queue, mut is_warm) = (tablet.extensions.get::<Queue>(), false);
+    let mut refused_bytes: Option<u64> = None;
     loop {
         if call.wait.is_some() {
             if node.stopping.load(Ordering::Relaxed) {
@@ -46,13 +48,25 @@ pub(super) async fn run(
         // A server that ends drops its editors. Their calls may have taken effect.
         let lost = |_| Reply::Ran(Ran::unknown(vec![Ok(bytes::Bytes::new()); call.count]));
         match reply.await.unwrap_or_else(lost) {
-            Reply::Ran(ran) => return Ok(ran),
+            Reply::Ran(ran) => {
+                // A failed edit has changed nothing, so its client may repeat it.
+                if let Some(bytes) = refused_bytes
+                    && matches!(ran.answers[..], [Err(_)])
+                {
+                    check_full(node, table, bytes, call.deadline).await?;
+                }
+                return Ok(ran);
+            }
             // The first edit may fit alone, or else free some space.
-            Reply::Refused(ApiError { reason: Reason::MemoryLimit | Reason::DiskFull, .. })
+            Reply::Refused(ApiError { reason: Reason::MemoryLimit | Reason::DiskFull, metadata, .. })
                 if !call.class.frees_space
                     && call.edits.first().is_some_and(|edit| edit.runs_when_full()) =>
             {
                 call.class.frees_space = std::mem::replace(&mut call.count, 1) == 1;
+                refused_bytes = metadata
+                    .get("bytes")
+                    .filter(|_| call.class.frees_space)
+                    .and_then(|bytes| bytes.parse().ok());
             }
             Reply::Refused(error) => return Err(error),
             Reply::Again => {}

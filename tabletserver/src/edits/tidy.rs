@@ -4,14 +4,14 @@
 
 use super::dialects::{dialect_of, stopped};
 use super::limits::{TIDY_EVERY, TIDY_REST_FACTOR, TIDY_WALKS_APART_MS};
-use super::queue::Call;
+use super::queue::{Call, Class};
 use super::stored::{TabletRows, scope};
 use super::task;
 use crate::request::{Node, from_file};
 use crate::routes::TableInfo;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
-use ebla_kernel::edit::{Rows, Tidied};
+use ebla_kernel::edit::{RowEdit, Rows, Tidied};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::shape::Shape;
 use ebla_proto::error::{ApiError, Reason};
@@ -100,11 +100,7 @@ async fn walk(
         let (began, parts) = (Instant::now(), (Arc::clone(node), Arc::clone(&table), Arc::clone(tablet)));
         let tidied = from_file(move || step(&parts.0, &parts.1, &parts.2, &from)).await??;
         let rest = began.elapsed() * TIDY_REST_FACTOR;
-        let calls = tidied
-            .edits
-            .into_iter()
-            .map(|edit| task::run(node, (&table, tablet), Call::of_server(node, Arc::new([edit]))));
-        try_join_all(calls).await?;
+        run_all(node, (&table, tablet), tidied.edits, Class::default()).await?;
         if !node.routes.is_current() {
             return Err(ApiError::new(Reason::Unavailable, "no master confirms the rules of the table"));
         }
@@ -114,6 +110,34 @@ async fn walk(
         }
     }
     Ok(due_ms)
+}
+
+/// Runs the edits of a step. Tells whether all have succeeded.
+pub(super) async fn run_all(
+    node: &Arc<Node>,
+    target: (&Arc<TableInfo>, &Arc<TabletHandle>),
+    edits: Vec<Box<dyn RowEdit>>,
+    class: Class,
+) -> Result<bool, ApiError> {
+    let mut calls = Vec::new();
+    for edit in edits {
+        calls.push(finish(node, target, Call { class, ..Call::of_server(node, Arc::new([edit])) }));
+    }
+    Ok(!try_join_all(calls).await?.contains(&false))
+}
+
+async fn finish(
+    node: &Arc<Node>,
+    target: (&Arc<TableInfo>, &Arc<TabletHandle>),
+    call: Call,
+) -> Result<bool, ApiError> {
+    loop {
+        let ran = task::run(node, target, Call { deadline: node.deadline(0), ..call.clone() }).await?;
+        match ran.answers.first() {
+            Some(Ok(answer)) if answer == Tidied::UNFINISHED => {}
+            answer => return Ok(answer.is_some_and(Result::is_ok)),
+        }
+    }
 }
 
 fn step(node: &Node, table: &TableInfo, tablet: &TabletHandle, place: &Bytes) -> Result<Tidied, ApiError> {

@@ -92,13 +92,16 @@ impl Node {
     ) -> Result<Reserved, ApiError> {
         let CheckedWrite { table: info, ops, token, calls, .. } = write;
         let table = self.memory.tables().add(tablet.table);
-        let (bytes, adds) = added_bytes(ops);
+        // A tombstone frees more than it takes, so nothing is evicted for those of a dialect.
+        let takes_space =
+            |op: &&Op| info.shape != Shape::Dialect || !matches!(op.action, Action::Delete { .. });
+        let (bytes, adds) = added_bytes(ops.iter().filter(takes_space));
         let sealing = if info.encrypted { (ops.len() * SEALED_OP_BYTES) as u64 } else { 0 };
         // Rewrites may have used up the allowance, and then only deletes lead back below it.
         let is_exempt = !adds && info.shape == Shape::Dialect;
         let (bytes, adds) = (bytes + sealing, adds && !only_shrinks);
         let limit = table.limit().unwrap_or(u64::MAX);
-        if is_exempt || !adds && table.takes_deletes() {
+        if is_exempt || !adds && table.takes_deletes() || only_shrinks && table.takes_removals() {
             return Ok(table.reserve_anyway(bytes));
         }
         // One that was named here is another at its next try, and could not keep its place. Calls that were put
@@ -124,7 +127,7 @@ impl Node {
                 "the table is at its limit of {limit} bytes in memory on this server; nothing was written: \
                  delete rows, or use `ebla table set` with --max-memory or --eviction"
             );
-            return Err(ApiError::new(Reason::MemoryLimit, hint).with("limit", limit));
+            return Err(ApiError::new(Reason::MemoryLimit, hint).with("limit", limit).with("bytes", bytes));
         }
         let hint = "the server is evicting rows of the table; nothing was written: try again a little later";
         Err(ApiError::new(Reason::Overloaded, hint))
@@ -145,7 +148,7 @@ fn check_range_tombstones(tablet: &TabletHandle, ops: &[Op]) -> Result<(), ApiEr
 }
 
 /// What operations add to a memtable or a table in memory at most, and whether any adds more than a tombstone.
-fn added_bytes(ops: &[Op]) -> (u64, bool) {
+fn added_bytes<'a>(ops: impl IntoIterator<Item = &'a Op>) -> (u64, bool) {
     let (mut bytes, mut adds) = (0, false);
     for op in ops {
         let (key, value, is_row) = match &op.action {

@@ -17,7 +17,7 @@ use crossbeam_skiplist::map::Entry;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::key;
-use ebla_kernel::op::{Change, Version};
+use ebla_kernel::op::{Body, Change, Version};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstone;
 use std::borrow::Borrow;
@@ -106,6 +106,8 @@ pub struct Evictable {
     pub key: Bytes,
     /// Its newest version.
     pub ts: Hlc,
+    /// The value of that version. Empty for a counter or a sealed value.
+    pub value: Bytes,
     /// Bytes that all its versions take.
     pub bytes: u64,
     /// The lower, the sooner it goes.
@@ -200,6 +202,7 @@ impl MemoryStore {
         for (_, row, _) in &notes {
             self.collect_row(table, row, floor);
         }
+        table.forget_garbage(&notes);
         notes.len() == rows_max
     }
 
@@ -251,7 +254,11 @@ impl MemoryStore {
             is_live = !value::Head::read(version.value())?.is_tombstone();
             if is_live {
                 let worth = self.tables.worth(eviction, version.heat().load(Ordering::Relaxed));
-                rows.push(Evictable { key, ts, bytes, worth });
+                let value = match value::decode(ts, version.value())?.body {
+                    Body::Value(value) => value,
+                    Body::Counter(_) | Body::Sealed(_) | Body::Tombstone(_) => Bytes::new(),
+                };
+                rows.push(Evictable { key, ts, value, bytes, worth });
             }
         }
         Ok((rows, None))
@@ -480,7 +487,6 @@ impl Cursor for MemoryCursor<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ebla_kernel::op::Body;
     use std::time::Instant;
 
     #[test]

@@ -10,7 +10,9 @@
 //! written last, of `lfu` a counter that grows with the logarithm of the accesses and falls with
 //! time. Both fit into 32 bits beside each version.
 
-use crate::limits::{MEMORY_DELETES_UPTO, MEMORY_SHORT_FOR, MEMORY_WAITERS_MAX};
+use crate::limits::{
+    MEMORY_DELETES_UPTO, MEMORY_EVICT_ABOVE, MEMORY_EVICT_TO, MEMORY_SHORT_FOR, MEMORY_WAITERS_MAX,
+};
 use arc_swap::{ArcSwap, Guard};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
@@ -123,6 +125,31 @@ impl MemoryTable {
         self.used() / MEMORY_DELETES_UPTO < upto / 1_000
     }
 
+    /// Whether it takes a write that removes data by rewriting rows. However large the live rows are, it does so once
+    /// the old versions are gone.
+    #[must_use]
+    pub fn takes_removals(&self) -> bool {
+        let allowance = self.limit().unwrap_or(u64::MAX) / 1_000 * (MEMORY_DELETES_UPTO - 1_000);
+        self.garbage_bytes.load(Ordering::Relaxed) <= allowance
+    }
+
+    /// The percentage of its limit that the live rows would take with more bytes. After the limit was lowered, of what
+    /// there was.
+    #[must_use]
+    pub fn fill_percent(&self, more_bytes: u64) -> Option<u64> {
+        Some((self.live() + more_bytes) * 100 / self.limit()?.max(self.excess.load(Ordering::Relaxed)))
+    }
+
+    /// The bytes to evict if so many are `live`. Garbage never causes an eviction: writes wait until it is gone.
+    #[must_use]
+    pub fn surplus(&self, live: u64) -> u64 {
+        let Some(limit) = self.limit().filter(|_| self.eviction() != Eviction::None) else { return 0 };
+        let beside_waiters = limit.saturating_sub(self.short_bytes());
+        let [above, aim] =
+            [MEMORY_EVICT_ABOVE, MEMORY_EVICT_TO].map(|part| (limit / 1_000 * part).min(beside_waiters));
+        if live > above { live - aim } else { 0 }
+    }
+
     /// Learns what metadata says of it; again and again, by one thread.
     pub fn set_limit(&self, limit: Option<u64>, eviction: Eviction) {
         let used = self.used();
@@ -217,16 +244,21 @@ impl MemoryTable {
         if notes.len() < notes.capacity() / 4 {
             notes.shrink_to_fit();
         }
+        taken
+    }
+
+    /// Stops counting notes that were taken. Their versions must be gone, or they would count as live.
+    pub(super) fn forget_garbage(&self, taken: &[Note]) {
         let bytes = taken.iter().map(|(_, row, _)| NOTE_BYTES + row.len() as u64);
         self.sub(bytes.sum());
-        self.garbage_bytes.fetch_sub(taken.iter().map(|(.., bytes)| bytes).sum(), Ordering::Relaxed);
-        taken
+        self.garbage_bytes.fetch_sub(taken.iter().map(|(.., bytes)| bytes).sum(), Ordering::Release);
     }
 
     /// About how many bytes it would take without old versions.
     #[must_use]
     pub fn live(&self) -> u64 {
-        self.used().saturating_sub(self.garbage_bytes.load(Ordering::Relaxed))
+        let garbage = self.garbage_bytes.load(Ordering::Acquire);
+        self.used().saturating_sub(garbage)
     }
 
     /// The least floor that frees `bytes`, or as many as a floor of `upto` would. None if it frees nothing.
@@ -427,6 +459,19 @@ mod tests {
         drop(held);
         assert!(table.reserve(None, 50).is_some() && table.reserve(Some(token(1)), 101).is_none());
         assert_eq!(table.short_bytes(), 0, "no space is made for what can never fit");
+    }
+
+    #[test]
+    fn only_live_rows_cause_evictions_and_none_stop_removals() {
+        let table = Arc::new(MemoryTable::default());
+        table.set_limit(Some(100_000), Eviction::LeastRecent);
+        table.add(120_000);
+        assert!(!table.takes_deletes() && table.takes_removals());
+        assert_eq!(table.surplus(table.live()), 33_000);
+        table.note_garbage(Hlc(1), b"row", 70_000);
+        assert!(table.reserve(Some(token(1)), 40_000).is_none() && !table.takes_removals());
+        let notes = table.take_garbage(Hlc(1), 1);
+        assert_eq!((notes.len(), table.surplus(table.live())), (1, 0));
     }
 
     #[test]

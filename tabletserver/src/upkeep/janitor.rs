@@ -182,18 +182,11 @@ impl Janitor {
         Ok(())
     }
 
-    /// Whether the copy is still here. Once it is gone, another one may be built from the same rows. That
-    /// one needs the range tombstones that hide them.
-    fn is_here(&self, tablet: &Arc<TabletHandle>) -> bool {
-        let directory = self.node.directory.load();
-        directory.tablet(tablet.id).is_some_and(|known| Arc::ptr_eq(known, tablet))
-    }
-
     fn collect_tablet(&self, tablet: &Arc<TabletHandle>) -> Result<(), StoreError> {
         let floor = self.node.floors.floor(tablet.table);
         let mut pass =
             GcPass::new(tablet.table, tablet.range.clone(), floor, &tablet.overlay.tombstones.load());
-        while self.is_here(tablet) {
+        while is_here(&self.node, tablet) {
             let progress = pass.step(&*self.node.reader.store, limits::GC_STEP_VERSIONS);
             for key in pass.take_removed() {
                 self.node.reader.cache.forget(tablet.cached_as, &key);
@@ -230,6 +223,13 @@ impl Janitor {
     }
 }
 
+/// Whether the copy is still here. Once it is gone, another one may be built from the same rows. That
+/// one needs the range tombstones that hide them.
+pub(super) fn is_here(node: &Node, tablet: &Arc<TabletHandle>) -> bool {
+    let directory = node.directory.load();
+    directory.tablet(tablet.id).is_some_and(|known| Arc::ptr_eq(known, tablet))
+}
+
 /// The least time between two looks at all copies of a server that has so many.
 fn pause_between_looks(copies: usize) -> Duration {
     Duration::from_secs((copies / limits::COPIES_LOOKED_AT_PER_S) as u64).min(limits::LOOKS_APART_MAX)
@@ -252,7 +252,7 @@ fn floors(
 }
 
 /// Takes range tombstones that hide nothing any more out of the readers' sight.
-fn forget(tablet: &TabletHandle, gone: &[(Bytes, Hlc)]) {
+pub(super) fn forget(tablet: &TabletHandle, gone: &[(Bytes, Hlc)]) {
     if gone.is_empty() {
         return;
     }

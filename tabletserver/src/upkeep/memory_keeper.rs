@@ -5,21 +5,25 @@
 //! [`limits::MEMORY_HISTORY_MS`] instead of its retention. Versions that a running read needs stay, and
 //! so do those below a write that may still be reverted.
 //!
-//! Versions that stay for readers never cause an eviction. When they fill the table, the floor passes the oldest
+//! Old versions and deleted ranges never cause an eviction. When they fill the table, the floor passes the oldest
 //! revocable pins, and their readers fail. Writes wait for a firm pin, and for a backup to export the table.
 //!
-//! With eviction, the leader of a tablet removes its coldest rows when the table passes
+//! With eviction, the leader of a tablet removes its coldest rows when the live ones pass
 //! [`limits::MEMORY_EVICT_ABOVE`], and as many more as refused writes need. An eviction is an ordinary
 //! write in the log: a delete that names its cause, on the condition that the row has not changed since
 //! the keeper saw it. Followers remove nothing on their own. To find cold rows, the keeper looks at one
 //! stretch of the table after the other, like the hand of a clock, and evicts the coldest rows there.
+//! `edits/eviction.rs` does this for the objects of a dialect.
 
+use super::janitor::{forget, is_here};
 use super::limits::HEADROOM_PART;
 use crate::edits;
 use crate::limits;
 use crate::pipeline::{Answered, Ask, Reply, Request};
 use crate::request::Node;
 use crate::routes::TableInfo;
+use crate::store::StoreError;
+use crate::store::gc::{GcPass, GcProgress};
 use crate::store::memory::Evictable;
 use crate::store::memory_tables::MemoryTable;
 use crate::store::pins::PinKind;
@@ -27,12 +31,12 @@ use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, TabletId};
-use ebla_kernel::meta::{Eviction, is_system_name};
+use ebla_kernel::meta::is_system_name;
 use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Op};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
 use ebla_kernel::tablet::{Answer, Patience};
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -53,14 +57,10 @@ pub struct MemoryKeeper {
 /// Where the hand of a table stands, and what is on its way out.
 struct Hand {
     next: Bytes,
-    /// Whether readers hold the floor back.
-    is_held: bool,
     /// Bytes of evictions that were asked for.
     asked: u64,
-    /// Bytes of rows that are evicted, and take space until the floor has passed their ends.
-    freeing: VecDeque<(Hlc, u64)>,
-    /// Evictions of a dialect that are under way.
-    edits: Vec<oneshot::Receiver<Vec<(Hlc, u64)>>>,
+    /// The eviction of a dialect that is under way. It ends with the next place of the hand.
+    dialect: Option<oneshot::Receiver<Bytes>>,
     answers: mpsc::UnboundedReceiver<Answered>,
     answer_to: mpsc::UnboundedSender<Answered>,
 }
@@ -68,20 +68,12 @@ struct Hand {
 impl Default for Hand {
     fn default() -> Self {
         let (answer_to, answers) = mpsc::unbounded_channel();
-        Self {
-            next: Bytes::new(),
-            is_held: false,
-            asked: 0,
-            freeing: VecDeque::new(),
-            edits: Vec::new(),
-            answers,
-            answer_to,
-        }
+        Self { next: Bytes::new(), asked: 0, dialect: None, answers, answer_to }
     }
 }
 
 impl Hand {
-    fn take_answers(&mut self, floor: Hlc) {
+    fn take_answers(&mut self) {
         let answers = std::iter::from_fn(|| self.answers.try_recv().ok()).flatten();
         for (bytes, answer) in answers {
             self.asked = self.asked.saturating_sub(bytes);
@@ -89,7 +81,6 @@ impl Hand {
                 Answer::Committed(committed) => {
                     let rows = committed.results.len() as u64;
                     metrics::counter!("ebla_memory_evicted_rows_total").increment(rows);
-                    self.freeing.push_back((committed.ts, bytes));
                 }
                 // A client wrote a row meanwhile, or another server leads: later rounds find other rows.
                 Answer::Refused(_)
@@ -99,11 +90,11 @@ impl Hand {
                 | Answer::Transaction(_) => {}
             }
         }
-        self.edits.retain_mut(|edit| {
-            edit.try_recv().map(|freed| self.freeing.extend(freed))
-                == Err(oneshot::error::TryRecvError::Empty)
-        });
-        self.freeing.retain(|(ts, _)| *ts > floor);
+        match self.dialect.as_mut().map(oneshot::Receiver::try_recv) {
+            Some(Ok(next)) => (self.next, self.dialect) = (next, None),
+            Some(Err(oneshot::error::TryRecvError::Closed)) => self.dialect = None,
+            Some(Err(oneshot::error::TryRecvError::Empty)) | None => {}
+        }
     }
 }
 
@@ -143,22 +134,47 @@ impl MemoryKeeper {
     }
 
     /// Collects and evicts in one table.
-    fn keep(&self, info: &Arc<TableInfo>, table: &MemoryTable, hand: &mut Hand) {
+    fn keep(&self, info: &Arc<TableInfo>, table: &Arc<MemoryTable>, hand: &mut Hand) {
         table.set_limit(info.memory_bytes_max, info.eviction);
         let short = table.short_bytes();
-        hand.is_held = self.collect(info, table, short);
-        // An eviction on one copy would be undone by the versions that the next one takes in.
-        if info.table.restoring_job_id == 0 {
-            self.evict(info, table, short, hand);
+        // A restore puts rows and range tombstones there again, and would undo an eviction.
+        let is_pressed = is_tight(table, short) && info.table.restoring_job_id == 0;
+        let deleted = if is_pressed { edits::deleted_ranges(&self.node, info) } else { Vec::new() };
+        self.collect(info, table, short, deleted.iter().map(|(_, tombstone)| tombstone.ts).min());
+        hand.take_answers();
+        if is_pressed && deleted.is_empty() {
+            self.evict(info, table, hand);
+        }
+        for (tablet, tombstone) in deleted {
+            if tombstone.ts <= self.node.floors.floor(info.id)
+                && let Err(error) = self.collect_range(&tablet, tombstone.range)
+            {
+                error!(error = &error as &dyn std::error::Error, "cannot free a deleted range");
+            }
         }
     }
 
-    /// Lets go what no read can see. Tells whether readers hold the floor back.
-    fn collect(&self, info: &TableInfo, table: &MemoryTable, short: u64) -> bool {
-        if !table.has_garbage() {
-            return false;
+    /// Removes a range tombstone and the rows below it. They left no notes, and the janitor would come too late.
+    fn collect_range(&self, tablet: &Arc<TabletHandle>, range: KeyRange) -> Result<(), StoreError> {
+        let floor = self.node.floors.floor(tablet.table);
+        let mut pass = GcPass::new(tablet.table, range, floor, &tablet.overlay.tombstones.load());
+        while is_here(&self.node, tablet) && !self.stop.load(Ordering::Relaxed) {
+            if let GcProgress::Done(gone) = pass.step(&*self.node.reader.store, limits::GC_STEP_VERSIONS)? {
+                forget(tablet, &gone);
+                break;
+            }
+            // Rows in memory are not in the row cache.
+            drop(pass.take_removed());
         }
-        let unread = self.floor_without_readers(info, table, short > 0);
+        Ok(())
+    }
+
+    /// Lets go what no read can see. `deleted_ts` is that of the oldest range tombstone that should go.
+    fn collect(&self, info: &TableInfo, table: &MemoryTable, short: u64, deleted_ts: Option<Hlc>) {
+        if !table.has_garbage() && deleted_ts.is_none() {
+            return;
+        }
+        let unread = self.floor_without_readers(info, table, short);
         // Pins are looked at last: a read that pins later is checked against the floor.
         let firm = unread.min(self.firmly_held(info));
         let revocable = self.node.pins.oldest(info.id, PinKind::Revocable, self.node.floors.floor(info.id));
@@ -168,20 +184,20 @@ impl MemoryKeeper {
         {
             floor = floor.max(needed);
         }
+        if let Some(needed) = deleted_ts.filter(|ts| short > 0 && *ts <= firm) {
+            floor = floor.max(needed);
+        }
         self.node.floors.raise(info.id, floor);
         while self.node.memory.collect(table, self.node.floors.floor(info.id), limits::GC_STEP_VERSIONS) {
             if self.stop.load(Ordering::Relaxed) {
                 break;
             }
         }
-        floor < unread
     }
 
     /// Up to where versions that were replaced may go now.
-    fn floor_without_readers(&self, info: &TableInfo, table: &MemoryTable, is_short: bool) -> Hlc {
-        let is_above = |limit| table.used() > part(limit, limits::MEMORY_TIGHT_ABOVE);
-        let is_tight = is_short || table.limit().is_some_and(is_above);
-        let kept_ms = if is_tight { limits::MEMORY_HISTORY_MS } else { info.retention_ms };
+    fn floor_without_readers(&self, info: &TableInfo, table: &MemoryTable, short: u64) -> Hlc {
+        let kept_ms = if is_tight(table, short) { limits::MEMORY_HISTORY_MS } else { info.retention_ms };
         let kept = Hlc::new(self.node.clock.now().ms().saturating_sub(kept_ms.min(info.retention_ms)), 0);
         let directory = self.node.directory.load();
         let tablets = directory.table(info.id).into_iter().flat_map(|tablets| tablets.iter());
@@ -207,21 +223,13 @@ impl MemoryKeeper {
     }
 
     /// Removes the coldest rows of what is led here while the table takes too much.
-    fn evict(&self, info: &Arc<TableInfo>, table: &MemoryTable, short: u64, hand: &mut Hand) {
-        hand.take_answers(self.node.floors.floor(info.id));
-        let Some(limit) = table.limit().filter(|_| table.eviction() != Eviction::None) else { return };
-        let used = if hand.is_held { table.live() } else { table.used() };
-        if hand.asked > 0
-            || !hand.edits.is_empty()
-            || (used <= part(limit, limits::MEMORY_EVICT_ABOVE) && short == 0)
-        {
+    fn evict(&self, info: &Arc<TableInfo>, table: &Arc<MemoryTable>, hand: &mut Hand) {
+        let wanted = table.surplus(table.live());
+        if wanted == 0 || hand.asked > 0 || hand.dialect.is_some() {
             return;
         }
-        let aim = part(limit, limits::MEMORY_EVICT_TO).min(limit.saturating_sub(short));
-        let freeing: u64 = if hand.is_held { 0 } else { hand.freeing.iter().map(|(_, bytes)| bytes).sum() };
-        let wanted = used.saturating_sub(freeing).saturating_sub(aim);
-        if wanted == 0 {
-            return;
+        if info.shape == Shape::Dialect {
+            return self.ask_dialect(Arc::clone(info), Arc::clone(table), hand);
         }
         let mut found = BTreeMap::new();
         for _ in 0..limits::MEMORY_EVICT_STRETCHES {
@@ -245,21 +253,19 @@ impl MemoryKeeper {
                 }
             }
         }
-        if info.shape == Shape::Dialect { self.ask_dialect(info, found, hand) } else { self.ask(found, hand) }
+        self.ask(found, hand);
     }
 
-    fn ask_dialect(&self, info: &Arc<TableInfo>, found: BTreeMap<TabletId, Vec<Evictable>>, hand: &mut Hand) {
-        hand.asked = 0;
+    fn ask_dialect(&self, info: Arc<TableInfo>, table: Arc<MemoryTable>, hand: &mut Hand) {
         let _entered = self.runtime.enter();
-        for (tablet, rows) in found {
-            let Some(tablet) = self.node.directory.load().tablet(tablet).cloned() else { continue };
-            let (node, info) = (Arc::clone(&self.node), Arc::clone(info));
-            let (done, freed) = oneshot::channel();
-            hand.edits.push(freed);
-            self.node.spawn(async move {
-                done.send(edits::evict(&node, (&info, &tablet), &rows).await).ok();
-            });
-        }
+        let (node, mut next, (done, ended)) = (Arc::clone(&self.node), hand.next.clone(), oneshot::channel());
+        hand.dialect = Some(ended);
+        self.node.spawn(async move {
+            if let Err(error) = edits::evict(&node, &info, &table, &mut next).await {
+                tracing::debug!(%error, "an eviction ended early");
+            }
+            done.send(next).ok();
+        });
     }
 
     /// The coldest rows of the next stretch of what is led here, up to `wanted` bytes of them.
@@ -268,10 +274,9 @@ impl MemoryKeeper {
         info: &TableInfo,
         hand: &mut Hand,
         wanted: u64,
-    ) -> Result<Vec<(Arc<TabletHandle>, Evictable)>, crate::store::StoreError> {
+    ) -> Result<Vec<(Arc<TabletHandle>, Evictable)>, StoreError> {
         let range = KeyRange::new(hand.next.clone(), None).unwrap_or_else(|_| KeyRange::all());
         let (mut rows, next) = self.node.memory.sample(info.id, &range, limits::MEMORY_SAMPLE_VERSIONS)?;
-        rows.retain(|row| info.shape != Shape::Dialect || edits::is_evictable(&self.node, info, &row.key));
         let is_all = range.start().is_empty() && next.is_none();
         hand.next = next.unwrap_or_default();
         let directory = self.node.directory.load();
@@ -323,6 +328,11 @@ impl MemoryKeeper {
 fn eviction(row: &Evictable) -> Op {
     let action = Action::Delete { key: row.key.clone(), cause: Cause::Evicted };
     Op { condition: Some(Condition::TsIs(row.ts)), action }
+}
+
+/// Whether a table is near its limit, or writes wait for `short` bytes.
+fn is_tight(table: &MemoryTable, short: u64) -> bool {
+    short > 0 || table.limit().is_some_and(|limit| table.used() > part(limit, limits::MEMORY_TIGHT_ABOVE))
 }
 
 /// The bytes of old versions that must go, although readers need them. Waiting writes need `short` bytes.
