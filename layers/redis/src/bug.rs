@@ -9,6 +9,12 @@ pub(crate) enum Bug {
     IdUsedTwice,
     /// The owner keeps the old name (r1).
     RenameForgetsOwner,
+    /// The row of a member counts although the tree has lost the member (r1).
+    StaleMemberTrusted,
+    /// The sweep deletes the row of a member that was added again (r1).
+    SweepDeletesLiveMember,
+    /// A page leaves the tree without a note (r2).
+    DetachedPageForgotten,
     /// The owner goes before its last member (r2).
     OwnerDeletedFirst,
     /// A read hides an expired key, and does not delete it (r3).

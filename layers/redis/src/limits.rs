@@ -80,6 +80,22 @@ pub const TIDY_PAUSE_MS_MAX: u64 = 10_000;
 /// Rows of members that an eviction deletes. The tidy walk deletes the others.
 pub const EVICTED_ROWS_MAX: usize = 10_000;
 
+/// Rows that a walk through the owners reads at a time. Most slots have no owner.
+pub const OWNER_CHUNK_ROWS: usize = 4;
+
+/// Changes of an edit, in pages, above which it leaves removed elements to the sweep. The leader's batch closes there.
+pub const EAGER_PAGES_MAX: usize = 512;
+
+/// What one edit of the sweep reads and changes, in pages. Commands wait behind it.
+pub const SWEEP_PAGES: usize = 128;
+
+/// Percentage of the memory limit up to which a script may add data after a write command that has changed nothing.
+/// Redis has no bound, but here other tables share the server.
+pub const OVERFILL_PERCENT: u64 = 105;
+
+/// The same after it has changed a key, as a worker does that pops a job. So producers cannot take the workers' space.
+pub const DRAIN_OVERFILL_PERCENT: u64 = 150;
+
 /// About what a row takes in memory beside its bytes.
 pub const ROW_MEMORY_BYTES: usize = 200;
 

@@ -207,10 +207,14 @@ impl Command {
         if self.has(GROWS) {
             args.iter().try_for_each(|argument| check_length(argument.len()))?;
             // A worker that waits to move a job must not end because a producer has filled the table.
-            if cx.rows.is_full() && !self.has(BLOCKS) {
+            if cx.rows.is_full()
+                && !self.has(BLOCKS)
+                && !cx.takes_overfill(args.iter().map(|argument| argument.len()).sum())
+            {
                 return Err(undone(Refusal::FULL.0));
             }
         }
+        cx.may_overfill |= cx.mode == Mode::Script && self.has(WRITE);
         Ok(())
     }
 

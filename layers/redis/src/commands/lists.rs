@@ -137,9 +137,7 @@ pub(super) fn lrem(cx: Cx, args: Args<'_>) -> Result<Reply> {
     let (count, mut list) = (integer(args[2])?, cx.open(args[1], Kind::List)?);
     let end = end_by_sign(count);
     let found = end.order(find(cx, &list, args[3], (end, u64::MAX), limit(count.unsigned_abs()))?);
-    for run in found.chunk_by(|a, b| a + 1 == *b).rev() {
-        list.remove(cx, run[0]..run[0] + run.len() as u64)?;
-    }
+    list.remove_each(cx, &found)?;
     cx.save_changes(&mut list, "lrem", found.len() as u64).map(Reply::from)
 }
 

@@ -133,6 +133,6 @@ pub(super) fn count(cx: Cx, args: Args<'_>, by: By) -> Result<Reply> {
 
 pub(super) fn remove(cx: Cx, args: Args<'_>, by: By) -> Result<Reply> {
     let (ranks, mut set) = locate(cx, &args[1..], by, End::First)?;
-    let removed = set.take_ranked(cx, ranks)?.len() as u64;
+    let removed = set.remove_ranked(cx, ranks)?;
     cx.save_changes(&mut set, &text(args[0]).to_lowercase(), removed).map(Reply::from)
 }

@@ -74,8 +74,7 @@ pub(super) fn optional_count(args: Args<'_>) -> Result<Option<u64>> {
 
 pub(super) fn spop(cx: Cx, args: Args<'_>) -> Result<Reply> {
     let (wanted, mut set) = (optional_count(args)?, cx.open(args[1], Kind::Set)?);
-    let members = set.sample(cx, wanted.unwrap_or(1).cast_signed())?;
-    members.iter().try_for_each(|(member, _)| set.set_member(cx, member, None).map(drop))?;
+    let members = set.take_sample(cx, wanted.unwrap_or(1))?;
     cx.save_changes(&mut set, "spop", members.len() as u64)?;
     Ok(if wanted.is_some() { as_set(members) } else { names(members).next().into() })
 }

@@ -73,7 +73,19 @@ impl TableDialect for Settings {
     }
 
     fn tidy(self: Arc<Self>, rows: &mut Rows<'_>, place: &Bytes) -> Result<Tidied, Stop> {
-        upkeep::step(&mut Context::new(rows, *self, Slot(0)), place).map_err(stop)
+        upkeep::step(&mut Context::new(rows, *self, Slot(0)), place, keys::HEAD).map_err(stop)
+    }
+
+    fn reclaim(self: Arc<Self>, rows: &mut Rows<'_>, place: &Bytes) -> Result<Tidied, Stop> {
+        upkeep::step(&mut Context::new(rows, *self, Slot(0)), place, keys::OWNER).map_err(stop)
+    }
+
+    fn next_evictable(&self, key: Bytes) -> Option<Bytes> {
+        upkeep::skip_to(key, [keys::HEAD; 2])
+    }
+
+    fn object(&self, key: &[u8], value: &Bytes) -> edit::StoredObject {
+        upkeep::object(key, value).unwrap_or_default()
     }
 
     fn tidy_pause_ms(&self) -> Option<RangeInclusive<u64>> {

@@ -1,7 +1,10 @@
 //! What a command sees: the rows, the time, the rights of its caller, and its budgets.
 
 use super::keys::Slot;
-use crate::limits::{AT_ONCE_WORK_MAX, CHUNK_ROWS, HELD_BYTES_MAX, HELD_OVERHEAD_BYTES, SCRIPT_TIME_MAX};
+use crate::limits::{
+    AT_ONCE_WORK_MAX, CHUNK_ROWS, DRAIN_OVERFILL_PERCENT, HELD_BYTES_MAX, HELD_OVERHEAD_BYTES,
+    OVERFILL_PERCENT, SCRIPT_TIME_MAX,
+};
 use crate::protocol::{Refusal, Resp};
 use crate::table::Settings;
 use bytes::Bytes;
@@ -88,6 +91,8 @@ pub(crate) struct Context<'a, 'r> {
     pub has_effect: bool,
     /// The channels and messages of its `PUBLISH` commands, packed.
     pub published: Vec<u8>,
+    /// A script has called a write command, or declares `allow-oom`. As in Redis, a full table lets it finish.
+    pub may_overfill: bool,
     work: usize,
     held_bytes: usize,
 }
@@ -109,6 +114,7 @@ impl<'a, 'r> Context<'a, 'r> {
             began: None,
             has_effect: false,
             published: Vec::new(),
+            may_overfill: false,
             work: 0,
             held_bytes: 0,
         }
@@ -121,6 +127,14 @@ impl<'a, 'r> Context<'a, 'r> {
     /// Whether the edit reaches the rows of scripts and patterns.
     pub(crate) fn has_shared_rows(&self) -> bool {
         !self.table.has_slots || self.slot == Slot::SHARED
+    }
+
+    /// Whether a full table still takes a command that adds so many bytes.
+    pub(crate) fn takes_overfill(&self, bytes: usize) -> bool {
+        let most = if self.has_effect { DRAIN_OVERFILL_PERCENT } else { OVERFILL_PERCENT };
+        self.mode == Mode::Script
+            && self.may_overfill
+            && self.rows.fill_percent(bytes).map_or(self.has_effect, |fill| fill <= most)
     }
 
     pub(crate) fn may_list(&self, name: &[u8]) -> bool {

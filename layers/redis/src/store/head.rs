@@ -4,6 +4,8 @@
 //! string     := type · expiry · value
 //! collection := type · expiry · id · last page · length · bytes of members · state of a stream · root page
 //! ```
+//!
+//! While a collection has garbage, its type has 8 added, and the list of its detached pages precedes the root page.
 
 use super::keys;
 use crate::protocol::packed;
@@ -40,6 +42,9 @@ impl Kind {
     }
 }
 
+/// Added to the stored type. Release 0.4.0 knows no such types.
+const HAS_GARBAGE: u64 = 8;
+
 /// A leaf without elements.
 pub(super) const EMPTY_PAGE: Bytes = Bytes::from_static(&[0]);
 
@@ -60,6 +65,8 @@ pub(crate) struct Head {
     /// What the members of a hash or set would count in a page.
     pub(super) member_bytes: u64,
     pub(super) stream_state: Bytes,
+    /// Set from a large removal until its sweep ends: the numbers of the detached pages.
+    pub garbage: Option<Vec<u64>>,
     /// A string, or a root page. It is empty if each member is a row.
     pub body: Bytes,
 }
@@ -78,16 +85,21 @@ impl Head {
             len: 0,
             member_bytes: 0,
             stream_state,
+            garbage: None,
             body,
         }
     }
 
     pub(crate) fn decode(key: Bytes, value: &Bytes) -> Option<Self> {
         let ([kind, expires_ms], mut rest) = packed::read_record(value)?;
-        let mut head = Self::new(key, KINDS.get(usize::try_from(kind).ok()?)?.0);
+        let mut head = Self::new(key, KINDS.get(usize::try_from(kind & !HAS_GARBAGE).ok()?)?.0);
         if head.kind != Kind::String {
             ([head.id, head.last_page, head.len, head.member_bytes], rest) = packed::read_record(rest)?;
             head.stream_state = value.slice_ref(packed::take(&mut rest)?);
+            if kind & HAS_GARBAGE != 0 {
+                let mut detached = packed::take(&mut rest)?;
+                head.garbage = Some(std::iter::from_fn(|| packed::take_number(&mut detached)).collect());
+            }
         }
         Some(Self {
             exists: true,
@@ -100,7 +112,7 @@ impl Head {
     pub(super) fn encode(&self) -> Bytes {
         let Self { id, last_page, len, member_bytes, ref stream_state, ref body, .. } = *self;
         let numbers = [
-            self.kind as u64,
+            self.kind as u64 + if self.garbage.is_some() { HAS_GARBAGE } else { 0 },
             self.expires_ms.unwrap_or(0),
             id,
             last_page,
@@ -116,6 +128,9 @@ impl Head {
         );
         numbers.iter().for_each(|number| packed::put_number(&mut row, *number));
         row.extend_from_slice(stream_state);
+        if let Some(detached) = &self.garbage {
+            packed::put(&mut row, &packed::record(detached, &[]));
+        }
         row.extend_from_slice(body);
         row.into()
     }

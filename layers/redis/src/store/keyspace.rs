@@ -65,6 +65,7 @@ impl Context<'_, '_> {
 
     /// Writes a head without an event of its own.
     pub(crate) fn write(&mut self, head: &mut Head) -> Result<()> {
+        head.disown_garbage();
         if !std::mem::replace(&mut head.exists, true) {
             self.notify(&head.key, b'n', "new")?;
         }
@@ -80,6 +81,7 @@ impl Context<'_, '_> {
             self.write(head)?;
             return self.notify(&head.key, head.kind.class(), event);
         }
+        head.disown_garbage();
         if head.id > 0 {
             self.rows.delete(self.slot.owner(head.id))?;
         }

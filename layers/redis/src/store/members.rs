@@ -5,7 +5,7 @@ use super::context::{Cx, Result, damaged, random_below};
 use super::head::{EMPTY_PAGE, Head, Kind};
 use super::keys::{self, MEMBER_HASH_AT};
 use super::page::{self, entries};
-use crate::limits::{PLAIN_MEMBER_BYTES_MAX, SAMPLE_ROWS};
+use crate::limits::{PLAIN_MEMBER_BYTES_MAX, ROW_MEMORY_BYTES, SAMPLE_ROWS, TIDY_ROWS};
 use crate::protocol::packed;
 use bytes::Bytes;
 use ebla_kernel::range::KeyRange;
@@ -88,18 +88,22 @@ impl Head {
         let all = KeyRange::prefix(cx.slot.members(self.id));
         let range =
             KeyRange::new([&all.start()[..], &from.to_be_bytes()].concat().into(), all.end().cloned());
-        let (mut items, mut last, mut next) = (Vec::new(), from, 0);
+        let (mut items, mut read, mut last, mut next) = (Vec::new(), 0, from, 0);
         cx.scan(
             range.map_err(|_| damaged())?,
             count.min(self.len as usize).saturating_add(1),
             |cx, key, row| {
                 let hash = keys::hash_at(&key, MEMBER_HASH_AT);
-                if std::mem::replace(&mut last, hash) != hash && items.len() >= count {
+                if std::mem::replace(&mut last, hash) != hash && read >= count {
                     next = hash;
                     return Ok(false);
                 }
                 cx.hold(1, key.len() + row.len())?;
-                items.push(decode(&key, row)?);
+                read += 1;
+                let (member, value) = decode(&key, row)?;
+                if !self.is_stale(cx, &member, &value)? {
+                    items.push((member, value));
+                }
                 Ok(true)
             },
         )?;
@@ -132,7 +136,31 @@ impl Head {
         Ok(chosen.into_iter().collect())
     }
 
+    /// Removes random members of a set, and gives them. If few remain, those get a new id, and the tidy walk deletes the old rows.
+    pub(crate) fn take_sample(&mut self, cx: Cx, count: u64) -> Result<Vec<Item>> {
+        let (kept, deleted) = (self.len.saturating_sub(count), self.len.min(count));
+        if deleted < TIDY_ROWS as u64
+            || deleted < kept.saturating_mul(1 + self.member_bytes / self.len / ROW_MEMORY_BYTES as u64)
+        {
+            let taken = self.sample(cx, count.cast_signed())?;
+            taken.iter().try_for_each(|(member, _)| self.set_member(cx, member, None).map(drop))?;
+            return Ok(taken);
+        }
+        let mut taken = self.members(cx)?;
+        (self.id, self.len, self.member_bytes, self.body) = (0, 0, 0, EMPTY_PAGE);
+        for _ in 0..kept.min(taken.len() as u64) {
+            let (member, _) = taken.swap_remove(random_below(taken.len() as u64) as usize);
+            self.set_member(cx, &member, Some(&[]))?;
+        }
+        Ok(taken)
+    }
+
     fn random_member(&self, cx: Cx) -> Result<Item> {
+        // Most rows of such a sorted set may be stale.
+        if self.garbage.is_some() {
+            let rank = random_below(self.len);
+            return any(&self.ranked(cx, rank..rank + 1)?);
+        }
         let mut near = self.scan(cx, random_below(1 << 32) as u32, SAMPLE_ROWS)?.0;
         if near.len() < SAMPLE_ROWS {
             near.extend(self.scan(cx, 0, SAMPLE_ROWS - near.len())?.0);

@@ -16,10 +16,12 @@
 //! | `channels.rs` | messages and keyspace events |
 //! | `patterns.rs` | the patterns that have subscribers |
 //! | `page.rs`, `tree.rs` | one page; the tree |
+//! | `garbage.rs` | large removals, and the sweep that follows them |
 //! | `members.rs`, `sorted.rs`, `stream.rs` | hashes and sets; sorted sets; streams |
 
 pub(crate) mod channels;
 mod context;
+mod garbage;
 mod head;
 pub(crate) mod keys;
 mod keyspace;

@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! page  := level (1) · (key · value)*                         each with its length; a leaf has level 0
-//! child := start of its first key → page number · elements below it
+//! child := start of its first key → page number · elements below it · filter      see `garbage.rs`; usually empty
 //! ```
 
-use crate::limits::{CHILD_BYTES_MIN, ELEMENT_BYTES_MIN};
+use crate::limits::{CHILD_BYTES_MIN, ELEMENT_BYTES_MIN, SEPARATOR_BYTES_MAX};
 use crate::protocol::packed;
 use std::ops::Range;
 
@@ -45,6 +45,20 @@ pub(super) fn entries(page: &[u8]) -> impl Iterator<Item = Entry<'_>> {
         let (key, value) = (packed::take(&mut rest)?, packed::take(&mut rest)?);
         Some(Entry { key, value, span: start..page.len() - rest.len() })
     })
+}
+
+/// Appends the entry for a child with this content. None if that is empty.
+pub(super) fn put_child(parent: &mut Vec<u8>, content: &[u8], number: u64, filter: &[u8]) -> Option<()> {
+    let (first, count) = (entries(content).next()?.key, count(content));
+    packed::put(parent, &first[..first.len().min(SEPARATOR_BYTES_MAX)]);
+    packed::put_number(
+        parent,
+        (packed::number_bytes(number) + packed::number_bytes(count) + filter.len()) as u64,
+    );
+    packed::put_number(parent, number);
+    packed::put_number(parent, count);
+    parent.extend_from_slice(filter);
+    Some(())
 }
 
 /// A page with some of its bytes replaced.

@@ -3,7 +3,9 @@
 use super::Item;
 use super::context::{Cx, Result};
 use super::head::Head;
-use super::page::entries;
+use super::page::{Entry, entries};
+use super::tree::Removal;
+use crate::bug::Bug;
 use std::ops::Range;
 
 const SIGN: u64 = 1 << 63;
@@ -36,7 +38,14 @@ impl Head {
                 .find(|entry| parts(entry.key).1 == member)
                 .map(|entry| score_in(entry.key)));
         }
-        Ok(self.member(cx, member)?.map(|score| score_in(&score)))
+        let Some(score) = self.member(cx, member)? else { return Ok(None) };
+        Ok((!self.is_stale(cx, member, &score)?).then(|| score_in(&score)))
+    }
+
+    /// Whether a large removal has left the row of a member behind (r1).
+    pub(super) fn is_stale(&self, cx: Cx, member: &[u8], score: &[u8]) -> Result<bool> {
+        let may_be = self.garbage.is_some() && !Bug::StaleMemberTrusted.is_seeded();
+        Ok(may_be && self.seek(cx, &[score, member].concat())?.1.is_none())
     }
 
     /// The members with these ranks, and their encoded scores.
@@ -65,12 +74,40 @@ impl Head {
 
     /// Removes the members with these ranks, and gives them.
     pub(crate) fn take_ranked(&mut self, cx: Cx, ranks: Range<u64>) -> Result<Vec<Item>> {
-        let (taken, was_packed) = (self.ranked(cx, ranks.clone())?, self.is_packed());
-        if !was_packed {
-            taken.iter().try_for_each(|(member, _)| self.set_row(cx, member, None))?;
+        let taken = self.ranked(cx, ranks.clone())?;
+        self.remove_ranked(cx, ranks).map(|_| taken)
+    }
+
+    /// The same, but it gives only their number.
+    pub(crate) fn remove_ranked(&mut self, cx: Cx, ranks: Range<u64>) -> Result<u64> {
+        let (count, was_packed) = (ranks.end - ranks.start, self.is_packed());
+        if count > 0 {
+            self.replace(cx, ranks, &[], if was_packed { Removal::Elements } else { Removal::WithRows })?;
         }
-        self.remove(cx, ranks)?;
-        self.follow_form(cx, was_packed).map(|()| taken)
+        self.follow_form(cx, was_packed).map(|()| count)
+    }
+
+    /// Deletes the rows for these elements of the tree.
+    pub(super) fn delete_rows<'a>(
+        &mut self,
+        cx: Cx,
+        elements: impl Iterator<Item = Entry<'a>>,
+    ) -> Result<()> {
+        for element in elements {
+            cx.spend(1 + element.key.len() / cx.table.page_bytes)?;
+            self.set_row(cx, parts(element.key).1, None)?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the rows for a detached leaf, except those of members that were added again.
+    pub(super) fn delete_stale_rows(&mut self, cx: Cx, leaf: &[u8]) -> Result<()> {
+        for (_, member) in entries(leaf).map(|element| parts(element.key)) {
+            if self.score(cx, member)?.is_none() || Bug::SweepDeletesLiveMember.is_seeded() {
+                self.set_row(cx, member, None)?;
+            }
+        }
+        Ok(())
     }
 
     /// Fills an empty set with members in order.

@@ -10,6 +10,7 @@
 
 use super::context::{Cx, Result, damaged};
 use super::head::{Head, Kind};
+use crate::limits::CHUNK_ROWS;
 use crate::protocol::packed::{self, read_record, record};
 use crate::protocol::{Args, Reply};
 use bytes::Bytes;
@@ -285,9 +286,28 @@ impl Stream {
 
     /// Tells how many pending entries went with it.
     pub(crate) fn remove_consumer(&mut self, cx: Cx, group: &Group, consumer: &Consumer) -> Result<usize> {
-        let all = self.pending(cx, (group, Some(consumer)), Id::ALL, u64::MAX)?;
-        all.iter().try_for_each(|pending| self.acknowledge(cx, group, pending.id).map(drop))?;
-        self.head.assign(cx, &group.key(CONSUMER, &consumer.name), None).map(|_| all.len())
+        let (owned, mut found) =
+            (self.ranks_between(cx, &group.pending(Some(consumer.number)), Id::ALL)?, Vec::new());
+        // Each chunk of the group's pending entries begins with the next one of this consumer.
+        while let next = owned.start + found.len() as u64
+            && next < owned.end
+        {
+            let id = Id::ending(&self.head.item(cx, next)?.0);
+            let Range { start, end } = self.ranks_between(cx, &group.pending(None), id..=Id::MAX)?;
+            let (chunk, before) = (start..end.min(start + CHUNK_ROWS as u64), found.len());
+            for (rank, (_, value)) in chunk.clone().zip(self.head.items(cx, chunk)?) {
+                found.extend(
+                    (read_record::<1>(&value).ok_or_else(damaged)?.0 == [consumer.number]).then_some(rank),
+                );
+            }
+            if found.len() == before {
+                return Err(damaged());
+            }
+            cx.release();
+        }
+        self.head.remove(cx, owned)?;
+        self.head.remove_each(cx, &found)?;
+        self.head.assign(cx, &group.key(CONSUMER, &consumer.name), None).map(|_| found.len())
     }
 
     pub(crate) fn pending_count(&self, cx: Cx, group: &Group, consumer: Option<&Consumer>) -> Result<u64> {

@@ -12,6 +12,14 @@ use bytes::Bytes;
 use smallvec::{SmallVec, smallvec};
 use std::ops::Range;
 
+/// What goes when elements are removed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Removal {
+    Elements,
+    /// Also the rows that a sorted set has for them.
+    WithRows,
+}
+
 impl Head {
     /// The elements with these ranks.
     pub(crate) fn items(&self, cx: Cx, ranks: Range<u64>) -> Result<Vec<Item>> {
@@ -70,8 +78,19 @@ impl Head {
         if ranks.is_empty() && new.is_empty() {
             return Ok(());
         }
-        let (root, page_bytes) = (self.body.clone(), cx.table.page_bytes);
-        let mut root = Bytes::from(self.spliced(cx, &root, ranks, &new)?);
+        self.replace(cx, ranks, &new, Removal::Elements)
+    }
+
+    /// The same for packed elements. If nothing changes, it still visits the leaf of the first rank.
+    pub(super) fn replace(&mut self, cx: Cx, ranks: Range<u64>, new: &[u8], removal: Removal) -> Result<()> {
+        let former = self.body.clone();
+        let root = self.spliced(cx, &former, ranks, new, removal)?;
+        self.set_root(cx, root.into())
+    }
+
+    /// Takes a root that may be empty or too large.
+    pub(super) fn set_root(&mut self, cx: Cx, mut root: Bytes) -> Result<()> {
+        let page_bytes = cx.table.page_bytes;
         while !page::fits(&root, page_bytes) {
             let mut parent = vec![level(&root).saturating_add(1)];
             self.store(cx, root.into(), None, &mut parent)?;
@@ -85,9 +104,10 @@ impl Head {
         Ok(())
     }
 
-    fn load(&self, cx: Cx, parent: &[u8], child: &Entry<'_>) -> Result<Bytes> {
+    pub(super) fn load(&self, cx: Cx, parent: &[u8], child: &Entry<'_>) -> Result<Bytes> {
         let page = cx.get(&cx.slot.page(self.id, child.child().0))?;
-        page.filter(|page| page.first().copied() == level(parent).checked_sub(1)).ok_or_else(damaged)
+        let page = page.filter(|page| page.first().copied() == level(parent).checked_sub(1));
+        page.map(|page| self.filtered(page, child)).ok_or_else(damaged)
     }
 
     fn collect(&self, cx: Cx, page: &Bytes, ranks: Range<u64>, items: &mut Vec<Item>) -> Result<()> {
@@ -119,8 +139,18 @@ impl Head {
     }
 
     /// A page after the change. Its children are stored, but it may be empty or too large.
-    fn spliced(&mut self, cx: Cx, page: &[u8], ranks: Range<u64>, mut new: &[u8]) -> Result<Vec<u8>> {
+    fn spliced(
+        &mut self,
+        cx: Cx,
+        page: &[u8],
+        ranks: Range<u64>,
+        mut new: &[u8],
+        removal: Removal,
+    ) -> Result<Vec<u8>> {
         if level(page) == 0 {
+            if removal == Removal::WithRows {
+                self.delete_rows(cx, entries(page).take(ranks.end as usize).skip(ranks.start as usize))?;
+            }
             return Ok(page::replaced(page, page::span(page, &ranks), new));
         }
         let (mut children, mut end, mut first, mut changed) = (entries(page), 0_u64, None, Vec::new());
@@ -133,10 +163,10 @@ impl Head {
             let first = *first.get_or_insert(child.span.start);
             let [from, to] = [ranks.start, ranks.end].map(|rank| rank.clamp(start, end) - start);
             if to - from == count && new.is_empty() {
-                self.free(cx, page, &child)?;
+                self.free(cx, page, &child, removal)?;
             } else {
                 let former = self.load(cx, page, &child)?;
-                let mut content = self.spliced(cx, &former, from..to, std::mem::take(&mut new))?;
+                let mut content = self.spliced(cx, &former, from..to, std::mem::take(&mut new), removal)?;
                 if end >= ranks.end
                     && content.len() < former.len()
                     && let Some(next) = children.next()
@@ -144,7 +174,9 @@ impl Head {
                 {
                     upto = next.span.end;
                 }
-                self.store(cx, content, Some((number, &former)), &mut changed)?;
+                // A filtered leaf differs from its row.
+                let stored: &[u8] = if self.filter_of(&child).is_empty() { &former[..] } else { &[] };
+                self.store(cx, content, Some((number, stored)), &mut changed)?;
             }
             if end >= ranks.end {
                 return Ok(page::replaced(page, first..upto, &changed));
@@ -170,7 +202,7 @@ impl Head {
     }
 
     /// Writes content as one page or more in place of the `former` one, and appends their entries to `parent`.
-    fn store(
+    pub(super) fn store(
         &mut self,
         cx: Cx,
         content: Vec<u8>,
@@ -188,13 +220,8 @@ impl Head {
         for (at, piece) in pieces.into_iter().enumerate() {
             let kept = former.filter(|_| at == unchanged.unwrap_or(0)).map(|(number, _)| number);
             self.last_page += u64::from(kept.is_none());
-            let (number, first) =
-                (kept.unwrap_or(self.last_page), entries(&piece).next().ok_or_else(damaged)?.key);
-            packed::put(parent, &first[..first.len().min(SEPARATOR_BYTES_MAX)]);
-            let count = page::count(&piece);
-            parent.push((packed::number_bytes(number) + packed::number_bytes(count)) as u8);
-            packed::put_number(parent, number);
-            packed::put_number(parent, count);
+            let number = kept.unwrap_or(self.last_page);
+            page::put_child(parent, &piece, number, self.mark_for(&piece)).ok_or_else(damaged)?;
             if unchanged != Some(at) {
                 cx.put(cx.slot.page(id, number), piece)?;
             }
@@ -202,14 +229,21 @@ impl Head {
         Ok(())
     }
 
-    /// Deletes a child and all pages below it. It reads no leaf.
-    fn free(&self, cx: Cx, parent: &[u8], child: &Entry<'_>) -> Result<()> {
+    /// Deletes a child and all pages below it, or leaves them to the sweep.
+    pub(super) fn free(&mut self, cx: Cx, parent: &[u8], child: &Entry<'_>, removal: Removal) -> Result<()> {
+        let (number, _) = child.child();
+        cx.spend(1)?;
+        if self.defers(cx, number) {
+            return self.detach(cx, number);
+        }
         if level(parent) > 1 {
             let page = self.load(cx, parent, child)?;
-            entries(&page).try_for_each(|child| self.free(cx, &page, &child))?;
+            entries(&page).try_for_each(|child| self.free(cx, &page, &child, removal))?;
+        } else if removal == Removal::WithRows {
+            let leaf = self.load(cx, parent, child)?;
+            self.delete_rows(cx, entries(&leaf))?;
         }
-        cx.spend(1)?;
-        Ok(cx.rows.delete(cx.slot.page(self.id, child.child().0))?)
+        Ok(cx.rows.delete(cx.slot.page(self.id, number))?)
     }
 
     /// Takes the page that can replace the root.

@@ -8,6 +8,7 @@
 //! | `invariants.rs` | r1 to r6, and their seeded bugs |
 //! | `delivery.rs` | r7 and r8: lost calls, and clients that leave |
 //! | `patterns.rs` | leases on patterns: r9 and their limits |
+//! | `space.rs` | large removals, and scripts in a full table |
 //! | `properties.rs` | the tree against a vector; arbitrary input |
 
 mod delivery;
@@ -17,4 +18,5 @@ mod oracle;
 mod patterns;
 mod properties;
 mod recording;
+mod space;
 mod world;

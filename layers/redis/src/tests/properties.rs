@@ -65,6 +65,9 @@ proptest! {
             world.call(&line);
             prop_assert_eq!(world.call("lrange l 0 -1"), Reply::array(list.clone()));
         }
+        world.tidy();
+        // Now no page is left to the tidy walk.
+        world.store.is_unfinalized = true;
         world.call("ltrim l 1 0");
         prop_assert!(world.store.rows.len() <= 1, "pages are left");
     }

@@ -5,8 +5,10 @@ use crate::{Call, Outcome, Pipeline, Request, Settings};
 use bytes::Bytes;
 use ebla_kernel::edit::{
     Answers, Chunk, Editor, Message, Order, Permits, RowEdit, Rows, Scope, Stop, Stored, TableDialect as _,
+    Tidied,
 };
 use ebla_kernel::hlc::Hlc;
+use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::op::Action;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::row_groups::RowGroups;
@@ -21,9 +23,24 @@ pub struct Store {
     pub rows: BTreeMap<Bytes, Bytes>,
     changed: BTreeMap<Bytes, Hlc>,
     commits: u64,
+    /// Set if the table is full.
+    pub fill_percent: Option<u64>,
+    pub is_unfinalized: bool,
 }
 
 impl Stored for Store {
+    fn is_full(&self) -> bool {
+        self.fill_percent.is_some()
+    }
+
+    fn fill_percent(&self, _: u64) -> Option<u64> {
+        self.fill_percent
+    }
+
+    fn cluster_version(&self) -> ClusterVersion {
+        if self.is_unfinalized { ClusterVersion::FOURTH } else { ClusterVersion::NEWEST }
+    }
+
     fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Stop> {
         Ok(self.rows.get(key).cloned())
     }
@@ -136,7 +153,9 @@ impl World {
         while let Some(from) = place {
             let tidied =
                 Arc::new(self.table).tidy(&mut Rows::reading(self.scope(), &mut self.store), &from).unwrap();
-            tidied.edits.into_iter().for_each(|edit| assert!(self.commit(&[edit])[0].is_ok()));
+            for edit in tidied.edits.chunks(1) {
+                while self.commit(edit)[0].as_ref().unwrap() == Tidied::UNFINISHED {}
+            }
             place = tidied.next;
         }
     }
