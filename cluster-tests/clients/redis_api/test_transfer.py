@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import directory, free_addresses, shared, size
+from harness import directory, free_addresses, shared, size, wait
 
 from .ports import Port, connect, real_redis
 
@@ -17,8 +17,15 @@ def port():
     return shared(Port)
 
 
+def new_table(port, *flags):
+    """The port remembers for a moment whether the dropped table had slots."""
+    port.table(*flags)
+    wait(lambda: connect(port.address).info("cluster")["cluster_enabled"] == ("--hash-slots" in flags))
+    return connect(port.address)
+
+
 def test_an_import_leaves_other_databases_alone(port):
-    target, (address, place) = port.table(), real_redis()
+    target, (address, place) = new_table(port), real_redis()
     cache, source = connect(port.address, db=1), connect(address, db=1)
     assert target.set("job", 1) and source.set("page", 1) and source.save()
     port.ebla(*IMPORT, "--from", f"redis://{address}/1")
@@ -34,7 +41,7 @@ def test_an_import_leaves_other_databases_alone(port):
 
 
 def test_a_damaged_dump_changes_nothing_and_losses_are_listed(port):
-    target, (address, place) = port.table(), real_redis()
+    target, (address, place) = new_table(port), real_redis()
     source, dump = connect(address), Path(place, "dump.rdb")
     assert target.set("own", 1) and source.set("balance", "EUR 1000") and source.save()
     good = dump.read_bytes()
@@ -65,7 +72,7 @@ def test_an_import_into_a_small_cache_fails(port):
 
 
 def test_an_import_verifies_a_server_with_tls(port):
-    target, source, (secure,), place = port.table(), connect(real_redis()[0]), free_addresses(1), directory()
+    target, source, (secure,), place = new_table(port), connect(real_redis()[0]), free_addresses(1), directory()
     port.run("cert", "init", "--out", place, "--node", "127.0.0.1", "--client", "app").check_returncode()
     for name, file in ("cert", "node-127.0.0.1.crt"), ("key", "node-127.0.0.1.key"), ("ca-cert", "ca.crt"):
         source.config_set(f"tls-{name}-file", f"{place}/{file}")
@@ -92,7 +99,7 @@ def pipe_export(port, address, *flags):
 
 @pytest.mark.parametrize(("flags", "db"), [((), 5), (("--hash-slots", "--split-at", "8000"), 0)])
 def test_an_export_gives_redis_the_same_keys(port, flags, db):
-    source, (address, _) = port.table(*flags), real_redis()
+    source, (address, _) = new_table(port, *flags), real_redis()
     many = {str(member): member / 7 for member in range(size(520, 5_000))} | {"": float("-inf")}
     writes = source.pipeline(transaction=False).rpush("l", *many).sadd("s", *many).hset("h", mapping=many)
     writes.expire("h", 5_000).zadd("z", many).xgroup_create("empty", "g", mkstream=True)
@@ -109,7 +116,7 @@ def test_an_export_gives_redis_the_same_keys(port, flags, db):
 
 
 def test_an_export_of_one_database_reads_a_list_that_exceeds_a_reply(port):
-    port.table().set("other", 1)
+    new_table(port).set("other", 1)
     address, _ = real_redis()
     for _ in range(8):
         connect(port.address, db=2).rpush("l", bytes(4 << 20))
