@@ -79,6 +79,19 @@ pub trait Stored {
         Usage::default()
     }
 
+    /// The id of the token that has sent a write; 0 if there is none.
+    fn caller(&self) -> u64 {
+        0
+    }
+
+    /// The number of subscribers of the room `TABLE/name`. The tablet's writes wait while other servers count.
+    ///
+    /// # Errors
+    /// When they cannot be counted, or not at once.
+    fn subscribers(&self, _name: &[u8]) -> Result<u64, Stop> {
+        Ok(0)
+    }
+
     /// Whether edits run only to load their rows into the caches. They may then stop at any point.
     fn is_warming(&self) -> bool {
         false
@@ -193,6 +206,20 @@ impl<'a> Rows<'a> {
     #[must_use]
     pub fn usage(&self) -> Usage {
         self.stored.usage()
+    }
+
+    /// As [`Stored::caller`].
+    #[must_use]
+    pub fn caller(&self) -> u64 {
+        self.stored.caller()
+    }
+
+    /// As [`Stored::subscribers`].
+    ///
+    /// # Errors
+    /// As there.
+    pub fn subscribers(&self, name: &[u8]) -> Result<u64, Stop> {
+        self.stored.subscribers(name)
     }
 
     /// As [`Stored::is_warming`].

@@ -242,6 +242,13 @@ impl Caller {
         }
     }
 
+    /// The id of its token, if it has one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn token_id(&self) -> Option<AccessTokenId> {
+        Some(self.0.as_deref()?.pass.as_ref()?.id)
+    }
+
     /// Whether its token allows some room that begins with `TABLE/`.
     pub(super) fn has_rooms_of(&self, table: &str) -> bool {
         let identity = self.asked().map(|parts| &*parts.identity);

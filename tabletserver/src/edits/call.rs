@@ -35,6 +35,8 @@ pub struct CheckedEdits {
     /// None for that of the table.
     level: Option<AckLevel>,
     timeout_ms: u64,
+    /// The id of its token, or 0.
+    caller: u64,
 }
 
 /// An edit that could not be decoded. It fails in its turn, and the others of its call run.
@@ -126,7 +128,8 @@ impl CheckedEdits {
             level => level,
         };
         let level = (level != table.ack).then(|| check_level(level, &table)).transpose()?;
-        Ok(Self { table, tablet, key, edits, bytes, reads, level, timeout_ms })
+        let caller = caller.token_id().map_or(0, |id| id.0);
+        Ok(Self { table, tablet, key, edits, bytes, reads, level, timeout_ms, caller })
     }
 
     /// The length of its edits on the wire.
@@ -208,8 +211,8 @@ impl CheckedEdits {
             Box::pin(tokio::time::sleep_until(turn)).await;
         }
         let (count, class) = (self.edits.len(), Class { level: self.level, frees_space: false });
-        let call =
-            Call { edits: self.edits.into_iter().collect(), count, bytes: self.bytes, class, deadline, wait };
+        let edits = self.edits.into_iter().collect();
+        let call = Call { edits, count, bytes: self.bytes, class, deadline, caller: self.caller, wait };
         let Ran { answers, ts, deliveries } = task::run(node, (&self.table, &self.tablet), call).await?;
         Ok(match ts {
             Some(ts) => EditResponse { delivered: deliveries.counts().await, ..response(answers, ts) },

@@ -46,6 +46,9 @@ pub const SAMPLE_CHUNK_VERSIONS: usize = 32;
 /// slower, and never full.
 pub const SPARE_PART: u64 = 32;
 
+/// How long an edit waits for the number of a room's subscribers. The writes behind it time out after 10 s.
+pub const SUBSCRIBER_COUNT_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Edits in one call. All are decoded before the first one runs.
 pub const CALL_EDITS_MAX: usize = 10_000;
 

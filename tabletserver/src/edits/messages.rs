@@ -1,12 +1,14 @@
-//! Publishes the messages of edits that have committed.
+//! Publishes the messages of edits that have committed, and counts subscribers for edits.
 
-use super::limits::{PACED_MESSAGES_BYTES, PACED_MESSAGES_TIMEOUT};
+use super::limits::{PACED_MESSAGES_BYTES, PACED_MESSAGES_TIMEOUT, SUBSCRIBER_COUNT_TIMEOUT};
 use crate::request::Node;
 use bytes::Bytes;
 use ebla_kernel::edit::Message;
+use ebla_kernel::ids::TableId;
 use ebla_proto::error::ApiError;
 use ebla_proto::v1::PublishResponse;
-use std::sync::{Arc, OnceLock, Weak};
+use futures::future::BoxFuture;
+use std::sync::{Arc, OnceLock, Weak, mpsc};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
@@ -20,6 +22,9 @@ pub trait Publish: Send + Sync + 'static {
 
     /// Tells the subscribers of a room that a message may be missing.
     fn lose(&self, room: &[u8]);
+
+    /// The number of a room's subscribers; none if a server does not answer.
+    fn subscriber_total(self: Arc<Self>, room: Bytes) -> BoxFuture<'static, Option<u64>>;
 }
 
 /// An extension of the [`Node`]: the way to its rooms.
@@ -43,6 +48,18 @@ pub(super) struct Deliveries(Vec<(Option<usize>, Delivery)>);
 /// The room that the edits of a table know as `name`.
 pub(super) fn room_of(table: &str, name: &[u8]) -> Vec<u8> {
     [table.as_bytes(), b"/", name].concat()
+}
+
+/// Blocks the thread until all servers of the room have answered.
+pub(super) fn count_subscribers(node: &Node, table: TableId, name: &[u8]) -> Option<u64> {
+    let room = room_of(&node.routes.now().table_of(table)?.table.name, name);
+    let counting = node.extensions.get::<Outlet>().0.get()?.upgrade()?.subscriber_total(room.into());
+    let (sender, receiver) = mpsc::sync_channel(1);
+    node.spawn(async move {
+        let count = counting.await;
+        sender.send(count).ok();
+    });
+    receiver.recv_timeout(SUBSCRIBER_COUNT_TIMEOUT).ok()?
 }
 
 pub(super) fn publish(node: &Node, table: &str, messages: Vec<(usize, Message)>) -> Deliveries {

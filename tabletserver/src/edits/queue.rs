@@ -42,6 +42,8 @@ pub(super) struct Call {
     pub bytes: usize,
     pub class: Class,
     pub deadline: Tick,
+    /// The id of its token, or 0.
+    pub caller: u64,
     /// Set if its only edit may wait for rows.
     pub wait: Option<Arc<Wait>>,
 }
@@ -59,6 +61,7 @@ impl Call {
             bytes: 0,
             class: Class::default(),
             deadline: node.deadline(0),
+            caller: 0,
             wait: None,
         }
     }

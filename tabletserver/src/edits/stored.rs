@@ -1,6 +1,7 @@
 //! The store as edits read it: live rows with their values in the clear.
 
 use super::limits::{AT_ONCE_ROWS_MAX, CHUNK_BYTES_MAX, CHUNK_WORK_MAX};
+use super::messages::count_subscribers;
 use super::preload::Preloaded;
 use super::queue::Class;
 use super::usage::usage_of;
@@ -35,6 +36,7 @@ pub(super) struct TabletRows<'a> {
     rows_read: usize,
     bytes_read: usize,
     pub tally: Tally,
+    pub caller: u64,
 }
 
 impl<'a> TabletRows<'a> {
@@ -51,6 +53,7 @@ impl<'a> TabletRows<'a> {
             rows_read: 0,
             bytes_read: 0,
             tally: Tally::default(),
+            caller: 0,
         }
     }
 
@@ -127,6 +130,19 @@ impl<'a> TabletRows<'a> {
 impl Stored for TabletRows<'_> {
     fn may_wait(&self) -> bool {
         self.files == Files::Read
+    }
+
+    fn caller(&self) -> u64 {
+        self.caller
+    }
+
+    fn subscribers(&self, name: &[u8]) -> Result<u64, Stop> {
+        if !self.may_wait() || self.is_warming {
+            return Err(Stop::WouldWait);
+        }
+        let hint = "the subscribers could not be counted, and nothing was written: try again";
+        count_subscribers(self.node, self.tablet.table, name)
+            .ok_or_else(|| Stop::Failed(Fault::Unavailable, hint.to_owned()))
     }
 
     fn is_warming(&self) -> bool {

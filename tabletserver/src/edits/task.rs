@@ -299,6 +299,7 @@ impl Task {
         let keys = edits.iter().map(|edit| &edit.key()[..]);
         let preloaded = self.queue.preloader.load(&self.node.reader, &self.tablet, keys);
         let mut rows = TabletRows::new(&self.node, &self.tablet, now, files).with(preloaded, call.class);
+        rows.caller = call.caller;
         let mut scope = scope(table, &self.tablet, now.ms());
         scope.is_outdated = !self.node.routes.confirms(table);
         let wait = call.wait.as_ref().filter(|wait| !wait.has_ended.load(Ordering::Relaxed));

@@ -4,6 +4,7 @@ use super::losses::note_loss;
 use super::{Publication, Publisher, Rooms};
 use crate::edits::{Count, Publish};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -19,6 +20,12 @@ impl Publish for Rooms {
             publisher,
             deadline,
         });
+    }
+
+    fn subscriber_total(self: Arc<Self>, room: Bytes) -> BoxFuture<'static, Option<u64>> {
+        Box::pin(
+            async move { self.who(room).await.ok().filter(|who| !who.partial).map(|who| who.subscribers) },
+        )
     }
 
     fn lose(&self, room: &[u8]) {
