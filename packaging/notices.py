@@ -26,7 +26,7 @@ UNUSED_LICENCES = {"rocksdb/COPYING", "zstd/COPYING"}
 SOURCES_WITH_NOTICES = {
     "librocksdb-sys": ["rocksdb/include/rocksdb/db.h", "rocksdb/util/xxhash.h", "rocksdb/util/xxph3.h"],
     "libsqlite3-sys": ["sqlite3/sqlite3.h"],
-    "luau0-src": ["luau/VM/include/lua.h"],
+    "lua-src": ["lua-5.1.5/lua.h"],
     "lz4-sys": ["liblz4/lib/xxhash.c"],
     # The licence of protobuf, whose well-known types are compiled in.
     "protox": ["tests/data/google/unittest_no_field_presence.proto"],
@@ -58,6 +58,8 @@ def linked_crates() -> list[Crate]:
     tree = cargo("tree --package ebla --edges normal,no-proc-macro --prefix none")
     linked = {tuple(line.split()[:2]) for line in tree.splitlines()}
     crates: list[Crate] = json.loads(cargo("metadata --format-version 1 --filter-platform host-tuple"))["packages"]
+    # A build script compiles these sources into the program.
+    linked |= {(crate["name"], f"v{crate['version']}") for crate in crates if crate["name"] == "lua-src"}
     return [crate for crate in crates if crate["source"] and (crate["name"], f"v{crate['version']}") in linked]
 
 

@@ -38,6 +38,7 @@ outer_tests() {
         gateways/query/* | gateways/base/*) echo clients test_grpc_at_workers.py ;;
         gateways/s3/*) echo clients s3 ;;
         libs/backup/*) echo processes backups:: ;;
+        libs/lua/*) echo tests ebla-redis ;;
         libs/tls/*) echo processes tls:: ;;
         kernel/*) echo tests ebla-sim ;;
         master/* | tabletserver/* | client/* | proto/*) echo processes copies:: splits:: ;;

@@ -121,7 +121,7 @@ def test_a_script_past_a_limit_is_undone(port, script):
 
 def test_a_script_keeps_its_writes_after_an_error_and_leaves_nothing_in_the_sandbox(port):
     client = port.table()
-    scripts = [f"return {name}" for name in ("os", "io", "require", "loadstring", "getfenv", "debug")] + [
+    scripts = [f"return {name}" for name in ("os", "io", "require", "loadfile", "getfenv", "debug")] + [
         *(f"rawset({table}, 'a', 1)" for table in ("_G", "redis", "string", "getmetatable('')", "getmetatable(_G)")),
         "local t = {} t[1] = t return cjson.encode(t)",
         "cjson.decode(string.rep('[', 9999))",

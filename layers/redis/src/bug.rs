@@ -25,6 +25,8 @@ pub(crate) enum Bug {
     PageEndsWithinHash,
     /// Commands of scripts are not checked (r6).
     ScriptSkipsRights,
+    /// The oldest script is evicted, whoever owns it.
+    ScriptsEvictedByAge,
     /// A call without an answer is repeated (r7).
     UnknownSentAgain,
     /// A command runs although it has a receipt (r7).

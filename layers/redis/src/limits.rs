@@ -105,19 +105,28 @@ pub const SCRIPT_TIME_MAX: Duration = Duration::from_secs(5);
 /// Time of a script on a thread that must not wait. It then starts again on another one.
 pub const SCRIPT_AT_ONCE_MAX: Duration = Duration::from_millis(10);
 
-/// Memory of a running script, and bytes of all stored ones.
+/// A slower script is the last of its call, so that a pipeline of them does not hold up other writers.
+pub const SCRIPT_ENDS_CALL_AFTER: Duration = Duration::from_millis(100);
+
+/// No call is this long. An edit that lags further behind `TIME` shows that the clock was set back.
+pub const TIME_LAG_MS_MAX: u64 = 120_000;
+
+/// Memory of a running script.
 pub const SCRIPT_MEMORY_MAX: usize = 64 << 20;
 
 /// Stack of a running script. A thread has 2 MiB, and the script's commands and libraries need some too.
 pub const SCRIPT_STACK_BYTES: usize = 512 << 10;
 
-/// Stack of the compiler, which follows 1,000 levels of nesting.
-pub const COMPILER_STACK_BYTES: usize = 16 << 20;
-
-/// Longest script. Nothing interrupts the compiler.
+/// Longest script. Each `EVALSHA` reads it.
 pub const SCRIPT_BYTES_MAX: usize = 1 << 20;
 
-/// Stored scripts of a table. A program that builds a script for each call must not fill the table.
+/// Bytes of the scripts that `SCRIPT LOAD` has stored. An eviction reads them all.
+pub const LOADED_BYTES_MAX: u64 = 64 << 20;
+
+/// The same for `EVAL`, whose callers have the text. A small table in memory keeps space for its keys.
+pub const EVALUATED_BYTES_MAX: u64 = 4 << 20;
+
+/// Stored scripts of either kind. A program that builds a script for each call must not fill the table.
 pub const SCRIPTS_MAX: u64 = 10_000;
 
 /// Memory that a thread's interpreter keeps for compiled scripts.

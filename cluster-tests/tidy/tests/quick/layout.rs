@@ -24,6 +24,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("libs/inspect", &["kernel", "proto"]),
     ("libs/keys", &["kernel", "proto"]),
     ("libs/logfiles", &[]),
+    ("libs/lua", &[]),
     ("libs/re2", &[]),
     ("libs/service", &[]),
     ("libs/tls", &["durable", "proto"]),

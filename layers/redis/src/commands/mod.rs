@@ -11,7 +11,7 @@
 //! | `combine.rs` | unions, intersections and differences |
 //! | `pops.rs` | pops of lists and sorted sets, and how they block |
 //! | `keys.rs`, `expiry.rs`, `scans.rs` | keys of any type; their expiry; walks through a database |
-//! | `transaction.rs`, `scripts.rs`, `server.rs` | `WATCH` and `EXEC`; `EVAL` and `SCRIPT`; commands without keys |
+//! | `transaction.rs`, `scripts.rs`, `server.rs`, `time.rs` | `WATCH` and `EXEC`; `EVAL` and `SCRIPT`; commands without keys; `TIME` |
 
 mod bitfield;
 mod bits;
@@ -32,6 +32,7 @@ mod sorted;
 mod streams;
 mod strings;
 mod table;
+mod time;
 mod transaction;
 
 pub use command::Command;

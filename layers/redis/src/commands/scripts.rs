@@ -1,42 +1,14 @@
-//! `EVAL` and `SCRIPT`. Scripts are rows of the table, so `EVALSHA` works after a failover.
+//! `EVAL` and `SCRIPT`.
 
 use super::scans::{delete_all, is_flush_mode};
-use crate::limits::{SCRIPT_MEMORY_MAX, SCRIPTS_MAX};
-use crate::protocol::{Args, Refusal, Reply, err, integer, packed};
+use crate::protocol::{Args, Refusal, Reply, err, integer};
+use crate::script::cache::{Pool, key, store, stored};
 use crate::script::{Script, sha1_hex};
-use crate::store::keys::SCRIPTS;
 use crate::store::{Cx, Result};
-use bytes::Bytes;
 use ebla_kernel::access::{Action, Keys};
 use ebla_kernel::range::KeyRange;
 
 const NO_SCRIPT: Refusal = Refusal::of("NOSCRIPT No matching script. Please use EVAL.");
-
-fn key(cx: Cx, sha: &[u8]) -> Result<Bytes> {
-    let key = cx.has_shared_rows().then(|| [&SCRIPTS[..], &sha.to_ascii_lowercase()].concat().into());
-    Ok(key.ok_or(Refusal::CROSS_SLOT)?)
-}
-
-fn stored(cx: Cx, sha: &[u8]) -> Result<Option<Bytes>> {
-    let key = key(cx, sha)?;
-    if sha.len() == 40 { cx.get(&key) } else { Ok(None) }
-}
-
-/// Tells whether the table has the script now.
-fn store(cx: Cx, sha: &str, text: &[u8]) -> Result<bool> {
-    let key = key(cx, sha.as_bytes())?;
-    if cx.get(&key)?.is_some() {
-        return Ok(true);
-    }
-    let [count, bytes] =
-        cx.get(&SCRIPTS)?.and_then(|row| Some(packed::read_record(&row)?.0)).unwrap_or_default();
-    let has_space = count < SCRIPTS_MAX && bytes < SCRIPT_MEMORY_MAX as u64 && !cx.rows.is_full();
-    if has_space {
-        cx.put(SCRIPTS, packed::record(&[count + 1, bytes + text.len() as u64], &[]))?;
-        cx.put(key, text.to_vec())?;
-    }
-    Ok(has_space)
-}
 
 /// `KEYS` and `ARGV`.
 fn inputs(args: Args<'_>) -> Result<(Args<'_>, Args<'_>)> {
@@ -54,7 +26,7 @@ pub(super) fn eval(cx: Cx, args: Args<'_>) -> Result<Reply> {
     let (inputs, sha) = (inputs(args)?, sha1_hex(args[1]));
     let script = Script::compile(cx, &sha, args[1])?;
     if cx.has_shared_rows() {
-        store(cx, &sha, args[1])?;
+        store(cx, &sha, args[1], Pool::Evaluated)?;
     }
     script.run(cx, inputs, is_read_only(args))
 }
@@ -66,17 +38,18 @@ pub(super) fn evalsha(cx: Cx, args: Args<'_>) -> Result<Reply> {
 }
 
 pub(super) fn load(cx: Cx, args: Args<'_>) -> Result<Reply> {
-    let sha = sha1_hex(args[2]);
-    Script::compile(cx, &sha, args[2])?;
-    match store(cx, &sha, args[2])? {
-        true => Ok(sha.into()),
-        false if cx.rows.is_full() => Err(Refusal::FULL.into()),
-        false => Err(err(format!(
-            "a table keeps {SCRIPTS_MAX} scripts or {} MiB of them: use SCRIPT FLUSH",
-            SCRIPT_MEMORY_MAX >> 20
-        ))
-        .into()),
-    }
+    compile_and_store(cx, args[2], Pool::Loaded)
+}
+
+/// In a table with slots, the port stores the script of `EVAL` with this.
+pub(super) fn keep(cx: Cx, args: Args<'_>) -> Result<Reply> {
+    compile_and_store(cx, args[2], Pool::Evaluated)
+}
+
+fn compile_and_store(cx: Cx, text: &[u8], pool: Pool) -> Result<Reply> {
+    let sha = sha1_hex(text);
+    Script::compile(cx, &sha, text)?;
+    if store(cx, &sha, text, pool)? { Ok(sha.into()) } else { Err(Refusal::FULL.into()) }
 }
 
 /// In a table with slots, the port fetches a script and sends it along.

@@ -36,10 +36,6 @@ pub(super) fn ping(_: Cx, args: Args<'_>) -> Result<Reply> {
     }
 }
 
-pub(super) fn time(cx: Cx, _: Args<'_>) -> Result<Reply> {
-    Ok(Reply::pair((cx.now_ms / 1_000).to_string(), (cx.now_ms % 1_000 * 1_000).to_string()))
-}
-
 /// The port replaces the reply by the number of subscribers.
 pub(super) fn publish(cx: Cx, args: Args<'_>, topic: Topic) -> Result<Reply> {
     cx.publish(topic, args[1], args[2]).map(|()| Reply::Integer(0))

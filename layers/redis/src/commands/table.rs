@@ -10,7 +10,7 @@ use super::ranges::By::{Lex, Rank, Score};
 use super::streams::{entries, groups, info, pending, read};
 use super::{
     bitfield, bits, combine, expiry, hashes, keys, lcs, lists, pops, ranges, scans, scripts, server, sets,
-    sorted, strings, transaction,
+    sorted, strings, time, transaction,
 };
 use crate::protocol::{Reply, integer};
 use crate::store::Kind::{Hash, List, Set, Sorted};
@@ -230,6 +230,7 @@ pub(super) static COMMANDS: &[Command] = &[
     local("script|help", 2),
     command("script|exists", -3, NO_SCRIPT, NONE, scripts::exists),
     command("script|flush", -2, EDITS | NO_SCRIPT, NONE, scripts::flush),
+    command("script|keep", 3, EDITS | INTERNAL, NONE, scripts::keep),
     local("script|kill", 2),
     command("script|load", 3, EDITS | NO_SCRIPT, NONE, scripts::load),
     command("script|show", 3, INTERNAL, NONE, scripts::show),
@@ -296,7 +297,7 @@ pub(super) static COMMANDS: &[Command] = &[
     local("readwrite", 1),
     local("reset", 1),
     command("select", 2, LOCAL, NONE, server::select),
-    command("time", 1, 0, NONE, server::time),
+    command("time", 1, 0, NONE, time::time),
     command("usage", 1, INTERNAL | EVERYWHERE, NONE, server::usage),
     local("wait", 3),
 ];

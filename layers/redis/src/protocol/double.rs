@@ -32,9 +32,9 @@ pub(crate) fn exact(number: f64) -> String {
     general(number, 17)
 }
 
-/// As `%g` with at least 14 significant digits.
+/// As `%g` with so many significant digits.
 pub(crate) fn general(number: f64, digits: i32) -> String {
-    if number.fract() == 0.0 && (1.0..1e14).contains(&number.abs()) {
+    if digits >= 14 && number.fract() == 0.0 && (1.0..1e14).contains(&number.abs()) {
         return (number as i64).to_string();
     }
     let scientific = format!("{number:.*e}", digits as usize - 1);

@@ -1,6 +1,7 @@
 //! The library `bit`: operations on signed integers of 32 bits.
 
-use mlua::{Lua, Result, Table, Variadic};
+use ebla_lua::{function, poll};
+use mlua::{Lua, MultiValue, Result, Table};
 
 type Unary = fn(i32) -> i32;
 type Binary = fn(i32, i32) -> i32;
@@ -29,18 +30,19 @@ fn tohex(_: &Lua, (number, digits): (f64, Option<f64>)) -> Result<String> {
 }
 
 pub(super) fn library(lua: &Lua) -> Result<Table> {
-    let library = lua.create_table_from([("tohex", lua.create_function(tohex)?)])?;
+    let library = lua.create_table_from([("tohex", function(lua, tohex)?)])?;
     for (name, apply) in UNARY {
-        library.set(name, lua.create_function(move |_, a| Ok(apply(bits(a))))?)?;
+        library.set(name, function(lua, move |_, a| Ok(apply(bits(a))))?)?;
     }
     for (name, apply) in FOLDS {
-        let fold = move |_: &Lua, (a, rest): (f64, Variadic<f64>)| {
-            Ok(rest.into_iter().map(bits).fold(bits(a), apply))
+        let fold = move |lua: &Lua, (a, rest): (f64, MultiValue)| {
+            rest.into_iter()
+                .try_fold(bits(a), |a, b| poll().and_then(|()| Ok(apply(a, bits(lua.unpack(b)?)))))
         };
-        library.set(name, lua.create_function(fold)?)?;
+        library.set(name, function(lua, fold)?)?;
     }
     for (name, apply) in SHIFTS {
-        library.set(name, lua.create_function(move |_, (a, by)| Ok(apply(bits(a), bits(by) & 31)))?)?;
+        library.set(name, function(lua, move |_, (a, by)| Ok(apply(bits(a), bits(by) & 31)))?)?;
     }
     Ok(library)
 }

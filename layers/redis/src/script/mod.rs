@@ -1,26 +1,33 @@
-//! Scripts. They run in Luau, a dialect of Lua 5.1 for untrusted code.
+//! Scripts. They run in Lua 5.1, as in Redis. `ebla_lua` enforces their limits.
 //!
 //! Each thread has one interpreter. All of its tables are read-only, so no run leaves anything for the next one. It has no
-//! function that reaches a file, an address or the compiler.
+//! function that reaches a file or loads bytecode.
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `interpreter.rs` | the sandbox, its limits, and its compiled scripts |
+//! | `interpreter.rs`, `prelude.lua` | the interpreter and its compiled scripts; the globals |
+//! | `local.rs` | the commands of the port that a script can call |
+//! | `cache.rs` | stored scripts, and their eviction |
 //! | `values.rs` | replies as Lua values, and back |
 //! | `bit.rs`, `json.rs`, `msgpack.rs`, `structs.rs` | the libraries `bit`, `cjson`, `cmsgpack` and `struct` |
 
 mod bit;
+pub(crate) mod cache;
 mod interpreter;
 mod json;
+mod local;
 mod msgpack;
 mod structs;
 mod values;
 
 use crate::commands::{Command, flags};
-use crate::limits::{SCRIPT_AT_ONCE_MAX, SCRIPT_BYTES_MAX, SCRIPT_MEMORY_MAX, SCRIPT_TIME_MAX};
+use crate::limits::{
+    SCRIPT_AT_ONCE_MAX, SCRIPT_BYTES_MAX, SCRIPT_ENDS_CALL_AFTER, SCRIPT_MEMORY_MAX, SCRIPT_TIME_MAX,
+};
 use crate::protocol::{Args, Refusal, Reply, Resp, err, text};
 use crate::store::{Cx, Fail, Mode, Result, too_slow, undone};
 use ebla_kernel::edit::Stop;
+use ebla_lua::Halt;
 use interpreter::{Ending, Interpreter};
 use mlua::{Function, Lua, MultiValue};
 use sha1::{Digest as _, Sha1};
@@ -51,11 +58,16 @@ impl<'a> Script<'a> {
             );
         }
         let ((writes, code), interpreter) = (shebang(text)?, Interpreter::of_thread().map_err(failure)?);
+        let first_line = String::from_utf8_lossy(&text[..text.len() - code.len()]);
+        cx.may_overfill = first_line.contains("allow-oom");
         let function = match interpreter.compiled(sha, code) {
             Some(function) => function,
-            None => cx
-                .spend(code.len() / COMPILED_PER_ROW)
-                .and_then(|()| interpreter.compile(sha, code).map_err(failure))?,
+            None => {
+                cx.spend(code.len() / COMPILED_PER_ROW)?;
+                let compiled = interpreter.limited(deadline(cx), || interpreter.compile(sha, code));
+                end_call_if_slow(cx);
+                compiled.map_err(|halt| halted(cx, halt))?.map_err(failure)?
+            }
         };
         Ok(Self { sha, function, writes, interpreter })
     }
@@ -65,11 +77,22 @@ impl<'a> Script<'a> {
         if is_read_only && self.writes == Some(true) {
             return Err(err("Can not execute a script with write flag using *_ro command.").into());
         }
-        let (may_write, is_last_try) =
-            (self.writes.unwrap_or(!is_read_only), cx.rows.may_wait() && !cx.rows.is_warming());
-        let time = if is_last_try { SCRIPT_TIME_MAX } else { SCRIPT_AT_ONCE_MAX };
-        let deadline = *cx.began.get_or_insert_with(Instant::now) + time;
-        let (outer, mut stopped) = ((cx.mode, cx.resp, cx.db), None);
+        let (may_write, mut stopped) = (self.writes.unwrap_or(!is_read_only), None);
+        let outcome =
+            self.interpreter.limited(deadline(cx), || self.execute(cx, inputs, may_write, &mut stopped));
+        end_call_if_slow(cx);
+        outcome.unwrap_or_else(|halt| Err(stopped.unwrap_or_else(|| halted(cx, halt))))
+    }
+
+    /// A command that undoes the edit halts the script, and leaves its reason in `stopped`.
+    fn execute(
+        &self,
+        cx: Cx,
+        inputs: (Args<'_>, Args<'_>),
+        may_write: bool,
+        stopped: &mut Option<Fail>,
+    ) -> Result<Reply> {
+        let outer = (cx.mode, cx.resp, cx.db);
         let host = |lua: &Lua, resp: Resp, args: MultiValue| {
             (cx.mode, cx.resp) = (Mode::Script, resp);
             let reply =
@@ -79,20 +102,48 @@ impl<'a> Script<'a> {
                 Err(Fail::Refused(refusal)) => values::to_lua(lua, &Reply::Error(refusal), resp),
                 Err(fail) => {
                     stopped.get_or_insert(fail);
-                    Err(self.interpreter.abort())
+                    Err(Halt::Abort.raise())
                 }
             }
         };
-        let ending = self.interpreter.run(&self.function, inputs, deadline, host);
+        let ending = self.interpreter.run(&self.function, inputs, host);
         (cx.mode, cx.resp, cx.db) = outer;
-        match stopped.map_or_else(|| ending.map_err(failure), Err)? {
+        match ending.map_err(failure)? {
             Ending::Returned(value, resp) => values::to_reply(cx, &value, resp),
-            Ending::Raised(error, line) => {
-                Err(Refusal(format!("{error} script: {}, on @user_script:{line}.", self.sha).into()).into())
+            Ending::Raised(error, Some(place)) => {
+                Err(Refusal(format!("{error} script: {}, on {place}.", self.sha).into()).into())
             }
-            Ending::OutOfTime if is_last_try => Err(too_slow()),
-            Ending::OutOfTime => Err(Stop::WouldWait.into()),
+            Ending::Raised(error, None) => Err(Refusal(error.into()).into()),
         }
+    }
+}
+
+/// Whether the script has its full time. Otherwise a long one starts again on another thread.
+fn is_last_try(cx: Cx) -> bool {
+    cx.rows.may_wait() && !cx.rows.is_warming()
+}
+
+fn deadline(cx: Cx) -> Instant {
+    let time = if is_last_try(cx) { SCRIPT_TIME_MAX } else { SCRIPT_AT_ONCE_MAX };
+    *cx.began.get_or_insert_with(Instant::now) + time
+}
+
+/// Other writers get their turn between the slow scripts of a pipeline.
+fn end_call_if_slow(cx: Cx) {
+    if is_last_try(cx) && cx.began.is_some_and(|began| began.elapsed() > SCRIPT_ENDS_CALL_AFTER) {
+        cx.rows.end_call();
+    }
+}
+
+fn halted(cx: Cx, halt: Halt) -> Fail {
+    match halt {
+        Halt::Time if is_last_try(cx) => too_slow(),
+        Halt::Time => Stop::WouldWait.into(),
+        Halt::Memory => undone(format!(
+            "the script needed more than {} MiB or too deep a stack, and was undone: do less in one call",
+            SCRIPT_MEMORY_MAX >> 20
+        )),
+        Halt::Abort => undone("the script failed in a library, and was undone: nest fewer calls"),
     }
 }
 
@@ -104,7 +155,7 @@ fn call(cx: Cx, args: Args<'_>, may_write: bool) -> Result<Reply> {
         Some(command) if !command.takes(args.len()) => {
             "Wrong number of args calling Redis command from script"
         }
-        Some(command) if command.has(flags::NO_SCRIPT) => "This Redis command is not allowed from script",
+        Some(command) if command.has(flags::NO_SCRIPT) => return local::call(cx, command.name, args),
         Some(command) if !may_write && !command.is_read() => {
             "Write commands are not allowed from read-only scripts."
         }
@@ -121,10 +172,6 @@ fn failure(error: mlua::Error) -> Fail {
         mlua::Error::SyntaxError { message, .. } => {
             err(format!("Error compiling script (new function): {message}")).into()
         }
-        mlua::Error::MemoryError(_) => undone(format!(
-            "the script needed more than {} MiB, and was undone: do less in one call",
-            SCRIPT_MEMORY_MAX >> 20
-        )),
         error => undone(format!("the script failed, and was undone: {error}")),
     }
 }

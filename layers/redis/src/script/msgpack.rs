@@ -2,6 +2,7 @@
 
 use super::values::{check_output, extent, number};
 use crate::limits::NESTING_MAX;
+use ebla_lua::{function, poll};
 use mlua::{Error, ExternalResult as _, Lua, LuaString, MultiValue, Result, Table, Value};
 use rmp::{Marker, decode, encode};
 
@@ -12,16 +13,16 @@ const PACKED_DEPTH: usize = 16;
 pub(super) const RESULTS: usize = 8_000;
 
 pub(super) fn library(lua: &Lua) -> Result<Table> {
-    let pack = lua.create_function(|lua, values: MultiValue| {
+    let pack = function(lua, |lua, values: MultiValue| {
         let mut out = Vec::new();
         values.front().ok_or_else(|| Error::runtime("MessagePack pack needs input."))?;
         values.iter().try_for_each(|value| write(&mut out, value, 0)).and_then(|()| lua.create_string(out))
     })?;
     lua.create_table_from([
         ("pack", pack),
-        ("unpack", lua.create_function(|lua, text| Ok(unpack(lua, (text, usize::MAX, None))?.1))?),
-        ("unpack_one", lua.create_function(|lua, (text, offset)| unpack(lua, (text, 1, offset)))?),
-        ("unpack_limit", lua.create_function(unpack)?),
+        ("unpack", function(lua, |lua, text| Ok(unpack(lua, (text, usize::MAX, None))?.1))?),
+        ("unpack_one", function(lua, |lua, (text, offset)| unpack(lua, (text, 1, offset)))?),
+        ("unpack_limit", function(lua, unpack)?),
     ])
 }
 
@@ -78,6 +79,7 @@ fn missing<T>(_: T) -> Error {
 }
 
 fn read(lua: &Lua, rest: &mut &[u8], depth: usize) -> Result<Value> {
+    poll()?;
     let malformed = || Error::runtime("Bad data format in input.");
     Ok(match Marker::from_u8(*rest.first().ok_or_else(|| missing(()))?) {
         _ if depth > NESTING_MAX => return Err(malformed()),
@@ -99,7 +101,11 @@ fn read(lua: &Lua, rest: &mut &[u8], depth: usize) -> Result<Value> {
         Marker::FixMap(_) | Marker::Map16 | Marker::Map32 => {
             let table = lua.create_table()?;
             for _ in 0..decode::read_map_len(rest).map_err(missing)? {
-                table.raw_set(read(lua, rest, depth + 1)?, read(lua, rest, depth + 1)?)?;
+                let key = read(lua, rest, depth + 1)?;
+                if key.is_nil() || number(&key).is_some_and(f64::is_nan) {
+                    return Err(malformed());
+                }
+                table.raw_set(key, read(lua, rest, depth + 1)?)?;
             }
             Value::Table(table)
         }

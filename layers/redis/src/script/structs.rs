@@ -2,6 +2,7 @@
 
 use super::msgpack::RESULTS;
 use super::values::check_output;
+use ebla_lua::{function, poll};
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Table, Value};
 
 /// One value of a format.
@@ -101,6 +102,7 @@ fn unpack(lua: &Lua, (format, data, position): (LuaString, LuaString, Option<u32
         position.unwrap_or(1).checked_sub(1).ok_or_else(|| Error::runtime("offset must be 1 or greater"))?
             as usize;
     for field in fields(&format)? {
+        poll()?;
         at = at.next_multiple_of(field.alignment);
         let rest = data.get(at..).ok_or_else(too_short)?;
         let size = match (field.letter, field.size) {
@@ -129,8 +131,8 @@ fn size(_: &Lua, format: LuaString) -> Result<usize> {
 
 pub(super) fn library(lua: &Lua) -> Result<Table> {
     lua.create_table_from([
-        ("pack", lua.create_function(pack)?),
-        ("unpack", lua.create_function(unpack)?),
-        ("size", lua.create_function(size)?),
+        ("pack", function(lua, pack)?),
+        ("unpack", function(lua, unpack)?),
+        ("size", function(lua, size)?),
     ])
 }

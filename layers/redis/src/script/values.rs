@@ -3,19 +3,25 @@
 use crate::limits::{COMMAND_BYTES_MAX, NESTING_MAX};
 use crate::protocol::{Refusal, Reply, Resp, double, err, packed, text};
 use crate::store::{self, Cx};
-use mlua::{Error, IntoLua, Lua, MultiValue, Result, Table, Value};
+use ebla_lua::{Halt, poll};
+use mlua::{IntoLua, Lua, MultiValue, Result, Table, Value};
 
 pub(super) fn number(value: &Value) -> Option<f64> {
     value.as_number().or_else(|| value.as_integer().map(|integer| integer as f64))
 }
 
+/// The table grows as in Redis. Its capacity decides what `#` gives once it has holes.
 pub(super) fn sequence<T>(
     lua: &Lua,
     items: &[T],
     mut value: impl FnMut(&T) -> Result<Value>,
 ) -> Result<Table> {
-    let table = lua.create_table_with_capacity(items.len(), 0)?;
-    (1..).zip(items).try_for_each(|(index, item)| table.raw_seti(index, value(item)?)).map(|()| table)
+    let table = lua.create_table()?;
+    for (index, item) in (1..).zip(items) {
+        poll()?;
+        table.raw_seti(index, value(item)?)?;
+    }
+    Ok(table)
 }
 
 /// The number of a table's entries, and its greatest key if all keys are positive integers.
@@ -24,14 +30,14 @@ pub(super) fn extent(table: &Table) -> Result<(usize, Option<usize>)> {
     table.for_each(|key: Value, _: Value| {
         let index = number(&key).filter(|index| *index >= 1.0 && index.fract() == 0.0);
         (count, last) = (count + 1, last.zip(index).map(|(last, index)| last.max(index as usize)));
-        Ok(())
+        poll()
     })?;
     Ok((count, last))
 }
 
 /// Bounds what a library builds outside of the interpreter. Tables that share their parts can be very large as text.
 pub(super) fn check_output(bytes: usize) -> Result<()> {
-    if bytes > COMMAND_BYTES_MAX { Err(Error::MemoryError("not enough memory".to_owned())) } else { Ok(()) }
+    if bytes > COMMAND_BYTES_MAX { Err(Halt::Memory.raise()) } else { poll() }
 }
 
 /// The packed arguments of `redis.call`.
@@ -43,7 +49,9 @@ pub(super) fn words(args: &MultiValue) -> store::Result<Vec<u8>> {
             (_, Some(number)) => packed::put(&mut words, double::exact(number).as_bytes()),
             _ => return Err(err("Lua redis lib command arguments must be strings or integers").into()),
         }
-        check_output(words.len()).map_err(|_| store::undone(crate::Request::too_long().0))?;
+        if words.len() > COMMAND_BYTES_MAX {
+            return Err(store::undone(crate::Request::too_long().0));
+        }
     }
     Ok(words)
 }
@@ -55,25 +63,41 @@ pub(super) fn to_lua(lua: &Lua, reply: &Reply, resp: Resp) -> Result<Value> {
         (Reply::Null | Reply::NullArray, _) => return (resp == Resp::Two).then_some(false).into_lua(lua),
         (Reply::Integer(number), _) => return Ok(Value::Number(*number as f64)),
         (Reply::Boolean(value), _) => return Ok(Value::Boolean(*value)),
-        (Reply::Bulk(_) | Reply::Verbatim(_) | Reply::BigNumber(_), _) => return string(),
+        (Reply::Bulk(_) | Reply::BigNumber(_), _) => return string(),
+        (Reply::Verbatim(all), _) => {
+            let (format, string) = (lua.create_string(&all[..3])?, lua.create_string(&all[4..])?);
+            if resp == Resp::Two {
+                return Ok(Value::String(string));
+            }
+            ("verbatim_string", record(lua, [("string", string), ("format", format)])?)
+        }
         (Reply::Double(number), Resp::Two) => return double::exact(*number).into_lua(lua),
         (Reply::Array(items) | Reply::Push(items), _)
         | (Reply::Set(items) | Reply::Map(items), Resp::Two) => {
             return sequence(lua, items, inner).map(Value::Table);
         }
         (Reply::Status(_), _) => ("ok", string()?),
-        (Reply::Error(_), _) => ("err", string()?),
+        (Reply::Error(_), _) => {
+            return record(lua, [("err", string()?), ("ignore_error_stats_update", Value::Boolean(true))]);
+        }
         (Reply::Double(number), Resp::Three) => ("double", Value::Number(*number)),
         (Reply::Set(items) | Reply::Map(items), Resp::Three) => {
             let (table, (field, width)) =
                 (lua.create_table()?, if matches!(reply, Reply::Set(_)) { ("set", 1) } else { ("map", 2) });
             for entry in items.chunks(width) {
+                poll()?;
                 table.raw_set(inner(&entry[0])?, inner(entry.get(1).unwrap_or(&Reply::Boolean(true)))?)?;
             }
             (field, Value::Table(table))
         }
     };
-    lua.create_table_from([(field, value)]).map(Value::Table)
+    record(lua, [(field, value)])
+}
+
+fn record<const N: usize>(lua: &Lua, fields: [(&str, impl IntoLua); N]) -> Result<Value> {
+    let table = lua.create_table()?;
+    fields.into_iter().try_for_each(|(name, value)| table.raw_set(name, value))?;
+    Ok(Value::Table(table))
 }
 
 pub(super) fn to_reply(cx: Cx, value: &Value, resp: Resp) -> store::Result<Reply> {
@@ -82,6 +106,7 @@ pub(super) fn to_reply(cx: Cx, value: &Value, resp: Resp) -> store::Result<Reply
 }
 
 fn nested_reply(cx: Cx, value: &Value, resp: Resp, depth: usize) -> store::Result<Reply> {
+    poll().map_err(|_| store::too_slow())?;
     let reply = match value {
         _ if depth >= NESTING_MAX => Reply::Error(err("reached lua stack limit")),
         Value::String(string) => string.as_bytes()[..].into(),

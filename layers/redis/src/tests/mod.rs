@@ -9,6 +9,7 @@
 //! | `delivery.rs` | r7 and r8: lost calls, and clients that leave |
 //! | `patterns.rs` | leases on patterns: r9 and their limits |
 //! | `space.rs` | large removals, and scripts in a full table |
+//! | `scripts.rs` | the scripts of `scripts.txt` against Redis; limits and eviction of scripts |
 //! | `properties.rs` | the tree against a vector; arbitrary input |
 
 mod delivery;
@@ -18,5 +19,6 @@ mod oracle;
 mod patterns;
 mod properties;
 mod recording;
+mod scripts;
 mod space;
 mod world;

@@ -18,7 +18,7 @@ use std::time::Duration;
 /// Every run has at least these.
 const RECORDED_SEEDS: usize = 40;
 
-struct Redis(Child, tempfile::TempDir);
+pub struct Redis(Child, tempfile::TempDir);
 
 impl Drop for Redis {
     fn drop(&mut self) {
@@ -27,7 +27,7 @@ impl Drop for Redis {
 }
 
 impl Redis {
-    fn start() -> Self {
+    pub fn start() -> Self {
         let (dir, mut command) = (tempfile::tempdir().unwrap(), process::Command::new(PROGRAM));
         command.arg0("redis-server").args([
             "--port",
@@ -42,7 +42,7 @@ impl Redis {
         Self(command.current_dir(&dir).stdout(Stdio::null()).spawn().unwrap(), dir)
     }
 
-    fn connect(&self) -> Link {
+    pub fn connect(&self) -> Link {
         let attempt = |_| {
             UnixStream::connect(self.1.path().join("socket"))
                 .inspect_err(|_| std::thread::sleep(Duration::from_millis(20)))
@@ -52,11 +52,11 @@ impl Redis {
     }
 }
 
-struct Link(BufReader<UnixStream>);
+pub struct Link(BufReader<UnixStream>);
 
 impl Link {
     /// All bytes that come before the reply to a following `PING`.
-    fn send(&mut self, command: &[u8]) -> Vec<u8> {
+    pub fn send(&mut self, command: &[u8]) -> Vec<u8> {
         self.0.get_mut().write_all(&[command, b"ping DONE\n"].concat()).unwrap();
         let mut out = Vec::new();
         while !out.ends_with(b"$4\r\nDONE\r\n") {

@@ -23,12 +23,17 @@ pub struct Store {
     pub rows: BTreeMap<Bytes, Bytes>,
     changed: BTreeMap<Bytes, Hlc>,
     commits: u64,
+    pub caller: u64,
     /// Set if the table is full.
     pub fill_percent: Option<u64>,
     pub is_unfinalized: bool,
 }
 
 impl Stored for Store {
+    fn caller(&self) -> u64 {
+        self.caller
+    }
+
     fn is_full(&self) -> bool {
         self.fill_percent.is_some()
     }
