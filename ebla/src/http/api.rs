@@ -245,6 +245,7 @@ mod tests {
             streams: Arc::new(Semaphore::new(1)),
             loads: Places::default(),
             replicas: replica::Places::default(),
+            bookmarks: ebla_graphql::Bookmarks::default(),
         }));
         let request = axum::http::Request::get(path)
             .header("last-event-id", last_event_id)

@@ -141,6 +141,7 @@ struct Shared {
     streams: Arc<Semaphore>,
     loads: Places,
     replicas: replica::Places,
+    bookmarks: ebla_graphql::Bookmarks,
 }
 
 impl FromRef<Site> for Pages {
@@ -193,6 +194,7 @@ pub async fn start(
         streams: Arc::new(Semaphore::new(limits::STREAMS_MAX)),
         loads: Places::default(),
         replicas: replica::Places::default(),
+        bookmarks: ebla_graphql::Bookmarks::default(),
     }));
     if let Some(address) = apps {
         let listener = TcpListener::bind(&address).await;

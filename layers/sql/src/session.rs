@@ -23,6 +23,7 @@ pub use generated::{Confinement, TABLE_PARAMETER};
 use crate::answer::Answer;
 use crate::binder::Purpose;
 use crate::catalog::long_names;
+use crate::effects::channels;
 use crate::engine::Engine;
 use crate::error::{DEADLOCK, Failure, Result, bad_query, panicked, refuse_if, unsupported};
 use crate::fast_path::FastPath;
@@ -345,6 +346,10 @@ impl Session {
         {
             self.state.admit(&prepared.statement.tree)?;
             return self.import_snapshot(name.value.clone().into_string().unwrap_or_default()).boxed().await;
+        }
+        if let Some(request) = channels::Request::of(&prepared.statement.tree) {
+            self.state.admit(&prepared.statement.tree)?;
+            request.check(&self.client).boxed().await?;
         }
         if let Some(answer) = self.state.control(&prepared.statement.tree)? {
             return Ok(answer);

@@ -6,11 +6,12 @@
 //! | `connection.rs` | `AUTH`, `HELLO` and others of one connection; which function runs a command of the port |
 //! | `transaction.rs` | `MULTI`, `EXEC` and `WATCH`; scripts in a table with slots |
 //! | `pubsub.rs`, `clients.rs` | subscriptions; `CLIENT` |
-//! | `about.rs` | `INFO`, `CONFIG`, `COMMAND` and `CLUSTER` |
+//! | `info.rs`, `about.rs` | `INFO`; `CONFIG`, `COMMAND` and `CLUSTER` |
 
 mod about;
 mod clients;
 mod connection;
+mod info;
 mod pubsub;
 mod transaction;
 
@@ -193,6 +194,7 @@ impl Session {
     }
 
     async fn take(&mut self, request: Result<Request, Refusal>) -> io::Result<()> {
+        self.peer.count_command();
         self.last_command = request.as_ref().ok().map(|request| request.command.name);
         if request.as_ref().is_ok_and(|request| self.socket.turn.must_wait(request)) {
             self.socket.turn.wait().await;
@@ -257,7 +259,7 @@ impl Session {
         }
         let account = self.account.as_ref().ok_or(connection::NO_AUTH)?;
         let table = Box::pin(async {
-            RedisTable::open(account.client.get().await?, &self.gateway.settings.table).await
+            RedisTable::open(account.client.get().await?.outwaiting_rate_limits(), &self.gateway.settings.table).await
         });
         let table = table.await.map_err(refusal)?;
         self.pipeline.use_receipts(&TICKETS, table.receipts);

@@ -89,6 +89,8 @@ pub(crate) struct Context<'a, 'r> {
     pub began: Option<Instant>,
     /// The edit has changed a key or published a message.
     pub has_effect: bool,
+    /// The keys that the running command looks up count as hits or misses.
+    pub counts_lookups: bool,
     /// The channels and messages of its `PUBLISH` commands, packed.
     pub published: Vec<u8>,
     /// A script has called a write command, or declares `allow-oom`. As in Redis, a full table lets it finish.
@@ -113,6 +115,7 @@ impl<'a, 'r> Context<'a, 'r> {
             now_ms,
             began: None,
             has_effect: false,
+            counts_lookups: false,
             published: Vec::new(),
             may_overfill: false,
             work: 0,
