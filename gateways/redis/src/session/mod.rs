@@ -259,7 +259,11 @@ impl Session {
         }
         let account = self.account.as_ref().ok_or(connection::NO_AUTH)?;
         let table = Box::pin(async {
-            RedisTable::open(account.client.get().await?.outwaiting_rate_limits(), &self.gateway.settings.table).await
+            RedisTable::open(
+                account.client.get().await?.outwaiting_rate_limits(),
+                &self.gateway.settings.table,
+            )
+            .await
         });
         let table = table.await.map_err(refusal)?;
         self.pipeline.use_receipts(&TICKETS, table.receipts);
