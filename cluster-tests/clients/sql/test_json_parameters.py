@@ -60,6 +60,9 @@ def test_parameters_keep_their_types(ebla, both):
 
     results = [(sql, rows(f"SELECT {sql}", params), wanted) for sql, params, wanted in AS_PSYCOPG + BY_CONTEXT]
     assert not [(sql, got) for sql, got, wanted in results if json.dumps(got) != json.dumps([[wanted]])]
+    # This statement has cached plans.
+    for value in [2, 2.5, "2", True] * 2:
+        assert rows("SELECT $1 FROM hinted WHERE id = $2", [value, 1]) == [[value]]
     insert = "INSERT INTO hinted (id, name, doc) VALUES ($1, $2, jsonb_build_array($1, $3)) RETURNING name, doc"
     time = "2026-01-02T03:04:05.000Z"
     assert rows(insert, [3, time, False], types=[None, "timestamptz", None]) == [[time, [3, False]]]

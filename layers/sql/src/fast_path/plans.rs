@@ -46,6 +46,7 @@ struct Entry {
     table: Arc<Table>,
     assigned: Vec<Column>,
     types: Vec<Type>,
+    hints: Vec<Type>,
     style: Style,
     /// None if the query needs a custom plan.
     generic: Option<Generic>,
@@ -71,18 +72,18 @@ pub(crate) fn bind(run: &mut Run, query: &Query, purpose: Purpose<'_>) -> Result
     };
     let assigned =
         if let Purpose::Insert(columns) | Purpose::Change(columns) = purpose { columns } else { &[] };
-    let (types, style) = (&run.parameters.types, reading.settings.style());
+    let (types, hints, style) = (&run.parameters.types, &run.parameters.hints, reading.settings.style());
     let (hash, known) = {
         let all = &engine.plans.0.read().unwrap_or_else(PoisonError::into_inner).by_hash;
         let names: Vec<_> = assigned.iter().map(|column| &column.name).collect();
-        let kinds: Vec<_> = types.iter().map(discriminant).collect();
+        let kinds: Vec<_> = types.iter().chain(hints).map(discriminant).collect();
         let usage = (discriminant(&purpose), run.parameters.values.is_empty());
         let hash = all.hasher().hash_one((query, &table.name, names, kinds, usage));
         (hash, all.get(&hash).cloned())
     };
     if let Some(entry) = known
         && Arc::ptr_eq(&entry.table, table)
-        && (&entry.query, &*entry.assigned, &entry.types) == (query, assigned, types)
+        && (&entry.query, &*entry.assigned, &entry.types, &entry.hints) == (query, assigned, types, hints)
     {
         let generic = entry.generic.as_ref().filter(|_| entry.style == *style);
         // The binder decides what the failure of a constant means.
@@ -95,6 +96,7 @@ pub(crate) fn bind(run: &mut Run, query: &Query, purpose: Purpose<'_>) -> Result
         table: Arc::clone(table),
         assigned: assigned.to_vec(),
         types: types.clone(),
+        hints: hints.clone(),
         style: style.clone(),
         generic: Generic::new(run, query, purpose, &custom).ok(),
     };
