@@ -90,7 +90,7 @@ class Users(unittest.TestCase):
         sockets = [
             self.enterContext(connect(f"ws://{web}/v1/{path}", additional_headers=bearer(token), proxy=None))
             for web in (self.db.web, self.worker_web)
-            for path in ("rooms", "tables/log/consume?topic=t&group=g")
+            for path in ("rooms", "watches", "tables/log/consume?topic=t&group=g")
         ]
         return sockets, self.ask("GET", "tables/likes/watch", bearer(token)), self.db.connect(password=token)
 

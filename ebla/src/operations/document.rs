@@ -245,7 +245,7 @@ mod tests {
     fn every_route_is_described_once() {
         let (document, mut ids) = (document(), BTreeSet::new());
         for route in ROUTES.iter() {
-            let is_socket = ["rooms", "consume", "replica"].contains(&route.id);
+            let is_socket = ["rooms", "watches", "consume", "replica"].contains(&route.id);
             let items = &document[if is_socket { "x-websockets" } else { "paths" }];
             let operation = &items[route.path][route.method.to_ascii_lowercase()];
             assert!(operation["operationId"] == route.id && ids.insert(route.id), "{}", route.id);
