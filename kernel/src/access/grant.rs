@@ -176,6 +176,12 @@ impl Grant {
         start.map_or_else(|| right.to_owned(), |start| format!("{start}}}"))
     }
 
+    /// Whether servers of release 0.4.0 would misread one of its placeholders.
+    #[must_use]
+    pub fn needs_version_5(&self) -> bool {
+        Template::parse(&self.place).is_some_and(|template| template.needs_version_5())
+    }
+
     fn names_one_key(stored: &str) -> bool {
         Template::parse(stored.as_bytes()).is_some_and(|template| template.exact().is_some())
     }
@@ -294,6 +300,13 @@ mod tests {
         for right in ["read t/{sub}/", "read t/{sub}/a}", "read t/{a}{b}", "room {sub}"] {
             assert_eq!(Grant::stored_form(right), right);
         }
+    }
+
+    #[test]
+    fn only_padded_and_exact_placeholders_need_version_5() {
+        let rights = ["read t/{sub}", "read t/{teams:10}/", "read t/{sub}/", "read t/{cognito:groups}/"];
+        let needs = rights.map(|right| grant(&Grant::stored_form(right)).needs_version_5());
+        assert_eq!(needs, [true, true, false, false]);
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //!
 //! `{CLAIM:10}` is an integer with ten digits, as in a key pattern. A place that ends in a placeholder is one key and
 //! no prefix. It is stored with the ending `{CLAIM:exact}/`. Members of release 0.4.0 accept both forms as the names of
-//! claims that no JWT has. So all masters apply the same commands, and an old server grants nothing.
+//! claims that no JWT has. So all masters apply the same commands. The leader refuses both before cluster version 5.
 
 use crate::limits::{CLAIM_BYTES_MAX, CLAIM_DIGITS_MAX};
 use std::collections::BTreeMap;
@@ -65,13 +65,19 @@ impl<'a> Template<'a> {
         self.claims.last()?.1.strip_suffix(":exact").filter(|_| self.end == b"/")
     }
 
+    /// Whether it has a padded integer, or is one key.
+    pub(crate) fn needs_version_5(&self) -> bool {
+        self.exact().is_some() || self.claims().any(|name| split_digits(name).is_some())
+    }
+
     /// A place for each combination of usable values; none if there are more than `most`.
     pub(crate) fn fill(&self, values: impl Fn(&str) -> Vec<String>, most: usize) -> Option<Vec<Vec<u8>>> {
         let mut parts = Vec::new();
         for (at, &(before, name)) in self.claims.iter().enumerate() {
             let name = self.exact().filter(|_| at + 1 == self.claims.len()).unwrap_or(name);
-            // The name of a claim can itself end in a colon and a number.
-            let (claim, digits) = split_digits(name).filter(|_| values(name).is_empty()).unzip();
+            // The name of a claim can itself end in a colon and a number. Such a claim never replaces the subject.
+            let (claim, digits) =
+                split_digits(name).filter(|(claim, _)| *claim == "sub" || values(name).is_empty()).unzip();
             parts.push((before, claim.unwrap_or(name), digits));
         }
         let mut choices: BTreeMap<_, _> = parts.iter().map(|&(_, name, _)| (name, values(name))).collect();
@@ -128,6 +134,7 @@ mod tests {
         assert_eq!(fill("t/{a:3}/", &["07", "+7", "1000", "x"]), Some(Vec::new()));
         assert_eq!(fill("t/{a:19:exact}/", &["7"]).unwrap(), ["t/0000000000000000007"]);
         assert_eq!(fill("t/{org:3}/", &["x"]).unwrap(), ["t/x/"]);
+        assert_eq!(fill("t/{sub:3}/", &["7"]).unwrap(), ["t/007/"]);
     }
 
     #[test]

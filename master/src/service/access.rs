@@ -55,6 +55,14 @@ impl Tokens {
             ));
         }
         let token = Box::new(self.prepare(token, None).await?);
+        if token.grants.iter().any(Grant::needs_version_5)
+            && self.shared.raft.view().state().cluster_version() < ClusterVersion::FIFTH
+        {
+            return Err(ApiError::new(
+                Reason::NotFinalized,
+                "a placeholder with digits or at the end needs cluster version 5: run `ebla upgrade finalize` first",
+            ));
+        }
         let (keys, url) = self.keys(request.keys).await?;
         let issuer = Issuer { name: request.issuer, audience: request.audience, keys, jwks_url: None };
         let command = match url {
