@@ -40,6 +40,14 @@ def test_an_import_leaves_other_databases_alone(port):
     assert (target.keys(), cache.keys()) == ([], [b"page"])
 
 
+def test_a_table_is_not_imported_into_itself(port):
+    target, flags = new_table(port), ("--from", f"redis://{port.address}", "--replace")
+    target.set("job", 1)
+    assert "same table" in port.refusal(*IMPORT, *flags)["message"] and target.keys() == [b"job"]
+    port.ebla("table", "create", "other", "--shape", "redis")
+    assert port.ebla("redis", "import", "other", *flags)["keys"] == 1
+
+
 def test_a_damaged_dump_changes_nothing_and_losses_are_listed(port):
     target, (address, place) = new_table(port), real_redis()
     source, dump = connect(address), Path(place, "dump.rdb")

@@ -33,8 +33,9 @@ impl Session {
         let keyspace =
             if is_named("keyspace") { self.keyspace(table.has_slots).await? } else { String::new() };
         let limit = statistics::size("maxmemory", spec.memory_bytes_max());
+        let identity = table.client.table_identity(&record);
         let sections = [
-            ("Server", self.server_fields(table.has_slots)),
+            ("Server", format!("{} ebla_table_id:{identity}", self.server_fields(table.has_slots))),
             ("Clients", self.client_fields()),
             ("Memory", format!("{memory} {limit} maxmemory_policy:{}", policy(&spec))),
             ("Persistence", "loading:0".to_owned()),

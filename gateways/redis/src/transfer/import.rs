@@ -76,8 +76,10 @@ struct Writer<'a> {
 
 impl Writer<'_> {
     async fn run(&mut self, source: Source, progress: impl Fn(&Report)) -> Result<(), Error> {
+        let record = self.table.client.cached_table(&self.table.name).await?;
+        let target = self.table.client.table_identity(&record);
         let (mut batches, reader) = Sink::start(database_count(self.table), move |sink| match source {
-            Source::Server(remote) => server::read(&remote, sink),
+            Source::Server(remote) => server::read(&remote, &target, sink),
             Source::Dump(path) => dump::read(&path, sink),
         });
         while let Some(mut batch) = batches.recv().await {

@@ -7,10 +7,15 @@ use ebla_proto::clock::wall_ms;
 use ebla_redis::protocol::{Args, Reply, text};
 use std::io;
 
-/// Reads the database that the URL names, or else all that have keys.
-pub(super) fn read(remote: &Remote, sink: &mut Sink) -> io::Result<()> {
+/// Reads the database that the URL names, or else all that have keys. `target` is the identity of the table that gets them.
+pub(super) fn read(remote: &Remote, target: &str, sink: &mut Sink) -> io::Result<()> {
     let (mut link, only) = Link::connect(remote)?;
-    check_server(&text(link.call(&[b"info"])?.bytes()), only, sink)?;
+    let reply = link.call(&[b"info"])?;
+    let info = text(reply.bytes());
+    if info.lines().any(|line| line.strip_prefix("ebla_table_id:") == Some(target)) {
+        return Err(io::Error::other("it is a port of the same table: give the URL of another server"));
+    }
+    check_server(&info, only, sink)?;
     let mut databases = Vec::from_iter(only);
     for line in text(link.call(&[b"info", b"keyspace"])?.bytes()).lines() {
         let number =
