@@ -8,7 +8,7 @@ from harness import Dev, shared, size
 
 COLUMNS = """nick text DEFAULT 'x', tags text[], doc jsonb, mood mood, price numeric(6,2), raw bytea, day date,
     active boolean NOT NULL DEFAULT true, rounded int DEFAULT 1.6, usual mood DEFAULT 'NA',
-    size int GENERATED ALWAYS AS (length(nick)) STORED"""
+    grid int[][] DEFAULT '{{1},{2}}', size int GENERATED ALWAYS AS (length(nick)) STORED"""
 
 FILE = r"""nick,tags,doc,mood,price,raw,day
 ann,"{a,""b c"",NULL}",null,NA,1.005,\x00ff,0044-03-15 BC

@@ -50,6 +50,8 @@ async fn default_text(run: &mut Run, expr: &Expr, column: &Column) -> Result<Opt
         return Ok(Some(match (&value, &kind) {
             (Datum::Integer(0..), Type::Integer) | (Datum::Boolean(_), _) => value.text(&kind).into_owned(),
             (_, Type::Char) => format!("{text}::bpchar"),
+            // The output of a nested array is JSON, which a cast cannot read.
+            _ if column.is_rectangular => text,
             _ => format!("{}::{}", quote_literal(&crate::text::output(&value, &kind)?), sql_name(&kind)),
         }));
     }
