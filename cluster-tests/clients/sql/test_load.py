@@ -46,6 +46,19 @@ def test_a_load_gives_the_rows_of_copy(dev):
         assert found == expected
 
 
+def test_other_typed_tables_keep_the_rules_for_spreadsheets(dev):
+    columns, text = "id bigint, nick text, price decimal(6,2)", 'id,nick,price\n1,"",1\n2,x,1.005\n'
+    dev.typed("padded", columns, "{id:3}")
+    dev.ebla("table", "create", "keyless")
+    dev.ebla("schema", "set", "keyless", "--columns", columns)
+    for table, *flags in ["padded"], ["keyless", "--key-field", "id"]:
+        assert load(dev, table, text, *flags) == [3]
+        assert dev.rows(f"SELECT nick FROM {table}") == [[None]]
+    dev.ebla("sql", f"CREATE TABLE plain ({columns}, PRIMARY KEY (id))")
+    assert load(dev, "plain", text) == []
+    assert dev.rows("SELECT nick, price FROM plain ORDER BY id") == [["", "1.00"], ["x", "1.01"]]
+
+
 def test_a_drawn_key_replaces_no_row(dev):
     db = dev.connect()
     db.execute("CREATE TABLE drawn (id serial PRIMARY KEY, name text, token uuid UNIQUE DEFAULT gen_random_uuid())")

@@ -166,7 +166,9 @@ impl Shape {
         if !names_keys {
             self.allow_missing_keys(&head);
         }
-        let Fields { key: key_field, value: value_field, .. } = self.wanted.fields.clone();
+        let Fields { key: key_field, value: value_field, makes_keys } = self.wanted.fields.clone();
+        // A file that gives such a table its keys uses it as a key-value table.
+        self.target = self.target.take().filter(|target| makes_keys || !target.has_only_columns());
         let format = self.format_of_text(&head);
         let mut read_as = ReadAs { format, encoding: text.encoding, is_packed: text.is_packed, layout: None };
         let by_line = |text: Text| BufReader::with_capacity(READ_BYTES, text.source);

@@ -1,6 +1,7 @@
 //! What a client needs to build the rows that `COPY` would insert, and to write them as keys and values.
 
 use super::copy::value_of;
+use super::definitions::has_sql_form;
 use super::target::generated_key;
 use crate::effects::sequences::draw_as;
 use crate::error::{Result, unsupported};
@@ -8,7 +9,7 @@ use crate::rules::expressions::{numbered, sequence_of, varies_by_row};
 use crate::table::Table;
 use crate::text::DEFAULTS;
 use bytes::Bytes;
-use ebla_client::{Client, Error, v1};
+use ebla_client::{Client, Error, Shape, v1};
 use ebla_kernel::constraint::Claim;
 use ebla_pgtypes::Value;
 use ebla_pgtypes::types::sql_name;
@@ -16,7 +17,7 @@ use ebla_schema::{Column, Schema, Type};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A table with a JSON schema, as a client that loads it sees it.
+/// An SQL table, as a client that loads it sees it.
 #[derive(Debug)]
 pub struct LoadTarget {
     table: Table,
@@ -35,7 +36,7 @@ pub struct RowLinks {
 }
 
 impl LoadTarget {
-    /// None for a table without a JSON schema.
+    /// None unless the table has a JSON schema, and SQL has given it rules or could have created it.
     ///
     /// # Errors
     /// If the table is missing, or this release cannot read its definitions.
@@ -44,6 +45,10 @@ impl LoadTarget {
         let Some(schema) = table.schema.clone().filter(|schema| schema.message().is_none()) else {
             return Ok(None);
         };
+        let has_rows = matches!(client.shape(name).await?, Shape::Rows);
+        if table.rules.is_empty() && !(has_rows && has_sql_form(&schema)) {
+            return Ok(None);
+        }
         table.enforcer()?;
         Ok(Some(Self { table, schema, client: client.clone(), is_dry_run: false }))
     }
@@ -70,6 +75,12 @@ impl LoadTarget {
     #[must_use]
     pub fn new_key() -> Bytes {
         generated_key()
+    }
+
+    /// Whether it has neither a primary key nor a default, a constraint or a comment.
+    #[must_use]
+    pub fn has_only_columns(&self) -> bool {
+        self.schema.key().is_none() && self.table.rules.is_empty()
     }
 
     /// Whether a column has a default.
