@@ -48,4 +48,6 @@ pub struct Usage {
     pub counts: [u64; Counter::COUNT],
     /// The memory of the live rows; 0 for a table on disk.
     pub memory_bytes: u64,
+    /// Its limit, if it has one.
+    pub memory_limit_bytes: Option<u64>,
 }

@@ -123,8 +123,14 @@ pub const SCRIPT_BYTES_MAX: usize = 1 << 20;
 /// Bytes of the scripts that `SCRIPT LOAD` has stored. An eviction reads them all.
 pub const LOADED_BYTES_MAX: u64 = 64 << 20;
 
-/// The same for `EVAL`, whose callers have the text. A small table in memory keeps space for its keys.
+/// The same for `EVAL`, whose callers have the text.
 pub const EVALUATED_BYTES_MAX: u64 = 4 << 20;
+
+/// Either kind takes one part in so many of a table's memory limit. Any token can store scripts, and they displace keys.
+pub const SCRIPT_POOL_SHARE: u64 = 16;
+
+/// The least space for either kind. A quarter of it holds a long script of a queue library.
+pub const SCRIPT_POOL_BYTES_MIN: u64 = 256 << 10;
 
 /// Stored scripts of either kind. A program that builds a script for each call must not fill the table.
 pub const SCRIPTS_MAX: u64 = 10_000;

@@ -135,10 +135,15 @@ static void sandbox_reserve(lua_State *L, size_t bytes) {
     }
 }
 
+/* A collection calls finalizers. At the limit of nesting, such a call would throw through the frames of Rust. */
+static int can_call_finalizer(lua_State *L) {
+    return L->nCcalls + 1 < LUAI_MAXCCALLS && (L->ci < L->end_ci || 2 * L->size_ci <= LUAI_MAXCALLS);
+}
+
 /* Incremental steps fall behind large strings, so a full collection runs halfway to the limit.
  * None runs after a halt: the parser may still use a string that an abandoned rehash has dropped. */
 static void sandbox_collect(lua_State *L) {
-    if (run.halt) return;
+    if (run.halt || !can_call_finalizer(L)) return;
     if (!run.memory_max || G(L)->totalbytes <= run.collect_at) {
         luaC_step(L);
         return;
@@ -203,6 +208,7 @@ int ebla_lua_place(lua_State *L) {
 }
 
 /* mlua refers to these libraries. They are not compiled. */
+void luaL_openlibs(lua_State *L) {}
 int luaopen_debug(lua_State *L) { return 0; }
 int luaopen_io(lua_State *L) { return 0; }
 int luaopen_os(lua_State *L) { return 0; }

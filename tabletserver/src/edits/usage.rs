@@ -40,5 +40,6 @@ pub(super) fn usage_of(node: &Node, table: TableId) -> Usage {
         run: node.extensions.get::<Statistics>().run.hash_one(0_u8),
         counts: counters_of(node, table).each_ref().map(|counter| counter.load(Ordering::Relaxed)),
         memory_bytes: node.memory.tables().get(table).map_or(0, |memory| memory.live()),
+        memory_limit_bytes: node.memory.tables().get(table).and_then(|memory| memory.limit()),
     }
 }

@@ -9,14 +9,18 @@
 //! note   := 00 · 's' · SHA-1 · '.'  → owner · pool · when it was stored
 //! ```
 //!
-//! Release 0.4 ignores notes, flushes them with the scripts, and drops the weights when it adds a script.
+//! Notes, weights and eviction need cluster version 5.
 
 use crate::bug::Bug;
-use crate::limits::{EVALUATED_BYTES_MAX, LOADED_BYTES_MAX, SCRIPT_BYTES_MAX, SCRIPTS_MAX};
-use crate::protocol::{Refusal, packed};
+use crate::limits::{
+    EVALUATED_BYTES_MAX, LOADED_BYTES_MAX, ROW_MEMORY_BYTES, SCRIPT_BYTES_MAX, SCRIPT_POOL_BYTES_MIN,
+    SCRIPT_POOL_SHARE, SCRIPTS_MAX,
+};
+use crate::protocol::{Refusal, err, packed};
 use crate::store::keys::SCRIPTS;
 use crate::store::{Cx, Result};
 use bytes::Bytes;
+use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::range::KeyRange;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -34,17 +38,23 @@ pub(crate) enum Pool {
 }
 
 impl Pool {
-    fn capacity(self) -> u64 {
-        match self {
+    fn capacity(self, memory_limit: Option<u64>) -> u64 {
+        let most = match self {
             Self::Evaluated => EVALUATED_BYTES_MAX,
             Self::Loaded => LOADED_BYTES_MAX,
-        }
+        };
+        memory_limit.map_or(most, |limit| (limit / SCRIPT_POOL_SHARE).clamp(SCRIPT_POOL_BYTES_MIN, most))
+    }
+
+    /// `EVAL` runs without storing its script, and `SCRIPT LOAD` fails.
+    fn refuse(self, why: String) -> Result<bool> {
+        if self == Self::Evaluated { Ok(false) } else { Err(err(why).into()) }
     }
 }
 
-/// A short script counts more than its bytes, which bounds the number of scripts.
+/// The memory of a script and its note. A short script counts more, which bounds the number of scripts.
 fn weight(bytes: u64, capacity: u64) -> u64 {
-    bytes.max(capacity / SCRIPTS_MAX)
+    (bytes + 2 * ROW_MEMORY_BYTES as u64).max(capacity / SCRIPTS_MAX)
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -100,8 +110,8 @@ impl Totals {
         self.bytes += bytes;
     }
 
-    fn add_weight(&mut self, pool: Pool, bytes: u64) {
-        self.weights[pool as usize] += weight(bytes, pool.capacity());
+    fn add_weight(&mut self, pool: Pool, bytes: u64, memory_limit: Option<u64>) {
+        self.weights[pool as usize] += weight(bytes, pool.capacity(memory_limit));
     }
 }
 
@@ -115,9 +125,12 @@ pub(crate) fn stored(cx: Cx, sha: &[u8]) -> Result<Option<Bytes>> {
     if sha.len() == SHA_DIGITS { cx.get(&key) } else { Ok(None) }
 }
 
-/// Tells whether the table has the script now. Only a full table can lack it.
+/// Tells whether the table has the script now.
 pub(crate) fn store(cx: Cx, sha: &str, text: &[u8], pool: Pool) -> Result<bool> {
     let (key, bytes) = (key(cx, sha.as_bytes())?, text.len() as u64);
+    if cx.rows.cluster_version() < ClusterVersion::FIFTH {
+        return store_without_note(cx, key, text, pool);
+    }
     let note_key = Note::key(&key);
     let old = match cx.get(&note_key)? {
         Some(row) => Some(Note::decode(&row)),
@@ -132,7 +145,13 @@ pub(crate) fn store(cx: Cx, sha: &str, text: &[u8], pool: Pool) -> Result<bool> 
         return Ok(old.is_some());
     }
     if old.is_none_or(|old| old.pool != note.pool) {
-        let (mut totals, fits) = make_room(cx, note, bytes)?;
+        let memory_limit = cx.rows.usage().memory_limit_bytes;
+        // One script must not displace all others.
+        let most = pool.capacity(memory_limit) / 4;
+        if bytes > most {
+            return pool.refuse(format!("this table stores scripts of {most} bytes: raise its --max-memory"));
+        }
+        let (mut totals, fits) = make_room(cx, note, bytes, memory_limit)?;
         if !fits {
             return cx.put(SCRIPTS, totals.encode()).map(|()| old.is_some());
         }
@@ -140,18 +159,33 @@ pub(crate) fn store(cx: Cx, sha: &str, text: &[u8], pool: Pool) -> Result<bool> 
             totals.add_script(bytes);
             cx.put(key, text.to_vec())?;
         }
-        totals.add_weight(pool, bytes);
+        totals.add_weight(pool, bytes, memory_limit);
         cx.put(SCRIPTS, totals.encode())?;
     }
     cx.put(note_key, note.encode()).map(|()| true)
 }
 
+/// Writes the format of release 0.4. It names no owners, so nothing is evicted.
+fn store_without_note(cx: Cx, key: Bytes, text: &[u8], pool: Pool) -> Result<bool> {
+    let is_stored = cx.get(&key)?.is_some();
+    if is_stored || cx.rows.is_full() {
+        return Ok(is_stored);
+    }
+    let [count, bytes] =
+        cx.get(&SCRIPTS)?.and_then(|row| Some(packed::read_record::<2>(&row)?.0)).unwrap_or_default();
+    if count >= SCRIPTS_MAX || bytes >= LOADED_BYTES_MAX {
+        return pool.refuse("too many scripts: use SCRIPT FLUSH, or run `ebla upgrade finalize`".to_owned());
+    }
+    cx.put(SCRIPTS, packed::record(&[count + 1, bytes + text.len() as u64], &[]))?;
+    cx.put(key, text.to_vec()).map(|()| true)
+}
+
 /// Evicts scripts if the pool has no space for a new one. Gives what remains, and whether the script may enter.
 ///
 /// Scripts may be what has filled a table. So a full table shrinks the pool, and admits only owners that hold little.
-fn make_room(cx: Cx, new: Note, bytes: u64) -> Result<(Totals, bool)> {
+fn make_room(cx: Cx, new: Note, bytes: u64, memory_limit: Option<u64>) -> Result<(Totals, bool)> {
     let is_full = cx.rows.is_full();
-    let capacity = if is_full { EVALUATED_BYTES_MAX } else { new.pool.capacity() };
+    let capacity = if is_full { Pool::Evaluated } else { new.pool }.capacity(memory_limit);
     let space = capacity - weight(bytes, capacity);
     let known = cx.get(&SCRIPTS)?.map_or_else(|| Some(Totals::default()), |row| Totals::decode(&row));
     if let Some(totals) = known.filter(|totals| !is_full && totals.weights[new.pool as usize] <= space) {
@@ -169,7 +203,7 @@ fn make_room(cx: Cx, new: Note, bytes: u64) -> Result<(Totals, bool)> {
     let mut totals = Totals::default();
     for entry in pool.iter().chain(&others) {
         totals.add_script(entry.bytes);
-        totals.add_weight(entry.note.pool, entry.bytes);
+        totals.add_weight(entry.note.pool, entry.bytes, memory_limit);
     }
     let own = pool.iter().filter(|entry| entry.note.owner == new.owner);
     let share: u64 = own.map(|entry| weight(entry.bytes, capacity)).sum();

@@ -77,6 +77,19 @@ fn a_deadline_halts_every_long_call() {
     }
 }
 
+/// If a collection threw, the deepest call would fail, and its caller would return a lesser depth.
+#[test]
+fn a_collection_throws_nothing_at_the_limit_of_nesting() {
+    let lua = Lua::new_with(StdLib::NONE, LuaOptions::new()).unwrap();
+    let code = "local garbage, model = ..., newproxy(true) getmetatable(model).__gc = type \
+                local function descend(depth) \
+                  local ok, deepest = pcall(descend, depth + 1) if ok then return deepest end \
+                  for n = 1, garbage do newproxy(model) end return depth \
+                end return descend(1)";
+    let depth = |garbage: u32| lua.load(code).call::<u32>(garbage).unwrap();
+    assert_eq!(depth(20_000), depth(0));
+}
+
 #[test]
 fn a_script_cannot_catch_its_limits_or_leave_anything_behind() {
     let mut world = World::new(PAGE_BYTES);
@@ -165,6 +178,34 @@ fn a_token_that_floods_the_scripts_evicts_only_its_own() {
         assert!(bytes as u64 <= LOADED_BYTES_MAX + EVALUATED_BYTES_MAX);
     }
     SEEDED.set(None);
+}
+
+#[test]
+fn scripts_leave_a_table_in_memory_to_its_keys() {
+    let world = &mut World::new(PAGE_BYTES);
+    world.store.memory_limit_bytes = Some(8 << 20);
+    store(world, 2, 0..1, (9, Pool::Loaded));
+    store(world, 1, 10..30, (100_000, Pool::Loaded));
+    store(world, 1, 30..50, (100_000, Pool::Evaluated));
+    let long = format!("return 1{}", " ".repeat(140_000));
+    assert_eq!(eval(world, &long), ":1\r\n");
+    let reply = world.send(Request::of(["script", "load", long.as_str()]).unwrap());
+    assert!(text(&reply).contains("--max-memory"));
+    assert!(exists(world, 0) && exists(world, 29) && exists(world, 49));
+    assert!(world.store.rows.values().map(Bytes::len).sum::<usize>() <= 1 << 20);
+}
+
+#[test]
+fn scripts_keep_their_format_until_the_upgrade_is_finalized() {
+    let world = &mut World::new(PAGE_BYTES);
+    world.store.is_unfinalized = true;
+    let sha = world.call("script load 'return 1'");
+    eval(world, "return 2");
+    assert_eq!(world.store.rows.keys().filter(|key| key.starts_with(&SCRIPTS)).count(), 3);
+    assert_eq!(world.store.rows[&SCRIPTS], packed::record(&[2, 16], &[]));
+    world.store.is_unfinalized = false;
+    store(world, 1, 0..9, (SCRIPT_BYTES_MAX, Pool::Evaluated));
+    assert_eq!(world.call(&format!("evalsha {} 0", text(sha.bytes()))), Reply::Integer(1));
 }
 
 #[test]

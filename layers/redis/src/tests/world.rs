@@ -5,7 +5,7 @@ use crate::{Call, Outcome, Pipeline, Request, Settings};
 use bytes::Bytes;
 use ebla_kernel::edit::{
     Answers, Chunk, Editor, Message, Order, Permits, RowEdit, Rows, Scope, Stop, Stored, TableDialect as _,
-    Tidied,
+    Tidied, Usage,
 };
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::meta::ClusterVersion;
@@ -27,11 +27,16 @@ pub struct Store {
     /// Set if the table is full.
     pub fill_percent: Option<u64>,
     pub is_unfinalized: bool,
+    pub memory_limit_bytes: Option<u64>,
 }
 
 impl Stored for Store {
     fn caller(&self) -> u64 {
         self.caller
+    }
+
+    fn usage(&self) -> Usage {
+        Usage { memory_limit_bytes: self.memory_limit_bytes, ..Usage::default() }
     }
 
     fn is_full(&self) -> bool {
