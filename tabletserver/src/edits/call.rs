@@ -4,6 +4,7 @@ use super::dialects::{dialect_of, stopped};
 use super::limits::CALL_EDITS_MAX;
 use super::messages::room_of;
 use super::queue::{Call, Class, Queue, Ran, Wait};
+use super::reclaim::check_full;
 use super::stored::{TabletRows, scope};
 use super::{task, usage};
 use crate::request::{Node, check_level, from_file, stopping, wrong_shape};
@@ -213,7 +214,14 @@ impl CheckedEdits {
         let (count, class) = (self.edits.len(), Class { level: self.level, frees_space: false });
         let edits = self.edits.into_iter().collect();
         let call = Call { edits, count, bytes: self.bytes, class, deadline, caller: self.caller, wait };
-        let Ran { answers, ts, deliveries } = task::run(node, (&self.table, &self.tablet), call).await?;
+        let Ran { answers, ts, deliveries, refused_bytes } =
+            task::run(node, (&self.table, &self.tablet), call).await?;
+        // A failed edit has changed nothing, so its client may repeat it.
+        if let Some(bytes) = refused_bytes
+            && matches!(answers[..], [Err(_)])
+        {
+            check_full(node, &self.table, bytes, deadline).await?;
+        }
         Ok(match ts {
             Some(ts) => EditResponse { delivered: deliveries.counts().await, ..response(answers, ts) },
             None => {

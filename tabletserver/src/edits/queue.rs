@@ -84,11 +84,13 @@ pub(super) struct Ran {
     /// None if it is not known whether they took effect.
     pub ts: Option<Hlc>,
     pub deliveries: Deliveries,
+    /// The memory that a full table has refused to its first try.
+    pub refused_bytes: Option<u64>,
 }
 
 impl Ran {
     pub(super) fn unknown(answers: Answers) -> Self {
-        Self { answers, ts: None, deliveries: Deliveries::default() }
+        Self { answers, ts: None, deliveries: Deliveries::default(), refused_bytes: None }
     }
 }
 

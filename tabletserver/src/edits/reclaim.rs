@@ -49,7 +49,7 @@ pub fn deleted_ranges(node: &Node, table: &TableInfo) -> Vec<(Arc<TabletHandle>,
 }
 
 /// Checks that live data leaves no space for a refused write of so many bytes. Otherwise it fails with `OVERLOADED`, and
-/// the client retries. The future is boxed, because it runs calls from within a call.
+/// the client retries. The future is boxed, so that those of writes stay small.
 pub(super) fn check_full(
     node: &Arc<Node>,
     table: &Arc<TableInfo>,

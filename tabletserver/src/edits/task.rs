@@ -5,7 +5,6 @@ use super::dialects::stopped;
 use super::limits::{FILL_MS_MAX, WAITERS_CHECKED_EVERY};
 use super::messages::{lose, publish};
 use super::queue::{Call, Class, Queue, Queued, Ran, Reply};
-use super::reclaim::check_full;
 use super::stored::{TabletRows, scope};
 use super::usage;
 use crate::request::{Node, from_file, stopping};
@@ -48,15 +47,7 @@ pub(super) async fn run(
         // A server that ends drops its editors. Their calls may have taken effect.
         let lost = |_| Reply::Ran(Ran::unknown(vec![Ok(bytes::Bytes::new()); call.count]));
         match reply.await.unwrap_or_else(lost) {
-            Reply::Ran(ran) => {
-                // A failed edit has changed nothing, so its client may repeat it.
-                if let Some(bytes) = refused_bytes
-                    && matches!(ran.answers[..], [Err(_)])
-                {
-                    check_full(node, table, bytes, call.deadline).await?;
-                }
-                return Ok(ran);
-            }
+            Reply::Ran(ran) => return Ok(Ran { refused_bytes, ..ran }),
             // The first edit may fit alone, or else free some space.
             Reply::Refused(ApiError { reason: Reason::MemoryLimit | Reason::DiskFull, metadata, .. })
                 if !call.class.frees_space
@@ -65,7 +56,7 @@ pub(super) async fn run(
                 call.class.frees_space = std::mem::replace(&mut call.count, 1) == 1;
                 refused_bytes = metadata
                     .get("bytes")
-                    .filter(|_| call.class.frees_space)
+                    .filter(|_| call.class.frees_space && call.wait.is_none())
                     .and_then(|bytes| bytes.parse().ok());
             }
             Reply::Refused(error) => return Err(error),
@@ -228,7 +219,7 @@ impl Task {
             for (Held { queued, messages, tally, .. }, answers) in work.editor.committed(pos) {
                 usage::record(&queued.table, tally);
                 let deliveries = publish(&self.node, &queued.table.table.name, messages);
-                queued.reply(Reply::Ran(Ran { answers, ts: Some(ts), deliveries }));
+                queued.reply(Reply::Ran(Ran { answers, ts: Some(ts), deliveries, refused_bytes: None }));
             }
         }
     }
