@@ -59,6 +59,8 @@ struct Hand {
     next: Bytes,
     /// Bytes of evictions that were asked for.
     asked: u64,
+    /// The newest range tombstone that has to go before the next eviction.
+    awaited: Option<Hlc>,
     /// The eviction of a dialect that is under way. It ends with the next place of the hand.
     dialect: Option<oneshot::Receiver<Bytes>>,
     answers: mpsc::UnboundedReceiver<Answered>,
@@ -68,11 +70,19 @@ struct Hand {
 impl Default for Hand {
     fn default() -> Self {
         let (answer_to, answers) = mpsc::unbounded_channel();
-        Self { next: Bytes::new(), asked: 0, dialect: None, answers, answer_to }
+        Self { next: Bytes::new(), asked: 0, awaited: None, dialect: None, answers, answer_to }
     }
 }
 
 impl Hand {
+    /// Whether a table with range tombstones of these times evicts. It waits only for those that it has met first with
+    /// this surplus. Otherwise frequent range deletes would stop all evictions.
+    fn may_evict(&mut self, surplus: u64, deleted: &[Hlc]) -> bool {
+        let newest = deleted.iter().copied().max().filter(|_| surplus > 0);
+        self.awaited = newest.map(|newest| self.awaited.unwrap_or(newest));
+        surplus > 0 && deleted.iter().all(|ts| Some(*ts) > self.awaited)
+    }
+
     fn take_answers(&mut self) {
         let answers = std::iter::from_fn(|| self.answers.try_recv().ok()).flatten();
         for (bytes, answer) in answers {
@@ -140,17 +150,19 @@ impl MemoryKeeper {
         // A restore puts rows and range tombstones there again, and would undo an eviction.
         let is_pressed = is_tight(table, short) && info.table.restoring_job_id == 0;
         let deleted = if is_pressed { edits::deleted_ranges(&self.node, info) } else { Vec::new() };
-        self.collect(info, table, short, deleted.iter().map(|(_, tombstone)| tombstone.ts).min());
-        hand.take_answers();
-        if is_pressed && deleted.is_empty() {
-            self.evict(info, table, hand);
-        }
+        let times: Vec<Hlc> = deleted.iter().map(|(_, tombstone)| tombstone.ts).collect();
+        self.collect(info, table, short, times.iter().copied().min());
         for (tablet, tombstone) in deleted {
             if tombstone.ts <= self.node.floors.floor(info.id)
                 && let Err(error) = self.collect_range(&tablet, tombstone.range)
             {
                 error!(error = &error as &dyn std::error::Error, "cannot free a deleted range");
             }
+        }
+        hand.take_answers();
+        let surplus = if is_pressed { table.surplus(table.live()) } else { 0 };
+        if hand.may_evict(surplus, &times) {
+            self.evict(info, table, surplus, hand);
         }
     }
 
@@ -223,9 +235,8 @@ impl MemoryKeeper {
     }
 
     /// Removes the coldest rows of what is led here while the table takes too much.
-    fn evict(&self, info: &Arc<TableInfo>, table: &Arc<MemoryTable>, hand: &mut Hand) {
-        let wanted = table.surplus(table.live());
-        if wanted == 0 || hand.asked > 0 || hand.dialect.is_some() {
+    fn evict(&self, info: &Arc<TableInfo>, table: &Arc<MemoryTable>, wanted: u64, hand: &mut Hand) {
+        if hand.asked > 0 || hand.dialect.is_some() {
             return;
         }
         if info.shape == Shape::Dialect {
@@ -410,6 +421,15 @@ mod tests {
         assert_eq!(keeper.firmly_held(&info), at);
         keeper.node.pins.exported.raise(TABLE, at);
         assert_eq!(keeper.firmly_held(&info), Hlc::MAX);
+    }
+
+    #[test]
+    fn frequent_range_deletes_only_delay_an_eviction() {
+        let mut hand = Hand::default();
+        let rounds = [(9, [1, 2]), (9, [2, 3]), (9, [3, 4]), (0, [4, 5]), (9, [5, 6])];
+        let evicts = rounds.map(|(surplus, deleted)| hand.may_evict(surplus, &deleted.map(Hlc)));
+        assert_eq!(evicts, [false, false, true, false, false]);
+        assert!(hand.may_evict(9, &[]));
     }
 
     #[tokio::test]
