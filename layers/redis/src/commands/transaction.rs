@@ -17,8 +17,9 @@ fn watches(packed: &[u8]) -> impl Iterator<Item = ([u64; 2], &[u8])> {
 pub(super) fn watch(cx: Cx, args: Args<'_>) -> Result<Reply> {
     let mut watches = Vec::new();
     for name in &args[1..] {
-        let (exists, key) = (cx.find(name)?.is_some(), cx.key_of(name));
-        packed::put(&mut watches, &packed::record(&[cx.rows.changed_at(&key)?.0, exists.into()], &key));
+        let (head, key) = (cx.find(name)?, cx.key_of(name));
+        let changed = cx.changed_ts(&key, head.as_ref())?;
+        packed::put(&mut watches, &packed::record(&[changed, head.is_some().into()], &key));
     }
     if cx.is_read { Ok(watches.into()) } else { Err(Fail::Again) }
 }
@@ -43,7 +44,8 @@ pub(super) fn exec(cx: Cx, args: Args<'_>) -> Result<Reply> {
             return Err(Refusal::CROSS_SLOT.into());
         }
         cx.require(Action::Read, Keys::One(keys::place(key).1))?;
-        let (exists, changed) = (cx.find_row(key.to_vec().into())?.is_some(), cx.rows.changed_at(key)?.0);
+        let head = cx.find_row(key.to_vec().into())?;
+        let (exists, changed) = (head.is_some(), cx.changed_ts(key, head.as_ref())?);
         // The store forgets a deletion after the retention.
         if exists != (existed == 1) || changed > ts || exists && changed != ts {
             return Ok(Reply::NullArray);

@@ -195,7 +195,7 @@ impl Upkeep {
             return Ok(Bytes::new());
         };
         head.sweep(cx)?;
-        cx.write(&mut head)?;
+        cx.write_swept(&mut head)?;
         Ok(if head.garbage.is_some() { Bytes::from_static(Tidied::UNFINISHED) } else { Bytes::new() })
     }
 

@@ -6,6 +6,7 @@
 //! ```
 //!
 //! While a collection has garbage, its type has 8 added, and the list of its detached pages precedes the root page.
+//! A head that the sweep wrote has 16 added, and a timestamp directly before the root page.
 
 use super::keys;
 use crate::protocol::packed;
@@ -44,6 +45,7 @@ impl Kind {
 
 /// Added to the stored type. Release 0.4.0 knows no such types.
 const HAS_GARBAGE: u64 = 8;
+const IS_SWEPT: u64 = 16;
 
 /// A leaf without elements.
 pub(super) const EMPTY_PAGE: Bytes = Bytes::from_static(&[0]);
@@ -67,6 +69,8 @@ pub(crate) struct Head {
     pub(super) stream_state: Bytes,
     /// Set from a large removal until its sweep ends: the numbers of the detached pages.
     pub garbage: Option<Vec<u64>>,
+    /// Set if the sweep wrote the row: the timestamp of the last change by a command.
+    pub(super) changed_ts: Option<u64>,
     /// A string, or a root page. It is empty if each member is a row.
     pub body: Bytes,
 }
@@ -86,19 +90,23 @@ impl Head {
             member_bytes: 0,
             stream_state,
             garbage: None,
+            changed_ts: None,
             body,
         }
     }
 
     pub(crate) fn decode(key: Bytes, value: &Bytes) -> Option<Self> {
         let ([kind, expires_ms], mut rest) = packed::read_record(value)?;
-        let mut head = Self::new(key, KINDS.get(usize::try_from(kind & !HAS_GARBAGE).ok()?)?.0);
+        let mut head = Self::new(key, KINDS.get(usize::try_from(kind & !(HAS_GARBAGE | IS_SWEPT)).ok()?)?.0);
         if head.kind != Kind::String {
             ([head.id, head.last_page, head.len, head.member_bytes], rest) = packed::read_record(rest)?;
             head.stream_state = value.slice_ref(packed::take(&mut rest)?);
             if kind & HAS_GARBAGE != 0 {
                 let mut detached = packed::take(&mut rest)?;
                 head.garbage = Some(std::iter::from_fn(|| packed::take_number(&mut detached)).collect());
+            }
+            if kind & IS_SWEPT != 0 {
+                head.changed_ts = Some(packed::take_number(&mut rest)?);
             }
         }
         Some(Self {
@@ -112,7 +120,9 @@ impl Head {
     pub(super) fn encode(&self) -> Bytes {
         let Self { id, last_page, len, member_bytes, ref stream_state, ref body, .. } = *self;
         let numbers = [
-            self.kind as u64 + if self.garbage.is_some() { HAS_GARBAGE } else { 0 },
+            self.kind as u64
+                + HAS_GARBAGE * u64::from(self.garbage.is_some())
+                + IS_SWEPT * u64::from(self.changed_ts.is_some()),
             self.expires_ms.unwrap_or(0),
             id,
             last_page,
@@ -130,6 +140,9 @@ impl Head {
         row.extend_from_slice(stream_state);
         if let Some(detached) = &self.garbage {
             packed::put(&mut row, &packed::record(detached, &[]));
+        }
+        if let Some(ts) = self.changed_ts {
+            packed::put_number(&mut row, ts);
         }
         row.extend_from_slice(body);
         row.into()

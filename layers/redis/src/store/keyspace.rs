@@ -8,6 +8,7 @@ use crate::limits::CHUNK_ROWS;
 use crate::protocol::{Refusal, packed};
 use bytes::Bytes;
 use ebla_kernel::edit::Counter;
+use ebla_kernel::hlc::Hlc;
 use ebla_kernel::range::KeyRange;
 
 pub(crate) const WRONG_TYPE: Refusal =
@@ -66,6 +67,7 @@ impl Context<'_, '_> {
     /// Writes a head without an event of its own.
     pub(crate) fn write(&mut self, head: &mut Head) -> Result<()> {
         head.disown_garbage();
+        head.changed_ts = None;
         if !std::mem::replace(&mut head.exists, true) {
             self.notify(&head.key, b'n', "new")?;
         }
@@ -73,6 +75,22 @@ impl Context<'_, '_> {
             return Ok(());
         }
         self.put(head.key.clone(), head.encode())
+    }
+
+    /// Writes a head after a sweep. `WATCH` sees no change, unless the change before it has no timestamp yet.
+    pub(crate) fn write_swept(&mut self, head: &mut Head) -> Result<()> {
+        head.disown_garbage();
+        let ts = self.changed_ts(&head.key, Some(&*head))?;
+        head.changed_ts = (ts != Hlc::MAX.0).then_some(ts);
+        self.put(head.key.clone(), head.encode())
+    }
+
+    /// When a command has last changed a key, whose head this is.
+    pub(crate) fn changed_ts(&mut self, key: &[u8], head: Option<&Head>) -> Result<u64> {
+        match head.and_then(|head| head.changed_ts) {
+            Some(ts) => Ok(ts),
+            None => Ok(self.rows.changed_at(key)?.0),
+        }
     }
 
     /// Writes a head that `event` has changed. A collection goes with its last member.

@@ -1,6 +1,6 @@
 //! Large removals, and scripts in a full table.
 
-use super::world::{TINY_PAGES, World};
+use super::world::{TINY_PAGES, World, request};
 use crate::Request;
 use crate::bug::{Bug, SEEDED};
 use crate::limits::PAGE_BYTES;
@@ -50,6 +50,19 @@ fn r1_r2_a_large_removal_hides_its_members_and_the_sweep_frees_only_those() {
         SEEDED.set(Some(bug));
         assert!(!holds(), "{bug:?} goes unnoticed");
     }
+}
+
+#[test]
+fn r4_the_sweep_is_no_change_for_a_watch() {
+    let mut world = World::new(TINY_PAGES);
+    world.call(&format!("zadd k{}", repeated(400, |n| format!(" {n} m{n}"))));
+    world.call("zremrangebyscore k 21 370");
+    let watches = world.call("watch k");
+    assert!(has_garbage(&world));
+    world.tidy();
+    let exec = || Request::transaction(watches.bytes(), &[request("zincrby k 1 m1")]).unwrap();
+    assert_ne!(world.send(exec()), b"*-1\r\n");
+    assert_eq!(world.send(exec()), b"*-1\r\n");
 }
 
 #[test]
