@@ -45,6 +45,17 @@ def test_info_counts_each_key_and_lookup_once(port, flags):
     wait(lambda: client.info().get("used_memory", 0) > 0)
 
 
+def test_a_plain_info_lists_the_keys_that_its_token_may_read(port):
+    admin, narrow = port.table(), port.holder("narrow", "--allow", "read redis/a")
+    admin.mset({"a": 1, "b": 2, "c": 3})
+    admin.move("c", 15)
+
+    def counts(client):
+        return {name: value["keys"] for name, value in client.info().items() if name.startswith("db")}
+
+    wait(lambda: counts(admin) == {"db0": 2, "db15": 1} and counts(narrow) == {"db0": 1})
+
+
 def test_info_shows_a_full_cache(port):
     client = port.table("--kind", "memory", "--max-memory", "1MiB", "--eviction", "lru")
     for key in range(30):

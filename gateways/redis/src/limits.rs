@@ -65,6 +65,12 @@ pub const IMPORT_NAMED: usize = 100;
 /// How long an `INFO` without sections waits for the leaders. Libraries send it before they use a connection.
 pub const INFO_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A count of keys that takes less is repeated for each `INFO`, so that those of a small table are current.
+pub const KEY_COUNT_QUICK: Duration = Duration::from_millis(25);
+
+/// A slower count is reused for so many times its excess. Counting a large table then takes about 5 % of a core.
+pub const KEY_COUNT_REST_FACTOR: u32 = 20;
+
 /// Runs of servers whose counters a port remembers. Each restart of a leader adds one.
 pub const COUNTED_RUNS_MAX: usize = 10_000;
 

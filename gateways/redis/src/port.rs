@@ -7,7 +7,7 @@ use crate::order::{Order, Turn};
 use crate::peer::Peer;
 use crate::session::Session;
 use crate::socket::Socket;
-use crate::statistics::Statistics;
+use crate::statistics::{KeyCounts, Statistics};
 use crate::table::RedisTable;
 use ebla_client::Error;
 use ebla_gateway::{Accounts, Budget, ConnectionLimit, Incoming, LazyClient, Port};
@@ -37,13 +37,14 @@ pub struct Settings {
 /// What the connections of one token share.
 pub struct Account {
     pub(crate) client: LazyClient,
+    pub(crate) key_counts: Arc<KeyCounts>,
     checked: Mutex<Option<(Instant, Result<(), Error>)>>,
     hub: OnceLock<Hub>,
 }
 
 impl From<LazyClient> for Account {
     fn from(client: LazyClient) -> Self {
-        Self { client, checked: Mutex::default(), hub: OnceLock::new() }
+        Self { client, key_counts: Arc::default(), checked: Mutex::default(), hub: OnceLock::new() }
     }
 }
 

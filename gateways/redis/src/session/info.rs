@@ -7,6 +7,7 @@ use crate::table::refusal;
 use crate::{lock, statistics};
 use ebla_redis::limits::DATABASES;
 use ebla_redis::protocol::{Args, Refusal, is};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ impl Session {
         let record = table.client.cached_table(&table.name).await.map_err(refusal)?;
         let spec = record.spec.unwrap_or_default();
         // Without an answer of all leaders, their fields are left out. A monitor would take 0 for true.
-        let mut usage = None;
+        let (mut usage, deadline) = (None, tokio::time::Instant::now() + INFO_TIMEOUT);
         if is_default || names_usage {
             let timeout = if names_usage { Duration::MAX } else { INFO_TIMEOUT };
             usage = tokio::time::timeout(timeout, self.ask(0, &[b"usage"])).await.ok().and_then(Result::ok);
@@ -29,9 +30,13 @@ impl Session {
         let [memory, counters] = usage
             .map(|usage| lock(&self.gateway.statistics).update(record.id, &usage, table.is_in_memory))
             .unwrap_or_default();
-        // Counting keys reads them, and libraries send `INFO` with each connection.
-        let keyspace =
-            if is_named("keyspace") { self.keyspace(table.has_slots).await? } else { String::new() };
+        let keyspace = match self.account.as_ref().map(|account| Arc::clone(&account.key_counts)) {
+            _ if is_named("keyspace") => Some(self.keyspace(table.has_slots).await?),
+            Some(counts) if is_default && !memory.is_empty() => {
+                counts.recent(Arc::clone(&table), record.id, deadline).await
+            }
+            _ => None,
+        };
         let limit = statistics::size("maxmemory", spec.memory_bytes_max());
         let identity = table.client.table_identity(&record);
         let sections = [
@@ -42,25 +47,23 @@ impl Session {
             ("Stats", format!("{} {counters}", self.port_counters())),
             ("Replication", "role:master connected_slaves:0".to_owned()),
             ("Cluster", format!("cluster_enabled:{}", u8::from(table.has_slots))),
-            ("Keyspace", keyspace),
         ];
-        let shown = sections.iter().filter(|(name, _)| is_default && *name != "Keyspace" || is_named(name));
+        let keyspace = keyspace.map(|fields| ("Keyspace", fields));
+        let shown = sections.iter().filter(|(name, _)| is_default || is_named(name)).chain(&keyspace);
         let shown: Vec<_> = shown.map(|(name, fields)| format!("# {name}\r\n{}", lines(fields))).collect();
         Ok(verbatim(&shown.join("\r\n")))
     }
 
     async fn keyspace(&mut self, has_slots: bool) -> Result<String, Refusal> {
+        match self.ask(0, &[b"keyspace"]).await {
+            // A leader of release 0.4.0 only counts keys.
+            Err(Refusal(text)) if text.contains("unknown command") => {}
+            reply => return Ok(statistics::keyspace(&reply?)),
+        }
         let mut databases = Vec::new();
         for db in 0..if has_slots { 1 } else { DATABASES } {
-            let reply = self.ask(db, &[b"keyspace"]).await;
-            databases.extend(match reply {
-                // A leader of release 0.4.0 only counts keys.
-                Err(Refusal(text)) if text.contains("unknown command") => {
-                    let keys = self.ask(db, &[b"dbsize"]).await?.number();
-                    keys.filter(|keys| *keys > 0).map(|keys| format!("db{db}:keys={keys}"))
-                }
-                reply => statistics::keyspace(db, &reply?),
-            });
+            let keys = self.ask(db, &[b"dbsize"]).await?.number();
+            databases.extend(keys.filter(|keys| *keys > 0).map(|keys| format!("db{db}:keys={keys}")));
         }
         Ok(databases.join(" "))
     }

@@ -1,7 +1,7 @@
 //! Walks through the keys of a database, or the members of a key. Each covers one tablet.
 
 use super::sets::in_order;
-use crate::limits::{COUNTED_KEYS_MAX, SAMPLE_ROWS, TIDY_ROWS};
+use crate::limits::{COUNTED_KEYS_MAX, DATABASES, SAMPLE_ROWS, TIDY_ROWS};
 use crate::protocol::{Args, Options, Refusal, Reply, double, err, integer, is, text};
 use crate::store::keys::Slot;
 use crate::store::sorted::score_in;
@@ -83,8 +83,15 @@ pub(super) fn dbsize(cx: Cx, _: Args<'_>) -> Result<Reply> {
     count_keys(cx, |_| {}).map(Reply::from)
 }
 
-/// One row for `INFO`: the keys, those with an expiry, and their mean time to live in milliseconds.
+/// One row for each database, for `INFO`.
 pub(super) fn keyspace(cx: Cx, _: Args<'_>) -> Result<Reply> {
+    let databases = if cx.table.has_slots { 1 } else { DATABASES };
+    (0..databases).map(|db| keyspace_row(cx, db)).collect::<Result<Vec<_>>>().map(Reply::Array)
+}
+
+/// The database, its keys, those with an expiry, and their mean time to live in milliseconds.
+fn keyspace_row(cx: Cx, db: u8) -> Result<Reply> {
+    cx.db = db;
     let (now_ms, mut seen, mut expiring, mut ttls_ms) = (cx.now_ms, 0_u128, 0_u128, 0_u128);
     let keys = count_keys(cx, |expires_ms| {
         seen += 1;
@@ -94,7 +101,7 @@ pub(super) fn keyspace(cx: Cx, _: Args<'_>) -> Result<Reply> {
         }
     })?;
     let (expires, ttl_ms) = (u128::from(keys) * expiring / seen.max(1), ttls_ms / expiring.max(1));
-    Ok(Reply::array([Reply::array([keys, expires as u64, ttl_ms as u64])]))
+    Ok(Reply::array([u64::from(db), keys, expires as u64, ttl_ms as u64]))
 }
 
 /// Counts keys, and visits the expiry of each that it reads.
