@@ -19,6 +19,8 @@ POPS = [
     "brpop {0} 0.001",
     "blmpop 0 2 {0} {1} left count 2",
     "lpop {0} 2",
+    "incr n\nbrpop {0} {1} 0",
+    "hello 3\nsubscribe pushed\nblpop {0} 0",
     "multi\nrpop {0}\nblpop {1} 0\nexec",
     "eval \"return redis.call('lpop', KEYS[1])\" 1 {0}",
 ]
@@ -98,7 +100,8 @@ class Run:
 
     def push(self, keys=QUEUES):
         first, self.pushed = self.pushed, self.pushed + self.random.randint(1, 3)
-        self.produce([f"rpush {self.random.choice(keys)} <{number}>" for number in range(first, self.pushed)])
+        pushes = [f"rpush {self.random.choice(keys)} <{number}>" for number in range(first, self.pushed)]
+        self.produce([*pushes, "publish pushed 1"])
 
     def pop(self):
         pops = self.random.choices(POPS, k=self.random.randint(1, 4))
@@ -139,7 +142,7 @@ class Run:
         subscriber.topics ^= {topic}
 
     def publish(self):
-        lines = []
+        lines = self.random.choice([[], ["incr n"]])
         for channel in self.random.choices(TOPICS[:3], k=self.random.randint(1, 3)):
             self.published += 1
             lines.append(f"publish {channel} <{self.published}>")

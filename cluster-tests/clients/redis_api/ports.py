@@ -35,6 +35,8 @@ def blocked(client, count):
 
 
 class Port(Dev):
+    password, has_slots = "", False
+
     def __init__(self, *options):
         (self.address,) = free_addresses(1)
         super().__init__("--redis", self.address, *options)
@@ -43,6 +45,11 @@ class Port(Dev):
         """Replaces the table, and connects."""
         self.ebla("table", "drop", "redis", "--yes")
         self.ebla("table", "create", "redis", "--shape", "redis", *flags)
+        if self.has_slots != ("--hash-slots" in flags):
+            # The port's cached definition can be a second old.
+            login, stale = f"auth {self.password}\n" * bool(self.password), b"cluster_enabled:%d" % self.has_slots
+            wait(lambda: stale not in transcript(self.address, f"{login}info cluster\n".encode()))
+            self.has_slots = not self.has_slots
         return connect(self.address)
 
 

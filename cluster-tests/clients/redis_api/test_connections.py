@@ -6,7 +6,9 @@ import redis
 from harness import TIMEOUT_S, shared, size, wait
 
 from .generator import Connection, Run, elements
-from .ports import Port, connect, real_redis
+from .ports import Port, blocked, connect, real_redis, send
+
+TABLES = ["", "--kind memory --max-memory 64MiB", "--hash-slots --split-at 1", "--kind memory --hash-slots"]
 
 
 @pytest.fixture
@@ -32,13 +34,47 @@ def test_redis_keeps_the_invariants_of_seeded_connections():
         check_run(address, seed, races=False)
 
 
-@pytest.mark.parametrize(("first", "flags"), list(enumerate(["", "--kind memory --max-memory 64MiB", "--hash-slots"])))
+@pytest.mark.parametrize(("first", "flags"), list(enumerate(TABLES)))
 def test_each_element_is_delivered_once_or_stays_in_its_list(port, first, flags):
-    # A port remembers for some seconds whether its table has slots.
-    port = Port() if "slots" in flags else port
     port.table(*flags.split())
-    for seed in range(first, size(3, 30), 3):
+    for seed in range(first, size(4, 40), len(TABLES)):
         check_run(port.address, seed, races=True)
+
+
+def test_patterns_hear_the_scripts_and_transactions_of_every_tablet(port):
+    client = port.table("--hash-slots", "--split-at", 8_000)
+    subscriber = Connection(port.address).call("psubscribe n*", "subscribe news")
+    for number, key in enumerate("ab"):
+        assert client.eval(f"redis.call('publish', 'news', '<{number}>') return 7", 1, key) == 7
+        assert client.pipeline().incr(key).publish("notes", f"<{number}>").execute() == [1, 0]
+    client.publish("notes", "end")
+    assert subscriber.hears("end") and elements(subscriber.received) == [0, 0, 0, 1, 1, 1]
+
+
+def test_a_connection_follows_a_table_that_is_created_again(port):
+    reader, writer = connect(port.address), connect(port.address)
+    for flags in ["--hash-slots"], [], ["--hash-slots"]:
+        port.table(*flags)
+        assert writer.pipeline(transaction=False).incr("a").incr("b").execute() == [1, 1] and reader.get("a") == b"1"
+
+
+@pytest.mark.parametrize(
+    ("pop", "push", "take"),
+    [
+        ("brpop q 0", "lpush q job", "rpop q"),
+        ("blmove q taken left right 0", "lpush q job", "rpop q"),
+        ("bzpopmin q 0", "zadd q 1 job", "zrem q job"),
+    ],
+)
+def test_a_worker_that_has_gone_takes_no_job(port, pop, push, take):
+    client = port.table()
+    for _ in range(size(8, 200)):
+        with send(port.address, f"{pop}\n".encode()):
+            blocked(client, 1)
+        client.execute_command(*push.split())
+        wait(lambda: client.execute_command(*take.split()))
+        blocked(client, 0)
+    assert client.dbsize() == 0
 
 
 def test_a_burst_reaches_every_subscriber(port):

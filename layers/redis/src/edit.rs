@@ -3,7 +3,7 @@
 //! ```text
 //! edit   := flags (1) · database (1) · slot (2) · ticket, if any · packed arguments
 //! answer := a reply in the client's protocol | 00 00 | 01 · timeout · packed arguments | 02 · slot · reply | 03 00
-//!           | 04 00 · packed answers
+//!           | 04 00 · packed answers | 05 · length · packed channels and messages · reply
 //! ```
 
 use crate::commands::Command;
@@ -116,7 +116,7 @@ pub(crate) struct Header {
     pub db: u8,
     pub slot: Slot,
     pub is_read: bool,
-    /// The command has blocked before.
+    /// The command has blocked before. For a script or transaction, which cannot block: the port takes [`Interim::Unmatched`].
     pub is_blocked: bool,
     /// It is a `GET` that travels alone, and its key is that of the head.
     pub is_get: bool,
@@ -197,6 +197,8 @@ pub(crate) enum Interim<'a> {
     Forgotten,
     /// To an inquiry: the packed answers of the first edits of the call.
     Replayed(&'a [u8]),
+    /// Packed channels and messages that the port forwards to the tablet of the patterns, and the reply.
+    Unmatched(&'a [u8], &'a [u8]),
 }
 
 impl<'a> Interim<'a> {
@@ -204,6 +206,9 @@ impl<'a> Interim<'a> {
         match *self {
             Self::Forgotten => packed::record(&[3, 0], &[]),
             Self::Replayed(answers) => packed::record(&[4, 0], answers),
+            Self::Unmatched(messages, reply) => {
+                packed::record(&[5, messages.len() as u64], &[messages, reply].concat())
+            }
             Self::Again => packed::record(&[0, 0], &[]),
             Self::Blocked(timeout_ms, command) => packed::record(&[1, timeout_ms], command),
             Self::Partial(next, reply) => packed::record(&[2, next.0.into()], reply),
@@ -218,6 +223,9 @@ impl<'a> Interim<'a> {
             ([2, next], reply) => Some(Self::Partial(Slot(next as u16), reply)),
             ([3, _], _) => Some(Self::Forgotten),
             ([4, _], answers) => Some(Self::Replayed(answers)),
+            ([5, length], rest) => {
+                rest.split_at_checked(length as usize).map(|(messages, reply)| Self::Unmatched(messages, reply))
+            }
             _ => None,
         }
     }

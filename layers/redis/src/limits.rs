@@ -156,6 +156,9 @@ pub const RECEIPT_BYTES_MAX: usize = 10 << 20;
 /// The same in memory or on a full disk, where receipts take the space of keys.
 pub const SMALL_RECEIPT_BYTES_MAX: usize = 64 << 10;
 
+/// Bytes of replies that may stay in a receipt in memory after the port has them. Longer ones are worth a write that erases them.
+pub const IDLE_RECEIPT_BYTES_MAX: usize = 1 << 10;
+
 /// Unused tickets that a process keeps: eight for each slot, in a few MiB.
 pub const FREE_TICKETS_MAX: usize = 1 << 17;
 

@@ -4,9 +4,12 @@
 //! the call never runs (r7). The same inquiry finds what a blocking pop has taken for a client that has gone (r8).
 
 use crate::bug::Bug;
-use crate::edit::{Header, INQUIRY, Interim, MALFORMED, Request};
-use crate::limits::{CALL_BYTES_MAX, CALL_COMMANDS_MAX, CALL_SCRIPTS_MAX, REPLY_BYTES_MAX};
+use crate::edit::{Header, INQUIRY, Interim, MALFORMED, Request, Ticket};
+use crate::limits::{
+    CALL_BYTES_MAX, CALL_COMMANDS_MAX, CALL_SCRIPTS_MAX, IDLE_RECEIPT_BYTES_MAX, REPLY_BYTES_MAX,
+};
 use crate::protocol::{Refusal, Reply, Resp, packed};
+use crate::store::keys::Slot;
 use crate::store::random_below;
 use crate::tickets::{Lease, Receipts, Tickets};
 use crate::undo::undo;
@@ -24,6 +27,13 @@ pub struct Call {
     pub is_read: bool,
     /// Its only edit waits for so many milliseconds; 0 stands for no limit.
     pub wait_ms: Option<u64>,
+}
+
+impl Call {
+    fn inquiry(slot: Slot, ticket: Ticket) -> Self {
+        let header = Header { slot, ticket: Some(ticket), ..Header::default() };
+        Self { key: header.key(INQUIRY), edits: vec![header.encode(INQUIRY)], is_read: false, wait_ms: None }
+    }
 }
 
 /// How a call has ended.
@@ -91,6 +101,8 @@ pub struct Pipeline {
     stage: Stage,
     /// None if it uses no receipts.
     lease: Option<Lease>,
+    /// The length of the answers that the last call has left in a receipt in memory.
+    receipt_bytes: usize,
     is_delayed: bool,
     is_abandoned: bool,
     is_undoing: bool,
@@ -164,7 +176,10 @@ impl Pipeline {
         let requests = self.requests.iter().take(count.min(self.window.unwrap_or(CALL_COMMANDS_MAX)));
         let is_read = self.retry == Retry::None && requests.clone().all(|request| request.command.is_read());
         let wait_ms = if let Retry::Waiting(timeout_ms) = self.retry { Some(timeout_ms) } else { None };
-        let (is_blocked, is_get) = (wait_ms.is_some(), is_read && count == 1 && first.command.name == "get");
+        let forwards =
+            self.requests.len() == 1 && (first.command.is_script() || first.command.name == "transaction");
+        let is_blocked = wait_ms.is_some() || forwards;
+        let is_get = is_read && count == 1 && first.command.name == "get";
         let (resp, db, slot) = (self.resp, self.db, first.slot);
         let mut header = Header { resp, db, slot, is_read, is_blocked, is_get, ..Header::default() };
         if !is_read
@@ -192,14 +207,38 @@ impl Pipeline {
 
     fn inquiry(&mut self) -> Option<Call> {
         let ticket = self.sent.1.ticket.filter(|_| !self.requests.is_empty())?;
-        let header = Header { slot: self.sent.1.slot, ticket: Some(ticket), ..Header::default() };
         self.stage = Stage::InDoubt;
-        Some(Call {
-            key: header.key(INQUIRY),
-            edits: vec![header.encode(INQUIRY)],
-            is_read: false,
-            wait_ms: None,
+        Some(Call::inquiry(self.sent.1.slot, ticket))
+    }
+
+    /// After [`Self::take`]: a call that erases the replies in a long receipt in memory. It may run beside later calls.
+    /// The guard holds its ticket, and must live until it has ended.
+    pub fn erasure(&mut self) -> Option<(Call, impl Send + use<>)> {
+        if std::mem::take(&mut self.receipt_bytes) <= IDLE_RECEIPT_BYTES_MAX {
+            return None;
+        }
+        let (slot, mut lease) = (self.sent.1.slot, self.lease.as_mut()?.split_off());
+        let ticket = lease.issue(slot);
+        Some((Call::inquiry(slot, ticket), lease))
+    }
+
+    /// Whether the leader has refused the whole call as if the port were wrong about the table's slots.
+    #[must_use]
+    pub fn is_misrouted(&self, outcome: &Outcome, has_slots: bool) -> bool {
+        let Outcome::Ran(answers, _) = outcome else { return false };
+        let has_new_flags = self.sent.1.shares_receipt || self.sent.1.has_small_receipt;
+        answers.iter().all(|answer| match answer {
+            Ok(reply) => !has_slots && reply.starts_with(b"-CROSSSLOT"),
+            Err(Refusal(text)) => has_slots && !has_new_flags && text.ends_with(MALFORMED),
         })
+    }
+
+    /// Instead of [`Self::take`]: the table was created again, and has refused the call. All commands get their slots anew.
+    pub fn reroute(&mut self, has_slots: bool) {
+        self.stage = Stage::Answered;
+        for request in std::mem::take(&mut self.requests) {
+            self.push(Request { slot: Slot(0), ..request }, has_slots);
+        }
     }
 
     /// Appends the replies that a call has brought.
@@ -247,7 +286,8 @@ impl Pipeline {
                 let answers = packed::unpack(answers).map(|kept| Ok(answer.slice_ref(kept))).collect();
                 return self.take_answers(answers, &[], out);
             }
-            Some(Interim::Blocked(..) | Interim::Partial(..) | Interim::Forgotten) | None => {
+            Some(Interim::Blocked(..) | Interim::Partial(..) | Interim::Unmatched(..) | Interim::Forgotten)
+            | None => {
                 return self.take_answers(vec![Ok(answer.clone())], &[], out);
             }
         }
@@ -264,12 +304,22 @@ impl Pipeline {
         (self.stage, self.is_delayed) = (Stage::Answered, false);
         self.window =
             (answers.len() < self.requests.len()).then(|| CALL_COMMANDS_MAX.min(2 * answers.len() + 1));
+        if self.sent.1.has_small_receipt {
+            self.receipt_bytes = answers.iter().flatten().map(Bytes::len).sum();
+        }
         for (at, answer) in answers.into_iter().enumerate() {
             let answer = answer.unwrap_or_else(|refusal| Reply::Error(refusal).encode(self.resp));
             match (Interim::decode(&answer), delivered.get(at)) {
                 (Some(Interim::Blocked(..)), _) if matches!(retry, Retry::Waiting(_)) => {
                     Reply::NullArray.write(self.resp, out)
                 }
+                (Some(Interim::Unmatched(mut messages, reply)), _) => {
+                    out.extend_from_slice(reply);
+                    while let Some((channel, body)) = packed::take(&mut messages).zip(packed::take(&mut messages)) {
+                        self.push(Request::of([&b"ppublish"[..], channel, body]).map_err(|_| Lost)?, true);
+                    }
+                }
+                (None, _) if self.requests[0].command.name == "ppublish" => {}
                 // Only reads can follow it in its call, and those run again.
                 (Some(interim), _) => return self.prepare_retry(&interim, was_read),
                 (None, _) if self.is_abandoned && self.requests[0].command.is_blocking_pop() => {
@@ -289,7 +339,7 @@ impl Pipeline {
     fn prepare_retry(&mut self, interim: &Interim<'_>, was_read: bool) -> Result<(), Lost> {
         let first = self.requests.front_mut().ok_or(Lost)?;
         match *interim {
-            Interim::Forgotten | Interim::Replayed(_) => return Err(Lost),
+            Interim::Forgotten | Interim::Replayed(_) | Interim::Unmatched(..) => return Err(Lost),
             Interim::Again => self.retry = if was_read { Retry::AsWrite } else { Retry::None },
             Interim::Blocked(timeout_ms, command) => {
                 (self.retry, first.packed) = (Retry::Waiting(timeout_ms), command.to_vec())

@@ -67,6 +67,11 @@ impl Lease {
         *ticket
     }
 
+    /// Moves its ticket to a new lease.
+    pub(crate) fn split_off(&mut self) -> Self {
+        Self { receipts: self.receipts, tickets: self.tickets, held: self.held.take() }
+    }
+
     fn release(&mut self) {
         let Some(held) = self.held.take() else { return };
         let mut free = self.tickets.free();

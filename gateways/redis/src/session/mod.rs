@@ -302,6 +302,13 @@ impl Session {
                 Some(timeout_ms) => Box::pin(self.block(&table, call, timeout_ms, &mut doubt)).await?,
                 None => table.send(call).await,
             };
+            let is_misrouted = match &sent {
+                Ok(outcome) => self.pipeline.is_misrouted(outcome, table.has_slots),
+                Err(error) => table.has_slots && error.reason() == Reason::BadRequest,
+            };
+            if is_misrouted && Box::pin(self.reopen(&table)).await {
+                continue;
+            }
             let is_gone = has_pop && self.socket.has_ended();
             if is_gone {
                 self.pipeline.abandon();
@@ -309,6 +316,12 @@ impl Session {
             if !doubt.report(sent, &mut self.pipeline, &mut self.socket.output) {
                 self.pipeline = Pipeline::default();
                 return self.hang_up("the outcome of a write is unknown, or the token has ended").await;
+            }
+            if let Some((call, ticket)) = self.pipeline.erasure() {
+                tokio::spawn(async move {
+                    table.send(call).await.ok();
+                    drop(ticket);
+                });
             }
             if is_gone {
                 return self.hang_up("the client of a pop has gone").await;
@@ -322,6 +335,17 @@ impl Session {
             }
         }
         Ok(())
+    }
+
+    /// Follows a table that was created again with or without slots. False if it was not.
+    async fn reopen(&mut self, former: &RedisTable) -> bool {
+        former.client.recent_table(&former.name).await.ok();
+        let opened = RedisTable::open(former.client.clone(), &former.name).await.ok();
+        let Some(table) = opened.filter(|table| table.has_slots != former.has_slots) else { return false };
+        self.pipeline.use_receipts(&TICKETS, table.receipts);
+        self.pipeline.reroute(table.has_slots);
+        self.table = Some(Arc::new(table));
+        true
     }
 
     /// Sends the replies so far, and ends the session.

@@ -148,6 +148,10 @@ impl Edit {
         cx.mode = if is_blocked { Mode::Blocked } else { Mode::Alone };
         let reply = command.call(cx, &args)?;
         check_reply(reply.size())?;
+        if is_blocked && !cx.published.is_empty() && !cx.rows.scope().tablet.contains(&keys::PATTERNS) {
+            check_reply(reply.size() + cx.published.len())?;
+            return Ok(Interim::Unmatched(&cx.published, &reply.encode(resp)).encode());
+        }
         let continues = command.has(flags::EVERYWHERE) && !matches!(reply, Reply::Error(_));
         Ok(match continues.then(|| cx.next_tablet()).flatten() {
             Some(next) => Interim::Partial(next, &reply.encode(resp)).encode(),

@@ -1,6 +1,7 @@
 //! Messages, patterns and keyspace events. Channels and patterns are rooms.
 //!
 //! Ports enter the patterns of their subscribers in one row (`patterns.rs`). The leader matches each message against them.
+//! The leader of another tablet finds no such row, and leaves that to the port.
 
 use super::context::{Context, Result};
 use super::keys::{self, PATTERNS};
@@ -56,9 +57,9 @@ pub(super) fn live(row: &[u8], now_ms: u64) -> impl Iterator<Item = (&[u8], u64)
 }
 
 impl Context<'_, '_> {
-    /// Publishes the message of a client.
+    /// Publishes the message of a client. With [`Topic::Pattern`] it goes only to patterns.
     pub(crate) fn publish(&mut self, topic: Topic, channel: &[u8], body: &[u8]) -> Result<()> {
-        self.require(Action::Room, Keys::One(&topic.room(channel)?))?;
+        self.require(Action::Room, Keys::One(&Topic::Channel.room(channel)?))?;
         let most = ROOM_MESSAGE_BYTES_MAX - ROOM_NAME_BYTES_MAX;
         if body.len() > most {
             return Err(err(format!("a message may have {most} bytes: store it, and publish its key")).into());
@@ -92,10 +93,12 @@ impl Context<'_, '_> {
 
     fn send(&mut self, topic: Topic, channel: &[u8], body: &[u8], is_counted: bool) -> Result<()> {
         self.has_effect = true;
-        if let Ok(room) = topic.room(channel) {
+        if topic != Topic::Pattern
+            && let Ok(room) = topic.room(channel)
+        {
             self.rows.publish(Message { room, body: Bytes::copy_from_slice(body), is_counted })?;
         }
-        if topic == Topic::Shard || !self.has_shared_rows() {
+        if topic == Topic::Shard {
             return Ok(());
         }
         for (pattern, _) in live(&self.get(&PATTERNS)?.unwrap_or_default(), self.now_ms) {

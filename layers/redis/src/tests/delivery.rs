@@ -112,6 +112,22 @@ fn the_next_leader_sends_the_messages_of_a_pipeline() {
     let mut pipeline = connection(&world, &["publish a 1", "incr n", "publish b 2"]);
     assert_eq!(fail_over(&mut world, &mut pipeline).unwrap(), b":0\r\n:1\r\n:0\r\n");
     assert_eq!(world.messages.len(), 2);
+    world.store.is_unfinalized = true;
+    for (first, is_kept) in [("publish a 1", false), ("incr n", true)] {
+        let mut pipeline = connection(&world, &[first, "incr n"]);
+        assert_eq!(fail_over(&mut world, &mut pipeline).is_ok(), is_kept);
+    }
+}
+
+#[test]
+fn a_long_reply_leaves_memory_once_the_port_has_it() {
+    let mut world = World::new(TINY_PAGES);
+    let mut pipeline = connection(&world, &["setrange job 9999 x", "getdel job"]);
+    drain(&mut pipeline, |call| world.serve(&call)).unwrap();
+    let is_kept = |world: &World| world.store.rows.values().any(|value| value.len() > 99);
+    assert!(is_kept(&world));
+    world.serve(&pipeline.erasure().unwrap().0);
+    assert!(!is_kept(&world) && pipeline.erasure().is_none());
 }
 
 #[test]

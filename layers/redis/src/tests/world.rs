@@ -113,9 +113,10 @@ impl World {
         let step = editor.run_or_wait(edits, None, scope, store).unwrap();
         if step.changed > 0 {
             let (answers, messages) = (&step.answers[..step.changed], &step.messages[..]);
+            let cluster_version = store.cluster_version();
             editor.add_receipt(
                 &*edits[0],
-                ebla_kernel::edit::CallEffects { answers, messages, is_full: false },
+                ebla_kernel::edit::CallEffects { answers, messages, is_full: false, cluster_version },
             );
         }
         editor.hold((), Vec::new());
