@@ -223,9 +223,9 @@ impl<'a> Interim<'a> {
             ([2, next], reply) => Some(Self::Partial(Slot(next as u16), reply)),
             ([3, _], _) => Some(Self::Forgotten),
             ([4, _], answers) => Some(Self::Replayed(answers)),
-            ([5, length], rest) => {
-                rest.split_at_checked(length as usize).map(|(messages, reply)| Self::Unmatched(messages, reply))
-            }
+            ([5, length], rest) => rest
+                .split_at_checked(length as usize)
+                .map(|(messages, reply)| Self::Unmatched(messages, reply)),
             _ => None,
         }
     }

@@ -286,7 +286,9 @@ impl Pipeline {
                 let answers = packed::unpack(answers).map(|kept| Ok(answer.slice_ref(kept))).collect();
                 return self.take_answers(answers, &[], out);
             }
-            Some(Interim::Blocked(..) | Interim::Partial(..) | Interim::Unmatched(..) | Interim::Forgotten)
+            Some(
+                Interim::Blocked(..) | Interim::Partial(..) | Interim::Unmatched(..) | Interim::Forgotten,
+            )
             | None => {
                 return self.take_answers(vec![Ok(answer.clone())], &[], out);
             }
@@ -315,7 +317,9 @@ impl Pipeline {
                 }
                 (Some(Interim::Unmatched(mut messages, reply)), _) => {
                     out.extend_from_slice(reply);
-                    while let Some((channel, body)) = packed::take(&mut messages).zip(packed::take(&mut messages)) {
+                    while let Some((channel, body)) =
+                        packed::take(&mut messages).zip(packed::take(&mut messages))
+                    {
                         self.push(Request::of([&b"ppublish"[..], channel, body]).map_err(|_| Lost)?, true);
                     }
                 }
