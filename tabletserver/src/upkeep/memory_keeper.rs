@@ -287,7 +287,7 @@ impl MemoryKeeper {
         wanted: u64,
     ) -> Result<Vec<(Arc<TabletHandle>, Evictable)>, StoreError> {
         let range = KeyRange::new(hand.next.clone(), None).unwrap_or_else(|_| KeyRange::all());
-        let (mut rows, next) = self.node.memory.sample(info.id, &range, limits::MEMORY_SAMPLE_VERSIONS)?;
+        let (rows, next) = self.node.memory.sample(info.id, &range, limits::MEMORY_SAMPLE_VERSIONS)?;
         let is_all = range.start().is_empty() && next.is_none();
         hand.next = next.unwrap_or_default();
         let directory = self.node.directory.load();
