@@ -226,6 +226,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 158] = [
     ("SETTINGS_BYTES_MAX", "all settings of a session"),
     ("SILENCE_MAX", "silence of a sender or reader"),
     ("SOCKET_ROOMS_MAX", "rooms of a [WebSocket](http.md#rooms)"),
+    ("SOCKET_WATCHES_MAX", "watches of a [WebSocket](http.md#many-watches)"),
     ("SPLIT_CHILDREN_MAX", "tablets that one split makes"),
     ("STATEMENT_BYTES_MAX", "a statement"),
     ("STORED_VALUE_BYTES_MAX", "row key, qualifier and value of a cell"),
