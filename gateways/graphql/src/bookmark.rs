@@ -5,9 +5,11 @@
 //!
 //! A position is the watch token of the last resolved timestamp, and the changes above it that were sent. It advances
 //! only when the socket writes a batch. A subscription that continues from it gets each change once. In any doubt it
-//! gets `RESET`.
+//! gets `RESET`. A room stores nothing, so its position has no watches, and each return is a gap.
 
-use crate::limits::{BOOKMARK_KEPT_MS, BOOKMARKS_BYTES_MAX, SENT_CHANGES_MAX, UNIQUE_ID_BYTES};
+use crate::limits::{
+    BOOKMARK_KEPT_MS, BOOKMARKS_BYTES_MAX, LATE_RETURN_MS, SENT_CHANGES_MAX, UNIQUE_ID_BYTES,
+};
 use crate::wire::{Change, Range, Renewal};
 use ebla_client::WatchToken;
 use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
@@ -51,6 +53,8 @@ pub(crate) enum Step {
     Begun(Vec<Progress>),
     Sent(usize, ChangeId),
     Resolved(usize, u64, WatchToken),
+    /// Messages of a room may be missing.
+    Gap,
 }
 
 /// The results of some events. [`Bookmark::advance`] gives them.
@@ -100,6 +104,8 @@ pub struct Bookmark {
     /// That of its JWT.
     pub(crate) expires_ms: Option<u64>,
     position: Position,
+    /// No result has followed the last gap.
+    has_gap: bool,
 }
 
 impl Bookmark {
@@ -111,10 +117,11 @@ impl Bookmark {
             has_unique_id: id.len() >= UNIQUE_ID_BYTES,
             expires_ms: claimed_expiry_ms(token),
             position: Position::Unset,
+            has_gap: false,
         }
     }
 
-    /// Counts a batch as delivered, and returns the data of its results.
+    /// Counts a batch as delivered, and returns the payloads of its results.
     pub fn advance(&mut self, batch: Batch) -> Vec<String> {
         for step in batch.steps {
             match (step, &mut self.position) {
@@ -135,10 +142,20 @@ impl Bookmark {
                     watch.sent.retain(|id| id.0 > ts);
                     watch.token = (ts >= watch.dropped_ts).then_some(token);
                 }
+                (Step::Gap, _) => self.has_gap = true,
                 (Step::Sent(..) | Step::Resolved(..), Position::Unset | Position::Lost) => {}
             }
         }
-        batch.results
+        let payload = |data: String| match std::mem::take(&mut self.has_gap) {
+            true => format!(r#"{{"data":{data},"extensions":{{"type":"RESET"}}}}"#),
+            false => format!(r#"{{"data":{data}}}"#),
+        };
+        batch.results.into_iter().map(payload).collect()
+    }
+
+    /// Whether it has run on an earlier socket of this port.
+    pub(crate) fn has_begun(&self) -> bool {
+        !matches!(self.position, Position::Unset)
     }
 
     /// Asks a worker whether it ran under an earlier JWT.
@@ -178,8 +195,22 @@ struct Saved {
     position: Position,
     /// The subscriptions that have this name.
     count: usize,
+    /// From then on, the position counts as lost.
     until_ms: u64,
     bytes: usize,
+}
+
+impl Positions {
+    /// Evicts the oldest until half of the memory is free.
+    fn sweep(&mut self, now_ms: u64) {
+        for limit_ms in [now_ms.saturating_sub(LATE_RETURN_MS), now_ms, u64::MAX] {
+            self.by_name.retain(|_, it| it.until_ms > limit_ms);
+            self.bytes = self.by_name.values().map(|it| it.bytes).sum();
+            if self.bytes <= BOOKMARKS_BYTES_MAX / 2 {
+                break;
+            }
+        }
+    }
 }
 
 impl Bookmarks {
@@ -191,8 +222,8 @@ impl Bookmarks {
     #[must_use]
     pub fn restore(&self, mut bookmark: Bookmark, now_ms: u64) -> Bookmark {
         let mut all = self.lock();
-        if let Some(saved) = all.by_name.remove(&bookmark.name).filter(|it| it.until_ms > now_ms) {
-            bookmark.position = saved.position.clone();
+        if let Some(saved) = all.by_name.remove(&bookmark.name) {
+            bookmark.position = if saved.until_ms > now_ms { saved.position.clone() } else { Position::Lost };
             if saved.count > 1 {
                 all.by_name.insert(bookmark.name.clone(), Saved { count: saved.count - 1, ..saved });
             }
@@ -209,14 +240,9 @@ impl Bookmarks {
         };
         let (mut all, bytes) = (self.lock(), watches + 2 * (size_of::<Saved>() + bookmark.name.len()));
         if all.bytes + bytes > BOOKMARKS_BYTES_MAX {
-            all.by_name.retain(|_, it| it.until_ms > now_ms);
-            all.bytes = all.by_name.values().map(|it| it.bytes).sum();
-            if all.bytes > BOOKMARKS_BYTES_MAX / 2 {
-                *all = Positions::default();
-            }
+            all.sweep(now_ms);
         }
-        let others =
-            all.by_name.get(&bookmark.name).filter(|it| it.until_ms > now_ms).map_or(0, |it| it.count);
+        let others = all.by_name.get(&bookmark.name).map_or(0, |it| it.count);
         let position = if others == 0 { bookmark.position.clone() } else { Position::Lost };
         let saved = Saved { position, count: others + 1, until_ms: now_ms + BOOKMARK_KEPT_MS, bytes };
         all.by_name.insert(bookmark.name.clone(), saved);
@@ -225,7 +251,7 @@ impl Bookmarks {
 
     /// For a socket that ends in any other way. Its client may not have read the last results.
     pub fn save_as_lost(&self, bookmark: Bookmark, now_ms: u64) {
-        if bookmark.has_unique_id && !matches!(bookmark.position, Position::Unset) {
+        if bookmark.has_unique_id && bookmark.has_begun() {
             self.save(&Bookmark { position: Position::Lost, ..bookmark }, now_ms);
         }
     }
@@ -271,6 +297,25 @@ mod tests {
         let Start::Resume(watches) = start(&all, "ann", "1") else { panic!("it was saved") };
         assert_eq!(watches[0].sent, BTreeSet::from([(6, 0)]));
         assert_eq!(start(&all, "ann", "1"), Start::Fresh);
+    }
+
+    #[test]
+    fn a_late_return_gives_a_reset() {
+        let all = Bookmarks::default();
+        all.save(&after("1", []), 0);
+        all.lock().sweep(LATE_RETURN_MS);
+        for expected in [Start::Reset, Start::Fresh] {
+            let bookmark = all.restore(Bookmark::new("ann", "1", ""), LATE_RETURN_MS);
+            assert_eq!(bookmark.start(&[Range::default()], 0), expected);
+        }
+    }
+
+    #[test]
+    fn the_first_result_after_a_gap_reports_it() {
+        let mut bookmark = after("1", [Step::Gap]);
+        for expected in [r#"{"data":1,"extensions":{"type":"RESET"}}"#, r#"{"data":1}"#] {
+            assert_eq!(bookmark.advance(Batch::from("1".to_owned())), [expected]);
+        }
     }
 
     #[test]

@@ -110,21 +110,34 @@ async fn completed(client: Client, table: String, change: WatchChange) -> Result
     Ok((old.is_some() || new.is_some()).then_some(Kind::Change(Change { key, ts, old, new })))
 }
 
-pub(crate) fn of_room(client: Client, name: String) -> Events {
-    let next = |mut subscriber: RoomSubscriber| async {
-        loop {
-            if let RoomEvent::Message(heard) = subscriber.next().await? {
-                let kind = Some(Kind::Message(Message { content: heard.message, seq: heard.seq }));
-                return Ok(Some(((Some(Event { kind }), None::<Step>), subscriber)));
-            }
+/// Reports that messages of a room may be missing.
+pub(crate) fn gap() -> Item {
+    (Some(Event { kind: Some(Kind::ResetTs(0)) }), Some(Step::Gap))
+}
+
+async fn next_in_room(mut subscriber: RoomSubscriber) -> Result<Option<(Item, RoomSubscriber)>> {
+    let item = match subscriber.next().await? {
+        RoomEvent::Message(heard) => {
+            let kind = Some(Kind::Message(Message { content: heard.message, seq: heard.seq }));
+            (Some(Event { kind }), None)
         }
+        RoomEvent::Rejoined(_) => gap(),
     };
+    Ok(Some((item, subscriber)))
+}
+
+/// `first` follows the join.
+pub(crate) fn of_room(client: Client, name: String, first: Option<Item>) -> Events {
+    let mut head: Vec<Result<Item>> = vec![Ok((None, Some(Step::Begun(Vec::new()))))];
+    head.extend(first.map(Ok));
     let open = async move {
         let join = || async {
             let mut subscriber = client.subscriber().await?;
             subscriber.join([name.clone()]).await.map(|()| subscriber)
         };
-        patiently(join).await.map(|subscriber| stream::try_unfold(subscriber, next))
+        patiently(join)
+            .await
+            .map(|subscriber| stream::iter(head).chain(stream::try_unfold(subscriber, next_in_room)))
     };
     open.try_flatten_stream().boxed()
 }

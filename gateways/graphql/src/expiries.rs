@@ -2,7 +2,7 @@
 //! the subscription is not new. They are written ahead, because a port can make no call with an expired token.
 
 use crate::Result;
-use crate::limits::{BOOKMARK_KEPT_MS, EXPIRY_LEAD_MS};
+use crate::limits::{BOOKMARK_KEPT_MS, EXPIRY_LEAD_MS, LATE_RETURN_MS};
 use crate::wire::Renewal;
 use ebla_client::{Client, Reason, Scan};
 use ebla_kernel::meta::REDO_TABLES;
@@ -19,9 +19,9 @@ pub(crate) async fn answer(own: &Client, token: &str, renewal: &Renewal) -> Resu
     let prefix = format!("subscription.{}.", to_hex(digest(&SHA256, name.as_bytes()).as_ref()));
     let key = |ms: u64| format!("{prefix}{ms:020}");
     if renewal.is_due {
-        return Receipt::store_empty(own, key(expires_ms), EXPIRY_LEAD_MS + BOOKMARK_KEPT_MS)
-            .await
-            .map(|()| 0);
+        // Only a unique id has no bound. The row of a short id also resets the user's new subscriptions.
+        let kept_ms = if renewal.until_ms == u64::MAX { LATE_RETURN_MS } else { BOOKMARK_KEPT_MS };
+        return Receipt::store_empty(own, key(expires_ms), EXPIRY_LEAD_MS + kept_ms).await.map(|()| 0);
     }
     let scan = Scan { reverse: true, limit: Some(1), ..Scan::range(key(0), key(renewal.until_ms)) };
     let rows: Result<Vec<_>> = own.scan(REDO_TABLES[0], scan)?.try_collect().await;

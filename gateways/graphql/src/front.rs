@@ -105,19 +105,24 @@ impl Request {
             Outcome::Errors(errors) => return Ok(Reply::Invalid(errors)),
             Outcome::MustWrite(_) => return Ok(Reply::Mutation),
             Outcome::Changes(changes) => {
-                if let Some(expires_ms) = bookmark.and_then(|it| it.expires_ms) {
-                    let renewal = renewal.map(|it| Renewal { is_due: true, ..it });
-                    timer.spawn(record_expiry(
-                        client.clone(),
-                        ExecuteRequest { renewal, ..request.clone() },
-                        expires_ms,
-                    ));
-                }
                 let start = bookmark.map_or(Start::Fresh, |it| it.start(&changes.ranges, changes.expired_ms));
                 events::of_table(client.clone(), changes, start)
             }
-            Outcome::Room(name) => events::of_room(client.clone(), name),
+            Outcome::Room(name) if !bookmark.is_some_and(Bookmark::has_begun) => {
+                events::of_room(client.clone(), name, None)
+            }
+            Outcome::Room(name) | Outcome::RenewedRoom(name) => {
+                events::of_room(client.clone(), name, Some(events::gap()))
+            }
         };
+        if let Some(expires_ms) = bookmark.and_then(|it| it.expires_ms) {
+            let renewal = renewal.map(|it| Renewal { is_due: true, ..it });
+            timer.spawn(record_expiry(
+                client.clone(),
+                ExecuteRequest { renewal, ..request.clone() },
+                expires_ms,
+            ));
+        }
         let batches = stream::try_unfold(
             Subscription { client: client.clone(), request, events, waiting: Vec::new(), _timer: timer },
             Subscription::next,

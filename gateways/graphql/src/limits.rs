@@ -85,6 +85,9 @@ pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// How long a subscription can continue after its socket has closed. `graphql-ws` gives up within a minute.
 pub(crate) const BOOKMARK_KEPT_MS: u64 = 240_000;
 
+/// How long a subscription that returns later still gets `RESET`. A laptop sleeps through a night.
+pub(crate) const LATE_RETURN_MS: u64 = 24 * 3_600_000;
+
 /// Memory for a port's saved bookmarks. Half of it holds some 20,000.
 pub(crate) const BOOKMARKS_BYTES_MAX: usize = 32 << 20;
 

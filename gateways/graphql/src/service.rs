@@ -111,9 +111,16 @@ impl Call<'_> {
             OperationType::Mutation => return Ok(Outcome::MustWrite(true)),
             OperationType::Subscription => {
                 let mut outcome = self.subscription(request.events).await?;
-                if let (Outcome::Changes(changes), Some(renewal)) = (&mut outcome, &request.renewal) {
+                if let Some(renewal) = &request.renewal {
                     let own = self.service.feeds.client().await?;
-                    changes.expired_ms = expiries::answer(own, &self.token, renewal).await?;
+                    let expired_ms = expiries::answer(own, &self.token, renewal).await?;
+                    if let Outcome::Changes(changes) = &mut outcome {
+                        changes.expired_ms = expired_ms;
+                    } else if let Outcome::Room(name) = &outcome
+                        && expired_ms > 0
+                    {
+                        return Ok(Outcome::RenewedRoom(name.clone()));
+                    }
                 }
                 return Ok(outcome);
             }

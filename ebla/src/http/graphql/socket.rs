@@ -284,7 +284,7 @@ impl Operations<'_> {
         let last = match output {
             Output::Interrupted(trouble) => return Err(refused(trouble)),
             Output::Next(batch) => {
-                let next = |data: String| frame_of(&id, &format!(r#""next","payload":{{"data":{data}}}"#));
+                let next = |payload: String| frame_of(&id, &format!(r#""next","payload":{payload}"#));
                 return Ok(bookmark.advance(batch).into_iter().map(next).collect());
             }
             Output::Complete => frame_of(&id, r#""complete""#),
