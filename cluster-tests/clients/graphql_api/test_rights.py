@@ -1,6 +1,7 @@
 """What a token sees."""
 
 import json
+import re
 import uuid
 
 import graphql
@@ -135,6 +136,27 @@ def test_a_port_without_the_bookmark_sends_a_reset():
             assert receive() == {"type": "INSERT"}
 
 
+def test_a_room_reports_the_gap_of_a_renewal():
+    dev, subscription = shared(start), ('subscription { it: room(name: "hall") { reset message } }', str(uuid.uuid4()))
+    (old, _), (new, name), (last, _) = (sign_in(["room hall"], "--ttl", ttl) for ttl in ("60s", "1h", "1h"))
+
+    def recorded():
+        return set(re.findall(r"subscription\.\w+", str(dev.run("range", "ebla.redo").stdout)))
+
+    before = recorded()
+    with Api(dev.web, old).follow(*subscription):
+        wait(lambda: recorded() - before)
+        with Api(dev.web, new).follow(*subscription) as receive:
+            assert receive() == {"reset": True, "message": None}
+            dev.ebla("token", "revoke", name)
+            with pytest.raises(ConnectionClosed, match="4403"):
+                receive()
+        with Api(dev.web, last).follow(*subscription) as receive:
+            assert receive() == {"reset": True, "message": None}
+            dev.ebla("room", "publish", "hall", "hello")
+            assert receive() == {"reset": False, "message": "hello"}
+
+
 def test_rights_name_padded_integers_and_whole_keys():
     admin().execute("""CREATE TABLE docs (team int, id int, PRIMARY KEY (team, id));
         CREATE TABLE profiles (id text PRIMARY KEY, n int);
@@ -151,8 +173,9 @@ def test_rights_name_padded_integers_and_whole_keys():
     assert api.column("profilesCollection", "id") == ["ann"]
 
 
-def test_channels_need_the_right_to_their_room():
-    with shared(start).connect(password=sign_in(["room chat/{sub}", "read,write topics"])[0]) as db:
+@pytest.mark.parametrize("more", [[], ["read ebla.rooms"]])
+def test_channels_need_the_right_to_their_room(more):
+    with shared(start).connect(password=sign_in(["room chat/{sub}", "read,write topics", *more])[0]) as db:
         for statement in "LISTEN jobs", 'LISTEN "chat/anna"', "NOTIFY jobs", "SELECT pg_notify('jobs', '')":
             with pytest.raises(psycopg.errors.InsufficientPrivilege):
                 db.execute(f"INSERT INTO topics VALUES (9); {statement}")

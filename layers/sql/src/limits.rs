@@ -362,6 +362,9 @@ pub(crate) const DEFINITION_TRIES: usize = 5;
 /// `LISTEN` and `NOTIFY` statements of one transaction. They wait in memory for its commit.
 pub(crate) const NOTIFICATIONS_MAX: usize = 10_000;
 
+/// Channels whose right a session remembers. Each other one costs a request.
+pub(crate) const ALLOWED_CHANNELS_MAX: usize = 1_000;
+
 /// The payload of one, as in PostgreSQL.
 pub(crate) const PAYLOAD_BYTES_MAX: usize = 7_999;
 

@@ -349,7 +349,7 @@ impl Session {
         }
         if let Some(request) = channels::Request::of(&prepared.statement.tree) {
             self.state.admit(&prepared.statement.tree)?;
-            request.check(&self.client).boxed().await?;
+            request.check(&self.client, &self.state.caller.backend.channels).boxed().await?;
         }
         if let Some(answer) = self.state.control(&prepared.statement.tree)? {
             return Ok(answer);

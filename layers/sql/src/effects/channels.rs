@@ -3,7 +3,7 @@
 
 use crate::error::{Result, bad_query, failure};
 use crate::governor::lock;
-use crate::limits::{NOTIFICATIONS_MAX, PAYLOAD_BYTES_MAX};
+use crate::limits::{ALLOWED_CHANNELS_MAX, NOTIFICATIONS_MAX, PAYLOAD_BYTES_MAX};
 use crate::syntax::folded;
 use datafusion::sql::sqlparser::ast::Statement;
 use ebla_client::{Client, Reason, RoomEvent, RoomSubscriber};
@@ -35,7 +35,7 @@ impl Request {
     }
 
     /// Checks its size, and the caller's right to its room.
-    pub(crate) async fn check(&self, client: &Client) -> Result<()> {
+    pub(crate) async fn check(&self, client: &Client, channels: &Channels) -> Result<()> {
         match self {
             Self::Notify(channel, payload)
                 if channel.is_empty()
@@ -54,6 +54,7 @@ impl Request {
             // The right to a room includes reading its name. The client caches this answer.
             Self::Listen(channel) | Self::Notify(channel, _) => {
                 client.check_read(ROOMS_TABLE, &KeyRange::only(channel.as_bytes()), false).await?;
+                channels.check_room(client, channel).await?;
             }
             Self::Unlisten(_) => {}
         }
@@ -66,10 +67,32 @@ pub(crate) struct Channels {
     /// Those of the open transaction.
     pub(crate) pending: Mutex<Vec<Request>>,
     committed: Mutex<Vec<Request>>,
+    /// The channels that have passed `check_room`.
+    allowed: Mutex<HashSet<String>>,
     listener: tokio::sync::Mutex<Option<(RoomSubscriber, BTreeSet<String>)>>,
 }
 
 impl Channels {
+    /// A token may read the name of a room without the right to use it. `who` needs that right, and changes nothing.
+    async fn check_room(&self, client: &Client, channel: &str) -> Result<()> {
+        if lock(&self.allowed).contains(channel) {
+            return Ok(());
+        }
+        match Box::pin(client.who(channel.to_owned())).await {
+            Ok(_) => {
+                let mut allowed = lock(&self.allowed);
+                if allowed.len() >= ALLOWED_CHANNELS_MAX {
+                    allowed.clear();
+                }
+                allowed.insert(channel.to_owned());
+            }
+            Err(error) if error.reason() == Reason::PermissionDenied => return Err(error.into()),
+            // An outage of rooms does not abort the transaction.
+            Err(_) => {}
+        }
+        Ok(())
+    }
+
     pub(crate) fn request(&self, request: Request) -> Result<()> {
         let mut pending = lock(&self.pending);
         if pending.len() >= NOTIFICATIONS_MAX {

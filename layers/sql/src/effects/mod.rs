@@ -80,7 +80,7 @@ impl Actor {
             }
             Effect::Notify(channel, payload) => {
                 let request = channels::Request::Notify(channel, payload);
-                Box::pin(request.check(&self.reading.client)).await?;
+                Box::pin(request.check(&self.reading.client, &self.backend.channels)).await?;
                 self.backend.channels.request(request).map(nothing)
             }
             Effect::Signal { id, terminates } => {
