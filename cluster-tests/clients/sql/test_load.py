@@ -59,6 +59,13 @@ def test_other_typed_tables_keep_the_rules_for_spreadsheets(dev):
     assert dev.rows("SELECT nick, price FROM plain ORDER BY id") == [["", "1.00"], ["x", "1.01"]]
 
 
+def test_a_line_that_repeats_the_header_is_a_row(dev):
+    dev.connect().execute("CREATE TABLE headwords (word text PRIMARY KEY, n int DEFAULT 0)")
+    assert load(dev, "headwords", "word\na\nword\n") == []
+    assert load(dev, "headwords", "word,n\nb,1\nword,n\n") == [3]
+    assert dev.rows("SELECT word FROM headwords ORDER BY word") == [["a"], ["b"], ["word"]]
+
+
 def test_a_drawn_key_replaces_no_row(dev):
     db = dev.connect()
     db.execute("CREATE TABLE drawn (id serial PRIMARY KEY, name text, token uuid UNIQUE DEFAULT gen_random_uuid())")

@@ -51,7 +51,8 @@ impl<R: BufRead> CsvRows<R> {
         let cells: Vec<_> =
             records.cells().map(|cell| std::str::from_utf8(cell).unwrap_or_default()).collect();
         self.check_shape(&cells)?;
-        if self.is_header(&cells) {
+        let is_header = self.is_header(&cells);
+        if is_header && !layout.has_one_header {
             self.repeats_header = true;
             return Ok(None);
         }
@@ -77,6 +78,8 @@ impl<R: BufRead> CsvRows<R> {
         row.check()?;
         let oddity = if std::mem::take(&mut self.repeats_header) {
             Some(Oddity::HeaderAgain)
+        } else if is_header {
+            Some(Oddity::HeaderAsRow)
         } else if stray.is_some() {
             Some(Oddity::NamelessColumn)
         } else {

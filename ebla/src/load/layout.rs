@@ -51,6 +51,8 @@ pub struct Layout {
     pub makes_keys: bool,
     /// Whether an empty cell without quotes is `null`.
     pub has_nulls: bool,
+    /// Whether a line that repeats the header is a row, as for `COPY`.
+    pub has_one_header: bool,
     /// None unless `ebla export` wrote the file.
     pub exported: Option<Exported>,
     has_open_quote: bool,
@@ -245,6 +247,7 @@ fn layout_at(head: &[u8], line: u64, separator: u8, wanted: &Wanted) -> Option<L
         takes_short_rows: wanted.takes_short_rows,
         makes_keys: wanted.fields.makes_keys,
         has_nulls: false,
+        has_one_header: false,
         exported: None,
         has_open_quote: records.fault() == Some(Fault::OpenQuote),
     })

@@ -22,6 +22,8 @@ pub enum Oddity {
     Header,
     /// The header stands again above the row.
     HeaderAgain,
+    /// The row of an SQL table equals the header.
+    HeaderAsRow,
     /// The key is the name of a column.
     OtherHeader,
     /// The first line has a key and no value.
@@ -87,6 +89,7 @@ impl fmt::Display for Oddity {
             Self::Columns => "the value has a TAB, which is loaded too: --format csv reads columns",
             Self::Header => "looks like a header but is loaded as a row: --format csv reads its field names",
             Self::HeaderAgain => "follows a line that repeats the header: such lines are skipped",
+            Self::HeaderAsRow => "repeats the header, and is loaded as a row, as COPY does",
             Self::OtherHeader => {
                 "the key is the name of a column: if this is another header, load the rows below it on \
                  their own"

@@ -187,6 +187,7 @@ impl Shape {
                 }
                 let (mut layout, text) = layout_of(text, &wanted, hint)?;
                 layout.has_nulls = self.schema.is_some();
+                layout.has_one_header = self.target.is_some() && layout.value.is_none();
                 read_as.layout = Some(layout.clone());
                 layout.rows(text.source)?
             }
