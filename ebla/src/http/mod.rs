@@ -39,6 +39,7 @@
 //! | `influx.rs` | what clients of InfluxDB ask before that |
 //! | `writes.rs`, `conditions.rs` | what all writes have in common; what must hold of a row |
 //! | `events.rs`, `rooms/` | changes, as browsers follow them; rooms |
+//! | `watches.rs` | many watches on one socket |
 //! | `replica/` | offline replicas |
 //! | `websocket/` | the sockets of rooms, consumers and replicas |
 //! | `heat_map.rs` | which keys were busy when |
@@ -84,6 +85,7 @@ mod series;
 mod session;
 mod sql;
 mod trouble;
+mod watches;
 mod websocket;
 mod writes;
 
@@ -139,6 +141,7 @@ struct Shared {
     streams: Arc<Semaphore>,
     loads: Places,
     replicas: replica::Places,
+    bookmarks: ebla_graphql::Bookmarks,
 }
 
 impl FromRef<Site> for Pages {
@@ -191,6 +194,7 @@ pub async fn start(
         streams: Arc::new(Semaphore::new(limits::STREAMS_MAX)),
         loads: Places::default(),
         replicas: replica::Places::default(),
+        bookmarks: ebla_graphql::Bookmarks::default(),
     }));
     if let Some(address) = apps {
         let listener = TcpListener::bind(&address).await;

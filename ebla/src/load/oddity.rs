@@ -4,7 +4,7 @@
 use std::fmt;
 
 /// An odd row. The command names the first one of each kind.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Oddity {
     /// Key or value is not UTF-8.
     OtherBytes,
@@ -22,6 +22,8 @@ pub enum Oddity {
     Header,
     /// The header stands again above the row.
     HeaderAgain,
+    /// The row of an SQL table equals the header.
+    HeaderAsRow,
     /// The key is the name of a column.
     OtherHeader,
     /// The first line has a key and no value.
@@ -42,6 +44,8 @@ pub enum Oddity {
     FieldTwice,
     /// A quoted cell holds lines that look like rows.
     RowsInCell,
+    /// `COPY` reads the cell of this column differently.
+    UnlikeCopy(String),
 }
 
 impl Oddity {
@@ -69,6 +73,10 @@ impl Oddity {
 impl fmt::Display for Oddity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
+            Self::UnlikeCopy(column) => {
+                let how = "a load decodes base64, and applies the offset of a timestamp";
+                return write!(f, "COPY would give column {column:?} another value: {how}");
+            }
             Self::OtherBytes => {
                 "not UTF-8, loaded byte by byte: if it is text, give its encoding, such as --encoding windows-1252"
             }
@@ -81,6 +89,7 @@ impl fmt::Display for Oddity {
             Self::Columns => "the value has a TAB, which is loaded too: --format csv reads columns",
             Self::Header => "looks like a header but is loaded as a row: --format csv reads its field names",
             Self::HeaderAgain => "follows a line that repeats the header: such lines are skipped",
+            Self::HeaderAsRow => "repeats the header, and is loaded as a row, as COPY does",
             Self::OtherHeader => {
                 "the key is the name of a column: if this is another header, load the rows below it on \
                  their own"

@@ -11,7 +11,8 @@ use serde_json::{Map, Value as Json, json};
 
 const DESCRIPTION: &str = "Rows, events and operations of an Ebla cluster. Responses may gain fields in later \
     releases. docs/errors.md lists the reasons of errors. OpenAPI cannot describe WebSockets, so `x-websockets` \
-    has only their handshakes: docs/http.md describes `/v1/rooms`, docs/logs.md `/v1/tables/{table}/consume`, \
+    has only their handshakes: docs/http.md describes `/v1/rooms` and `/v1/watches`, \
+    docs/logs.md `/v1/tables/{table}/consume`, \
     and docs/replica-protocol.md `/v1/tables/{table}/replica`.";
 
 /// What the name of a table looks like.
@@ -244,7 +245,7 @@ mod tests {
     fn every_route_is_described_once() {
         let (document, mut ids) = (document(), BTreeSet::new());
         for route in ROUTES.iter() {
-            let is_socket = ["rooms", "consume", "replica"].contains(&route.id);
+            let is_socket = ["rooms", "watches", "consume", "replica"].contains(&route.id);
             let items = &document[if is_socket { "x-websockets" } else { "paths" }];
             let operation = &items[route.path][route.method.to_ascii_lowercase()];
             assert!(operation["operationId"] == route.id && ids.insert(route.id), "{}", route.id);

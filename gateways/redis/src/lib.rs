@@ -7,18 +7,22 @@
 //! | `port.rs`, `peer.rs` | what the connections of a port share; what they know of each other |
 //! | `socket.rs`, `session/` | the buffers of a connection; its commands |
 //! | `hub.rs` | the subscriptions of a token |
+//! | `order.rs` | keeps a message behind earlier subscriptions |
 //! | `table.rs` | calls to the leaders of a table |
-//! | `import/` | `ebla redis import` |
+//! | `transfer/` | `ebla redis import` and `ebla redis export` |
+//! | `statistics.rs` | the figures of a table for `INFO` |
 //! | `limits.rs` | bounds, each with its reason |
 
 mod hub;
-pub mod import;
 mod limits;
+mod order;
 mod peer;
 mod port;
 mod session;
 mod socket;
+mod statistics;
 mod table;
+pub mod transfer;
 
 pub use port::{Account, Settings, start};
 pub use table::RedisTable;

@@ -1,9 +1,11 @@
 //! What a dialect provides. It lives in a crate of its own, and the program hands it to the tablet server.
 
+use super::changes::Message;
 use super::rows::Rows;
 use crate::access::{Action, Keys};
 use crate::definition::Definitions;
 use crate::hlc::Hlc;
+use crate::meta::ClusterVersion;
 use crate::range::KeyRange;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -75,13 +77,32 @@ pub trait TableDialect: Send + Sync + fmt::Debug {
         None
     }
 
+    /// As [`Self::tidy`], for a walk that visits only what removed data has left behind. A full table in memory takes
+    /// it before it evicts an object or refuses a write.
+    ///
+    /// # Errors
+    /// When rows cannot be read.
+    fn reclaim(self: Arc<Self>, _rows: &mut Rows<'_>, _place: &Bytes) -> Result<Tidied, Stop> {
+        Ok(Tidied::default())
+    }
+
+    /// The least stored key from `key` on that may be evictable.
+    fn next_evictable(&self, _key: Bytes) -> Option<Bytes> {
+        None
+    }
+
+    /// The object of an evictable row.
+    fn object(&self, _key: &[u8], _value: &Bytes) -> StoredObject {
+        StoredObject::default()
+    }
+
     /// Whether a stored row stands for an object that a full table may evict.
     fn is_evictable(&self, _key: &[u8]) -> bool {
         false
     }
 
-    /// The edit that evicts that object, unless its row was written after `ts`. If it has, it answers with the memory that
-    /// the object's other rows took, in 8 bytes.
+    /// The edit that evicts that object, unless its row was written after `ts`. Its answer is empty unless it has evicted
+    /// a live object.
     fn eviction(self: Arc<Self>, _key: &Bytes, _ts: Hlc) -> Option<Box<dyn RowEdit>> {
         None
     }
@@ -122,6 +143,15 @@ pub enum Context<'a, 'r> {
     Snapshot(&'a mut Rows<'r>),
 }
 
+/// What eviction needs to know of an object.
+#[derive(Default)]
+pub struct StoredObject {
+    /// Its last millisecond.
+    pub expires_ms: Option<u64>,
+    /// Its other rows.
+    pub parts: Option<KeyRange>,
+}
+
 /// What a step of a walk has found.
 #[derive(Default)]
 pub struct Tidied {
@@ -133,6 +163,13 @@ pub struct Tidied {
     pub due_ms: Option<u64>,
     /// There is so much garbage that the next step should follow at once.
     pub is_urgent: bool,
+    /// About how much memory the edits of [`TableDialect::reclaim`] free. `u64::MAX` if that is unknown.
+    pub garbage_bytes: u64,
+}
+
+impl Tidied {
+    /// The answer of one of its edits that has more to remove. The server runs that edit again.
+    pub const UNFINISHED: &'static [u8] = b"unfinished";
 }
 
 /// One edit.
@@ -156,6 +193,35 @@ pub trait RowEdit: Send + Sync {
     /// # Errors
     /// Any [`Stop`] drops its changes.
     fn run(&self, rows: &mut Rows<'_>) -> Result<Bytes, Stop>;
+
+    /// The receipt of the call that this edit begins. `bytes_max` is the space that the batch has for answers and messages.
+    fn receipt(&self, _call: CallEffects<'_>, _bytes_max: usize) -> Option<Receipt> {
+        None
+    }
+}
+
+/// What a call has done so far.
+#[derive(Clone, Copy, Debug)]
+pub struct CallEffects<'a> {
+    /// The answers up to the last edit that has changed a row. Later edits may run twice.
+    pub answers: &'a [Result<Bytes, (Fault, String)>],
+    /// All its messages, each with the place of its edit.
+    pub messages: &'a [(usize, Message)],
+    /// As [`Rows::is_full`].
+    pub is_full: bool,
+    /// As [`Rows::cluster_version`].
+    pub cluster_version: ClusterVersion,
+}
+
+/// A row that commits with the changes of a call, and tells its outcome to the next leader.
+#[derive(Clone, Debug)]
+pub struct Receipt {
+    /// It lies in the group of the call's first edit.
+    pub key: Bytes,
+    /// In the format of the dialect.
+    pub value: Bytes,
+    /// Not zero.
+    pub ttl_ms: u64,
 }
 
 /// Why an edit has no answer.

@@ -4,9 +4,11 @@ use super::bug::{Bug, is_seeded};
 use super::changes::{Changes, Message, Put};
 use super::dialect::{Fault, Stop};
 use super::limits::{EDIT_BYTES_MAX, ROW_OVERHEAD_BYTES, STORED_KEY_BYTES_MAX, STORED_VALUE_BYTES_MAX};
+use super::usage::{Counter, Tally, Usage};
 use super::waiters::Awaited;
 use crate::hlc::Hlc;
 use crate::limits::RANGE_TOMBSTONES_PER_TABLET_MAX;
+use crate::meta::ClusterVersion;
 use crate::range::KeyRange;
 use crate::shape::row_groups::RowGroups;
 use bytes::Bytes;
@@ -67,6 +69,29 @@ pub trait Stored {
         true
     }
 
+    /// What the edits of the call have counted; none if the store keeps no statistics.
+    fn tally(&mut self) -> Option<&mut Tally> {
+        None
+    }
+
+    /// The statistics of the table at this server.
+    fn usage(&self) -> Usage {
+        Usage::default()
+    }
+
+    /// The id of the token that has sent a write; 0 if there is none.
+    fn caller(&self) -> u64 {
+        0
+    }
+
+    /// The number of subscribers of the room `TABLE/name`. The tablet's writes wait while other servers count.
+    ///
+    /// # Errors
+    /// When they cannot be counted, or not at once.
+    fn subscribers(&self, _name: &[u8]) -> Result<u64, Stop> {
+        Ok(0)
+    }
+
     /// Whether edits run only to load their rows into the caches. They may then stop at any point.
     fn is_warming(&self) -> bool {
         false
@@ -75,6 +100,16 @@ pub trait Stored {
     /// Whether the table has no space for more data.
     fn is_full(&self) -> bool {
         false
+    }
+
+    /// The percentage of its memory limit that the table's live rows would take with more bytes. None if it has no limit.
+    fn fill_percent(&self, _more_bytes: u64) -> Option<u64> {
+        None
+    }
+
+    /// The finalized version of the cluster. An edit writes no format of a later one.
+    fn cluster_version(&self) -> ClusterVersion {
+        ClusterVersion::NEWEST
     }
 }
 
@@ -112,6 +147,7 @@ pub struct Rows<'a> {
     own: Changes,
     messages: Vec<Message>,
     awaited: Vec<Awaited>,
+    pub(super) ends_call: bool,
 }
 
 impl<'a> Rows<'a> {
@@ -134,6 +170,7 @@ impl<'a> Rows<'a> {
             own: Changes::default(),
             messages: Vec::new(),
             awaited: Vec::new(),
+            ends_call: false,
         }
     }
 
@@ -153,6 +190,38 @@ impl<'a> Rows<'a> {
         self.stored.may_wait()
     }
 
+    /// As [`Stored::tally`].
+    pub fn tally(&mut self) -> Option<&mut Tally> {
+        self.stored.tally()
+    }
+
+    /// Adds one to the tally.
+    pub fn count(&mut self, counter: Counter) {
+        if let Some(tally) = self.tally() {
+            tally.count(counter);
+        }
+    }
+
+    /// As [`Stored::usage`].
+    #[must_use]
+    pub fn usage(&self) -> Usage {
+        self.stored.usage()
+    }
+
+    /// As [`Stored::caller`].
+    #[must_use]
+    pub fn caller(&self) -> u64 {
+        self.stored.caller()
+    }
+
+    /// As [`Stored::subscribers`].
+    ///
+    /// # Errors
+    /// As there.
+    pub fn subscribers(&self, name: &[u8]) -> Result<u64, Stop> {
+        self.stored.subscribers(name)
+    }
+
     /// As [`Stored::is_warming`].
     #[must_use]
     pub fn is_warming(&self) -> bool {
@@ -163,6 +232,30 @@ impl<'a> Rows<'a> {
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.stored.is_full()
+    }
+
+    /// As [`Stored::fill_percent`], including the changes that have not committed.
+    #[must_use]
+    pub fn fill_percent(&self, more_bytes: usize) -> Option<u64> {
+        self.stored.fill_percent((self.changes().map(Changes::bytes).sum::<usize>() + more_bytes) as u64)
+    }
+
+    /// As [`Stored::cluster_version`].
+    #[must_use]
+    pub fn cluster_version(&self) -> ClusterVersion {
+        self.stored.cluster_version()
+    }
+
+    /// How much of [`EDIT_BYTES_MAX`] this edit has used.
+    #[must_use]
+    pub fn changed_bytes(&self) -> usize {
+        self.own.bytes()
+    }
+
+    /// Whether this edit has changed a row.
+    #[must_use]
+    pub fn has_changed(&self, key: &[u8]) -> bool {
+        self.own.get(key).is_some()
     }
 
     /// As [`Stored::changed_at`], and the greatest timestamp for a change that has not committed.
@@ -186,6 +279,11 @@ impl<'a> Rows<'a> {
         let exists = self.get(&key)?.is_some();
         self.awaited.push(Awaited { key, exists });
         Ok(())
+    }
+
+    /// The later edits of the call do not run, also if this one fails.
+    pub fn end_call(&mut self) {
+        self.ends_call = true;
     }
 
     /// Publishes a message after the commit.

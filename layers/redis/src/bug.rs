@@ -9,6 +9,12 @@ pub(crate) enum Bug {
     IdUsedTwice,
     /// The owner keeps the old name (r1).
     RenameForgetsOwner,
+    /// The row of a member counts although the tree has lost the member (r1).
+    StaleMemberTrusted,
+    /// The sweep deletes the row of a member that was added again (r1).
+    SweepDeletesLiveMember,
+    /// A page leaves the tree without a note (r2).
+    DetachedPageForgotten,
     /// The owner goes before its last member (r2).
     OwnerDeletedFirst,
     /// A read hides an expired key, and does not delete it (r3).
@@ -19,10 +25,20 @@ pub(crate) enum Bug {
     PageEndsWithinHash,
     /// Commands of scripts are not checked (r6).
     ScriptSkipsRights,
+    /// The oldest script is evicted, whoever owns it.
+    ScriptsEvictedByAge,
     /// A call without an answer is repeated (r7).
     UnknownSentAgain,
     /// A command runs although it has a receipt (r7).
     ReceiptIgnored,
+    /// A call can still run after an inquiry has found no receipt (r7).
+    InquiryLeavesNoFence,
+    /// What a pop has taken for a disconnected client is dropped (r8).
+    PopNotUndone,
+    /// A renewal restores lost patterns, and does not say so (r9).
+    LapseUnnoticed,
+    /// A delayed renewal replaces a newer one (r9).
+    LateLeaseWins,
 }
 
 #[cfg(test)]

@@ -80,6 +80,22 @@ pub const TIDY_PAUSE_MS_MAX: u64 = 10_000;
 /// Rows of members that an eviction deletes. The tidy walk deletes the others.
 pub const EVICTED_ROWS_MAX: usize = 10_000;
 
+/// Rows that a walk through the owners reads at a time. Most slots have no owner.
+pub const OWNER_CHUNK_ROWS: usize = 4;
+
+/// Changes of an edit, in pages, above which it leaves removed elements to the sweep. The leader's batch closes there.
+pub const EAGER_PAGES_MAX: usize = 512;
+
+/// What one edit of the sweep reads and changes, in pages. Commands wait behind it.
+pub const SWEEP_PAGES: usize = 128;
+
+/// Percentage of the memory limit up to which a script may add data after a write command that has changed nothing.
+/// Redis has no bound, but here other tables share the server.
+pub const OVERFILL_PERCENT: u64 = 105;
+
+/// The same after it has changed a key, as a worker does that pops a job. So producers cannot take the workers' space.
+pub const DRAIN_OVERFILL_PERCENT: u64 = 150;
+
 /// About what a row takes in memory beside its bytes.
 pub const ROW_MEMORY_BYTES: usize = 200;
 
@@ -89,32 +105,62 @@ pub const SCRIPT_TIME_MAX: Duration = Duration::from_secs(5);
 /// Time of a script on a thread that must not wait. It then starts again on another one.
 pub const SCRIPT_AT_ONCE_MAX: Duration = Duration::from_millis(10);
 
-/// Memory of a running script, and bytes of all stored ones.
+/// A slower script is the last of its call, so that a pipeline of them does not hold up other writers.
+pub const SCRIPT_ENDS_CALL_AFTER: Duration = Duration::from_millis(100);
+
+/// No call is this long. An edit that lags further behind `TIME` shows that the clock was set back.
+pub const TIME_LAG_MS_MAX: u64 = 120_000;
+
+/// Memory of a running script.
 pub const SCRIPT_MEMORY_MAX: usize = 64 << 20;
 
 /// Stack of a running script. A thread has 2 MiB, and the script's commands and libraries need some too.
 pub const SCRIPT_STACK_BYTES: usize = 512 << 10;
 
-/// Stack of the compiler, which follows 1,000 levels of nesting.
-pub const COMPILER_STACK_BYTES: usize = 16 << 20;
-
-/// Longest script. Nothing interrupts the compiler.
+/// Longest script. Each `EVALSHA` reads it.
 pub const SCRIPT_BYTES_MAX: usize = 1 << 20;
 
-/// Stored scripts of a table. A program that builds a script for each call must not fill the table.
+/// Bytes of the scripts that `SCRIPT LOAD` has stored. An eviction reads them all.
+pub const LOADED_BYTES_MAX: u64 = 64 << 20;
+
+/// The same for `EVAL`, whose callers have the text.
+pub const EVALUATED_BYTES_MAX: u64 = 4 << 20;
+
+/// Either kind takes one part in so many of a table's memory limit. Any token can store scripts, and they displace keys.
+pub const SCRIPT_POOL_SHARE: u64 = 16;
+
+/// The least space for either kind. A quarter of it holds a long script of a queue library.
+pub const SCRIPT_POOL_BYTES_MIN: u64 = 256 << 10;
+
+/// Stored scripts of either kind. A program that builds a script for each call must not fill the table.
 pub const SCRIPTS_MAX: u64 = 10_000;
 
 /// Memory that a thread's interpreter keeps for compiled scripts.
 pub const INTERPRETER_BYTES_KEPT: usize = 8 << 20;
 
 /// Subscribed patterns of a table. Each message is matched against all of them.
+pub const TABLE_PATTERNS_MAX: usize = 10_000;
+
+/// Those of one token. Each change sends all that it has at its port.
 pub const PATTERNS_MAX: usize = 1_000;
+
+/// A token leaves space for so many times its own patterns. So a crowded table refuses its heaviest users first.
+pub const PATTERNS_LEFT_FACTOR: usize = 4;
 
 /// How long a pattern stays after its port last entered it.
 pub const PATTERN_KEPT_MS: u64 = 60_000;
 
-/// Longest reply that a receipt keeps. Each is written once more.
-pub const RECEIPT_BYTES_MAX: usize = 256 << 10;
+/// Bytes of replies and messages that a receipt keeps: those of a full call that ends with the longest element.
+pub const RECEIPT_BYTES_MAX: usize = 10 << 20;
+
+/// The same in memory or on a full disk, where receipts take the space of keys.
+pub const SMALL_RECEIPT_BYTES_MAX: usize = 64 << 10;
+
+/// Bytes of replies that may stay in a receipt in memory after the port has them. Longer ones are worth a write that erases them.
+pub const IDLE_RECEIPT_BYTES_MAX: usize = 1 << 10;
+
+/// Unused tickets that a process keeps: eight for each slot, in a few MiB.
+pub const FREE_TICKETS_MAX: usize = 1 << 17;
 
 /// How long a receipt stays. A port asks for it within a few timeouts of 10 s.
 pub const RECEIPT_KEPT_MS: u64 = 120_000;

@@ -48,6 +48,9 @@ pub(crate) const NESTED_FIELDS_MAX: usize = 10_000;
 /// Parameters of a statement, as in PostgreSQL.
 pub(crate) const PARAMETERS_MAX: usize = 65_535;
 
+/// A deeper list in a parameter is `jsonb`, because PostgreSQL's arrays have no more dimensions.
+pub(crate) const HINT_DIMENSIONS_MAX: usize = 6;
+
 /// The stack that a thread needs for statements within these bounds. Only the used part takes memory.
 pub const STACK_BYTES: usize = 256 << 20;
 
@@ -358,6 +361,9 @@ pub(crate) const DEFINITION_TRIES: usize = 5;
 
 /// `LISTEN` and `NOTIFY` statements of one transaction. They wait in memory for its commit.
 pub(crate) const NOTIFICATIONS_MAX: usize = 10_000;
+
+/// Channels whose right a session remembers. Each other one costs a request.
+pub(crate) const ALLOWED_CHANNELS_MAX: usize = 1_000;
 
 /// The payload of one, as in PostgreSQL.
 pub(crate) const PAYLOAD_BYTES_MAX: usize = 7_999;

@@ -23,6 +23,7 @@ pub use generated::{Confinement, TABLE_PARAMETER};
 use crate::answer::Answer;
 use crate::binder::Purpose;
 use crate::catalog::long_names;
+use crate::effects::channels;
 use crate::engine::Engine;
 use crate::error::{DEADLOCK, Failure, Result, bad_query, panicked, refuse_if, unsupported};
 use crate::fast_path::FastPath;
@@ -114,12 +115,14 @@ impl Session {
     }
 
     /// Runs the one statement of a request. A query fails if `token_end` comes before its first rows.
+    /// `types` are those of [`v1::TypedSqlRequest`].
     ///
     /// # Errors
     /// As `docs/sql.md` lists them.
     pub async fn query(
         mut self,
         request: v1::SqlRequest,
+        types: &[String],
         token_end: BoxFuture<'_, Error>,
     ) -> Result<Answer, Error> {
         let activity = self.activity().cloned().inspect(|it| it.begin_request(&request.sql));
@@ -153,7 +156,7 @@ impl Session {
             self.set(name, &value.to_string())?;
         }
         let mut values: Vec<_> = request.params.into_iter().map(|param| param.text).collect();
-        let prepared = self.prepare_for(statement, &mut values).await?;
+        let prepared = self.prepare_hinted(statement, &mut values, types).boxed().await?;
         tokio::select! {
             answer = self.execute(&prepared, &values) => answer.map(|it| it.with_activity(activity)),
             // The caller of a write must learn its outcome.
@@ -343,6 +346,10 @@ impl Session {
         {
             self.state.admit(&prepared.statement.tree)?;
             return self.import_snapshot(name.value.clone().into_string().unwrap_or_default()).boxed().await;
+        }
+        if let Some(request) = channels::Request::of(&prepared.statement.tree) {
+            self.state.admit(&prepared.statement.tree)?;
+            request.check(&self.client, &self.state.caller.backend.channels).boxed().await?;
         }
         if let Some(answer) = self.state.control(&prepared.statement.tree)? {
             return Ok(answer);

@@ -4,8 +4,9 @@ use super::dialects::{dialect_of, stopped};
 use super::limits::CALL_EDITS_MAX;
 use super::messages::room_of;
 use super::queue::{Call, Class, Queue, Ran, Wait};
+use super::reclaim::check_full;
 use super::stored::{TabletRows, scope};
-use super::task;
+use super::{task, usage};
 use crate::request::{Node, check_level, from_file, stopping, wrong_shape};
 use crate::routes::TableInfo;
 use crate::store::Unread;
@@ -35,6 +36,8 @@ pub struct CheckedEdits {
     /// None for that of the table.
     level: Option<AckLevel>,
     timeout_ms: u64,
+    /// The id of its token, or 0.
+    caller: u64,
 }
 
 /// An edit that could not be decoded. It fails in its turn, and the others of its call run.
@@ -75,8 +78,11 @@ impl CheckedEdits {
         let count = u32::try_from(edits.len()).ok().filter(|_| (1..=CALL_EDITS_MAX).contains(&edits.len()));
         let count =
             count.ok_or_else(|| bad_request(format!("a call has 1 to {CALL_EDITS_MAX} edits: split it")))?;
-        caller.count_calls(count)?;
-        caller.check_knows(&name)?;
+        // A pipeline takes what is left of the quota. If it waited for more, single calls would starve it.
+        let is_paced =
+            caller.has_rate_limit() && node.table(&name).is_ok_and(|table| table.definitions.is_hashed());
+        let mut count = caller.count_burst(if is_paced { 1 } else { count })?;
+        caller.check_reaches(&name, || node.routes.look().is_hashed(&name))?;
         let table = node.table(&name)?;
         if table.definitions.dialect() != Some(&dialect) {
             return Err(wrong_shape(&table));
@@ -92,7 +98,7 @@ impl CheckedEdits {
             };
             decoded.unwrap_or_else(|stop| Box::new(Malformed { key: key.clone(), stop }))
         };
-        let edits: SmallVec<[_; 1]> = edits.iter().map(decode).collect();
+        let mut edits: SmallVec<[_; 1]> = edits.iter().map(decode).collect();
         if !caller.is_free() {
             for (action, keys) in edits.iter().flat_map(|edit| edit.needs()) {
                 caller.check(action, Object::Table(&name, keys))?;
@@ -106,6 +112,11 @@ impl CheckedEdits {
         }
         let tablet = node.locate(&table, &key)?;
         node.keys.check(&table)?;
+        if is_paced {
+            let here = edits[1..].iter().take_while(|edit| tablet.range.contains(edit.key()));
+            count += here.take_while(|_| caller.count_part()).count() as u32;
+        }
+        edits.truncate(count as usize);
         let at = snapshot.then(|| if at_ts == 0 { node.clock.now() } else { Hlc(at_ts) });
         match (are_reads, snapshot) {
             (true, true) => node.meters.scan(),
@@ -118,7 +129,8 @@ impl CheckedEdits {
             level => level,
         };
         let level = (level != table.ack).then(|| check_level(level, &table)).transpose()?;
-        Ok(Self { table, tablet, key, edits, bytes, reads, level, timeout_ms })
+        let caller = caller.token_id().map_or(0, |id| id.0);
+        Ok(Self { table, tablet, key, edits, bytes, reads, level, timeout_ms, caller })
     }
 
     /// The length of its edits on the wire.
@@ -200,9 +212,16 @@ impl CheckedEdits {
             Box::pin(tokio::time::sleep_until(turn)).await;
         }
         let (count, class) = (self.edits.len(), Class { level: self.level, frees_space: false });
-        let call =
-            Call { edits: self.edits.into_iter().collect(), count, bytes: self.bytes, class, deadline, wait };
-        let Ran { answers, ts, deliveries } = task::run(node, (&self.table, &self.tablet), call).await?;
+        let edits = self.edits.into_iter().collect();
+        let call = Call { edits, count, bytes: self.bytes, class, deadline, caller: self.caller, wait };
+        let Ran { answers, ts, deliveries, refused_bytes } =
+            task::run(node, (&self.table, &self.tablet), call).await?;
+        // A failed edit has changed nothing, so its client may repeat it.
+        if let Some(bytes) = refused_bytes
+            && matches!(answers[..], [Err(_)])
+        {
+            check_full(node, &self.table, bytes, deadline).await?;
+        }
         Ok(match ts {
             Some(ts) => EditResponse { delivered: deliveries.counts().await, ..response(answers, ts) },
             None => {
@@ -215,7 +234,8 @@ impl CheckedEdits {
     /// Reads at the tablet's applied timestamp. None if the read has to be repeated.
     fn read_newest(&self, node: &Node, now_ms: u64, files: Files) -> Result<Option<Answers>, ApiError> {
         let mut rows = TabletRows::new(node, &self.tablet, self.tablet.applied_ts(), files);
-        Ok(self.read_from(node, &mut rows, now_ms)?.filter(|_| rows.was_whole()))
+        let answers = self.read_from(node, &mut rows, now_ms)?.filter(|_| rows.was_whole());
+        Ok(answers.inspect(|_| usage::record(&self.table, rows.tally)))
     }
 
     fn read_snapshot(&self, node: &Node, at: Hlc) -> Result<Option<Answers>, ApiError> {

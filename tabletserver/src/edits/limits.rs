@@ -17,11 +17,37 @@ pub const WAITERS_MAX: usize = 50_000;
 /// A long waiting call counts once more for so many bytes.
 pub const WAITER_UNIT_BYTES: usize = 1_024;
 
+/// The budget that a probe needs, and the most that a tablet saves up: a round trip between zones, and a stall of a busy client.
+pub const PROBE_TIME: std::ops::RangeInclusive<Duration> =
+    Duration::from_millis(5)..=Duration::from_millis(200);
+
+/// The time of a probe returns to the budget within so many times as long. Probes then take an eighth of an editor's time at most.
+pub const PROBE_REST_FACTOR: u32 = 8;
+
 /// How soon waiting calls leave a server that has stopped leading their tablet.
 pub const WAITERS_CHECKED_EVERY: Duration = Duration::from_millis(100);
 
-/// Objects that one call evicts. More would evict too much where some of them are large.
+/// Bytes of uncounted messages from which a call waits for their delivery, so that a burst gets backpressure.
+pub const PACED_MESSAGES_BYTES: usize = 64 << 10;
+
+/// How long it waits at most. Its edits have committed, so it must answer before its client gives up.
+pub const PACED_MESSAGES_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Objects that one call evicts. The writes of clients run between two calls.
 pub const EVICTIONS_AT_ONCE: usize = 64;
+
+/// Objects among which the coldest are chosen. They take some milliseconds to read.
+pub const SAMPLE_OBJECTS: usize = 32_768;
+
+/// Versions that a sample reads before it skips to the next evictable row. They cost about as much as a few seeks.
+pub const SAMPLE_CHUNK_VERSIONS: usize = 32;
+
+/// A write waits for garbage only if one in so many bytes of the limit then stays free. Otherwise a table would get ever
+/// slower, and never full.
+pub const SPARE_PART: u64 = 32;
+
+/// How long an edit waits for the number of a room's subscribers. The writes behind it time out after 10 s.
+pub const SUBSCRIBER_COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Edits in one call. All are decoded before the first one runs.
 pub const CALL_EDITS_MAX: usize = 10_000;

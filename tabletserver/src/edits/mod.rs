@@ -15,12 +15,14 @@
 //! | `stored.rs` | the store as edits read it |
 //! | `preload.rs` | reads the rows of a long call together |
 //! | `queue.rs`, `task.rs` | the calls that wait at a tablet; the task of its editor |
-//! | `wait.rs` | a call that waits for rows |
+//! | `wait.rs`, `probe.rs` | a call that waits for rows; the check that its client is still there |
 //! | `messages.rs` | publishes the messages of edits |
+//! | `reclaim.rs` | frees the garbage of a full table in memory |
 //! | `eviction.rs` | lets dialects evict their objects |
 //! | `commit.rs` | writes one batch |
 //! | `events.rs` | what a watch shows |
 //! | `tidy.rs` | lets dialects remove their garbage |
+//! | `usage.rs` | the statistics of each table |
 //! | `limits.rs` | bounds, each with its reason |
 
 mod call;
@@ -32,17 +34,22 @@ mod get;
 mod limits;
 mod messages;
 mod preload;
+mod probe;
 mod queue;
+mod reclaim;
 mod stored;
 mod task;
 mod tidy;
+mod usage;
 mod wait;
 
 pub use call::CheckedEdits;
 pub use dialects::Dialects;
 pub use events::{check_watch, group_events};
-pub use eviction::{evict, is_evictable};
+pub use eviction::evict;
 pub use get::EditTarget;
 pub use messages::{Count, Outlet, Publish};
+pub use probe::Probe;
+pub use reclaim::deleted_ranges;
 pub use tidy::keep_tidy;
 pub use wait::wait;

@@ -3,6 +3,7 @@
 use super::limits::{QUEUE_BYTES_MAX, QUEUE_CALLS_MAX};
 use super::messages::Deliveries;
 use super::preload::Preloader;
+use super::probe::{Probe, ProbeBudget};
 use crate::request::Node;
 use crate::routes::TableInfo;
 use ebla_kernel::edit::{Answers, RowEdit, WaiterId};
@@ -41,11 +42,17 @@ pub(super) struct Call {
     pub bytes: usize,
     pub class: Class,
     pub deadline: Tick,
+    /// The id of its token, or 0.
+    pub caller: u64,
     /// Set if its only edit may wait for rows.
     pub wait: Option<Arc<Wait>>,
 }
 
 impl Call {
+    pub(super) fn probe(&self) -> Option<&Probe> {
+        self.wait.as_ref()?.probe.as_ref()
+    }
+
     /// A call that no client has sent.
     pub(super) fn of_server(node: &Node, edits: Edits) -> Self {
         Self {
@@ -54,6 +61,7 @@ impl Call {
             bytes: 0,
             class: Class::default(),
             deadline: node.deadline(0),
+            caller: 0,
             wait: None,
         }
     }
@@ -66,6 +74,8 @@ pub(super) struct Wait {
     pub parked: Notify,
     /// From now on it runs as other calls do.
     pub has_ended: AtomicBool,
+    /// Set if its client answers probes.
+    pub probe: Option<Probe>,
 }
 
 /// The first edits of a call have run.
@@ -74,11 +84,13 @@ pub(super) struct Ran {
     /// None if it is not known whether they took effect.
     pub ts: Option<Hlc>,
     pub deliveries: Deliveries,
+    /// The memory that a full table has refused to its first try.
+    pub refused_bytes: Option<u64>,
 }
 
 impl Ran {
     pub(super) fn unknown(answers: Answers) -> Self {
-        Self { answers, ts: None, deliveries: Deliveries::default() }
+        Self { answers, ts: None, deliveries: Deliveries::default(), refused_bytes: None }
     }
 }
 
@@ -113,6 +125,7 @@ pub(super) struct Queue {
     state: Mutex<State>,
     pub arrived: Notify,
     pub preloader: Preloader,
+    pub probe_budget: ProbeBudget,
 }
 
 #[derive(Default)]

@@ -1,8 +1,10 @@
 //! The store as edits read it: live rows with their values in the clear.
 
 use super::limits::{AT_ONCE_ROWS_MAX, CHUNK_BYTES_MAX, CHUNK_WORK_MAX};
+use super::messages::count_subscribers;
 use super::preload::Preloaded;
 use super::queue::Class;
+use super::usage::usage_of;
 use crate::heat::Counts;
 use crate::request::{Node, body_to_wire, store_error};
 use crate::routes::TableInfo;
@@ -11,12 +13,14 @@ use crate::store::scan::{self, PageLimits, Projection, ScanSpec};
 use crate::store::short_scan::{Files, ShortScan};
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
-use ebla_kernel::edit::{Chunk, Fault, Order, Scope, Stop, Stored, sees_newest};
+use ebla_kernel::edit::{Chunk, Fault, Order, Scope, Stop, Stored, Tally, Usage, sees_newest};
 use ebla_kernel::hlc::Hlc;
+use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::op::{Body, Version};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_proto::error::{ApiError, Reason};
+use std::sync::atomic::Ordering;
 
 /// The rows of a tablet at one timestamp. Every version up to it is in the store, or above it in an editor.
 pub(super) struct TabletRows<'a> {
@@ -31,6 +35,8 @@ pub(super) struct TabletRows<'a> {
     is_full: bool,
     rows_read: usize,
     bytes_read: usize,
+    pub tally: Tally,
+    pub caller: u64,
 }
 
 impl<'a> TabletRows<'a> {
@@ -46,6 +52,8 @@ impl<'a> TabletRows<'a> {
             is_full: false,
             rows_read: 0,
             bytes_read: 0,
+            tally: Tally::default(),
+            caller: 0,
         }
     }
 
@@ -124,12 +132,41 @@ impl Stored for TabletRows<'_> {
         self.files == Files::Read
     }
 
+    fn caller(&self) -> u64 {
+        self.caller
+    }
+
+    fn subscribers(&self, name: &[u8]) -> Result<u64, Stop> {
+        if !self.may_wait() || self.is_warming {
+            return Err(Stop::WouldWait);
+        }
+        let hint = "the subscribers could not be counted, and nothing was written: try again";
+        count_subscribers(self.node, self.tablet.table, name)
+            .ok_or_else(|| Stop::Failed(Fault::Unavailable, hint.to_owned()))
+    }
+
     fn is_warming(&self) -> bool {
         self.is_warming
     }
 
     fn is_full(&self) -> bool {
         self.is_full
+    }
+
+    fn tally(&mut self) -> Option<&mut Tally> {
+        Some(&mut self.tally)
+    }
+
+    fn usage(&self) -> Usage {
+        usage_of(self.node, self.tablet.table)
+    }
+
+    fn fill_percent(&self, more_bytes: u64) -> Option<u64> {
+        self.node.memory.tables().get(self.tablet.table)?.fill_percent(more_bytes)
+    }
+
+    fn cluster_version(&self) -> ClusterVersion {
+        ClusterVersion::said(self.node.cluster_version.load(Ordering::Relaxed))
     }
 
     fn changed_at(&mut self, key: &[u8]) -> Result<Hlc, Stop> {

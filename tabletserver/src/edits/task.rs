@@ -3,21 +3,24 @@
 use super::commit::{Outcome, commit};
 use super::dialects::stopped;
 use super::limits::{FILL_MS_MAX, WAITERS_CHECKED_EVERY};
-use super::messages::publish;
+use super::messages::{lose, publish};
 use super::queue::{Call, Class, Queue, Queued, Ran, Reply};
 use super::stored::{TabletRows, scope};
+use super::usage;
 use crate::request::{Node, from_file, stopping};
 use crate::routes::TableInfo;
 use crate::store::short_scan::Files;
 use crate::tablets::TabletHandle;
-use ebla_kernel::edit::{self, Answers, Editor, Message, Stop, WaiterId, WouldWait};
+use ebla_kernel::edit::{self, Answers, CallEffects, Editor, Message, Stop, Tally, WaiterId, WouldWait};
 use ebla_kernel::ids::Pos;
 use ebla_kernel::tablet::Refusal;
+use ebla_proto::clock::whole_ms;
 use ebla_proto::error::{ApiError, Reason};
 use futures::FutureExt as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 use tokio::sync::oneshot;
 
 /// Runs the first edits of a call.
@@ -27,6 +30,7 @@ pub(super) async fn run(
     mut call: Call,
 ) -> Result<Ran, ApiError> {
     let (queue, mut is_warm) = (tablet.extensions.get::<Queue>(), false);
+    let mut refused_bytes: Option<u64> = None;
     loop {
         if call.wait.is_some() {
             if node.stopping.load(Ordering::Relaxed) {
@@ -43,13 +47,17 @@ pub(super) async fn run(
         // A server that ends drops its editors. Their calls may have taken effect.
         let lost = |_| Reply::Ran(Ran::unknown(vec![Ok(bytes::Bytes::new()); call.count]));
         match reply.await.unwrap_or_else(lost) {
-            Reply::Ran(ran) => return Ok(ran),
+            Reply::Ran(ran) => return Ok(Ran { refused_bytes, ..ran }),
             // The first edit may fit alone, or else free some space.
-            Reply::Refused(ApiError { reason: Reason::MemoryLimit | Reason::DiskFull, .. })
+            Reply::Refused(ApiError { reason: Reason::MemoryLimit | Reason::DiskFull, metadata, .. })
                 if !call.class.frees_space
                     && call.edits.first().is_some_and(|edit| edit.runs_when_full()) =>
             {
                 call.class.frees_space = std::mem::replace(&mut call.count, 1) == 1;
+                refused_bytes = metadata
+                    .get("bytes")
+                    .filter(|_| call.class.frees_space && call.wait.is_none())
+                    .and_then(|bytes| bytes.parse().ok());
             }
             Reply::Refused(error) => return Err(error),
             Reply::Again => {}
@@ -89,8 +97,10 @@ impl Drop for Running<'_> {
 struct Held {
     queued: Queued,
     messages: Vec<(usize, Message)>,
+    tally: Tally,
     /// It ran because of another call, which a refusal of the batch may be about.
     was_woken: bool,
+    was_probed: bool,
 }
 
 /// An editor and its calls.
@@ -101,12 +111,20 @@ struct Work {
     parked: BTreeMap<WaiterId, Queued>,
     /// A call that has woken others, with its answers so far. It continues after them.
     paused: Option<(Held, Answers)>,
+    /// A waiting call that would change rows. It runs next, after a probe of its client.
+    probed: Option<Held>,
 }
 
 impl Work {
     /// The next call for the open batch, with its answers so far.
     fn next(&mut self, queue: &Queue) -> Option<(Held, Answers)> {
-        let fresh = |queued, was_woken| (Held { queued, messages: Vec::new(), was_woken }, Answers::new());
+        let fresh = |queued, was_woken| {
+            let (messages, tally) = (Vec::new(), Tally::default());
+            (Held { queued, messages, tally, was_woken, was_probed: false }, Answers::new())
+        };
+        if let Some(held) = self.probed.take() {
+            return Some((Held { was_probed: true, ..held }, Answers::new()));
+        }
         if self.editor.is_full() {
             return None;
         }
@@ -120,9 +138,12 @@ impl Work {
     }
 
     /// Answers all calls after a batch that did not commit.
-    fn end(mut self, outcome: &Outcome) {
+    fn end(mut self, node: &Node, outcome: &Outcome) {
         let ended = self.editor.end();
         for (held, answers) in ended.in_flight {
+            if matches!(outcome, Outcome::Unknown) {
+                lose(node, &held.queued.table.table.name, &held.messages);
+            }
             held.queued.reply(match outcome {
                 Outcome::Refused(_) if held.was_woken => Reply::Again,
                 Outcome::Refused(error) => Reply::Refused(error.clone()),
@@ -168,7 +189,8 @@ impl Task {
 
     /// Runs an editor until it is idle, and gives its position. Gives none if a batch did not commit.
     async fn edit(&self, editor: Editor<Held>) -> Option<Pos> {
-        let mut work = Box::new(Work { editor, class: None, parked: BTreeMap::new(), paused: None });
+        let mut work =
+            Box::new(Work { editor, class: None, parked: BTreeMap::new(), paused: None, probed: None });
         let mut in_flight = None;
         loop {
             work = self.fill(work).await?;
@@ -191,12 +213,13 @@ impl Task {
             };
             in_flight = None;
             let Outcome::Committed(pos, ts) = outcome else {
-                work.end(&outcome);
+                work.end(&self.node, &outcome);
                 return None;
             };
-            for (Held { queued, messages, .. }, answers) in work.editor.committed(pos) {
+            for (Held { queued, messages, tally, .. }, answers) in work.editor.committed(pos) {
+                usage::record(&queued.table, tally);
                 let deliveries = publish(&self.node, &queued.table.table.name, messages);
-                queued.reply(Reply::Ran(Ran { answers, ts: Some(ts), deliveries }));
+                queued.reply(Reply::Ran(Ran { answers, ts: Some(ts), deliveries, refused_bytes: None }));
             }
         }
     }
@@ -215,7 +238,7 @@ impl Task {
                 queued.reply(Reply::Again);
             }
         }
-        let until = self.node.clock.tick().plus_ms(FILL_MS_MAX);
+        let mut until = self.node.clock.tick().plus_ms(FILL_MS_MAX);
         while let Some((held, answers)) = work.next(&self.queue) {
             let Queued { call, replier, .. } = &held.queued;
             if call.wait.is_some() && replier.is_closed() {
@@ -233,6 +256,13 @@ impl Task {
                     work
                 };
                 work = from_file(run).await.ok()?;
+            }
+            if let Some(Held { queued: Queued { call, replier, .. }, .. }) = &mut work.probed
+                && let Some(probe) = call.probe()
+            {
+                let took = Box::pin(probe.ask(&self.queue.probe_budget, replier.closed())).await;
+                until = until.plus_ms(whole_ms(took));
+                continue;
             }
             tokio::task::coop::consume_budget().await;
             if self.node.clock.tick() > until {
@@ -260,21 +290,39 @@ impl Task {
         let keys = edits.iter().map(|edit| &edit.key()[..]);
         let preloaded = self.queue.preloader.load(&self.node.reader, &self.tablet, keys);
         let mut rows = TabletRows::new(&self.node, &self.tablet, now, files).with(preloaded, call.class);
+        rows.caller = call.caller;
         let mut scope = scope(table, &self.tablet, now.ms());
         scope.is_outdated = !self.node.routes.confirms(table);
         let wait = call.wait.as_ref().filter(|wait| !wait.has_ended.load(Ordering::Relaxed));
-        match (work.editor.run_or_wait(edits, wait.map(|wait| wait.id), scope, &mut rows), wait) {
+        let attempt = work.editor.attempt(edits, scope, &mut rows);
+        if call.probe().is_some()
+            && !held.was_probed
+            && attempt.as_ref().is_ok_and(|step| step.changed > 0)
+            && self.queue.probe_budget.left(Instant::now()).is_some()
+        {
+            work.probed = Some(held);
+            return None;
+        }
+        let accepted = attempt.map(|step| work.editor.accept(step, wait.map(|wait| wait.id)));
+        match (accepted, wait) {
             (Ok(step), Some(wait)) if step.answers.is_empty() => {
                 wait.parked.notify_one();
                 work.parked.insert(wait.id, held.queued);
             }
             (Ok(step), _) => {
                 work.class = Some(call.class);
+                held.tally.append(rows.tally);
                 held.messages.extend(step.messages.into_iter().map(|(edit, message)| (done + edit, message)));
                 if done == 0 {
                     answers = step.answers
                 } else {
                     answers.extend(step.answers)
+                }
+                if step.changed > 0 {
+                    let (answers, is_full) = (&answers[..done + step.changed], call.class.frees_space);
+                    let cluster_version = edit::Stored::cluster_version(&rows);
+                    let effects = CallEffects { answers, messages: &held.messages, is_full, cluster_version };
+                    work.editor.add_receipt(&*call.edits[0], effects);
                 }
                 if step.has_woken && answers.len() < call.count && edit::has_room(&answers) {
                     work.paused = Some((held, answers));

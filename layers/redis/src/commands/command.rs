@@ -116,7 +116,9 @@ impl Command {
         self.has(LOCAL)
     }
 
-    pub(crate) fn is_read(&self) -> bool {
+    /// Whether it changes nothing.
+    #[must_use]
+    pub fn is_read(&self) -> bool {
         !self.has(WRITE | EDITS)
     }
 
@@ -125,9 +127,14 @@ impl Command {
         self.has(BLOCKS | EVERYWHERE)
     }
 
-    /// Whether it is worth a receipt. Job queues rest on these commands, and a plain write would take twice the rows.
+    /// Whether it may change rows. A receipt would make a message wait for the disk.
     pub(crate) fn has_receipt(&self) -> bool {
-        self.has(BLOCKS) || self.name == "transaction" || self.is_script()
+        !self.is_read() && !self.name.ends_with("publish")
+    }
+
+    /// Whether it waits for an element of a list or sorted set.
+    pub(crate) fn is_blocking_pop(&self) -> bool {
+        self.has(BLOCKS) && !matches!(self.keys, Keys::Streams)
     }
 
     /// Whether it runs a script.
@@ -200,10 +207,14 @@ impl Command {
         if self.has(GROWS) {
             args.iter().try_for_each(|argument| check_length(argument.len()))?;
             // A worker that waits to move a job must not end because a producer has filled the table.
-            if cx.rows.is_full() && !self.has(BLOCKS) {
+            if cx.rows.is_full()
+                && !self.has(BLOCKS)
+                && !cx.takes_overfill(args.iter().map(|argument| argument.len()).sum())
+            {
                 return Err(undone(Refusal::FULL.0));
             }
         }
+        cx.may_overfill |= cx.mode == Mode::Script && self.has(WRITE);
         Ok(())
     }
 
@@ -214,11 +225,26 @@ impl Command {
         match self
             .check(cx, args)
             .and_then(|()| self.note_misses(cx, args))
-            .and_then(|()| (self.run)(cx, args))
+            .and_then(|()| self.run_counted(cx, args))
         {
             Err(Fail::Refused(refusal)) => Ok(Reply::Error(refusal)),
             reply => reply,
         }
+    }
+
+    /// As in Redis, the keys that it only reads count as hits or misses. A command that will run again counts then.
+    fn run_counted(&self, cx: Cx, args: Args<'_>) -> Result<Reply> {
+        let before = cx.rows.tally().copied().unwrap_or_default();
+        cx.counts_lookups = self.has(STORES | COPIES) || self.has(READ) && !self.has(WRITE | LOCAL);
+        let reply = (self.run)(cx, args);
+        cx.counts_lookups = false;
+        if matches!(reply, Err(Fail::Again))
+            && cx.is_read
+            && let Some(tally) = cx.rows.tally()
+        {
+            (tally.counts, tally.is_closed) = (before.counts, true);
+        }
+        reply
     }
 
     fn note_misses(&self, cx: Cx, args: Args<'_>) -> Result<()> {

@@ -1,7 +1,7 @@
 //! Walks through the keys of a database, or the members of a key. Each covers one tablet.
 
 use super::sets::in_order;
-use crate::limits::{COUNTED_KEYS_MAX, SAMPLE_ROWS, TIDY_ROWS};
+use crate::limits::{COUNTED_KEYS_MAX, DATABASES, SAMPLE_ROWS, TIDY_ROWS};
 use crate::protocol::{Args, Options, Refusal, Reply, double, err, integer, is, text};
 use crate::store::keys::Slot;
 use crate::store::sorted::score_in;
@@ -79,12 +79,39 @@ pub(super) fn keys(cx: Cx, args: Args<'_>) -> Result<Reply> {
     Ok(Reply::Array(Filter { pattern: args[1], ..Filter::ALL }.names(cx, from)?.0))
 }
 
-/// Beyond a limit, it takes the keys for evenly spread over the cursors. A slot with many keys is estimated apart.
 pub(super) fn dbsize(cx: Cx, _: Args<'_>) -> Result<Reply> {
+    count_keys(cx, |_| {}).map(Reply::from)
+}
+
+/// One row for each database, for `INFO`.
+pub(super) fn keyspace(cx: Cx, _: Args<'_>) -> Result<Reply> {
+    let databases = if cx.table.has_slots { 1 } else { DATABASES };
+    (0..databases).map(|db| keyspace_row(cx, db)).collect::<Result<Vec<_>>>().map(Reply::Array)
+}
+
+/// The database, its keys, those with an expiry, and their mean time to live in milliseconds.
+fn keyspace_row(cx: Cx, db: u8) -> Result<Reply> {
+    cx.db = db;
+    let (now_ms, mut seen, mut expiring, mut ttls_ms) = (cx.now_ms, 0_u128, 0_u128, 0_u128);
+    let keys = count_keys(cx, |expires_ms| {
+        seen += 1;
+        if let Some(last_ms) = expires_ms {
+            expiring += 1;
+            ttls_ms += u128::from(last_ms.saturating_sub(now_ms));
+        }
+    })?;
+    let (expires, ttl_ms) = (u128::from(keys) * expiring / seen.max(1), ttls_ms / expiring.max(1));
+    Ok(Reply::array([u64::from(db), keys, expires as u64, ttl_ms as u64]))
+}
+
+/// Counts keys, and visits the expiry of each that it reads.
+/// Beyond a limit, it takes the keys for evenly spread over the cursors. A slot with many keys is estimated apart.
+fn count_keys(cx: Cx, mut visit: impl FnMut(Option<u64>)) -> Result<u64> {
     let (Range { mut start, end }, mut total) = (cursors(cx), 0);
     while start < end {
         let mut counts = BTreeMap::<u16, u64>::new();
         let next = cx.list(start, COUNTED_KEYS_MAX, |_, head| {
+            visit(head.expires_ms);
             *counts.entry(Slot::of_row(&head.key).unwrap_or_default().0.0).or_default() += 1;
             Ok(())
         })?;
@@ -98,7 +125,7 @@ pub(super) fn dbsize(cx: Cx, _: Args<'_>) -> Result<Reply> {
         total += (count as f64 * (upto - next) as f64 / (next - start) as f64) as u64;
         start = upto;
     }
-    Ok(total.into())
+    Ok(total)
 }
 
 pub(super) fn randomkey(cx: Cx, _: Args<'_>) -> Result<Reply> {

@@ -9,8 +9,8 @@ use super::lists::End::{First, Last};
 use super::ranges::By::{Lex, Rank, Score};
 use super::streams::{entries, groups, info, pending, read};
 use super::{
-    combine, expiry, hashes, keys, lcs, lists, pops, ranges, scans, scripts, server, sets, sorted, strings,
-    transaction,
+    bitfield, bits, combine, expiry, hashes, keys, lcs, lists, pops, ranges, scans, scripts, server, sets,
+    sorted, strings, time, transaction,
 };
 use crate::protocol::{Reply, integer};
 use crate::store::Kind::{Hash, List, Set, Sorted};
@@ -61,6 +61,14 @@ pub(super) static COMMANDS: &[Command] = &[
     command("setrange", 4, ADD, ONE, strings::setrange),
     command("strlen", 2, READ, ONE, strings::strlen),
     command("substr", 4, READ, ONE, strings::getrange),
+    // Bitmaps.
+    command("bitcount", -2, READ, ONE, bits::bitcount),
+    command("bitfield", -2, READ | ADD, ONE, bitfield::bitfield),
+    command("bitfield_ro", -2, READ, ONE, bitfield::bitfield),
+    command("bitop", -4, STORE, Fixed(2, -1, 1), bits::bitop),
+    command("bitpos", -3, READ, ONE, bits::bitpos),
+    command("getbit", 3, READ, ONE, bits::getbit),
+    command("setbit", 4, READ | ADD, ONE, bits::setbit),
     // Keys.
     command("copy", -3, READ | ADD | COPIES, TWO, keys::copy),
     command("dbsize", 1, READ | EVERYWHERE, NONE, scans::dbsize),
@@ -222,6 +230,7 @@ pub(super) static COMMANDS: &[Command] = &[
     local("script|help", 2),
     command("script|exists", -3, NO_SCRIPT, NONE, scripts::exists),
     command("script|flush", -2, EDITS | NO_SCRIPT, NONE, scripts::flush),
+    command("script|keep", 3, EDITS | INTERNAL, NONE, scripts::keep),
     local("script|kill", 2),
     command("script|load", 3, EDITS | NO_SCRIPT, NONE, scripts::load),
     command("script|show", 3, INTERNAL, NONE, scripts::show),
@@ -229,6 +238,8 @@ pub(super) static COMMANDS: &[Command] = &[
     local("unwatch", 1),
     command("watch", -2, READ | PORT, ALL, transaction::watch),
     // Pub/sub.
+    command("patterns", -2, EDITS | PORT | INTERNAL, NONE, server::patterns),
+    command("ppublish", 3, EDITS | INTERNAL, NONE, |cx, args| server::publish(cx, args, Topic::Pattern)),
     command("psubscribe", -2, EDITS | PORT, NONE, server::psubscribe),
     command("publish", 3, EDITS, NONE, |cx, args| server::publish(cx, args, Topic::Channel)),
     command("pubsub", -2, PORT | PARENT, NONE, server::of_port),
@@ -279,6 +290,7 @@ pub(super) static COMMANDS: &[Command] = &[
     command("echo", 2, LOCAL, NONE, server::ping),
     local("hello", -1),
     local("info", -1),
+    command("keyspace", 1, INTERNAL | EVERYWHERE, NONE, scans::keyspace),
     command("operate", 1, INTERNAL, NONE, server::operate),
     command("ping", -1, LOCAL, NONE, server::ping),
     local("quit", -1),
@@ -286,7 +298,8 @@ pub(super) static COMMANDS: &[Command] = &[
     local("readwrite", 1),
     local("reset", 1),
     command("select", 2, LOCAL, NONE, server::select),
-    command("time", 1, 0, NONE, server::time),
+    command("time", 1, 0, NONE, time::time),
+    command("usage", 1, INTERNAL | EVERYWHERE, NONE, server::usage),
     local("wait", 3),
 ];
 
@@ -307,7 +320,7 @@ pub(super) const REFUSED: &[(&str, &str)] = &[
     ("client|caching client|no-evict client|tracking client|trackinginfo", "turn it off in the client"),
     ("fcall fcall_ro module function|delete function|dump function|kill", "use EVAL"),
     ("function|load function|restore function|stats", "use EVAL"),
-    ("bitcount bitfield bitfield_ro bitop bitpos getbit setbit pfadd pfcount pfmerge", "use a set"),
+    ("pfadd pfcount pfmerge", "use a set"),
     ("sort sort_ro geoadd geodist geohash geopos geosearch geosearchstore", "use a sorted set"),
     ("georadius georadius_ro georadiusbymember georadiusbymember_ro", "use a sorted set"),
 ];

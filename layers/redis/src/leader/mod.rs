@@ -2,7 +2,7 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `receipt.rs` | runs a command at most once |
+//! | `receipt.rs` | runs a call at most once |
 //! | `upkeep.rs` | expiry, eviction, and the rows of deleted keys |
 
 mod receipt;
@@ -10,7 +10,7 @@ mod upkeep;
 
 use crate::bug::Bug;
 use crate::commands::{Command, flags};
-use crate::edit::{Header, Interim, arguments};
+use crate::edit::{Header, INQUIRY, Interim, MALFORMED, arguments};
 use crate::limits::{REPLY_BYTES_MAX, TIDY_PAUSE_MS_MAX};
 use crate::protocol::Reply;
 use crate::store::keys::{self, Slot};
@@ -31,7 +31,7 @@ pub const DIALECT: Dialect = Dialect {
 };
 
 fn malformed() -> Stop {
-    Stop::bad_request("the command does not fit the table: connect again")
+    Stop::bad_request(MALFORMED)
 }
 
 pub(crate) fn check_reply(bytes: usize) -> store::Result<()> {
@@ -73,7 +73,19 @@ impl TableDialect for Settings {
     }
 
     fn tidy(self: Arc<Self>, rows: &mut Rows<'_>, place: &Bytes) -> Result<Tidied, Stop> {
-        upkeep::step(&mut Context::new(rows, *self, Slot(0)), place).map_err(stop)
+        upkeep::step(&mut Context::new(rows, *self, Slot(0)), place, keys::HEAD).map_err(stop)
+    }
+
+    fn reclaim(self: Arc<Self>, rows: &mut Rows<'_>, place: &Bytes) -> Result<Tidied, Stop> {
+        upkeep::step(&mut Context::new(rows, *self, Slot(0)), place, keys::OWNER).map_err(stop)
+    }
+
+    fn next_evictable(&self, key: Bytes) -> Option<Bytes> {
+        upkeep::skip_to(key, [keys::HEAD; 2])
+    }
+
+    fn object(&self, key: &[u8], value: &Bytes) -> edit::StoredObject {
+        upkeep::object(key, value).unwrap_or_default()
     }
 
     fn tidy_pause_ms(&self) -> Option<RangeInclusive<u64>> {
@@ -123,6 +135,9 @@ impl Edit {
     }
 
     fn answer(&self, cx: Cx) -> store::Result<Bytes> {
+        if self.header.ticket.is_some() && self.packed == INQUIRY {
+            return Ok(receipt::fence(cx));
+        }
         let (Header { resp, db, slot, is_read, is_blocked, .. }, args) =
             (self.header, arguments(&self.packed));
         let command = Command::find(&args)?;
@@ -133,6 +148,10 @@ impl Edit {
         cx.mode = if is_blocked { Mode::Blocked } else { Mode::Alone };
         let reply = command.call(cx, &args)?;
         check_reply(reply.size())?;
+        if is_blocked && !cx.published.is_empty() && !cx.rows.scope().tablet.contains(&keys::PATTERNS) {
+            check_reply(reply.size() + cx.published.len())?;
+            return Ok(Interim::Unmatched(&cx.published, &reply.encode(resp)).encode());
+        }
         let continues = command.has(flags::EVERYWHERE) && !matches!(reply, Reply::Error(_));
         Ok(match continues.then(|| cx.next_tablet()).flatten() {
             Some(next) => Interim::Partial(next, &reply.encode(resp)).encode(),
@@ -158,13 +177,14 @@ impl RowEdit for Edit {
         true
     }
 
+    fn receipt(&self, call: edit::CallEffects<'_>, bytes_max: usize) -> Option<edit::Receipt> {
+        receipt::of_call(self.header, call, bytes_max)
+    }
+
     fn run(&self, rows: &mut Rows<'_>) -> Result<Bytes, Stop> {
         let cx = &mut Context::new(rows, self.table, self.header.slot);
         cx.permits = self.permits.as_ref();
-        let answer = match self.header.ticket {
-            Some(ticket) => receipt::once(cx, ticket, |cx| self.answer(cx)),
-            None => self.answer(cx),
-        };
+        let answer = receipt::once(cx, self.header, |cx| self.answer(cx));
         match answer {
             Err(Fail::Again) => Ok(Interim::Again.encode()),
             Err(Fail::Blocked(timeout_ms, command)) => Ok(Interim::Blocked(timeout_ms, &command).encode()),

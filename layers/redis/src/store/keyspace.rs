@@ -7,6 +7,8 @@ use crate::bug::Bug;
 use crate::limits::CHUNK_ROWS;
 use crate::protocol::{Refusal, packed};
 use bytes::Bytes;
+use ebla_kernel::edit::Counter;
+use ebla_kernel::hlc::Hlc;
 use ebla_kernel::range::KeyRange;
 
 pub(crate) const WRONG_TYPE: Refusal =
@@ -19,7 +21,11 @@ impl Context<'_, '_> {
 
     /// A key of any type.
     pub(crate) fn find(&mut self, name: &[u8]) -> Result<Option<Head>> {
-        self.find_row(self.key_of(name))
+        let head = self.find_row(self.key_of(name))?;
+        if self.counts_lookups {
+            self.rows.count(if head.is_some() { Counter::Hits } else { Counter::Misses });
+        }
+        Ok(head)
     }
 
     /// The same by the key of its head. It deletes an expired key (r3).
@@ -43,15 +49,25 @@ impl Context<'_, '_> {
         }
     }
 
+    /// A string. It counts as a hit or miss even in a command that writes.
+    pub(crate) fn read_string(&mut self, name: &[u8]) -> Result<Head> {
+        let counts_others = std::mem::replace(&mut self.counts_lookups, true);
+        let head = self.open(name, Kind::String);
+        self.counts_lookups = counts_others;
+        head
+    }
+
     /// An empty value that will replace a key. For a string, only keyspace events need a read.
     pub(crate) fn replacing(&mut self, name: &[u8], kind: Kind) -> Result<Head> {
         let is_blind = kind == Kind::String && !self.table.events.has(b'n') && !self.table.events.has(b'x');
-        let exists = is_blind || self.find(name)?.is_some();
+        let exists = is_blind || self.find_row(self.key_of(name))?.is_some();
         Ok(Head { exists, ..Head::new(self.key_of(name), kind) })
     }
 
     /// Writes a head without an event of its own.
     pub(crate) fn write(&mut self, head: &mut Head) -> Result<()> {
+        head.disown_garbage();
+        head.changed_ts = None;
         if !std::mem::replace(&mut head.exists, true) {
             self.notify(&head.key, b'n', "new")?;
         }
@@ -61,12 +77,29 @@ impl Context<'_, '_> {
         self.put(head.key.clone(), head.encode())
     }
 
+    /// Writes a head after a sweep. `WATCH` sees no change, unless the change before it has no timestamp yet.
+    pub(crate) fn write_swept(&mut self, head: &mut Head) -> Result<()> {
+        head.disown_garbage();
+        let ts = self.changed_ts(&head.key, Some(&*head))?;
+        head.changed_ts = (ts != Hlc::MAX.0).then_some(ts);
+        self.put(head.key.clone(), head.encode())
+    }
+
+    /// When a command has last changed a key, whose head this is.
+    pub(crate) fn changed_ts(&mut self, key: &[u8], head: Option<&Head>) -> Result<u64> {
+        match head.and_then(|head| head.changed_ts) {
+            Some(ts) => Ok(ts),
+            None => Ok(self.rows.changed_at(key)?.0),
+        }
+    }
+
     /// Writes a head that `event` has changed. A collection goes with its last member.
     pub(crate) fn save(&mut self, head: &mut Head, event: &str) -> Result<()> {
         if head.len > 0 || matches!(head.kind, Kind::String | Kind::Stream) {
             self.write(head)?;
             return self.notify(&head.key, head.kind.class(), event);
         }
+        head.disown_garbage();
         if head.id > 0 {
             self.rows.delete(self.slot.owner(head.id))?;
         }
@@ -94,6 +127,11 @@ impl Context<'_, '_> {
     pub(crate) fn delete(&mut self, key: &Bytes, class: u8, event: &str) -> Result<()> {
         self.has_effect = true;
         self.rows.delete(key.clone())?;
+        match class {
+            b'x' => self.rows.count(Counter::Expired),
+            b'e' => self.rows.count(Counter::Evicted),
+            _ => {}
+        }
         self.notify(key, class, event)
     }
 

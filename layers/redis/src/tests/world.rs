@@ -5,8 +5,10 @@ use crate::{Call, Outcome, Pipeline, Request, Settings};
 use bytes::Bytes;
 use ebla_kernel::edit::{
     Answers, Chunk, Editor, Message, Order, Permits, RowEdit, Rows, Scope, Stop, Stored, TableDialect as _,
+    Tidied, Usage,
 };
 use ebla_kernel::hlc::Hlc;
+use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::op::Action;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::row_groups::RowGroups;
@@ -21,9 +23,34 @@ pub struct Store {
     pub rows: BTreeMap<Bytes, Bytes>,
     changed: BTreeMap<Bytes, Hlc>,
     commits: u64,
+    pub caller: u64,
+    /// Set if the table is full.
+    pub fill_percent: Option<u64>,
+    pub is_unfinalized: bool,
+    pub memory_limit_bytes: Option<u64>,
 }
 
 impl Stored for Store {
+    fn caller(&self) -> u64 {
+        self.caller
+    }
+
+    fn usage(&self) -> Usage {
+        Usage { memory_limit_bytes: self.memory_limit_bytes, ..Usage::default() }
+    }
+
+    fn is_full(&self) -> bool {
+        self.fill_percent.is_some()
+    }
+
+    fn fill_percent(&self, _: u64) -> Option<u64> {
+        self.fill_percent
+    }
+
+    fn cluster_version(&self) -> ClusterVersion {
+        if self.is_unfinalized { ClusterVersion::FOURTH } else { ClusterVersion::NEWEST }
+    }
+
     fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Stop> {
         Ok(self.rows.get(key).cloned())
     }
@@ -84,6 +111,14 @@ impl World {
     pub fn commit(&mut self, edits: &[Box<dyn RowEdit>]) -> Answers {
         let (mut editor, scope, store) = (Editor::new(Default::default()), self.scope(), &mut self.store);
         let step = editor.run_or_wait(edits, None, scope, store).unwrap();
+        if step.changed > 0 {
+            let (answers, messages) = (&step.answers[..step.changed], &step.messages[..]);
+            let cluster_version = store.cluster_version();
+            editor.add_receipt(
+                &*edits[0],
+                ebla_kernel::edit::CallEffects { answers, messages, is_full: false, cluster_version },
+            );
+        }
         editor.hold((), Vec::new());
         store.commits += 1;
         for op in editor.submit().unwrap().ops {
@@ -129,7 +164,9 @@ impl World {
         while let Some(from) = place {
             let tidied =
                 Arc::new(self.table).tidy(&mut Rows::reading(self.scope(), &mut self.store), &from).unwrap();
-            tidied.edits.into_iter().for_each(|edit| assert!(self.commit(&[edit])[0].is_ok()));
+            for edit in tidied.edits.chunks(1) {
+                while self.commit(edit)[0].as_ref().unwrap() == Tidied::UNFINISHED {}
+            }
             place = tidied.next;
         }
     }
