@@ -274,6 +274,9 @@ def test_enums(api, sql):
         ("", "s: {neq: done}", None, 2),
         ("($v: [state!])", "s: {in: $v}", ["todo", "doing"], 2),
         ("($v: odd!)", "o: {in: [$v]}", "a b", 1),
+        ("", "l: {contains: [done], eq: [done]}", None, 1),
+        ("($v: [state!])", "l: {overlaps: $v, containedBy: $v}", ["todo", "done"], 1),
+        ("($v: stateListFilter)", "l: $v", {"contains": ["todo"]}, 0),
         # As release 0.4.0 has them.
         ("", 's: {eq: "done"}', None, 1),
         ("($v: Opaque)", "s: {eq: $v}", "done", 1),

@@ -63,7 +63,8 @@ impl Model {
         entities.iter_mut().zip(relations).for_each(|(entity, relations)| entity.add_relations(&relations));
         // Enums come last, so that they take no name from a table.
         let enums: BTreeSet<_> = entities.iter().flat_map(Entity::enums).map(Enum::name).collect();
-        let with_filter = |name: &str| vec![name.to_owned(), format!("{name}Filter")];
+        let with_filter =
+            |name: &str| vec![name.to_owned(), format!("{name}Filter"), format!("{name}ListFilter")];
         let enums =
             enums.into_iter().map(|it| (it.to_owned(), types.claim_with(spelled(it), with_filter))).collect();
         let by_type =

@@ -34,7 +34,8 @@ pub(crate) fn is_ordered(kind: &Type) -> bool {
 pub(crate) fn filter_name(kind: &Type) -> Option<String> {
     match kind {
         Type::Array(element) => {
-            ORDERED.contains(&scalar(element)).then(|| format!("{}ListFilter", scalar(element)))
+            let has_filter = ORDERED.contains(&scalar(element)) || matches!(**element, Type::Enum(_));
+            has_filter.then(|| format!("{}ListFilter", scalar(element)))
         }
         _ => is_ordered(kind).then(|| format!("{}Filter", scalar(kind))),
     }

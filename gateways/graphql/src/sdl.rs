@@ -34,14 +34,15 @@ fn base() -> String {
             .chain(patterns)
             .map(|it| format!("{it}: {name} "))
             .collect();
-        let of_lists =
-            ["contains", "containedBy", "eq", "overlaps"].map(|it| format!("{it}: [{name}!] ")).concat();
-        text += &format!(
-            "input {name}Filter {{ {tests} in: [{name}!] is: FilterIs }}
-             input {name}ListFilter {{ {of_lists} is: FilterIs }}"
-        );
+        text += &format!("input {name}Filter {{ {tests} in: [{name}!] is: FilterIs }}");
+        text += &list_filter(name);
     }
     text
+}
+
+fn list_filter(name: &str) -> String {
+    let tests = ["contains", "containedBy", "eq", "overlaps"].map(|it| format!("{it}: [{name}!] ")).concat();
+    format!("input {name}ListFilter {{ {tests} is: FilterIs }}")
 }
 
 pub(crate) fn reserved_types() -> HashSet<String> {
@@ -70,6 +71,7 @@ pub(crate) fn schema(model: &Model, access: &[Access], enums: &EnumNames) -> Str
     }
     for (name, labels) in labels {
         text += &enumeration(name, &Vec::from_iter(labels));
+        text += &list_filter(name);
     }
     if !mutations.is_empty() {
         text += &format!("type Mutation {{ {mutations} }}");
@@ -141,8 +143,11 @@ fn collection_field(field: &str, entity @ Entity { name, .. }: &Entity) -> Strin
 }
 
 fn collection(entity @ Entity { name, .. }: &Entity, enums: &EnumNames) -> String {
-    let mut filters = fields(entity, |it| match it.kind {
+    let mut filters = fields(entity, |it| match &it.kind {
         Type::Enum(_) => Some(type_name(&it.kind, enums) + "Filter"),
+        Type::Array(element) if let Type::Enum(kind) = &**element => {
+            enums.get(kind.name()).map(|name| format!("{name}ListFilter"))
+        }
         _ => filter_name(&it.kind),
     });
     let list = format!("[{name}Filter!]");
