@@ -66,6 +66,25 @@ def test_a_line_that_repeats_the_header_is_a_row(dev):
     assert dev.rows("SELECT word FROM headwords ORDER BY word") == [["a"], ["b"], ["word"]]
 
 
+def test_blank_rows_and_empty_parts_of_keys_are_those_of_copy(dev):
+    db = dev.connect()
+    for table, columns, text in [
+        ("single", "id serial PRIMARY KEY, t text", 't\r\n\r\na\r\n \r\n""\r\n'),
+        ("unkeyed", "t text, u text", "t,u\n,\n , \na,b\n"),
+        ("paired", "t text, u text, PRIMARY KEY (t, u)", 't,u\n"",a\n , \n'),
+    ]:
+        names = table, f"{table}_copy"
+        for name in names:
+            db.execute(f"CREATE TABLE {name} ({columns})")
+        with db.cursor().copy(f"COPY {table}_copy ({text.split()[0]}) FROM STDIN CSV HEADER") as copy:
+            copy.write(text)
+        assert load(dev, table, text) == []
+        found, expected = (db.execute(f"SELECT r::text FROM {name} r ORDER BY 1").fetchall() for name in names)
+        assert found == expected
+    assert load(dev, "paired", '{"t": "", "u": "b"}\n', kind="jsonl") == []
+    assert load(dev, "paired", 't,u\n"two\nlines",c\n,d\n,\nzero,by\0te\n') == [4, 6]
+
+
 def test_a_drawn_key_replaces_no_row(dev):
     db = dev.connect()
     db.execute("CREATE TABLE drawn (id serial PRIMARY KEY, name text, token uuid UNIQUE DEFAULT gen_random_uuid())")

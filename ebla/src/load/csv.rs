@@ -11,7 +11,7 @@ use crate::output::counted;
 use ebla_kernel::limits::VALUE_BYTES_MAX;
 use std::io::{self, BufRead};
 
-/// Rows of a CSV text, without those that are blank.
+/// Rows of a CSV text. Only an SQL table gets blank ones.
 pub struct CsvRows<R> {
     records: Records<R>,
     /// Of each column that is part of the value, its place and its name as JSON.
@@ -29,6 +29,9 @@ impl<R: BufRead> CsvRows<R> {
     pub fn new(reader: R, layout: Layout) -> Self {
         let records = Records::new(reader, layout.separator, layout.next_line);
         let records = if layout.is_spaced { records.spaced() } else { records };
+        // PostgreSQL writes a single NULL as an empty line.
+        let has_empty_rows = layout.makes_keys && layout.names.len() == 1;
+        let records = if has_empty_rows { records.with_empty_lines() } else { records };
         let names = layout.names.iter().enumerate();
         let members = names.map(|(at, name)| (at, serde_json::Value::from(name.text.clone()).to_string()));
         let is_nameless = |(at, name): (usize, &Name)| {
@@ -44,15 +47,20 @@ impl<R: BufRead> CsvRows<R> {
         if let Some(fault) = records.fault() {
             return Err(fault.to_string());
         }
-        if records.cells().all(is_blank) && !(layout.makes_keys && records.raw().contains(&b'"')) {
+        if records.cells().all(is_blank) && !self.keeps_blank_row() {
             return Ok(None);
         }
         utf8(records.raw())?;
         let cells: Vec<_> =
             records.cells().map(|cell| std::str::from_utf8(cell).unwrap_or_default()).collect();
         self.check_shape(&cells)?;
+        if layout.follows_copy && records.raw().contains(&0) {
+            return Err(
+                "text cannot contain a zero byte: remove it, or give the file's --encoding".to_owned()
+            );
+        }
         let is_header = self.is_header(&cells);
-        if is_header && !layout.has_one_header {
+        if is_header && !layout.follows_copy {
             self.repeats_header = true;
             return Ok(None);
         }
@@ -66,7 +74,8 @@ impl<R: BufRead> CsvRows<R> {
                 layout.line
             ));
         }
-        let key = if layout.makes_keys { NO_KEY } else { cell(layout.key) };
+        let lacks_key = layout.makes_keys || (layout.has_composite_key && cell(layout.key).is_empty());
+        let key = if lacks_key { NO_KEY } else { cell(layout.key) };
         let row = match (layout.value, layout.exported) {
             (Some(at), Some(Exported { kind, expires_ms })) => {
                 let (kind, expires_ms) = (kind.map_or("", cell), expires_ms.map_or("", cell));
@@ -86,6 +95,15 @@ impl<R: BufRead> CsvRows<R> {
             self.oddity(key, &cells)
         };
         Ok(Some((row, oddity)))
+    }
+
+    /// Whether `COPY` makes a row of a blank record: it has all cells, and its key is not NULL.
+    fn keeps_blank_row(&self) -> bool {
+        let (records, layout) = (&self.records, &self.layout);
+        let has_key = layout.makes_keys
+            || records.is_quoted(layout.key)
+            || records.cells().nth(layout.key).is_some_and(|cell| !cell.is_empty());
+        layout.follows_copy && has_key && records.cells().count() == layout.names.len()
     }
 
     /// Makes sure that a rejected record which begins in `line` hides no other lines.

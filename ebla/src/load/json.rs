@@ -30,6 +30,8 @@ pub struct Fields {
     pub value: Option<String>,
     /// Whether the table makes the keys that lines lack. In a CSV file, `key` then only finds the header.
     pub makes_keys: bool,
+    /// Whether `key` is only the first column of a primary key, and so may be an empty text.
+    pub has_composite_key: bool,
 }
 
 impl Fields {
@@ -57,6 +59,7 @@ impl Fields {
 
     fn row(&self, text: &str, object: &Object<'_>) -> Result<Parsed, String> {
         let key = match object.get(&self.key) {
+            Some("\"\"") if self.has_composite_key => Cow::Borrowed(NO_KEY),
             Some(key) if key.starts_with(|c: char| c == '"' || c == '-' || c.is_ascii_digit()) => {
                 text_of(key)?
             }

@@ -49,10 +49,12 @@ pub struct Layout {
     pub takes_short_rows: bool,
     /// As in [`Fields`].
     pub makes_keys: bool,
+    /// As in [`Fields`].
+    pub has_composite_key: bool,
     /// Whether an empty cell without quotes is `null`.
     pub has_nulls: bool,
-    /// Whether a line that repeats the header is a row, as for `COPY`.
-    pub has_one_header: bool,
+    /// Whether `COPY` decides what is a row. A line that repeats the header then is one.
+    pub follows_copy: bool,
     /// None unless `ebla export` wrote the file.
     pub exported: Option<Exported>,
     has_open_quote: bool,
@@ -246,8 +248,9 @@ fn layout_at(head: &[u8], line: u64, separator: u8, wanted: &Wanted) -> Option<L
         value: None,
         takes_short_rows: wanted.takes_short_rows,
         makes_keys: wanted.fields.makes_keys,
+        has_composite_key: wanted.fields.has_composite_key,
         has_nulls: false,
-        has_one_header: false,
+        follows_copy: false,
         exported: None,
         has_open_quote: records.fault() == Some(Fault::OpenQuote),
     })

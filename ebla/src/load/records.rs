@@ -49,6 +49,8 @@ pub struct Records<R> {
     separator: u8,
     /// Whether blanks in front of a cell are dropped.
     is_spaced: bool,
+    /// Whether an empty line is a record of one empty cell.
+    keeps_empty_lines: bool,
     /// Whole lines of the text. Those behind the record are read again.
     buffer: Vec<u8>,
     record: Range<usize>,
@@ -71,6 +73,7 @@ impl<R: BufRead> Records<R> {
             reader,
             separator,
             is_spaced: false,
+            keeps_empty_lines: false,
             buffer: Vec::new(),
             record: 0..0,
             text: Vec::new(),
@@ -87,7 +90,12 @@ impl<R: BufRead> Records<R> {
         Self { is_spaced: true, ..self }
     }
 
-    /// Reads the next record, and returns the line where it begins. Empty lines are skipped.
+    /// The same with its empty lines, which are otherwise skipped.
+    pub fn with_empty_lines(self) -> Self {
+        Self { keeps_empty_lines: true, ..self }
+    }
+
+    /// Reads the next record, and returns the line where it begins.
     pub fn read(&mut self) -> io::Result<Option<u64>> {
         if !self.begin()? {
             return Ok(None);
@@ -125,7 +133,7 @@ impl<R: BufRead> Records<R> {
         self.lines.end = self.lines.start + 1;
     }
 
-    /// Makes the next line that is not empty the record, without byte order marks in front. False at the end.
+    /// Makes the next line that is not skipped the record, without byte order marks in front. False at the end.
     fn begin(&mut self) -> io::Result<bool> {
         self.text.clear();
         self.ends.clear();
@@ -146,7 +154,8 @@ impl<R: BufRead> Records<R> {
             while self.record.len() <= LINE_BYTES_MAX && self.raw().starts_with(BYTE_ORDER_MARK) {
                 self.record.start += BYTE_ORDER_MARK.len();
             }
-            if !matches!(self.raw().first(), None | Some(b'\r' | b'\n')) {
+            if self.raw().first().is_some_and(|byte| self.keeps_empty_lines || !matches!(byte, b'\r' | b'\n'))
+            {
                 return Ok(true);
             }
         }

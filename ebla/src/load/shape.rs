@@ -78,7 +78,7 @@ impl Shape {
         }
         let key = args.key_field.clone().unwrap_or_else(|| "key".to_owned());
         let wanted = Wanted {
-            fields: Fields { key, value: args.value_field.clone(), makes_keys: false },
+            fields: Fields { key, value: args.value_field.clone(), ..Fields::default() },
             separator: args.separator,
             header_row: args.header_row,
             takes_short_rows: args.short_rows,
@@ -149,6 +149,7 @@ impl Shape {
         let mut cells = head.split(|byte| b"\t\r\n".contains(byte));
         if self.format != LoadFormat::Tsv || cells.any(|cell| cell.eq_ignore_ascii_case(name.as_bytes())) {
             (self.wanted.fields.key, self.names_fields) = (name.clone(), true);
+            self.wanted.fields.has_composite_key = self.target.is_some() && pattern.columns.len() > 1;
         }
     }
 
@@ -166,7 +167,7 @@ impl Shape {
         if !names_keys {
             self.allow_missing_keys(&head);
         }
-        let Fields { key: key_field, value: value_field, makes_keys } = self.wanted.fields.clone();
+        let Fields { key: key_field, value: value_field, makes_keys, .. } = self.wanted.fields.clone();
         // A file that gives such a table its keys uses it as a key-value table.
         self.target = self.target.take().filter(|target| makes_keys || !target.has_only_columns());
         let format = self.format_of_text(&head);
@@ -187,7 +188,7 @@ impl Shape {
                 }
                 let (mut layout, text) = layout_of(text, &wanted, hint)?;
                 layout.has_nulls = self.schema.is_some();
-                layout.has_one_header = self.target.is_some() && layout.value.is_none();
+                layout.follows_copy = self.target.is_some() && layout.value.is_none();
                 read_as.layout = Some(layout.clone());
                 layout.rows(text.source)?
             }

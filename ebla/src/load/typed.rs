@@ -148,6 +148,7 @@ impl Conversion {
         let column = &self.schema.fields()[place];
         let (value, oddity) = match unquoted(json) {
             Some(text) if is_copied => cell::read(&text, column, style)?,
+            Some(text) if text.is_empty() && self.target.is_some() => cell::read("", column, style)?,
             Some(text) => (Datum::from_cell(&text, &column.kind, style)?, None),
             None => (Datum::Null, None),
         };
