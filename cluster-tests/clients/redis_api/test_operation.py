@@ -57,7 +57,11 @@ def test_a_plain_info_lists_the_keys_that_its_token_may_read(port):
 
 
 def test_info_shows_a_full_cache(port):
-    client = port.table("--kind", "memory", "--max-memory", "1MiB", "--eviction", "lru")
+    # The connection has known a table on disk.
+    client = port.table()
+    client.get(0)
+    port.table("--kind", "memory", "--max-memory", "1MiB", "--eviction", "lru")
+    wait(lambda: client.info("memory")["maxmemory"])
     for key in range(30):
         client.set(key, bytes(50_000))
     wait(lambda: client.info("stats")["evicted_keys"] == 30 - client.dbsize() > 0)

@@ -30,8 +30,9 @@ impl Statistics {
         }
         let mut used = 0_u64;
         for [tablet_bytes, run, memory_bytes, counts @ ..] in rows::<{ 3 + COUNTERS.len() }>(usage) {
-            // The limit of memory holds for each server, so the fullest one decides.
-            used = if is_in_memory { used.max(memory_bytes) } else { used + tablet_bytes };
+            // The limit of memory holds for each server, so the fullest one decides. `is_in_memory` may be outdated.
+            used =
+                if is_in_memory || memory_bytes > 0 { used.max(memory_bytes) } else { used + tablet_bytes };
             for (last, count) in self.runs.entry(run).or_default().iter_mut().zip(counts) {
                 *last = count.max(*last);
             }

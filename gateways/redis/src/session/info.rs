@@ -5,6 +5,7 @@ use super::{Answer, Session};
 use crate::limits::{CLIENTS_MAX, INFO_TIMEOUT};
 use crate::table::refusal;
 use crate::{lock, statistics};
+use ebla_client::v1::TableKind;
 use ebla_redis::limits::DATABASES;
 use ebla_redis::protocol::{Args, Refusal, is};
 use std::sync::Arc;
@@ -27,8 +28,10 @@ impl Session {
             let timeout = if names_usage { Duration::MAX } else { INFO_TIMEOUT };
             usage = tokio::time::timeout(timeout, self.ask(0, &[b"usage"])).await.ok().and_then(Result::ok);
         }
+        // The connection may be older than the table.
+        let is_in_memory = spec.kind() == TableKind::Memory;
         let [memory, counters] = usage
-            .map(|usage| lock(&self.gateway.statistics).update(record.id, &usage, table.is_in_memory))
+            .map(|usage| lock(&self.gateway.statistics).update(record.id, &usage, is_in_memory))
             .unwrap_or_default();
         let keyspace = match self.account.as_ref().map(|account| Arc::clone(&account.key_counts)) {
             _ if is_named("keyspace") => Some(self.keyspace(table.has_slots).await?),
