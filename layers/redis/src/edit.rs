@@ -124,7 +124,7 @@ pub(crate) struct Header {
     pub ticket: Option<Ticket>,
     /// The edits of its call share one receipt. All have this flag, so that a leader of 0.4 refuses them all.
     pub shares_receipt: bool,
-    /// Its receipt takes the memory of keys. A leader of 0.4 refuses this flag too.
+    /// Its receipt stays in memory. A leader of 0.4 refuses this flag too.
     pub has_small_receipt: bool,
 }
 
@@ -140,12 +140,19 @@ impl Header {
             self.resp == Resp::Three,
         ];
         let flags = flags.into_iter().fold(0, |all, flag| all << 1 | u8::from(flag));
-        let ticket = self
-            .ticket
-            .map(|Ticket { connection: [high, low], number }| packed::record(&[high, low, number], &[]));
-        [&[flags, self.db], &self.slot.0.to_be_bytes(), &ticket.unwrap_or_default()[..], packed]
-            .concat()
-            .into()
+        let ticket = self.ticket.map(|Ticket { connection: [high, low], number }| [high, low, number]);
+        let numbers = ticket.as_slice().as_flattened();
+        let ticket_bytes: usize = numbers.iter().copied().map(packed::number_bytes).sum();
+        let [high, low] = self.slot.0.to_be_bytes();
+        let start = [flags, self.db, high, low];
+        // Spare capacity would cost `Bytes` another allocation.
+        let mut edit = Vec::with_capacity(start.len() + ticket_bytes + packed.len());
+        edit.extend_from_slice(&start);
+        for number in numbers {
+            packed::put_number(&mut edit, *number);
+        }
+        edit.extend_from_slice(packed);
+        edit.into()
     }
 
     pub(crate) fn decode(edit: &[u8]) -> Option<(Self, &[u8])> {

@@ -153,7 +153,7 @@ pub const PATTERN_KEPT_MS: u64 = 60_000;
 /// Bytes of replies and messages that a receipt keeps: those of a full call that ends with the longest element.
 pub const RECEIPT_BYTES_MAX: usize = 10 << 20;
 
-/// The same in memory or on a full disk, where receipts take the space of keys.
+/// The same in memory or on a full disk, where space is scarce.
 pub const SMALL_RECEIPT_BYTES_MAX: usize = 64 << 10;
 
 /// Bytes of replies that may stay in a receipt in memory after the port has them. Longer ones are worth a write that erases them.

@@ -42,7 +42,8 @@ pub(super) fn fence(cx: Cx) -> Bytes {
 /// The receipt of a call of several edits. It keeps reads and failures too, because they must not run after later writes.
 pub(super) fn of_call(header: Header, call: CallEffects<'_>, space_bytes: usize) -> Option<Receipt> {
     let ticket = header.ticket.filter(|_| header.shares_receipt)?;
-    let mut answers = Vec::new();
+    let bytes = call.answers.iter().flatten().map(|answer| answer.len() + size_of::<u32>()).sum();
+    let mut answers = Vec::with_capacity(bytes);
     for answer in call.answers {
         match answer {
             Ok(answer) => packed::put(&mut answers, answer),
