@@ -5,6 +5,7 @@ import redis
 
 from harness import shared
 
+from .generator import Connection
 from .ports import Port
 
 RESERVE = "local job = redis.call('lpop', KEYS[1]) redis.call('zadd', KEYS[2], 1, job) return job"
@@ -39,6 +40,26 @@ def test_eviction_takes_the_oldest_keys_and_no_more_than_it_needs():
         client.hset(key, mapping=fields(10))
     kept = sorted(map(int, client.keys()))
     assert 0 < kept[0] <= 7 and kept == list(range(kept[0], 22))
+
+
+@pytest.mark.parametrize("eviction", ["none", "lru"])
+def test_a_pipeline_of_overwrites_neither_evicts_nor_refuses(eviction):
+    client = table("--eviction", eviction)
+    client.mset(dict.fromkeys(range(128), bytes(14_000)))
+    pipeline = client.pipeline(transaction=False)
+    # These commands arrive together, and each rewrites its string.
+    for key in range(40):
+        pipeline.setrange(key, 0, "x")
+    assert pipeline.execute() == [14_000] * 40 and client.dbsize() == 128
+
+
+def test_receipts_leave_the_space_of_a_drained_queue_to_keys():
+    client = table()
+    workers = [Connection(shared(Port).address).call() for _ in range(100)]
+    client.rpush("jobs", *["x" * 900] * len(workers))
+    for worker in workers:
+        worker.call("blpop jobs 0")
+    assert client.info("memory")["used_memory"] < 50_000 and client.set("job", bytes(2_000_000))
 
 
 def test_scripts_drain_a_full_queue():

@@ -32,6 +32,7 @@ pub struct Editor<C> {
     open: Batch<C>,
     in_flight: Option<Batch<C>>,
     waiters: Waiters,
+    closes_at_bytes: usize,
 }
 
 /// What the first edits of a call have done.
@@ -89,7 +90,18 @@ impl<C> Editor<C> {
     /// An editor that begins when everything up to `follows` is in the store.
     #[must_use]
     pub fn new(follows: Pos) -> Self {
-        Self { follows, open: Batch::default(), in_flight: None, waiters: Waiters::default() }
+        Self {
+            follows,
+            open: Batch::default(),
+            in_flight: None,
+            waiters: Waiters::default(),
+            closes_at_bytes: BATCH_CLOSES_AT_BYTES,
+        }
+    }
+
+    /// From now on, batches close at so many bytes if that is less than usual. Each takes at least one edit.
+    pub fn limit_batches(&mut self, bytes: Option<usize>) {
+        self.closes_at_bytes = bytes.unwrap_or(usize::MAX).clamp(1, BATCH_CLOSES_AT_BYTES);
     }
 
     /// The last position that it has seen.
@@ -101,7 +113,7 @@ impl<C> Editor<C> {
     /// Whether the open batch takes no further call.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.open.changes.bytes() >= BATCH_CLOSES_AT_BYTES
+        self.open.changes.bytes() >= self.closes_at_bytes
     }
 
     /// Runs the first edits of a call, and adds their changes to the open batch. [`Self::hold`] must follow.
@@ -145,7 +157,7 @@ impl<C> Editor<C> {
         let none = Changes::default();
         let in_flight = self.in_flight.as_ref().filter(|_| !is_seeded(Bug::BatchInFlightUnseen));
         let earlier = [in_flight.map_or(&none, |batch| &batch.changes), &self.open.changes];
-        run_call(edits, scope, stored, earlier, &self.waiters)
+        run_call(edits, scope, stored, earlier, &self.waiters, self.closes_at_bytes)
     }
 
     /// Adds the changes of a step to the open batch, or lets its edit wait.
@@ -222,7 +234,7 @@ pub fn read(
     stored: &mut dyn Stored,
 ) -> Result<Answers, WouldWait> {
     let none = Changes::default();
-    Ok(run_call(edits, scope, stored, [&none, &none], &Waiters::default())?.answers)
+    Ok(run_call(edits, scope, stored, [&none, &none], &Waiters::default(), BATCH_CLOSES_AT_BYTES)?.answers)
 }
 
 /// Whether a call with these answers may run further edits.
@@ -238,6 +250,7 @@ fn run_call(
     stored: &mut dyn Stored,
     [in_flight, open]: [&Changes; 2],
     waiters: &Waiters,
+    closes_at_bytes: usize,
 ) -> Result<Step, WouldWait> {
     let (mut step, mut answered_bytes) = (Step::default(), 0);
     for edit in edits.iter().take_while(|edit| scope.tablet.contains(edit.key())) {
@@ -264,7 +277,7 @@ fn run_call(
         step.answers.push(answer);
         if step.has_woken
             || ends_call
-            || open.bytes() + step.changes.bytes() >= BATCH_CLOSES_AT_BYTES
+            || open.bytes() + step.changes.bytes() >= closes_at_bytes
             || answered_bytes >= ANSWERS_END_AT_BYTES
         {
             break;

@@ -46,6 +46,10 @@ pub const SAMPLE_CHUNK_VERSIONS: usize = 32;
 /// slower, and never full.
 pub const SPARE_PART: u64 = 32;
 
+/// The batches of a table's tablets together take one in so many bytes of its memory limit. A batch needs free space even if it
+/// only replaces rows, so a larger one would cause evictions or refusals.
+pub const BATCHES_PART: u64 = 32;
+
 /// How long an edit waits for the number of a room's subscribers. The writes behind it time out after 10 s.
 pub const SUBSCRIBER_COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 

@@ -2,7 +2,7 @@
 
 use super::commit::{Outcome, commit};
 use super::dialects::stopped;
-use super::limits::{FILL_MS_MAX, WAITERS_CHECKED_EVERY};
+use super::limits::{BATCHES_PART, FILL_MS_MAX, WAITERS_CHECKED_EVERY};
 use super::messages::{lose, publish};
 use super::queue::{Call, Class, Queue, Queued, Ran, Reply};
 use super::stored::{TabletRows, scope};
@@ -276,6 +276,13 @@ impl Task {
         Some(work)
     }
 
+    /// The share of a Redis table's memory limit for one batch. A batch that frees space needs none.
+    fn batch_bytes(&self, table: &TableInfo, class: Class) -> Option<usize> {
+        let limit = table.memory_bytes_max.filter(|_| !class.frees_space && table.definitions.is_hashed())?;
+        let tablets = self.node.directory.load().table(table.id)?.iter().count().max(1);
+        usize::try_from(limit / BATCHES_PART / tablets as u64).ok()
+    }
+
     /// Runs the next edits of a call. Gives it back if it needs a thread that may wait.
     fn take(
         &self,
@@ -294,6 +301,9 @@ impl Task {
         let mut scope = scope(table, &self.tablet, now.ms());
         scope.is_outdated = !self.node.routes.confirms(table);
         let wait = call.wait.as_ref().filter(|wait| !wait.has_ended.load(Ordering::Relaxed));
+        if work.class.is_none() {
+            work.editor.limit_batches(self.batch_bytes(table, call.class));
+        }
         let attempt = work.editor.attempt(edits, scope, &mut rows);
         if call.probe().is_some()
             && !held.was_probed

@@ -92,9 +92,13 @@ impl Node {
     ) -> Result<Reserved, ApiError> {
         let CheckedWrite { table: info, ops, token, calls, .. } = write;
         let table = self.memory.tables().add(tablet.table);
+        let is_exempt_receipt =
+            |op: &Op| matches!(op.action, Action::Set { ttl_ms: Some(_), .. }) && table.exempts_receipts();
         // A tombstone frees more than it takes, so nothing is evicted for those of a dialect.
-        let takes_space =
-            |op: &&Op| info.shape != Shape::Dialect || !matches!(op.action, Action::Delete { .. });
+        let takes_space = |op: &&Op| {
+            info.shape != Shape::Dialect
+                || !(matches!(op.action, Action::Delete { .. }) || is_exempt_receipt(op))
+        };
         let (bytes, adds) = added_bytes(ops.iter().filter(takes_space));
         let sealing = if info.encrypted { (ops.len() * SEALED_OP_BYTES) as u64 } else { 0 };
         // Rewrites may have used up the allowance, and then only deletes lead back below it.

@@ -321,5 +321,9 @@ pub const MULTI_GET_BYTES_MAX: usize = 4 << 20;
 /// Removed versions at which one step gives up.
 pub const MULTI_GET_REMOVED_KEYS_MAX: u64 = 256;
 
+/// Memory of the receipts that a table keeps outside of its limit: those of 50,000 connections, or of 15 ports that write to all
+/// hash slots. Further ones count as rows do.
+pub const EXEMPT_RECEIPTS_BYTES_MAX: u64 = 64 << 20;
+
 /// An engine starts a new manifest above this size, if most of the old one is obsolete. A start reads all of it.
 pub const MANIFEST_BYTES_MAX: usize = 8 << 20;

@@ -24,7 +24,7 @@ use std::borrow::Borrow;
 use std::cmp::Ordering as Order;
 use std::ops::Bound;
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, RwLock};
 
 type Rows = SkipMap<Held, ()>;
@@ -34,6 +34,8 @@ struct Slot {
     stored_key: Box<[u8]>,
     value: Bytes,
     heat: AtomicU32,
+    /// It does not count against the limit of its table.
+    is_exempt: AtomicBool,
 }
 
 /// A version that is held by the list and maybe by the table, ordered by its stored key.
@@ -43,7 +45,7 @@ pub(super) struct Held(Arc<Slot>);
 impl Held {
     fn new(stored_key: Vec<u8>, value: Vec<u8>) -> Self {
         let (stored_key, value) = (stored_key.into_boxed_slice(), value.into());
-        Self(Arc::new(Slot { stored_key, value, heat: AtomicU32::new(0) }))
+        Self(Arc::new(Slot { stored_key, value, heat: AtomicU32::new(0), is_exempt: AtomicBool::new(false) }))
     }
 
     pub(super) fn stored_key(&self) -> &[u8] {
@@ -56,6 +58,22 @@ impl Held {
 
     fn heat(&self) -> &AtomicU32 {
         &self.0.heat
+    }
+
+    fn exempt_if_receipt(&self, table: &MemoryTable) {
+        if table.exempts_receipts()
+            && value::Head::read(self.value()).is_ok_and(|head| head.expires_ms.is_some())
+        {
+            self.0.is_exempt.store(true, Ordering::Relaxed);
+            table.add_exempt(size(self));
+        }
+    }
+
+    /// Two threads may replace and remove it at the same time.
+    fn end_exemption(&self, table: &MemoryTable) {
+        if self.0.is_exempt.load(Ordering::Relaxed) && self.0.is_exempt.swap(false, Ordering::Relaxed) {
+            table.sub_exempt(size(self));
+        }
     }
 
     fn is_tombstone(&self) -> bool {
@@ -128,7 +146,9 @@ impl MemoryStore {
     }
 
     fn put(&self, table: &MemoryTable, stored_key: Vec<u8>, stored_value: Vec<u8>) {
-        let put = self.insert(table, Held::new(stored_key, stored_value));
+        let version = Held::new(stored_key, stored_value);
+        version.exempt_if_receipt(table);
+        let put = self.insert(table, version);
         let new = put.key();
         let Ok((row, ts)) = super::split_stored(new.stored_key()) else { return };
         let known = self.newest.put(new, || !put.is_removed());
@@ -139,6 +159,9 @@ impl MemoryStore {
             let replaced = known.as_ref().map(|known| known.max(new)).filter(|old| !old.is_tombstone());
             let own = if new.is_tombstone() { size(new) } else { 0 };
             table.note_garbage(ts, row, own + replaced.map_or(0, size));
+            if let Some(old) = replaced {
+                old.end_exemption(table);
+            }
         }
     }
 
@@ -156,6 +179,7 @@ impl MemoryStore {
     fn delete(&self, table: &MemoryTable, stored_key: &[u8]) {
         let Some(old) = self.rows.remove(stored_key) else { return };
         table.sub(size(old.key()));
+        old.key().end_exemption(table);
         self.newest.removed(old.key(), || self.first_of(super::split_stored(stored_key).ok()?.0));
     }
 
@@ -378,7 +402,7 @@ impl Store for MemoryStore {
     }
 
     fn health(&self) -> StoreHealth {
-        let used = self.tables.all().iter().map(|(_, table)| table.used()).sum();
+        let used = self.tables.all().iter().map(|(_, table)| table.allocated()).sum();
         StoreHealth { memtable_bytes: used, ..StoreHealth::default() }
     }
 }
@@ -488,6 +512,30 @@ impl Cursor for MemoryCursor<'_> {
 mod tests {
     use super::*;
     use std::time::Instant;
+
+    #[test]
+    fn only_replaced_receipts_count_against_the_limit_and_none_as_live() {
+        let (store, table) = (MemoryStore::new(), TableId(1));
+        let memory = store.tables.add(table);
+        memory.expect_receipts();
+        let put = |key: &'static str, ts, expires_ms| {
+            let change = Change::Put { key: key.into(), body: Body::Counter(0), expires_ms };
+            store.apply(&[Applied { table, ts: Hlc(ts), change: &change }]).unwrap();
+        };
+        put("key", 1, None);
+        let row_bytes = memory.used();
+        // A version may come twice, or after a newer one.
+        for ts in [2, 2, 4, 3] {
+            put("own", ts, Some(9));
+            assert_eq!(memory.live(), row_bytes);
+        }
+        assert!(memory.used() > 3 * row_bytes);
+        store.collect(&memory, Hlc(4), 99);
+        assert!(memory.used() == row_bytes && memory.allocated() > row_bytes);
+        store.clear_range(table, &KeyRange::all()).unwrap();
+        put("key", 5, None);
+        assert_eq!((memory.used(), memory.allocated()), (row_bytes, row_bytes));
+    }
 
     #[test]
     fn collected_and_cleared_versions_are_freed() {

@@ -6,10 +6,14 @@
 //! and by then its versions count themselves: used and reserved together never pass the limit
 //! by more than what deletes and the writes of other leaders add.
 //!
+//! The newest receipts of a Redis table are exempt from its limit. Their number depends on the connections, and they
+//! must not displace keys. They are its only rows that expire.
+//!
 //! Besides: the heat of rows, as Redis keeps it. Of `lru` a row remembers when it was read or
 //! written last, of `lfu` a counter that grows with the logarithm of the accesses and falls with
 //! time. Both fit into 32 bits beside each version.
 
+use super::limits::EXEMPT_RECEIPTS_BYTES_MAX;
 use crate::limits::{
     MEMORY_DELETES_UPTO, MEMORY_EVICT_ABOVE, MEMORY_EVICT_TO, MEMORY_SHORT_FOR, MEMORY_WAITERS_MAX,
 };
@@ -20,7 +24,7 @@ use ebla_kernel::meta::Eviction;
 use ebla_kernel::op::Token;
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::Thread;
 use std::time::Instant;
@@ -60,6 +64,9 @@ pub type Note = (Hlc, Box<[u8]>, u64);
 #[derive(Default)]
 pub struct MemoryTable {
     used: AtomicU64,
+    /// The part of `used` that does not count against the limit.
+    exempt: AtomicU64,
+    has_receipts: AtomicBool,
     reserved: AtomicU64,
     waiting: Mutex<VecDeque<Waiter>>,
     /// How many wait, for those who need not ask who.
@@ -97,8 +104,26 @@ impl Drop for Reserved {
 impl MemoryTable {
     /// Bytes of its versions here.
     #[must_use]
-    pub fn used(&self) -> u64 {
+    pub fn allocated(&self) -> u64 {
         self.used.load(Ordering::Relaxed)
+    }
+
+    /// Those that count against its limit.
+    #[must_use]
+    pub fn used(&self) -> u64 {
+        self.allocated().saturating_sub(self.exempt.load(Ordering::Relaxed))
+    }
+
+    /// Notes that its rows with an expiry are receipts.
+    pub fn expect_receipts(&self) {
+        self.has_receipts.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a further row with an expiry is exempt from the limit.
+    #[must_use]
+    pub fn exempts_receipts(&self) -> bool {
+        self.has_receipts.load(Ordering::Relaxed)
+            && self.exempt.load(Ordering::Relaxed) < EXEMPT_RECEIPTS_BYTES_MAX
     }
 
     /// Bytes that it may take; none for no limit.
@@ -224,6 +249,14 @@ impl MemoryTable {
 
     pub(super) fn sub(&self, bytes: u64) {
         self.used.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn add_exempt(&self, bytes: u64) {
+        self.exempt.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn sub_exempt(&self, bytes: u64) {
+        self.exempt.fetch_sub(bytes, Ordering::Relaxed);
     }
 
     /// Notes that so many bytes of a row may go once the floor has reached `ts`.

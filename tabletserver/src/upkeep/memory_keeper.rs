@@ -123,7 +123,7 @@ impl MemoryKeeper {
             let routes = self.node.routes.now();
             hands.retain(|id, _| routes.table_of(*id).is_some());
             let tables = tables.all();
-            let used: u64 = tables.iter().map(|(_, table)| table.used()).sum();
+            let used: u64 = tables.iter().map(|(_, table)| table.allocated()).sum();
             metrics::gauge!("ebla_memory_used_bytes").set(used as f64);
             for (id, table) in tables {
                 let Some(info) = routes.table_of(id) else { continue };
@@ -145,6 +145,9 @@ impl MemoryKeeper {
 
     /// Collects and evicts in one table.
     fn keep(&self, info: &Arc<TableInfo>, table: &Arc<MemoryTable>, hand: &mut Hand) {
+        if info.definitions.is_hashed() {
+            table.expect_receipts();
+        }
         table.set_limit(info.memory_bytes_max, info.eviction);
         let short = table.short_bytes();
         // A restore puts rows and range tombstones there again, and would undo an eviction.
