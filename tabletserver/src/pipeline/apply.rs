@@ -448,7 +448,7 @@ fn note_end(handle: &TabletHandle, (body, expires_ms): (&Body, Option<u64>), ts:
         handle.size.gone_from(ts);
     }
     if let Some(expires_ms) = expires_ms {
-        handle.size.gone_from(Hlc::new(expires_ms, 0));
+        handle.size.note_expiry(expires_ms);
     }
     // Each of several values of a row may have a time to end.
     let has_several = match body {

@@ -32,6 +32,8 @@ pub struct Size {
     expires_ms: AtomicU64,
     /// A garbage pass has taken these two, and has not ended.
     is_in_pass: AtomicBool,
+    /// Its rows with an expiry are receipts, which are not worth an early garbage pass.
+    has_receipts: AtomicBool,
     /// No row expires before this time, in milliseconds since 1970. The sweeper raises it after a look at all rows.
     pub first_expiry_ms: AtomicU64,
     /// Changes of the numbers.
@@ -63,6 +65,7 @@ impl Default for Size {
             garbage_ts: AtomicU64::new(u64::MAX),
             expires_ms: AtomicU64::new(u64::MAX),
             is_in_pass: AtomicBool::new(false),
+            has_receipts: AtomicBool::new(false),
             first_expiry_ms: AtomicU64::new(0),
             news: News::default(),
         }
@@ -156,6 +159,20 @@ impl Size {
     /// Notes when a row expires that may stay on the disk for a while then.
     pub fn expires_at(&self, expires_ms: u64) {
         self.expires_ms.fetch_min(expires_ms, Ordering::Relaxed);
+    }
+
+    /// Notes that its rows with an expiry are receipts.
+    pub fn expect_receipts(&self) {
+        self.has_receipts.store(true, Ordering::Relaxed);
+    }
+
+    /// Notes the expiry of a version that was put.
+    pub fn note_expiry(&self, expires_ms: u64) {
+        if self.has_receipts.load(Ordering::Relaxed) {
+            self.expires_at(expires_ms);
+        } else {
+            self.gone_from(Hlc::new(expires_ms, 0));
+        }
     }
 
     /// Whether garbage collection may remove something at or below `floor`. Asked once: a pass must follow.
@@ -289,6 +306,17 @@ mod tests {
             size.note(written, is_follower);
             size.takes_count(is_follower)
         })
+    }
+
+    #[test]
+    fn receipts_cause_no_early_garbage_pass() {
+        let (size, floor) = (Size::default(), Hlc::new(5_000, 0));
+        size.note_expiry(5_000);
+        assert!(size.takes_garbage_pass(floor));
+        size.expect_receipts();
+        size.note_expiry(5_000);
+        assert!(!size.takes_garbage_pass(floor));
+        assert!(size.takes_garbage_pass(Hlc::new(5_000 + limits::GC_EXPIRED_EVERY_MS, 0)));
     }
 
     #[test]

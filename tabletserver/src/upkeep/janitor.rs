@@ -174,6 +174,9 @@ impl Janitor {
             // The memory keeper removes what was replaced in other tablets.
             if tablet.kind == TableKind::Durable {
                 tablet.size.schedule_replaced(tablet.applied_ts());
+                if routes.table_of(tablet.table).is_some_and(|info| info.definitions.is_hashed()) {
+                    tablet.size.expect_receipts();
+                }
             }
             if tablet.size.takes_garbage_pass(self.node.floors.floor(tablet.table)) {
                 self.collect_tablet(tablet)?;
