@@ -69,9 +69,9 @@ def test_a_line_that_repeats_the_header_is_a_row(dev):
 def test_blank_rows_and_empty_parts_of_keys_are_those_of_copy(dev):
     db = dev.connect()
     for table, columns, text in [
-        ("single", "id serial PRIMARY KEY, t text", 't\r\n\r\na\r\n \r\n""\r\n'),
-        ("unkeyed", "t text, u text", "t,u\n,\n , \na,b\n"),
-        ("paired", "t text, u text, PRIMARY KEY (t, u)", 't,u\n"",a\n , \n'),
+        ("blank_lines", "id serial PRIMARY KEY, t text", 't\r\n\r\na\r\n \r\n""\r\n'),
+        ("blank_rows", "t text, u text", "t,u\n,\n , \na,b\n"),
+        ("blank_keys", "t text, u text, PRIMARY KEY (t, u)", 't,u\n"",a\n , \n'),
     ]:
         names = table, f"{table}_copy"
         for name in names:
@@ -81,8 +81,8 @@ def test_blank_rows_and_empty_parts_of_keys_are_those_of_copy(dev):
         assert load(dev, table, text) == []
         found, expected = (db.execute(f"SELECT r::text FROM {name} r ORDER BY 1").fetchall() for name in names)
         assert found == expected
-    assert load(dev, "paired", '{"t": "", "u": "b"}\n', kind="jsonl") == []
-    assert load(dev, "paired", 't,u\n"two\nlines",c\n,d\n,\nzero,by\0te\n') == [4, 6]
+    assert load(dev, "blank_keys", '{"t": "", "u": "b"}\n', kind="jsonl") == []
+    assert load(dev, "blank_keys", 't,u\n"two\nlines",c\n,d\n,\nzero,by\0te\n') == [4, 6]
 
 
 def test_a_drawn_key_replaces_no_row(dev):
