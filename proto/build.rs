@@ -51,7 +51,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // `src/page.rs` writes and reads pages, and servers read most edits in place.
     leave_encoded(&mut descriptors, "PipeAnswer", "scan");
     leave_encoded(&mut descriptors, "EditCall", "request");
-    tonic_prost_build::configure().bytes(".").codec_path("crate::codec::Whole").compile_fds(descriptors)?;
+    tonic_prost_build::configure()
+        .bytes(".")
+        // Few gets have one, and the others stay small.
+        .boxed(".ebla.v1.GetResponse.position")
+        .codec_path("crate::codec::Whole")
+        .compile_fds(descriptors)?;
     Ok(())
 }
 

@@ -563,7 +563,7 @@ impl Client {
         match at {
             None => self.get_cell((table, &key), Taker::AnyCopy, &how).await,
             // What a copy has taken locally has no place in the order of all writes yet.
-            Some(_) => Box::pin(self.get_past(table, &key, &how)).await,
+            Some(_) => Cell::from_wire(Box::pin(self.get_past(table, &key, &how)).await?),
         }
     }
 

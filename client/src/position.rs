@@ -4,14 +4,15 @@
 //! leader still has that position. The epoch of a row rises with each election, split and merge.
 
 use crate::channel::Lane;
-use crate::client::{Client, Taker};
+use crate::client::Client;
 use crate::error::Error;
 use crate::limits::POSITION_PATIENCE;
-use crate::{Cell, Consistency, Row, Scan, Value};
+use crate::{Cell, Consistency, Row, Scan};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::key::{is_entry, successor};
+use ebla_kernel::key::successor;
 use ebla_kernel::limits::KEY_BYTES_MAX;
+use ebla_kernel::range::KeyRange;
 use ebla_proto::page::is_unreplicated;
 use ebla_proto::v1;
 use ebla_proto::v1::reader_service_client::ReaderServiceClient;
@@ -56,12 +57,65 @@ impl ReadPosition {
     }
 }
 
-/// A table, a key in one of its tablets, and a position there.
-type Seen = (String, Bytes, v1::SessionToken);
+/// A read of one tablet.
+#[derive(Clone, Debug)]
+struct TabletRead {
+    key: Bytes,
+    /// None if the client has no route of that epoch. The tablet may then have had any keys.
+    range: Option<KeyRange>,
+    position: v1::SessionToken,
+}
 
-/// What the separate reads of a query depend on, by tablet and timestamp.
+impl TabletRead {
+    /// A key and an epoch name one tablet.
+    fn id(&self) -> (Bytes, u64) {
+        (self.range.as_ref().map_or(&self.key, KeyRange::start).clone(), self.position.epoch)
+    }
+
+    /// Whether a tablet may continue this one, after an election, a split or a merge.
+    fn precedes(&self, range: &KeyRange, epoch: u64) -> bool {
+        self.position.epoch < epoch && self.range.as_ref().is_none_or(|own| own.overlaps(range))
+    }
+}
+
+/// The reads of one table at one timestamp.
 #[derive(Default, Debug)]
-pub struct ReadPositions(Mutex<BTreeMap<(u64, Hlc), Seen>>);
+struct TableReads {
+    /// The latest epoch in which each range was read.
+    epochs: BTreeMap<KeyRange, u64>,
+    /// Those that a failover may drop. Within an epoch, the greatest position covers all others.
+    unreplicated: BTreeMap<(Bytes, u64), TabletRead>,
+}
+
+impl TableReads {
+    /// Adds a read, and returns those whose position must be checked.
+    fn note(&mut self, new: TabletRead) -> Vec<TabletRead> {
+        let (range, epoch) = (new.range.clone().unwrap_or_default(), new.position.epoch);
+        let mut doubtful: Vec<_> =
+            self.unreplicated.values().filter(|read| read.precedes(&range, epoch)).cloned().collect();
+        let latest = self.epochs.entry(range).or_default();
+        *latest = epoch.max(*latest);
+        if new.position.seq != 0 {
+            if self.epochs.iter().any(|(range, epoch)| new.precedes(range, *epoch)) {
+                doubtful.push(new.clone());
+            }
+            if self.unreplicated.get(&new.id()).is_none_or(|known| known.position.seq < new.position.seq) {
+                self.unreplicated.insert(new.id(), new);
+            }
+        }
+        doubtful
+    }
+
+    fn note_replicated(&mut self, read: &TabletRead) {
+        if self.unreplicated.get(&read.id()).is_some_and(|known| known.position.seq <= read.position.seq) {
+            self.unreplicated.remove(&read.id());
+        }
+    }
+}
+
+/// What the separate reads of a query depend on, by table and timestamp.
+#[derive(Default, Debug)]
+pub struct ReadPositions(Mutex<BTreeMap<(String, Hlc), TableReads>>);
 
 impl ReadPositions {
     /// Adds a read of the tablet of `key`, in any order. A position whose `seq` is 0 only names the epoch.
@@ -76,27 +130,36 @@ impl ReadPositions {
         at: Hlc,
         position: Option<v1::SessionToken>,
     ) -> Result<(), Error> {
-        let Some((position, tablet)) = position.zip(client.shared.routes.tablet_id(table, key)) else {
-            return Ok(());
-        };
+        let Some(position) = position else { return Ok(()) };
+        let range = client.shared.routes.range_in_epoch(table, key, position.epoch);
         // A key may hold its whole page in memory.
-        let new = (table.to_owned(), Bytes::copy_from_slice(key), position);
-        let known = self.note((tablet, at), &new);
-        if known.2.epoch == position.epoch {
-            return Ok(());
+        let new = TabletRead { key: Bytes::copy_from_slice(key), range, position };
+        let doubtful = self.lock().entry((table.to_owned(), at)).or_default().note(new);
+        for read in doubtful {
+            if ask(client, table, &read.key, read.position, false).await? {
+                self.lock().entry((table.to_owned(), at)).or_default().note_replicated(&read);
+            }
         }
-        let ((_, key, earlier), later) =
-            if known.2.epoch < position.epoch { (known, new) } else { (new, known) };
-        if earlier.seq != 0 {
-            ask(client, table, &key, earlier, false).await?;
-        }
-        self.lock().insert((tablet, at), later);
         Ok(())
     }
 
-    /// Reads the value and timestamp of a row or of a constraint's entry, and adds the read.
+    /// Adds a read that depends on no unreplicated write. The epoch 0 is unknown, and counts as the latest.
     ///
-    /// A get names only its epoch. So the first read of a tablet in each epoch is a scan, whose position covers the gets.
+    /// # Errors
+    /// As [`Self::add`].
+    pub async fn add_epoch(
+        &self,
+        client: &Client,
+        table: &str,
+        key: &Bytes,
+        at: Hlc,
+        epoch: u64,
+    ) -> Result<(), Error> {
+        let epoch = if epoch == 0 { u64::MAX } else { epoch };
+        self.add(client, table, key, at, Some(v1::SessionToken { epoch, ..Default::default() })).await
+    }
+
+    /// Reads a row or a constraint's entry as [`Client::get_at`] does, and adds the read.
     ///
     /// # Errors
     /// As [`Self::add`].
@@ -106,25 +169,14 @@ impl ReadPositions {
         table: &str,
         key: &Bytes,
         at: Hlc,
-    ) -> Result<Option<(Value, Hlc)>, Error> {
+    ) -> Result<Option<Cell>, Error> {
         let how = v1::GetRequest { at_ts: at.0, ..Consistency::Linearizable.to_wire() };
-        let tablet = client.shared.routes.tablet_id(table, key);
-        let known = tablet.and_then(|tablet| self.lock().get(&(tablet, at)).map(|seen| seen.2.epoch));
-        if let Some(epoch) = known {
-            let answer = client.get_response((table, key), Taker::Leader, &how).await?;
-            if answer.epoch == epoch {
-                return Ok(Cell::from_wire(answer)?.map(|cell| (cell.value, cell.ts)));
-            }
+        let answer = Box::pin(client.get_past(table, key, &how)).await?;
+        match answer.position.as_deref().copied() {
+            Some(position) => self.add(client, table, key, at, Some(position)).await?,
+            None => self.add_epoch(client, table, key, at, answer.epoch).await?,
         }
-        let row = self.scan_row(client, table, key, at).await?;
-        if !is_entry(key) {
-            return Ok(row.map(|row| (row.value, row.ts)));
-        }
-        // Scans skip entries.
-        let answer = client.get_response((table, key), Taker::Leader, &how).await?;
-        let only_epoch = v1::SessionToken { epoch: answer.epoch, ..Default::default() };
-        self.add(client, table, key, at, Some(only_epoch)).await?;
-        Ok(Cell::from_wire(answer)?.map(|cell| (cell.value, cell.ts)))
+        Cell::from_wire(answer)
     }
 
     /// Reads a row with its expiry, and adds the read.
@@ -150,30 +202,23 @@ impl ReadPositions {
         Ok(row)
     }
 
-    /// Returns what is known of a tablet. Within an epoch, the greatest position covers all others.
-    fn note(&self, read: (u64, Hlc), new: &Seen) -> Seen {
-        let mut all = self.lock();
-        let known = all.entry(read).or_insert_with(|| new.clone());
-        if known.2.epoch == new.2.epoch && known.2.seq < new.2.seq {
-            known.clone_from(new);
-        }
-        known.clone()
-    }
-
     /// Waits briefly for replication, and takes out the positions that a failover may still drop.
     pub async fn take_unreplicated(&self, client: &Client) -> Vec<v1::CheckPositionRequest> {
         let all = std::mem::take(&mut *self.lock());
         let mut waits = Vec::new();
-        for (table, key, position) in all.into_values() {
-            waits.push(async move {
-                let position = Some(await_replication(client, &table, &key, position).await?);
-                Some(v1::CheckPositionRequest { table, key, position, awaits_replication: false })
-            });
+        for ((table, _), reads) in all {
+            for TabletRead { key, position, .. } in reads.unreplicated.into_values() {
+                let table = table.clone();
+                waits.push(async move {
+                    let position = Some(await_replication(client, &table, &key, position).await?);
+                    Some(v1::CheckPositionRequest { table, key, position, awaits_replication: false })
+                });
+            }
         }
         join_all(waits).await.into_iter().flatten().collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(u64, Hlc), Seen>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(String, Hlc), TableReads>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -224,13 +269,39 @@ fn ask<'a>(
 mod tests {
     use super::*;
 
+    /// A read of the tablet that has the keys with `prefix`.
+    fn read(prefix: &'static str, epoch: u64, seq: u64) -> TabletRead {
+        let position = v1::SessionToken { epoch, seq, ..Default::default() };
+        TabletRead { key: prefix.into(), range: Some(KeyRange::prefix(prefix.into())), position }
+    }
+
+    fn checked<const N: usize>(reads: [TabletRead; N]) -> Vec<u64> {
+        let mut all = TableReads::default();
+        reads.into_iter().flat_map(|read| all.note(read)).map(|read| read.position.seq).collect()
+    }
+
     #[test]
     fn the_next_epoch_is_checked_against_the_greatest_position() {
-        let positions = ReadPositions::default();
-        let known_after = |(epoch, seq)| {
-            let seen = (String::new(), Bytes::new(), v1::SessionToken { epoch, seq, ..Default::default() });
-            positions.note((1, Hlc(1)), &seen).2.seq
-        };
-        assert_eq!([(1, 0), (1, 7), (1, 3), (2, 9)].map(known_after), [0, 7, 7, 7]);
+        assert_eq!(checked([read("a", 1, 0), read("a", 1, 7), read("a", 1, 3), read("a", 2, 9)]), [7]);
+    }
+
+    #[test]
+    fn positions_follow_splits_and_merges_in_any_order() {
+        let unrouted = TabletRead { range: None, ..read("b", 2, 0) };
+        for later in [read("ab", 2, 0), read("", 2, 0), unrouted] {
+            assert_eq!(checked([read("a", 1, 7), later.clone()]), [7]);
+            assert_eq!(checked([later, read("a", 1, 7)]), [7]);
+        }
+        assert!(checked([read("a", 1, 7), read("b", 2, 9), read("a", 1, 8)]).is_empty());
+    }
+
+    #[test]
+    fn a_position_is_checked_until_it_is_replicated() {
+        let mut all = TableReads::default();
+        all.note(read("a", 1, 7));
+        for (replicated, checks) in [(5, 1), (6, 1), (7, 0)] {
+            all.note_replicated(&read("a", 1, replicated));
+            assert_eq!(all.note(read("a", 2, 0)).len(), checks);
+        }
     }
 }

@@ -111,7 +111,7 @@ impl Client {
         table: &str,
         key: &Bytes,
         request: &v1::GetRequest,
-    ) -> Result<Option<Cell>, Error> {
+    ) -> Result<v1::GetResponse, Error> {
         let from_copy = async {
             loop {
                 tokio::time::sleep(COPY_READ_TIMEOUT).await;
@@ -124,8 +124,8 @@ impl Client {
         };
         tokio::select! {
             biased;
-            cell = self.get_cell((table, key), Taker::Leader, request) => cell,
-            answer = from_copy => Cell::from_wire(answer),
+            answer = self.get_response((table, key), Taker::Leader, request) => answer,
+            answer = from_copy => Ok(answer),
         }
     }
 

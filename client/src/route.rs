@@ -228,6 +228,12 @@ impl RouteCache {
         Some(map.table(table)?.find(key, false)?.id)
     }
 
+    /// The range of that tablet, if its route has this epoch.
+    pub(crate) fn range_in_epoch(&self, table: &str, key: &Bytes, epoch: u64) -> Option<KeyRange> {
+        let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
+        tablet_range(map.table(table)?.find(key, false).filter(|tablet| tablet.epoch == epoch)?).ok()
+    }
+
     /// Cuts `range` by tablet, with the epoch of each leader; 0 where none is known.
     pub(crate) fn epochs(&self, table: &str, range: &KeyRange) -> Vec<(KeyRange, u64)> {
         let map = self.map.read().unwrap_or_else(PoisonError::into_inner);

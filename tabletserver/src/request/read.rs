@@ -70,6 +70,8 @@ impl Node {
             Ok(_) | Err(_) => self.version_at(&tablet, &request.key, at).await?,
         };
         self.note_read(&tablet, &request.key, version.as_ref());
+        let unreplicated = Some(tablet.read_upto(at)).filter(|upto| *upto > tablet.safe_seq());
+        let position = unreplicated.and_then(|upto| self.position(&tablet, upto)).map(Box::new);
         self.check_floor(&table, at)?;
         self.check_serving_at(&table, &tablet, &request.key, at)?;
         let row = self.get_response(&tablet, &request.key, shown(&table, version, at)?, at)?;
@@ -77,6 +79,7 @@ impl Node {
             at_ts: if is_snapshot { at.0 } else { 0 },
             tablet_id: tablet.id.0,
             epoch,
+            position,
             ..row
         })
     }

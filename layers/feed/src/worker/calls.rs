@@ -12,11 +12,15 @@ use ebla_client::v1::feed_service_client::FeedServiceClient;
 use ebla_client::{Client, Error, Hlc, Reason, Scan, v1};
 use ebla_kernel::key::successor;
 use ebla_kernel::range::KeyRange;
+use ebla_kernel::watch::Token;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
+
+/// A page of keys, and the log position at which it was read.
+type WrittenKeys = (Vec<Bytes>, Option<Token>);
 
 impl Feeds {
     /// The feeds of the tables that `caller` may read or operate.
@@ -275,12 +279,14 @@ impl Feeds {
         part: &Part,
         keys: KeyRange,
         at: Hlc,
-    ) -> Result<BoxStream<'static, Result<Vec<Bytes>>>> {
+    ) -> Result<BoxStream<'static, Result<WrittenKeys>>> {
         let (table, table_id, since_ts) =
             (feed.table.name.clone(), feed.table.id, part.progress.checkpoint.0);
         let request =
             v1::ReadChangesRequest { table, table_id, since_ts, read_ts: at.0, ..Default::default() };
         let pages = self.remote().await?.changes(request, keys, part.progress.seen.clone());
-        Ok(pages.map_ok(|page| page.changes.into_iter().map(|change| change.key).collect()).boxed())
+        Ok(pages
+            .map_ok(|page| (page.changes.into_iter().map(|change| change.key).collect(), page.seen))
+            .boxed())
     }
 }

@@ -21,6 +21,7 @@ use bytes::Bytes;
 use ebla_client::{Client, Error, Hlc, ScanStream};
 use ebla_feed::{Feed, Generation, Layout, Part};
 use ebla_kernel::range::KeyRange;
+use ebla_kernel::watch::{Place, Token};
 use ebla_schema::Column;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -218,14 +219,19 @@ impl Choice<'_> {
     }
 
     /// The keys that were written after the checkpoints of these parts.
-    async fn written(&self, Scan { reading, .. }: &Scan, parts: &[Part]) -> Result<Vec<Bytes>, Unused> {
+    async fn written(
+        &self,
+        scan @ Scan { reading, .. }: &Scan,
+        parts: &[Part],
+    ) -> Result<Vec<Bytes>, Unused> {
         let mut keys = Vec::new();
         for part in parts {
             for range in
                 self.ranges.iter().filter_map(|range| range.intersect(&part.range)).collect::<Vec<_>>()
             {
                 let mut pages = reading.feeds.written_since(&self.feed, part, range, reading.at()).await?;
-                while let Some(page) = pages.try_next().await? {
+                while let Some((page, seen)) = pages.try_next().await? {
+                    note_epoch(scan, seen.as_ref()).await?;
                     keys.extend(page);
                     reading.feeds.note_backlog(&reading.client, part, keys.len()).await?;
                     if keys.len() > INDEX_WRITTEN_MAX {
@@ -236,6 +242,16 @@ impl Choice<'_> {
         }
         Ok(keys)
     }
+}
+
+/// After a failover, a log may lack keys that another scan of the query has seen.
+async fn note_epoch(Scan { table, reading, .. }: &Scan, seen: Option<&Token>) -> Result<(), Error> {
+    let Some(piece) = seen.and_then(|seen| seen.pieces().first()) else { return Ok(()) };
+    let epoch = match &piece.place {
+        Place::Entry { pos, .. } => pos.epoch.0,
+        Place::Time(_) | Place::Rows(_) => 0,
+    };
+    reading.positions.add_epoch(&reading.client, &table.name, piece.range.start(), reading.at(), epoch).await
 }
 
 /// Reads the entries of the rows in some ranges, until a scan would be faster.

@@ -154,8 +154,8 @@ impl Job {
         let Scan { table, reading, .. } = &*self.scan;
         let (client, at) = (&reading.client, self.scan.at());
         if self.program.decoder.output.column_with_name("_expires").is_none() {
-            let found = Box::pin(reading.positions.get(client, &table.name, &key, at)).await?;
-            return Ok(found.map(|(value, ts)| wire_row(key, value, ts, None)));
+            let found = reading.positions.get(client, &table.name, &key, at).await?;
+            return Ok(found.map(|cell| wire_row(key, cell.value, cell.ts, None)));
         }
         // A get does not tell when a row expires.
         let row = reading.positions.scan_row(client, &table.name, &key, at).await?;

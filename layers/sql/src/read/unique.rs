@@ -38,19 +38,12 @@ pub(super) fn choice(
 pub(super) async fn keys(scan @ Scan { table, reading, .. }: &Scan) -> Option<Vec<Bytes>> {
     let ((_, entries), client) = (choice(scan)?, &reading.client);
     let first = entries.first()?.clone();
-    let is_single = entries.len() == 1;
-    let read = |entry: Bytes| async move {
-        // One row needs no position, which would cost another round trip.
-        if is_single {
-            let found = client.get_at(&table.name, entry, scan.at()).await;
-            return found.map(|cell| cell.map(|cell| (cell.value, cell.ts)));
-        }
-        Box::pin(reading.positions.get(client, &table.name, &entry, scan.at())).await
-    };
+    let read =
+        |entry: Bytes| async move { reading.positions.get(client, &table.name, &entry, scan.at()).await };
     let reads = stream::iter(entries).map(read).buffered(GETS_AT_ONCE);
     let (found, probe): (Vec<_>, _) =
         tokio::try_join!(reads.try_collect(), client.get_with_metadata(&table.name, &first)).ok()?;
-    let mut keys: Vec<_> = found.into_iter().flatten().map(|(key, _)| key.into_bytes()).collect();
+    let mut keys: Vec<_> = found.into_iter().flatten().map(|cell| cell.value.into_bytes()).collect();
     keys.sort_unstable();
     keys.dedup();
     // A later schema may have dropped the constraint.
