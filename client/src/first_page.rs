@@ -8,6 +8,7 @@
 //! | ends the scan | the page, and nothing follows |
 //! | does not, and its time is that of the scan | the page, then streams continue behind its last row |
 //! | does not, and other servers lead what follows | streams read everything, at a time that all of them have reached |
+//! | is a part of a `crdt` tablet, without a timestamp | streams read everything, because only a stream keeps a snapshot |
 //!
 //! A call that fails is not repeated here: streams read everything, and they try again.
 
@@ -88,6 +89,9 @@ impl Job {
         after: Option<KeyRange>,
     ) -> Result<First, Error> {
         let is_cut = !answer.resume.is_empty();
+        if is_cut && answer.ts == 0 && self.client.known_shape(&self.table).is_crdt() {
+            return Ok(self.by_streams(range, None));
+        }
         let (ts, schema_version) = (Hlc(answer.ts), Some(answer.schema_version));
         let (position, ends_tablet) = (position_of(&answer), answer.tablet_done);
         let keys_only = self.scan.keys_only;

@@ -101,6 +101,27 @@ async fn a_paused_scan_survives_a_split_and_fails_when_its_rows_are_lost() -> Re
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_paused_scan_of_a_crdt_table_shows_no_later_batch() -> Result<()> {
+    // More than the buffers of a scan take.
+    const ROWS: usize = 24;
+    let cluster = Cluster::start(1, 1)?;
+    run(&cluster, "table create t --shape crdt");
+    let (client, mut batch) = (connect(&cluster).await?, Batch::new());
+    for row in 0..ROWS {
+        let _ = client.set("t", format!("k{row:02}"), vec![1_u8; 1 << 20]).await?.committed()?;
+        batch = batch.set(format!("k{row:02}"), "new");
+    }
+    let scans = paused_scans(&client).await?;
+    let _ = client.write("t", batch, WriteOptions::default()).await?.committed()?;
+    let lengths = |rows: ScanStream| rows.map_ok(|row| row.value.into_bytes().len()).try_collect::<Vec<_>>();
+    assert_eq!(lengths(client.scan("t", Scan::all())?).await?, [3_usize; ROWS]);
+    for rows in scans {
+        assert_eq!(lengths(rows).await?, [1_usize << 20; ROWS - 1]);
+    }
+    Ok(())
+}
+
 /// Reads the first row of a batch that only the leader has, and lets a failover drop it. None if the lease ended first.
 async fn read_half_of_a_lost_batch(cluster: &mut Cluster) -> Result<Option<(ScanStream, ReadPositions)>> {
     cluster.cli().pause_balancer();
@@ -162,7 +183,7 @@ async fn no_page_follows_one_whose_batch_a_failover_has_dropped() -> Result<()> 
     assert_eq!(lost.err().map(|error| error.reason()), Some(Reason::WriteLost));
     let retry = ReadPositions::default();
     assert!(retry.get(&client, "t", &Bytes::from_static(b"a"), at).await?.is_none());
-    assert_eq!(retry.get(&client, "t", &key, at).await?.context("the row exists")?.0.into_bytes(), "100");
+    assert_eq!(retry.get(&client, "t", &key, at).await?.context("the row exists")?.value.into_bytes(), "100");
     for server in &mut cluster.servers {
         if server.process().exit_status()?.is_some() {
             server.start()?;
@@ -171,5 +192,8 @@ async fn no_page_follows_one_whose_batch_a_failover_has_dropped() -> Result<()> 
     cluster.wait_until_whole(3, &[])?;
     run(&cluster, &format!("tablet split {} --at m", cluster.tablet_ids()[0]));
     assert_eq!(rest(next()?).await.err(), Some(Reason::WriteLost));
+    // The other half of the batch is now in another tablet.
+    let lost = gets.get(&connect(&cluster).await?, "t", &key, at).await;
+    assert_eq!(lost.err().map(|error| error.reason()), Some(Reason::WriteLost));
     Ok(())
 }

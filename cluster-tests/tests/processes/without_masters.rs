@@ -1,6 +1,7 @@
 //! Tablet servers that restart while no master runs.
 
 use anyhow::{Context as _, Result};
+use ebla_client::{Bytes, Client, Hlc, ReadPositions};
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, Node, eventually};
 use ebla_tiers::DEADLINE;
@@ -60,6 +61,15 @@ fn a_sole_copy_serves_everything() -> Result<()> {
     Ok(())
 }
 
+/// Reads the row `k` as SQL does when an index names it.
+fn indexed_get(server: &Node, at: Hlc) -> Result<Bytes> {
+    let runtime = tokio::runtime::Runtime::new()?;
+    let client = runtime
+        .block_on(Client::builder().endpoints([server.address.clone()]).timeout(DEADLINE).connect())?;
+    let cell = runtime.block_on(ReadPositions::default().get(&client, "t", &Bytes::from_static(b"k"), at))?;
+    Ok(cell.context("the row exists")?.value.into_bytes())
+}
+
 #[test]
 fn every_copy_serves_the_past_and_nothing_else() -> Result<()> {
     let mut cluster = Cluster::start(1, 3)?;
@@ -77,6 +87,7 @@ fn every_copy_serves_the_past_and_nothing_else() -> Result<()> {
         let cli = server.cli();
         assert_eq!(run(&cli, &["get", "t", "k", "--at", &first])["value"], "first");
         assert_eq!(run(&cli, &["get", "t", "k", "--bounded", "1h"])["value"], "second");
+        assert_eq!(indexed_get(server, Hlc(first.parse()?))?, "first");
         server.process().kill()?;
     }
     cluster.servers.iter_mut().try_for_each(start)?;

@@ -14,6 +14,7 @@ use super::disk::{Disk, Done};
 use super::leading::{Leading, MergeSeal, Merging};
 use super::limits;
 use super::record::{self, Folded, Found, Left};
+use super::snapshot;
 use super::tokens::Tokens;
 use super::ways::Ways;
 use crate::oplog::{JournalChange, Logged};
@@ -30,7 +31,7 @@ use ebla_kernel::range::KeyRange;
 use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, oneshot};
 
@@ -86,6 +87,8 @@ pub(crate) struct Open {
     pub journal: Journal,
     /// The last entry of the log that it knows: rows are read at its timestamp.
     pub at: LogEnd,
+    /// Tells snapshots the timestamp of the entry after `at`.
+    pub next_ts: Option<Arc<OnceLock<Hlc>>>,
     /// Names of writes that were folded lately.
     pub tokens: Tokens,
     pub ways: Ways,
@@ -282,6 +285,7 @@ impl CopyJournal {
         let mut open = Open {
             journal,
             at,
+            next_ts: None,
             tokens,
             ways,
             leading,
@@ -324,39 +328,16 @@ impl CopyJournal {
     pub fn show_all(
         &self,
         range: &KeyRange,
-        mut folded: BTreeMap<Bytes, Row>,
+        folded: BTreeMap<Bytes, Row>,
         as_of: Seq,
     ) -> Option<BTreeMap<Bytes, Row>> {
-        self.with(|open| {
-            // A fold may have taken every key of the range out of the journal.
-            if open.journal.applied() != as_of {
-                return None;
-            }
-            for key in open.journal.keys_in(range) {
-                folded.entry(key.clone()).or_default();
-            }
-            let show = |(key, row): (Bytes, Row)| {
-                let shown = open.journal.show(&key, row, as_of)?;
-                Some((key, shown))
-            };
-            folded.into_iter().map(show).collect()
-        })
-        .flatten()
+        self.with(|open| snapshot::show_all(&open.journal, range, folded, as_of)).flatten()
     }
 
     /// As much of a range, from its beginning or its end on, as has so many rows in the journal.
     #[must_use]
     pub fn narrowed(&self, range: &KeyRange, is_from_end: bool, rows_max: usize) -> KeyRange {
-        let narrowed = self.with(|open| {
-            let mut keys = open.journal.keys_in(range);
-            if !is_from_end {
-                let end = keys.nth(rows_max)?;
-                return KeyRange::new(range.start().clone(), Some(end.clone())).ok();
-            }
-            let keys: Vec<&Bytes> = keys.collect();
-            let start = keys.get(keys.len().checked_sub(rows_max)?)?;
-            KeyRange::new(Bytes::clone(start), range.end().cloned()).ok()
-        });
+        let narrowed = self.with(|open| snapshot::narrowed(&open.journal, range, is_from_end, rows_max));
         narrowed.flatten().unwrap_or_else(|| range.clone())
     }
 
@@ -469,6 +450,9 @@ impl CopyJournal {
                     | Payload::Close => {}
                 }
                 open.at = entry.end();
+                if let Some(next_ts) = open.next_ts.take() {
+                    next_ts.get_or_init(|| entry.ts);
+                }
                 if let Some(leading) = &mut open.leading {
                     leading.folder.applied(entry.seq());
                 }
@@ -626,7 +610,7 @@ impl CopyJournal {
 }
 
 /// Bytes that an operation takes in memory, about. Beside small values most of them are for finding it.
-fn weight(operation: &Operation) -> u64 {
+pub(super) fn weight(operation: &Operation) -> u64 {
     let rows = operation.changes.len() * limits::ROW_OVERHEAD;
     (operation.bytes() + rows + limits::OPERATION_OVERHEAD) as u64
 }
@@ -714,7 +698,11 @@ mod tests {
         let fold = folder.fold(&folder.ready(), &read, Hlc::new(10, 0)).unwrap();
         let payload = Record::Fold(fold).into_payload();
         let entry = LogEnd::default().follow(Epoch(1), Hlc::new(11, 0), payload);
+        let frozen = snapshot::JournalSnapshot::take(&after, &snapshot::SnapshotBudget::default()).unwrap();
+        assert!(frozen.is_readable(&after, Hlc::MAX), "the newest versions are never collected");
         after.follow(&[Arc::new(entry.into())]);
+        assert_eq!(frozen.show_all(&KeyRange::all(), BTreeMap::new()).unwrap()[&key], row);
+        assert_eq!([10, 11].map(|floor| frozen.is_readable(&after, Hlc::new(floor, 0))), [true, false]);
         assert_eq!((after.standing(), disk.bytes()), (Standing::default(), 0));
         assert_eq!(after.show(&key, Row::default(), Seq(0)), None, "rows of before the fold lack the write");
         assert_eq!(after.show_all(&KeyRange::all(), BTreeMap::new(), Seq(0)), None, "so does an empty page");

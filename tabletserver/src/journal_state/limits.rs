@@ -113,3 +113,12 @@ pub const NAME_AGAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// Operations that are copied at once on their way to the loss ledger.
 pub const NAMED_TOGETHER: usize = 1_000;
+
+/// Row changes in a journal of which a scan takes a snapshot. The copy's writes wait while it is cloned.
+pub const SNAPSHOT_CHANGES_MAX: usize = 20_000;
+
+/// Bytes in all such snapshots of a server. A journal that is being folded has only the last 100 ms of writes.
+pub const SNAPSHOTS_BYTES_MAX: usize = 64 << 20;
+
+/// How far in the past a snapshot pins its table. The next entry of the log may already be on its way.
+pub const SNAPSHOT_PIN_MS: u64 = 10_000;

@@ -1,17 +1,20 @@
 //! Scans of tables whose every copy takes writes: the rows of the copy here, and what its journal has that
 //! is not folded there.
 //!
-//! Each page is what the copy shows when it is read. A scan at a timestamp reads folded rows only, like one
-//! of any other table (`scan.rs`).
+//! A stream reads each tablet from one snapshot. Without one, a page is what the copy shows when it is read.
+//! A scan at a timestamp reads folded rows only, like one of any other table (`scan.rs`).
 
 use super::scan::{Resume, cut, resume};
 use super::scan_messages::{first_message, messages, nothing_left};
 use crate::backlog::{Burst, PageSender, PageStream};
 use crate::heat::Counts;
+use crate::journal_state::limits::SNAPSHOT_PIN_MS;
+use crate::journal_state::snapshot::{JournalSnapshot, SnapshotBudget};
 use crate::journals::not_open;
 use crate::limits;
 use crate::request::{FRAME_PAGE, Node, SCAN_PAGE, body_to_wire, from_file, store_error};
 use crate::routes::TableInfo;
+use crate::store::pins::{PinKind, ReadPin};
 use crate::store::scan::{Order, PageLimits, Projection, ScanSpec, scan_page};
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
@@ -41,6 +44,27 @@ struct Asked {
     reader: ReaderLimit,
 }
 
+/// A tablet at the time when a stream reached it.
+struct Snapshot {
+    tablet: Arc<TabletHandle>,
+    /// None if it was too large, or its rows are gone.
+    journal: Option<JournalSnapshot>,
+    /// Decides which values have expired.
+    now: Hlc,
+    _pin: ReadPin,
+}
+
+impl Snapshot {
+    fn take(node: &Node, tablet: Arc<TabletHandle>) -> Self {
+        let (now, budget) = (node.time_alone(), node.extensions.get::<SnapshotBudget>());
+        // Only a firm pin stops a floor that is above it. No `crdt` table is in memory, so none has to revoke it.
+        let pin =
+            node.pins.pin(tablet.table, PinKind::Firm, Hlc::new(now.ms().saturating_sub(SNAPSHOT_PIN_MS), 0));
+        let journal = tablet.journal().and_then(|copy| JournalSnapshot::take(copy, &budget));
+        Self { tablet, journal, now, _pin: pin }
+    }
+}
+
 /// Starts a scan; its pages come out of the stream.
 ///
 /// # Errors
@@ -52,9 +76,9 @@ pub(super) async fn scan(
     let (pages, out) = PageSender::open(&node.extensions.get(), limits::SCAN_CLIENT_PATIENCE);
     if let Some(asked) = Asked::new(&node, &request)? {
         asked.wait(&node, request.merged_copies).await?;
-        let mut is_first = true;
+        let (mut is_first, mut snapshot) = (true, None);
         Arc::clone(&node).spawn(pages.run(move |burst| {
-            let sent = send_page(&node, &mut request, burst);
+            let sent = send_page(&node, &mut request, &mut snapshot, burst);
             // After a later error, the client continues elsewhere with the token of the last page.
             if std::mem::take(&mut is_first) { sent } else { Ok(sent.unwrap_or(false)) }
         }));
@@ -66,11 +90,15 @@ pub(super) async fn scan(
 fn send_page(
     node: &Node,
     request: &mut v1::ScanRequest,
+    snapshot: &mut Option<Snapshot>,
     burst: &Burst<v1::ScanResponse>,
 ) -> Result<bool, ApiError> {
     let Some(asked) = Asked::new(node, request)? else { return Ok(false) };
-    let page =
-        asked.read(node, &PageLimits { bytes_max: burst.page_bytes(SCAN_PAGE.bytes_max), ..SCAN_PAGE })?;
+    let tablet = asked.tablet(node)?;
+    drop(snapshot.take_if(|snapshot| !Arc::ptr_eq(&snapshot.tablet, &tablet)));
+    let snapshot = snapshot.get_or_insert_with(|| Snapshot::take(node, tablet));
+    let limits = PageLimits { bytes_max: burst.page_bytes(SCAN_PAGE.bytes_max), ..SCAN_PAGE };
+    let page = asked.read_snapshot(node, snapshot, &limits)?;
     request.resume = page.resume.clone();
     let bytes = page.encoded_len() + size_of_val(&page.rows[..]);
     burst.send(messages(page, asked.reader, |row, before| asked.resume_at(row, before)), bytes);
@@ -86,7 +114,8 @@ pub(super) async fn page(node: &Arc<Node>, request: &v1::ScanRequest) -> Result<
     asked.wait(node, request.merged_copies).await?;
     let node = Arc::clone(node);
     let read = from_file(move || {
-        let page = asked.read(&node, &FRAME_PAGE)?;
+        let tablet = asked.tablet(&node)?;
+        let page = asked.read(&node, &tablet, &FRAME_PAGE)?;
         let resume_at = |row: &v1::Row, before| asked.resume_at(row, before);
         Ok(first_message(page.encode_to_vec().into(), asked.reader.in_frame(), resume_at))
     });
@@ -127,39 +156,75 @@ impl Asked {
         found.map(Arc::clone).ok_or_else(|| node.elsewhere(&self.table, self.range.start()))
     }
 
-    /// Reads a page.
-    fn read(&self, node: &Node, limits: &PageLimits) -> Result<v1::ScanResponse, ApiError> {
-        let tablet = self.tablet(node)?;
-        let journal = tablet.journal().ok_or_else(|| not_open(&tablet))?;
+    /// Reads a page of what the copy shows now.
+    fn read(
+        &self,
+        node: &Node,
+        tablet: &TabletHandle,
+        limits: &PageLimits,
+    ) -> Result<v1::ScanResponse, ApiError> {
+        let journal = tablet.journal().ok_or_else(|| not_open(tablet))?;
         let whole = self.range.intersect(&tablet.range);
         let whole = whole.ok_or_else(|| node.elsewhere(&self.table, self.range.start()))?;
         loop {
-            let at = journal.at().ok_or_else(|| not_open(&tablet))?;
+            let at = journal.at().ok_or_else(|| not_open(tablet))?;
             let range = journal.narrowed(&whole, self.order == Order::Reverse, limits.rows_max);
-            let (table, order, projection) = (self.table.id, self.order, Projection::Rows);
-            let spec =
-                ScanSpec { table, range: range.clone(), at: at.ts, order, projection, skips_hidden: false };
-            let page = scan_page(&*node.reader.store, &tablet.overlay.tombstones.load(), &spec, limits);
-            let page = page.map_err(store_error)?;
-            let seen = match &page.next {
-                Some(next) => seen(&range, self.order, next),
-                None => range,
-            };
-            let mut folded = BTreeMap::new();
-            for row in page.rows {
-                let version = row.body.map(|body| Version { ts: row.ts, body, expires_ms: row.expires_ms });
-                let decoded = Row::of(version.as_ref()).map_err(|bad| {
-                    ApiError::new(
-                        Reason::Corrupt,
-                        format!("a row of tablet {} is damaged: {bad}", tablet.id.0),
-                    )
-                })?;
-                folded.insert(row.key, decoded);
-            }
+            let (seen, folded) = self.folded(node, tablet, (range, at.ts), limits)?;
             if let Some(shown) = journal.show_all(&seen, folded, at.pos.seq) {
-                return Ok(self.answer(node, &tablet, (&whole, &seen), shown));
+                return Ok(self.answer(node, tablet, (&whole, &seen), shown, node.time_alone()));
             }
         }
+    }
+
+    /// Reads a page of a snapshot, or else of the present.
+    fn read_snapshot(
+        &self,
+        node: &Node,
+        snapshot: &mut Snapshot,
+        limits: &PageLimits,
+    ) -> Result<v1::ScanResponse, ApiError> {
+        let tablet = &*snapshot.tablet;
+        if let Some(journal) = &snapshot.journal
+            && let Some(copy) = tablet.journal()
+            && let Some(whole) = self.range.intersect(&tablet.range)
+        {
+            let range = journal.narrowed(&whole, self.order == Order::Reverse, limits.rows_max);
+            let (seen, folded) = self.folded(node, tablet, (range, journal.at.ts), limits)?;
+            if journal.is_readable(copy, node.floors.floor(self.table.id))
+                && let Some(shown) = journal.show_all(&seen, folded)
+            {
+                return Ok(self.answer(node, tablet, (&whole, &seen), shown, snapshot.now));
+            }
+        }
+        snapshot.journal = None;
+        self.read(node, tablet, limits)
+    }
+
+    /// The part of `range` that one page covers, and its rows in the store.
+    fn folded(
+        &self,
+        node: &Node,
+        tablet: &TabletHandle,
+        (range, at): (KeyRange, Hlc),
+        limits: &PageLimits,
+    ) -> Result<(KeyRange, BTreeMap<Bytes, Row>), ApiError> {
+        let (table, order, projection) = (self.table.id, self.order, Projection::Rows);
+        let spec = ScanSpec { table, range: range.clone(), at, order, projection, skips_hidden: false };
+        let page = scan_page(&*node.reader.store, &tablet.overlay.tombstones.load(), &spec, limits);
+        let page = page.map_err(store_error)?;
+        let seen = match &page.next {
+            Some(next) => seen(&range, self.order, next),
+            None => range,
+        };
+        let mut folded = BTreeMap::new();
+        for row in page.rows {
+            let version = row.body.map(|body| Version { ts: row.ts, body, expires_ms: row.expires_ms });
+            let decoded = Row::of(version.as_ref()).map_err(|bad| {
+                ApiError::new(Reason::Corrupt, format!("a row of tablet {} is damaged: {bad}", tablet.id.0))
+            })?;
+            folded.insert(row.key, decoded);
+        }
+        Ok((seen, folded))
     }
 
     fn answer(
@@ -168,8 +233,8 @@ impl Asked {
         tablet: &TabletHandle,
         (whole, seen): (&KeyRange, &KeyRange),
         shown: BTreeMap<Bytes, Row>,
+        now: Hlc,
     ) -> v1::ScanResponse {
-        let now = node.time_alone();
         let live = |(key, row): (Bytes, Row)| row.shown(now).map(|version| self.row(key, version));
         let mut rows: Vec<v1::Row> = match self.order {
             Order::Forward => shown.into_iter().filter_map(live).collect(),
