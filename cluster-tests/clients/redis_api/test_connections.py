@@ -41,6 +41,22 @@ def test_each_element_is_delivered_once_or_stays_in_its_list(port, first, flags)
         check_run(port.address, seed, races=True)
 
 
+def test_a_blocked_subscriber_gets_its_messages(port):
+    client = port.table()
+    with send(port.address, b"hello 3\nsubscribe news\nblpop jobs 0\n") as link, link.makefile("rb") as replies:
+        blocked(client, 1)
+        client.publish("news", "first")
+        assert b"first\r\n" in replies
+        # These fill the socket, so the pop ends in the middle of a message.
+        messages = [b"%d" % number * 1_000_000 for number in range(6)]
+        for message in messages:
+            client.publish("news", message)
+        client.rpush("jobs", "job")
+        blocked(client, 0)
+        expected = b"*2 $4 jobs $3 job".split() + b">3 $7 message $4 news $1000000".split() * len(messages) + messages
+        assert sorted(replies.readline().strip() for _ in expected) == sorted(expected)
+
+
 def test_patterns_hear_the_scripts_and_transactions_of_every_tablet(port):
     client = port.table("--hash-slots", "--split-at", 8_000)
     subscriber = Connection(port.address).call("psubscribe n*", "subscribe news")

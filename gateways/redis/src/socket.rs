@@ -21,6 +21,8 @@ pub(crate) struct Socket {
     pub has_input: bool,
     pub turn: Turn,
     connection: Connection,
+    /// The bytes of `output` that an unfinished flush has written.
+    sent: usize,
     input: Vec<u8>,
     parsed: usize,
     parser: Parser,
@@ -38,6 +40,7 @@ impl Socket {
             has_input: false,
             turn,
             connection,
+            sent: 0,
             input,
             parsed: 0,
             parser,
@@ -112,18 +115,19 @@ impl Socket {
     }
 
     /// Sends all output. It reads meanwhile, because a client may read only after it has sent its whole pipeline.
+    /// Cancel safe, if the output only grows until the next flush.
     pub(crate) async fn flush(&mut self) -> io::Result<()> {
-        let mut sent = 0;
         let write = |context: &mut Context<'_>| {
-            while sent < self.output.len() {
-                let written = Pin::new(&mut self.connection).poll_write(context, &self.output[sent..])?;
+            while self.sent < self.output.len() {
+                let unsent = &self.output[self.sent..];
+                let written = Pin::new(&mut self.connection).poll_write(context, unsent)?;
                 if written.is_pending() {
                     // No publisher waits for a slow reader.
                     self.turn.release();
                 }
                 match written {
                     Poll::Ready(0) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                    Poll::Ready(bytes) => sent += bytes,
+                    Poll::Ready(bytes) => self.sent += bytes,
                     Poll::Pending if !self.is_stranger && ready!(self.poll_fill(context))? => {}
                     Poll::Pending => return Poll::Pending,
                 }
@@ -131,6 +135,7 @@ impl Socket {
             Pin::new(&mut self.connection).poll_flush(context)
         };
         poll_fn(write).await?;
+        self.sent = 0;
         self.output.clear();
         self.output.shrink_to(OWN_BUFFER_BYTES);
         Ok(())

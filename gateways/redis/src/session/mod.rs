@@ -28,6 +28,7 @@ use ebla_redis::{Call, Outcome, Pipeline, Request, Tickets};
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use transaction::Transaction;
 
@@ -363,25 +364,15 @@ impl Session {
         doubt: &mut Doubt,
     ) -> io::Result<Result<Outcome, Error>> {
         self.exchange_state();
-        let (peer, socket) = (&self.peer, &mut self.socket);
-        let is_interrupted =
-            || Some(peer.state()).is_some_and(|state| state.unblocked.is_some() || state.is_stopping);
-        let interrupted = async {
-            while !is_interrupted() {
-                peer.news.notified().await;
-            }
-        };
+        let (peer, interrupted) = (&self.peer, Notify::new());
         let timeout = if timeout_ms == 0 { Duration::MAX } else { Duration::from_millis(timeout_ms) };
-        let give_up = async { _ = tokio::time::timeout(timeout, interrupted).await };
-        let disconnected = async {
-            while socket.fill().await? {}
-            Err(io::ErrorKind::UnexpectedEof.into())
-        };
+        let give_up = async { _ = tokio::time::timeout(timeout, interrupted.notified()).await };
+        let disconnected = serve_blocked(&mut self.socket, peer, self.replies, &interrupted);
         let waits = || (peer.state().is_blocked, doubt.since) = (true, None);
         let outcome = tokio::select! {
             // The leader's probe is answered only after a look at the socket.
             biased;
-            lost = disconnected => return lost,
+            ended = disconnected => return ended.and(Err(io::ErrorKind::UnexpectedEof.into())),
             outcome = table.wait(call, give_up, waits) => outcome,
         };
         let mut state = peer.state();
@@ -397,4 +388,31 @@ impl Session {
             Some(false) | None => outcome,
         })
     }
+}
+
+/// Serves a blocked client until its input ends. In RESP3 it can be a subscriber, and gets its messages meanwhile.
+/// Cancel safe.
+async fn serve_blocked(
+    socket: &mut Socket,
+    peer: &Peer,
+    replies: Replies,
+    interrupted: &Notify,
+) -> io::Result<()> {
+    let mut is_open = true;
+    while is_open {
+        if Some(peer.state()).is_some_and(|state| state.unblocked.is_some() || state.is_stopping) {
+            interrupted.notify_one();
+        }
+        // Without replies, all output of this command is discarded, so the messages wait.
+        if replies == Replies::On {
+            peer.state().take_mail(&mut socket.output);
+            socket.flush().await?;
+        }
+        tokio::select! {
+            biased;
+            filled = socket.fill() => is_open = filled?,
+            () = peer.news.notified() => {}
+        }
+    }
+    Ok(())
 }
