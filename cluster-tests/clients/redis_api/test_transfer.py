@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import directory, free_addresses, shared, size, wait
+from harness import TIMEOUT_S, directory, free_addresses, shared, size, wait
 
 from .ports import Port, connect, real_redis
 
@@ -38,6 +38,18 @@ def test_an_import_leaves_other_databases_alone(port):
     assert "NOPERM" in port.refusal(*IMPORT, "--from", f"redis://blind:x@{address}", "--replace")["message"]
     port.ebla(*IMPORT, "--from", f"redis://{address}/0", "--replace")
     assert (target.keys(), cache.keys()) == ([], [b"page"])
+
+
+def test_an_import_keeps_expiry_times(port):
+    target, (address, _), expiry_ms = new_table(port), real_redis(), 4_102_444_800_123
+    source = connect(address)
+    source.eval("for key = 1, 500 do redis.call('set', key, ('x'):rep(2000), 'pxat', ARGV[1]) end", 0, expiry_ms)
+    port.ebla(*IMPORT, "--from", f"redis://{address}")
+    assert {target.pexpiretime(key) for key in range(1, 500, 10)} == {expiry_ms}
+    # Redis before 7.0 lacks the command.
+    source.execute_command("acl", "setuser", "default", "-pexpiretime")
+    port.ebla(*IMPORT, "--from", f"redis://{address}", "--replace")
+    assert abs(target.pexpiretime(1) - expiry_ms) < TIMEOUT_S * 1_000
 
 
 def test_a_table_is_not_imported_into_itself(port):

@@ -104,8 +104,10 @@ impl Link {
         Ok((link, db))
     }
 
-    pub(super) fn is_table(&self) -> bool {
-        matches!(self.end, End::Table { .. })
+    /// Whether a command gets a reply that is no error.
+    pub(super) fn accepts(&mut self, words: Args<'_>) -> io::Result<bool> {
+        self.queue(words);
+        Ok(!matches!(self.receive()?, Reply::Error(_)))
     }
 
     pub(super) fn select(&mut self, number: u32) -> io::Result<()> {
@@ -122,8 +124,12 @@ impl Link {
 
     /// The reply to the oldest command. An error reply is an error.
     pub(super) fn reply(&mut self) -> io::Result<Reply> {
-        let refused = |Refusal(why): Refusal| io::Error::other(format!("the server answers {why}"));
-        let reply = match &mut self.end {
+        let reply = self.receive()?;
+        if let Reply::Error(refusal) = reply { Err(refused(refusal)) } else { Ok(reply) }
+    }
+
+    fn receive(&mut self) -> io::Result<Reply> {
+        Ok(match &mut self.end {
             End::Server(stream) => {
                 let mut bytes = Vec::new();
                 self.unsent.drain(..).for_each(|command| command.write(Resp::Two, &mut bytes));
@@ -142,8 +148,7 @@ impl Link {
                 }
                 replies.pop_front().ok_or(io::ErrorKind::UnexpectedEof)?
             }
-        };
-        if let Reply::Error(refusal) = reply { Err(refused(refusal)) } else { Ok(reply) }
+        })
     }
 
     pub(super) fn call(&mut self, words: Args<'_>) -> io::Result<Reply> {
@@ -166,6 +171,10 @@ impl Link {
             }
         }
     }
+}
+
+fn refused(Refusal(why): Refusal) -> io::Error {
+    io::Error::other(format!("the server answers {why}"))
 }
 
 pub(super) fn words(array: &Reply) -> Vec<&[u8]> {

@@ -84,8 +84,10 @@ fn scan(
 
 /// Types, expiry times and strings come in one pipeline.
 fn copy_keys(link: &mut Link, names: Args<'_>, sink: &mut Sink) -> io::Result<()> {
-    // Redis before 7.0 has no `PEXPIRETIME`.
-    let (expiry, origin_ms) = if link.is_table() { ("pexpiretime", 0) } else { ("pttl", wall_ms()) };
+    let Some(first) = names.first() else { return Ok(()) };
+    // Redis before 7.0 has no `PEXPIRETIME`. With `PTTL`, a key expires early by up to the time of the pipeline.
+    let is_exact = link.accepts(&[b"pexpiretime", first])?;
+    let (expiry, origin_ms) = if is_exact { ("pexpiretime", 0) } else { ("pttl", wall_ms()) };
     for name in names {
         ["type", expiry, "mget"].into_iter().for_each(|command| link.queue(&[command.as_bytes(), name]));
     }
