@@ -36,6 +36,8 @@ const SAFETY: &[Patch] = &[
     ("lbaselib.c", "n = e - i + 1;", Replace("n = sandbox_unpacked_count(L, i, e);")),
     // `tostring` shows no address.
     ("lbaselib.c", "lua_topointer(L, 1)", Replace("(void *)((size_t)lua_topointer(L, 1) - (size_t)G(L))")),
+    // The only light userdata is `cjson.null`. It prints as in Redis on Linux.
+    ("lbaselib.c", "\"%s: %p\"", Before("lua_islightuserdata(L, 1) ? \"%s: (nil)\" : ")),
     // A script cannot stop or tune the collector, which later scripts share.
     ("lbaselib.c", "lua_gc(L, optsnum[o], ex)", Before("o < 2 ? 0 : o > 4 ? 200 : ")),
     // mlua needs some slots above the arguments of a call, and keeps its references on an idle stack.

@@ -110,11 +110,15 @@ pub(super) fn library(lua: &Lua, shared: &Rc<Cell<Options>>) -> Result<Table> {
         let text = text.as_bytes();
         let mut reader = Reader { lua, options: options.get(), length: text.len(), rest: &text };
         let value = reader.value(1)?;
-        if reader.rest.trim_ascii().is_empty() { Ok(value) } else { Err(reader.expected("the end")) }
+        // As in C, a zero byte ends the text.
+        let is_at_end = matches!(reader.rest.trim_ascii_start(), [] | [0, ..]);
+        if is_at_end { Ok(value) } else { Err(reader.expected("the end")) }
     })?;
     let new = function(lua, |lua, ()| library(lua, &Rc::default()))?;
     let table = lua.create_table_from([("encode", encode), ("decode", decode), ("new", new)])?;
     table.raw_set("null", Value::NULL)?;
+    table.raw_set("_NAME", "cjson")?;
+    table.raw_set("_VERSION", "2.1.0")?;
     for (name, domains, fields) in SETTERS {
         let shared = Rc::clone(shared);
         let set = move |lua: &Lua, mut arguments: MultiValue| {
@@ -301,6 +305,7 @@ fn unquote(rest: &mut &[u8]) -> Option<Vec<u8>> {
         }
         text.extend(String::from_utf16(&units).ok()?.bytes());
         match *rest.split_off_first()? {
+            0 => return None,
             b'"' => return Some(text),
             b'\\' => text.push(
                 rest.split_off_first().and_then(|next| ESCAPES.iter().find(|(_, letter)| letter == next))?.0,

@@ -3,7 +3,7 @@
 use super::values::{check_output, extent, number};
 use crate::limits::NESTING_MAX;
 use ebla_lua::{function, poll};
-use mlua::{Error, ExternalResult as _, Lua, LuaString, MultiValue, Result, Table, Value};
+use mlua::{Error, ExternalResult as _, IntoLuaMulti as _, Lua, LuaString, MultiValue, Result, Table, Value};
 use rmp::{Marker, decode, encode};
 
 /// Redis packs a deeper table as nil, which ends a cycle.
@@ -18,12 +18,15 @@ pub(super) fn library(lua: &Lua) -> Result<Table> {
         values.front().ok_or_else(|| Error::runtime("MessagePack pack needs input."))?;
         values.iter().try_for_each(|value| write(&mut out, value, 0)).and_then(|()| lua.create_string(out))
     })?;
-    lua.create_table_from([
+    let table = lua.create_table_from([
         ("pack", pack),
         ("unpack", function(lua, |lua, text| Ok(unpack(lua, (text, usize::MAX, None))?.1))?),
         ("unpack_one", function(lua, |lua, (text, offset)| unpack(lua, (text, 1, offset)))?),
-        ("unpack_limit", function(lua, unpack)?),
-    ])
+        ("unpack_limit", function(lua, unpack_limit)?),
+    ])?;
+    table.raw_set("_NAME", "cmsgpack")?;
+    table.raw_set("_VERSION", "lua-cmsgpack 0.4.0")?;
+    Ok(table)
 }
 
 fn write(out: &mut Vec<u8>, value: &Value, depth: usize) -> Result<()> {
@@ -74,6 +77,14 @@ fn unpack(lua: &Lua, (text, count, offset): (LuaString, usize, Option<usize>)) -
     Ok((if rest.is_empty() { -1 } else { (text.len() - rest.len()) as i64 }, values))
 }
 
+/// With a count and an offset of 0, Redis returns all values and no offset.
+fn unpack_limit(lua: &Lua, arguments: (LuaString, usize, Option<usize>)) -> Result<MultiValue> {
+    match arguments {
+        (text, 0, None | Some(0)) => Ok(unpack(lua, (text, usize::MAX, None))?.1),
+        arguments => unpack(lua, arguments)?.into_lua_multi(lua),
+    }
+}
+
 fn missing<T>(_: T) -> Error {
     Error::runtime("Missing bytes in input.")
 }
@@ -87,6 +98,8 @@ fn read(lua: &Lua, rest: &mut &[u8], depth: usize) -> Result<Value> {
         Marker::True | Marker::False => Value::Boolean(decode::read_bool(rest).map_err(missing)?),
         Marker::F32 => Value::Number(decode::read_f32(rest).map_err(missing)?.into()),
         Marker::F64 => Value::Number(decode::read_f64(rest).map_err(missing)?),
+        // Redis reads it as signed.
+        Marker::U64 => Value::Number(decode::read_u64(rest).map_err(missing)?.cast_signed() as f64),
         Marker::FixStr(_) | Marker::Str8 | Marker::Str16 | Marker::Str32 => {
             let length = decode::read_str_len(rest).map_err(missing)? as usize;
             Value::String(lua.create_string(rest.split_off(..length).ok_or_else(|| missing(()))?)?)

@@ -14,6 +14,12 @@ struct Field {
 }
 
 impl Field {
+    /// Its offset after padding. Redis uses a mask even if the alignment is no power of two, as that of `i6`.
+    fn start(&self, at: usize) -> usize {
+        let mask = self.alignment - 1;
+        at + ((self.alignment - (at & mask)) & mask)
+    }
+
     /// From little-endian bytes to those of the field, or back.
     fn ordered(&self, bytes: &[u8]) -> Vec<u8> {
         if self.is_big_endian { bytes.iter().rev().copied().collect() } else { bytes.to_vec() }
@@ -76,7 +82,7 @@ fn fields(format: &LuaString) -> Result<Vec<Field>> {
 fn pack(lua: &Lua, (format, mut values): (LuaString, MultiValue)) -> Result<LuaString> {
     let (mut out, mut next) = (Vec::new(), || values.pop_front().unwrap_or_default());
     for field in fields(&format)? {
-        out.resize(out.len().next_multiple_of(field.alignment), 0);
+        out.resize(field.start(out.len()), 0);
         match field.letter {
             b'x' => out.push(0),
             b'c' | b's' => {
@@ -103,7 +109,7 @@ fn unpack(lua: &Lua, (format, data, position): (LuaString, LuaString, Option<u32
             as usize;
     for field in fields(&format)? {
         poll()?;
-        at = at.next_multiple_of(field.alignment);
+        at = field.start(at);
         let rest = data.get(at..).ok_or_else(too_short)?;
         let size = match (field.letter, field.size) {
             (b's', _) => rest.iter().position(|byte| *byte == 0).ok_or_else(too_short)?,
@@ -125,7 +131,7 @@ fn unpack(lua: &Lua, (format, data, position): (LuaString, LuaString, Option<u32
 fn size(_: &Lua, format: LuaString) -> Result<usize> {
     fields(&format)?.iter().try_fold(0, |at: usize, field| match field.size {
         0 => Err(Error::runtime("options 'c0' - 's' have undefined sizes")),
-        size => Ok(at.next_multiple_of(field.alignment) + size),
+        size => Ok(field.start(at) + size),
     })
 }
 
