@@ -82,6 +82,7 @@ pub enum RoomMessage {
 #[derive(Clone, Copy, Debug)]
 pub struct BitOrder {
     from: usize,
+    ordinal: Ordinal,
     run: Incarnation,
     number: u64,
     room: RoomId,
@@ -108,6 +109,8 @@ pub struct Fanout {
     pub number: u64,
     /// The runs that the leader knows.
     pub runs: Arc<ServerRuns>,
+    /// The runs whose bits it has accepted since it learned `runs`.
+    pub accepted: BTreeSet<(Ordinal, Incarnation)>,
     /// The servers.
     pub to: BTreeMap<Ordinal, Stamp>,
 }
@@ -127,6 +130,8 @@ pub(super) struct Rooms {
     members: BTreeMap<RoomId, BTreeMap<u64, bool>>,
     /// Runs of servers.
     runs: Arc<ServerRuns>,
+    /// The runs whose bits it has accepted since it learned `runs`.
+    accepted: BTreeSet<(Ordinal, Incarnation)>,
     /// Who leads which history.
     leads: BTreeMap<TabletId, (Epoch, Lineage)>,
     /// What was said of bits, and until when it is waited for.
@@ -143,6 +148,7 @@ impl Rooms {
             core: Subscriptions::new(now, jitter),
             members: BTreeMap::new(),
             runs: Arc::default(),
+            accepted: BTreeSet::new(),
             leads: BTreeMap::new(),
             said: BTreeMap::new(),
             writes: BTreeMap::new(),
@@ -208,6 +214,7 @@ impl Server {
         let Some(run) = &mut self.run else { return };
         let rooms = &mut run.rooms;
         rooms.runs = Arc::clone(&env.directory.runs);
+        rooms.accepted.clear();
         let routes = &env.directory.routes;
         let is_news = |route: &&Route| {
             rooms.leads.get(&route.tablet).is_none_or(|known| *known != (route.epoch, route.lineage))
@@ -260,7 +267,7 @@ impl Server {
         let change = change(ordinal, Stamp { incarnation: name.incarnation, sub_seq });
         let index = self.index;
         env.say(|| format!("server {index} wants {change:?} in {room:?} of server {leader}"));
-        let order = BitOrder { from: self.index, run: name.incarnation, number, room, change };
+        let order = BitOrder { from: self.index, ordinal, run: name.incarnation, number, room, change };
         env.send(self.address(), Address::Server(leader), Message::Room(RoomMessage::Bit(order)));
     }
 
@@ -301,8 +308,13 @@ impl Server {
             self.tell(env, order, false);
             return;
         };
-        let Some(run) = &self.run else { return };
+        let Some(run) = &mut self.run else { return };
         let runs = Arc::clone(&run.rooms.runs);
+        if !runs.may_confirm(order.ordinal, order.run) {
+            self.tell(env, order, false);
+            return;
+        }
+        run.rooms.accepted.insert((order.ordinal, order.run));
         let newest = self.disk.store.newest(&key, Hlc::MAX);
         let is_news = RoomRow::of(newest.map(|version| &version.body)).change(order.change, &runs);
         if is_news {
@@ -372,6 +384,7 @@ impl Server {
         let newest = self.disk.store.newest(&room_key(room), Hlc::MAX);
         let row = RoomRow::of(newest.map(|version| &version.body));
         let runs = Arc::clone(&run.rooms.runs);
+        let accepted = run.rooms.accepted.clone();
         let to: BTreeMap<Ordinal, Stamp> = row.present(&runs).collect();
         env.observe(&Observation::LeaseHeld { tablet, server: self.index, epoch });
         let index = self.index;
@@ -382,7 +395,7 @@ impl Server {
             let message = Message::Room(RoomMessage::Deliver { stamp: *stamp, room, number });
             env.send(self.address(), Address::Server(place), message);
         }
-        env.published.fanouts.push(Fanout { tablet, room, number, runs, to });
+        env.published.fanouts.push(Fanout { tablet, room, number, runs, accepted, to });
     }
 
     fn deliver(&mut self, env: &mut Env, stamp: Stamp, room: RoomId, number: u64) {

@@ -19,7 +19,6 @@ use crate::oracle::Trust;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Ordinal;
 use ebla_kernel::limits::ROOM_CLEAR_DELAY_MS;
-use ebla_kernel::room::ServerRuns;
 use ebla_kernel::room::row::RoomRow;
 use ebla_kernel::room::subscriptions::RoomId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -148,7 +147,7 @@ impl World {
     }
 
     fn judge_fanout(&mut self, fanout: &Fanout) -> Result<(), String> {
-        let Fanout { tablet, room, number, runs, to } = fanout;
+        let Fanout { tablet, room, number, runs, to, .. } = fanout;
         for (ordinal, stamp) in to {
             if !runs.is_present(*ordinal, stamp.incarnation) {
                 return Err(format!(
@@ -163,7 +162,7 @@ impl World {
         if is_excused && !subscribers.is_strict {
             return Ok(());
         }
-        let told = told(&self.env, &self.servers, *room, runs);
+        let told = told(&self.env, &self.servers, fanout);
         if let Some((ordinal, _)) = told.iter().find(|(ordinal, _)| !to.contains_key(ordinal)) {
             return Err(format!("{room:?} {number} goes to {to:?} and not to {ordinal}: {told:?} are in"));
         }
@@ -345,17 +344,20 @@ fn draw_room(subscribers: &mut Subscribers) -> u32 {
     u32::try_from(subscribers.rng.below(u64::from(subscribers.rooms))).expect("few rooms")
 }
 
-/// Who was told to be in a room, at servers of which these runs are the present ones.
-fn told(env: &Env, servers: &[Server], room: RoomId, runs: &ServerRuns) -> BTreeMap<Ordinal, Vec<u64>> {
+/// The confirmed subscribers to whom the leader owes a message. It is excused only for a run that it neither knows
+/// nor has accepted: a new leader may have an older map than its predecessor.
+fn told(env: &Env, servers: &[Server], fanout: &Fanout) -> BTreeMap<Ordinal, Vec<u64>> {
     let mut all = BTreeMap::new();
     for server in servers {
         let (Some(name), Some(ordinal)) = (server.server_run(), env.directory.ordinals.get(&server.index))
         else {
             continue;
         };
-        let members = server.members(room).into_iter().flatten();
+        let members = server.members(fanout.room).into_iter().flatten();
         let stays: Vec<u64> = members.filter(|(_, told)| **told).map(|(stay, _)| *stay).collect();
-        if !stays.is_empty() && runs.is_present(*ordinal, name.incarnation) {
+        let is_owed = fanout.runs.is_present(*ordinal, name.incarnation)
+            || fanout.accepted.contains(&(*ordinal, name.incarnation));
+        if !stays.is_empty() && is_owed {
             all.insert(*ordinal, stays);
         }
     }
