@@ -17,6 +17,7 @@ use crate::limits::{
     GROUP_BYTES_MAX, LOG_INDEX_ENTRY_BYTES, MEMORY_BYTES_AMPLE, MEMORY_BYTES_DEFAULT, MEMORY_BYTES_MIN,
     MEMTABLE_BYTES_MAX, MEMTABLES_MAX, REPLICATED_BYTES_MAX,
 };
+use ebla_kernel::limits::VALUE_BYTES_MAX;
 
 /// The share of each part, in bytes. Together the shares are the budget.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -93,10 +94,11 @@ impl MemoryShares {
         self.entries_bytes / 2
     }
 
-    /// Size of all answers that wait for their readers. They borrow it from the store's share.
+    /// Size of all answers that wait for their readers. They borrow it from the store's share, and leave it half.
+    /// Within that, two of the longest rows fit.
     #[must_use]
     pub fn unsent_bytes(&self) -> usize {
-        self.entries_bytes
+        self.entries_bytes.max(2 * VALUE_BYTES_MAX).min(self.store_bytes / 2)
     }
 
     /// Size of all entries from other servers that are taken and not durable yet.
@@ -127,6 +129,12 @@ mod tests {
             assert!(shares.group_bytes(1) + shares.replicated_bytes() <= shares.entries_bytes);
             assert!(shares.log_entries_max() * LOG_INDEX_ENTRY_BYTES as u64 <= shares.log_index_bytes as u64);
         }
+    }
+
+    #[test]
+    fn unsent_answers_fit_into_a_small_budget() {
+        let unsent_mib = |mib: u64| MemoryShares::of(mib * MIB).unsent_bytes() >> 20;
+        assert_eq!([32, 48, 64, 128, 512].map(unsent_mib), [8, 12, 16, 16, 64]);
     }
 
     #[test]

@@ -3,8 +3,8 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// The least budget: two of the longest rows.
-pub(super) const BYTES_MIN: usize = 16 << 20;
+/// The budget until the server sets one: two of the longest rows.
+pub(super) const BYTES_DEFAULT: usize = 16 << 20;
 
 /// An answer of this length is long: it is charged, and it waits while the budget is full. For a shorter one, the
 /// accounting would be a noticeable part of its cost.

@@ -68,7 +68,7 @@ impl Default for Backlog {
     fn default() -> Self {
         let turns = limits::TURNS_PER_CORE * machine::cores();
         Self {
-            bytes_max: AtomicUsize::new(limits::BYTES_MIN),
+            bytes_max: AtomicUsize::new(limits::BYTES_DEFAULT),
             is_full: AtomicBool::new(false),
             changed: Notify::new(),
             stepped: Notify::new(),
@@ -83,7 +83,7 @@ impl Default for Backlog {
 impl Backlog {
     /// Sets the budget, and evicts paused readers whenever it is full.
     pub async fn keep(self: Arc<Self>, bytes_max: usize) {
-        self.bytes_max.fetch_max(bytes_max, SeqCst);
+        self.bytes_max.store(bytes_max, SeqCst);
         loop {
             self.until(Self::is_full).await;
             self.evict(Instant::now());

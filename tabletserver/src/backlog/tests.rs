@@ -1,6 +1,6 @@
 //! Tests of the budget, of evictions and of streams.
 
-use super::limits::{BYTES_MIN, PATIENCE_MAX, PROGRESS_BYTES, WRITER_PATIENCE};
+use super::limits::{BYTES_DEFAULT, PATIENCE_MAX, PROGRESS_BYTES, WRITER_PATIENCE};
 use super::{Account, Backlog, LONG_BYTES, PageSender, evictable};
 use ebla_tiers::DEADLINE;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
@@ -19,7 +19,7 @@ fn only_the_longest_paused_readers_are_evicted_and_only_as_many_as_needed() {
     let readers = [(); 4].map(|()| reader(&backlog));
     let charges = readers.each_ref().map(|reader| {
         std::thread::sleep(Duration::from_millis(1));
-        reader.charge(BYTES_MIN / 4)
+        reader.charge(BYTES_DEFAULT / 4)
     });
     assert!(backlog.holds_up(LONG_BYTES) && !backlog.holds_up(LONG_BYTES - 1));
     let evicted_at = |now| {
@@ -42,10 +42,18 @@ async fn charges_are_reserved_until_they_are_freed() {
     let (sender, mut reserved) = tokio::sync::mpsc::unbounded_channel();
     tokio::spawn(Arc::clone(&backlog).keep_reserved(move |bytes| sender.send(bytes).unwrap()));
     let account = reader(&backlog);
-    let charge = account.charge(BYTES_MIN / 2);
-    assert_eq!(timeout(DEADLINE, reserved.recv()).await.unwrap(), Some(BYTES_MIN / 2));
+    let charge = account.charge(BYTES_DEFAULT / 2);
+    assert_eq!(timeout(DEADLINE, reserved.recv()).await.unwrap(), Some(BYTES_DEFAULT / 2));
     drop(charge);
     assert_eq!(timeout(DEADLINE, reserved.recv()).await.unwrap(), Some(0));
+}
+
+#[test]
+fn the_budget_can_be_below_the_default() {
+    let backlog = Arc::<Backlog>::default();
+    assert!(Arc::clone(&backlog).keep(BYTES_DEFAULT / 2).now_or_never().is_none());
+    let _charge = reader(&backlog).charge(BYTES_DEFAULT / 2);
+    assert!(backlog.is_full());
 }
 
 #[test]
@@ -53,7 +61,7 @@ fn a_writer_outlasts_a_short_pause_and_shields_no_other_reader() {
     let backlog = Arc::<Backlog>::default();
     let readers = [(); 2].map(|()| reader(&backlog));
     readers[0].note_writer();
-    let (_charges, began) = (readers.each_ref().map(|reader| reader.charge(BYTES_MIN)), Instant::now());
+    let (_charges, began) = (readers.each_ref().map(|reader| reader.charge(BYTES_DEFAULT)), Instant::now());
     for (since, account) in backlog.state().holders.values_mut() {
         *since = began + Duration::from_millis(u64::from(!account.is_writer()));
     }
@@ -66,9 +74,9 @@ fn a_writer_outlasts_a_short_pause_and_shields_no_other_reader() {
 #[tokio::test]
 async fn a_full_budget_ends_a_paused_call_and_then_admits_the_next_read() {
     let backlog = Arc::<Backlog>::default();
-    assert!(Account::current(&backlog).charge(BYTES_MIN).is_none(), "it could not be evicted");
+    assert!(Account::current(&backlog).charge(BYTES_DEFAULT).is_none(), "it could not be evicted");
     let mut paused = Box::pin(evictable(Box::pin(async {
-        let _charge = Account::current(&backlog).charge(BYTES_MIN);
+        let _charge = Account::current(&backlog).charge(BYTES_DEFAULT);
         std::future::pending::<()>().await;
     })));
     assert!((&mut paused).now_or_never().is_none());
@@ -111,7 +119,7 @@ async fn a_stream_ends_with_its_reader_or_its_patience() {
     timeout(DEADLINE, endless).await.unwrap();
     assert_eq!(pages.count().await, crate::limits::SCAN_PAGES_WAITING);
 
-    let _full = reader(&backlog).charge(BYTES_MIN);
+    let _full = reader(&backlog).charge(BYTES_DEFAULT);
     let (sender, pages) = PageSender::<u32>::open(&backlog, Duration::MAX);
     let mut waiting = pin!(sender.run(|_| Ok(true)));
     assert!((&mut waiting).now_or_never().is_none());

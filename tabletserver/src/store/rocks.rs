@@ -112,7 +112,7 @@ impl RocksStore {
             .map_err(|e| StoreError::Engine { tried: "start its thread", source: e.into() })?;
         Ok(Self {
             pinning: pinning::Pinning::new(&db, cache.clone(), config),
-            lookups: Lookups::new(Arc::clone(&db), cache.clone(), config.block_cache_bytes),
+            lookups: Lookups::new(Arc::clone(&db), cache.clone(), config),
             db,
             buffer,
             file_options: file_options(config, &cache),

@@ -7,6 +7,7 @@
 
 use super::insert_buffer::InsertBuffer;
 use super::multi_get::multi_get;
+use super::options::RocksConfig;
 use super::run::{Stored, row_of};
 use super::warming::Warming;
 use crate::store::limits::GETS_PER_CACHE_FILL;
@@ -36,6 +37,7 @@ pub(super) struct Lookups {
     cache_bytes: usize,
     /// The part of `cache_bytes` that the cache may not use now.
     reserved_bytes: AtomicUsize,
+    reserved_bytes_max: usize,
     is_cache_full: AtomicBool,
     threads: ThreadLocal<CachePadded<Mutex<Iterators>>>,
     misses: Misses,
@@ -52,9 +54,20 @@ struct Iterators {
 }
 
 impl Lookups {
-    pub(super) fn new(db: Arc<DB>, cache: Cache, cache_bytes: usize) -> Self {
+    pub(super) fn new(db: Arc<DB>, cache: Cache, config: &RocksConfig) -> Self {
+        let (cache_bytes, reserved_bytes_max) = (config.block_cache_bytes, config.reserved_bytes_max());
         let (reserved_bytes, is_cache_full, threads, misses, warming) = Default::default();
-        Self { db, cache, cache_bytes, reserved_bytes, is_cache_full, threads, misses, warming }
+        Self {
+            db,
+            cache,
+            cache_bytes,
+            reserved_bytes,
+            reserved_bytes_max,
+            is_cache_full,
+            threads,
+            misses,
+            warming,
+        }
     }
 
     /// The first version of a row at or behind the stored key `wanted`. It may wait for the disk.
@@ -113,9 +126,9 @@ impl Lookups {
         OwnedIterator::new(Arc::clone(&self.db), |db| db.raw_iterator_opt(options))
     }
 
-    /// Shrinks the cache by `bytes` from its full size. Half of it stays, for memtables and indexes.
+    /// Shrinks the cache by `bytes` from its full size, within [`RocksConfig::reserved_bytes_max`].
     pub(super) fn reserve_memory(&self, bytes: usize) {
-        let bytes = bytes.min(self.cache_bytes / 2);
+        let bytes = bytes.min(self.reserved_bytes_max);
         self.reserved_bytes.store(bytes, Ordering::Relaxed);
         self.cache.clone().set_capacity(self.cache_bytes - bytes);
     }

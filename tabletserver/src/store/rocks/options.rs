@@ -88,11 +88,22 @@ impl RocksConfig {
         bits.clamp(*BLOCK_CACHE_SHARD_BITS.start(), *BLOCK_CACHE_SHARD_BITS.end())
     }
 
-    /// Whether a shard of the cache holds the whole filter of any file. Each get would read a larger one again, once
-    /// it is no longer pinned.
+    /// The smallest cache in which a shard holds the whole filter of any file. Each get would read a larger one again,
+    /// once it is no longer pinned.
+    fn whole_filters_cache_bytes(&self) -> usize {
+        let bytes = (self.file_bytes() / DATA_BYTES_PER_FILTER_BYTE_MIN) << self.cache_shard_bits();
+        usize::try_from(bytes).unwrap_or(usize::MAX)
+    }
+
+    /// Whether the cache holds whole filters beside a full budget of unsent answers, which is up to a quarter of it.
     pub(super) fn caches_whole_filters(&self) -> bool {
-        self.file_bytes() / DATA_BYTES_PER_FILTER_BYTE_MIN
-            <= (self.block_cache_bytes as u64) >> self.cache_shard_bits()
+        self.whole_filters_cache_bytes() <= self.block_cache_bytes / 4 * 3
+    }
+
+    /// The most that the cache shrinks by. Half of it stays for memtables and indexes, or more for whole filters.
+    pub(super) fn reserved_bytes_max(&self) -> usize {
+        let kept = if self.caches_whole_filters() { self.whole_filters_cache_bytes() } else { 0 };
+        (self.block_cache_bytes / 2).min(self.block_cache_bytes - kept)
     }
 
     /// Size of level 0 that starts a compaction, and of the level below it. It is at most the size at which
@@ -305,6 +316,20 @@ mod tests {
                 .pins_top_levels()
         };
         assert_eq!([pins(256, 256), pins(256, 1_024), pins(1_024, 1_024)], [true, false, true]);
+    }
+
+    #[test]
+    fn whole_filters_fit_beside_unsent_answers() {
+        let settings = |memory_mib: u64, disk_gib: u64| {
+            let memory = MemoryShares::of(memory_mib << 20);
+            let (block_cache_bytes, disk_bytes) = (memory.store_bytes, disk_gib << 30);
+            let config =
+                RocksConfig { file_limit: 524_288, block_cache_bytes, disk_bytes, ..RocksConfig::default() };
+            assert!(memory.unsent_bytes() <= config.reserved_bytes_max());
+            (config.caches_whole_filters(), config.reserved_bytes_max() >> 20)
+        };
+        assert_eq!([32, 48, 256].map(|mib| settings(mib, 10)), [(false, 8), (false, 12), (false, 64)]);
+        assert_eq!([10, 384, 512].map(|gib| settings(512, gib)), [(true, 128), (true, 64), (false, 128)]);
     }
 
     #[test]
