@@ -12,6 +12,7 @@ use ebla_proto::clock::whole_ms;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use ebla_proto::v1::query_service_client::QueryServiceClient;
+use ebla_proto::v1::typed_query_service_client::TypedQueryServiceClient;
 use ebla_proto::v1::worker_service_client::WorkerServiceClient;
 use futures::future::join_all;
 use rand::seq::SliceRandom as _;
@@ -162,16 +163,19 @@ impl Client {
     pub async fn query_typed(&self, request: v1::SqlRequest, types: Vec<String>) -> Result<QueryRows, Error> {
         let has_types = !types.iter().all(String::is_empty);
         let call = |line: Line| async {
-            let mut service =
-                QueryServiceClient::new(line).max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX);
             if has_types {
+                let mut service = TypedQueryServiceClient::new(line.clone())
+                    .max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX);
                 let typed = v1::TypedSqlRequest { request: Some(request.clone()), types: types.clone() };
                 match service.query_typed(typed).await {
                     Err(status) if is_unknown_call(&status) => {}
                     response => return response,
                 }
             }
-            service.query(request.clone()).await
+            QueryServiceClient::new(line)
+                .max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX)
+                .query(request.clone())
+                .await
         };
         let (columns, rows, summary) = Default::default();
         let mut rows = QueryRows { responses: self.once_at_worker(call).await?, columns, rows, summary };

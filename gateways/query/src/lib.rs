@@ -18,6 +18,7 @@ use ebla_proto::v1::feed_service_server::FeedServiceServer;
 use ebla_proto::v1::kv_service_server::KvServiceServer;
 use ebla_proto::v1::query_service_server::{QueryService, QueryServiceServer};
 use ebla_proto::v1::search_service_server::SearchServiceServer;
+use ebla_proto::v1::typed_query_service_server::{TypedQueryService, TypedQueryServiceServer};
 use ebla_proto::v1::watch_service_server::WatchServiceServer;
 use ebla_search::SearchService;
 use ebla_sql::{Answer, Engine, Session, json_forms};
@@ -53,11 +54,14 @@ impl Services {
         let services = Arc::new(self);
         let queries =
             QueryServiceServer::from_arc(Arc::clone(&services)).max_decoding_message_size(REQUEST_BYTES_MAX);
+        let typed_queries = TypedQueryServiceServer::from_arc(Arc::clone(&services))
+            .max_decoding_message_size(REQUEST_BYTES_MAX);
         let search =
             SearchServiceServer::from_arc(Arc::clone(&services)).max_decoding_message_size(REQUEST_BYTES_MAX);
         let rows =
             KvServiceServer::from_arc(Arc::clone(&services)).max_decoding_message_size(REQUEST_BYTES_MAX);
         let mut routes = Routes::new(queries)
+            .add_service(typed_queries)
             .add_service(search)
             .add_service(rows)
             .add_service(WatchServiceServer::from_arc(Arc::clone(&services)))
@@ -81,16 +85,20 @@ impl Services {
 #[ebla_service::service]
 impl QueryService for Services {
     type QueryStream = BoxStream<'static, Result<v1::SqlResponse, Status>>;
-    type QueryTypedStream = Self::QueryStream;
 
     async fn query(&self, request: Request<v1::SqlRequest>) -> Result<Response<Self::QueryStream>, Status> {
         self.query_typed(request.map(|it| v1::TypedSqlRequest { request: Some(it), types: Vec::new() })).await
     }
+}
+
+#[ebla_service::service]
+impl TypedQueryService for Services {
+    type QueryTypedStream = BoxStream<'static, Result<v1::SqlResponse, Status>>;
 
     async fn query_typed(
         &self,
         request: Request<v1::TypedSqlRequest>,
-    ) -> Result<Response<Self::QueryStream>, Status> {
+    ) -> Result<Response<Self::QueryTypedStream>, Status> {
         let idle = || status(Error::new(Reason::NoWorker, "this worker runs no SQL: see `ebla worker list`"));
         let (engine, client) =
             (self.engine.clone().ok_or_else(idle)?, self.caller(request.metadata()).await?);

@@ -265,8 +265,6 @@ pub static CALLS: &[Call] = &[
     Call::between_servers("/ebla.v1.PromiseService/Promise").streaming(),
     Call::new("/ebla.v1.QueryService/Query", Token, "the worker makes its calls with the same token")
         .streaming(),
-    Call::new("/ebla.v1.QueryService/QueryTyped", Token, "the worker makes its calls with the same token")
-        .streaming(),
     Call::new("/ebla.v1.ReaderService/CheckPosition", Named(Read), "the key"),
     Call::new("/ebla.v1.ReaderService/Pin", Named(Read), "any key of the table").streaming(),
     Call::between_servers("/ebla.v1.ReplicationService/Replicate").streaming(),
@@ -314,6 +312,7 @@ pub static CALLS: &[Call] = &[
     Call::new("/ebla.v1.TransactionService/ReadEntries", Named(Read), "the range"),
     Call::new("/ebla.v1.TransactionService/Renew", Named(Write), "the key"),
     Call::new("/ebla.v1.TransactionService/Unlock", Named(Write), "the key"),
+    Call::new("/ebla.v1.TypedQueryService/QueryTyped", Token, "as `QueryService.Query`").streaming(),
     Call::new("/ebla.v1.UpgradeService/FinalizeUpgrade", Cluster(Operate), CLUSTER).act(),
     Call::new("/ebla.v1.VerifyService/VerifyTablet", Named(Operate), TABLETS).streaming().act(),
     Call::new("/ebla.v1.WaitService/WaitEdit", Named(Read), "as `Edit`").streaming(),
