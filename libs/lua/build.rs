@@ -86,17 +86,18 @@ const MEMORY: &[Patch] = &[
     ("lgc.h", "luaC_step(L); }", Replace("sandbox_collect(L); }")),
 ];
 
-/// `lua-src` does not tell where its sources are. A child process runs its build with the preprocessor alone,
-/// whose output begins with the path of its input.
-fn find_sources(out: &Path) -> Result<PathBuf, Box<dyn Error>> {
-    let child = Command::new(env::current_exe()?).arg("preprocess").env("CFLAGS", "-E").output()?;
-    for entry in fs::read_dir(out.join("lib")).into_iter().flatten() {
-        let text = fs::read_to_string(entry?.path()).unwrap_or_default();
-        if let Some(folder) = text.split('"').nth(1).and_then(|path| path.strip_suffix("lapi.c")) {
-            return Ok(folder.into());
-        }
-    }
-    Err(format!("cannot find the sources of lua-src: {child:?}").into())
+/// `lua-src` does not tell where its sources are. A child process runs its build with `echo` as the compiler, which
+/// prints their paths whatever compiler and flags the user has chosen. That build then fails for lack of objects.
+fn find_sources() -> Result<PathBuf, Box<dyn Error>> {
+    let child = Command::new(env::current_exe()?)
+        .arg("list-sources")
+        // This variable takes precedence over all other forms of `CC`.
+        .env(format!("CC_{}", env::var("TARGET")?), "echo")
+        .env_remove("RUSTC_WRAPPER")
+        .output()?;
+    let commands = String::from_utf8_lossy(&child.stdout);
+    let folder = commands.lines().find_map(|line| line.rsplit_once(" -c ")?.1.strip_suffix("lapi.c"));
+    Ok(PathBuf::from(folder.ok_or_else(|| format!("cannot find the sources of lua-src: {child:?}"))?))
 }
 
 fn apply(folder: &Path, (file, old, change): &Patch) -> Result<(), Box<dyn Error>> {
@@ -119,7 +120,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let out = PathBuf::from(env::var("OUT_DIR")?);
     let patched = out.join("patched");
     fs::create_dir_all(&patched)?;
-    for entry in fs::read_dir(find_sources(&out)?)? {
+    for entry in fs::read_dir(find_sources()?)? {
         let entry = entry?;
         fs::write(patched.join(entry.file_name()), fs::read(entry.path())?)?;
     }
