@@ -129,8 +129,11 @@ pub const EVALUATED_BYTES_MAX: u64 = 4 << 20;
 /// Either kind takes one part in so many of a table's memory limit. Any token can store scripts, and they displace keys.
 pub const SCRIPT_POOL_SHARE: u64 = 16;
 
-/// The least space for either kind. A quarter of it holds a long script of a queue library.
-pub const SCRIPT_POOL_BYTES_MIN: u64 = 256 << 10;
+/// The least space for `SCRIPT LOAD`. A quarter of it holds the longest script. Not every client loads a script again.
+pub const LOADED_BYTES_MIN: u64 = 4 * SCRIPT_BYTES_MAX as u64;
+
+/// The same for `EVAL`. A quarter of it holds a long script of a queue library.
+pub const EVALUATED_BYTES_MIN: u64 = 256 << 10;
 
 /// Stored scripts of either kind. A program that builds a script for each call must not fill the table.
 pub const SCRIPTS_MAX: u64 = 10_000;

@@ -13,8 +13,8 @@
 
 use crate::bug::Bug;
 use crate::limits::{
-    EVALUATED_BYTES_MAX, LOADED_BYTES_MAX, ROW_MEMORY_BYTES, SCRIPT_BYTES_MAX, SCRIPT_POOL_BYTES_MIN,
-    SCRIPT_POOL_SHARE, SCRIPTS_MAX,
+    EVALUATED_BYTES_MAX, EVALUATED_BYTES_MIN, LOADED_BYTES_MAX, LOADED_BYTES_MIN, ROW_MEMORY_BYTES,
+    SCRIPT_BYTES_MAX, SCRIPT_POOL_SHARE, SCRIPTS_MAX,
 };
 use crate::protocol::{Refusal, err, packed};
 use crate::store::keys::SCRIPTS;
@@ -39,16 +39,11 @@ pub(crate) enum Pool {
 
 impl Pool {
     fn capacity(self, memory_limit: Option<u64>) -> u64 {
-        let most = match self {
-            Self::Evaluated => EVALUATED_BYTES_MAX,
-            Self::Loaded => LOADED_BYTES_MAX,
+        let (least, most) = match self {
+            Self::Evaluated => (EVALUATED_BYTES_MIN, EVALUATED_BYTES_MAX),
+            Self::Loaded => (LOADED_BYTES_MIN, LOADED_BYTES_MAX),
         };
-        memory_limit.map_or(most, |limit| (limit / SCRIPT_POOL_SHARE).clamp(SCRIPT_POOL_BYTES_MIN, most))
-    }
-
-    /// `EVAL` runs without storing its script, and `SCRIPT LOAD` fails.
-    fn refuse(self, why: String) -> Result<bool> {
-        if self == Self::Evaluated { Ok(false) } else { Err(err(why).into()) }
+        memory_limit.map_or(most, |limit| (limit / SCRIPT_POOL_SHARE).clamp(least, most))
     }
 }
 
@@ -146,10 +141,9 @@ pub(crate) fn store(cx: Cx, sha: &str, text: &[u8], pool: Pool) -> Result<bool> 
     }
     if old.is_none_or(|old| old.pool != note.pool) {
         let memory_limit = cx.rows.usage().memory_limit_bytes;
-        // One script must not displace all others.
-        let most = pool.capacity(memory_limit) / 4;
-        if bytes > most {
-            return pool.refuse(format!("this table stores scripts of {most} bytes: raise its --max-memory"));
+        // One script of `EVAL` must not displace all others. Any script passes this for `SCRIPT LOAD`.
+        if bytes > pool.capacity(memory_limit) / 4 {
+            return Ok(false);
         }
         let (mut totals, fits) = make_room(cx, note, bytes, memory_limit)?;
         if !fits {
@@ -174,7 +168,8 @@ fn store_without_note(cx: Cx, key: Bytes, text: &[u8], pool: Pool) -> Result<boo
     let [count, bytes] =
         cx.get(&SCRIPTS)?.and_then(|row| Some(packed::read_record::<2>(&row)?.0)).unwrap_or_default();
     if count >= SCRIPTS_MAX || bytes >= LOADED_BYTES_MAX {
-        return pool.refuse("too many scripts: use SCRIPT FLUSH, or run `ebla upgrade finalize`".to_owned());
+        let why = "too many scripts: use SCRIPT FLUSH, or run `ebla upgrade finalize`";
+        return if pool == Pool::Evaluated { Ok(false) } else { Err(err(why).into()) };
     }
     cx.put(SCRIPTS, packed::record(&[count + 1, bytes + text.len() as u64], &[]))?;
     cx.put(key, text.to_vec()).map(|()| true)
@@ -185,7 +180,7 @@ fn store_without_note(cx: Cx, key: Bytes, text: &[u8], pool: Pool) -> Result<boo
 /// Scripts may be what has filled a table. So a full table shrinks the pool, and admits only owners that hold little.
 fn make_room(cx: Cx, new: Note, bytes: u64, memory_limit: Option<u64>) -> Result<(Totals, bool)> {
     let is_full = cx.rows.is_full();
-    let capacity = if is_full { Pool::Evaluated } else { new.pool }.capacity(memory_limit);
+    let capacity = if is_full { LOADED_BYTES_MIN } else { new.pool.capacity(memory_limit) };
     let space = capacity - weight(bytes, capacity);
     let known = cx.get(&SCRIPTS)?.map_or_else(|| Some(Totals::default()), |row| Totals::decode(&row));
     if let Some(totals) = known.filter(|totals| !is_full && totals.weights[new.pool as usize] <= space) {

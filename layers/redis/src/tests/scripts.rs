@@ -190,9 +190,11 @@ fn scripts_leave_a_table_in_memory_to_its_keys() {
     let long = format!("return 1{}", " ".repeat(140_000));
     assert_eq!(eval(world, &long), ":1\r\n");
     let reply = world.send(Request::of(["script", "load", long.as_str()]).unwrap());
-    assert!(text(&reply).contains("--max-memory"));
-    assert!(exists(world, 0) && exists(world, 29) && exists(world, 49));
-    assert!(world.store.rows.values().map(Bytes::len).sum::<usize>() <= 1 << 20);
+    assert!(text(&reply).starts_with("$40"));
+    assert!(exists(world, 10) && exists(world, 49) && !exists(world, 30));
+    store(world, 1, 50..60, (SCRIPT_BYTES_MAX, Pool::Loaded));
+    assert!(exists(world, 0) && exists(world, 59));
+    assert!(world.store.rows.values().map(Bytes::len).sum::<usize>() <= 5 << 20);
 }
 
 #[test]
