@@ -44,6 +44,8 @@ impl Binder<'_> {
     }
 
     pub(super) fn binary(&mut self, left: &ast::Expr, symbol: &str, right: &ast::Expr) -> Result<Typed> {
+        let is_parameter =
+            matches!(bare(right), ast::Expr::Value(it) if matches!(it.value, ast::Value::Placeholder(_)));
         let left = self.operand(left)?;
         let right = match (&left, bare(right)) {
             (Operand::Row(_), ast::Expr::Subquery(query)) => Operand::Row(self.row_subquery(query)?),
@@ -51,8 +53,31 @@ impl Binder<'_> {
         };
         match (left, right) {
             (Operand::Row(left), Operand::Row(right)) => self.compare_rows(left, symbol, right).map(boolean),
+            (Operand::Value(left), Operand::Value(right))
+                if is_parameter && right.kind == Type::Integer && self.is_lenient() =>
+            {
+                self.with_integer_parameter(*left, symbol, *right)
+            }
             (left, right) => self.operator(self.single(left)?, symbol, self.single(right)?),
         }
+    }
+
+    /// For JSON, such a parameter is an index of an array or, as in release 0.4.0, a key of an object.
+    fn with_integer_parameter(&mut self, left: Typed, symbol: &str, right: Typed) -> Result<Typed> {
+        let Some(Datum::Integer(number)) = right.value() else { return self.operator(left, symbol, right) };
+        let by_path = match (symbol, &left.kind) {
+            ("->", Type::Json | Type::Jsonb) => "#>",
+            ("->>", Type::Json | Type::Jsonb) => "#>>",
+            ("-", Type::Jsonb) => "#-",
+            ("->" | "->>", Type::Text | Type::Map(..)) => {
+                let object = self.copy(&left)?;
+                let member = self.operator(object, symbol, nodes::text(&number.to_string()))?;
+                return self.coalesce(vec![member, self.operator(left, symbol, right)?]);
+            }
+            _ => return self.operator(left, symbol, right),
+        };
+        let path = Datum::List(vec![Datum::Text(number.to_string().into())]);
+        self.typer.call(by_path, vec![left, Typed::constant(path, with_dimensions(Type::Text, 1))?])
     }
 
     pub(super) fn compare_rows(&mut self, left: Vec<Typed>, symbol: &str, right: Vec<Typed>) -> Result<Expr> {

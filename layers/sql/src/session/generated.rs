@@ -86,14 +86,17 @@ impl Session {
         let given = values.clone();
         let prepared = self.prepare_for(statement.clone(), values).await;
         self.parameters.hints.clear();
-        let prepared = prepared?;
-        match self.bind(&prepared, values).await {
+        let checked = match prepared {
+            Ok(prepared) => self.bind(&prepared, values).await.map(|()| prepared),
+            Err(error) => Err(error),
+        };
+        match checked {
             // A string does not fit the type of its neighbour, as in `coalesce($1, $2)` with 5 and "none".
             Err(error) if sqlstate(&error).starts_with("22") => {
                 *values = given;
                 self.prepare_for(statement, values).await.or(Err(error))
             }
-            checked => checked.map(|()| prepared),
+            checked => checked,
         }
     }
 

@@ -22,9 +22,11 @@ impl Typer {
     /// Applies the hints of a call's arguments, if an overload takes them.
     pub(super) fn hint_call(&self, name: &str, values: &mut [Typed], names: &[String]) {
         let fits = |types: &[Type]| resolve(name, types, names).is_ok();
+        // These take only a `numeric`. For an integer, JSON would show the result without its scale.
+        let is_numeric = matches!((name, values.len()), ("round" | "trunc", 2));
         if !name.starts_with(char::is_alphabetic) {
             self.hint_operands(values, fits);
-        } else if let Some(types) = self.hinted_types(values).filter(|types| fits(types)) {
+        } else if !is_numeric && let Some(types) = self.hinted_types(values).filter(|types| fits(types)) {
             values.iter_mut().zip(types).for_each(|(value, kind)| self.adopt(value, kind));
         }
     }
@@ -35,12 +37,16 @@ impl Typer {
     }
 
     /// Applies the hints of operands, if `fits` accepts their types. A float beside a `numeric` stays exact, and a
-    /// number beside a `real` is rounded as that was.
+    /// number beside a `real` is rounded as that was. An integer beside a `smallint` is one too, until its value widens it.
     pub(crate) fn hint_operands(&self, values: &mut [Typed], fits: impl FnOnce(&[Type]) -> bool) {
         let Some(mut types) = self.hinted_types(values) else { return };
         let has = |kind: Type| values.iter().any(|value| base(value.kind.element()) == kind);
         let (has_real, has_numeric) = (has(Type::Real), has(Type::Numeric));
+        let has_smallint = values.iter().any(|value| value.kind == Type::Smallint) && !has(Type::Integer);
         for (kind, _) in types.iter_mut().zip(&*values).filter(|(_, value)| self.is_undecided(value)) {
+            if has_smallint && *kind == Type::Integer {
+                *kind = Type::Smallint;
+            }
             let element = kind.element_mut();
             if has_real && element.is_number() {
                 *element = Type::Real;
