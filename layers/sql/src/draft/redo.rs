@@ -183,7 +183,9 @@ async fn sweep(feeds: &Feeds) -> Result<(), Error> {
     let oldest_ms = feeds.now().await?.ms().saturating_sub(ebla_proto::clock::whole_ms(REDO_KEPT));
     for table in REDO_TABLES {
         let rows = rows(client, table, Scan { keys_only: true, ..Scan::all() }).await?;
-        for row in rows.into_iter().filter(|row| row.ts.ms() < oldest_ms) {
+        // The rows of subscriptions last longer, and expire by themselves.
+        let records = rows.into_iter().filter(|row| !row.key.starts_with(b"subscription."));
+        for row in records.filter(|row| row.ts.ms() < oldest_ms) {
             client.commit(request(table, [delete((row.key, row.ts))])).await?.committed()?;
         }
     }
