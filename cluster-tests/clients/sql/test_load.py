@@ -49,12 +49,15 @@ def test_a_load_gives_the_rows_of_copy(dev):
 def test_other_typed_tables_keep_the_rules_for_spreadsheets(dev):
     columns, text = "id bigint, nick text, price decimal(6,2)", 'id,nick,price\n1,"",1\n2,x,1.005\n'
     dev.typed("padded", columns, "{id:3}")
+    dev.typed("lookalike", columns, "{id:19}")
+    dev.ebla("sql", "ALTER TABLE lookalike ADD COLUMN more text")
     dev.ebla("table", "create", "keyless")
     dev.ebla("schema", "set", "keyless", "--columns", columns)
-    for table, *flags in ["padded"], ["keyless", "--key-field", "id"]:
+    for table, *flags in ["padded"], ["lookalike"], ["keyless", "--key-field", "id"]:
         assert load(dev, table, text, *flags) == [3]
         assert dev.rows(f"SELECT nick FROM {table}") == [[None]]
     dev.ebla("sql", f"CREATE TABLE plain ({columns}, PRIMARY KEY (id))")
+    dev.ebla("sql", "ALTER TABLE plain ADD COLUMN more text")
     assert load(dev, "plain", text) == []
     assert dev.rows("SELECT nick, price FROM plain ORDER BY id") == [["", "1.00"], ["x", "1.01"]]
 
@@ -62,7 +65,7 @@ def test_other_typed_tables_keep_the_rules_for_spreadsheets(dev):
 def test_a_line_that_repeats_the_header_is_a_row(dev):
     dev.connect().execute("CREATE TABLE headwords (word text PRIMARY KEY, n int DEFAULT 0)")
     assert load(dev, "headwords", "word\na\nword\n") == []
-    assert load(dev, "headwords", "word,n\nb,1\nword,n\n") == [3]
+    assert load(dev, "headwords", "word,n\nb,1\nword,n\n") == []
     assert dev.rows("SELECT word FROM headwords ORDER BY word") == [["a"], ["b"], ["word"]]
 
 

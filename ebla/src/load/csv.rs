@@ -60,7 +60,7 @@ impl<R: BufRead> CsvRows<R> {
             );
         }
         let is_header = self.is_header(&cells);
-        if is_header && !layout.follows_copy {
+        if is_header && !layout.header_fits {
             self.repeats_header = true;
             return Ok(None);
         }

@@ -53,8 +53,10 @@ pub struct Layout {
     pub has_composite_key: bool,
     /// Whether an empty cell without quotes is `null`.
     pub has_nulls: bool,
-    /// Whether `COPY` decides what is a row. A line that repeats the header then is one.
+    /// Whether `COPY` decides what is a row.
     pub follows_copy: bool,
+    /// Whether it would take a line that repeats the header for one.
+    pub header_fits: bool,
     /// None unless `ebla export` wrote the file.
     pub exported: Option<Exported>,
     has_open_quote: bool,
@@ -251,6 +253,7 @@ fn layout_at(head: &[u8], line: u64, separator: u8, wanted: &Wanted) -> Option<L
         has_composite_key: wanted.fields.has_composite_key,
         has_nulls: false,
         follows_copy: false,
+        header_fits: false,
         exported: None,
         has_open_quote: records.fault() == Some(Fault::OpenQuote),
     })

@@ -46,6 +46,8 @@ pub enum Oddity {
     RowsInCell,
     /// `COPY` reads the cell of this column differently.
     UnlikeCopy(String),
+    /// A quoted empty cell of this text column is NULL.
+    QuotedNull(String),
 }
 
 impl Oddity {
@@ -76,6 +78,9 @@ impl fmt::Display for Oddity {
             Self::UnlikeCopy(column) => {
                 let how = "a load decodes base64, and applies the offset of a timestamp";
                 return write!(f, "COPY would give column {column:?} another value: {how}");
+            }
+            Self::QuotedNull(column) => {
+                return write!(f, "\"\" is NULL in column {column:?}: for an empty text, use COPY or JSON");
             }
             Self::OtherBytes => {
                 "not UTF-8, loaded byte by byte: if it is text, give its encoding, such as --encoding windows-1252"

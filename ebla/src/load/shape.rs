@@ -189,6 +189,12 @@ impl Shape {
                 let (mut layout, text) = layout_of(text, &wanted, hint)?;
                 layout.has_nulls = self.schema.is_some();
                 layout.follows_copy = self.target.is_some() && layout.value.is_none();
+                let mut columns = self.schema.iter().flat_map(|schema| schema.fields().iter());
+                layout.header_fits = layout.follows_copy
+                    && columns.all(|column| {
+                        let name = layout.names.iter().find(|it| it.text.eq_ignore_ascii_case(&column.name));
+                        name.is_none_or(|name| LoadTarget::parse(&name.text, column).is_some())
+                    });
                 read_as.layout = Some(layout.clone());
                 layout.rows(text.source)?
             }

@@ -149,6 +149,9 @@ impl Conversion {
         let (value, oddity) = match unquoted(json) {
             Some(text) if is_copied => cell::read(&text, column, style)?,
             Some(text) if text.is_empty() && self.target.is_some() => cell::read("", column, style)?,
+            Some(text) if text.is_empty() && column.kind.is_string() && self.schema.message().is_none() => {
+                (Datum::Null, Some(Oddity::QuotedNull(column.name.clone())))
+            }
             Some(text) => (Datum::from_cell(&text, &column.kind, style)?, None),
             None => (Datum::Null, None),
         };

@@ -37,6 +37,7 @@ pub(crate) fn evolve(old: &Schema, new: &mut Schema) -> Result<bool, String> {
         ));
     }
     (new.version, new.state, new.revision) = (old.version, old.state, old.revision);
+    new.is_from_sql = old.is_from_sql;
     new.version += u64::from(new.definition() != old.definition());
     Ok(change.needs_check)
 }
@@ -51,6 +52,7 @@ impl Schema {
         let gone =
             old.fields.iter().map(|column| &column.name).filter(|name| self.fields.place(name).is_none());
         self.fields.removed = gone.chain(&old.fields.removed).filter(|_| !are_rewritten).cloned().collect();
+        self.is_from_sql = old.is_from_sql;
         self.version += u64::from(self.definition() != old.definition());
     }
 }

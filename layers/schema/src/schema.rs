@@ -35,6 +35,8 @@ pub struct Schema {
     pub state: State,
     /// Whether values may have undeclared fields.
     pub is_open: bool,
+    /// Whether SQL made its first version. Releases before 0.5.0 neither record nor keep that.
+    pub is_from_sql: bool,
     pub(crate) fields: Fields,
     pub(crate) key: Option<KeyPattern>,
     pub(crate) protobuf: Option<Protobuf>,
@@ -61,6 +63,8 @@ struct Stored {
     version: u64,
     state: State,
     open: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    sql: bool,
     key: Option<String>,
     values: Values,
 }
@@ -126,6 +130,7 @@ impl Schema {
                 version: stored.version,
                 state: stored.state,
                 is_open: stored.open,
+                is_from_sql: stored.sql,
                 revision: definition.version,
                 ..schema
             })
@@ -149,6 +154,7 @@ impl Schema {
             version: self.version,
             state: self.state,
             open: self.is_open,
+            sql: self.is_from_sql,
             key,
             values,
         };

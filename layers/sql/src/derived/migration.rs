@@ -143,7 +143,7 @@ async fn adapted(client: &Client, old: Schema, mut new: Schema) -> Result<(Schem
             column
         });
         let mut exact = Schema::json(columns.collect());
-        exact.is_open = new.is_open;
+        (exact.is_open, exact.is_from_sql) = (new.is_open, old.is_from_sql);
         let keyed = new.key().into_iter().try_fold(exact, |schema, key| schema.with_key(&key.text));
         new = keyed.map_err(|why| Error::new(Reason::BadRequest, why))?;
     }

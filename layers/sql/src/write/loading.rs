@@ -1,7 +1,6 @@
 //! What a client needs to build the rows that `COPY` would insert, and to write them as keys and values.
 
 use super::copy::value_of;
-use super::definitions::has_sql_form;
 use super::target::generated_key;
 use crate::effects::sequences::draw_as;
 use crate::error::{Result, unsupported};
@@ -9,7 +8,7 @@ use crate::rules::expressions::{numbered, sequence_of, varies_by_row};
 use crate::table::Table;
 use crate::text::DEFAULTS;
 use bytes::Bytes;
-use ebla_client::{Client, Error, Shape, v1};
+use ebla_client::{Client, Error, v1};
 use ebla_kernel::constraint::Claim;
 use ebla_pgtypes::Value;
 use ebla_pgtypes::types::sql_name;
@@ -36,7 +35,7 @@ pub struct RowLinks {
 }
 
 impl LoadTarget {
-    /// None unless the table has a JSON schema, and SQL has given it rules or could have created it.
+    /// None unless the table has a JSON schema, and SQL has created it or given it rules.
     ///
     /// # Errors
     /// If the table is missing, or this release cannot read its definitions.
@@ -45,8 +44,7 @@ impl LoadTarget {
         let Some(schema) = table.schema.clone().filter(|schema| schema.message().is_none()) else {
             return Ok(None);
         };
-        let has_rows = matches!(client.shape(name).await?, Shape::Rows);
-        if table.rules.is_empty() && !(has_rows && has_sql_form(&schema)) {
+        if table.rules.is_empty() && !schema.is_from_sql {
             return Ok(None);
         }
         table.enforcer()?;

@@ -28,7 +28,7 @@ mod views;
 
 pub(crate) use create_as::create_as;
 pub use rename::rename_table;
-pub(crate) use tables::{has_sql_form, is_finalized};
+pub(crate) use tables::is_finalized;
 pub(crate) use views::rename_columns;
 
 use crate::answer::Answer;

@@ -52,35 +52,17 @@ pub(super) async fn key_pattern(run: &Run, names: &[String], columns: &[Column])
         }
         refuse_if(!kind.fits_key(), &format!("a primary key of type {}", sql_name(kind)))?;
         refuse_if(name.contains(['{', '}', ':']), "a brace or a colon in the name of a key column")?;
-        let is_last = names.last() == Some(name);
-        let is_escaped = *kind == Type::Bytea && !is_last && is_finalized(run).await?;
-        let form = if is_escaped { ":escaped" } else { key_form(kind, is_last) };
+        let form = match kind.basic() {
+            Type::Integer => ":10",
+            Type::Bigint => ":19",
+            _ if names.last() == Some(name) => "",
+            Type::Text => ":escaped",
+            Type::Bytea if is_finalized(run).await? => ":escaped",
+            _ => "",
+        };
         parts.push(format!("{{{name}{form}}}"));
     }
     Ok((!parts.is_empty()).then(|| parts.join("/")))
-}
-
-/// How a primary key writes a column, in every cluster version.
-fn key_form(kind: &Type, is_last: bool) -> &'static str {
-    match kind.basic() {
-        Type::Integer => ":10",
-        Type::Bigint => ":19",
-        Type::Text if !is_last => ":escaped",
-        _ => "",
-    }
-}
-
-/// Whether `CREATE TABLE` could have made a JSON schema. A table does not record its origin.
-pub(crate) fn has_sql_form(schema: &Schema) -> bool {
-    let has_sql_key = schema.key().is_none_or(|key| {
-        key.prefix.is_empty()
-            && key.columns.iter().all(|part| {
-                let form = key_form(&part.column.kind, part.suffix.is_empty());
-                matches!(part.suffix.as_str(), "" | "/")
-                    && key.text.contains(&format!("{{{}{form}", part.column.name))
-            })
-    });
-    has_sql_key && !schema.is_open
 }
 
 pub(super) fn schema(columns: Vec<Column>, key: Option<&str>) -> Result<Schema> {
@@ -90,7 +72,9 @@ pub(super) fn schema(columns: Vec<Column>, key: Option<&str>) -> Result<Schema> 
     let fields = Fields::from_iter(columns);
     // The parser of declarations checks the limits.
     fields.to_string().parse::<Fields>().map_err(|why| bad_query("54000", why))?;
-    key.into_iter().try_fold(Schema::json(fields), Schema::with_key).map_err(invalid)
+    let mut schema = Schema::json(fields);
+    schema.is_from_sql = true;
+    key.into_iter().try_fold(schema, Schema::with_key).map_err(invalid)
 }
 
 /// The worker asks, because its caller may lack the right.
