@@ -147,7 +147,7 @@ pub enum Untaken {
     NotOpen,
     /// The journals of the server are full.
     Full,
-    /// It may be a late retry whose first try is forgotten.
+    /// It adds to a counter, and it may be a late retry whose first try is forgotten.
     TooOld,
     /// The write itself.
     Refused(Refusal),
@@ -359,10 +359,7 @@ impl CopyJournal {
             let is_forgotten =
                 |token| open.tokens.may_have_had(token) && open.journal.written(token).is_none();
             let adds = |op: &Op| matches!(op.action, Action::Add { .. });
-            if let Some(token) = request.token
-                && is_forgotten(token)
-                && (request.ops.iter().any(adds) || open.tokens.is_too_old(token, request.now.ms()))
-            {
+            if request.token.is_some_and(is_forgotten) && request.ops.iter().any(adds) {
                 return Err(Untaken::TooOld);
             }
             if open.wrote.elapsed() >= limits::NAME_KEPT {
@@ -733,7 +730,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_retry_whose_first_try_may_be_forgotten_writes_nothing() {
+    fn a_late_retry_whose_first_try_may_be_forgotten_adds_nothing() {
         let dir = tempfile::tempdir().unwrap();
         let oplog = Arc::new(Oplog::open(&dir.path().join("oplog"), &OplogConfig::default()).unwrap());
         let (copy, key) = (copy(&Arc::new(Disk::new(oplog))), Bytes::from_static(b"n"));
@@ -750,9 +747,7 @@ mod tests {
             copy.take(&request, &read).err()
         };
         assert_eq!([add(5), add(6)], [Some(Untaken::TooOld), None]);
-        let put = |issued_ms: u64| {
-            copy.take(&Request { token: Some(token(issued_ms, 1)), ..set(&key, b"v") }, &read).err()
-        };
-        assert_eq!([put(5), put(6)], [Some(Untaken::TooOld), None]);
+        let again = Request { token: Some(token(5, 0)), ..set(&key, b"v") };
+        assert!(copy.take(&again, &read).is_ok(), "a value is the same after a retry");
     }
 }

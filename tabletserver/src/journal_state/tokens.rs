@@ -27,9 +27,7 @@ pub struct Tokens {
     since: Instant,
     /// One that was issued before this may be forgotten, milliseconds since 1970.
     floor_ms: u64,
-    /// The part of that floor which is no mere doubt: tokens up to it were dropped here. `dropped_ms <= floor_ms`.
-    dropped_ms: u64,
-    /// The floors of the clients whose dropped tokens were issued later than that.
+    /// Higher floors, for the clients whose tokens were forgotten before their issue time.
     client_floors_ms: BTreeMap<u128, u64>,
 }
 
@@ -73,7 +71,7 @@ fn op_id([writer, seq]: [u64; 2]) -> OpId {
 impl Default for Tokens {
     fn default() -> Self {
         let (young, old, client_floors_ms) = Default::default();
-        Self { young, old, since: Instant::now(), floor_ms: 0, dropped_ms: 0, client_floors_ms }
+        Self { young, old, since: Instant::now(), floor_ms: 0, client_floors_ms }
     }
 }
 
@@ -99,18 +97,6 @@ impl Tokens {
             || self.client_floors_ms.get(&token.client).is_some_and(|floor_ms| token.issued_ms < *floor_ms)
     }
 
-    /// Whether a token that [may be forgotten](Self::may_have_had) is too old even for a set or delete. A copy must stay
-    /// writable after a restart, a move or a step of its clock. So mere doubt counts only beyond the window of retries,
-    /// and a floor in the future does not count.
-    #[must_use]
-    pub fn is_too_old(&self, token: Token, now_ms: u64) -> bool {
-        let age_ms = now_ms.saturating_sub(token.issued_ms);
-        let client_floor_ms = self.client_floors_ms.get(&token.client).copied().unwrap_or(0);
-        age_ms > TOKEN_WINDOW_MS
-            || (token.issued_ms < self.dropped_ms && self.dropped_ms <= now_ms)
-            || (token.issued_ms < client_floor_ms && client_floor_ms <= issued_by(now_ms))
-    }
-
     /// One that was issued before this may be forgotten, milliseconds since 1970.
     #[must_use]
     pub fn floor_ms(&self) -> u64 {
@@ -131,7 +117,6 @@ impl Tokens {
     /// Takes in those of a tablet that this one continues from.
     pub fn join(&mut self, other: &Self) {
         self.floor_ms = other.floor_ms().max(self.floor_ms);
-        self.dropped_ms = other.dropped_ms.max(self.dropped_ms);
         // Two children of one tablet have its names in common.
         let new: Vec<_> = other.iter().filter(|(token, id)| self.young.get(*token) != Some(*id)).collect();
         self.add(new);
@@ -158,12 +143,10 @@ impl Tokens {
 
     fn turn(&mut self) {
         // The clock of a client may be ahead: that must not make later names old.
-        let (before_ms, now_ms) = (self.old.issued_before_ms, wall_ms());
-        self.floor_ms = before_ms.min(now_ms).max(self.floor_ms);
-        self.dropped_ms = before_ms.min(now_ms.saturating_sub(TOKEN_CLOCK_SLACK_MS)).max(self.dropped_ms);
-        self.client_floors_ms.retain(|_, floor_ms| *floor_ms > self.dropped_ms);
-        if before_ms > self.dropped_ms {
-            for (token, _) in self.old.iter().filter(|(token, _)| token.issued_ms >= self.dropped_ms) {
+        self.floor_ms = self.old.issued_before_ms.min(wall_ms()).max(self.floor_ms);
+        self.client_floors_ms.retain(|_, floor_ms| *floor_ms > self.floor_ms);
+        if self.old.issued_before_ms > self.floor_ms {
+            for (token, _) in self.old.iter().filter(|(token, _)| token.issued_ms >= self.floor_ms) {
                 let floor_ms = self.client_floors_ms.entry(token.client).or_default();
                 *floor_ms = token.issued_ms.saturating_add(1).max(*floor_ms);
             }
@@ -242,22 +225,6 @@ mod tests {
         assert!(!tokens.may_have_had(Token { client: 2, ..ahead }));
         assert!(!tokens.may_have_had(Token { issued_ms: ahead.issued_ms + 1, ..ahead }));
         assert!(tokens.floor_ms() > tokens.floor_ms);
-    }
-
-    #[test]
-    fn a_set_is_too_old_if_its_token_was_dropped_or_has_outlived_the_window() {
-        let old = Token { issued_ms: 1_000, client: 1, seq: 1 };
-        let ahead = Token { issued_ms: u64::MAX / 2, ..old };
-        for token in [old, ahead] {
-            let (mut tokens, now_ms) = (Tokens::default(), token.issued_ms + 1);
-            tokens.doubt_before(now_ms);
-            assert!(!tokens.is_too_old(token, now_ms) && tokens.is_too_old(token, now_ms + TOKEN_WINDOW_MS));
-            tokens.add([(token, op_id([7, 1]))]);
-            tokens.turn();
-            tokens.turn();
-            assert!(tokens.is_too_old(token, now_ms));
-            assert!(!tokens.is_too_old(Token { issued_ms: now_ms, ..token }, now_ms));
-        }
     }
 
     #[test]
