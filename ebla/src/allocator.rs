@@ -5,10 +5,14 @@
 //! time, so it would seem to need several times what it uses. With the settings here, large buffers go back
 //! to the system, and little stays in the heaps. Variables such as `MALLOC_ARENA_MAX` have the last word.
 //!
+//! Those settings free only the end of a heap, so each heap would keep its peak. A small process therefore also
+//! returns the free pages within its heaps.
+//!
 //! Why this allocator: `docs/decisions/0026-one-budget-of-memory.md`.
 
 use std::ffi::c_int;
 use std::num::NonZero;
+use std::time::Duration;
 
 /// `M_ARENA_MAX` of `mallopt`: heaps of the process.
 const ARENAS_MAX: c_int = -8;
@@ -28,7 +32,16 @@ const LARGE_BYTES: c_int = 512 * 1024;
 /// Enough that a heap does not grow and shrink all the time.
 const FREE_BYTES: c_int = 4 * 1024 * 1024;
 
+/// How often free pages go back to the system.
+const TRIM_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Anonymous memory up to which they do. Trimming locks each heap for a time that grows with its size.
+const TRIM_BELOW_KIB: u64 = 512 * 1024;
+
 unsafe extern "C" {
+    /// See `malloc_trim(3)`.
+    safe fn malloc_trim(kept_bytes: usize) -> c_int;
+
     /// See mallopt(3). Returns 0 for a setting that it does not take.
     fn mallopt(parameter: c_int, value: c_int) -> c_int;
 }
@@ -50,4 +63,24 @@ pub fn bound_free_memory() {
             let _ = unsafe { mallopt(parameter, value) };
         }
     }
+}
+
+/// Returns free pages to the system periodically, whenever the process is small.
+pub async fn trim_periodically() {
+    loop {
+        tokio::time::sleep(TRIM_INTERVAL).await;
+        // It fails only when the runtime shuts down.
+        let _ = tokio::task::spawn_blocking(trim_if_small).await;
+    }
+}
+
+fn trim_if_small() {
+    if anonymous_kib().is_some_and(|kib| kib < TRIM_BELOW_KIB) {
+        malloc_trim(0);
+    }
+}
+
+fn anonymous_kib() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    status.split_once("RssAnon:")?.1.split_whitespace().next()?.parse().ok()
 }

@@ -101,6 +101,8 @@ fn run(cli: cli::Cli) -> anyhow::Result<ExitCode> {
         ebla_inspect::begin(cli::VERSION);
         ebla_inspect::metrics::collect().context("cannot collect metrics")?;
         runtime.spawn(ebla_inspect::metrics::keep());
+        #[cfg(all(target_os = "linux", target_env = "gnu"))]
+        runtime.spawn(allocator::trim_periodically());
     }
     let code = runtime.block_on(cmd::run(cli));
     if is_server {
