@@ -160,7 +160,9 @@ impl Rooms {
     /// Whether a room is empty, as far as this server knows.
     fn is_known_empty(&self, room: &[u8]) -> bool {
         matches!(self.leader(room), Ok(Leader::Here))
-            && self.read_row(room).is_ok_and(|(row, _)| row.present(&self.servers().runs).next().is_none())
+            && self.read_row(room).is_ok_and(|(row, _)| {
+                row.bits().all(|(ordinal, stamp)| self.servers().runs.is_over(ordinal, stamp.incarnation))
+            })
     }
 }
 

@@ -3,14 +3,34 @@
 use super::limits::{LOSSES_RECENT_MS, LOST_ROOMS_MAX};
 use crate::request::Node;
 use bytes::Bytes;
-use ebla_kernel::ids::ServerId;
+use ebla_kernel::ids::{Ordinal, ServerId};
 use ebla_proto::v1::{RoomLossQuery, RoomLosses};
 use std::collections::HashMap;
 use std::sync::Mutex;
 
 /// An extension of the node: a log for each table, and for each server that did not get a message.
 #[derive(Default)]
-struct Losses(Mutex<HashMap<(String, Option<ServerId>), Log>>);
+struct Losses(Mutex<HashMap<(String, Recipient), Log>>);
+
+/// Whose subscribers have missed a message.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Recipient {
+    Any,
+    Server(ServerId),
+    /// A server whose run the map did not have yet. Only its bit was known.
+    Bit(Ordinal),
+}
+
+impl Recipient {
+    /// A server that the map still lacks may have any bit.
+    fn includes(self, server: ServerId, ordinal: Option<Ordinal>) -> bool {
+        match self {
+            Self::Any => true,
+            Self::Server(id) => id == server,
+            Self::Bit(bit) => ordinal.is_none_or(|ordinal| ordinal == bit),
+        }
+    }
+}
 
 #[derive(Default)]
 struct Log {
@@ -44,21 +64,31 @@ pub fn channel_table<'a>(node: &Node, room: &'a [u8]) -> Option<&'a str> {
 
 /// A message may not have reached the subscribers of one server, or of any.
 pub fn note_loss(node: &Node, room: &[u8], server: Option<ServerId>) {
+    note(node, room, server.map_or(Recipient::Any, Recipient::Server));
+}
+
+/// A message was not sent to a run that the map lacks. A former leader with a newer map has confirmed its bit.
+pub fn note_unknown_run(node: &Node, room: &[u8], ordinal: Ordinal) {
+    note(node, room, Recipient::Bit(ordinal));
+}
+
+fn note(node: &Node, room: &[u8], recipient: Recipient) {
     let Some(table) = channel_table(node, room) else { return };
     let losses = node.extensions.get::<Losses>();
     let mut logs = losses.0.lock().expect("no holder of this lock panics");
-    logs.entry((table.to_owned(), server)).or_default().note(room, node.clock.tick().0);
+    logs.entry((table.to_owned(), recipient)).or_default().note(room, node.clock.tick().0);
 }
 
 /// Answers a query. The clock is read under the lock, so the next query covers every later loss.
 pub fn list_losses(node: &Node, query: &RoomLossQuery) -> RoomLosses {
+    let ordinal = node.routes.look().server(query.server_id).map(|known| Ordinal(known.ordinal));
     let losses = node.extensions.get::<Losses>();
     let logs = losses.0.lock().expect("no holder of this lock panics");
     let now_ms = node.clock.tick().0;
     let since_ms = if query.since_ms == 0 { now_ms.saturating_sub(LOSSES_RECENT_MS) } else { query.since_ms };
     let mut listed = RoomLosses { now_ms, ..RoomLosses::default() };
-    for server in [None, Some(ServerId(query.server_id))] {
-        if let Some(log) = logs.get(&(query.table.clone(), server)) {
+    for ((table, recipient), log) in &*logs {
+        if *table == query.table && recipient.includes(ServerId(query.server_id), ordinal) {
             log.add_to(&mut listed, since_ms);
         }
     }
@@ -68,6 +98,12 @@ pub fn list_losses(node: &Node, query: &RoomLossQuery) -> RoomLosses {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_server_learns_of_its_loss_before_and_after_the_map_has_it() {
+        let learns = |ordinal| Recipient::Bit(Ordinal(4)).includes(ServerId(9), ordinal);
+        assert_eq!([None, Some(Ordinal(4)), Some(Ordinal(3))].map(learns), [true, true, false]);
+    }
 
     #[test]
     fn a_log_names_each_loss_or_says_that_it_has_forgotten_some() {

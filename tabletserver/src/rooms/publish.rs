@@ -11,7 +11,7 @@
 
 use super::Rooms;
 use super::link::{CallFailed, FailedPublications, Waiting};
-use super::losses::note_loss;
+use super::losses::{note_loss, note_unknown_run};
 use super::members::{Message, Unsent};
 use crate::limits;
 use crate::mailbox::{Held, Mailbox};
@@ -242,6 +242,11 @@ impl Rooms {
         let Publication { room, message, is_row_change, sealed_in, publisher, .. } = publication;
         let servers = self.servers();
         let present: Vec<_> = row.present(&servers.runs).collect();
+        for (ordinal, Stamp { incarnation, .. }) in row.bits() {
+            if !servers.runs.is_present(ordinal, incarnation) && !servers.runs.is_over(ordinal, incarnation) {
+                note_unknown_run(&self.node, &room, ordinal);
+            }
+        }
         if present.is_empty() {
             publisher.answer(Ok(v1::PublishResponse::default()));
             return Ok(());
