@@ -85,18 +85,30 @@ struct TableReads {
     epochs: BTreeMap<KeyRange, u64>,
     /// Those that a failover may drop. Within an epoch, the greatest position covers all others.
     unreplicated: BTreeMap<(Bytes, u64), TabletRead>,
+    /// Whether a key was read in two ranges or epochs. Until then, no position needs a check.
+    has_overlap: bool,
 }
 
 impl TableReads {
+    /// Whether a read is the first such overlap. The ranges are still disjoint, so its two neighbours decide.
+    fn overlaps(&self, range: &KeyRange, epoch: u64) -> bool {
+        let before = self.epochs.range::<KeyRange, _>(..range).next_back();
+        let after = self.epochs.range::<KeyRange, _>(range..).next();
+        before.into_iter().chain(after).any(|known| known != (range, &epoch) && known.0.overlaps(range))
+    }
+
     /// Adds a read, and returns those whose position must be checked.
     fn note(&mut self, new: TabletRead) -> Vec<TabletRead> {
         let (range, epoch) = (new.range.clone().unwrap_or_default(), new.position.epoch);
-        let mut doubtful: Vec<_> =
-            self.unreplicated.values().filter(|read| read.precedes(&range, epoch)).cloned().collect();
+        self.has_overlap = self.has_overlap || self.overlaps(&range, epoch);
+        let mut doubtful = Vec::new();
+        if self.has_overlap {
+            doubtful.extend(self.unreplicated.values().filter(|read| read.precedes(&range, epoch)).cloned());
+        }
         let latest = self.epochs.entry(range).or_default();
         *latest = epoch.max(*latest);
         if new.position.seq != 0 {
-            if self.epochs.iter().any(|(range, epoch)| new.precedes(range, *epoch)) {
+            if self.has_overlap && self.epochs.iter().any(|(range, epoch)| new.precedes(range, *epoch)) {
                 doubtful.push(new.clone());
             }
             if self.unreplicated.get(&new.id()).is_none_or(|known| known.position.seq < new.position.seq) {
@@ -293,6 +305,16 @@ mod tests {
             assert_eq!(checked([later, read("a", 1, 7)]), [7]);
         }
         assert!(checked([read("a", 1, 7), read("b", 2, 9), read("a", 1, 8)]).is_empty());
+    }
+
+    #[test]
+    fn reads_of_unchanged_tablets_are_not_compared() {
+        let mut all = TableReads::default();
+        for (prefix, epoch) in [("c", 1), ("a", 3), ("b", 2), ("a", 3), ("c", 1)] {
+            all.note(read(prefix, epoch, 7));
+        }
+        assert!(!all.has_overlap);
+        assert_eq!(all.note(read("bb", 3, 0)).len(), 1);
     }
 
     #[test]
