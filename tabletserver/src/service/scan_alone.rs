@@ -96,9 +96,13 @@ fn send_page(
     let Some(asked) = Asked::new(node, request)? else { return Ok(false) };
     let tablet = asked.tablet(node)?;
     drop(snapshot.take_if(|snapshot| !Arc::ptr_eq(&snapshot.tablet, &tablet)));
-    let snapshot = snapshot.get_or_insert_with(|| Snapshot::take(node, tablet));
     let limits = PageLimits { bytes_max: burst.page_bytes(SCAN_PAGE.bytes_max), ..SCAN_PAGE };
-    let page = asked.read_snapshot(node, snapshot, &limits)?;
+    let only = if snapshot.is_none() { asked.only_page(node, &tablet, &limits)? } else { None };
+    let page = if let Some(page) = only {
+        page
+    } else {
+        asked.read_snapshot(node, snapshot.get_or_insert_with(|| Snapshot::take(node, tablet)), &limits)?
+    };
     request.resume = page.resume.clone();
     let bytes = page.encoded_len() + size_of_val(&page.rows[..]);
     burst.send(messages(page, asked.reader, |row, before| asked.resume_at(row, before)), bytes);
@@ -174,6 +178,21 @@ impl Asked {
                 return Ok(self.answer(node, tablet, (&whole, &seen), shown, node.time_alone()));
             }
         }
+    }
+
+    /// All that a short scan wants of a tablet, if that is one page. It needs no snapshot.
+    fn only_page(
+        &self,
+        node: &Node,
+        tablet: &TabletHandle,
+        limits: &PageLimits,
+    ) -> Result<Option<v1::ScanResponse>, ApiError> {
+        let wants_all = self.range.intersect(&tablet.range).is_some_and(|part| part == tablet.range);
+        if wants_all && self.left.is_none_or(|left| left > limits.rows_max as u64) {
+            return Ok(None);
+        }
+        let page = self.read(node, tablet, limits)?;
+        Ok(page.tablet_done.then_some(page))
     }
 
     /// Reads a page of a snapshot, or else of the present.
