@@ -30,7 +30,7 @@ AS_PSYCOPG = [
     ("id FROM hinted WHERE id < $1", [1.5], 1),
 ]
 
-# With psycopg, these fail or lose digits.
+# With psycopg, these fail, lose digits or have another spelling.
 BY_CONTEXT = [
     ("to_jsonb($1) FROM hinted WHERE name = $2 AND doc->>'n' IN ($3, $4)", [False, 5, 5, 6], False),
     ("id FROM hinted WHERE name = ANY($1) AND ids @> $2 AND id <> ALL($3)", [[5], [7], []], 1),
@@ -38,6 +38,11 @@ BY_CONTEXT = [
     ("price * $1 FROM hinted WHERE weight = $2 AND doc @> $3", [3.0, 0.1, {"n": 5}], "0.30"),
     ("jsonb_build_array($1, round(weight::float8, 1)) FROM hinted WHERE name = $2", [{}, 5], [{}, 0.1]),
     ("round(7 / $1, 1)", [2.0], "3.5"),
+    ("trunc(id * $1, 2) FROM hinted WHERE id = 1", [0.29], "0.29"),
+    ("(id + $1) % 2 FROM hinted WHERE id = 1", [1.0], 0),
+    ("mod(id + $1, 2) FROM hinted WHERE id = 1", [1.5], 0.5),
+    ("abs($1)", [-(2**31)], 2**31),
+    ("$1 || name || $2 FROM hinted WHERE id = 1", [[], ["a"]], '[]5["a"]'),
     ("round($1, $2)", [5, 1], "5.0"),
     ("id::smallint * $1 * $2 FROM hinted WHERE id = 1", [100_000, 100_000], 10**10),
     ("$1::jsonb -> $2 ->> $3", [{"5": [7]}, 5, 0], "7"),
@@ -71,4 +76,6 @@ def test_parameters_keep_their_types(ebla, both):
     insert = "INSERT INTO hinted (id, name, doc) VALUES ($1, $2, jsonb_build_array($1, $3)) RETURNING name, doc"
     time = "2026-01-02T03:04:05.000Z"
     assert rows(insert, [3, time, False], types=[None, "timestamptz", None]) == [[time, [3, False]]]
+    assert rows("SELECT $1 || $2", ["abcd", r"\xff"], types=[None, "bytea"]) == [[r"abcd\xff"]]
+    assert rows("SELECT $1 || $2", [r"\x00", r"\xff"], types=["bytea", "bytea"]) == [["AP8="]]
     assert [rows("SELECT $1", [1], types=types)["status"] for types in (["nothing"], [None, None])] == [400, 400]

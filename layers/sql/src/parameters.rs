@@ -136,7 +136,8 @@ fn type_of_scalar(json: &str) -> Option<Type> {
         "null" => return None,
         "true" | "false" => Type::Boolean,
         _ if json.starts_with('"') => Type::Text,
-        _ if json.parse::<i32>().is_ok() => Type::Integer,
+        // `abs` and a minus sign would overflow for the lowest `integer`.
+        _ if json.parse::<i32>().is_ok_and(|number| number != i32::MIN) => Type::Integer,
         _ if json.parse::<i64>().is_ok() => Type::Bigint,
         _ if json.contains(['.', 'e', 'E']) && json.parse::<f64>().is_ok_and(is_exact) => Type::Double,
         _ => Type::Numeric,
@@ -203,8 +204,8 @@ mod tests {
     #[test]
     fn json_gets_a_type_that_loses_nothing() {
         for (texts, kind) in [
-            ("0 -2147483648", Type::Integer),
-            ("2147483648", Type::Bigint),
+            ("0 -2147483647", Type::Integer),
+            ("2147483648 -2147483648", Type::Bigint),
             ("2.0 -0.0 1e+21 0.30000000000000004", Type::Double),
             ("9223372036854775808 9007199254740993.0 1e400 1e-400", Type::Numeric),
             ("[null,1,2.5]", array_of(Type::Double)),

@@ -55,19 +55,21 @@ use crate::limits::{COPIES_MAX, PLAN_NODES_MAX};
 use crate::optimizer::trees;
 use crate::run::Run;
 use crate::settings::LENIENT;
-use crate::syntax::{growth, references};
+use crate::syntax::walk::visit_expressions;
+use crate::syntax::{growth, references, unqualified};
 use crate::traversal::apply_with_subqueries;
 use crate::typed::{Typed, Typer};
 use crate::view::Inputs;
 use datafusion::common::TableReference;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan, ident};
-use datafusion::sql::sqlparser::ast::{Query, SetExpr};
+use datafusion::sql::sqlparser::ast::{self, Query, SetExpr};
 use ebla_pgtypes::{Context, Volatility};
 use ebla_schema::{Column, Type};
 use locking::LockingQuery;
 use scope::{Allows, Level, Scope};
 use std::collections::HashSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// A bound query. It has not been through DataFusion's analyzer.
@@ -120,11 +122,26 @@ fn bind_hinted(run: &Run, query: &Query, purpose: Purpose<'_>, is_stored: bool) 
     match attempt(hints.clone()) {
         Err(failure) if !hints.is_empty() => {
             let exact = |kind: &Type| if *kind == Type::Double { Type::Numeric } else { kind.clone() };
-            let second = hints.contains(&Type::Double).then(|| hints.iter().map(exact).collect::<Vec<_>>());
-            second.into_iter().chain([Vec::new()]).find_map(|hints| attempt(hints).ok()).ok_or(failure)
+            match hints.contains(&Type::Double).then(|| attempt(hints.iter().map(exact).collect())) {
+                // The lenient dialect has a remainder of floats, which JSON shows as a number.
+                Some(Ok(planned)) if run.reading.settings.is_on(LENIENT) && has_remainder(query) => {
+                    bind_as(run, query, purpose, true, hints.clone()).or(Ok(planned))
+                }
+                Some(Ok(planned)) => Ok(planned),
+                Some(Err(_)) | None => attempt(Vec::new()).or(Err(failure)),
+            }
         }
         planned => planned,
     }
+}
+
+fn has_remainder(query: &Query) -> bool {
+    let found = visit_expressions(query, |expr| match expr {
+        ast::Expr::BinaryOp { op: ast::BinaryOperator::Modulo, .. } => ControlFlow::Break(()),
+        ast::Expr::Function(call) if unqualified(&call.name) == "mod" => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    });
+    found.is_break()
 }
 
 fn bind_as(

@@ -21,6 +21,9 @@ impl Typer {
 
     /// Applies the hints of a call's arguments, if an overload takes them.
     pub(super) fn hint_call(&self, name: &str, values: &mut [Typed], names: &[String]) {
+        if name == "||" && self.joins_texts(values) {
+            return;
+        }
         let fits = |types: &[Type]| resolve(name, types, names).is_ok();
         // These take only a `numeric`. For an integer, JSON would show the result without its scale.
         let is_numeric = matches!((name, values.len()), ("round" | "trunc", 2));
@@ -29,6 +32,20 @@ impl Typer {
         } else if !is_numeric && let Some(types) = self.hinted_types(values).filter(|types| fits(types)) {
             values.iter_mut().zip(types).for_each(|(value, kind)| self.adopt(value, kind));
         }
+    }
+
+    /// Whether the operands of `||` stay text. Otherwise a text would become an element of a list, and a string
+    /// beside bytes would be read as base64.
+    fn joins_texts(&self, values: &[Typed]) -> bool {
+        let [left, right] = values else { return false };
+        [(left, right), (right, left)].into_iter().any(|(value, other)| match self.hint_of(value) {
+            Some((_, Type::Array(_))) => other.kind.is_string(),
+            Some((_, Type::Bytea)) => {
+                matches!((&other.expr, &other.kind), (Expr::Placeholder(_), Type::Unknown))
+                    && self.hint_of(other).is_none()
+            }
+            _ => false,
+        })
     }
 
     /// Applies the hints of values that need a common type, if they then have one.
