@@ -88,6 +88,19 @@ def test_blank_rows_and_empty_parts_of_keys_are_those_of_copy(dev):
     assert load(dev, "blank_keys", 't,u\n"two\nlines",c\n,d\n,\nzero,by\0te\n') == [4, 6]
 
 
+def test_a_header_without_a_key_may_have_quoted_separators(dev):
+    dev.connect().execute('CREATE TABLE quoted_names ("a,b" text, "c""d" date)')
+    assert load(dev, "quoted_names", '"a,b","c""d"\nx,epoch\n') == []
+    assert dev.rows("SELECT * FROM quoted_names") == [["x", "1970-01-01"]]
+
+
+def test_a_note_says_that_an_ordinary_column_gives_the_keys(dev):
+    dev.connect().execute("CREATE TABLE implied_keys (key text, value text)")
+    command, text = ("load", "implied_keys", "-", "--format", "csv"), "key,value\na,1\n"
+    assert "use COPY" in dev.ebla(*command, input=text)["notes"][0]
+    assert dev.ebla(*command, "--key-field", "key", input=text)["notes"] == []
+
+
 def test_a_drawn_key_replaces_no_row(dev):
     db = dev.connect()
     db.execute("CREATE TABLE drawn (id serial PRIMARY KEY, name text, token uuid UNIQUE DEFAULT gen_random_uuid())")

@@ -68,6 +68,12 @@ impl Account {
         if !read_as.is_plain() {
             self.tell(&read_as);
         }
+        if read_as.has_implied_key {
+            let note = "column \"key\" gives the row keys, so a line replaces a loaded row with the same key: \
+                        to keep both, use COPY";
+            self.tell(&format!("note: {note}"));
+            self.notes.push(note.to_owned());
+        }
         self.read_as = Some(read_as);
     }
 

@@ -13,7 +13,9 @@ pub fn read(
     let kind = &column.kind;
     let is_unambiguous = match kind {
         Type::Date | Type::Timestamp | Type::Timestamptz => {
-            text.trim_start().bytes().take_while(u8::is_ascii_digit).count() >= "2026".len()
+            // A word such as `epoch` has no order of day and month.
+            !text.contains(|c: char| c.is_ascii_digit())
+                || text.trim_start().bytes().take_while(u8::is_ascii_digit).count() >= "2026".len()
         }
         _ if kind.is_number() => style.has_decimal_comma == Some(false),
         _ => !matches!(kind.element(), Type::Struct(_)),
@@ -46,6 +48,9 @@ mod tests {
             ("", Type::Integer, Some(("null", false))),
             ("1,234", Type::Integer, Some(("1234", false))),
             ("01/02/2026", Type::Date, None),
+            ("epoch", Type::Date, Some(("\"1970-01-01\"", false))),
+            ("today", Type::Date, None),
+            ("NA", Type::Date, Some(("null", false))),
             ("YWJj", Type::Bytea, Some(("\"YWJj\"", true))),
             ("2026-01-01T12:00:00+02:00", Type::Timestamp, Some(("\"2026-01-01T10:00:00Z\"", true))),
         ] {

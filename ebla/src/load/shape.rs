@@ -39,6 +39,8 @@ pub struct ReadAs {
     encoding: &'static Encoding,
     is_packed: bool,
     layout: Option<Layout>,
+    /// Whether a column gives the row keys only because its name is `key`.
+    pub has_implied_key: bool,
 }
 
 /// What the end of a file's name says.
@@ -52,6 +54,21 @@ fn format_of(file: &Path) -> Option<LoadFormat> {
         "csv" => Some(LoadFormat::Csv),
         _ => None,
     }
+}
+
+/// The cells of a line that are not blank, without their quotes.
+fn names_in(line: &str, separators: &[char]) -> Vec<String> {
+    let mut is_quoted = false;
+    let cells = line.split(|c: char| {
+        is_quoted ^= c == '"';
+        !is_quoted && separators.contains(&c)
+    });
+    let names = cells.map(|cell| {
+        let cell = cell.trim_matches([' ', '\u{feff}']);
+        let quoted = cell.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+        quoted.unwrap_or(cell).trim().replace("\"\"", "\"")
+    });
+    names.filter(|name| !name.is_empty()).collect()
 }
 
 impl Shape {
@@ -126,13 +143,12 @@ impl Shape {
         let is_column =
             |name: &str| schema.fields().iter().any(|column| column.name.eq_ignore_ascii_case(name));
         for line in head.split(['\r', '\n']) {
-            let names = line.split(&separators[..]).map(|name| name.trim_matches([' ', '"', '\u{feff}']));
-            let names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
+            let names = names_in(line, &separators);
             if names.iter().any(|name| name.eq_ignore_ascii_case(&fields.key)) {
                 return;
             }
             if !names.is_empty() && names.iter().all(|name| is_column(name)) {
-                (fields.key, fields.makes_keys, self.names_fields) = (names[0].to_owned(), true, true);
+                (fields.key, fields.makes_keys, self.names_fields) = (names[0].clone(), true, true);
                 return;
             }
         }
@@ -171,7 +187,12 @@ impl Shape {
         // A file that gives such a table its keys uses it as a key-value table.
         self.target = self.target.take().filter(|target| makes_keys || !target.has_only_columns());
         let format = self.format_of_text(&head);
-        let mut read_as = ReadAs { format, encoding: text.encoding, is_packed: text.is_packed, layout: None };
+        let has_implied_key = !names_keys
+            && key_field == "key"
+            && format != LoadFormat::Tsv
+            && self.schema.as_deref().is_some_and(has_ordinary_key_column);
+        let (encoding, is_packed) = (text.encoding, text.is_packed);
+        let mut read_as = ReadAs { format, encoding, is_packed, layout: None, has_implied_key };
         let by_line = |text: Text| BufReader::with_capacity(READ_BYTES, text.source);
         let fields = self.wanted.fields.clone();
         let lines: Lines = match format {
@@ -223,6 +244,11 @@ impl Shape {
             format => format,
         }
     }
+}
+
+/// Whether a table has a column `key`, but no primary key.
+fn has_ordinary_key_column(schema: &Schema) -> bool {
+    schema.key().is_none() && schema.fields().iter().any(|column| column.name.eq_ignore_ascii_case("key"))
 }
 
 /// Finds the layout of a text at its beginning, of which more is read while that leaves a doubt.
