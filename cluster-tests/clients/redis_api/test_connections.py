@@ -72,6 +72,9 @@ def test_a_connection_follows_a_table_that_is_created_again(port):
     for flags in ["--hash-slots"], [], ["--hash-slots"]:
         port.table(*flags)
         assert writer.pipeline(transaction=False).incr("a").incr("b").execute() == [1, 1] and reader.get("a") == b"1"
+    # It also takes the new settings if no leader refuses a command.
+    port.table()
+    wait(lambda: not writer.info("cluster")["cluster_enabled"])
 
 
 @pytest.mark.parametrize(

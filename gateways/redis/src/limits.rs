@@ -80,8 +80,5 @@ pub const KEEPALIVE: Duration = Duration::from_secs(60);
 /// How long a connection asks for the outcome of a command. Its receipt stays much longer.
 pub const INQUIRY_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// Memory from which a table with slots has receipts for all writes. One in each slot takes 4 MiB, for each port.
-pub const SLOT_RECEIPTS_MEMORY_MIN: u64 = 64 << 20;
-
 /// Pause before it asks. The first tries may still go to the leader that has died.
 pub const INQUIRY_PAUSE: Duration = Duration::from_millis(50);

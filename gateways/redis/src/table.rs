@@ -1,11 +1,11 @@
 //! Calls to the leaders of a Redis table.
 
-use crate::limits::SLOT_RECEIPTS_MEMORY_MIN;
 use bytes::Bytes;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_proto::definition::{definitions, to_wire};
 use ebla_redis::protocol::{Refusal, Reply, err};
 use ebla_redis::{Call, DIALECT, Events, Outcome, Pipeline, Receipts, Request, Settings};
+use std::sync::{Arc, Weak};
 
 /// A Redis table, with the rights of a client.
 #[derive(Clone, Debug)]
@@ -15,6 +15,7 @@ pub struct RedisTable {
     pub(crate) has_slots: bool,
     pub(crate) is_in_memory: bool,
     pub(crate) receipts: Receipts,
+    record: Weak<v1::Table>,
 }
 
 impl RedisTable {
@@ -70,15 +71,13 @@ impl RedisTable {
         let Settings { has_slots, .. } =
             Settings::of(&definitions(&table)).ok_or_else(|| none(Reason::WrongShape))?;
         let is_in_memory = table.spec.is_some_and(|spec| spec.kind() == v1::TableKind::Memory);
-        let (copies, memory) = table.spec.map_or((1, None), |spec| (spec.replicas, spec.memory_bytes_max));
-        let is_tight = has_slots && memory.is_some_and(|bytes| bytes < SLOT_RECEIPTS_MEMORY_MIN);
-        let receipts = match is_in_memory {
-            false => Receipts::Full,
-            // A single copy loses its receipts when it fails.
-            true if copies == 1 || is_tight => Receipts::OnlyPops,
-            true => Receipts::Small,
-        };
-        Ok(Self { client, name: name.to_owned(), has_slots, is_in_memory, receipts })
+        let (receipts, record) = (receipts(&table.spec.unwrap_or_default()), Arc::downgrade(&table));
+        Ok(Self { client, name: name.to_owned(), has_slots, is_in_memory, receipts, record })
+    }
+
+    /// False once the client has dropped its record, as when the table is changed or created again. It takes no lock.
+    pub(crate) fn is_current(&self) -> bool {
+        self.record.strong_count() > 0
     }
 
     /// Runs one command that needs no connection. It does not block.
@@ -156,6 +155,15 @@ impl RedisTable {
     }
 }
 
+fn receipts(spec: &v1::TableSpec) -> Receipts {
+    match spec.kind() == v1::TableKind::Memory {
+        false => Receipts::Full,
+        // A single copy loses its receipts when it fails.
+        true if spec.replicas == 1 => Receipts::OnlyPops,
+        true => Receipts::Small,
+    }
+}
+
 fn ran(response: v1::EditResponse) -> Outcome {
     let answer =
         |result: v1::EditResult| result.error.map_or(Ok(result.answer), |error| Err(refusal(error.into())));
@@ -174,4 +182,18 @@ pub(crate) fn refusal(error: Error) -> Refusal {
         _ => "ERR ",
     };
     Refusal(format!("{code}{}", error.message()).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_table_in_memory_has_receipts_if_it_can_fail_over() {
+        let (kind, memory_bytes_max) = (v1::TableKind::Memory as i32, Some(1 << 20));
+        for (replicas, expected) in [(1, Receipts::OnlyPops), (2, Receipts::Small)] {
+            let spec = v1::TableSpec { kind, replicas, memory_bytes_max, ..Default::default() };
+            assert_eq!(receipts(&spec), expected);
+        }
+    }
 }

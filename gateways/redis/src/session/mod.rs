@@ -202,7 +202,7 @@ impl Session {
         }
         let is_plain =
             self.transaction.queued().is_none() && self.replies == Replies::On && !self.only_listens();
-        match (request, &self.table) {
+        match (request, self.table.as_ref().filter(|table| table.is_current())) {
             (Ok(request), Some(table))
                 if is_plain && !request.command.is_local() && !transaction::needs_script(table, &request) =>
             {
@@ -254,8 +254,9 @@ impl Session {
         answer.unwrap_or_else(Reply::Error).write(self.pipeline.resp, &mut self.socket.output);
     }
 
+    /// Opens the table again if it may have changed. The pipeline must be empty.
     async fn table(&mut self) -> Result<Arc<RedisTable>, Refusal> {
-        if let Some(table) = &self.table {
+        if let Some(table) = self.table.as_ref().filter(|table| table.is_current()) {
             return Ok(Arc::clone(table));
         }
         let account = self.account.as_ref().ok_or(connection::NO_AUTH)?;
