@@ -53,6 +53,18 @@ def test_a_pipeline_of_overwrites_neither_evicts_nor_refuses(eviction):
     assert pipeline.execute() == [14_000] * 40 and client.dbsize() == 128
 
 
+def test_a_write_is_not_refused_for_the_size_of_others():
+    table().set("old", bytes(1_500_000))
+    large, *others = (Connection(shared(Port).address).call("get n") for _ in range(9))
+    for _ in range(5):
+        for other in others:
+            other.send("incr n")
+        large.send("setrange new 700000 x")
+        for other in others:
+            other.call()
+    assert large.hears("-OOM")
+
+
 def test_receipts_leave_the_space_of_a_drained_queue_to_keys():
     client = table()
     workers = [Connection(shared(Port).address).call() for _ in range(100)]

@@ -50,6 +50,14 @@ pub struct Step {
     awaited: Vec<Awaited>,
 }
 
+impl Step {
+    /// What it adds to a batch. It is 0 after [`Editor::accept`].
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.changes.bytes()
+    }
+}
+
 struct Batch<C> {
     changes: Changes,
     calls: Vec<(C, Answers)>,

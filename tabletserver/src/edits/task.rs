@@ -101,6 +101,8 @@ struct Held {
     /// It ran because of another call, which a refusal of the batch may be about.
     was_woken: bool,
     was_probed: bool,
+    /// What it has added to its batch.
+    bytes: usize,
 }
 
 /// An editor and its calls.
@@ -120,7 +122,7 @@ impl Work {
     fn next(&mut self, queue: &Queue) -> Option<(Held, Answers)> {
         let fresh = |queued, was_woken| {
             let (messages, tally) = (Vec::new(), Tally::default());
-            (Held { queued, messages, tally, was_woken, was_probed: false }, Answers::new())
+            (Held { queued, messages, tally, was_woken, was_probed: false, bytes: 0 }, Answers::new())
         };
         if let Some(held) = self.probed.take() {
             return Some((Held { was_probed: true, ..held }, Answers::new()));
@@ -140,12 +142,18 @@ impl Work {
     /// Answers all calls after a batch that did not commit.
     fn end(mut self, node: &Node, outcome: &Outcome) {
         let ended = self.editor.end();
+        let is_shared = ended.in_flight.len() > 1;
         for (held, answers) in ended.in_flight {
             if matches!(outcome, Outcome::Unknown) {
                 lose(node, &held.queued.table.table.name, &held.messages);
             }
             held.queued.reply(match outcome {
                 Outcome::Refused(_) if held.was_woken => Reply::Again,
+                // Whether the table is full for a call must not depend on the others in its batch.
+                Outcome::Refused(error) if is_shared && error.reason == Reason::MemoryLimit => {
+                    let all = error.metadata.get("bytes").and_then(|bytes| bytes.parse::<usize>().ok());
+                    Reply::Refused(error.clone().with("bytes", held.bytes.min(all.unwrap_or(usize::MAX))))
+                }
                 Outcome::Refused(error) => Reply::Refused(error.clone()),
                 Outcome::Overtaken => Reply::Again,
                 Outcome::Unknown | Outcome::Committed(..) => Reply::Ran(Ran::unknown(answers)),
@@ -313,6 +321,7 @@ impl Task {
             work.probed = Some(held);
             return None;
         }
+        held.bytes += attempt.as_ref().map_or(0, edit::Step::bytes);
         let accepted = attempt.map(|step| work.editor.accept(step, wait.map(|wait| wait.id)));
         match (accepted, wait) {
             (Ok(step), Some(wait)) if step.answers.is_empty() => {
