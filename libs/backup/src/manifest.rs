@@ -2,6 +2,7 @@
 
 use crate::settings::TableSettings;
 use bytes::Bytes;
+use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::range::{InvertedRange, KeyRange};
 use serde::{Deserialize, Serialize};
 use std::iter::Sum;
@@ -15,6 +16,9 @@ pub const ENCRYPTED_FORMAT: u32 = 2;
 
 /// Version of manifests whose tables have definitions. An older release would restore the tables without them.
 pub const DEFINED_FORMAT: u32 = 3;
+
+/// Version of manifests with Redis tables of cluster version 5. Release 0.4.0 cannot read a key after a large removal.
+pub const REDIS_FORMAT: u32 = 4;
 
 /// Everything of one backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -189,9 +193,12 @@ impl Sum for Totals {
     }
 }
 
-/// The version of a manifest of these tables.
+/// The version of a manifest of these tables, in a cluster of this version.
 #[must_use]
-pub fn format_of(tables: &[TableEntry]) -> u32 {
+pub fn format_of(tables: &[TableEntry], version: ClusterVersion) -> u32 {
+    if version >= ClusterVersion::FIFTH && tables.iter().any(TableEntry::is_redis) {
+        return REDIS_FORMAT;
+    }
     if tables.iter().any(|table| !table.settings.definitions.is_empty()) {
         return DEFINED_FORMAT;
     }
@@ -231,6 +238,17 @@ impl Manifest {
 }
 
 impl TableEntry {
+    /// The version that a cluster of `version` lacks to read its rows, if it is in a manifest of this format.
+    #[must_use]
+    pub fn missing_version(&self, format: u32, version: ClusterVersion) -> Option<ClusterVersion> {
+        let needed = ClusterVersion::FIFTH;
+        (format >= REDIS_FORMAT && version < needed && self.is_redis()).then_some(needed)
+    }
+
+    fn is_redis(&self) -> bool {
+        self.settings.definitions().is_hashed()
+    }
+
     /// The size of the table.
     #[must_use]
     pub fn totals(&self) -> Totals {
@@ -267,4 +285,29 @@ impl Tombstone {
 
 fn range(start: &[u8], end: Option<&[u8]>) -> Result<KeyRange, InvertedRange> {
     KeyRange::new(Bytes::copy_from_slice(start), end.map(Bytes::copy_from_slice))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::DefinitionEntry;
+    use ebla_kernel::definition::{HASHED, TABLE};
+    use ebla_kernel::meta::TableSpec;
+
+    #[test]
+    fn only_redis_tables_of_cluster_version_5_need_it() {
+        let (old, new) = (ClusterVersion::FOURTH, ClusterVersion::FIFTH);
+        let settings = TableSettings::of(&TableSpec::default());
+        let (name, missing_servers, parts) = Default::default();
+        let rows =
+            TableEntry { id: 1, name, since_ts: 0, encrypted: false, settings, missing_servers, parts };
+        let mut tables = [rows.clone(), rows];
+        assert_eq!(format_of(&tables, new), MANIFEST_FORMAT);
+        let hashed = DefinitionEntry { kind: TABLE.to_owned(), name: HASHED.to_owned(), content: Vec::new() };
+        tables[1].settings.definitions.push(hashed);
+        for (source, target, missing) in [(old, old, None), (new, new, None), (new, old, Some(new))] {
+            let format = format_of(&tables, source);
+            assert_eq!(tables.each_ref().map(|table| table.missing_version(format, target)), [None, missing]);
+        }
+    }
 }

@@ -357,7 +357,7 @@ fn manifest(
     let encryption = (!wish.key_id.is_empty())
         .then(|| Encryption { algorithm: ALGORITHM.to_owned(), key_id: wish.key_id.clone() });
     Ok(Manifest {
-        format: format_of(&tables),
+        format: format_of(&tables, state.cluster_version()),
         id: wish.backup.clone(),
         cluster_id: state.cluster_id().map(|id| id.to_string()).unwrap_or_default(),
         ts: ts.0,

@@ -300,6 +300,9 @@ pub(crate) async fn restore_backup(
             return Err(Rejection::TableExists(Box::new(table.clone())).into());
         }
         if let Some(entry) = manifest.tables.iter().find(|entry| entry.id == source.0) {
+            if let Some(version) = entry.missing_version(manifest.format, state.cluster_version()) {
+                return Err(Rejection::NeedsVersion(version).into());
+            }
             warnings.extend(settings::warnings(&state, entry, name, replicas));
         }
     }
