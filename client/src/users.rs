@@ -142,6 +142,10 @@ impl Users {
         let mut routes = TableRoutes::new(table.id, map.version);
         routes.merge(table, map.version, std::mem::take(&mut map.tablets));
         let (routes, mut tables) = (Arc::new(routes), self.tables());
+        // A Redis port notices a change only when the former record is freed, so no other source may keep it.
+        tables.retain(|(_, name), known| {
+            *name != key.1 || known.routes.version >= routes.version || known.routes.table == routes.table
+        });
         if tables.len() >= TABLES_CACHED_MAX {
             tables.clear();
         }
