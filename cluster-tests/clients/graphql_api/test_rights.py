@@ -173,11 +173,18 @@ def test_rights_name_padded_integers_and_whole_keys():
     assert api.column("profilesCollection", "id") == ["ann"]
 
 
-@pytest.mark.parametrize("more", [[], ["read ebla.rooms"]])
-def test_channels_need_the_right_to_their_room(more):
-    with shared(start).connect(password=sign_in(["room chat/{sub}", "read,write topics", *more])[0]) as db:
+@pytest.mark.parametrize("reads_names", [False, True])
+def test_channels_need_the_right_to_their_room(reads_names):
+    if reads_names:
+        # A JWT cannot have a right to a system table.
+        rights = "room chat/ann/", "read,write topics", "read ebla.rooms"
+        secret = shared(start).ebla("token", "create", "lister", *[f"--allow={it}" for it in rights])["secret"]
+    else:
+        secret, _ = sign_in(["room chat/{sub}", "read,write topics"])
+    own = "chat/ann/1" if reads_names else "chat/ann"
+    with shared(start).connect(password=secret) as db:
         for statement in "LISTEN jobs", 'LISTEN "chat/anna"', "NOTIFY jobs", "SELECT pg_notify('jobs', '')":
             with pytest.raises(psycopg.errors.InsufficientPrivilege):
                 db.execute(f"INSERT INTO topics VALUES (9); {statement}")
-        db.execute('LISTEN "chat/ann"; NOTIFY "chat/ann"')
+        db.execute(f'LISTEN "{own}"; NOTIFY "{own}"')
         assert not db.execute("SELECT id FROM topics WHERE id = 9").fetchall()
