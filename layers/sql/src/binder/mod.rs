@@ -125,7 +125,10 @@ fn bind_hinted(run: &Run, query: &Query, purpose: Purpose<'_>, is_stored: bool) 
             match hints.contains(&Type::Double).then(|| attempt(hints.iter().map(exact).collect())) {
                 // The lenient dialect has a remainder of floats, which JSON shows as a number.
                 Some(Ok(planned)) if run.reading.settings.is_on(LENIENT) && has_remainder(query) => {
-                    bind_as(run, query, purpose, true, hints.clone()).or(Ok(planned))
+                    let with_floats = bind_as(run, query, purpose, true, hints.clone());
+                    // An interrupt must not decide the type.
+                    crate::governor::checkpoint()?;
+                    with_floats.or(Ok(planned))
                 }
                 Some(Ok(planned)) => Ok(planned),
                 Some(Err(_)) | None => attempt(Vec::new()).or(Err(failure)),
