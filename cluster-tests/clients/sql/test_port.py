@@ -13,6 +13,7 @@ from psycopg import errors
 
 from harness import (
     EBLA,
+    TIMEOUT_S,
     Dev,
     directory,
     free_addresses,
@@ -117,14 +118,55 @@ class Port(unittest.TestCase):
         refusal = self.ebla.refusal("sql", "SELECT 1,\n  2 AS n ' at Line: 7, Column: 7' FROM t")
         self.assertEqual((refusal["line"], refusal["column"]), (2, 10))
 
-    def test_a_sort_of_narrow_rows_spills(self):
+    def second_port(self, *flags):
+        """Restarts the second worker with a Postgres port, until the test ends. Returns its URL."""
         self.ebla.kill(self.ebla.workers[1])
         [address] = free_addresses(1)
-        flags = ["--masters", self.ebla.master, "--query-memory", "4MiB", "--postgres", address]
-        self.ebla.start("worker", self.ebla.workers[1], *flags)
+        self.ebla.start("worker", self.ebla.workers[1], "--masters", self.ebla.master, "--postgres", address, *flags)
         self.addCleanup(self.ebla.start_worker, self.ebla.workers[1])
         self.addCleanup(self.ebla.kill, self.ebla.workers[1])
-        with wait(lambda: psycopg.connect(f"postgresql://{address}")) as db:
+        wait(lambda: psycopg.connect(f"postgresql://{address}")).close()
+        return f"postgresql://{address}"
+
+    def test_sessions_start_with_the_defaults_of_their_port(self):
+        defaults = ["ebla.lenient=on", "lock_timeout=9s", "lock-timeout=1s", "timezone=Asia/Tokyo", "app.x=a=b, c"]
+        defaults.append("default_transaction_read_only=on")
+        url = self.second_port(*(f"--postgres-setting={setting}" for setting in defaults))
+        sql = "SELECT current_setting('lock_timeout'), current_setting('app.x'), round(1.26::float8, 1)::text"
+        for options, initial in ("", "1s"), ("-c lock_timeout=0", "0"):
+            with psycopg.connect(url, autocommit=True, options=options, prepare_threshold=None) as db:
+                self.assertEqual(db.info.parameter_status("TimeZone"), "Asia/Tokyo")
+                self.assertEqual(db.execute(sql).fetchone(), (initial, "a=b, c", "1.3"))
+                for reset in "RESET lock_timeout", "SET lock_timeout TO DEFAULT", "RESET ALL", "DISCARD ALL":
+                    for step in "SET lock_timeout = '3s'", "BEGIN", "RESET ALL", "ROLLBACK":
+                        db.execute(step)
+                    self.assertEqual(db.execute("SHOW lock_timeout").fetchone(), ("3s",))
+                    db.execute(reset)
+                    self.assertEqual(db.execute(sql).fetchone(), (initial, "a=b, c", "1.3"), reset)
+                    self.assertEqual(db.execute("SHOW transaction_read_only").fetchone(), ("on",))
+                db.execute("BEGIN READ WRITE; RESET ALL")
+                self.assertEqual(db.execute("SHOW transaction_read_only").fetchone(), ("off",))
+        with self.ebla.connect() as db:
+            self.assertEqual(db.execute("SHOW ebla.lenient").fetchone(), ("off",))
+
+    def test_a_port_with_an_invalid_default_does_not_start(self):
+        worker = ["worker", "--masters", self.ebla.master]
+        port = ["--postgres", "127.0.0.1:0"]
+        for role, setting, message in [
+            (worker, "ebla.lenient=on", "add --postgres"),
+            (worker + port, "ebla.lenient", "write NAME=VALUE"),
+            (worker + port, "lenient=on", 'no setting "lenient"'),
+            (worker + port, "transaction_read_only=on", "set default_transaction_read_only"),
+            (worker + port, "session_authorization=ebla", "the login decides"),
+            (["dev", *port], "ebla.lenient=maybe", "give on or off"),
+        ]:
+            flags = ["--listen", "127.0.0.1:0", "--data-dir", directory(), "--postgres-setting", setting]
+            done = self.ebla.execute([EBLA, *role, *flags], timeout=TIMEOUT_S)
+            self.assertEqual(done.returncode, 2, done.stderr)
+            self.assertIn(message, done.stderr)
+
+    def test_a_sort_of_narrow_rows_spills(self):
+        with psycopg.connect(self.second_port("--query-memory", "4MiB")) as db:
             sql = "SELECT n FROM generate_series(1, 300000) n ORDER BY n % 1000, n OFFSET 299999"
             self.assertEqual(db.execute(sql).fetchall(), [(299999,)])
 

@@ -19,7 +19,7 @@ use super::dev_protection::Protection;
 use super::redis::RedisPorts;
 use super::role::{warn_if_open, warn_if_wildcard};
 use super::s3::S3Port;
-use super::worker::{Worker, bind};
+use super::worker::{Worker, bind, check_settings};
 use crate::cli::{Dev, Global};
 use crate::credential::{DEV_FILE, master_keys};
 use crate::http::{self, Pages};
@@ -39,6 +39,7 @@ const POSTGRES_DEFAULT: &str = "127.0.0.1:7432";
 
 /// Runs the cluster until a signal or the death of a role.
 pub async fn run(global: &Global, args: Dev) -> anyhow::Result<ExitCode> {
+    check_settings(&args.queries)?;
     let mut signals = Signals::listen()?;
     let is_first = !args.data_dir.join(dev_plan::FILE).exists();
     let (plan, reserved) = Plan::load_or_make(&args)?;

@@ -257,7 +257,7 @@ mod tests {
             http: None,
             web: Web::default(),
             bigtable: None,
-            queries: crate::cli::Queries { postgres: None, query_memory: None },
+            queries: crate::cli::Queries { postgres: None, postgres_setting: Vec::new(), query_memory: None },
             accept_loss: false,
             secure: false,
             restarts: Restarts { restarts_max: 0 },

@@ -59,6 +59,12 @@ pub fn bind(address: &str) -> anyhow::Result<TcpListener> {
     bound.with_context(|| format!("cannot serve SQL at {address}: give a free address"))
 }
 
+/// Refuses defaults with which the Postgres port could start no session.
+pub fn check_settings(queries: &Queries) -> anyhow::Result<()> {
+    ebla_sql::check_default_settings(&queries.postgres_setting)
+        .map_err(|error| Failure::usage(format!("--postgres-setting: {error}")).into())
+}
+
 /// Locks the directory of temporary files, and deletes those that a killed worker has left.
 fn open_spill(spill: &Path) -> anyhow::Result<File> {
     let opened = std::fs::create_dir_all(spill).and_then(|()| File::open(spill));
@@ -196,7 +202,8 @@ impl Worker {
                 Arc::clone(&engine),
                 Arc::clone(&accounts),
                 tls.as_ref().map(|_| transport),
-            );
+            )
+            .with_defaults(plan.queries.postgres_setting.clone());
             ports.push(server.start(listener.try_into()?, connection_limit()));
         }
         drop(entered);
@@ -290,6 +297,10 @@ pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode>
     if args.queries.postgres.is_some() && !args.does.contains(&Work::Sql) {
         return Err(Failure::usage("--postgres needs a worker that runs SQL: add sql to --does").into());
     }
+    if args.queries.postgres.is_none() && !args.queries.postgres_setting.is_empty() {
+        return Err(Failure::usage("--postgres-setting needs a port: add --postgres HOST:PORT").into());
+    }
+    check_settings(&args.queries)?;
     let listener = bind(&listen)?;
     let listen = if listen.ends_with(":0") { listener.local_addr()?.to_string() } else { listen };
     if cluster.tls.is_none() {

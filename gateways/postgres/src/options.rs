@@ -5,12 +5,17 @@ use ebla_client::Error;
 use ebla_pgtypes::session::{Login, NAME};
 use ebla_sql::Session;
 
-/// Applies `options`, and then the other parameters, which override them.
-pub(crate) fn configure(session: &mut Session, parameters: &[(&str, &str)]) -> Result<(), Error> {
+/// Applies the port's defaults, `options` and the other parameters. Later ones override earlier ones.
+pub(crate) fn configure(
+    session: &mut Session,
+    defaults: &[(String, String)],
+    parameters: &[(&str, &str)],
+) -> Result<(), Error> {
     let given =
         |wanted| parameters.iter().find(|(name, value)| *name == wanted && !value.is_empty()).map(|it| it.1);
     let user = given("user").unwrap_or(NAME);
     session.log_in(Login { user, database: given("database").unwrap_or(user) });
+    defaults.iter().try_for_each(|(name, value)| session.set(name, value))?;
     let mut words =
         parameters.iter().filter(|(name, _)| *name == "options").flat_map(|(_, text)| words(text));
     while let Some(mut word) = words.next() {

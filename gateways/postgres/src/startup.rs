@@ -34,6 +34,8 @@ pub struct Server {
     accounts: Arc<Accounts>,
     /// None without certificates.
     tls: Option<Transport>,
+    /// The names and values of the settings with which each session starts.
+    defaults: Vec<(String, String)>,
     budget: Budget,
     /// What cancels the statements of each connection, by its secret key.
     cancellers: Mutex<HashMap<[u8; 8], Arc<Notify>>>,
@@ -43,7 +45,14 @@ impl Server {
     /// With `tls`, or if the cluster requires tokens, only programs of this machine may connect in plain text.
     #[must_use]
     pub fn new(engine: Arc<Engine>, accounts: Arc<Accounts>, tls: Option<Transport>) -> Self {
-        Self { engine, accounts, tls, budget: Budget::new(BUDGET_BYTES), cancellers: Mutex::default() }
+        let budget = Budget::new(BUDGET_BYTES);
+        Self { engine, accounts, tls, defaults: Vec::new(), budget, cancellers: Mutex::default() }
+    }
+
+    /// Starts each session with these settings, which must pass [`ebla_sql::check_default_settings`].
+    #[must_use]
+    pub fn with_defaults(self, defaults: Vec<(String, String)>) -> Self {
+        Self { defaults, ..self }
     }
 
     /// Serves until the port is stopped.
@@ -132,7 +141,7 @@ impl Server {
             });
         }
         let (mut session, token_end) = self.authenticate(wire, is_local).await?;
-        configure(&mut session, &settings)?;
+        configure(&mut session, &self.defaults, &settings)?;
         wire.send(b'R', |out| out.put_u32(0));
         report_settings(wire, &mut session);
         Ok(Some((session, token_end)))

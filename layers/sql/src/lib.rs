@@ -89,6 +89,7 @@ pub use governor::threads::blocking_if;
 pub use prepared::Prepared;
 pub use rules::enforcer::{CONSTRAINT, CONSTRAINTS};
 pub use session::{Confinement, Grouping, Session, TABLE_PARAMETER};
+pub use settings::check_default_settings;
 pub use syntax::commands::{Command, Declaration, Motion};
 pub use syntax::copy::{CopyFormat, CopyHeader, CopyOptions};
 pub use syntax::{Statement, parse, split};

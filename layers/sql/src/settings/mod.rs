@@ -16,6 +16,7 @@ pub(crate) mod search_path;
 mod statements;
 mod stored;
 
+pub use scopes::check_default_settings;
 pub(crate) use scopes::{Saved, Shared};
 pub(crate) use stored::StoredStyle;
 

@@ -14,6 +14,24 @@ const MODES: [(&str, &str); 3] = [
     (DEFERRABLE, "default_transaction_deferrable"),
 ];
 
+/// Checks that every session can start with these names and values.
+///
+/// # Errors
+/// Those of `SET`, and 55P02 for a setting that each login or transaction overwrites.
+pub fn check_default_settings(defaults: &[(String, String)]) -> Result<()> {
+    let mut settings = Settings::default();
+    for (name, value) in defaults {
+        if let Some((_, default)) = MODES.iter().find(|(mode, _)| name.eq_ignore_ascii_case(mode)) {
+            return Err(Error::new("55P02", format!("{name} lasts for one transaction: set {default}")));
+        }
+        if name.eq_ignore_ascii_case("session_authorization") {
+            return Err(Error::new("55P02", format!("the login decides {name}: remove the assignment")));
+        }
+        settings = settings.with(name, value)?;
+    }
+    Ok(())
+}
+
 /// The settings of a session. Its running statements share them, since they can call `set_config`.
 #[derive(Debug)]
 pub(crate) struct Shared {
