@@ -44,6 +44,8 @@ def test_key_value_writes_are_checked(dev):
     assert "constraint" in dev.refusal("delete-range", "teams", "a", "z", "--yes")["message"]
     assert "constraint" in dev.refusal("set", "teams", "f", "{}", "--ttl", "1h")["message"]
     assert b"entry" not in dev.output("range", "teams")
+    db.execute("CREATE TABLE logins (id text PRIMARY KEY); CREATE TABLE carts (login text REFERENCES logins)")
+    assert "time to live" in dev.refusal("set", "logins", "a", "{}", "--ttl", "1h")["message"]
 
 
 def test_a_restore_and_a_rename_keep_constraints_and_sequences(dev):
@@ -66,6 +68,9 @@ def test_a_restored_copy_takes_the_children_of_its_name(dev):
     dev.ebla("table", "rename", "earlier", "users")
     dev.ebla("table", "drop", "teams", "--yes")
     assert "foreign key" in dev.refusal("sql", "CREATE TABLE teams (id text)")["message"]
+    db.execute("CREATE TABLE expiring (id text PRIMARY KEY)")
+    dev.ebla("set", "expiring", "a", "{}", "--ttl", "1h")
+    assert "time to live" in dev.refusal("table", "rename", "expiring", "teams")["message"]
     assert "status" not in dev.http("tables/copy:rename", {"to": "teams"})
     assert_enforced(dev)
 

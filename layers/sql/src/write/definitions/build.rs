@@ -69,6 +69,26 @@ pub(crate) async fn is_empty(run: &Run, table: &Table) -> Result<bool> {
             || run.reading.client.count(&table.name, first).await?.count == 0))
 }
 
+/// Refuses a frozen table as a parent if one of its rows can expire or be evicted. No action would run for the children.
+pub(super) async fn check_no_expiry(run: &Run, parent: &Table) -> Result<()> {
+    const REFUSED: &str = "unless _expires is set to NULL first, a foreign key to rows with a time to live";
+    // Its first constraint has checked the rows, and no later write can set a time to live.
+    if parent.rules.are_enforced() {
+        return Ok(());
+    }
+    check_kind(parent, false)?;
+    let (changes, name) = (&run.reading.uncommitted, &parent.name);
+    refuse_if(changes.rows_in(name, &KeyRange::all()).iter().any(|row| row.expires_ms > 0), REFUSED)?;
+    if !changes.is_truncated(name) {
+        // A scan of keys alone leaves out the expiry.
+        let mut scan = run.reading.client.scan(name, Scan::all())?;
+        while let Some(row) = scan.try_next().await? {
+            refuse_if(row.expires_ms.is_some() && changes.get(name, &row.key).is_none(), REFUSED)?;
+        }
+    }
+    Ok(())
+}
+
 impl Alteration {
     pub(super) fn describe(&self, schema: &Schema, table: &mut v1::Table) {
         set_definition(table, (SCHEMA, SCHEMA), Some(schema.definition().content));

@@ -274,6 +274,7 @@ pub(super) async fn link(run: &mut Run, (child, parent): &(String, String)) -> R
         .any(|new| referred.rules.referrers.iter().all(|old| (old.id, &old.child) != (new.id, child)))
     {
         run.freeze(parent).await?;
+        super::build::check_no_expiry(run, &*run.table(parent).await?).await?;
     }
     let update = |rules: &mut Rules| {
         *rules = std::mem::take(rules).for_name(parent);
