@@ -26,6 +26,12 @@ pub const JSON_PATH_TOKENS_MAX: usize = 500;
 /// Nested parentheses, subscripts and signs in a `jsonpath`. Its parser recurses into them.
 pub const JSON_PATH_DEPTH_MAX: usize = 32;
 
+/// Parsed paths that a thread keeps. Few statements use more, and the cache is searched in order.
+pub const JSON_PATH_CACHE_ENTRIES: usize = 32;
+
+/// Bytes of the source and the numbers of a cached path. No statement is charged for the cache.
+pub const JSON_PATH_CACHED_BYTES_MAX: usize = 4 << 10;
+
 /// Size of a regular expression: its bytes plus its nodes, with repetitions written out. Each takes about 50 bytes.
 /// The expressions that a thread caches share the same bound.
 pub const REGEX_SIZE_MAX: usize = 250_000;

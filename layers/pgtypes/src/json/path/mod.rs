@@ -14,9 +14,18 @@ mod tree;
 
 use super::tree::Jsonb;
 use super::{datum, invalid};
+use crate::limits::{JSON_PATH_CACHE_ENTRIES, JSON_PATH_CACHED_BYTES_MAX};
 use crate::{Call, Context, Error, Function, Result, Rows, Value};
 use ebla_schema::Datum;
 use items::{Found, Item, Scope};
+use std::cell::RefCell;
+use std::rc::Rc;
+use tree::Path;
+
+thread_local! {
+    /// Paths with their sources. The most recently used comes first.
+    static CACHE: RefCell<Vec<(String, Rc<Path>)>> = const { RefCell::new(Vec::new()) };
+}
 
 pub(super) fn functions() -> Vec<Function> {
     const PARAMETERS: &str = "target jsonb, path jsonpath, vars jsonb = {}, silent bool = false";
@@ -48,7 +57,22 @@ pub(super) fn functions() -> Vec<Function> {
 }
 
 pub(super) fn input(source: &str, context: &Context) -> Result<Value> {
-    parser::parse(source, context).map(|_| datum(source))
+    cached(source, context).map(|_| datum(source))
+}
+
+fn cached(source: &str, context: &Context) -> Result<Rc<Path>> {
+    CACHE.with_borrow_mut(|cache| {
+        if let Some(index) = cache.iter().position(|(known, _)| known == source) {
+            cache[..=index].rotate_right(1);
+            return Ok(Rc::clone(&cache[0].1));
+        }
+        let path = Rc::new(parser::parse(source, context)?);
+        if source.len() + path.digits <= JSON_PATH_CACHED_BYTES_MAX {
+            cache.insert(0, (source.to_owned(), Rc::clone(&path)));
+            cache.truncate(JSON_PATH_CACHE_ENTRIES);
+        }
+        Ok(path)
+    })
 }
 
 /// None after an error in the data. Others, such as a cancellation, stay errors.
@@ -67,7 +91,7 @@ fn evaluate<T>(
     needs_one: bool,
     finish: impl FnOnce(&[Item<'_>], bool) -> Result<T>,
 ) -> Result<T> {
-    let (path, root) = (parser::parse(call.text(1)?, call.context)?, &Jsonb::argument(call, 0)?);
+    let (path, root) = (cached(call.text(1)?, call.context)?, &Jsonb::argument(call, 0)?);
     let variables = match (call.arguments.len() > 2).then(|| Jsonb::argument(call, 2)).transpose()? {
         Some(Jsonb::Object(members)) => Some(members),
         Some(_) => return Err(invalid("\"vars\" is not an object: give the variables as its members")),
@@ -129,6 +153,18 @@ mod tests {
         fn any_text_runs_or_is_refused(path in r#"\$?(last| to |\\u|==|[-$@.*?()\[\]{}"\\01eéx ]){0,10}"#) {
             prop_assert!(query(&path).err().is_none_or(|error| error.state != "XX000"));
         }
+    }
+
+    #[test]
+    fn only_small_and_recent_paths_stay_parsed() {
+        let path = |source: &str| cached(source, &Context::default()).unwrap();
+        let (used, unused) = (path("$.used"), path("$.unused"));
+        for index in 0..JSON_PATH_CACHE_ENTRIES {
+            query(&format!("$[{index}]")).unwrap();
+            assert!(Rc::ptr_eq(&used, &path("$.used")));
+        }
+        assert!(!Rc::ptr_eq(&unused, &path("$.unused")));
+        assert_eq!(Rc::strong_count(&path("1e9999")), 1);
     }
 
     #[test]

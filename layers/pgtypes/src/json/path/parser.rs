@@ -31,12 +31,15 @@ const ARITHMETIC: [&[(&str, Operation)]; 2] = [
 
 pub(super) fn parse(source: &str, context: &Context) -> Result<Path> {
     let mut parser =
-        Parser { tokens: tokenize(source)?.into(), context, depth: 0, filters: 0, subscripts: 0 };
+        Parser { tokens: tokenize(source)?.into(), context, depth: 0, filters: 0, subscripts: 0, digits: 0 };
     if parser.tokens.is_empty() {
         return Err(Error::syntax("22P02", source, &Type::Jsonpath, "a path such as $.name"));
     }
-    let path =
-        Path { is_lax: parser.eat("lax") || !parser.eat("strict"), expression: parser.connective(true)? };
+    let path = Path {
+        is_lax: parser.eat("lax") || !parser.eat("strict"),
+        expression: parser.connective(true)?,
+        digits: parser.digits,
+    };
     if parser.tokens.is_empty() { Ok(path) } else { Err(malformed()) }
 }
 
@@ -64,6 +67,7 @@ struct Parser<'a> {
     /// How many of each are open. `@` needs a filter, and `last` a subscript.
     filters: usize,
     subscripts: usize,
+    digits: usize,
 }
 
 impl<'a> Parser<'a> {
@@ -221,7 +225,9 @@ impl<'a> Parser<'a> {
             Token::Word("null") => Start::Literal(Jsonb::Null),
             Token::Word(word @ ("true" | "false")) => Start::Literal(Jsonb::Boolean(word == "true")),
             Token::Number(digits) => {
-                Start::Literal(Jsonb::Number(Numeric::parse(digits)?.to_string().into()))
+                let number = Numeric::parse(digits)?.to_string();
+                self.digits += number.len();
+                Start::Literal(Jsonb::Number(number.into()))
             }
             Token::String(text) => Start::Literal(Jsonb::String(text.into())),
             Token::Variable(name) => Start::Variable(name),

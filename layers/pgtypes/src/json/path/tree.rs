@@ -8,6 +8,8 @@ use std::cmp::Ordering;
 pub(super) struct Path {
     pub(super) is_lax: bool,
     pub(super) expression: Expression,
+    /// The length of its numbers. An exponent makes one much longer than its source.
+    pub(super) digits: usize,
 }
 
 /// Each step applies to each item of what precedes it.
