@@ -37,7 +37,7 @@ pub struct RelayRooms(Arc<Shared>);
 struct Shared {
     rooms: Mutex<Rooms>,
     news: Notify,
-    /// Notified after each request and each frame with answers.
+    /// Notified after each request, and when a frame with answers has come or has been handled.
     progress: Notify,
 }
 
@@ -56,6 +56,16 @@ impl RelayRooms {
         self.until(|rooms| !rooms.changed.contains(room) && !rooms.alone.contains(room)).await;
         let asked = self.rooms().next_id;
         self.until(|rooms| rooms.open.keys().all(|id| *id > asked)).await;
+    }
+
+    /// Waits until the reader of the relay has handled every message that its server has queued so far, or the loss of the stream.
+    /// A listener that is added afterwards gets no message whose publisher had its answer before this call.
+    ///
+    /// It takes one round trip: a server queues answers behind earlier messages, whichever leader has sent those.
+    pub async fn barrier(&self) {
+        let Some(id) = self.rooms().barrier() else { return };
+        self.0.news.notify_one();
+        self.until(|rooms| rooms.handled >= id).await;
     }
 
     async fn until(&self, holds: impl Fn(&Rooms) -> bool) {
@@ -109,6 +119,13 @@ struct Rooms {
     /// The most of those bytes, if the stream shares its connection.
     credit: Option<usize>,
     next_id: u64,
+    /// The greatest id that was answered, or lost with its stream.
+    answered: u64,
+    /// Its value when the reader had last handled all events: `handled <= answered <= next_id`.
+    handled: u64,
+    /// The next request is a barrier. It names no room, so its answer waits for no leader.
+    wants_barrier: bool,
+    has_stream: bool,
 }
 
 #[derive(Default, Debug)]
@@ -136,12 +153,23 @@ impl Rooms {
         is_joined
     }
 
+    /// Asks for a barrier, and gives its id. Without a stream, no message is in flight.
+    fn barrier(&mut self) -> Option<u64> {
+        self.wants_barrier = self.has_stream;
+        self.has_stream.then_some(self.next_id + 1)
+    }
+
+    /// The reader has handled all events. Tells whether that may complete a barrier.
+    fn note_handled(&mut self) -> bool {
+        std::mem::replace(&mut self.handled, self.answered) < self.answered
+    }
+
     fn are_wanted(&self) -> bool {
         self.known.values().any(|wish| wish.listeners > 0)
     }
 
     fn is_idle(&self) -> bool {
-        (self.changed.is_empty() && self.alone.is_empty()) || !self.has_credit(0)
+        (self.changed.is_empty() && self.alone.is_empty() && !self.wants_barrier) || !self.has_credit(0)
     }
 
     fn has_credit(&self, spent: usize) -> bool {
@@ -168,6 +196,9 @@ impl Rooms {
     fn request(&mut self) -> Option<v1::SubscribeRequest> {
         let id = self.next_id + 1;
         let mut request = v1::SubscribeRequest { id, ..Default::default() };
+        if std::mem::take(&mut self.wants_barrier) {
+            return Some(self.note_sent(request));
+        }
         let named: Vec<Bytes> = match self.alone.pop_front() {
             Some(alone) => vec![alone],
             None => self.take_changed(),
@@ -188,15 +219,20 @@ impl Rooms {
         if request.join.is_empty() && request.leave.is_empty() {
             return None;
         }
-        self.next_id = id;
+        Some(self.note_sent(request))
+    }
+
+    fn note_sent(&mut self, request: v1::SubscribeRequest) -> v1::SubscribeRequest {
+        self.next_id = request.id;
         self.open_bytes += request.encoded_len();
-        self.open.insert(id, (request.join.clone(), request.encoded_len()));
-        Some(request)
+        self.open.insert(request.id, (request.join.clone(), request.encoded_len()));
+        request
     }
 
     /// What an answer says of the rooms of its request.
     fn hear(&mut self, answer: v1::SubscribeAnswer) -> Option<RelayEvent> {
         let (mut rooms, bytes) = self.open.remove(&answer.id)?;
+        self.answered = self.answered.max(answer.id);
         self.open_bytes -= bytes;
         self.open.shrink_to(2 * self.open.len());
         // Others were left since.
@@ -225,6 +261,9 @@ impl Rooms {
 
     /// The stream has broken. Gives the rooms that it had joined.
     fn lose(&mut self) -> Vec<Bytes> {
+        // This also ends a barrier that was not sent yet.
+        self.next_id += 1;
+        (self.answered, self.wants_barrier, self.has_stream) = (self.next_id, false, false);
         let mut joined = Vec::new();
         for (room, wish) in &mut self.known {
             joined.extend(std::mem::take(&mut wish.is_joined).then(|| room.clone()));
@@ -234,6 +273,7 @@ impl Rooms {
 
     /// A new stream has joined nothing.
     fn begin(&mut self) {
+        self.has_stream = true;
         for wish in self.known.values_mut() {
             (wish.told, wish.asked, wish.is_joined) = (0, None, false);
         }
@@ -340,6 +380,9 @@ impl RoomRelay {
                 return Ok(event);
             }
             self.events.shrink_to_fit();
+            if self.rooms.rooms().note_handled() {
+                self.rooms.0.progress.notify_waiters();
+            }
             let Some(link) = &mut self.link else {
                 // Without a listener there is nothing to hear.
                 while !self.rooms.rooms().are_wanted() {
@@ -457,6 +500,28 @@ mod tests {
         assert_eq!(joined(rooms.hear(accept(request.id))), [name("a"), name("b")]);
         assert!(rooms.set(name("a"), 3), "further listeners hear everything at once");
         assert_eq!(rooms.request().unwrap().listeners, [3]);
+    }
+
+    #[test]
+    fn a_barrier_ends_behind_its_answer_or_with_its_stream() {
+        let mut rooms = Rooms::default();
+        assert_eq!(rooms.barrier(), None);
+        rooms.begin();
+        rooms.set(name("without a leader"), 1);
+        let join = rooms.request().unwrap();
+        let id = rooms.barrier().unwrap();
+        assert!(rooms.barrier() == Some(id) && !rooms.is_idle(), "callers share it");
+        assert_eq!(rooms.request(), Some(v1::SubscribeRequest { id, ..Default::default() }));
+        let unsent = rooms.barrier().unwrap();
+        rooms.hear(accept(id));
+        assert!(rooms.handled < id, "the frame may have earlier messages");
+        assert!(rooms.note_handled() && (id..unsent).contains(&rooms.handled));
+        rooms.hear(accept(join.id));
+        assert!(!rooms.note_handled() && rooms.handled == id);
+        rooms.lose();
+        assert!(rooms.note_handled() && rooms.handled >= unsent && rooms.barrier().is_none());
+        rooms.begin();
+        assert!(rooms.barrier().unwrap() > rooms.handled);
     }
 
     #[test]

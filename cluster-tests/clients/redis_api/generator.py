@@ -137,9 +137,7 @@ class Run:
 
     def subscribe(self):
         subscriber, topic = self.random.choice(self.subscribers), self.random.choice(TOPICS)
-        # Unlike in Redis, a new subscriber can get a message that is still in flight to another one.
-        for each in self.subscribers:
-            each.check()
+        subscriber.check()
         subscriber.call(f"{'p' * ('*' in topic)}{'un' * (topic in subscriber.topics)}subscribe {topic}")
         subscriber.topics ^= {topic}
 

@@ -122,6 +122,23 @@ def test_a_message_waits_for_earlier_subscriptions(port, command):
     assert subscriber.hears("end") and len(elements(subscriber.received)) >= len(forms) - 3
 
 
+@pytest.mark.parametrize(("kind", "topic"), [("", "news"), ("p", "n*"), ("s", "news")])
+def test_a_new_subscriber_gets_only_later_messages(port, kind, topic):
+    port.table()
+    subscribe, publish = f"{kind}subscribe {topic}", "spublish" if kind == "s" else "publish"
+    old, new, publisher = Connection(port.address).call(subscribe), Connection(port.address), Connection(port.address)
+    for _ in range(size(30, 1_000)):
+        # The end of a burst is often still in flight after its replies.
+        publisher.call(*[f"{publish} news <0>"] * 300)
+        new.call(subscribe)
+        publisher.call(f"{publish} news <1>")
+        assert new.hears("<1>") and elements(new.received) == [1]
+        assert old.hears("<1>") and elements(old.received) == [0] * 300 + [1]
+        new.call(f"{kind}unsubscribe")
+        for connection in old, new, publisher:
+            connection.received.clear()
+
+
 def test_a_subscriber_of_a_lost_pattern_is_disconnected(port):
     port.table()
     lost = Connection(port.address).call("psubscribe lost*")

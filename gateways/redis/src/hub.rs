@@ -91,6 +91,11 @@ impl Rooms {
         Ok([self.table.name.as_bytes(), b"/", &topic.room(name)?].concat().into())
     }
 
+    /// Waits until the messages in flight have reached the present subscribers, so that one who joins next does not get them.
+    pub(crate) async fn barrier(&self) -> Result<(), Refusal> {
+        timeout(SUBSCRIBE_TIMEOUT, self.relay.barrier()).await.map_err(|_| LATE)
+    }
+
     /// Returns once messages reach the peer, and publishers count it. After an error, the caller leaves.
     pub(crate) async fn join(&self, peer: &Arc<Peer>, topic: Topic, name: &Bytes) -> Result<(), Refusal> {
         let room = self.room(topic, name)?;

@@ -77,8 +77,12 @@ impl Session {
 
     async fn join(&mut self, topic: Topic, names: &[Bytes]) -> Result<(), Refusal> {
         let rooms = self.rooms().await?;
+        if names.is_empty() {
+            return Ok(());
+        }
+        rooms.barrier().await?;
         try_join_all(names.iter().map(|name| rooms.join(&self.peer, topic, name))).await?;
-        if topic == Topic::Pattern && !names.is_empty() { rooms.enter_patterns(names).await } else { Ok(()) }
+        if topic == Topic::Pattern { rooms.enter_patterns(names).await } else { Ok(()) }
     }
 
     async fn leave(&mut self, topic: Topic, names: &[Bytes]) {
