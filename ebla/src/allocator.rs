@@ -75,12 +75,7 @@ pub async fn trim_periodically() {
 }
 
 fn trim_if_small() {
-    if anonymous_kib().is_some_and(|kib| kib < TRIM_BELOW_KIB) {
+    if ebla_inspect::anonymous_kib().is_some_and(|kib| kib < TRIM_BELOW_KIB) {
         malloc_trim(0);
     }
-}
-
-fn anonymous_kib() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    status.split_once("RssAnon:")?.1.split_whitespace().next()?.parse().ok()
 }

@@ -23,7 +23,7 @@ mod reflection;
 mod service;
 
 pub use log::LastLines;
-pub use process::{begin, facts};
+pub use process::{anonymous_kib, begin, facts};
 pub use profile::{ProfileError, profile, stay_out_of_profiles};
 pub use reflection::with_reflection;
 pub use service::Inspection;

@@ -110,6 +110,12 @@ pub fn facts() -> Json {
     })
 }
 
+/// The resident memory of this process that no file backs, if the system tells it.
+#[must_use]
+pub fn anonymous_kib() -> Option<u64> {
+    number_behind(&fs::read_to_string("/proc/self/status").ok()?, "RssAnon:")
+}
+
 /// The directory with the data of a server, as its flag says.
 fn data_dir(arguments: impl Iterator<Item = OsString>) -> PathBuf {
     let mut arguments = arguments.skip_while(|argument| !argument.to_string_lossy().starts_with(DATA_DIR));
