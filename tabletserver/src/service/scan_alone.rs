@@ -47,11 +47,10 @@ struct Asked {
 /// A tablet at the time when a stream reached it.
 struct Snapshot {
     tablet: Arc<TabletHandle>,
-    /// None if it was too large, or its rows are gone.
-    journal: Option<JournalSnapshot>,
+    /// None if it was too large, or its rows are gone. The pin keeps the folded rows that belong to it.
+    journal: Option<(JournalSnapshot, ReadPin)>,
     /// Decides which values have expired.
     now: Hlc,
-    _pin: ReadPin,
 }
 
 impl Snapshot {
@@ -61,7 +60,10 @@ impl Snapshot {
         let pin =
             node.pins.pin(tablet.table, PinKind::Firm, Hlc::new(now.ms().saturating_sub(SNAPSHOT_PIN_MS), 0));
         let journal = tablet.journal().and_then(|copy| JournalSnapshot::take(copy, &budget));
-        Self { tablet, journal, now, _pin: pin }
+        if journal.is_none() {
+            tracing::debug!(tablet = tablet.id.0, "a scan gets no snapshot, and reads the present");
+        }
+        Self { tablet, journal: journal.map(|journal| (journal, pin)), now }
     }
 }
 
@@ -97,12 +99,12 @@ fn send_page(
     let tablet = asked.tablet(node)?;
     drop(snapshot.take_if(|snapshot| !Arc::ptr_eq(&snapshot.tablet, &tablet)));
     let limits = PageLimits { bytes_max: burst.page_bytes(SCAN_PAGE.bytes_max), ..SCAN_PAGE };
-    let only = if snapshot.is_none() { asked.only_page(node, &tablet, &limits)? } else { None };
-    let page = if let Some(page) = only {
-        page
-    } else {
-        asked.read_snapshot(node, snapshot.get_or_insert_with(|| Snapshot::take(node, tablet)), &limits)?
-    };
+    let mut page = if snapshot.is_none() { asked.probe(node, &tablet, &limits)? } else { None };
+    if page.as_ref().is_none_or(|page| !page.tablet_done) {
+        let snapshot = snapshot.get_or_insert_with(|| Snapshot::take(node, Arc::clone(&tablet)));
+        page = asked.read_snapshot(node, snapshot, &limits)?.or(page);
+    }
+    let page = page.map_or_else(|| asked.read(node, &tablet, &limits), Ok)?;
     request.resume = page.resume.clone();
     let bytes = page.encoded_len() + size_of_val(&page.rows[..]);
     burst.send(messages(page, asked.reader, |row, before| asked.resume_at(row, before)), bytes);
@@ -180,8 +182,8 @@ impl Asked {
         }
     }
 
-    /// All that a short scan wants of a tablet, if that is one page. It needs no snapshot.
-    fn only_page(
+    /// The first page of a scan that may be short. If it is the only one of its tablet, the scan needs no snapshot.
+    fn probe(
         &self,
         node: &Node,
         tablet: &TabletHandle,
@@ -191,19 +193,18 @@ impl Asked {
         if wants_all && self.left.is_none_or(|left| left > limits.rows_max as u64) {
             return Ok(None);
         }
-        let page = self.read(node, tablet, limits)?;
-        Ok(page.tablet_done.then_some(page))
+        self.read(node, tablet, limits).map(Some)
     }
 
-    /// Reads a page of a snapshot, or else of the present.
+    /// Reads a page of a snapshot. None if it cannot be read, which releases its journal and its pin.
     fn read_snapshot(
         &self,
         node: &Node,
         snapshot: &mut Snapshot,
         limits: &PageLimits,
-    ) -> Result<v1::ScanResponse, ApiError> {
+    ) -> Result<Option<v1::ScanResponse>, ApiError> {
         let tablet = &*snapshot.tablet;
-        if let Some(journal) = &snapshot.journal
+        if let Some((journal, _)) = &snapshot.journal
             && let Some(copy) = tablet.journal()
             && let Some(whole) = self.range.intersect(&tablet.range)
         {
@@ -212,11 +213,13 @@ impl Asked {
             if journal.is_readable(copy, node.floors.floor(self.table.id))
                 && let Some(shown) = journal.show_all(&seen, folded)
             {
-                return Ok(self.answer(node, tablet, (&whole, &seen), shown, snapshot.now));
+                return Ok(Some(self.answer(node, tablet, (&whole, &seen), shown, snapshot.now)));
             }
         }
-        snapshot.journal = None;
-        self.read(node, tablet, limits)
+        if snapshot.journal.take().is_some() {
+            tracing::debug!(tablet = tablet.id.0, "a scan has lost its snapshot, and reads the present");
+        }
+        Ok(None)
     }
 
     /// The part of `range` that one page covers, and its rows in the store.
