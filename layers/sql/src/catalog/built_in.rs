@@ -95,7 +95,7 @@ pub(super) fn common(run: &Run) -> Facts {
 fn activity(Activity { settings, connected_us, report, .. }: &Activity) -> Facts {
     let (report, Login { user, database }) = (lock(report).clone(), settings.login());
     facts! {
-        datid: DATABASE, datname: database, pid: settings.id(), usesysid: ROLE, usename: user, leader_pid: (), client_port: (),
+        datid: DATABASE, datname: database, pid: settings.id(), usesysid: ROLE, usename: user,
         application_name: settings.setting("application_name").ok(), backend_type: "client backend",
         backend_start: connected_us, xact_start: report.transaction_us, query_start: report.query_us,
         state_change: report.changed_us, state: report.state, query: report.query,

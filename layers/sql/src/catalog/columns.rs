@@ -1,5 +1,6 @@
 //! The rows about columns.
 
+use super::constraints::AllRules;
 use super::facts::{Facts, facts};
 use ebla_pgtypes::containers::dimension_count;
 use ebla_pgtypes::objects::relations::{Attribute, Kind, Relation, Relations};
@@ -52,16 +53,25 @@ pub(super) fn attributes<'a>(relation: &'a Relation, all: &'a Relations) -> impl
 }
 
 /// The rows of `information_schema.columns`.
-pub(super) fn standard<'a>(relation: &'a Relation, all: &'a Relations) -> impl Iterator<Item = Facts> {
+pub(super) fn standard<'a>(
+    relation: &'a Relation,
+    all: &'a Relations,
+    rules: &'a AllRules,
+) -> impl Iterator<Item = Facts> {
     typed(relation, all).map(|(number, column, kind)| {
-        let Attribute { default, is_always, is_generated, .. } = all.attributes.get(&(relation.oid, number)).cloned().unwrap_or_default();
-        sizes(column).and(facts! {
+        let Attribute { default, is_always, is_generated, sequence, .. } = all.attributes.get(&(relation.oid, number)).cloned().unwrap_or_default();
+        let sequence = is_always.and(sequence).and_then(|oid| rules.get(&oid)?.sequence.as_ref());
+        let identity = sequence.map(|it| facts! {
+            identity_start: it.start.to_string(), identity_increment: it.increment.to_string(),
+            identity_minimum: it.min.to_string(), identity_maximum: it.max.to_string(), identity_cycle: it.cycles,
+        });
+        sizes(column).and(identity.unwrap_or_default()).and(facts! {
             table_schema: relation.schema.name, table_name: relation.name,
             column_name: column.name, ordinal_position: number, dtd_identifier: number.to_string(),
             data_type: match kind.category { 'A' => "ARRAY", 'E' => "USER-DEFINED", _ => &kind.sql_name },
             udt_schema: kind.schema().name, udt_name: kind.name,
             is_nullable: !(column.not_null && is_table(relation)), is_updatable: is_table(relation),
-            is_self_referencing: false, is_identity: is_always.is_some(), identity_cycle: false,
+            is_self_referencing: false, is_identity: is_always.is_some(),
             identity_generation: is_always.map(|is_always| if is_always { "ALWAYS" } else { "BY DEFAULT" }),
             is_generated: if is_generated { "ALWAYS" } else { "NEVER" },
             column_default: default.as_ref().filter(|_| !is_generated), generation_expression: default.filter(|_| is_generated),

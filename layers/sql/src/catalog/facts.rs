@@ -1,11 +1,12 @@
 //! Named values about one object. Each table that describes the object takes those that are its columns.
 
 use ebla_pgtypes::Value;
-use ebla_pgtypes::objects::names::{Namespace, truncated};
+use ebla_pgtypes::objects::names::truncated;
 use ebla_pgtypes::objects::relations::Relation;
 use ebla_schema::{Datum, Type};
 use serde_json::Value as Json;
 
+#[derive(Default)]
 pub(super) struct Facts(pub(super) Vec<(&'static str, Json)>);
 
 /// The objects of a table.
@@ -25,24 +26,13 @@ impl Facts {
         self
     }
 
+    /// `common` has the values that an object may leave out.
     pub(super) fn values_of(&self, table: &Relation, common: &Self) -> impl Iterator<Item = Value> {
         table.columns.iter().map(|column| {
-            match self.0.iter().chain(&common.0).find(|fact| fact.0 == column.name) {
-                Some((_, fact)) => value(fact, &column.kind),
-                None if table.schema == Namespace::CATALOG => absent(&column.kind),
-                None => Datum::Null,
-            }
+            let fact = self.0.iter().chain(&common.0).find(|fact| fact.0 == column.name);
+            debug_assert!(fact.is_some(), "{}.{} has no fact and no default", table.name, column.name);
+            fact.map_or(Datum::Null, |(_, fact)| value(fact, &column.kind))
         })
-    }
-}
-
-/// What `pg_catalog` holds for a feature that an object does not use.
-fn absent(kind: &Type) -> Value {
-    match kind {
-        Type::Boolean => Datum::Boolean(false),
-        Type::Smallint | Type::Integer | Type::Oid | Type::Regproc => Datum::Integer(0),
-        Type::Byte => Datum::Text("".into()),
-        _ => Datum::Null,
     }
 }
 

@@ -3,7 +3,7 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `tables.txt` | the tables, their OIDs and columns; those without `pg_` are in `information_schema` |
+//! | `tables.txt` | the tables, their OIDs and columns, with defaults as JSON; those without `pg_` are in `information_schema` |
 //! | `load.rs` | finds the queries that need the relations, and makes them from a master's list |
 //! | `outline.rs` | tables and views for gateways that generate statements |
 //! | `long_names.rs` | truncates the long identifiers that name no object |
@@ -38,18 +38,16 @@ use std::sync::LazyLock;
 
 const TABLE_OID: &str = "tableoid";
 
+const DECLARATIONS: &str = include_str!("tables.txt");
+
 static TABLES: LazyLock<Vec<Relation>> = LazyLock::new(|| {
-    include_str!("tables.txt")
-        .lines()
-        .map(|line| declare(line).expect("our own declarations are valid"))
-        .collect()
+    DECLARATIONS.lines().map(|line| declare(line).expect("our own declarations are valid")).collect()
 });
 
 fn declare(line: &str) -> Option<Relation> {
     let (head, columns) = line.split_once(": ")?;
     let (name, oid) = head.split_once(' ')?;
-    let column =
-        |text: &str| text.split_once(' ').and_then(|(name, kind)| Some(Column::new(name, named(kind)?)));
+    let column = |text: &str| Some(Column::new(text.split_once(' ')?.0, named(text.split(' ').nth(1)?)?));
     Some(Relation {
         oid: oid.parse().ok()?,
         schema: if name.starts_with("pg_") { Namespace::CATALOG } else { Namespace::INFORMATION },
@@ -57,6 +55,15 @@ fn declare(line: &str) -> Option<Relation> {
         columns: columns.split(", ").map(column).collect::<Option<_>>()?,
         kind: Kind::System,
     })
+}
+
+/// What the columns of a table hold for an object without their facts.
+fn defaults(table: &str) -> facts::Facts {
+    let line = DECLARATIONS.lines().find(|line| line.split(' ').next() == Some(table)).unwrap_or_default();
+    let default = |column: &'static str| {
+        Some((column.split_whitespace().next()?, column.split_once(" = ")?.1.parse().ok()?))
+    };
+    facts::Facts(line.split([':', ',']).filter_map(default).collect())
 }
 
 fn declaration(reference: &TableReference) -> Option<&'static Relation> {
@@ -86,7 +93,7 @@ pub(crate) fn table(reference: &TableReference, run: &Run) -> Option<Table> {
     let rules = load::rules(run.listed.as_deref().filter(|_| lists_relations(reference)).unwrap_or_default());
     let listed = run.catalog.relations.as_ref().and_then(|all| relations::rows(name, all, &rules));
     let facts = listed.unwrap_or_else(|| built_in::rows(name, run));
-    let common = built_in::common(run);
+    let common = built_in::common(run).and(defaults(name));
     let rows: Vec<_> = facts
         .map(|facts| facts.values_of(table, &common).chain([Datum::Integer(table.oid.into())]).collect())
         .collect();

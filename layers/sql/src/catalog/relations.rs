@@ -17,6 +17,7 @@ pub(super) fn rows<'a>(table: &str, relations: &'a Relations, rules: &'a AllRule
     let of_users = relations.all().filter(|relation| !matches!(relation.kind, Kind::System));
     let of_kinds = |kinds: &'static str| of_users.filter(move |relation| kinds.contains(relkind(relation)));
     let indexes = || relations.all().filter_map(|relation| Some((relation, relation.index()?)));
+    let summary = move |relation: &Relation| summary(relation, rules.get(&relation.oid));
     Some(match table {
         "pg_class" => Box::new(relations.all().map(|relation| class(relation, rules.get(&relation.oid)))),
         "pg_attribute" => Box::new(relations.all().flat_map(|it| columns::attributes(it, relations))),
@@ -33,7 +34,7 @@ pub(super) fn rows<'a>(table: &str, relations: &'a Relations, rules: &'a AllRule
                 .chain(constraints::dependencies(relations, rules)),
         ),
         "tables" => Box::new(of_kinds("rv").map(summary)),
-        "columns" => Box::new(of_kinds("rv").flat_map(|it| columns::standard(it, relations))),
+        "columns" => Box::new(of_kinds("rv").flat_map(|it| columns::standard(it, relations, rules))),
         "pg_index" | "pg_indexes" => Box::new(indexes().map(|it| index(it, relations))),
         _ => return constraints::rows(table, relations, rules),
     })
@@ -50,14 +51,17 @@ fn relkind(relation: &Relation) -> char {
     }
 }
 
+/// PostgreSQL's foreign keys are triggers, and its tools look for them only if this says so.
+fn has_triggers(rules: Option<&Rules>) -> bool {
+    rules.is_some_and(|rules| !rules.links().is_empty())
+}
+
 fn class(relation: &Relation, rules: Option<&Rules>) -> Facts {
     let checks = rules
         .iter()
         .flat_map(|rules| &rules.constraints)
         .filter(|it| matches!(it.rule, Rule::Check(_)))
         .count();
-    // PostgreSQL's foreign keys are triggers, and its tools look for them only if this says so.
-    let has_triggers = rules.is_some_and(|rules| !rules.links().is_empty());
     let own = match relation.kind {
         Kind::Table { rows, has_index, .. } => {
             facts! { reltuples: rows, relhasindex: has_index, relreplident: 'd' }
@@ -74,19 +78,19 @@ fn class(relation: &Relation, rules: Option<&Rules>) -> Facts {
         oid: relation.oid, relname: relation.name, relnamespace: relation.schema.oid, relowner: ROLE,
         relkind: relkind(relation), relnatts: relation.columns.len(), relispopulated: true,
         relpersistence: if relation.schema == Namespace::TEMPORARY { 't' } else { 'p' },
-        relchecks: checks, relhastriggers: has_triggers,
+        relchecks: checks, relhastriggers: has_triggers(rules),
     })
 }
 
 /// What the system views show of a table or a view.
-fn summary(relation: &Relation) -> Facts {
+fn summary(relation: &Relation, rules: Option<&Rules>) -> Facts {
     let (name, schema, query) = (&relation.name, relation.schema.name, relation.query());
     let rows = if let Kind::Table { rows, .. } = relation.kind { Some(rows) } else { None };
     let table_type = if relation.schema == Namespace::TEMPORARY { "LOCAL TEMPORARY" } else { "BASE TABLE" };
     facts! {
         schemaname: schema, tablename: name, viewname: name, matviewname: name, definition: query,
         relid: relation.oid, relname: name, ispopulated: true, n_live_tup: rows,
-        hasindexes: matches!(relation.kind, Kind::Table { has_index: true, .. }),
+        hasindexes: matches!(relation.kind, Kind::Table { has_index: true, .. }), hastriggers: has_triggers(rules),
         table_schema: schema, table_name: name, view_definition: query,
         table_type: if query.is_some() { "VIEW" } else { table_type }, check_option: "NONE",
         is_insertable_into: query.is_none(), is_typed: false, is_updatable: false,
