@@ -143,13 +143,13 @@ class Search(unittest.TestCase):
         self.ebla.ebla("search", "drop", "escaped")
 
     def test_sql_keeps_the_white_space_of_json(self):
-        text = ' {"a":\n 1} '
+        texts = [' {"a":\n 1} ', '"a b"', "1\t", '["\\"",\n1]', '["\\\\",\n1]', '{"b":1.0,"a":null}']
         with self.ebla.connect() as db:
             db.execute("CREATE TABLE spaced (title text, doc json)")
             self.addCleanup(self.ebla.ebla, "table", "drop", "spaced", "--yes")
-            db.execute("INSERT INTO spaced VALUES ('red', %s)", [text])
+            db.cursor().executemany("INSERT INTO spaced VALUES ('red', %s)", zip(texts))
             self.ebla.ebla("search", "set", "spaced", "--text", "title")
-            self.assertEqual(db.execute("SELECT doc::text FROM search('spaced', 'red')").fetchall(), [(text,)])
+            self.assertCountEqual(db.execute("SELECT doc::text FROM search('spaced', 'red')"), zip(texts))
 
     def test_stale_rows_are_never_shown(self):
         self.create("stale", {key: {"title": "red"} for key in "abc"})

@@ -168,6 +168,7 @@ async fn verbatim_row(scan: &Scan, hit: &v1::SearchHit) -> Result<Row> {
         })
         .collect();
     if !verbatim.is_empty()
+        && has_white_space(&hit.row)
         && let Some(schema) = &table.schema
         && let Some(cell) = scan.reading.client.get(&table.name, hit.key.clone()).await?
         && cell.ts.0 == hit.ts
@@ -181,6 +182,16 @@ async fn verbatim_row(scan: &Scan, hit: &v1::SearchHit) -> Result<Row> {
         }
     }
     Ok(row)
+}
+
+/// Whether JSON has any outside of its strings.
+fn has_white_space(json: &str) -> bool {
+    let (mut is_in_string, mut is_escaped) = (false, false);
+    json.bytes().any(|byte| {
+        is_in_string ^= byte == b'"' && !is_escaped;
+        is_escaped = byte == b'\\' && !is_escaped;
+        byte.is_ascii_whitespace() && !is_in_string
+    })
 }
 
 fn hit_row(Scan { table, .. }: &Scan, hit: &v1::SearchHit) -> Row {
