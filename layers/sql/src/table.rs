@@ -3,11 +3,11 @@
 use crate::arrays::Row;
 use crate::derived::materialized::Stamp;
 use crate::derived::totals::Total;
-use crate::draft::temporary::OnCommit;
 use crate::error::Result;
 use crate::fragment::layout::{Family, HIDDEN, KEY_BYTES, Layout};
 use crate::rules::Rules;
 use crate::rules::enforcer::Enforcer;
+use crate::syntax::definitions::OnCommit;
 use crate::typed::lists::has_nested_array;
 use ebla_client::{Client, Reason, Shape, v1};
 use ebla_feed::Feed;

@@ -14,6 +14,7 @@
 //! | `enums.rs` | enumerated types |
 //! | `views.rs` | the dependencies of views, and their text for `pg_dump` |
 //! | `types.rs` | the modifiers of types; reads their names |
+//! | `record.rs` | the definitions and marks in the record of a table |
 
 mod built_in;
 mod columns;
@@ -23,6 +24,7 @@ mod facts;
 pub(crate) mod load;
 pub(crate) mod long_names;
 pub(crate) mod outline;
+pub(crate) mod record;
 mod relations;
 pub(crate) mod types;
 mod views;

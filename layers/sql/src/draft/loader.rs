@@ -1,6 +1,6 @@
 //! Writes rows to a private table, or the entries of new constraints to a frozen one, in batches of bounded memory.
 
-use super::set_definition;
+use crate::catalog::record::{set_rewritten, surviving_failover};
 use crate::error::{Result, panicked, refuse_if};
 use crate::governor::checkpoint;
 use crate::limits::COPY_BATCHES_AT_ONCE;
@@ -10,11 +10,11 @@ use crate::run::Run;
 use crate::table::Table;
 use crate::write::changes::{Change, Expected, batch, duplicate, failed_operation, operations};
 use bytes::Bytes;
-use ebla_client::{Action, Client, Condition, Error, Hlc, Outcome, WriteOptions, v1};
+use ebla_client::{Action, Client, Condition, Error, Hlc, Outcome, v1};
 use ebla_kernel::constraint::Claim;
-use ebla_kernel::definition::{CONSTRAINTS, Definition, REWRITTEN, TABLE};
+use ebla_kernel::definition::{CONSTRAINTS, Definition, TABLE};
 use ebla_kernel::limits::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
-use ebla_kernel::op::{AckLevel, Op};
+use ebla_kernel::op::Op;
 use ebla_proto::definition::{definitions, to_wire};
 use std::sync::Arc;
 use tokio::task::JoinSet;
@@ -28,12 +28,6 @@ pub(crate) struct Loader {
     ascending: Option<Bytes>,
     sending: JoinSet<Result<()>>,
     pub(crate) rows: usize,
-}
-
-/// The level `copies=D` of a table.
-pub(crate) fn surviving_failover(table: &v1::Table) -> WriteOptions {
-    let copies = table.spec.and_then(|spec| spec.min_in_sync.try_into().ok());
-    WriteOptions { ack: copies.map(AckLevel::Copies) }
 }
 
 /// Writes operations in batches that survive a failover. An error comes with the place of a failed condition.
@@ -61,19 +55,6 @@ pub(super) async fn write(
         start += count;
     }
     Ok(())
-}
-
-/// Notes that a read of a table before now would miss rows.
-pub(super) fn set_rewritten(table: &mut v1::Table, now: Hlc, is_new: bool) {
-    let content = now.0.to_be_bytes().into_iter().chain(is_new.then_some(1));
-    set_definition(table, (TABLE, REWRITTEN), Some(content.collect()));
-}
-
-/// Whether a transaction has created a table, and stored its first rows after a timestamp.
-pub(crate) fn was_empty(table: &v1::Table, at: Hlc) -> bool {
-    let mark = table.definitions.iter().find(|it| it.kind == TABLE && it.name == REWRITTEN);
-    mark.and_then(|it| it.content.split_first_chunk())
-        .is_some_and(|(ts, is_new)| is_new == [1] && (1..u64::from_be_bytes(*ts)).contains(&at.0))
 }
 
 impl Loader {

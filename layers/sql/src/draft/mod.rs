@@ -18,12 +18,14 @@ pub(crate) mod publish;
 pub(crate) mod redo;
 pub(crate) mod temporary;
 
+use crate::catalog::record::{pending, set_definition};
 use crate::error::{Failure, Result, failure};
 use crate::limits::PENDING_POLL;
 use crate::read::Reading;
 use crate::rules::Rules;
 use crate::run::{Run, no_relation};
 use crate::settings::LOCK_TIMEOUT;
+use crate::syntax::definitions::OnCommit;
 use crate::table::Table;
 use crate::write::changes::Changes;
 use bytes::Bytes;
@@ -33,7 +35,6 @@ use ebla_kernel::meta::draft_of;
 use lease::Lease;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use temporary::OnCommit;
 
 /// By the id of each table.
 #[derive(Clone, Debug, Default)]
@@ -51,21 +52,6 @@ struct Drafted {
     /// Whether an earlier transaction has made this temporary table. A rollback needs its stored rows.
     is_committed: bool,
     lease: Option<Arc<Lease>>,
-}
-
-/// Sets or removes the definition of a kind and a name.
-pub(crate) fn set_definition(table: &mut v1::Table, (kind, name): (&str, &str), content: Option<Bytes>) {
-    let version = table
-        .definitions
-        .extract_if(.., |it| it.kind == kind && it.name == name)
-        .last()
-        .map_or(0, |it| it.version);
-    table.definitions.extend(content.map(|content| v1::Definition {
-        kind: kind.to_owned(),
-        name: name.to_owned(),
-        version,
-        content,
-    }));
 }
 
 fn missing(name: &str) -> Failure {
@@ -143,7 +129,7 @@ impl Reading {
             None if draft.has(name) || draft_of(name).is_some() => Err(missing(name)),
             None => loop {
                 let table = self.client.current_table(name).await?;
-                if redo::pending(&table).is_none() {
+                if pending(&table).is_none() {
                     break Ok(table);
                 }
                 tokio::time::sleep(PENDING_POLL).await;

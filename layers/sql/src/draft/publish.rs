@@ -1,9 +1,10 @@
 //! Commits a draft: one command renames, defines and drops all of its tables.
 
 use super::lease::delete_entries;
-use super::loader::{set_rewritten, write};
+use super::loader::write;
 use super::redo::Redo;
 use super::{Draft, Drafted};
+use crate::catalog::record::set_rewritten;
 use crate::error::{CONFLICT, Failure, Result, failure};
 use crate::limits::VIEW_BUILD_PATIENCE;
 use crate::locks::Held;

@@ -6,6 +6,7 @@
 //!
 //! All calls here use the worker's own client. The masters check the caller's right to each table that they mark.
 
+use crate::catalog::record::pending;
 use crate::error::Result;
 use crate::limits::{
     LARGE_COMMIT_TIMEOUT, REDO_CHUNK_BYTES, REDO_CHUNK_PATIENCE_MS, REDO_KEPT, REDO_PATIENCE,
@@ -32,11 +33,6 @@ pub(crate) struct Redo<'a> {
     id: Bytes,
     /// The key and the version of each row.
     chunks: Vec<(Bytes, Hlc)>,
-}
-
-/// The id of the record that a table is waiting for.
-pub(super) fn pending(table: &v1::Table) -> Option<&Bytes> {
-    table.definitions.iter().find(|it| it.kind == TABLE && it.name == PENDING).map(|it| &it.content)
 }
 
 fn prefix(id: &[u8]) -> Vec<u8> {

@@ -3,41 +3,17 @@
 //!
 //! Only one session sees its rows, so they need no atomic write. They are stored after the commit of the other tables.
 
-use super::{Draft, set_definition};
+use super::Draft;
 use crate::error::{Result, refuse_if, unsupported};
 use crate::read::Reading;
+use crate::syntax::definitions::OnCommit;
 use crate::syntax::parts;
 use crate::syntax::walk::{Step, walk};
 use crate::write::changes::Changes;
-use bytes::Bytes;
 use datafusion::sql::sqlparser::ast::{ObjectName, Statement};
 use ebla_client::{Client, Reason, v1};
-use ebla_kernel::definition::TABLE;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-
-/// The name of the definition that marks it. That is never stored.
-const TEMPORARY: &str = "temporary";
-
-/// What a commit does with a temporary table.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum OnCommit {
-    PreserveRows,
-    DeleteRows,
-    Drop,
-}
-
-impl OnCommit {
-    /// None for a permanent table.
-    pub(crate) fn of(table: &v1::Table) -> Option<Self> {
-        let mark = table.definitions.iter().find(|it| it.kind == TABLE && it.name == TEMPORARY)?;
-        [Self::PreserveRows, Self::DeleteRows, Self::Drop].into_iter().find(|it| *mark.content == [*it as u8])
-    }
-
-    pub(crate) fn store(action: Option<Self>, table: &mut v1::Table) {
-        set_definition(table, (TABLE, TEMPORARY), action.map(|it| Bytes::from(vec![it as u8])));
-    }
-}
 
 impl Draft {
     pub(crate) fn is_temporary(&self, name: &str) -> bool {

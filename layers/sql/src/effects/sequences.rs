@@ -3,7 +3,7 @@
 //! No value is cached, so values rise across workers, and `setval` takes effect at once. Concurrent inserts share a write.
 
 use super::Actor;
-use crate::draft::loader::surviving_failover;
+use crate::catalog::record::surviving_failover;
 use crate::error::{Result, bad_query, failed};
 use crate::governor::lock;
 use crate::limits::{FAST_TABLES_MAX, SEQUENCE_BLOCK};

@@ -5,7 +5,7 @@ use super::ranges::key_ranges;
 use super::{Scan, computed, indexed, shapes, unique};
 use crate::arrays::{Row, batch};
 use crate::builder::array;
-use crate::draft::loader::was_empty;
+use crate::catalog::record::was_empty;
 use crate::error::Result;
 use crate::governor::{memory, sizes};
 use crate::limits::{BATCH_ROWS, FRAGMENT_HELD_BYTES, PIECES_AGGREGATING, PIECES_AHEAD};

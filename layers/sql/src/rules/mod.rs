@@ -20,7 +20,7 @@ pub(crate) use constraint::{
     Action, Actions, Constraint, Deferral, ForeignKey, Index, Referrer, Rule, Target,
 };
 
-use crate::draft::set_definition;
+use crate::catalog::record::set_definition;
 use crate::error::{Result, failure};
 use ebla_client::{Reason, v1};
 use ebla_kernel::definition::{CONSTRAINTS, TABLE};

@@ -1,10 +1,9 @@
 //! The statements that sqlparser reads differently from PostgreSQL. Most wrap a query or a write, which is their tree.
 
 use super::copy::{self, CopyOptions};
-use super::definitions::Definition;
+use super::definitions::{Definition, OnCommit};
 use super::keywords::{is_among, is_name};
 use super::{folded, own, select, type_of};
-use crate::draft::temporary::OnCommit;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::write::is_write;
 use datafusion::sql::sqlparser::ast::{

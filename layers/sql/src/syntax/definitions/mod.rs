@@ -12,7 +12,8 @@ mod sequences;
 mod tree;
 
 pub(crate) use tree::{
-    ColumnChange, Ddl, EnumChange, Included, NewColumn, NewConstraint, NewRule, SequenceOption, Step, Subject,
+    ColumnChange, Ddl, EnumChange, Included, NewColumn, NewConstraint, NewRule, OnCommit, SequenceOption,
+    Step, Subject,
 };
 
 use super::commands::{

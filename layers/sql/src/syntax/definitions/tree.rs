@@ -1,6 +1,5 @@
 //! Parsed statements about tables, sequences and comments. Their names are folded.
 
-use crate::draft::temporary::OnCommit;
 use crate::rules::{Actions, Deferral, Index};
 use datafusion::sql::sqlparser::ast::{DataType, Expr, SqlOption};
 
@@ -166,4 +165,12 @@ pub(crate) enum SequenceOption {
     /// A table and its column.
     Owner(Option<(String, String)>),
     Name(String),
+}
+
+/// What a commit does with a temporary table.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OnCommit {
+    PreserveRows,
+    DeleteRows,
+    Drop,
 }

@@ -2,14 +2,13 @@
 
 use super::alter::Alteration;
 use super::{Object, check_distinct, exists, free_name, invalid, no_column, object, require_finalized};
-use crate::draft::temporary::OnCommit;
 use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::limits::{CONSTRAINTS_MAX, INDEX_COLUMNS_MAX};
 use crate::rules::expressions::Printer;
 use crate::rules::{Constraint, Deferral, ForeignKey, Referrer, Rule, Rules, Target};
 use crate::run::{Run, no_relation};
 use crate::settings::StoredStyle;
-use crate::syntax::definitions::{NewConstraint, NewRule};
+use crate::syntax::definitions::{NewConstraint, NewRule, OnCommit};
 use crate::table::{Table, key_name};
 use ebla_pgtypes::types::{category, sql_name};
 use ebla_schema::{Column, Type};

@@ -3,14 +3,13 @@
 use super::constraints::needed_by;
 use super::{check_name, exists, is_taken, no_column, require_finalized};
 use crate::draft::loader::Loader;
-use crate::draft::temporary::OnCommit;
 use crate::effects::sequences::{position, settings};
 use crate::error::{Result, bad_query, changed, refuse_if};
 use crate::rules::Rules;
 use crate::rules::expressions::next_value;
 use crate::rules::sequence::{KEY, Position, Sequence};
 use crate::run::Run;
-use crate::syntax::definitions::SequenceOption;
+use crate::syntax::definitions::{OnCommit, SequenceOption};
 use ebla_client::v1;
 use ebla_schema::Type;
 

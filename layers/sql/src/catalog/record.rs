@@ -1,0 +1,65 @@
+//! Reads and edits the record that the masters keep of a table.
+
+use crate::syntax::definitions::OnCommit;
+use bytes::Bytes;
+use ebla_client::{Hlc, WriteOptions, v1};
+use ebla_kernel::definition::{PENDING, REWRITTEN, TABLE};
+use ebla_kernel::op::AckLevel;
+
+/// The name of the definition that marks a temporary table. That is never stored.
+const TEMPORARY: &str = "temporary";
+
+/// Sets or removes the definition of a kind and a name.
+pub(crate) fn set_definition(table: &mut v1::Table, (kind, name): (&str, &str), content: Option<Bytes>) {
+    let version = table
+        .definitions
+        .extract_if(.., |it| it.kind == kind && it.name == name)
+        .last()
+        .map_or(0, |it| it.version);
+    table.definitions.extend(content.map(|content| v1::Definition {
+        kind: kind.to_owned(),
+        name: name.to_owned(),
+        version,
+        content,
+    }));
+}
+
+fn mark<'a>(table: &'a v1::Table, name: &str) -> Option<&'a Bytes> {
+    table.definitions.iter().find(|it| it.kind == TABLE && it.name == name).map(|it| &it.content)
+}
+
+/// The id of the redo record that a table is waiting for.
+pub(crate) fn pending(table: &v1::Table) -> Option<&Bytes> {
+    mark(table, PENDING)
+}
+
+/// Notes that a read of a table before now would miss rows.
+pub(crate) fn set_rewritten(table: &mut v1::Table, now: Hlc, is_new: bool) {
+    let content = now.0.to_be_bytes().into_iter().chain(is_new.then_some(1));
+    set_definition(table, (TABLE, REWRITTEN), Some(content.collect()));
+}
+
+/// Whether a transaction has created a table, and stored its first rows after a timestamp.
+pub(crate) fn was_empty(table: &v1::Table, at: Hlc) -> bool {
+    mark(table, REWRITTEN)
+        .and_then(|content| content.split_first_chunk())
+        .is_some_and(|(ts, is_new)| is_new == [1] && (1..u64::from_be_bytes(*ts)).contains(&at.0))
+}
+
+/// The level `copies=D` of a table.
+pub(crate) fn surviving_failover(table: &v1::Table) -> WriteOptions {
+    let copies = table.spec.and_then(|spec| spec.min_in_sync.try_into().ok());
+    WriteOptions { ack: copies.map(AckLevel::Copies) }
+}
+
+impl OnCommit {
+    /// None for a permanent table.
+    pub(crate) fn of(table: &v1::Table) -> Option<Self> {
+        let content = mark(table, TEMPORARY)?;
+        [Self::PreserveRows, Self::DeleteRows, Self::Drop].into_iter().find(|it| content[..] == [*it as u8])
+    }
+
+    pub(crate) fn store(action: Option<Self>, table: &mut v1::Table) {
+        set_definition(table, (TABLE, TEMPORARY), action.map(|it| Bytes::from(vec![it as u8])));
+    }
+}
