@@ -3,10 +3,9 @@
 use crate::arrays::Row;
 use crate::derived::materialized::Stamp;
 use crate::derived::totals::Total;
-use crate::error::Result;
+use crate::error::{Failure, Result, bad_query};
 use crate::fragment::layout::{Family, HIDDEN, KEY_BYTES, Layout};
 use crate::rules::Rules;
-use crate::rules::enforcer::Enforcer;
 use crate::syntax::definitions::OnCommit;
 use crate::typed::lists::has_nested_array;
 use ebla_client::{Client, Reason, Shape, v1};
@@ -14,6 +13,7 @@ use ebla_feed::Feed;
 use ebla_kernel::range::KeyRange;
 use ebla_schema::{Column, KeyPattern, Schema, Type};
 use ebla_wide::Families;
+use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
 /// The column that `search()` adds.
@@ -38,7 +38,8 @@ pub(crate) struct Table {
     /// The name under which it is stored. In a transaction, that may differ from its [title](Self::title).
     pub(crate) name: String,
     pub(crate) rules: Arc<Rules>,
-    pub(crate) compiled: OnceLock<Arc<Enforcer>>,
+    /// Its compiled rules, once a write has needed them. Only the stage that writes knows their type.
+    pub(crate) compiled: OnceLock<Arc<dyn Any + Send + Sync>>,
     pub(crate) content: Content,
     pub(crate) layout: Layout,
     /// They include the hidden ones.
@@ -179,14 +180,6 @@ impl Table {
         self.stored.as_ref().expect("statements write and alter only stored tables")
     }
 
-    pub(crate) fn enforcer(&self) -> Result<&Enforcer> {
-        if let Some(enforcer) = self.compiled.get() {
-            return Ok(enforcer);
-        }
-        let enforcer = Enforcer::new(self, |_| true)?;
-        Ok(self.compiled.get_or_init(|| Arc::new(enforcer)))
-    }
-
     pub(crate) fn key_name(&self) -> String {
         key_name(self.title(), &self.rules)
     }
@@ -228,4 +221,8 @@ impl Table {
 /// The name of a table's primary key, within the length of an identifier.
 pub(crate) fn key_name(table: &str, rules: &Rules) -> String {
     rules.key_name.clone().filter(|_| rules.table == table).unwrap_or_else(|| format!("{table:.58}_pkey"))
+}
+
+pub(crate) fn no_column(name: &str) -> Failure {
+    bad_query("42703", format!("there is no column {name:?}: see `ebla schema show`"))
 }

@@ -8,8 +8,8 @@ use crate::limits::INDEX_COLUMNS_MAX;
 use crate::run::Run;
 use crate::settings::StoredStyle;
 use crate::syntax::{folded, table_name};
-use crate::table::Table;
-use crate::write::definitions::{is_finalized, is_taken, no_column, rename_columns};
+use crate::table::{Table, no_column};
+use crate::write::definitions::{is_finalized, is_taken, rename_columns};
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, CreateIndex, CreateTableOptions, CreateView, Expr, Ident, SqlOption, Value,
 };

@@ -5,7 +5,7 @@ use super::ranges::key_ranges;
 use super::seeks::{nulls, seeks};
 use crate::limits::GETS_AT_ONCE;
 use crate::rules::Constraint;
-use crate::rules::enforcer::unique_entry;
+use crate::rules::entries::unique_entry;
 use crate::settings::INDEX_SCAN;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};

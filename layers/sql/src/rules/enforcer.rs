@@ -1,12 +1,6 @@
 //! Computes the claims of rows. Workers use them to report a violation early, and tablet servers to enforce it.
-//!
-//! ```text
-//!   unique entry      mark · id · values · 00
-//!   reference entry   mark · id · values · row key · 00
-//! ```
-//!
-//! Values and keys have their ordered encoding. A long one is `02` and its SHA-256. Tables store this form, so it never changes.
 
+use super::entries::{encoded, prefix, reference_entry, unique_entry};
 use super::generated::Generator;
 use super::violation::{EXISTS, Key, violated};
 use super::{Constraint, Rule, Rules, Target};
@@ -18,20 +12,19 @@ use crate::governor::threads::blocking_if;
 use crate::limits::{BATCH_ROWS, CONSTRAINT_DEPTH_MAX, STACK_BYTES};
 use crate::optimizer::effects::lazy_value;
 use crate::run::Run;
-use crate::table::Table;
+use crate::table::{Table, no_column};
 use crate::traversal::Tree as _;
 use crate::view::View;
-use crate::write::definitions::{invalid, no_column};
+use crate::write::definitions::invalid;
 use bytes::Bytes;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use ebla_client::{Client, v1};
-use ebla_kernel::constraint::{Claim, entries_of};
+use ebla_kernel::constraint::Claim;
 use ebla_pgtypes::Context;
 use ebla_proto::error::ApiError;
 use ebla_proto::hooks::{Constraints, OpenConstraints};
 use ebla_schema::{Datum, Schema, Type};
-use sha2::{Digest as _, Sha256};
 use std::sync::{Arc, LazyLock};
 
 /// What a tablet server needs to enforce constraints.
@@ -40,9 +33,6 @@ pub const CONSTRAINTS: OpenConstraints =
 
 /// The fact of an error that names its constraint.
 pub const CONSTRAINT: &str = "constraint";
-
-/// Longer encodings are hashed.
-const PLAIN_BYTES_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct Enforcer {
@@ -67,25 +57,12 @@ struct Compiled {
     parent: Option<Schema>,
 }
 
-fn shortened(bytes: Vec<u8>) -> Vec<u8> {
-    if bytes.len() <= PLAIN_BYTES_MAX { bytes } else { [&[2], &Sha256::digest(bytes)[..]].concat() }
-}
-
-fn prefix(id: u64, values: &[Vec<u8>]) -> Vec<u8> {
-    [&entries_of(id).start()[..], &shortened(values.concat())].concat()
-}
-
-/// The key of the entry for these encoded values.
-pub(crate) fn unique_entry(id: u64, values: &[Vec<u8>]) -> Bytes {
-    [prefix(id, values), vec![0]].concat().into()
-}
-
-/// All NaNs are equal.
-fn encoded(value: &Datum<'_>, kind: &Type) -> Vec<u8> {
-    if matches!(value, Datum::Double(number) if number.is_nan()) {
-        Datum::Double(f64::NAN).ordered(kind)
-    } else {
-        value.ordered(kind)
+impl Table {
+    pub(crate) fn enforcer(&self) -> Result<&Enforcer> {
+        if self.compiled.get().is_none() {
+            _ = self.compiled.set(Arc::new(Enforcer::new(self, |_| true)?));
+        }
+        Ok(self.compiled.get().and_then(|it| it.downcast_ref()).expect("only this function sets it"))
     }
 }
 
@@ -200,10 +177,8 @@ impl Enforcer {
                         .and_then(|pattern| pattern.format(values).ok())
                         .map_or(Bytes::from_static(b"\xff"), Bytes::from),
                 };
-                let entry =
-                    [prefix(*id, &bytes), shortened(Datum::Bytes(key.into()).ordered(&Type::Bytea)), vec![0]];
                 let parent = (self.rules.table == self.table).then(|| (reference.parent.clone(), parent_key));
-                Some(Claim::Refers { entry: entry.concat().into(), parent })
+                Some(Claim::Refers { entry: reference_entry(*id, &bytes, key), parent })
             }
             Rule::Foreign(reference) if reference.is_full && is_new && nulls < values.len() => {
                 return Err(violated("23503", (&self.table, name), None));

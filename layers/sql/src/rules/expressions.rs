@@ -4,7 +4,7 @@ use crate::error::{Result, bad_query, refuse_if};
 use crate::fragment::layout::HIDDEN;
 use crate::syntax::walk::{Node, edit};
 use crate::syntax::{bare, folded, references, rename_type, select, string_of, unqualified};
-use crate::write::definitions::no_column;
+use crate::table::no_column;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
     SelectItem, Statement, UnaryOperator, Value,
@@ -16,7 +16,7 @@ use ebla_schema::Type;
 const NEXT_VALUE: &str = "nextval('";
 
 pub(crate) fn parse(text: &str) -> Result<Expr> {
-    if let [statement] = &crate::parse(&format!("SELECT {text}"))?[..]
+    if let [statement] = &crate::syntax::parse(&format!("SELECT {text}"))?[..]
         && let Statement::Query(query) = &*statement.tree
         && let Some([SelectItem::UnnamedExpr(expr)]) =
             query.body.as_select().map(|select| &select.projection[..])

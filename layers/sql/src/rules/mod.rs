@@ -8,9 +8,11 @@
 //! | `expressions.rs` | the stored text of expressions |
 //! | `generated.rs` | generated columns |
 //! | `sequence.rs` | the settings of a sequence, which is a table of one row |
+//! | `entries.rs` | the keys of the entries of constraints |
 
 mod constraint;
 pub(crate) mod enforcer;
+pub(crate) mod entries;
 pub(crate) mod expressions;
 mod generated;
 pub(crate) mod sequence;

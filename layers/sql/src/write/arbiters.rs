@@ -47,7 +47,7 @@ impl Arbiters {
             Some(ConflictTarget::Columns(names)) => {
                 let names: BTreeSet<_> = names.iter().map(folded).collect();
                 if let Some(unknown) = names.iter().find(|name| table.column(name).is_none()) {
-                    return Err(super::definitions::no_column(unknown));
+                    return Err(crate::table::no_column(unknown));
                 }
                 (
                     names == table.key_columns().into_iter().map(str::to_owned).collect()

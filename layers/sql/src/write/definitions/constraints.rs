@@ -1,7 +1,7 @@
 //! The steps that add, change and drop constraints, and the two sides of a foreign key.
 
 use super::alter::Alteration;
-use super::{Object, check_distinct, exists, free_name, invalid, no_column, object, require_finalized};
+use super::{Object, check_distinct, exists, free_name, invalid, object, require_finalized};
 use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::limits::{CONSTRAINTS_MAX, INDEX_COLUMNS_MAX};
 use crate::rules::expressions::Printer;
@@ -9,7 +9,7 @@ use crate::rules::{Constraint, Deferral, ForeignKey, Referrer, Rule, Rules, Targ
 use crate::run::{Run, no_relation};
 use crate::settings::StoredStyle;
 use crate::syntax::definitions::{NewConstraint, NewRule, OnCommit};
-use crate::table::{Table, key_name};
+use crate::table::{Table, key_name, no_column};
 use ebla_pgtypes::types::{category, sql_name};
 use ebla_schema::{Column, Type};
 

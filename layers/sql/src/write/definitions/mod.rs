@@ -39,7 +39,7 @@ use crate::rules::{Deferral, Rules};
 use crate::run::{Relation, Run, no_relation};
 use crate::syntax::definitions::{Ddl, Step, Subject};
 use crate::syntax::table_name;
-use crate::table::{Table, key_name};
+use crate::table::{Table, key_name, no_column};
 use crate::view::View;
 use datafusion::sql::sqlparser::ast::{DropBehavior, ObjectType, Statement};
 use ebla_client::Reason;
@@ -316,10 +316,6 @@ fn exists(name: &str) -> Failure {
 
 pub(crate) fn invalid(why: impl std::fmt::Display) -> Failure {
     bad_query("42P16", why)
-}
-
-pub(crate) fn no_column(name: &str) -> Failure {
-    bad_query("42703", format!("there is no column {name:?}: see `ebla schema show`"))
 }
 
 /// A system column would hide a column of its name.

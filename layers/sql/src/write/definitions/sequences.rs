@@ -1,7 +1,7 @@
 //! Creates, changes and drops sequences. New settings replace the table of a sequence, so they can be rolled back.
 
 use super::constraints::needed_by;
-use super::{check_name, exists, is_taken, no_column, require_finalized};
+use super::{check_name, exists, is_taken, require_finalized};
 use crate::draft::loader::Loader;
 use crate::effects::sequences::{position, settings};
 use crate::error::{Result, bad_query, changed, refuse_if};
@@ -10,6 +10,7 @@ use crate::rules::expressions::next_value;
 use crate::rules::sequence::{KEY, Position, Sequence};
 use crate::run::Run;
 use crate::syntax::definitions::{OnCommit, SequenceOption};
+use crate::table::no_column;
 use ebla_client::v1;
 use ebla_schema::Type;
 
