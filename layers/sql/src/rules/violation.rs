@@ -3,14 +3,12 @@
 use super::enforcer::CONSTRAINT;
 use crate::error::{Failure, failure};
 use crate::table::Table;
+use crate::write::changes::DUPLICATE;
 use ebla_client::Reason;
 use ebla_pgtypes::strings::quote_ident;
 use ebla_schema::{Datum, Schema, Type};
 
 pub(super) const EXISTS: &str = "already exists";
-
-/// The fact of an error that has the key of a duplicate row.
-pub(crate) const DUPLICATE: &str = "duplicate";
 
 /// A constraint does not hold.
 pub(super) fn violated(state: &str, (table, name): (&str, &str), parent: Option<&str>) -> Failure {

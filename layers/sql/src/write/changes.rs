@@ -1,11 +1,10 @@
 //! Changes of rows, each on the condition that its row still has the version that was read.
 
+use super::deferred::Deferred;
 use super::receipt::Receipt;
-use super::references::Deferred;
 use crate::draft::Draft;
 use crate::error::{Failure, Result, SQLSTATE, changed, failure};
 use crate::limits::{CHANGE_BYTES, FLUSH_BYTES, WRITTEN_ROW_BYTES};
-use crate::rules::violation::DUPLICATE;
 use bytes::Bytes;
 use ebla_client::{Action, Batch, Cause, Client, Condition, Error, Hlc, Reason, v1};
 use ebla_kernel::key::is_entry;
@@ -20,6 +19,9 @@ use std::sync::Arc;
 
 pub(super) const PERMIT_PARTS: &str =
     "or permit several batches with --partial or SET ebla.partial = on, outside of a transaction";
+
+/// The fact of an error that has the key of a duplicate row.
+pub(crate) const DUPLICATE: &str = "duplicate";
 
 /// What a row must be for its change to apply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

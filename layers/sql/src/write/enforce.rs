@@ -5,8 +5,9 @@
 
 use super::changes::{Change, Changes, Expected, duplicate};
 use super::defaults;
+use super::deferred::Reference;
 use super::locking::newly_taken;
-use super::references::{Reference, View};
+use super::references::View;
 use super::target::{Edit, Target};
 use crate::error::Result;
 use crate::fast_path::gives_up;

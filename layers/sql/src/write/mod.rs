@@ -17,6 +17,7 @@
 //! | `changes.rs`, `commit.rs`, `commit_draft.rs` | conditional changes; their commit; the same with definitions |
 //! | `receipt.rs` | makes a transaction idempotent |
 //! | `definitions/` | `CREATE`, `ALTER` and `DROP` |
+//! | `deferred.rs` | the checks that wait for the end of a transaction |
 
 mod arbiters;
 pub(crate) mod changes;
@@ -24,6 +25,7 @@ pub(crate) mod commit;
 mod commit_draft;
 pub(crate) mod copy;
 mod defaults;
+mod deferred;
 pub(crate) mod definitions;
 mod enforce;
 mod insert;

@@ -1,11 +1,12 @@
 //! The checks of foreign keys, on rows and entries as a statement sees them now.
 
 use super::changes::{Change, Changes, check_size};
+use super::deferred::Reference;
 use crate::error::{Failure, Result};
 use crate::limits::{CHILD_READS_AT_ONCE, GETS_AT_ONCE};
 use crate::locks::{Request, Wait};
 use crate::read::wire_row;
-use crate::rules::{Deferral, Referrer};
+use crate::rules::Referrer;
 use crate::run::Run;
 use crate::table::Table;
 use bytes::Bytes;
@@ -13,22 +14,8 @@ use ebla_client::v1::{self, LockMode};
 use ebla_kernel::constraint::Claim;
 use ebla_kernel::range::KeyRange;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use rpds::RedBlackTreeMapSync;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-
-/// One check: a child has no entry with a prefix, or else a parent has a key.
-#[derive(Clone, Debug)]
-pub(crate) struct Reference {
-    child: String,
-    pub(super) prefix: Bytes,
-    /// None for `RESTRICT`.
-    pub(super) parent: Option<(String, Bytes)>,
-    name: String,
-    pub(super) deferral: Deferral,
-    /// What its error describes.
-    source: (Arc<Table>, Claim, v1::Row),
-}
 
 impl Reference {
     /// For a claim that a row begins.
@@ -64,33 +51,6 @@ impl Reference {
             deferral: referrer.actions.deferral,
             source: (Arc::clone(table), claim.clone(), row.clone()),
         }
-    }
-}
-
-/// The checks that wait for the end of a transaction.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Deferred {
-    checks: RedBlackTreeMapSync<Bytes, Reference>,
-    /// What `SET CONSTRAINTS` has said, by name. `ALL` has the empty one.
-    pub(crate) modes: BTreeMap<String, bool>,
-}
-
-impl Deferred {
-    pub(super) fn defers(&self, Reference { name, deferral, .. }: &Reference) -> bool {
-        let mode = self.modes.get(name).or(self.modes.get("")).copied();
-        *deferral != Deferral::Never && mode.unwrap_or(*deferral == Deferral::Deferred)
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.checks.is_empty()
-    }
-
-    pub(super) fn add(&mut self, reference: Reference) {
-        self.checks.insert_mut(reference.prefix.clone(), reference);
-    }
-
-    pub(super) fn append(&mut self, later: &Self) {
-        later.checks.values().for_each(|reference| self.add(reference.clone()));
     }
 }
 

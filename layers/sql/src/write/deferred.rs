@@ -1,0 +1,50 @@
+//! The checks of foreign keys that a transaction has deferred.
+
+use crate::rules::Deferral;
+use crate::table::Table;
+use bytes::Bytes;
+use ebla_client::v1;
+use ebla_kernel::constraint::Claim;
+use rpds::RedBlackTreeMapSync;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// One check: a child has no entry with a prefix, or else a parent has a key.
+#[derive(Clone, Debug)]
+pub(crate) struct Reference {
+    pub(crate) child: String,
+    pub(crate) prefix: Bytes,
+    /// None for `RESTRICT`.
+    pub(crate) parent: Option<(String, Bytes)>,
+    pub(crate) name: String,
+    pub(crate) deferral: Deferral,
+    /// What its error describes.
+    pub(crate) source: (Arc<Table>, Claim, v1::Row),
+}
+
+/// The checks that wait for the end of a transaction.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Deferred {
+    pub(crate) checks: RedBlackTreeMapSync<Bytes, Reference>,
+    /// What `SET CONSTRAINTS` has said, by name. `ALL` has the empty one.
+    pub(crate) modes: BTreeMap<String, bool>,
+}
+
+impl Deferred {
+    pub(crate) fn defers(&self, Reference { name, deferral, .. }: &Reference) -> bool {
+        let mode = self.modes.get(name).or(self.modes.get("")).copied();
+        *deferral != Deferral::Never && mode.unwrap_or(*deferral == Deferral::Deferred)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.checks.is_empty()
+    }
+
+    pub(crate) fn add(&mut self, reference: Reference) {
+        self.checks.insert_mut(reference.prefix.clone(), reference);
+    }
+
+    pub(crate) fn append(&mut self, later: &Self) {
+        later.checks.values().for_each(|reference| self.add(reference.clone()));
+    }
+}
