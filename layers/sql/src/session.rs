@@ -18,7 +18,7 @@ mod queries;
 mod writes;
 
 pub use connection::Grouping;
-pub use generated::{Confinement, TABLE_PARAMETER};
+pub use generated::TABLE_PARAMETER;
 
 use crate::answer::Answer;
 use crate::binder::Purpose;
@@ -34,8 +34,9 @@ use crate::locks::{Locker, Locks};
 use crate::pages::Page;
 use crate::parameters::{Parameters, are_plainly_valid};
 use crate::prepared::{Prepared, explained, plan_column};
-use crate::read::Reading;
+use crate::read::{Confinement, Reading};
 use crate::run::Run;
+use crate::run::caller::Status;
 use crate::settings::{
     AT, BOUNDED, FOREVER, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT, LENIENT, PARTIAL, Settings, TIMEOUT,
     search_path,
@@ -43,7 +44,7 @@ use crate::settings::{
 use crate::syntax::commands::Command;
 use crate::syntax::{Statement, parse, parse_lenient};
 use crate::table::Table;
-use crate::transaction::{State, Status, Transaction};
+use crate::transaction::{State, Transaction};
 use crate::write::changes::Progress;
 use crate::write::commit::{Commit, Scope};
 use crate::write::copy::CopyInput;

@@ -3,8 +3,8 @@
 use super::Backend;
 use crate::governor::lock;
 use crate::limits::SHOWN_QUERY_BYTES;
+use crate::run::caller::Status;
 use crate::settings::Shared;
-use crate::transaction::Status;
 use ebla_pgtypes::session::Session as _;
 use sha2::{Digest as _, Sha256};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

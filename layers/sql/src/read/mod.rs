@@ -38,7 +38,6 @@ use crate::error::{CONFLICT, Result, failure, read_only};
 use crate::fast_path::FastPath;
 use crate::fragment::Fragment;
 use crate::limits::{FAST_KEYS_AT_ONCE, GETS_AT_ONCE};
-use crate::session::Confinement;
 use crate::settings::{BOUNDED, PUSHDOWN, READ_ONLY, Settings};
 use crate::table::Table;
 use crate::write::changes::Changes;
@@ -56,7 +55,11 @@ use ebla_kernel::range::KeyRange;
 use ebla_proto::definition::definitions;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use read_set::Reads;
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Sorted and disjoint ranges, by table.
+pub type Confinement = Arc<HashMap<String, Vec<KeyRange>>>;
 
 /// What all scans of a statement share.
 #[derive(Debug)]

@@ -5,7 +5,9 @@
 //! | `timestamp.rs` | chooses the timestamp at which it reads |
 //! | `execution.rs` | optimizes and executes its plans |
 //! | `locking.rs` | locks the rows that it has found |
+//! | `caller.rs` | what it knows of its session |
 
+pub(crate) mod caller;
 mod execution;
 mod locking;
 mod timestamp;
@@ -26,8 +28,8 @@ use crate::settings::Settings;
 use crate::syntax::references;
 use crate::table::Content;
 use crate::table::Table;
-use crate::transaction::Caller;
 use crate::view::View;
+use caller::Caller;
 use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast::Query;
 use ebla_client::{Client, Hlc, Reason, v1};

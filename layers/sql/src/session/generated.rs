@@ -6,21 +6,17 @@ use crate::arrays::Row;
 use crate::error::{bad_query, sqlstate};
 use crate::parameters::{from_json_forms, hint, widened};
 use crate::prepared::Prepared;
+use crate::read::Confinement;
 use crate::syntax::Statement;
 use crate::table::{Content, Table};
 use crate::write::receipt::Receipt;
 use ebla_client::Error;
-use ebla_kernel::range::KeyRange;
 use ebla_schema::Column;
 use futures::future::BoxFuture;
-use std::collections::HashMap;
 use std::sync::Arc;
 
 /// The name under which a statement reads its table-valued parameter.
 pub const TABLE_PARAMETER: &str = "$rows";
-
-/// Sorted and disjoint ranges, by table.
-pub type Confinement = Arc<HashMap<String, Vec<KeyRange>>>;
 
 impl Session {
     /// Hides all other rows of these tables from its statements. The servers still check each read.
