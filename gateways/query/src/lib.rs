@@ -147,10 +147,9 @@ async fn next_response(unsent: Unsent) -> Result<Option<(v1::SqlResponse, Unsent
         let Some(row) = answer.next_row().await? else {
             return Ok(Some((v1::SqlResponse { summary: Some(answer.summary()), ..response }, None)));
         };
-        let texts = row
-            .iter()
-            .zip(&*answer.columns)
-            .map(|(value, column)| (!value.is_null()).then(|| json_forms::text(value, column, &answer)));
+        let texts = row.iter().zip(&*answer.columns).map(|(value, column)| {
+            (!value.is_null()).then(|| json_forms::text(value, column, &answer.context))
+        });
         let row = v1::QueryRow {
             values: Answer::printing(&row, || texts.map(|text| v1::QueryValue { text }).collect()),
         };

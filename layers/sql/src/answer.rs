@@ -28,7 +28,7 @@ pub struct Answer {
     /// Rows that it wrote or deleted.
     pub changed: Option<u64>,
     /// What its values are printed with.
-    pub(crate) context: Arc<Context>,
+    pub context: Arc<Context>,
     /// Why the statement had no effect.
     pub warning: Option<Error>,
     ready: std::vec::IntoIter<Row>,

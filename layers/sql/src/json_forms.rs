@@ -5,8 +5,8 @@
 //! Like any modifier, it passes through subqueries and views, and a cast removes it.
 //! A `regtype` that was looked up by its name has it too, and is shown as an OID.
 
-use crate::Answer;
 use crate::typed::Typed;
+use ebla_pgtypes::Context;
 use ebla_pgtypes::containers::{dimension_count, with_dimensions};
 use ebla_pgtypes::objects::vectors;
 use ebla_pgtypes::types::{array_of, base};
@@ -101,11 +101,11 @@ pub fn type_name(column: &Column) -> String {
 
 /// The text of a value that is not NULL.
 #[must_use]
-pub fn text(value: &Datum<'_>, column: &Column, answer: &Answer) -> String {
+pub fn text(value: &Datum<'_>, column: &Column, context: &Context) -> String {
     match column.modifier {
         Some(NUMBER) => number_json(value).trim_matches('"').to_owned(),
         _ if let Some(kind) = shown_as(&column.kind)
-            && let Ok(shown) = ebla_pgtypes::cast(value, &column.kind, &kind, &answer.context) =>
+            && let Ok(shown) = ebla_pgtypes::cast(value, &column.kind, &kind, context) =>
         {
             shown.text(&kind).into_owned()
         }

@@ -13,7 +13,7 @@
 //! | `constraints.rs` | constraints, defaults, sequences and comments |
 //! | `enums.rs` | enumerated types |
 //! | `views.rs` | the dependencies of views, and their text for `pg_dump` |
-//! | `types.rs` | the modifiers of types; reads their names |
+//! | `types.rs` | reads the names of types |
 //! | `record.rs` | the definitions and marks in the record of a table |
 
 mod built_in;

@@ -1,20 +1,10 @@
-//! The modifiers of decimals, and the parser of type names.
+//! The parser of type names.
 
 use crate::error::{Result, bad_query, sqlstate};
 use crate::syntax::type_among;
 use datafusion::sql::sqlparser::ast::{Expr, SelectItem, Statement};
 use ebla_pgtypes::objects::Catalog;
-use ebla_pgtypes::objects::types::MODIFIER_HEADER;
 use ebla_schema::Type;
-
-/// The digits of a decimal, as `atttypmod` has them.
-pub(crate) fn modifier(kind: &Type) -> i64 {
-    if let Type::Decimal(digits, scale) = kind.element() {
-        (i64::from(*digits) << 16) + i64::from(*scale) + i64::from(MODIFIER_HEADER)
-    } else {
-        -1
-    }
-}
 
 /// The type that the input of `regtype` names.
 pub(super) fn parse_type(name: &str, catalog: &Catalog) -> ebla_pgtypes::Result<Type> {

@@ -3,9 +3,8 @@
 use super::batching::{BATCHING, Batching};
 use super::joins::{BUILD, Forecast};
 use super::{checkpoint, checkpoints, lock, memory, scratch, sizes};
-use crate::arrays::batch;
 use crate::memory::Charge;
-use datafusion::arrow::array::{RecordBatch, UInt64Array};
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions, UInt64Array};
 use datafusion::arrow::compute::take_arrays;
 use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -211,7 +210,8 @@ impl Output {
         let count = long.num_rows().min(self.guard.batching.rows);
         self.rest = (count < long.num_rows()).then(|| long.slice(count, long.num_rows() - count));
         let columns = take_arrays(long.columns(), &UInt64Array::from_iter_values(0..count as u64), None)?;
-        Ok(batch(long.schema_ref(), columns, count)?)
+        let options = RecordBatchOptions::new().with_row_count(Some(count));
+        Ok(RecordBatch::try_new_with_options(long.schema(), columns, &options)?)
     }
 
     fn measure(&mut self, batch: &RecordBatch) -> crate::error::Result<()> {

@@ -34,6 +34,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{Expr, lit};
 use ebla_pgtypes::containers::{dimension_count, literal_dimensions};
+use ebla_pgtypes::objects::types::MODIFIER_HEADER;
 use ebla_pgtypes::{Context, Value, Volatility};
 use ebla_schema::{Datum, Type};
 use lists::Lists;
@@ -69,8 +70,7 @@ impl Typed {
 
     /// For a column or a cast. The digits of other decimals are only bounds, which drivers must not see.
     pub(crate) fn with_declared_digits(self) -> Self {
-        let digits =
-            i32::try_from(crate::catalog::types::modifier(&self.kind)).ok().filter(|digits| *digits > 0);
+        let digits = i32::try_from(decimal_modifier(&self.kind)).ok().filter(|digits| *digits > 0);
         Self { modifier: self.modifier.or(digits), ..self }
     }
 
@@ -138,5 +138,14 @@ impl Typer {
         let field = crate::arrays::field(&ebla_schema::Column::new("", kind.clone()));
         let placeholder = Placeholder::new_with_field(format!("${}", index + 1), Some(field.into()));
         Typed::new(Expr::Placeholder(placeholder), kind)
+    }
+}
+
+/// The digits of a decimal, as `atttypmod` has them.
+pub(crate) fn decimal_modifier(kind: &Type) -> i64 {
+    if let Type::Decimal(digits, scale) = kind.element() {
+        (i64::from(*digits) << 16) + i64::from(*scale) + i64::from(MODIFIER_HEADER)
+    } else {
+        -1
     }
 }
