@@ -8,7 +8,7 @@ use crate::fragment::layout::{Family, HIDDEN, KEY_BYTES, Layout};
 use crate::rules::Rules;
 use crate::syntax::definitions::OnCommit;
 use crate::typed::lists::has_nested_array;
-use ebla_client::{Client, Reason, Shape, v1};
+use ebla_client::{Shape, v1};
 use ebla_feed::Feed;
 use ebla_kernel::range::KeyRange;
 use ebla_schema::{Column, KeyPattern, Schema, Type};
@@ -50,22 +50,6 @@ pub(crate) struct Table {
     pub(crate) rows_estimate: Option<usize>,
     /// Scans read no other keys.
     pub(crate) confined_to: Option<Vec<KeyRange>>,
-}
-
-/// Creates a system table of one tablet, unless it exists.
-pub(crate) async fn create_system_table(
-    client: &Client,
-    name: &str,
-    spec: Option<v1::TableSpec>,
-) -> Result<()> {
-    let created = match client.cached_table(name).await {
-        Err(error) if error.reason() == Reason::TableNotFound => {
-            let table = v1::CreateTableRequest { name: name.to_owned(), spec, ..Default::default() };
-            client.admin().create_table_together(table, 0, "").await.map(drop)
-        }
-        found => found.map(drop),
-    };
-    created.or_else(|error| if error.reason() == Reason::TableExists { Ok(()) } else { Err(error.into()) })
 }
 
 impl Table {

@@ -11,13 +11,13 @@ use crate::error::Result;
 use crate::limits::{
     LARGE_COMMIT_TIMEOUT, REDO_CHUNK_BYTES, REDO_CHUNK_PATIENCE_MS, REDO_KEPT, REDO_PATIENCE,
 };
+use crate::run::system_tables::{create_redo_table, request};
 use bytes::Bytes;
 use ebla_client::{Action, Cause, Client, Condition, Error, Hlc, Outcome, Reason, Row, Scan, v1};
 use ebla_feed::Feeds;
 use ebla_kernel::definition::{Definition, PENDING, TABLE};
 use ebla_kernel::meta::REDO_TABLES;
 use ebla_kernel::op::Op;
-use ebla_proto::convert::op_to_wire;
 use ebla_proto::definition::to_wire;
 use futures::TryStreamExt as _;
 use prost::Message as _;
@@ -39,19 +39,6 @@ fn prefix(id: &[u8]) -> Vec<u8> {
     [id, b"."].concat()
 }
 
-/// Creates the table of records unless it exists, and returns its name.
-pub(crate) async fn create_table(client: &Client, encrypted: bool) -> Result<&'static str> {
-    let table = REDO_TABLES[usize::from(encrypted)];
-    let spec = v1::TableSpec { policy: v1::Policy::Strict.into(), encrypted, ..Default::default() };
-    crate::table::create_system_table(client, table, Some(spec)).await.map(|()| table)
-}
-
-pub(crate) fn request(table: &str, ops: impl IntoIterator<Item = Op>) -> v1::CommitRequest {
-    let ops = ops.into_iter().map(op_to_wire).collect();
-    let part = v1::CommitPart { table: table.to_owned(), ops, ..Default::default() };
-    v1::CommitRequest { parts: vec![part], ..Default::default() }
-}
-
 fn delete((key, ts): (Bytes, Hlc)) -> Op {
     Op { condition: Some(Condition::TsIs(ts)), action: Action::Delete { key, cause: Cause::Deleted } }
 }
@@ -69,7 +56,7 @@ impl<'a> Redo<'a> {
         writes: &v1::CommitRequest,
         encrypted: bool,
     ) -> Result<Self> {
-        let (table, id) = (create_table(client, encrypted).await?, uuid::Uuid::now_v7().to_string());
+        let (table, id) = (create_redo_table(client, encrypted).await?, uuid::Uuid::now_v7().to_string());
         let (encoded, mut chunks) = (Bytes::from(writes.encode_to_vec()), Vec::new());
         for (number, chunk) in encoded.chunks(REDO_CHUNK_BYTES).enumerate() {
             let key = Bytes::from(format!("{id}.{number:04}"));

@@ -2,8 +2,8 @@
 
 use super::Actor;
 use crate::error::{Result, failure};
+use crate::run::system_tables::create_system_table;
 use crate::settings::LOCK_TIMEOUT;
-use crate::table::create_system_table;
 use ebla_client::v1::LockMode;
 use ebla_client::{LockWait, Reason, RowLocks};
 use ebla_kernel::meta::LOCKS_TABLE;

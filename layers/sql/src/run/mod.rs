@@ -6,10 +6,12 @@
 //! | `execution.rs` | optimizes and executes its plans |
 //! | `locking.rs` | locks the rows that it has found |
 //! | `caller.rs` | what it knows of its session |
+//! | `system_tables.rs` | the tables that a worker writes with its own rights |
 
 pub(crate) mod caller;
 mod execution;
 mod locking;
+pub(crate) mod system_tables;
 mod timestamp;
 
 use crate::arrays::Row;

@@ -4,9 +4,9 @@ use super::deferred::Deferred;
 use super::receipt::Receipt;
 use crate::draft::Draft;
 use crate::error::{Failure, Result, SQLSTATE, changed, failure};
-use crate::limits::{CHANGE_BYTES, FLUSH_BYTES, WRITTEN_ROW_BYTES};
+use crate::limits::{CHANGE_BYTES, FLUSH_BYTES, RETRY_PAUSE_MAX, WRITTEN_ROW_BYTES};
 use bytes::Bytes;
-use ebla_client::{Action, Batch, Cause, Client, Condition, Error, Hlc, Reason, v1};
+use ebla_client::{Action, Batch, Cause, Client, Condition, Error, Hlc, Outcome, Reason, v1};
 use ebla_kernel::key::is_entry;
 use ebla_kernel::limits::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
 use ebla_kernel::op::Op;
@@ -82,6 +82,19 @@ pub(crate) async fn operations(client: &Client, table: &str, changes: Vec<&Chang
 
 pub(crate) fn batch(operations: impl IntoIterator<Item = Op>) -> Batch {
     operations.into_iter().fold(Batch::new(), |batch, op| batch.op(op.condition, op.action))
+}
+
+/// Asks for an unknown outcome until the statement is interrupted.
+pub(crate) async fn resolve(client: &Client, mut outcome: Outcome) -> Outcome {
+    while let Outcome::Unknown(ticket) = &outcome {
+        tokio::time::sleep(RETRY_PAUSE_MAX).await;
+        match client.outcome(ticket).await {
+            Ok(told) => outcome = told,
+            Err(error) if error.is_retryable() || error.reason() == Reason::TimedOut => {}
+            Err(_) => break,
+        }
+    }
+    outcome
 }
 
 /// The operation whose condition has failed.

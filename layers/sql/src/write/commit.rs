@@ -1,11 +1,13 @@
 //! Writes all changes of a statement or a transaction, or none.
 
-use super::changes::{Changes, Expected, PERMIT_PARTS, Progress, TableChanges, batch, failed_operation};
+use super::changes::{
+    Changes, Expected, PERMIT_PARTS, Progress, TableChanges, batch, failed_operation, resolve,
+};
 use crate::error::{CONFLICT, Failure, Result, SQLSTATE, changed, failure, refuse_if};
-use crate::limits::{LARGE_COMMIT_TIMEOUT, RETRY_PAUSE_MAX};
+use crate::limits::LARGE_COMMIT_TIMEOUT;
 use crate::locks::{Held, Locker, lacks_transactions};
 use crate::read::Reading;
-use ebla_client::{Client, Error, Outcome, ReadSet, Reason, WriteOptions, v1};
+use ebla_client::{Error, Outcome, ReadSet, Reason, WriteOptions, v1};
 use ebla_kernel::limits::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
 use ebla_kernel::meta::draft_of;
 use ebla_proto::convert::op_to_wire;
@@ -197,17 +199,4 @@ fn with_hint(error: Error) -> Error {
          nothing was written: change fewer rows, {PERMIT_PARTS}"
     );
     Error::new(error.reason(), hint)
-}
-
-/// Asks for an unknown outcome until the statement is interrupted.
-pub(super) async fn resolve(client: &Client, mut outcome: Outcome) -> Outcome {
-    while let Outcome::Unknown(ticket) = &outcome {
-        tokio::time::sleep(RETRY_PAUSE_MAX).await;
-        match client.outcome(ticket).await {
-            Ok(told) => outcome = told,
-            Err(error) if error.is_retryable() || error.reason() == Reason::TimedOut => {}
-            Err(_) => break,
-        }
-    }
-    outcome
 }

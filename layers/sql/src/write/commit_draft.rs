@@ -1,7 +1,7 @@
 //! Commits a transaction that has definitions. Its writes to existing tables follow from a [redo record](Redo).
 
-use super::changes::{Changes, Progress};
-use super::commit::{Commit, resolve};
+use super::changes::{Changes, Progress, resolve};
+use super::commit::Commit;
 use crate::draft::publish::overtaken;
 use crate::draft::redo::Redo;
 use crate::error::{Result, refuse_if};

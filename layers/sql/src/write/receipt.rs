@@ -4,10 +4,10 @@
 //! fences a commit that has not arrived. A conditional write replaces only a receipt whose commit was reverted. So at
 //! most one attempt commits. Receipts share the tables of redo records, which only workers read.
 
-use super::commit::resolve;
-use crate::draft::redo::{create_table, request};
+use super::changes::resolve;
 use crate::error::{Result, changed};
 use crate::limits::RECEIPT_KEPT;
+use crate::run::system_tables::{create_redo_table, request};
 use bytes::Bytes;
 use ebla_client::{Action, Client, Condition, Error, Outcome, Reason, v1};
 use ebla_kernel::meta::REDO_TABLES;
@@ -64,14 +64,14 @@ impl Receipt {
     /// # Errors
     /// Those of a commit.
     pub async fn store_empty(client: &Client, key: String, ttl_ms: u64) -> Result<(), Error> {
-        let table = create_table(client, false).await?;
+        let table = create_redo_table(client, false).await?;
         let action = Action::Set { key: key.into(), value: Bytes::new(), ttl_ms: Some(ttl_ms) };
         client.commit(request(table, [Op { condition: None, action }])).await?.committed().map(drop)
     }
 
     /// Gives a commit its token, and stores the receipt.
     pub(super) async fn store(&self, commit: &mut v1::CommitRequest) -> Result<()> {
-        let table = create_table(&self.client, self.is_encrypted).await?;
+        let table = create_redo_table(&self.client, self.is_encrypted).await?;
         let writes = commit.parts.iter().any(|part| !part.ops.is_empty());
         let ticket = writes.then(|| self.client.ticket_of(commit)).transpose()?;
         commit.token = ticket.as_ref().map(|ticket| token_to_wire(ticket.token));
