@@ -2,10 +2,12 @@
 
 use crate::answer::Answer;
 use crate::arrays::Row;
+use crate::catalog::facts::{Facts, facts};
 use crate::error::unsupported;
+use crate::governor::lock;
 use crate::syntax::commands::{BACKWARD, Declaration, Motion};
 use ebla_client::Error;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 /// An answer with its position.
 pub struct Cursor {
@@ -31,14 +33,22 @@ pub(crate) struct Cursors(Arc<Mutex<Vec<Weak<Listing>>>>);
 
 impl Cursors {
     pub(crate) fn add(&self, answer: Answer, listing: Listing) -> Cursor {
-        let (mut all, listing) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), Arc::new(listing));
+        let (mut all, listing) = (lock(&self.0), Arc::new(listing));
         all.retain(|cursor| cursor.strong_count() > 0);
         all.push(Arc::downgrade(&listing));
         Cursor { listing: Some(listing), ..answer.into() }
     }
 
-    pub(crate) fn all(&self) -> Vec<Arc<Listing>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(Weak::upgrade).collect()
+    /// The rows of `pg_cursors`.
+    pub(crate) fn facts(&self) -> Vec<Facts> {
+        let row = |cursor: Arc<Listing>| {
+            let declared = &cursor.declaration;
+            facts! {
+                name: declared.name, statement: cursor.sql, is_holdable: declared.is_holdable,
+                is_binary: declared.is_binary, creation_time: cursor.created_us,
+            }
+        };
+        lock(&self.0).iter().filter_map(Weak::upgrade).map(row).collect()
     }
 }
 

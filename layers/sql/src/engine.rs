@@ -1,15 +1,16 @@
 //! What all statements of a worker share: DataFusion's settings, memory, temporary files, and the limit of concurrent statements.
 
-use crate::arrays::UTC;
 use crate::effects::activity::Activities;
 use crate::effects::sequences::Queues;
 use crate::error::Result;
 use crate::fast_path::plans::Plans;
 use crate::fast_path::tables::Tables;
+use crate::functions::OPTIONS;
 use crate::governor::slots::Slots;
 use crate::governor::{self, checkpoints, threads};
 use crate::limits::{FAST_MEMORY_BYTES, JOINED_VALUES_MAX, SPILL_BYTES_MAX};
 use crate::memory::{Account, StatementPool};
+use datafusion::common::config::ConfigOptions;
 use datafusion::execution::disk_manager::{DiskManager, DiskManagerMode};
 use datafusion::execution::memory_pool::{FairSpillPool, GreedyMemoryPool};
 use datafusion::execution::runtime_env::RuntimeEnv;
@@ -89,11 +90,6 @@ impl Engine {
         name.strip_prefix("datafusion-").is_some_and(is_random)
     }
 
-    /// One that runs nothing, and reaches no cluster.
-    pub(crate) fn for_planning() -> Arc<Self> {
-        Self::new(0, 0, PathBuf::new(), Feeds::new(String::new(), ebla_client::Client::builder(), None))
-    }
-
     /// Statements that are running.
     #[must_use]
     pub fn running(&self) -> usize {
@@ -122,7 +118,7 @@ impl Engine {
 
     pub(crate) fn state(&self, is_parallel: bool) -> &SessionState {
         self.states[usize::from(is_parallel)].get_or_init(|| {
-            let mut config = SessionConfig::new().set_str("datafusion.execution.time_zone", UTC);
+            let mut config = SessionConfig::from(ConfigOptions::clone(&OPTIONS));
             let options = config.options_mut();
             options.execution.sort_spill_reservation_bytes = self.query_bytes.min(PARTITION_BYTES) / 8;
             // The output of a fragment may be null where the plan knows better.
@@ -148,7 +144,6 @@ impl Engine {
                 .with_physical_optimizer_rules(checkpoints::in_physical_rules(
                     crate::optimizer::physical_rules(),
                 ))
-                .with_query_planner(Arc::new(crate::extensions::Extensions))
                 .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())
                 .with_window_functions(SessionStateDefaults::default_window_functions())
                 .build()

@@ -4,36 +4,44 @@ use crate::sets::ProjectSet;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session;
 use datafusion::common::Result;
-use datafusion::execution::context::QueryPlanner;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
-use datafusion::logical_expr::{LogicalPlan, UserDefinedLogicalNode};
+use datafusion::logical_expr::{LogicalPlan, TableScan, UserDefinedLogicalNode};
 use datafusion::physical_expr::{EquivalenceProperties, LexOrdering};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::{ExecutionPlan, Partitioning, PlanProperties};
 use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner};
 use futures::future::BoxFuture;
 use std::future::ready;
-use std::sync::{Arc, LazyLock};
-
-#[derive(Debug)]
-pub(crate) struct Extensions;
+use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-// Under the lifetime bounds of these methods, rustc takes seconds to prove a future `Send`. So they have no async body.
-impl QueryPlanner for Extensions {
-    fn create_physical_plan<'a: 'f, 'b: 'f, 'c: 'f, 'f>(
-        &'a self,
-        plan: &'b LogicalPlan,
-        session: &'c dyn Session,
-    ) -> BoxFuture<'f, Result<Plan>> {
-        static PLANNER: LazyLock<DefaultPhysicalPlanner> =
-            LazyLock::new(|| DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(Extensions)]));
-        PLANNER.create_physical_plan(plan, session)
-    }
+/// The tables as the statement that runs a plan sees them.
+pub(crate) trait Storage: std::fmt::Debug + Send + Sync {
+    fn plan_scan(self: Arc<Self>, node: TableScan) -> Result<Plan>;
+
+    /// The rows that all its scans have read so far.
+    fn rows_read(&self) -> u64;
 }
 
+pub(crate) fn physical_planner(storage: Arc<dyn Storage>) -> DefaultPhysicalPlanner {
+    DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(Extensions(storage))])
+}
+
+struct Extensions(Arc<dyn Storage>);
+
+// Under the lifetime bounds of these methods, rustc takes seconds to prove a future `Send`. So they have no async body.
 impl ExtensionPlanner for Extensions {
+    fn plan_table_scan<'a: 'f, 'b: 'f, 'c: 'f, 'd: 'f, 'e: 'f, 'f>(
+        &'a self,
+        _: &'b dyn PhysicalPlanner,
+        node: &'c TableScan,
+        _: &'d dyn Session,
+        _: &'e PhysicalPlanningContext,
+    ) -> BoxFuture<'f, Result<Option<Plan>>> {
+        Box::pin(ready(Arc::clone(&self.0).plan_scan(node.clone()).map(Some)))
+    }
+
     fn plan_extension<'a: 'f, 'b: 'f, 'c: 'f, 'd: 'f, 'e: 'f, 'g: 'f, 'h: 'f, 'i: 'f, 'f>(
         &'a self,
         planner: &'b dyn PhysicalPlanner,
@@ -49,7 +57,7 @@ impl ExtensionPlanner for Extensions {
             Ok(set.physical(Arc::clone(&inputs[0]), arguments))
         };
         let plan = match node.as_any().downcast_ref::<crate::subqueries::Node>() {
-            Some(node) => Some(node.physical(inputs, session)),
+            Some(node) => Some(node.physical(inputs, session, Arc::clone(&self.0))),
             None => node.as_any().downcast_ref().map(project),
         };
         Box::pin(ready(plan.transpose()))

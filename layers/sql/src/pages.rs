@@ -5,13 +5,14 @@
 
 use crate::answer::Answer;
 use crate::binder::Planned;
+use crate::binder::source::Source;
 use crate::error::{Result, bad_query, failure};
 use crate::fragment::layout::KEY_BYTES;
 use crate::limits::{PAGE_POSITIONS_MAX, PAGE_ROWS_MAX};
 use crate::optimizer::trees::any_node;
 use crate::pushdown::sorted_scan;
+use crate::read::Reading;
 use crate::read::ranges::key_order;
-use crate::read::{Reading, Source};
 use crate::run::Run;
 use crate::traversal::Tree as _;
 use base64::Engine as _;
@@ -19,7 +20,6 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Buf as _;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, ident, lit};
 use ebla_client::{Reason, v1};
 use ebla_schema::{Datum, is_seeded};
@@ -153,6 +153,7 @@ impl Page {
             let mut nodes = std::iter::successors(Some(&optimized), |node| node.inputs().first().copied());
             let (scan, order) = sorted_scan(
                 nodes.find_map(|node| if let LogicalPlan::Sort(sort) = node { Some(sort) } else { None })?,
+                &run.reading,
             )?;
             is_reverse = key_order(&scan.table, &scan.conditions, &order)?;
         }
@@ -175,13 +176,9 @@ fn with_place(plan: &LogicalPlan) -> Option<LogicalPlanBuilder> {
         LogicalPlan::SubqueryAlias(node) => with_place(&node.input)?.alias(node.alias.clone()),
         LogicalPlan::Sort(node) if node.fetch.is_none() => return with_place(&node.input),
         LogicalPlan::TableScan(node) => {
-            let Source { table, reading, .. } =
-                Arc::unwrap_or_clone(Source::undecided(node).filter(|source| source.table.has_keys())?);
-            let scan = LogicalPlanBuilder::scan(
-                node.table_name.clone(),
-                provider_as_source(Arc::new(Source::new(table, reading, true))),
-                None,
-            );
+            let source = Source::undecided(node).filter(|source| source.table.has_keys())?;
+            let source = Source { schema: Source::schema_of(&source.table, true), ..source.clone() };
+            let scan = LogicalPlanBuilder::scan(node.table_name.clone(), Arc::new(source), None);
             scan.ok()?.project(
                 plan.schema().columns().into_iter().map(Expr::Column).chain([ident(KEY_BYTES).alias(PLACE)]),
             )

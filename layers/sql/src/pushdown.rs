@@ -7,13 +7,12 @@ use crate::limits::PUSHDOWN_NODES_MAX;
 use crate::optimizer::effects::lazy_condition;
 use crate::optimizer::trees::{columns, substitute};
 use crate::read::ranges::key_order;
-use crate::read::{Scan, Source, Top};
+use crate::read::{Decided, Reading, Scan, Top};
 use crate::subqueries::has_parameter;
 use crate::traversal::{Tree as _, transform_up_with_subqueries};
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::common::tree_node::{Transformed, TransformedResult as _};
 use datafusion::common::{Column, Result};
-use datafusion::datasource::provider_as_source;
 use datafusion::functions_aggregate::sum::sum_udaf;
 use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::{
@@ -22,11 +21,11 @@ use datafusion::logical_expr::{
 use datafusion::physical_expr::create_physical_expr;
 use std::sync::Arc;
 
-pub(crate) fn push_down(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub(crate) fn push_down(plan: LogicalPlan, reading: &Arc<Reading>) -> Result<LogicalPlan> {
     let rewrite = |node: LogicalPlan| {
         let pushed = match &node {
-            LogicalPlan::Aggregate(aggregate) => partial(aggregate),
-            LogicalPlan::Sort(sort) => top(sort),
+            LogicalPlan::Aggregate(aggregate) => partial(aggregate, reading),
+            LogicalPlan::Sort(sort) => top(sort, reading),
             _ => None,
         };
         Ok(pushed.map_or(Transformed::no(node), Transformed::yes))
@@ -35,14 +34,14 @@ pub(crate) fn push_down(plan: LogicalPlan) -> Result<LogicalPlan> {
 }
 
 /// The scan whose rows `plan` only renames and computes on, and `exprs` in terms of its columns.
-fn over_scan(plan: &LogicalPlan, exprs: Vec<Expr>) -> Option<(Scan, Vec<Expr>)> {
+fn over_scan(plan: &LogicalPlan, exprs: Vec<Expr>, reading: &Arc<Reading>) -> Option<(Scan, Vec<Expr>)> {
     let (input, exprs) = below_projections(plan, exprs)?;
-    Some((scan_of(input).filter(|scan| scan.table.runs_fragments())?, exprs))
+    Some((scan_of(input, reading).filter(|scan| scan.table.runs_fragments())?, exprs))
 }
 
-fn scan_of(plan: &LogicalPlan) -> Option<Scan> {
+fn scan_of(plan: &LogicalPlan, reading: &Arc<Reading>) -> Option<Scan> {
     let LogicalPlan::TableScan(node @ TableScan { fetch: None, skip: None, .. }) = plan else { return None };
-    Source::of(node)?.plain_scan(node.projection.as_deref(), &node.filters, None).ok()
+    Scan::of(node, reading)
 }
 
 /// The first node that does more than rename and compute, and `exprs` in terms of its columns.
@@ -61,20 +60,22 @@ fn below_projections(mut plan: &LogicalPlan, mut exprs: Vec<Expr>) -> Option<(&L
 }
 
 /// The scan below a sort, and the order in terms of its columns.
-pub(crate) fn sorted_scan(sort: &Sort) -> Option<(Scan, Vec<SortExpr>)> {
-    let (scan, exprs) = over_scan(&sort.input, sort.expr.iter().map(|key| key.expr.clone()).collect())?;
+pub(crate) fn sorted_scan(sort: &Sort, reading: &Arc<Reading>) -> Option<(Scan, Vec<SortExpr>)> {
+    let (scan, exprs) =
+        over_scan(&sort.input, sort.expr.iter().map(|key| key.expr.clone()).collect(), reading)?;
     Some((scan, sort.expr.iter().zip(exprs).map(|(key, expr)| key.with_expr(expr)).collect()))
 }
 
 /// The leaders send only candidates. The sort stays, and chooses among them.
-fn top(sort: &Sort) -> Option<LogicalPlan> {
+fn top(sort: &Sort, reading: &Arc<Reading>) -> Option<LogicalPlan> {
     let rows = sort.fetch.filter(|rows| *rows > 0)?;
     let (input, exprs) =
         below_projections(&sort.input, sort.expr.iter().map(|key| key.expr.clone()).collect())?;
     let order = sort.expr.iter().zip(exprs).map(|(key, expr)| key.with_expr(expr)).collect();
     let scan = match input {
         LogicalPlan::Filter(node) if !node.predicate.is_volatile() && !has_parameter(&node.predicate) => {
-            let (scan, filter) = (scan_of(&node.input)?, lazy_condition(node.predicate.clone()).ok()?);
+            let (scan, filter) =
+                (scan_of(&node.input, reading)?, lazy_condition(node.predicate.clone()).ok()?);
             let filter = create_physical_expr(
                 &filter,
                 node.input.schema(),
@@ -83,14 +84,11 @@ fn top(sort: &Sort) -> Option<LogicalPlan> {
             );
             Scan { top: Some(Top { order, rows, filter: Some(filter.ok()?) }), ..scan }
         }
-        _ => limited(scan_of(input)?, Top { order, rows, filter: None }),
+        _ => limited(scan_of(input, reading)?, Top { order, rows, filter: None }),
     };
     let decide = |node| match node {
         LogicalPlan::TableScan(node) => {
-            let source = provider_as_source(Arc::new(Source {
-                schema: node.source.schema(),
-                ..decided(scan.clone())
-            }));
+            let source = Arc::new(Decided { scan: scan.clone(), schema: node.source.schema() });
             Ok(Transformed::yes(LogicalPlan::TableScan(TableScan { source, ..node })))
         }
         other => Ok(Transformed::no(other)),
@@ -118,20 +116,13 @@ fn limited(mut scan: Scan, top: Top) -> Scan {
     Scan { top: Some(top), ..scan }
 }
 
-fn decided(scan: Scan) -> Source {
-    Source {
-        table: Arc::clone(&scan.table),
-        reading: Arc::clone(&scan.reading),
-        schema: Arc::clone(&scan.output),
-        decided: Some(scan),
-    }
-}
-
 /// The leaders aggregate their rows, and the worker aggregates their results.
-fn partial(node: &Aggregate) -> Option<LogicalPlan> {
+fn partial(node: &Aggregate, reading: &Arc<Reading>) -> Option<LogicalPlan> {
     let (functions, arguments): (Vec<_>, Vec<_>) = node.aggr_expr.iter().map(call).collect::<Option<_>>()?;
-    let (keys, (mut scan, exprs)) =
-        (node.group_expr.len(), over_scan(&node.input, [&node.group_expr[..], &arguments].concat())?);
+    let (keys, (mut scan, exprs)) = (
+        node.group_expr.len(),
+        over_scan(&node.input, [&node.group_expr[..], &arguments].concat(), reading)?,
+    );
     scan.fragment.columns = exprs.iter().map(Term::of).collect::<Option<_>>()?;
     scan.fragment.aggregates =
         Some(functions.iter().cloned().zip(scan.fragment.columns.split_off(keys)).collect());
@@ -160,7 +151,8 @@ fn partial(node: &Aggregate) -> Option<LogicalPlan> {
         .into_iter()
         .zip(node.schema.columns())
         .map(|(result, Column { relation, name, .. })| result.alias_qualified(relation, name));
-    let plan = LogicalPlanBuilder::scan("tablets", provider_as_source(Arc::new(decided(scan))), None);
+    let schema = Arc::clone(&scan.output);
+    let plan = LogicalPlanBuilder::scan("tablets", Arc::new(Decided { scan, schema }), None);
     plan.and_then(|plan| plan.aggregate(groups, merges)?.project(results)?.build()).ok()
 }
 

@@ -210,3 +210,7 @@ pub(crate) fn key_name(table: &str, rules: &Rules) -> String {
 pub(crate) fn no_column(name: &str) -> Failure {
     bad_query("42703", format!("there is no column {name:?}: see `ebla schema show`"))
 }
+
+pub(crate) fn feed_settings<T: serde::de::DeserializeOwned>(json: &str) -> Result<T> {
+    serde_json::from_str(json).map_err(|_| crate::error::unsupported("a feed with these settings"))
+}

@@ -189,6 +189,7 @@ impl Binder<'_> {
                 self.typer.call(symbol, operands)
             }
             _ if self.is_stored => self.stored_operator(left, symbol, right),
+            ("%", _) if self.is_lenient() => self.typer.lenient_remainder([left, right]),
             _ => self.typer.call(symbol, vec![left, right]),
         }
     }

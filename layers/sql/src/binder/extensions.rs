@@ -3,7 +3,7 @@
 use super::{Binder, constructs, nodes};
 use crate::arrays::{data_type, kind_of};
 use crate::error::{Result, bad_query, refuse_if};
-use crate::functions::FUNCTIONS;
+use crate::functions::{FUNCTIONS, OPTIONS};
 use crate::optimizer::trees::cast_if_needed;
 use crate::typed::Typed;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
@@ -104,7 +104,7 @@ impl Binder<'_> {
     }
 
     fn foreign_call(&self, function: &ScalarUDF, values: &[Typed]) -> Result<Typed> {
-        let configured = function.inner().with_updated_config(self.run.engine.state(false).config_options());
+        let configured = function.inner().with_updated_config(&OPTIONS);
         let function = configured.as_ref().unwrap_or(function);
         let mismatch = |_| {
             bad_query(

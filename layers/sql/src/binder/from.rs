@@ -1,22 +1,22 @@
 //! The items of `FROM`: tables, views and subqueries.
 
 use super::scope::{Lockable, Range, Scope};
+use super::source::Source;
 use super::table_functions::Expansion;
-use super::{Binder, Item, Rows};
+use super::{Binder, Environment, Item, Rows};
 use crate::arrays::data_type;
 use crate::catalog;
+use crate::catalog::resolved::{Relation, no_relation};
 use crate::derived::materialized::Materialized;
 use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
 use crate::fragment::layout::HIDDEN;
 use crate::limits::RELATIONS_MAX;
 use crate::optimizer::trees;
-use crate::read::Source;
-use crate::run::{Relation, no_relation};
+use crate::settings::PUSHDOWN;
 use crate::syntax::{folded, parts, references};
 use crate::table::Table;
 use crate::view::View;
 use datafusion::common::TableReference;
-use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use datafusion::sql::sqlparser::ast::{ObjectName, TableAlias, TableFactor, TableFunctionArgs};
 use ebla_schema::Type;
@@ -162,12 +162,15 @@ impl Binder<'_> {
         if self.counts.relations > RELATIONS_MAX {
             return Err(too_complex(format!("{RELATIONS_MAX} tables")));
         }
-        if let Some(table) = catalog::table(&reference, self.run) {
+        let Environment { listed, session, settings, ref context, .. } = *self.env;
+        if let Some(table) =
+            catalog::table(&reference, catalog::Sources { listed, session, settings, context })
+        {
             range.schema = Some(reference.schema().unwrap_or("pg_catalog").to_owned());
             return self.scan(Arc::new(table), range, alias);
         }
         let schema = range.schema.insert(reference.schema().unwrap_or("public").to_owned());
-        let found = self.run.relations.get(&range.name).filter(|_| schema == "public");
+        let found = self.env.relations.get(&range.name).filter(|_| schema == "public");
         if catalog::is_reserved(&reference)
             && found.is_none_or(|it| it.as_ref().is_err_and(|why| why.is("42P01")))
         {
@@ -180,7 +183,7 @@ impl Binder<'_> {
             Relation::Table(table) => return self.scan(table, range, alias),
             Relation::View(view) => self.view(&view)?,
             Relation::Materialized(feed) => {
-                let (plan, columns) = Materialized::plan(self.run, *feed)?;
+                let (plan, columns) = Materialized::plan(*feed, context)?;
                 let plan = LogicalPlanBuilder::from(plan).alias(self.qualifier(&range.name))?.build()?;
                 let items = columns
                     .iter()
@@ -208,15 +211,19 @@ impl Binder<'_> {
         alias: Option<&TableAlias>,
     ) -> Result<Input> {
         let shows_hidden = HIDDEN.iter().any(|name| self.mentioned.contains(*name));
-        let source = Source::new(Arc::clone(&table), Arc::clone(&self.run.reading), shows_hidden);
+        let source = Source {
+            name: range.name.clone(),
+            table: Arc::clone(&table),
+            schema: Source::schema_of(&table, shows_hidden),
+            takes_filters: table.runs_fragments() && self.env.settings.is_on(PUSHDOWN),
+        };
         let qualifier =
             self.qualifier(&alias.map_or_else(|| range.name.clone(), |alias| folded(&alias.name)));
         range.lockable = match table.has_rows() {
             true => Lockable::Rows(table.name.clone(), qualifier.clone()),
             false => Lockable::Refused("this kind of table"),
         };
-        let plan =
-            LogicalPlanBuilder::scan(qualifier, provider_as_source(Arc::new(source)), None)?.build()?;
+        let plan = LogicalPlanBuilder::scan(qualifier, Arc::new(source), None)?.build()?;
         let columns =
             table.columns.iter().filter(|column| shows_hidden || !HIDDEN.contains(&column.name.as_str()));
         let (key, family) = (table.key_columns(), Type::Map(Box::new(Type::Text), Box::new(Type::Text)));

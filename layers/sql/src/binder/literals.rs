@@ -2,14 +2,17 @@
 
 use super::{Binder, constructs, nodes};
 use crate::arrays::{batch, datums};
+use crate::catalog::enums;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::functions::physical;
 use crate::optimizer::trees;
 use crate::parameters;
 use crate::syntax::{bare, string_of, type_among, type_of, unqualified, user_type};
 use crate::typed::Typed;
+use crate::typed::routine::Routine;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::simplify::SimplifyContext;
-use datafusion::logical_expr::{Expr, lit};
+use datafusion::logical_expr::{Expr, ScalarUDFImpl as _, lit};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::sql::sqlparser::ast::{
     self, DataType, DateTimeField, IntervalFields, TypedString, UnaryOperator, Value,
@@ -40,6 +43,11 @@ pub(super) fn signed_number(expr: &ast::Expr) -> Option<String> {
         }
         _ => None,
     }
+}
+
+fn has_effect(node: &Expr) -> bool {
+    const PURE: [&str; 5] = ["clock_timestamp", "current_setting", "gen_random_uuid", "random", "timeofday"];
+    node.is_volatile_node() && Routine::of(node).is_some_and(|(call, _)| !PURE.contains(&call.name()))
 }
 
 fn untyped(text: &str) -> Typed {
@@ -83,7 +91,7 @@ impl Binder<'_> {
     }
 
     fn parameter(&self, name: &str) -> Result<Typed> {
-        let given = &self.run.parameters;
+        let given = self.env.parameters;
         let index = parameters::index_of(name).filter(|index| *index < given.types.len());
         let index = index
             .ok_or_else(|| bad_query("42P02", format!("there is no parameter {name}: write its value")))?;
@@ -171,12 +179,12 @@ impl Binder<'_> {
 
     /// The table or view that has this row type.
     pub(super) fn table_of_type(&self, kind: &DataType) -> Option<String> {
-        let is_table = |name: &String| self.run.relations.get(name).is_some_and(Result::is_ok);
-        user_type(kind).filter(|name| is_table(name) && self.run.enum_of_tables(name).is_none())
+        let is_table = |name: &String| self.env.relations.get(name).is_some_and(Result::is_ok);
+        user_type(kind).filter(|name| is_table(name) && enums::of_tables(self.env.relations, name).is_none())
     }
 
     fn type_of(&self, data_type: &DataType) -> Result<(Type, Option<i32>)> {
-        type_among(data_type, |name| self.run.enumeration(name))
+        type_among(data_type, |name| enums::named(self.env.relations, self.env.listed, name))
     }
 
     pub(super) fn try_cast(&mut self, expr: &ast::Expr, to: &DataType) -> Result<Typed> {
@@ -249,21 +257,17 @@ impl Binder<'_> {
             return Ok(constant);
         }
         refuse_if(!nodes::is_closed(&value.expr), &format!("a column or a subquery in {place}"))?;
+        refuse_if(
+            trees::contains(&value.expr, has_effect),
+            &format!("a function with an effect in {place}"),
+        )?;
         if trees::contains(&value.expr, |node| matches!(node, Expr::Placeholder(_))) {
             return Ok(Datum::Null);
         }
-        if self.run.reading.fast_path.is_some() {
-            return Err(crate::fast_path::gives_up());
-        }
-        let (expr, schema) = (
-            ExprSimplifier::new(SimplifyContext::builder().build()).simplify(value.expr)?,
-            DFSchema::empty(),
-        );
-        let result = self.run.state(false).create_physical_expr(expr, &schema)?.evaluate(&batch(
-            schema.inner(),
-            Vec::new(),
-            1,
-        )?)?;
+        let (simplifier, schema) =
+            (ExprSimplifier::new(SimplifyContext::builder().build()), DFSchema::empty());
+        let expr = simplifier.coerce(simplifier.simplify(value.expr)?, &schema)?;
+        let result = physical(&expr, &schema)?.evaluate(&batch(schema.inner(), Vec::new(), 1)?)?;
         Ok(datums(&result.into_array(1)?)?.pop().unwrap_or_default())
     }
 }

@@ -5,20 +5,19 @@
 use super::scope::{Allows, Lockable, Range, Scope};
 use super::sharing::count_nodes;
 use super::{Binder, Item, Rows, nodes};
-use crate::error::{Result, bad_query, failed, refuse_if, unsupported};
+use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::fragment::layout::KEY_BYTES;
 use crate::locks::Wait;
 use crate::subqueries::reads_work_table;
 use crate::syntax::locking::meaning;
 use crate::table::{Content, Table};
-use crate::typed::Typed;
 use datafusion::common::TableReference;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::sql::sqlparser::ast::{Distinct, LockClause, NonBlock, OrderByExpr, Query, Select};
 use datafusion::sql::sqlparser::tokenizer::Location;
 use ebla_client::v1::LockMode;
 use ebla_pgtypes::Volatility;
-use ebla_schema::{Datum, Type};
+use ebla_schema::Type;
 use std::sync::Arc;
 
 /// The columns that identify a version of a row.
@@ -39,8 +38,9 @@ pub(crate) struct LockingQuery {
     /// Without its limit. The result columns are followed by the [`VERSION`] of each mark.
     pub(crate) plan: LogicalPlan,
     pub(crate) marks: Vec<RowMark>,
-    pub(crate) offset: usize,
-    pub(crate) limit: Option<usize>,
+    /// They may have effects, so they are evaluated when the query runs.
+    pub(crate) offset: Option<Expr>,
+    pub(crate) limit: Option<Expr>,
 }
 
 impl LockingQuery {
@@ -115,15 +115,16 @@ impl Binder<'_> {
             (row_marks(&candidates.scope, &query.locks)?, Place::Text(select.select_token.0.span.start));
         let mut rows = self.limit(candidates.clone(), query)?;
         rows.items.truncate(rows.items.len() - VERSION.len() * marks.len());
-        if let Some(locked) = self.run.locked.get(&place) {
+        if let Some(locked) = self.env.locked.get(&place) {
             return self.scan_locked(rows.items, Content::Listed(locked.clone()));
         }
         if !marks.is_empty() {
             let (offset, limit) = match &rows.plan {
-                LogicalPlan::Limit(node) => (node.skip.as_deref(), node.fetch.as_deref()),
+                LogicalPlan::Limit(node) => (node.skip.as_deref().cloned(), node.fetch.as_deref().cloned()),
                 _ => (None, None),
             };
-            let (offset, limit) = (self.count(offset, "2201X")?.unwrap_or(0), self.count(limit, "2201W")?);
+            let is_closed = offset.iter().chain(&limit).all(nodes::is_closed);
+            refuse_if(!is_closed, "a column or a subquery in this LIMIT or OFFSET")?;
             let plan = self.standalone(candidates, true)?;
             let plan = plan.ok_or_else(|| unsupported("a FOR clause in a correlated or recursive query"))?;
             self.locking.push(LockingQuery { place, plan, marks, offset, limit });
@@ -139,11 +140,11 @@ impl Binder<'_> {
         self.typer.volatility.update(|own| own.max(before));
         self.next_subquery = Some(number + 1);
         let rows = rows?;
-        if let Some(kept) = self.run.locked.get(&place) {
+        if let Some(kept) = self.env.locked.get(&place) {
             return self.scan_locked(rows.items, Content::Listed(kept.clone()));
         }
         if is_volatile && let Some(plan) = self.standalone(rows.clone(), false)? {
-            self.locking.push(LockingQuery { place, plan, marks: Vec::new(), offset: 0, limit: None });
+            self.locking.push(LockingQuery { place, plan, marks: Vec::new(), offset: None, limit: None });
         }
         Ok(rows)
     }
@@ -184,13 +185,5 @@ impl Binder<'_> {
             }
         }
         Ok(Rows::new(input.plan, items))
-    }
-
-    /// The value of `LIMIT` or `OFFSET`. A negative one fails with `state`.
-    fn count(&self, count: Option<&Expr>, state: &str) -> Result<Option<usize>> {
-        let value =
-            |count: &Expr| self.evaluate(Typed::new(count.clone(), Type::Bigint), "this LIMIT or OFFSET");
-        let Some(Datum::Integer(count)) = count.map(value).transpose()? else { return Ok(None) };
-        count.try_into().map(Some).map_err(|_| failed(state, "a count of rows is negative: give 0 or more"))
     }
 }

@@ -1,4 +1,5 @@
 //! Parse analysis: turns the syntax tree of a query into a logical plan, by PostgreSQL's rules for names and types.
+//! [`bind`] knows only its [`Environment`]. It asks no server, takes no lock and runs no effect.
 //!
 //! A table keeps the names of its columns, under a qualifier that is unique in the statement. Every computed column
 //! gets a unique name such as `total#3`. So a reference means one column, at any depth of subqueries.
@@ -9,6 +10,7 @@
 //! | `select.rs`, `order.rs`, `grouping.rs` | the select list; `ORDER BY` and `DISTINCT`; `GROUP BY` |
 //! | `changes.rs`, `locking.rs` | the query of an `UPDATE` or `DELETE`; `FOR UPDATE` |
 //! | `from.rs`, `joins.rs`, `table_functions.rs` | tables and views; joins; set-returning functions |
+//! | `materialized.rs` | the query of a materialized view |
 //! | `scope.rs`, `names.rs` | what a name refers to; the names of result columns |
 //! | `expressions.rs`, `literals.rs` | operators and special syntax; constants, parameters, casts and assignments |
 //! | `predicates.rs`, `subqueries.rs` | `IN`, `ANY`, `ALL` and comparisons of rows; subqueries in expressions |
@@ -17,7 +19,7 @@
 //! | `extensions.rs`, `pg_proc.txt` | functions that only DataFusion has; the names of PostgreSQL's |
 //! | `released_types.rs`, `released_calls.rs`, `released_clauses.rs` | what release 0.3.0 accepted beyond PostgreSQL |
 //! | `constructs.rs` | computes the constructs that are no listed function |
-//! | `nodes.rs` | builds and inspects DataFusion's nodes |
+//! | `nodes.rs`, `source.rs` | builds and inspects DataFusion's nodes; the table of a scan |
 
 mod calls;
 mod changes;
@@ -31,6 +33,7 @@ mod grouping;
 mod joins;
 mod literals;
 pub(crate) mod locking;
+pub(crate) mod materialized;
 mod names;
 mod nodes;
 mod order;
@@ -42,6 +45,7 @@ mod released_types;
 mod scope;
 mod select;
 mod sharing;
+pub(crate) mod source;
 mod subqueries;
 mod table_functions;
 mod windows;
@@ -49,28 +53,66 @@ mod with;
 
 use crate::aggregates::Order;
 use crate::arrays::Row;
+use crate::catalog::SessionObjects;
+use crate::catalog::resolved::{Relation, Resolved};
 use crate::error::{Result, bad_query, refuse_if, too_complex};
 use crate::governor::{scratch, sizes};
 use crate::limits::{COPIES_MAX, PLAN_NODES_MAX};
 use crate::optimizer::trees;
-use crate::run::Run;
-use crate::settings::LENIENT;
-use crate::syntax::walk::visit_expressions;
-use crate::syntax::{growth, references, unqualified};
+use crate::parameters::Parameters;
+use crate::settings::{LENIENT, Settings};
+use crate::syntax::{growth, references};
+use crate::table::Table;
 use crate::traversal::apply_with_subqueries;
 use crate::typed::{Typed, Typer};
 use crate::view::Inputs;
 use datafusion::common::TableReference;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan, ident};
-use datafusion::sql::sqlparser::ast::{self, Query, SetExpr};
+use datafusion::sql::sqlparser::ast::{Query, SetExpr};
+use ebla_client::v1;
 use ebla_pgtypes::{Context, Volatility};
 use ebla_schema::{Column, Type};
-use locking::LockingQuery;
+use locking::{LockingQuery, Place};
 use scope::{Allows, Level, Scope};
-use std::collections::HashSet;
-use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::collections::{BTreeMap, HashSet};
+use std::sync::{Arc, LazyLock};
+
+/// All that the meaning of a query depends on.
+pub(crate) struct Environment<'a> {
+    /// Those that the query names, also through views.
+    pub(crate) relations: &'a Resolved,
+    /// All tables that the caller may know. Empty unless a view, an enum or the catalog needs them.
+    pub(crate) listed: &'a [v1::TableSummary],
+    pub(crate) session: &'a SessionObjects,
+    pub(crate) parameters: &'a Parameters,
+    pub(crate) settings: &'a Settings,
+    /// Constants are folded with it. Other calls keep it until they run.
+    pub(crate) context: Arc<Context>,
+    /// The results of the locking queries that have run.
+    pub(crate) locked: &'a BTreeMap<Place, Vec<Row>>,
+    /// Whether an `UPDATE` or `DELETE` evaluates changed rows again.
+    pub(crate) rechecks: bool,
+}
+
+impl<'a> Environment<'a> {
+    /// Without parameters or a session.
+    fn new(relations: &'a Resolved, context: Arc<Context>) -> Self {
+        static DEFAULTS: LazyLock<(SessionObjects, Parameters, Settings)> = LazyLock::new(Default::default);
+        static NO_ROWS: BTreeMap<Place, Vec<Row>> = BTreeMap::new();
+        let (session, parameters, settings) = &*DEFAULTS;
+        Self {
+            relations,
+            listed: &[],
+            session,
+            parameters,
+            settings,
+            context,
+            locked: &NO_ROWS,
+            rechecks: false,
+        }
+    }
+}
 
 /// A bound query. It has not been through DataFusion's analyzer.
 pub(crate) struct Planned {
@@ -91,10 +133,10 @@ pub(crate) struct Planned {
 #[derive(Clone, Copy)]
 pub(crate) enum Purpose<'a> {
     Result,
-    /// The query of a feed, which an earlier release may have accepted. It has a context of its own.
-    Stored(&'a Arc<Context>),
+    /// The query of a feed or a constraint, which an earlier release may have accepted.
+    Stored,
     /// The same for a view that release 0.3.0 created.
-    Inherited(&'a Arc<Context>),
+    Inherited,
     /// They fill the first of these columns.
     Insert(&'a [Column]),
     /// Each stands for one changed row, and has new values for these columns.
@@ -103,68 +145,64 @@ pub(crate) enum Purpose<'a> {
     Returning,
 }
 
-/// Binds a query whose tables `run` has found.
-pub(crate) fn bind(run: &Run, query: &Query, purpose: Purpose<'_>) -> Result<Planned> {
+pub(crate) fn bind(env: &Environment<'_>, query: &Query, purpose: Purpose<'_>) -> Result<Planned> {
     growth::check(query)?;
-    let is_stored = matches!(purpose, Purpose::Stored(_) | Purpose::Inherited(_));
-    match bind_hinted(run, query, purpose, is_stored) {
-        Err(failure) if !is_stored && run.reading.settings.is_on(LENIENT) => {
-            bind_hinted(run, query, purpose, true).or(Err(failure))
+    let is_stored = matches!(purpose, Purpose::Stored | Purpose::Inherited);
+    let planned = match bind_hinted(env, query, purpose, is_stored) {
+        Err(failure) if !is_stored && env.settings.is_on(LENIENT) => {
+            bind_hinted(env, query, purpose, true).or(Err(failure))
         }
         planned => planned,
-    }
+    };
+    // An interrupt may have failed an overload or a whole attempt. It must not decide a type.
+    env.context.interrupt.check()?;
+    planned
+}
+
+/// Binds the query of a feed or a constraint. Its table may have been restored under another name.
+pub(crate) fn bind_stored(
+    table: &Arc<Table>,
+    query: &Query,
+    purpose: Purpose<'_>,
+    context: &Arc<Context>,
+) -> Result<Planned> {
+    let entry = |name: &TableReference| (name.table().to_owned(), Ok(Relation::Table(Arc::clone(table))));
+    let relations: Resolved = references::tables(query)?.iter().map(entry).collect();
+    bind(&Environment::new(&relations, Arc::clone(context)), query, purpose)
 }
 
 /// A hint can suit the first use of its parameter and fail further out, as a float does in `round(n * $1, 2)`.
 /// Then floats count as `numeric`, and at last all hints are dropped.
-fn bind_hinted(run: &Run, query: &Query, purpose: Purpose<'_>, is_stored: bool) -> Result<Planned> {
-    let (hints, attempt) = (&run.parameters.hints, |hints| bind_as(run, query, purpose, is_stored, hints));
+fn bind_hinted(
+    env: &Environment<'_>,
+    query: &Query,
+    purpose: Purpose<'_>,
+    is_stored: bool,
+) -> Result<Planned> {
+    let (hints, attempt) = (&env.parameters.hints, |hints| bind_as(env, query, purpose, is_stored, hints));
     match attempt(hints.clone()) {
         Err(failure) if !hints.is_empty() => {
             let exact = |kind: &Type| if *kind == Type::Double { Type::Numeric } else { kind.clone() };
-            match hints.contains(&Type::Double).then(|| attempt(hints.iter().map(exact).collect())) {
-                // The lenient dialect has a remainder of floats, which JSON shows as a number.
-                Some(Ok(planned)) if run.reading.settings.is_on(LENIENT) && has_remainder(query) => {
-                    let with_floats = bind_as(run, query, purpose, true, hints.clone());
-                    // An interrupt must not decide the type.
-                    crate::governor::checkpoint()?;
-                    with_floats.or(Ok(planned))
-                }
-                Some(Ok(planned)) => Ok(planned),
-                Some(Err(_)) | None => attempt(Vec::new()).or(Err(failure)),
-            }
+            let second = hints.contains(&Type::Double).then(|| hints.iter().map(exact).collect::<Vec<_>>());
+            second.into_iter().chain([Vec::new()]).find_map(|hints| attempt(hints).ok()).ok_or(failure)
         }
         planned => planned,
     }
 }
 
-fn has_remainder(query: &Query) -> bool {
-    let found = visit_expressions(query, |expr| match expr {
-        ast::Expr::BinaryOp { op: ast::BinaryOperator::Modulo, .. } => ControlFlow::Break(()),
-        ast::Expr::Function(call) if unqualified(&call.name) == "mod" => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
-    });
-    found.is_break()
-}
-
 fn bind_as(
-    run: &Run,
+    env: &Environment<'_>,
     query: &Query,
     purpose: Purpose<'_>,
     is_stored: bool,
     hints: Vec<Type>,
 ) -> Result<Planned> {
-    let context = if let Purpose::Stored(context) | Purpose::Inherited(context) = purpose {
-        Arc::clone(context)
-    } else {
-        run.context()
-    };
-    let typer = Typer { hints, ..Typer::new(context, run.parameters.types.clone()) };
-    if let Some(style) = &run.parameters.literal_style {
+    let typer = Typer { hints, ..Typer::new(Arc::clone(&env.context), env.parameters.types.clone()) };
+    if let Some(style) = &env.parameters.literal_style {
         typer.literal_context.borrow_mut().style.clone_from(style);
     }
     let mut binder = Binder {
-        run,
+        env,
         typer: &typer,
         levels: Vec::new(),
         common_tables: Vec::new(),
@@ -172,12 +210,12 @@ fn bind_as(
         mentioned: references::identifiers(query),
         qualifiers: HashSet::new(),
         is_stored,
-        is_inherited: matches!(purpose, Purpose::Inherited(_)),
+        is_inherited: matches!(purpose, Purpose::Inherited),
         inputs: Inputs::new(),
         counts: Counts::default(),
         locking: Vec::new(),
         target: None,
-        next_subquery: (run.rechecks && matches!(purpose, Purpose::Change(_))).then_some(0),
+        next_subquery: (env.rechecks && matches!(purpose, Purpose::Change(_))).then_some(0),
     };
     let rows = binder.statement(query, purpose)?;
     let Rows { plan, items, .. } = binder.project(rows)?;
@@ -308,7 +346,7 @@ impl Rows {
 }
 
 struct Binder<'a> {
-    run: &'a Run,
+    env: &'a Environment<'a>,
     typer: &'a Typer,
     /// The queries around the current expression, outermost first.
     levels: Vec<Level>,
@@ -422,4 +460,27 @@ fn filled(columns: &[Column], values: usize) -> Result<&[Column]> {
 /// The error of an `INSERT` with too many or too few values.
 pub(crate) fn miscounted(columns: &[Column], values: usize) -> crate::error::Failure {
     bad_query("42601", format!("INSERT has {values} values for {} columns: give one for each", columns.len()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::table::Content;
+    use crate::view::View;
+
+    #[test]
+    fn a_query_binds_from_plain_data() {
+        let table = Table::computed("t".into(), vec![Column::new("id", Type::Bigint)], Content::Tablets);
+        let relations = Resolved::from([("t".to_owned(), Ok(Relation::Table(Arc::new(table))))]);
+        let parameters = Parameters { types: vec![Type::Unknown], ..Parameters::default() };
+        let env = Environment { parameters: &parameters, ..Environment::new(&relations, Arc::default()) };
+        let types = |sql: &str| {
+            let query = View { sql: sql.to_owned(), ..View::default() }.query().unwrap();
+            bind(&env, &query, Purpose::Result).map(|planned| planned.parameters)
+        };
+        assert_eq!(types("SELECT FROM public.t, pg_am WHERE id = $1").unwrap(), [Type::Bigint]);
+        assert!(types("SELECT FROM other.t").unwrap_err().is("42P01"));
+        env.context.interrupt.raise();
+        assert!(types("SELECT FROM other.t").unwrap_err().is("57014"));
+    }
 }

@@ -40,13 +40,14 @@ impl Binder<'_> {
     /// Whether the text was written for that release. This decides where only values, and no types, tell the
     /// dialects apart. The plan of a feed must not depend on it, because its readers have their own settings.
     pub(super) fn is_lenient(&self) -> bool {
-        self.is_inherited || self.run.reading.settings.is_on(LENIENT)
+        self.is_inherited || self.env.settings.is_on(LENIENT)
     }
 
-    /// Whether a call has constants that only DataFusion's function of that name understands.
+    /// Whether a call has arguments that only DataFusion's function of that name understands.
     pub(super) fn means_datafusion(&self, name: &str, values: &[Typed]) -> bool {
         match (name, values) {
             _ if !self.is_stored && !self.is_lenient() => false,
+            ("mod", [left, right]) => left.is_float() || right.is_float(),
             // As a template of PostgreSQL, `%Y-%m-%d` would give the first of January.
             ("to_date" | "to_timestamp", [_, format]) => {
                 matches!(format.value(), Some(Datum::Text(text)) if YEARS.iter().any(|year| text.contains(year)))

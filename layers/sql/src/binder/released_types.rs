@@ -1,6 +1,7 @@
 //! The casts, operators and common types of release 0.3.0. They apply only where PostgreSQL's rules refuse.
 
 use super::{Binder, nodes};
+use crate::catalog::resolved::tables;
 use crate::error::Result;
 use crate::typed::Typed;
 use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
@@ -90,7 +91,7 @@ impl Binder<'_> {
 
     /// Whether a `json` value may come from a column that was declared as `jsonb`.
     fn reads_basic_json(&self) -> bool {
-        let mut columns = self.run.tables().flat_map(|table| &table.columns);
+        let mut columns = tables(self.env.relations).flat_map(|table| &table.columns);
         columns.any(|column| column.kind == Type::Json && !column.is_verbatim)
     }
 

@@ -4,9 +4,9 @@ use super::calls::{Called, function_name};
 use super::from::Input;
 use super::scope::{Allows, Range, Scope};
 use super::{Binder, Item, constructs, nodes};
+use crate::catalog::resolved::Relation;
 use crate::error::{Result, bad_query, refuse_if};
 use crate::optimizer::trees;
-use crate::run::Relation;
 use crate::sets;
 use crate::subqueries::localized;
 use crate::syntax::references::SEARCH;
@@ -235,7 +235,7 @@ impl Binder<'_> {
             [Datum::Text(table), _] | [Datum::Text(table), _, _] => (table, "?", ""),
             _ => return Err(usage()),
         };
-        let Relation::Table(table) = self.run.relations.get(&**table).cloned().ok_or_else(usage)?? else {
+        let Relation::Table(table) = self.env.relations.get(&**table).cloned().ok_or_else(usage)?? else {
             return Err(usage());
         };
         let range = Range { name: SEARCH.to_owned(), ..Range::default() };

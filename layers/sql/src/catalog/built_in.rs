@@ -1,14 +1,12 @@
 //! The rows about objects that every cluster has.
 
+use super::Sources;
 use super::facts::{Facts, Objects, facts};
-use crate::effects::activity::Activity;
-use crate::governor::lock;
-use crate::run::Run;
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::routines::{self, Routine};
 use ebla_pgtypes::objects::types::{C_COLLATION, DEFAULT_COLLATION, TypeRow};
 use ebla_pgtypes::objects::{DATABASE, ROLE, TABLESPACE, UTF8};
-use ebla_pgtypes::session::{Login, NAME, Session as _};
+use ebla_pgtypes::session::{Login, NAME};
 use ebla_pgtypes::types::{TYPES, is_preferred, type_of_oid};
 use ebla_pgtypes::{Body, Coercion, Volatility, declared_coercion};
 
@@ -20,8 +18,8 @@ const INTERNAL: u32 = 12;
 const FIRST_CAST: u32 = 10_000;
 
 /// A table that is not named here is empty, because Ebla has no such objects.
-pub(super) fn rows<'a>(table: &str, run: &'a Run) -> Objects<'a> {
-    let settings = &run.reading.settings;
+pub(super) fn rows<'a>(table: &str, sources: Sources<'a>) -> Objects<'a> {
+    let (Sources { session, settings, .. }, login) = (sources, sources.login());
     let one = |facts: Facts| Box::new(std::iter::once(facts));
     let is_operator = |routine: &Routine| routine.function.signature.is_operator();
     match table {
@@ -32,15 +30,14 @@ pub(super) fn rows<'a>(table: &str, run: &'a Run) -> Objects<'a> {
         ),
         "pg_language" => one(facts! { oid: INTERNAL, lanname: "internal", lanowner: ROLE }),
         "pg_tablespace" => one(facts! { oid: TABLESPACE, spcname: "pg_default", spcowner: ROLE }),
-        "pg_database" => Box::new(databases(login(run).database)),
+        "pg_database" => Box::new(databases(login.database)),
         "pg_roles" | "pg_user" => one(facts! {
             oid: ROLE, rolinherit: true, rolcanlogin: true, rolconnlimit: -1,
             usesysid: ROLE,
         }),
         "pg_namespace" | "schemata" => {
-            let exists =
-                |it: &Namespace| *it != Namespace::TEMPORARY || run.reading.uncommitted.draft.has_temporary();
-            Box::new(Namespace::ALL.into_iter().filter(exists).map(|it| schema(it, &login(run).grantee())))
+            let exists = move |it: &Namespace| *it != Namespace::TEMPORARY || session.has_temporary;
+            Box::new(Namespace::ALL.into_iter().filter(exists).map(move |it| schema(it, &login.grantee())))
         }
         "pg_collation" => Box::new(collations()),
         "pg_settings" => Box::new(settings.all().map(|(name, value)| match settings.milliseconds(name) {
@@ -49,26 +46,11 @@ pub(super) fn rows<'a>(table: &str, run: &'a Run) -> Objects<'a> {
         })),
         "pg_proc" => Box::new(routines::all().iter().filter(move |it| !is_operator(it)).map(function)),
         "pg_operator" => Box::new(routines::all().iter().filter(move |it| is_operator(it)).map(operator)),
-        "pg_cursors" => Box::new(run.caller.iter().flat_map(|caller| caller.cursors.all()).map(|cursor| {
-            let declared = &cursor.declaration;
-            facts! {
-                name: declared.name, statement: cursor.sql, is_holdable: declared.is_holdable,
-                is_binary: declared.is_binary, creation_time: cursor.created_us,
-            }
-        })),
-        "pg_stat_activity" => Box::new(
-            run.caller
-                .iter()
-                .flat_map(|caller| run.engine.activities.seen_by(&caller.backend))
-                .map(|it| activity(&it)),
-        ),
+        "pg_cursors" => Box::new(session.cursors.iter().cloned()),
+        "pg_stat_activity" => Box::new(session.activities.iter().cloned()),
         "pg_cast" => Box::new(casts()),
         _ => Box::new(std::iter::empty()),
     }
-}
-
-fn login(run: &Run) -> Login<'_> {
-    run.caller.as_ref().map(|caller| caller.settings.login()).unwrap_or_default()
 }
 
 /// The default name is always listed, because tools connect to `postgres` to check that their database exists.
@@ -83,22 +65,11 @@ fn databases(current: &str) -> impl Iterator<Item = Facts> {
 }
 
 /// What holds for all objects.
-pub(super) fn common(run: &Run) -> Facts {
-    let Login { user, database } = login(run);
+pub(super) fn common(Login { user, database }: Login<'_>) -> Facts {
     facts! {
         rolname: user, usename: user, schema_owner: user, tableowner: user, viewowner: user, matviewowner: user,
         catalog_name: database, table_catalog: database, udt_catalog: database,
         constraint_catalog: database, unique_constraint_catalog: database, sequence_catalog: database,
-    }
-}
-
-fn activity(Activity { settings, connected_us, report, .. }: &Activity) -> Facts {
-    let (report, Login { user, database }) = (lock(report).clone(), settings.login());
-    facts! {
-        datid: DATABASE, datname: database, pid: settings.id(), usesysid: ROLE, usename: user,
-        application_name: settings.setting("application_name").ok(), backend_type: "client backend",
-        backend_start: connected_us, xact_start: report.transaction_us, query_start: report.query_us,
-        state_change: report.changed_us, state: report.state, query: report.query,
     }
 }
 

@@ -4,15 +4,13 @@
 //! table. Every other column has a copy of its type. So a caller also knows the types of the tables that it may know.
 
 use super::facts::{Facts, facts};
-use crate::error::{Result, refuse_if};
+use super::resolved::{Resolved, tables};
 use crate::rules::Rules;
-use crate::run::Run;
-use crate::table::Table;
 use ebla_client::v1;
 use ebla_pgtypes::enums::oids;
 use ebla_pgtypes::objects::FIRST_USER_OID;
 use ebla_proto::hooks::SCHEMA;
-use ebla_schema::{Enum, Schema, Type};
+use ebla_schema::{Enum, Schema};
 use std::collections::BTreeMap;
 
 /// The enum of each column that has one, with its table.
@@ -51,40 +49,12 @@ pub(super) fn labels(all: &BTreeMap<String, Enum>) -> impl Iterator<Item = Facts
     })
 }
 
-impl Run {
-    /// The enum of this name in the tables that it has found, or else in those that it has listed.
-    pub(crate) fn enumeration(&self, name: &str) -> Option<Enum> {
-        self.enum_of_tables(name).cloned().or_else(|| all(self.listed.as_deref()?).remove(name))
-    }
+/// The enum of this name in the tables of a statement, or else in the `listed` ones.
+pub(crate) fn named(relations: &Resolved, listed: &[v1::TableSummary], name: &str) -> Option<Enum> {
+    of_tables(relations, name).cloned().or_else(|| all(listed).remove(name))
+}
 
-    pub(crate) fn enum_of_tables(&self, name: &str) -> Option<&Enum> {
-        let columns = self.tables().flat_map(|table| &table.columns);
-        columns.filter_map(|column| column.kind.enumeration()).find(|kind| kind.name() == name)
-    }
-
-    /// Another session cannot change the copies in a temporary table.
-    pub(crate) async fn check_enums(&mut self, table: &Table) -> Result<()> {
-        let copies: Vec<_> = table.columns.iter().filter_map(|column| column.kind.enumeration()).collect();
-        if !copies.is_empty() {
-            let current = all(self.listed().await?);
-            refuse_if(
-                copies.into_iter().any(|copy| current.get(copy.name()) != Some(copy)),
-                "DISCARD TEMP drops it, but a temporary table whose enum another session has changed",
-            )?;
-        }
-        Ok(())
-    }
-
-    /// A label may have been added since the statement was prepared.
-    pub(crate) async fn refresh_parameter_types(&mut self) -> Result<()> {
-        for index in 0..self.parameters.types.len() {
-            let Some(old) = self.parameters.types[index].enumeration().cloned() else { continue };
-            if self.enum_of_tables(old.name()).is_none() {
-                Box::pin(self.listed()).await?;
-            }
-            *self.parameters.types[index].element_mut() =
-                Type::Enum(self.enumeration(old.name()).unwrap_or(old));
-        }
-        Ok(())
-    }
+pub(crate) fn of_tables<'a>(relations: &'a Resolved, name: &str) -> Option<&'a Enum> {
+    let columns = tables(relations).flat_map(|table| &table.columns);
+    columns.filter_map(|column| column.kind.enumeration()).find(|kind| kind.name() == name)
 }

@@ -6,8 +6,8 @@ use ebla_pgtypes::objects::relations::Relation;
 use ebla_schema::{Datum, Type};
 use serde_json::Value as Json;
 
-#[derive(Default)]
-pub(super) struct Facts(pub(super) Vec<(&'static str, Json)>);
+#[derive(Default, Clone)]
+pub(crate) struct Facts(pub(crate) Vec<(&'static str, Json)>);
 
 /// The objects of a table.
 pub(super) type Objects<'a> = Box<dyn Iterator<Item = Facts> + 'a>;
@@ -18,7 +18,7 @@ macro_rules! facts {
         $crate::catalog::facts::Facts(vec![$((stringify!($column), serde_json::json!($value))),*])
     };
 }
-pub(super) use facts;
+pub(crate) use facts;
 
 impl Facts {
     pub(super) fn and(mut self, more: Self) -> Self {

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `tables.txt` | the tables, their OIDs and columns, with defaults as JSON; those without `pg_` are in `information_schema` |
 //! | `load.rs` | finds the queries that need the relations, and makes them from a master's list |
+//! | `resolved.rs` | the relations that the names of a statement stand for |
 //! | `outline.rs` | tables and views for gateways that generate statements |
 //! | `long_names.rs` | truncates the long identifiers that name no object |
 //! | `facts.rs` | named values, from which a table takes its columns |
@@ -20,22 +21,27 @@ mod built_in;
 mod columns;
 mod constraints;
 pub(crate) mod enums;
-mod facts;
+pub(crate) mod facts;
 pub(crate) mod load;
 pub(crate) mod long_names;
 pub(crate) mod outline;
 pub(crate) mod record;
 mod relations;
+pub(crate) mod resolved;
 pub(crate) mod types;
 mod views;
 
-use crate::run::Run;
+use crate::settings::Settings;
 use crate::table::{Content, Table};
 use datafusion::common::TableReference;
+use ebla_client::v1;
+use ebla_pgtypes::Context;
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Kind, Relation, Relations};
+use ebla_pgtypes::session::{Login, Session};
 use ebla_pgtypes::types::named;
 use ebla_schema::{Column, Datum, Type};
+use facts::Facts;
 use std::sync::LazyLock;
 
 const TABLE_OID: &str = "tableoid";
@@ -45,6 +51,29 @@ const DECLARATIONS: &str = include_str!("tables.txt");
 static TABLES: LazyLock<Vec<Relation>> = LazyLock::new(|| {
     DECLARATIONS.lines().map(|line| declare(line).expect("our own declarations are valid")).collect()
 });
+
+/// A copy of the objects that only a worker knows.
+#[derive(Default)]
+pub(crate) struct SessionObjects {
+    pub(crate) has_temporary: bool,
+    pub(crate) cursors: Vec<Facts>,
+    pub(crate) activities: Vec<Facts>,
+}
+
+/// What the rows of the catalog are made from.
+#[derive(Clone, Copy)]
+pub(crate) struct Sources<'a> {
+    pub(crate) listed: &'a [v1::TableSummary],
+    pub(crate) session: &'a SessionObjects,
+    pub(crate) settings: &'a Settings,
+    pub(crate) context: &'a Context,
+}
+
+impl<'a> Sources<'a> {
+    fn login(self) -> Login<'a> {
+        self.context.session.as_deref().map(Session::login).unwrap_or_default()
+    }
+}
 
 fn declare(line: &str) -> Option<Relation> {
     let (head, columns) = line.split_once(": ")?;
@@ -90,12 +119,13 @@ pub(crate) fn lists_relations(reference: &TableReference) -> bool {
     relations::rows(reference.table(), &Relations::default(), &Default::default()).is_some()
 }
 
-pub(crate) fn table(reference: &TableReference, run: &Run) -> Option<Table> {
+pub(crate) fn table(reference: &TableReference, sources: Sources<'_>) -> Option<Table> {
     let table @ Relation { name, columns, .. } = declaration(reference)?;
-    let rules = load::rules(run.listed.as_deref().filter(|_| lists_relations(reference)).unwrap_or_default());
-    let listed = run.catalog.relations.as_ref().and_then(|all| relations::rows(name, all, &rules));
-    let facts = listed.unwrap_or_else(|| built_in::rows(name, run));
-    let common = built_in::common(run).and(defaults(name));
+    let rules = load::rules(if lists_relations(reference) { sources.listed } else { &[] });
+    let listed =
+        sources.context.catalog.relations.as_ref().and_then(|all| relations::rows(name, all, &rules));
+    let facts = listed.unwrap_or_else(|| built_in::rows(name, sources));
+    let common = built_in::common(sources.login()).and(defaults(name));
     let rows: Vec<_> = facts
         .map(|facts| facts.values_of(table, &common).chain([Datum::Integer(table.oid.into())]).collect())
         .collect();

@@ -3,16 +3,15 @@
 //! Until the upgrade is finalized, such a view has no stamp, and only workers of that release write its groups. This
 //! release derives the groups from the table for each read, until it has built its own generation.
 
-use super::materialized::{Materialized, Parts, Stamp};
-use super::settings;
-use crate::engine::Engine;
+use super::evaluator::feed_context;
+use super::materialized::{Materialized, Stamp};
+use crate::binder::materialized::Parts;
 use crate::error::Result;
 use crate::governor::{checkpoint, memory};
 use crate::limits::BATCH_ROWS;
 use crate::memory::Charge;
 use crate::read::{Reading, wire_row};
-use crate::run::Run;
-use crate::table::Table;
+use crate::table::{Table, feed_settings};
 use ebla_client::{Hlc, Reason, Scan};
 use ebla_feed::{Feed, Generation, Group, Kind, Part};
 use ebla_kernel::range::KeyRange;
@@ -22,20 +21,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 fn lacks_stamp(json: &str) -> bool {
-    settings(json).is_ok_and(|view: Materialized| view.stamp.is_none())
+    feed_settings(json).is_ok_and(|view: Materialized| view.stamp.is_none())
 }
 
-fn plan(run: &Run, feed: &Feed) -> Result<(Parts, Arc<Table>)> {
+fn plan(feed: &Feed) -> Result<(Parts, Arc<Table>)> {
     let table = Arc::new(Table::of(Arc::clone(&feed.table))?);
-    Ok((settings::<Materialized>(&feed.spec.settings)?.parts(run, &table, &feed.spec.fields)?, table))
+    let view: Materialized = feed_settings(&feed.spec.settings)?;
+    Ok((view.parts(&table, &feed.spec.fields, &feed_context())?, table))
 }
 
 impl Materialized {
     /// Whether a feed is such a view, and its rebuild has not begun.
-    pub(crate) fn is_deferred(run: &Run, feed: &Feed) -> bool {
+    pub(crate) fn is_deferred(feed: &Feed) -> bool {
         feed.spec.sink == Kind::View
             && lacks_stamp(&feed.spec.settings)
-            && plan(run, feed).is_ok_and(|(parts, _)| !parts.stamp().is_portable())
+            && plan(feed).is_ok_and(|(parts, _)| !parts.stamp().is_portable())
     }
 }
 
@@ -57,10 +57,7 @@ pub(crate) async fn groups(
     feed: &Feed,
     at: Hlc,
 ) -> Result<BoxStream<'static, Result<Group>>> {
-    let derive = {
-        let run = Run::of(&Engine::for_planning(), Arc::clone(reading));
-        plan(&run, feed).and_then(|(parts, table)| parts.derive(&run, &table))?
-    };
+    let derive = plan(feed).and_then(|(parts, table)| parts.derive(&table))?;
     let scan = Scan { at: Some(at), ..Scan::all() };
     // The bytes count towards the caller's limits, unless it has a right only to the view.
     let client = match reading.client.check_read(&feed.table.name, &KeyRange::all(), false).await {

@@ -1,15 +1,19 @@
 //! Computes expressions of stored rows, as a query would. A row on which one fails does not fail the others.
 
 use crate::arrays::{Row, kind_of, rows};
+use crate::binder::materialized::Parts;
+use crate::catalog::load::catalog;
+use crate::derived::index::Index;
+use crate::derived::totals::contribution;
 use crate::error::{Result, bad_query, panicked, refuse_if};
 use crate::fragment::decoder::{Counts, Decoder, Records};
 use crate::fragment::layout::HIDDEN;
+use crate::functions::{OPTIONS, physical};
 use crate::governor::threads::blocking_if;
-use crate::governor::{Activity, Until};
+use crate::governor::{Activity, Until, interrupt};
 use crate::limits::{BATCH_ROWS, FEED_STEPS_MAX};
 use crate::memory::Account;
 use crate::optimizer::trees::{contains, has_subquery};
-use crate::run::Run;
 use crate::table::Table;
 use crate::typed::routine::{Action, Routine};
 use datafusion::arrow::array::{AsArray as _, BooleanArray};
@@ -18,11 +22,13 @@ use datafusion::common::DFSchema;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::utils::split_conjunction_owned;
-use datafusion::logical_expr::{Expr, Volatility};
+use datafusion::logical_expr::{Expr, Volatility, ident};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
-use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
+use datafusion::physical_expr::PhysicalExpr;
 use ebla_client::v1;
-use ebla_feed::Derive;
+use ebla_feed::{Contribution, Derive, Layout, Mapped};
+use ebla_pgtypes::Context;
+use ebla_proto::clock::wall_ms;
 use ebla_schema::Type;
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -45,40 +51,32 @@ impl std::fmt::Debug for Evaluator {
 }
 
 impl Evaluator {
-    pub(crate) fn new(run: &Run, table: &Table, filter: Option<Expr>, computed: Vec<Expr>) -> Result<Self> {
+    pub(crate) fn new(table: &Table, filter: Option<Expr>, computed: Vec<Expr>) -> Result<Self> {
         let names: BTreeSet<_> = filter
             .iter()
             .chain(&computed)
             .flat_map(Expr::column_refs)
             .map(|column| column.name.clone())
             .collect();
-        let (decoder, state) = (
-            Decoder::new(table.layout.clone(), table.schema.clone(), |name| names.contains(name)),
-            run.state(false),
-        );
+        let decoder = Decoder::new(table.layout.clone(), table.schema.clone(), |name| names.contains(name));
         let input = Arc::new(DFSchema::try_from(Arc::clone(&decoder.output))?);
         let simplifier = ExprSimplifier::new(
             SimplifyContext::builder()
                 .with_schema(Arc::clone(&input))
-                .with_config_options(Arc::clone(state.config_options()))
+                .with_config_options(Arc::clone(&OPTIONS))
                 .build(),
         );
-        let physical = |expr: Expr| {
+        let compile = |expr: Expr| {
             check_repeatable(&expr)?;
-            Ok(create_physical_expr(
-                &simplifier.simplify(unnormalize_col(expr))?,
-                &input,
-                state.execution_props(),
-                &Default::default(),
-            )?)
+            physical(&simplifier.simplify(unnormalize_col(expr))?, &input)
         };
-        let computed: Vec<_> = computed.into_iter().map(physical).collect::<Result<_>>()?;
+        let computed: Vec<_> = computed.into_iter().map(compile).collect::<Result<_>>()?;
         Ok(Self {
             filters: filter
                 .into_iter()
                 .flat_map(split_conjunction_owned)
                 .map(Expr::is_true)
-                .map(physical)
+                .map(compile)
                 .collect::<Result<_>>()?,
             kinds: computed
                 .iter()
@@ -91,7 +89,7 @@ impl Evaluator {
     }
 
     /// The function of a sink. `finish` takes a row that passes the filter, with its values and their types.
-    pub(super) fn derive<T>(
+    pub(crate) fn derive<T>(
         self,
         finish: impl Fn(&v1::Row, Row, &[Type]) -> Result<T, String> + Send + Sync + 'static,
     ) -> Derive<T> {
@@ -156,6 +154,55 @@ impl Evaluator {
             .for_each(|(row, place)| values[place] = Some(row));
         Ok(values)
     }
+}
+
+impl Index {
+    pub(crate) fn evaluator(&self, table: &Table) -> Result<Evaluator> {
+        Evaluator::new(table, None, self.columns.iter().map(ident).collect())
+    }
+
+    pub(crate) fn sink(&self, table: &Table, layout: Arc<Layout>) -> Result<Mapped> {
+        let keys = Arc::clone(&layout);
+        let columns = self.columns.iter().filter_map(|name| table.column(name));
+        let kinds: Vec<_> = columns.map(|column| column.kind.clone()).collect();
+        let derive = self.evaluator(table)?.derive(move |row, values, _| {
+            let values: Vec<_> = values.iter().zip(&kinds).map(|(value, kind)| value.ordered(kind)).collect();
+            Ok((keys.entry(&values, &row.key), row.key.clone()))
+        });
+        Ok(Mapped::index(&layout, derive))
+    }
+}
+
+impl Parts {
+    pub(crate) fn derive(self, table: &Table) -> Result<Derive<Contribution>> {
+        let (evaluator, totals) = (self.evaluator(table)?, self.totals);
+        Ok(evaluator.derive(move |_, values, kinds| {
+            contribution(&totals, &values, kinds).map_err(|error| error.message)
+        }))
+    }
+
+    pub(crate) fn evaluator(&self, table: &Table) -> Result<Evaluator> {
+        let evaluator = Evaluator::new(table, self.filter.clone(), self.inputs.clone())?;
+        for kind in &evaluator.kinds {
+            refuse_if(
+                !kind.is_ordered(),
+                &format!("a group or total of type {} in a materialized view", kind.name()),
+            )?;
+        }
+        Ok(evaluator)
+    }
+}
+
+/// The context in which a feed binds its query. It has the time, and no session.
+pub(crate) fn feed_context() -> Arc<Context> {
+    let (us, catalog) = (Some(wall_ms().cast_signed() * 1_000), catalog(None));
+    Arc::new(Context {
+        transaction_us: us,
+        statement_us: us,
+        interrupt: interrupt(),
+        catalog,
+        ..Context::default()
+    })
 }
 
 /// An old version must give what it gave when it was new.

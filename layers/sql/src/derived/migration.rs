@@ -4,18 +4,16 @@
 //! fill it. Each function can be repeated after an interruption. Those that race are ordered by the versions of the two
 //! *guards*, the definitions that make the tables read-only.
 
-use super::REVISION;
 use super::conversion::{Computed, Conversion};
-use super::evaluator::Evaluator;
+use super::evaluator::{Evaluator, feed_context};
 use super::left_out::left_out;
+use super::materialized::REVISION;
 use super::rekey::Rekey;
-use crate::binder::Purpose;
-use crate::engine::Engine;
+use crate::binder::{Purpose, bind_stored};
 use crate::error::{Result, bad_query, panicked, refuse_if, unsupported};
 use crate::limits::{LEFT_OUT_SAMPLE_ROWS, STACK_BYTES};
 use crate::rules::Rules;
-use crate::run::Run;
-use crate::table::Table;
+use crate::table::{Table, feed_settings};
 use crate::view::View;
 use bytes::Bytes;
 use datafusion::logical_expr::{Expr, LogicalPlan};
@@ -88,8 +86,7 @@ pub async fn start(
     let revision = revision_of_workers(client).await?;
     let migration =
         Migration { target: target.to_owned(), select: select.to_owned(), rekeys: false, revision };
-    let (migration, fields) =
-        migration.plan(client.clone(), Table::of(Arc::clone(&stored))?, schema.clone()).await?;
+    let (migration, fields) = migration.plan(Table::of(Arc::clone(&stored))?, schema.clone()).await?;
     if migration.rekeys {
         check_version(client).await?;
     }
@@ -169,7 +166,7 @@ async fn revision_of_workers(client: &Client) -> Result<u32, Error> {
 /// Converts all rows again if an earlier release may have converted some.
 async fn renew(client: &Client, name: &str) -> Result<(), Error> {
     let (feed, revision) = (control::find(client, name).await?, revision_of_workers(client).await?);
-    let migration: Migration = super::settings(&feed.spec.settings)?;
+    let migration: Migration = feed_settings(&feed.spec.settings)?;
     if revision == 0 {
         let hint = "a worker of release 0.3 can lose values: upgrade those of `ebla worker list`, and repeat --finish";
         return Err(Error::new(Reason::NotFinalized, hint));
@@ -261,7 +258,7 @@ pub async fn cancel(client: &Client, source: &str, target: Option<&str>) -> Resu
 
 /// Whether a feed is a migration to this table.
 pub(crate) fn fills(feed: &Feed, table: &str) -> bool {
-    super::settings(&feed.spec.settings).is_ok_and(|it: Migration| it.target == table)
+    feed_settings(&feed.spec.settings).is_ok_and(|it: Migration| it.target == table)
 }
 
 fn not_the_target(target: &str) -> Error {
@@ -274,7 +271,7 @@ fn not_the_target(target: &str) -> Error {
 /// The names of the feed and of its target.
 async fn find(client: &Client, source: &str, wanted: Option<&str>) -> Result<(String, String), Error> {
     let feed = control::find(client, &format!("{source}{SUFFIX}")).await?;
-    let Migration { target, .. } = super::settings(&feed.spec.settings)?;
+    let Migration { target, .. } = feed_settings(&feed.spec.settings)?;
     if wanted.is_some_and(|wanted| wanted != target) {
         return Err(Error::new(
             Reason::BadRequest,
@@ -358,12 +355,11 @@ impl Migration {
     }
 
     /// Plans it on a thread with the engine's stack. Also gives the columns that its `SELECT` reads.
-    async fn plan(self, client: Client, source: Table, schema: Schema) -> Result<(Self, Vec<String>)> {
+    async fn plan(self, source: Table, schema: Schema) -> Result<(Self, Vec<String>)> {
         let (answer, answered) = tokio::sync::oneshot::channel();
         let plan = move || {
-            let (run, source) =
-                (Run::new(&Engine::for_planning(), client, Default::default()), Arc::new(source));
-            let planned = self.evaluator(&run, &source, &schema).map(|(evaluator, computed)| {
+            let source = Arc::new(source);
+            let planned = self.evaluator(&source, &schema).map(|(evaluator, computed)| {
                 let rekeys = Rekey::new(source.schema.as_deref(), &schema, &computed).is_some();
                 (Self { rekeys, ..self }, evaluator.fields)
             });
@@ -374,12 +370,7 @@ impl Migration {
     }
 
     /// The evaluator, and the column of `schema` that each of its values fills.
-    fn evaluator(
-        &self,
-        run: &Run,
-        source: &Arc<Table>,
-        schema: &Schema,
-    ) -> Result<(Evaluator, Vec<Computed>)> {
+    fn evaluator(&self, source: &Arc<Table>, schema: &Schema) -> Result<(Evaluator, Vec<Computed>)> {
         let mut exprs = BTreeMap::new();
         if !self.select.trim().is_empty() {
             let query = View {
@@ -387,7 +378,7 @@ impl Migration {
                 ..View::default()
             }
             .query()?;
-            let planned = run.plan_on(source, *query, Purpose::Stored(&run.context()))?;
+            let planned = bind_stored(source, &query, Purpose::Stored, &feed_context())?;
             planned.check_immutable()?;
             let (LogicalPlan::Projection(projection), [LogicalPlan::TableScan(_)]) =
                 (&planned.plan, &planned.plan.inputs()[..])
@@ -414,10 +405,7 @@ impl Migration {
             renames: expr.try_as_col().map(|column| column.name.clone()),
         };
         let computed = exprs.iter().map(computed).collect();
-        Ok((
-            Evaluator::new(run, source, None, exprs.into_values().map(|(expr, _)| expr).collect())?,
-            computed,
-        ))
+        Ok((Evaluator::new(source, None, exprs.into_values().map(|(expr, _)| expr).collect())?, computed))
     }
 
     /// A rebuild empties the target. This makes a [`finish`] fail that has waited for the old generation.
@@ -434,8 +422,13 @@ impl Migration {
         }
     }
 
-    pub(super) async fn sink(self, run: &Run, source: &Arc<Table>, layout: &Arc<Layout>) -> Result<Mapped> {
-        let target = run.reading.client.current_table(&self.target).await?;
+    pub(super) async fn sink(
+        self,
+        client: &Client,
+        source: &Arc<Table>,
+        layout: &Arc<Layout>,
+    ) -> Result<Mapped> {
+        let target = client.current_table(&self.target).await?;
         let (all, consent) = (definitions(&target), self.consent());
         let is_meant = all.read_only() == Some(&filled_by(&source.name))
             && all.get(&consent.kind, &consent.name).is_some_and(|given| given.bytes == consent.bytes);
@@ -443,7 +436,7 @@ impl Migration {
             Schema::of(&target)?.filter(|_| is_meant).ok_or_else(|| not_the_target(&self.target))?,
             source.schema.clone(),
         );
-        let (evaluator, computed) = self.evaluator(run, source, &new)?;
+        let (evaluator, computed) = self.evaluator(source, &new)?;
         let rekey = Rekey::new(old.as_deref(), &new, &computed).filter(|_| self.rekeys);
         let conversion = Conversion::new(old, new, computed, rekey);
         let derive = evaluator.derive(move |row, values, _| conversion.entry(row, values));

@@ -2,7 +2,7 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `index.rs`, `materialized.rs`, `migration.rs` | the settings and the function of each kind |
+//! | `index.rs`, `materialized.rs`, `migration.rs` | the settings of each kind |
 //! | `evaluator.rs`, `conversion.rs` | computes expressions row by row; encodes a migrated row |
 //! | `lossless.rs`, `rekey.rs`, `left_out.rs` | the values and the keys of migrated rows; the fields that they lose |
 //! | `totals.rs`, `portable.rs` | how a materialized view stores its aggregates; which views release 0.3.0 stores alike |
@@ -19,19 +19,9 @@ mod lossless;
 pub(crate) mod materialized;
 pub mod migration;
 mod opener;
-mod portable;
+pub(crate) mod portable;
 mod rekey;
 pub(crate) mod statements;
 pub(crate) mod totals;
 
 pub use opener::Sinks;
-
-use crate::error::{Result, unsupported};
-
-/// Counts the changes of what expressions compute from a row. Raise it with each such change, and with each change of
-/// the plans of views. Views of a lower revision are then rebuilt, and migrations start again before they finish.
-const REVISION: u32 = 2;
-
-pub(crate) fn settings<T: serde::de::DeserializeOwned>(json: &str) -> Result<T> {
-    serde_json::from_str(json).map_err(|_| unsupported("a feed with these settings"))
-}

@@ -1,29 +1,27 @@
 //! Opens the sinks of indexes, materialized views and migrations.
 
+use super::evaluator::feed_context;
 use super::index::Index;
 use super::materialized::{Materialized, Stamp};
 use super::migration::Migration;
-use super::settings;
-use crate::engine::Engine;
-use crate::run::Run;
-use crate::table::Table;
+use crate::table::{Table, feed_settings};
 use ebla_client::{Client, Error, Reason};
 use ebla_feed::{Feed, Grouped, Kind, Layout, Opener, Opening, Part, Sink, control};
 use ebla_kernel::range::KeyRange;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 
-/// Lets a worker maintain what SQL defines. It must run on the threads of its engine.
+/// Lets a worker maintain what SQL defines. Its threads need stacks of [`crate::limits::STACK_BYTES`].
 #[derive(Debug)]
-pub struct Sinks(pub Arc<Engine>);
+pub struct Sinks;
 
 impl Opener for Sinks {
     fn opens(&self, sink: Kind) -> bool {
         matches!(sink, Kind::Index | Kind::View | Kind::Migration)
     }
 
-    fn defers(&self, client: &Client, feed: &Feed) -> bool {
-        Materialized::is_deferred(&Run::new(&self.0, client.clone(), Default::default()), feed)
+    fn defers(&self, _: &Client, feed: &Feed) -> bool {
+        Materialized::is_deferred(feed)
     }
 
     fn open<'a: 'f, 'f>(
@@ -33,26 +31,25 @@ impl Opener for Sinks {
         Box::pin(async move {
             let (table, layout) =
                 (Arc::new(Table::of(Arc::clone(&feed.table))?), Arc::new(Layout::new(part.id, key)?));
-            let run = Run::new(&self.0, client, Default::default());
             let sink: Arc<dyn Sink> = match feed.spec.sink {
-                Kind::Index => Arc::new(settings::<Index>(&part.settings)?.sink(&run, &table, layout)?),
+                Kind::Index => Arc::new(feed_settings::<Index>(&part.settings)?.sink(&table, layout)?),
                 Kind::View => {
-                    let view: Materialized = settings(&part.settings)?;
-                    let parts = view.parts(&run, &table, &feed.spec.fields)?;
-                    check_stamp(&run.reading.client, (&feed, &part), view, parts.stamp()).await?;
-                    Arc::new(Grouped::new(layout, parts.derive(&run, &table)?))
+                    let view: Materialized = feed_settings(&part.settings)?;
+                    let parts = view.parts(&table, &feed.spec.fields, &feed_context())?;
+                    check_stamp(&client, (&feed, &part), view, parts.stamp()).await?;
+                    Arc::new(Grouped::new(layout, parts.derive(&table)?))
                 }
                 _ => {
-                    let migration: Migration = settings(&part.settings)?;
+                    let migration: Migration = feed_settings(&part.settings)?;
                     // A part clears its own range of the target, where other parts would write.
                     if migration.rekeys && part.range != KeyRange::all() {
                         let hint = "an older worker has divided this migration: upgrade it, and start the migration again";
                         return Err(Error::new(Reason::FeedBehind, hint));
                     }
                     if part.id.generation > 1 && !part.progress.is_live {
-                        migration.fence(&run.reading.client, &table.name).await?;
+                        migration.fence(&client, &table.name).await?;
                     }
-                    Arc::new(migration.sink(&run, &table, &layout).await?)
+                    Arc::new(migration.sink(&client, &table, &layout).await?)
                 }
             };
             Ok(sink)

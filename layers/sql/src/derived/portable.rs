@@ -3,7 +3,7 @@
 //! Workers of both releases can continue and read such a view, so it needs no rebuild and survives a rollback. It
 //! groups and aggregates plain columns, and its conditions only compare them with plain constants.
 
-use super::totals::Total;
+use crate::derived::totals::Total;
 use crate::optimizer::trees::contains;
 use crate::syntax::unqualified;
 use crate::syntax::walk::visit_expressions;
@@ -16,7 +16,7 @@ use std::ops::ControlFlow;
 const AGGREGATES: [&str; 7] = ["count", "sum", "avg", "min", "max", "bool_and", "bool_or"];
 
 /// The plan shows the types. The text shows what the plan has folded or merged.
-pub(super) fn is_portable(query: &Query, totals: &[Total], inputs: &[Expr], filter: Option<&Expr>) -> bool {
+pub(crate) fn is_portable(query: &Query, totals: &[Total], inputs: &[Expr], filter: Option<&Expr>) -> bool {
     let Some(select) = query.body.as_select() else { return false };
     let keys = totals.iter().filter(|total| **total == Total::Key).count();
     let check =

@@ -62,7 +62,7 @@ pub(crate) async fn build_index(
         Some(name) => name,
         None => free_name(run, &format!("{}_{}_idx", table.title(), index.columns.join("_"))).await?,
     };
-    let spec = Spec::new(Kind::Index, &index, index.evaluator(run, table)?.fields);
+    let spec = Spec::new(Kind::Index, &index, index.evaluator(table)?.fields);
     build(run, table, &name, spec, if_not_exists).await
 }
 
@@ -101,7 +101,7 @@ pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()>
         _ => None,
     });
     check_source(&table, Kind::View, reveals_equal(options)?)?;
-    let fields = view.bind(run, &table)?;
+    let fields = view.bind(&table, &run.context(), |parts| parts.evaluator(&table).map(drop))?;
     if view.stamp.as_ref().is_some_and(|stamp| !stamp.is_portable()) && !is_finalized(run).await? {
         view.stamp = None;
     }
@@ -154,7 +154,7 @@ async fn build(run: &mut Run, table: &Table, name: &str, spec: Spec, if_not_exis
     match control::create(&client, stored, name, spec).await {
         Err(error) if if_not_exists && error.reason() == Reason::TableExists => Ok(()),
         Err(error) => Err(error.into()),
-        Ok(feed) if Materialized::is_deferred(run, &feed) => Ok(()),
+        Ok(feed) if Materialized::is_deferred(&feed) => Ok(()),
         Ok(_) => Ok(feeds.wait(&client, name, control::FOREVER).await.map(drop)?),
     }
 }

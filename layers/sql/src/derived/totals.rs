@@ -44,7 +44,7 @@ pub(crate) enum Total {
 
 impl Total {
     /// The total for a call with this result, and what it takes of a row.
-    pub(super) fn of(call: &Expr, result: &DataType) -> Result<(Self, Expr)> {
+    pub(crate) fn of(call: &Expr, result: &DataType) -> Result<(Self, Expr)> {
         let other = || {
             unsupported(
                 "a materialized aggregate other than count, sum, avg, min and max, or one with DISTINCT,",
@@ -88,7 +88,7 @@ impl Total {
     }
 
     /// The type in which a column of this type is read from the groups.
-    pub(super) fn stored_type(&self, result: &DataType) -> Type {
+    pub(crate) fn stored_type(&self, result: &DataType) -> Type {
         if *self == Self::NumericSum { Type::Numeric } else { kind_of(result) }
     }
 
@@ -108,7 +108,7 @@ fn turned(is_max: bool, bytes: Vec<u8>) -> Vec<u8> {
 }
 
 /// What a row with these inputs adds to its group.
-pub(super) fn contribution(totals: &[Total], values: &Row, kinds: &[Type]) -> Result<Group, Error> {
+pub(crate) fn contribution(totals: &[Total], values: &Row, kinds: &[Type]) -> Result<Group, Error> {
     let (mut group, mut limbs) = (Group::default(), Vec::new());
     let halves = |number: i128| [1, number >> 64, number & i128::from(u64::MAX)];
     for ((total, value), kind) in totals.iter().zip(values).zip(kinds) {

@@ -1,13 +1,15 @@
 //! The connections and requests of a worker. A session sees and signals only those with its own token.
 
 use super::Backend;
+use crate::catalog::facts::{Facts, facts};
 use crate::governor::lock;
 use crate::limits::SHOWN_QUERY_BYTES;
 use crate::run::caller::Status;
 use crate::settings::Shared;
-use ebla_pgtypes::session::Session as _;
+use ebla_pgtypes::objects::{DATABASE, ROLE};
+use ebla_pgtypes::session::{Login, Session as _};
 use sha2::{Digest as _, Sha256};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::Notify;
 
@@ -81,6 +83,18 @@ impl Activities {
 }
 
 impl Activity {
+    /// Its row of `pg_stat_activity`.
+    pub(crate) fn facts(&self) -> Facts {
+        let Self { settings, connected_us, report, .. } = self;
+        let (report, Login { user, database }) = (lock(report).clone(), settings.login());
+        facts! {
+            datid: DATABASE, datname: database, pid: settings.id(), usesysid: ROLE, usename: user,
+            application_name: settings.setting("application_name").ok(), backend_type: "client backend",
+            backend_start: connected_us, xact_start: report.transaction_us, query_start: report.query_us,
+            state_change: report.changed_us, state: report.state, query: report.query,
+        }
+    }
+
     /// Notes the only statement of a session without a connection.
     pub(crate) fn begin_request(&self, sql: &str) {
         self.is_request.store(true, Relaxed);

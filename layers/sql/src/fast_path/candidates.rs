@@ -43,7 +43,9 @@ fn of_query(query: &Query) -> Option<&ObjectName> {
     let select = query.body.as_select().filter(|select| query.with.is_none() && select.distinct.is_none())?;
     let is_narrowed = select.selection.is_some() || query.limit_clause.is_some() || query.fetch.is_some();
     let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
-    only(&select.from).filter(|_| is_narrowed && !is_grouped)
+    // The binder computes the count of `WITH TIES`, perhaps without a checkpoint.
+    let has_ties = query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties);
+    only(&select.from).filter(|_| is_narrowed && !is_grouped && !has_ties)
 }
 
 fn of_insert(insert: &Insert) -> Option<&ObjectName> {

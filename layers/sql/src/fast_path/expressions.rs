@@ -2,6 +2,7 @@
 
 use super::require;
 use crate::error::Result;
+use crate::functions::physical;
 use crate::governor::checkpoint;
 use crate::optimizer::effects::{lazy_condition, lazy_value};
 use crate::optimizer::trees::contains;
@@ -9,17 +10,12 @@ use crate::traversal::Tree as _;
 use crate::typed::routine::Routine;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
-use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::{Case, Expr, Operator};
-use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
-use std::sync::{Arc, LazyLock};
+use datafusion::physical_expr::PhysicalExpr;
+use std::sync::Arc;
 
 /// Other functions than these and the listed ones have no checkpoints.
 const KERNELS: [&str; 6] = ["add", "subtract", "multiply", "divide", "mod", "coalesce"];
-
-/// Without options, each call would build its own.
-static PROPS: LazyLock<ExecutionProps> =
-    LazyLock::new(|| ExecutionProps { config_options: Some(Arc::default()), ..ExecutionProps::new() });
 
 pub(super) type Compiled = Arc<dyn PhysicalExpr>;
 
@@ -33,10 +29,6 @@ pub(super) fn value(expr: &Expr, input: &DFSchema) -> Result<Compiled> {
 
 pub(super) fn condition(expr: &Expr, input: &DFSchema) -> Result<Compiled> {
     physical(&lazy_condition(lowered(expr)?)?, input)
-}
-
-fn physical(expr: &Expr, input: &DFSchema) -> Result<Compiled> {
-    Ok(create_physical_expr(expr, input, &PROPS, &Default::default())?)
 }
 
 /// DataFusion runs `coalesce` only as a `CASE`.

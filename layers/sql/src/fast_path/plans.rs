@@ -4,23 +4,22 @@
 //! all values. It is kept if its first instance equals the custom plan, because a value can permit a better one.
 
 use super::{FastPath, gives_up, require};
-use crate::binder::{self, Planned, Purpose};
+use crate::binder::source::Source;
+use crate::binder::{self, Environment, Planned, Purpose};
 use crate::error::Result;
 use crate::governor::sizes;
 use crate::limits::{PLAN_CACHE_BYTES, PLAN_NODE_BYTES};
-use crate::parameters::index_of;
-use crate::read::Source;
+use crate::parameters::{Parameters, index_of};
 use crate::run::{Relation, Run};
 use crate::settings::LENIENT;
 use crate::syntax::walk::visit_expressions;
-use crate::table::Table;
+use crate::table::{Content, Table};
 use crate::traversal::{Tree as _, map_expressions};
 use crate::typed::routine::Routine;
 use crate::typed::{Typed, Typer};
 use datafusion::common::TableReference;
 use datafusion::common::tree_node::Transformed;
-use datafusion::datasource::provider_as_source;
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalTableSource};
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::sql::sqlparser::ast::{self, Query, Value};
 use ebla_pgtypes::{Style, Volatility};
 use ebla_schema::{Column, Type};
@@ -56,19 +55,17 @@ struct Entry {
 #[derive(Debug)]
 struct Generic {
     plan: LogicalPlan,
-    /// The name in [`Run::relations`] for each scan.
-    relations: Vec<String>,
     columns: Vec<Column>,
     parameters: Vec<Type>,
     target: Option<TableReference>,
 }
 
 /// As [`binder::bind`]. On the fast path, it uses a generic plan if there is one.
-pub(crate) fn bind(run: &mut Run, query: &Query, purpose: Purpose<'_>) -> Result<Planned> {
-    let (engine, reading) = (Arc::clone(&run.engine), Arc::clone(&run.reading));
+pub(crate) fn bind(run: &Run, query: &Query, purpose: Purpose<'_>) -> Result<Planned> {
+    let Run { engine, reading, .. } = run;
     let Some(FastPath { table, .. }) = reading.fast_path.as_deref().filter(|_| is_reusable(run, query))
     else {
-        return binder::bind(run, query, purpose);
+        return binder::bind(&run.environment(), query, purpose);
     };
     let assigned =
         if let Purpose::Insert(columns) | Purpose::Change(columns) = purpose { columns } else { &[] };
@@ -88,9 +85,9 @@ pub(crate) fn bind(run: &mut Run, query: &Query, purpose: Purpose<'_>) -> Result
         let generic = entry.generic.as_ref().filter(|_| entry.style == *style);
         // The binder decides what the failure of a constant means.
         let instance = generic.and_then(|generic| generic.instance(run).ok());
-        return instance.map_or_else(|| binder::bind(run, query, purpose), Ok);
+        return instance.map_or_else(|| binder::bind(&run.environment(), query, purpose), Ok);
     }
-    let custom = binder::bind(run, query, purpose)?;
+    let custom = binder::bind(&run.environment(), query, purpose)?;
     let entry = Entry {
         query: query.clone(),
         table: Arc::clone(table),
@@ -106,8 +103,7 @@ pub(crate) fn bind(run: &mut Run, query: &Query, purpose: Purpose<'_>) -> Result
     Ok(custom)
 }
 
-/// The literals of a statement without parameters seldom repeat. The value of an array decides its dimensions,
-/// and the binder computes the count of `WITH TIES`.
+/// The literals of a statement without parameters seldom repeat. The value of an array decides its dimensions.
 fn is_reusable(run: &Run, query: &Query) -> bool {
     let (settings, given) = (&run.reading.settings, &run.parameters);
     let find_literal = |expr: &ast::Expr| match expr {
@@ -118,7 +114,6 @@ fn is_reusable(run: &Run, query: &Query) -> bool {
         && !given.types.iter().any(|kind| matches!(kind, Type::Array(_)))
         && given.literal_style.as_ref().is_none_or(|style| style == settings.style())
         && query.locks.is_empty()
-        && query.fetch.as_ref().is_none_or(|fetch| !fetch.with_ties)
         && run.listed.is_none()
         && !settings.is_on(LENIENT)
 }
@@ -150,43 +145,40 @@ impl Entry {
 }
 
 impl Generic {
-    fn new(run: &mut Run, query: &Query, purpose: Purpose<'_>, custom: &Planned) -> Result<Self> {
-        let values = std::mem::take(&mut run.parameters.values);
-        let bound = binder::bind(run, query, purpose);
-        run.parameters.values = values;
-        let Planned { plan, columns, volatility, parameters, locking, target } = bound?;
-        require(volatility == Volatility::Immutable && locking.is_none())?;
-        let mut relations = Vec::new();
-        let detached = plan.transform_up(|mut node| {
-            if let LogicalPlan::TableScan(scan) = &mut node {
-                let source = Source::of(scan).ok_or_else(gives_up)?;
-                let (name, _) = (run.relations.iter())
-                    .find(|(_, it)| matches!(it, Ok(Relation::Table(table)) if Arc::ptr_eq(table, &source.table)))
-                    .ok_or_else(gives_up)?;
-                relations.push(name.clone());
-                scan.source = Arc::new(LogicalTableSource::new(Arc::clone(&source.schema)));
+    /// Binds a query without the values of its parameters, and without the rows that its statement is writing.
+    fn new(run: &Run, query: &Query, purpose: Purpose<'_>, custom: &Planned) -> Result<Self> {
+        let parameters = &Parameters { values: Arc::default(), ..run.parameters.clone() };
+        let mut relations = run.relations.clone();
+        for relation in relations.values_mut() {
+            if let Ok(Relation::Table(table)) = relation
+                && !matches!(table.content, Content::Tablets)
+            {
+                Arc::make_mut(table).content = Content::Given(Arc::default());
             }
-            Ok(Transformed::yes(node))
-        });
-        let generic = Self { plan: detached?.data, relations, columns, parameters, target };
+        }
+        let env = Environment { relations: &relations, parameters, ..run.environment() };
+        let Planned { plan, columns, volatility, parameters, locking, target } =
+            binder::bind(&env, query, purpose)?;
+        require(volatility == Volatility::Immutable && locking.is_none())?;
+        let generic = Self { plan, columns, parameters, target };
         let first = generic.instance(run)?;
         require(first.columns == custom.columns && expressions(&first.plan) == expressions(&custom.plan))?;
         Ok(generic)
     }
 
-    /// The plan with the tables, the parameters and the context of a statement.
+    /// The plan with the written rows, the parameters and the context of a statement.
     fn instance(&self, run: &Run) -> Result<Planned> {
-        let (typer, mut relations) = (Typer::new(run.context(), Vec::new()), self.relations.iter());
+        let typer = Typer::new(run.context(), Vec::new());
         let plan = self.plan.clone().transform_up(|mut node| {
-            if let LogicalPlan::TableScan(scan) = &mut node {
-                let Some(Ok(Relation::Table(table))) =
-                    relations.next().and_then(|name| run.relations.get(name))
-                else {
+            if let LogicalPlan::TableScan(scan) = &mut node
+                && let Some(source) = Source::of(scan)
+            {
+                let Some(Ok(Relation::Table(table))) = run.relations.get(&source.name) else {
                     return Err(gives_up().into());
                 };
-                let (table, reading, schema) =
-                    (Arc::clone(table), Arc::clone(&run.reading), scan.source.schema());
-                scan.source = provider_as_source(Arc::new(Source { table, reading, schema, decided: None }));
+                if !Arc::ptr_eq(table, &source.table) {
+                    scan.source = Arc::new(Source { table: Arc::clone(table), ..source.clone() });
+                }
                 return Ok(Transformed::yes(node));
             }
             map_expressions(node, |expr| {

@@ -14,7 +14,7 @@ mod json;
 
 pub(crate) use chains::FlattenChains;
 
-use crate::arrays::{data_type, kind_of, rows};
+use crate::arrays::{UTC, data_type, kind_of, rows};
 use crate::builder::array;
 use crate::error::Result;
 use crate::governor::checkpoint;
@@ -24,12 +24,16 @@ use datafusion::arrow::array::{ArrayRef, AsArray as _};
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::row::{RowConverter, SortField};
-use datafusion::common::DataFusionError;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::{DFSchema, DataFusionError};
 use datafusion::execution::SessionStateDefaults;
+use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::expr::schema_name_from_exprs;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, SortExpr, Volatility, lit,
 };
+use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
+use datafusion::prelude::SessionConfig;
 use ebla_schema::{Datum, Type};
 use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
@@ -52,6 +56,21 @@ pub(crate) static FUNCTIONS: LazyLock<HashMap<String, Arc<ScalarUDF>>> = LazyLoc
     }
     named
 });
+
+/// What DataFusion's functions know of its options.
+pub(crate) static OPTIONS: LazyLock<Arc<ConfigOptions>> = LazyLock::new(|| {
+    Arc::clone(SessionConfig::new().set_str("datafusion.execution.time_zone", UTC).options())
+});
+
+/// Compiles an expression outside of a plan.
+pub(crate) fn physical(expr: &Expr, input: &DFSchema) -> Result<Arc<dyn PhysicalExpr>> {
+    // Without options, each call would build its own.
+    static PROPS: LazyLock<ExecutionProps> = LazyLock::new(|| ExecutionProps {
+        config_options: Some(Arc::clone(&OPTIONS)),
+        ..ExecutionProps::new()
+    });
+    Ok(create_physical_expr(expr, input, &PROPS, &Default::default())?)
+}
 
 /// The text of any value. Pages sort maps by it.
 fn to_text() -> Function {

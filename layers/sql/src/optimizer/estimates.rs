@@ -1,9 +1,12 @@
 //! The sizes of plans, roughly. Only the rows of tables and their primary keys are known.
 
-use crate::read::Source;
+use crate::binder::source::Source;
+use crate::read::ranges::key_ranges;
 use crate::subqueries::Node;
+use crate::table::Table;
 use datafusion::common::JoinType;
 use datafusion::logical_expr::{Expr, LogicalPlan, MaterializedCtePlan, Operator};
+use ebla_kernel::range::KeyRange;
 
 /// The share of rows that a condition keeps.
 pub(super) const SELECTIVITY: f64 = 0.25;
@@ -17,11 +20,30 @@ const FANOUT: f64 = 10.0;
 /// The rows of a function in `FROM`, of a catalog and of a `WITH` query.
 const UNKNOWN_ROWS: f64 = 1_000.0;
 
+/// The rows of a table whose size is unknown, or that is still reported as empty. The engine runs smaller plans serially.
+const ROWS_ASSUMED: usize = 10_000;
+
+pub(crate) fn table_rows(table: &Table) -> usize {
+    table.rows_estimate.filter(|rows| *rows > 0).unwrap_or(ROWS_ASSUMED)
+}
+
+/// The rows of the keys that these conditions name, if they name whole keys or prefixes.
+pub(crate) fn rows_in_ranges(table: &Table, conditions: &[Expr]) -> Option<usize> {
+    let ranges = table.has_keys().then(|| key_ranges(table, conditions))?;
+    if ranges.iter().all(|range| range.only_key().is_some()) {
+        return Some(ranges.len());
+    }
+    let is_prefix = |range: &KeyRange| *range == KeyRange::prefix(range.start().clone());
+    (ranges.iter().all(is_prefix) && ranges != key_ranges(table, &[]))
+        .then(|| ranges.len() * table_rows(table).isqrt())
+}
+
 /// The rows of a plan; at least one.
 pub(super) fn rows(plan: &LogicalPlan) -> f64 {
     let rows = match plan {
         LogicalPlan::TableScan(scan) => {
-            let named = Source::undecided(scan).and_then(|source| source.rows_in_ranges(&scan.filters));
+            let named =
+                Source::undecided(scan).and_then(|source| rows_in_ranges(&source.table, &scan.filters));
             let kept = base_rows(plan) * scan.filters.iter().map(selectivity).product::<f64>();
             named.map_or(kept, |named| kept.min(named as f64))
         }
@@ -62,7 +84,7 @@ pub(super) fn base_rows(plan: &LogicalPlan) -> f64 {
     let of_inputs = plan.inputs().into_iter().map(base_rows).reduce(f64::max);
     match (plan, of_inputs) {
         (LogicalPlan::TableScan(scan), _) => {
-            Source::undecided(scan).map_or(UNKNOWN_ROWS, |it| it.rows() as f64)
+            Source::undecided(scan).map_or(UNKNOWN_ROWS, |it| table_rows(&it.table) as f64)
         }
         (LogicalPlan::Extension(_), Some(rows)) => rows.max(UNKNOWN_ROWS),
         (_, of_inputs) => of_inputs.unwrap_or_else(|| rows(plan)),

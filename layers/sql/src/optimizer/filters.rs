@@ -4,6 +4,8 @@ use super::bounds::may_replace;
 use super::effects::{has_call, may_fail};
 use super::simplify::{never_holds, simplified};
 use super::trees::{columns, contains, filter, is_on, substitute};
+use crate::binder::source::Source;
+use crate::fragment::Term;
 use crate::governor::{checkpoint, scratch, sizes};
 use crate::subqueries::{Node, has_parameter};
 use crate::traversal::Tree as _;
@@ -11,8 +13,7 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, DFSchemaRef, HashSet, Result};
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{
-    Distinct, EmptyRelation, Expr, LogicalPlan, MaterializedCtePlan, TableProviderFilterPushDown, TableScan,
-    lit,
+    Distinct, EmptyRelation, Expr, LogicalPlan, MaterializedCtePlan, TableScan, lit,
 };
 use std::sync::Arc;
 
@@ -106,24 +107,22 @@ fn no_rows(schema: &DFSchemaRef) -> LogicalPlan {
 
 /// No rule may change the conditions of a scan afterwards: it has promised to apply exactly these.
 fn scan(mut node: TableScan, conditions: Vec<Expr>) -> Result<LogicalPlan> {
-    use TableProviderFilterPushDown::{Exact, Inexact, Unsupported};
     let conditions = arranged(conditions, &node.projected_schema)?;
     if conditions.iter().any(never_holds) {
         return Ok(no_rows(&node.projected_schema));
     }
-    let support = node.source.supports_filters_pushdown(&conditions.iter().collect::<Vec<_>>())?;
+    let Some(&Source { takes_filters, .. }) = Source::of(&node) else {
+        return filter(LogicalPlan::TableScan(node), conditions);
+    };
     let mut kept: Vec<Expr> = Vec::new();
-    for (condition, support) in conditions.into_iter().zip(support) {
+    for condition in conditions {
+        let is_exact = takes_filters && Term::of(&condition).is_some();
         // A condition that may fail must not overtake one that may guard it.
-        let overtakes =
-            !kept.is_empty() && may_fail(&condition) && (support == Exact || has_parameter(&condition));
-        match if overtakes { Unsupported } else { support } {
-            Exact => node.filters.push(condition),
-            Inexact => {
-                node.filters.push(condition.clone());
-                kept.push(condition);
-            }
-            Unsupported => kept.push(condition),
+        if !kept.is_empty() && may_fail(&condition) && (is_exact || has_parameter(&condition)) {
+            kept.push(condition);
+        } else {
+            kept.extend((!is_exact).then(|| condition.clone()));
+            node.filters.push(condition);
         }
     }
     filter(LogicalPlan::TableScan(node), kept)

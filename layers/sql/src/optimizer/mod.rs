@@ -24,7 +24,7 @@
 
 pub(crate) mod bounds;
 pub(crate) mod effects;
-mod estimates;
+pub(crate) mod estimates;
 mod filters;
 mod groups;
 mod join_order;

@@ -2,7 +2,7 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `source.rs` | a table and its scan as DataFusion sees them |
+//! | `source.rs` | the operator of a scan |
 //! | `conditions.rs`, `operands.rs` | what conditions say about single columns; through sort keys and casts |
 //! | `ranges.rs` | conditions as ranges of keys, and orders that keys have |
 //! | `seeks.rs` | conditions as ranges of an index |
@@ -32,7 +32,7 @@ mod source;
 mod unique;
 
 pub(crate) use piece::wire_row;
-pub(crate) use source::{Source, guard_limits};
+pub(crate) use source::{Decided, guard_limits};
 
 use crate::error::{CONFLICT, Result, failure, read_only};
 use crate::fast_path::FastPath;

@@ -1,22 +1,21 @@
-//! A table and its scan as DataFusion sees them.
+//! Turns the scans of a logical plan into operators that read for one statement.
 
 use super::joined::narrowed;
 use super::ranges::key_ranges;
 use super::{AnyOrder, Reading, Scan};
-use crate::extensions::one_partition;
-use crate::fragment::layout::HIDDEN;
+use crate::binder::source::Source;
+use crate::extensions::{Storage, one_partition};
 use crate::fragment::{Fragment, Term};
-use crate::table::Table;
+use crate::optimizer::estimates::{rows_in_ranges, table_rows};
 use crate::traversal::Tree as _;
-use datafusion::arrow::datatypes::{Schema, SchemaRef};
-use datafusion::catalog::{Session, TableProvider};
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::stats::Precision;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNodeRecursion};
-use datafusion::common::{Result, Statistics};
-use datafusion::datasource::source_as_provider;
+use datafusion::common::{Result, Statistics, internal_err};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableScan, TableType};
+use datafusion::logical_expr::expr_rewriter::unnormalize_cols;
+use datafusion::logical_expr::{TableScan, TableSource};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::filter_pushdown::{
     ChildPushdownResult, FilterPushdownPhase, FilterPushdownPropagation,
@@ -25,116 +24,65 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, StatisticsArgs, apply_expression_roots,
 };
-use ebla_kernel::range::KeyRange;
-use futures::future::{BoxFuture, lazy, ready};
+use futures::future::lazy;
 use futures::{FutureExt as _, TryStreamExt as _};
-use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
 /// A filter is assumed to keep one in so many rows.
 const SELECTIVITY: usize = 5;
 
-/// The rows of a table whose size is unknown, or that is still reported as empty. The engine runs smaller plans serially.
-const ROWS_ASSUMED: usize = 10_000;
-
 /// Ranges that `EXPLAIN` shows.
 const RANGES_SHOWN: usize = 4;
 
-#[derive(Clone, Debug)]
-pub(crate) struct Source {
-    pub(crate) table: Arc<Table>,
-    pub(crate) reading: Arc<Reading>,
+/// Replaces the [`Source`] of a node whose scan `pushdown.rs` has decided.
+pub(crate) struct Decided {
+    pub(crate) scan: Scan,
     pub(crate) schema: SchemaRef,
-    /// The scan, if `pushdown.rs` has already decided it.
-    pub(crate) decided: Option<Scan>,
 }
 
-impl Source {
-    pub(crate) fn new(table: Arc<Table>, reading: Arc<Reading>, shows_hidden: bool) -> Self {
-        let columns =
-            table.columns.iter().filter(|column| shows_hidden || !HIDDEN.contains(&column.name.as_str()));
-        let schema =
-            Arc::new(Schema::new(columns.map(|column| table.layout.field(column)).collect::<Vec<_>>()));
-        Self { table, reading, schema, decided: None }
-    }
-
-    /// The source of a node that can still take a fragment.
-    pub(crate) fn undecided(node: &TableScan) -> Option<Arc<Self>> {
-        Self::of(node).filter(|source| source.table.runs_fragments())
-    }
-
-    /// The source of a node whose scan is not decided yet.
-    pub(crate) fn of(node: &TableScan) -> Option<Arc<Self>> {
-        let provider: Arc<dyn Any + Send + Sync> = source_as_provider(&node.source).ok()?;
-        provider.downcast::<Self>().ok().filter(|source| source.decided.is_none())
-    }
-
-    /// The rows of its table, roughly.
-    pub(crate) fn rows(&self) -> usize {
-        rows(&self.table)
-    }
-
-    /// The same for the keys that these conditions name, if they name whole keys or prefixes.
-    pub(crate) fn rows_in_ranges(&self, conditions: &[Expr]) -> Option<usize> {
-        rows_in_ranges(&self.table, conditions)
-    }
-
-    fn pushed(&self, filter: &Expr) -> Option<Term> {
-        Term::of(filter).filter(|_| self.table.runs_fragments() && self.reading.pushes_down)
-    }
-
-    pub(crate) fn plain_scan(
-        &self,
-        projection: Option<&[usize]>,
-        conditions: &[Expr],
-        limit: Option<usize>,
-    ) -> Result<Scan> {
-        let output =
-            projection.map_or(Ok(self.schema()), |places| self.schema.project(places).map(Arc::new))?;
-        let filters: Vec<_> = conditions.iter().filter_map(|condition| self.pushed(condition)).collect();
-        let fragment = Fragment {
-            revision: self.table.schema.as_ref().map_or(0, |schema| schema.revision()),
-            columns: output.fields().iter().map(|field| Term::Column(field.name().clone())).collect(),
-            limit: limit.filter(|_| filters.len() == conditions.len()),
-            layout: self.table.layout.clone(),
-            filters,
-            ..Fragment::default()
-        };
-        let (table, reading) = (Arc::clone(&self.table), Arc::clone(&self.reading));
-        let conditions = if reading.pushes_down { conditions.to_vec() } else { Vec::new() };
-        Ok(Scan { table, reading, conditions, fragment, is_reverse: false, top: None, output })
-    }
-}
-
-impl TableProvider for Source {
+impl TableSource for Decided {
     fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
     }
+}
 
-    fn table_type(&self) -> TableType {
-        TableType::Base
+impl Scan {
+    /// Reads the columns of a node, with its conditions and its limit. None unless it has a [`Source`].
+    pub(crate) fn of(node: &TableScan, reading: &Arc<Reading>) -> Option<Self> {
+        let Source { table, schema, takes_filters, .. } = Source::of(node)?;
+        let output = match &node.projection {
+            Some(places) => Arc::new(schema.project(places).ok()?),
+            None => Arc::clone(schema),
+        };
+        let filters: Vec<_> = node.filters.iter().filter(|_| *takes_filters).filter_map(Term::of).collect();
+        let fragment = Fragment {
+            revision: table.schema_version(),
+            columns: output.fields().iter().map(|field| Term::Column(field.name().clone())).collect(),
+            limit: node.fetch.filter(|_| filters.len() == node.filters.len()),
+            layout: table.layout.clone(),
+            filters,
+            ..Fragment::default()
+        };
+        let (table, reading) = (Arc::clone(table), Arc::clone(reading));
+        let conditions = if reading.pushes_down { node.filters.clone() } else { Vec::new() };
+        Some(Self { table, reading, conditions, fragment, is_reverse: false, top: None, output })
+    }
+}
+
+impl Storage for Reading {
+    fn plan_scan(self: Arc<Self>, node: TableScan) -> Result<Arc<dyn ExecutionPlan>> {
+        let node = TableScan { filters: unnormalize_cols(node.filters), ..node };
+        let decided = node.source.as_ref().downcast_ref::<Decided>().map(|it| it.scan.clone());
+        let Some(scan) = decided.or_else(|| Scan::of(&node, &self)) else {
+            return internal_err!("a scan has no table");
+        };
+        let (properties, rows_estimate) = (one_partition(Arc::clone(&scan.output), None), estimate(&scan));
+        Ok(Arc::new(ScanExec { scan: Arc::new(scan), properties, rows_estimate, joined: Vec::new() }))
     }
 
-    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
-        use TableProviderFilterPushDown::{Exact, Inexact};
-        Ok(filters.iter().map(|filter| if self.pushed(filter).is_some() { Exact } else { Inexact }).collect())
-    }
-
-    /// Without `async_trait`, whose bodies take seconds to compile here.
-    fn scan<'a: 'f, 'b: 'f, 'c: 'f, 'd: 'f, 'f>(
-        &'a self,
-        _: &'b dyn Session,
-        projection: Option<&'c [usize]>,
-        filters: &'d [Expr],
-        limit: Option<usize>,
-    ) -> BoxFuture<'f, Result<Arc<dyn ExecutionPlan>>> {
-        Box::pin(ready(
-            self.decided
-                .clone()
-                .map_or_else(|| self.plain_scan(projection, filters, limit), Ok)
-                .map(Scan::into_plan),
-        ))
+    fn rows_read(&self) -> u64 {
+        self.summary().rows_read
     }
 }
 
@@ -145,13 +93,6 @@ struct ScanExec {
     rows_estimate: usize,
     /// The dynamic filters of joins above it.
     joined: Vec<Arc<dyn PhysicalExpr>>,
-}
-
-impl Scan {
-    pub(crate) fn into_plan(self) -> Arc<dyn ExecutionPlan> {
-        let (properties, rows_estimate) = (one_partition(Arc::clone(&self.output), None), estimate(&self));
-        Arc::new(ScanExec { scan: Arc::new(self), properties, rows_estimate, joined: Vec::new() })
-    }
 }
 
 /// The engine hands a join's filter past a limit that it has merged into another operator, which would then keep other
@@ -171,23 +112,9 @@ pub(crate) fn guard_limits(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn Execu
     visit(plan, false, false).data()
 }
 
-fn rows(table: &Table) -> usize {
-    table.rows_estimate.filter(|rows| *rows > 0).unwrap_or(ROWS_ASSUMED)
-}
-
-fn rows_in_ranges(table: &Table, conditions: &[Expr]) -> Option<usize> {
-    let ranges = table.has_keys().then(|| key_ranges(table, conditions))?;
-    if ranges.iter().all(|range| range.only_key().is_some()) {
-        return Some(ranges.len());
-    }
-    let is_prefix = |range: &KeyRange| *range == KeyRange::prefix(range.start().clone());
-    (ranges.iter().all(is_prefix) && ranges != key_ranges(table, &[]))
-        .then(|| ranges.len() * rows(table).isqrt())
-}
-
 /// The rows of a scan, roughly.
 fn estimate(Scan { table, conditions, fragment, .. }: &Scan) -> usize {
-    let kept = rows(table) / if fragment.filters.is_empty() { 1 } else { SELECTIVITY };
+    let kept = table_rows(table) / if fragment.filters.is_empty() { 1 } else { SELECTIVITY };
     1 + rows_in_ranges(table, conditions).map_or(kept, |named| named.min(kept))
 }
 

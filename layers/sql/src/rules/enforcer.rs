@@ -4,14 +4,12 @@ use super::entries::{encoded, prefix, reference_entry, unique_entry};
 use super::generated::Generator;
 use super::violation::{EXISTS, Key, violated};
 use super::{Constraint, Rule, Rules, Target};
-use crate::binder::Purpose;
+use crate::binder::{Purpose, bind_stored};
 use crate::derived::evaluator::Evaluator;
-use crate::engine::Engine;
 use crate::error::{Failure, Result, bad_query, panicked, refuse_if, too_complex, unsupported};
 use crate::governor::threads::blocking_if;
 use crate::limits::{BATCH_ROWS, CONSTRAINT_DEPTH_MAX, STACK_BYTES};
 use crate::optimizer::effects::lazy_value;
-use crate::run::Run;
 use crate::table::{Table, no_column};
 use crate::traversal::Tree as _;
 use crate::view::View;
@@ -19,13 +17,13 @@ use crate::write::definitions::invalid;
 use bytes::Bytes;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use ebla_client::{Client, v1};
+use ebla_client::v1;
 use ebla_kernel::constraint::Claim;
 use ebla_pgtypes::Context;
 use ebla_proto::error::ApiError;
 use ebla_proto::hooks::{Constraints, OpenConstraints};
 use ebla_schema::{Datum, Schema, Type};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 /// What a tablet server needs to enforce constraints.
 pub const CONSTRAINTS: OpenConstraints =
@@ -300,13 +298,8 @@ pub(crate) fn plan(table: &Table, constraint: &Constraint) -> Result<Option<(Eva
 
 /// The first item of the query is the condition for the others.
 fn evaluator(table: &Table, sql: String, context: &Arc<Context>) -> Result<(Evaluator, Vec<Type>)> {
-    static PLANNER: LazyLock<(Arc<Engine>, Client)> =
-        LazyLock::new(|| (Engine::for_planning(), Client::builder().unconnected()));
-    let (run, query) = (
-        Run::new(&PLANNER.0, PLANNER.1.clone(), Default::default()),
-        View { sql, ..View::default() }.query()?,
-    );
-    let planned = run.plan_on(&Arc::new(table.clone()), *query, Purpose::Stored(context))?;
+    let query = View { sql, ..View::default() }.query()?;
+    let planned = bind_stored(&Arc::new(table.clone()), &query, Purpose::Stored, context)?;
     planned.check_immutable()?;
     let (LogicalPlan::Projection(projection), [LogicalPlan::TableScan(_)]) =
         (&planned.plan, &planned.plan.inputs()[..])
@@ -317,7 +310,7 @@ fn evaluator(table: &Table, sql: String, context: &Arc<Context>) -> Result<(Eval
         expr if depth(&expr) <= CONSTRAINT_DEPTH_MAX => Ok(expr),
         _ => Err(too_complex(format!("{CONSTRAINT_DEPTH_MAX} levels in a constraint"))),
     });
-    let evaluator = Evaluator::new(&run, table, exprs.next().transpose()?, exprs.collect::<Result<_>>()?)?;
+    let evaluator = Evaluator::new(table, exprs.next().transpose()?, exprs.collect::<Result<_>>()?)?;
     Ok((evaluator, planned.columns.into_iter().skip(1).map(|column| column.kind).collect()))
 }
 

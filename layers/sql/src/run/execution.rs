@@ -1,8 +1,9 @@
-//! Optimizes and executes the plans of a statement.
+//! Optimizes and executes the plans of a statement. A plan reads with the [`Reading`] that the run has when the plan starts.
 
 use super::Run;
 use crate::arrays::{Row, rows};
 use crate::error::Result;
+use crate::extensions::physical_planner;
 use crate::fast_path::pipeline;
 use crate::governor::batching::Batching;
 use crate::governor::guard::guarded;
@@ -18,6 +19,7 @@ use datafusion::logical_expr::{LogicalPlan, Sort};
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
+use datafusion::physical_planner::PhysicalPlanner as _;
 use ebla_client::{Hlc, ReadPin, v1};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -33,7 +35,7 @@ struct Executable {
 
 impl Run {
     /// The engine's state, in which `now()` is the timestamp.
-    pub(crate) fn state(&self, is_parallel: bool) -> SessionState {
+    fn state(&self, is_parallel: bool) -> SessionState {
         let mut state = self.engine.state(is_parallel).clone();
         state.mark_start_execution();
         state.execution_props_mut().query_execution_start_time =
@@ -52,7 +54,7 @@ impl Run {
     ) -> BoxFuture<'a, Result<Executable>> {
         Box::pin(async move {
             let plan = self.optimize(plan)?;
-            let plan = if self.reading.pushes_down { push_down(plan)? } else { plan };
+            let plan = if self.reading.pushes_down { push_down(plan, &self.reading)? } else { plan };
             let plan = crate::optimizer::finish(plan)?;
             // A serial plan keeps the order of the keys.
             let is_parallel = plan.exists(|node| {
@@ -77,7 +79,8 @@ impl Run {
             let is_encrypted = self.tables().any(|table| table.is_encrypted())
                 || self.views().iter().any(|view| view.table.spec.is_some_and(|spec| spec.encrypted));
             let task = self.engine.task(&state, holds_rows && !is_encrypted)?;
-            let plan = guard_limits(state.query_planner().create_physical_plan(&plan, &state).await?)?;
+            let planner = physical_planner(Arc::<Reading>::clone(&self.reading));
+            let plan = guard_limits(planner.create_physical_plan(&plan, &state).await?)?;
             Ok(Executable { plan: guarded(plan, &batching)?, task, batching })
         })
     }
@@ -115,7 +118,7 @@ impl Run {
     }
 
     pub(crate) async fn stream(&self, plan: LogicalPlan) -> Result<SendableRecordBatchStream> {
-        match point::result(&plan) {
+        match point::result(&plan, &self.reading) {
             Some(batches) => Ok(batches),
             None => Ok(self.start(plan).await?.1),
         }
@@ -126,7 +129,7 @@ impl Run {
         if let Some(path) = &self.reading.fast_path {
             return pipeline::collect(self, path, &plan).await;
         }
-        let (task, mut batches) = match point::result(&plan) {
+        let (task, mut batches) = match point::result(&plan, &self.reading) {
             Some(batches) => (self.engine.task(self.engine.state(false), false)?, batches),
             None => self.start(plan).await.map(|(started, batches)| (started.task, batches))?,
         };

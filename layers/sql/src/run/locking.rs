@@ -5,21 +5,22 @@
 use super::Run;
 use crate::arrays::{Row, bytes};
 use crate::binder::locking::{LockingQuery, RowMark, VERSION};
-use crate::error::{Result, changed, unsupported};
+use crate::binder::source::Source;
+use crate::error::{Result, changed, failed, unsupported};
 use crate::limits::{BATCH_ROWS, CANDIDATES_GROWTH, CANDIDATES_SPARE};
 use crate::locks::{Granted, Request, Wait};
-use crate::read::Source;
+use crate::optimizer::trees::{one_row, project};
 use crate::settings::LOCK_TIMEOUT;
 use crate::table::{Content, Table};
 use crate::traversal::Tree as _;
+use crate::typed::Typed;
 use bytes::Bytes;
 use datafusion::common::TableReference;
 use datafusion::common::tree_node::Transformed;
-use datafusion::datasource::provider_as_source;
-use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use ebla_client::Hlc;
 use ebla_client::v1::LockMode;
-use ebla_schema::Datum;
+use ebla_schema::{Datum, Type};
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
@@ -74,7 +75,7 @@ impl Run {
             {
                 let (content, rows_estimate) = (content.clone(), Some(keys.len()));
                 let table = Arc::new(Table { content, rows_estimate, ..(*source.table).clone() });
-                found.source = provider_as_source(Arc::new(Source { table, ..(*source).clone() }));
+                found.source = Arc::new(Source { table, ..source.clone() });
                 return Ok(Transformed::yes(node));
             }
             Ok(Transformed::no(node))
@@ -84,9 +85,10 @@ impl Run {
 
     /// Locks rows in the order of the query until its limit is met. Those of `OFFSET` are locked too.
     pub(super) async fn locked_rows(&self, query: &LockingQuery) -> Result<Vec<Row>> {
-        let wanted = match query.limit {
+        let offset = self.row_count(query.offset.as_ref(), "2201X").await?.unwrap_or(0);
+        let wanted = match self.row_count(query.limit.as_ref(), "2201W").await? {
             Some(0) => 0,
-            limit => limit.unwrap_or(usize::MAX).saturating_add(query.offset),
+            limit => limit.unwrap_or(usize::MAX).saturating_add(offset),
         };
         let (mut rows, mut tried, mut window) =
             (Vec::new(), HashSet::new(), wanted.saturating_add(CANDIDATES_SPARE));
@@ -104,7 +106,19 @@ impl Run {
                 rows.extend(self.recheck(query, locked).await?);
             }
         }
-        Ok(rows.into_iter().skip(query.offset).collect())
+        Ok(rows.into_iter().skip(offset).collect())
+    }
+
+    /// The value of `LIMIT` or `OFFSET`. A negative one fails with `state`.
+    async fn row_count(&self, count: Option<&Expr>, state: &str) -> Result<Option<usize>> {
+        let Some(count) = count else { return Ok(None) };
+        let mut value = Typed::new(count.clone(), Type::Bigint).value();
+        if value.is_none() {
+            let plan = project(one_row(), vec![count.clone().alias("count")])?;
+            value = Box::pin(self.collect(plan)).await?.concat().pop();
+        }
+        let Some(Datum::Integer(count)) = value else { return Ok(None) };
+        count.try_into().map(Some).map_err(|_| failed(state, "a count of rows is negative: give 0 or more"))
     }
 
     async fn candidates(&self, plan: LogicalPlan, marks: &[RowMark]) -> Result<VecDeque<Candidate>> {

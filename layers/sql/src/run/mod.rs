@@ -14,13 +14,16 @@ mod locking;
 pub(crate) mod system_tables;
 mod timestamp;
 
+pub(crate) use crate::catalog::resolved::{Relation, no_relation};
+
 use crate::arrays::Row;
 use crate::binder::locking::Place;
-use crate::binder::{Planned, Purpose, bind};
-use crate::catalog;
+use crate::binder::{Environment, Planned, Purpose};
+use crate::catalog::resolved::{self, Resolved};
+use crate::catalog::{self, SessionObjects, enums};
 use crate::effects::Actor;
 use crate::engine::Engine;
-use crate::error::{Failure, Result, bad_query, read_only, refuse_if, too_complex};
+use crate::error::{Failure, Result, read_only, refuse_if, too_complex};
 use crate::fast_path::plans;
 use crate::limits::{ESTIMATE_TIMEOUT, RELATIONS_MAX};
 use crate::locks::Locker;
@@ -28,7 +31,6 @@ use crate::parameters::Parameters;
 use crate::read::Reading;
 use crate::settings::Settings;
 use crate::syntax::references;
-use crate::table::Content;
 use crate::table::Table;
 use crate::view::View;
 use caller::Caller;
@@ -38,31 +40,25 @@ use ebla_client::{Client, Hlc, Reason, v1};
 use ebla_feed::{Feed, Kind};
 use ebla_kernel::range::KeyRange;
 use ebla_pgtypes::Volatility;
+use ebla_schema::Type;
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
-
-/// What a name in `FROM` stands for.
-#[derive(Clone)]
-pub(crate) enum Relation {
-    Table(Arc<Table>),
-    View(Box<View>),
-    Materialized(Box<Feed>),
-}
 
 pub(crate) struct Run {
     pub(crate) engine: Arc<Engine>,
     pub(crate) reading: Arc<Reading>,
     /// How far in the past it reads, unless it has a timestamp.
     pub(crate) ago_ms: u64,
-    /// Errors wait for the binder, which knows their place in the text.
-    pub(crate) relations: BTreeMap<String, Result<Relation>>,
+    pub(crate) relations: Resolved,
     /// All tables that the caller may know, once a view or the catalog has needed them.
     pub(crate) listed: Option<Vec<v1::TableSummary>>,
     /// It has relations once a query has needed them.
     pub(crate) catalog: Arc<ebla_pgtypes::objects::Catalog>,
+    /// Those that its queries of the catalog need.
+    pub(crate) session: SessionObjects,
     pub(crate) parameters: Parameters,
-    /// None for a stored query, which must not depend on a session.
+    /// None outside of a session.
     pub(crate) caller: Option<Caller>,
     /// None for a statement that does not run.
     pub(crate) locker: Option<Locker>,
@@ -74,10 +70,6 @@ pub(crate) struct Run {
     pub(crate) drafts: bool,
     /// That of its transaction, if all reads of that have one timestamp.
     pub(crate) snapshot: Option<Arc<OnceLock<Hlc>>>,
-}
-
-pub(crate) fn no_relation(name: impl std::fmt::Display) -> Failure {
-    bad_query("42P01", format!("there is no table or view \"{name}\": see `ebla table list`"))
 }
 
 impl Run {
@@ -99,6 +91,7 @@ impl Run {
             relations,
             listed: None,
             catalog: catalog::load::catalog(None),
+            session: SessionObjects::default(),
             parameters: Parameters::default(),
             caller: None,
             locker: None,
@@ -109,13 +102,18 @@ impl Run {
         }
     }
 
-    /// Plans the stored query of a feed. Its table may have been restored under another name.
-    pub(crate) fn plan_on(&self, table: &Arc<Table>, query: Query, purpose: Purpose<'_>) -> Result<Planned> {
-        let relations = references(&query)?
-            .iter()
-            .map(|name| (name.table().to_owned(), Ok(Relation::Table(Arc::clone(table)))))
-            .collect();
-        bind(&Self { relations, ..Self::of(&self.engine, Arc::clone(&self.reading)) }, &query, purpose)
+    /// What the binder may know of it now.
+    pub(crate) fn environment(&self) -> Environment<'_> {
+        Environment {
+            relations: &self.relations,
+            listed: self.listed.as_deref().unwrap_or_default(),
+            session: &self.session,
+            parameters: &self.parameters,
+            settings: &self.reading.settings,
+            context: self.context(),
+            locked: &self.locked,
+            rechecks: self.rechecks,
+        }
     }
 
     /// The feed of this name, also if the caller may not know its table.
@@ -182,7 +180,7 @@ impl Run {
                 Ok(table) if table.is_temporary() => {
                     Box::pin(self.check_enums(&table)).await.map(|()| Relation::Table(table))
                 }
-                Ok(table) if table.rules.is_type && self.enum_of_tables(name).is_some() => {
+                Ok(table) if table.rules.is_type && enums::of_tables(&self.relations, name).is_some() => {
                     Err(no_relation(name))
                 }
                 // The binder looks for other enums in the list.
@@ -233,7 +231,8 @@ impl Run {
             let name = reference.table();
             if catalog::has(&reference) {
                 needs_relations |= catalog::lists_relations(&reference);
-            } else if self.reading.fast_path.is_none() || self.enum_of_tables(name).is_none() {
+                self.copy_session_objects(name);
+            } else if self.reading.fast_path.is_none() || enums::of_tables(&self.relations, name).is_none() {
                 match self.relation(name).await {
                     Ok(Relation::View(view)) => open.extend(references(&*view.query()?)?),
                     Err(failure) if !self.relations.contains_key(name) => return Err(failure),
@@ -249,6 +248,45 @@ impl Run {
                 true => catalog::load::catalog(Some(self.listed().await?)),
                 false => catalog::load::qualified_catalog(self.listed().await?),
             };
+        }
+        Ok(())
+    }
+
+    /// Copies those that a table of the catalog shows.
+    fn copy_session_objects(&mut self, table: &str) {
+        self.session.has_temporary = self.reading.uncommitted.draft.has_temporary();
+        match (table, &self.caller) {
+            ("pg_cursors", Some(caller)) => self.session.cursors = caller.cursors.facts(),
+            ("pg_stat_activity", Some(caller)) => {
+                let seen = self.engine.activities.seen_by(&caller.backend);
+                self.session.activities = seen.iter().map(|it| it.facts()).collect();
+            }
+            _ => {}
+        }
+    }
+
+    /// Another session cannot change the copies in a temporary table.
+    async fn check_enums(&mut self, table: &Table) -> Result<()> {
+        let copies: Vec<_> = table.columns.iter().filter_map(|column| column.kind.enumeration()).collect();
+        if !copies.is_empty() {
+            let current = enums::all(self.listed().await?);
+            refuse_if(
+                copies.into_iter().any(|copy| current.get(copy.name()) != Some(copy)),
+                "DISCARD TEMP drops it, but a temporary table whose enum another session has changed",
+            )?;
+        }
+        Ok(())
+    }
+
+    /// A label may have been added since the statement was prepared.
+    async fn refresh_parameter_types(&mut self) -> Result<()> {
+        for index in 0..self.parameters.types.len() {
+            let Some(old) = self.parameters.types[index].enumeration().cloned() else { continue };
+            let current = match enums::of_tables(&self.relations, old.name()).cloned() {
+                None => enums::all(Box::pin(self.listed()).await?).remove(old.name()),
+                found => found,
+            };
+            *self.parameters.types[index].element_mut() = Type::Enum(current.unwrap_or(old));
         }
         Ok(())
     }
@@ -272,11 +310,7 @@ impl Run {
 
     /// The stored tables that it has found.
     pub(crate) fn tables(&self) -> impl Iterator<Item = &Arc<Table>> {
-        self.relations
-            .values()
-            .flatten()
-            .filter_map(|relation| if let Relation::Table(table) = relation { Some(table) } else { None })
-            .filter(|table| !matches!(table.content, Content::Listed(_)))
+        resolved::tables(&self.relations)
     }
 
     /// Sizes only improve the plan of a join, so a failure is no error.

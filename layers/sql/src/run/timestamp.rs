@@ -88,7 +88,7 @@ impl Run {
     async fn time_of_views(&self) -> Result<Option<Hlc>> {
         let (Reading { client, feeds, settings, .. }, mut latest) = (&*self.reading, None);
         for view in self.views() {
-            if Materialized::is_deferred(self, view) {
+            if Materialized::is_deferred(view) {
                 latest = latest.max(Some(feeds.client().await?.now(&view.table.name).await?));
                 continue;
             }

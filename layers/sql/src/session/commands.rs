@@ -116,7 +116,7 @@ impl Session {
         };
         let is_ahead = self.state.changes().touch(&view.table.name) || self.state.snapshot().is_some();
         refuse_if(is_ahead, "before COMMIT, REFRESH after a write to its table or with one snapshot")?;
-        if !Materialized::is_deferred(&run, &view) {
+        if !Materialized::is_deferred(&view) {
             let (feeds, patience) = (&self.engine.feeds, run.reading.settings.timeout());
             feeds
                 .reach(&self.client, &view, feeds.client().await?.now(&view.table.name).await?, patience)

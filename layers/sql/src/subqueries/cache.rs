@@ -7,15 +7,15 @@ use super::apply::encode;
 use super::exec::{Batches, Running, evaluate};
 use super::node::Step;
 use super::parameter::with_values;
+use crate::binder::source::Source;
 use crate::limits::ROWS_PER_RANGE;
 use crate::optimizer::simplify::simplified;
-use crate::read::Source;
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
 use datafusion::arrow::compute::interleave_record_batch;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::{DFSchema, Result, resources_err};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryReservation};
-use datafusion::logical_expr::TableScan;
+use datafusion::logical_expr::{Expr, TableScan};
 use datafusion::physical_plan::execute_stream;
 use datafusion::physical_plan::execution_plan::reset_plan_states;
 use datafusion::physical_plan::spill::get_record_batch_memory_size;
@@ -68,7 +68,7 @@ fn hashes(keys: &[ArrayRef]) -> Result<Vec<(u64, usize)>> {
 }
 
 impl Running {
-    fn scan(&self) -> Option<(&TableScan, Arc<Source>)> {
+    fn scan(&self) -> Option<(&TableScan, &Source)> {
         let Step::Cache { scan: Some(scan) } = &self.exec.node.step else { return None };
         Some((scan, Source::undecided(scan)?))
     }
@@ -77,7 +77,7 @@ impl Running {
     async fn stored(&self) -> Option<Arc<Stored>> {
         let mut cache = self.exec.cache.lock().await;
         let (rows_read, rows) = self.scan().map_or((0, 0), |(_, source)| {
-            (source.reading.summary().rows_read, source.table.rows_estimate.unwrap_or(0) as u64)
+            (self.exec.storage.rows_read(), source.table.rows_estimate.unwrap_or(0) as u64)
         });
         match &mut *cache {
             Cache::Unused => *cache = Cache::Waiting { runs: 1, rows_before: rows_read },
@@ -96,12 +96,10 @@ impl Running {
     fn read(&self) -> Result<Batches> {
         let Some((scan, source)) = self.scan() else { return Ok(self.input()?.boxed()) };
         let schema = Arc::new(DFSchema::try_from_qualified_schema(scan.table_name.clone(), &source.schema)?);
-        let conditions = scan.filters.iter().map(|condition| {
-            let condition = simplified(with_values(condition.clone())?, &schema)?;
-            Ok(datafusion::logical_expr::expr_rewriter::unnormalize_col(condition))
-        });
-        let conditions = conditions.collect::<Result<Vec<_>>>()?;
-        let plan = source.plain_scan(scan.projection.as_deref(), &conditions, scan.fetch)?.into_plan();
+        let current =
+            |condition: &Expr| -> Result<Expr> { simplified(with_values(condition.clone())?, &schema) };
+        let filters = scan.filters.iter().map(current).collect::<Result<_>>()?;
+        let plan = Arc::clone(&self.exec.storage).plan_scan(TableScan { filters, ..scan.clone() })?;
         Ok(execute_stream(plan, Arc::clone(&self.task))?.boxed())
     }
 

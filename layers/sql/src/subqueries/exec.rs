@@ -5,7 +5,7 @@ use super::cache::{Cache, cached};
 use super::caching::Dependencies;
 use super::lateral::{lateral, slice};
 use super::node::{Node, Step};
-use crate::extensions::one_partition;
+use crate::extensions::{Storage, one_partition};
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
 use datafusion::catalog::Session;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -38,6 +38,7 @@ pub(super) struct NodeExec {
     /// Both outlast a run of an enclosing subplan.
     pub(super) memo: Arc<Mutex<Memo>>,
     pub(super) cache: Arc<Mutex<Cache>>,
+    pub(super) storage: Arc<dyn Storage>,
     properties: Arc<PlanProperties>,
 }
 
@@ -46,6 +47,7 @@ impl Node {
         &self,
         inputs: &[Arc<dyn ExecutionPlan>],
         session: &dyn Session,
+        storage: Arc<dyn Storage>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let (schema, props) = (self.inputs[0].schema(), session.execution_props());
         let exprs =
@@ -57,6 +59,7 @@ impl Node {
             dependencies: self.inputs.get(1).map(|subplan| Dependencies::of(subplan)).unwrap_or_default(),
             memo: Arc::default(),
             cache: Arc::default(),
+            storage,
             properties: one_partition(Arc::clone(self.schema.inner()), None),
         }))
     }

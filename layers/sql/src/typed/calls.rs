@@ -25,6 +25,15 @@ impl Typer {
         self.scalar(self.bind(name, arguments, &[])?)
     }
 
+    /// The operator `%` of release 0.3.0, which also takes floats. JSON shows their remainder as a number.
+    pub(crate) fn lenient_remainder(&self, operands: [Typed; 2]) -> Result<Typed> {
+        if !operands.iter().any(Typed::is_float) {
+            return self.call("%", operands.into());
+        }
+        let [left, right] = operands.map(|value| self.cast(value, &Type::Numeric, Coercion::Explicit));
+        Ok(self.call("%", vec![left?, right?])?.number_if(true))
+    }
+
     /// Chooses an overload of any kind of function. `names` belong to the last arguments.
     pub(crate) fn bind(&self, name: &str, mut given: Vec<Typed>, names: &[String]) -> Result<Bound> {
         self.hint_call(name, &mut given, names);

@@ -83,6 +83,10 @@ impl Typed {
         count.max(1)
     }
 
+    pub(crate) fn is_float(&self) -> bool {
+        matches!(self.kind, Type::Real | Type::Double)
+    }
+
     /// Its value, if it is a constant.
     pub(crate) fn value(&self) -> Option<Value> {
         match self.expr.as_literal()? {

@@ -13,7 +13,7 @@ use crate::syntax::definitions::Step;
 use crate::table::Table;
 use crate::view::View;
 use ebla_client::{Client, Error};
-use ebla_feed::Feed;
+use ebla_feed::{Feed, Feeds};
 use ebla_kernel::meta::check_table_name;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +24,9 @@ use std::sync::Arc;
 /// `TABLE_NOT_FOUND`, `TABLE_EXISTS`, or `SQL_UNSUPPORTED` while a view reads the table or a migration runs.
 pub async fn rename_table(client: &Client, old: &str, new: &str) -> Result<(), Error> {
     check_table_name(new).map_err(ebla_proto::error::ApiError::from)?;
-    let mut run = Run::new(&Engine::for_planning(), client.clone(), Default::default());
+    // A rename executes no plan, so its engine needs no memory.
+    let engine = Engine::new(0, 0, Default::default(), Feeds::new(String::new(), Client::builder(), None));
+    let mut run = Run::new(&engine, client.clone(), Default::default());
     Box::pin(table(&mut run, old, new, false)).await?;
     run.reading.uncommitted.draft.publish(client, None, &[]).await?;
     run.reading.uncommitted.draft.complete(&run.reading).await;

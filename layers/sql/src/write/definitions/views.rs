@@ -3,12 +3,11 @@
 use super::{check_distinct, exists, invalid, is_finalized, is_taken};
 use crate::binder::Purpose;
 use crate::derived::materialized::Materialized;
-use crate::derived::settings;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::run::{Relation, Run};
 use crate::settings::StoredStyle;
 use crate::syntax::{folded, table_name};
-use crate::table::Table;
+use crate::table::{Table, feed_settings};
 use crate::view::{Inputs, View};
 use datafusion::sql::sqlparser::ast::{CreateTableOptions, CreateView, SqlOption, ViewColumnDef};
 use ebla_pgtypes::strings::quote_ident;
@@ -69,7 +68,7 @@ fn inputs(run: &Run) -> Inputs {
         Relation::Table(table) => Some((table.title().to_owned(), table.visible().map(name_of).collect())),
         Relation::View(view) => Some((view.name.clone(), view.columns.iter().map(name_of).collect())),
         Relation::Materialized(feed) => {
-            let view: Materialized = settings(&feed.spec.settings).ok()?;
+            let view: Materialized = feed_settings(&feed.spec.settings).ok()?;
             Some((feed.name(), view.columns.iter().map(name_of).collect()))
         }
     };
