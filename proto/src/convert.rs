@@ -10,6 +10,8 @@ use ebla_kernel::op::{self, AckLevel, Action, BadRequest, Cause, Committed, Cond
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
 use ebla_kernel::shape::log::{BadName, LogKey, Message, Offset};
+use ebla_kernel::transaction::Owner;
+use ring::digest::{SHA256, digest};
 use std::time::{Duration, UNIX_EPOCH};
 
 impl From<BadName> for ApiError {
@@ -55,6 +57,14 @@ pub fn token_to_wire(token: Token) -> v1::Token {
         seq: token.seq,
         issued_ms: token.issued_ms,
     }
+}
+
+/// The owner of locks that a secret token stands for. Waiters and operators learn its id, and cannot act as the owner with it.
+#[must_use]
+pub fn lock_owner(secret: Token) -> Owner {
+    let hash = digest(&SHA256, &[&secret.client.to_be_bytes()[..], &secret.seq.to_be_bytes()].concat());
+    let id = u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"));
+    Owner { began_ms: secret.issued_ms.min(Owner::coordinator(id).began_ms - 1), id }
 }
 
 /// The operations of a batch, checked against every limit.

@@ -9,23 +9,48 @@ use crate::error::Error;
 use crate::limits::{LOCK_CALL_SPANS_MAX, LOCK_RENEW_EVERY, PARTS_IN_FLIGHT};
 use crate::retry::Deadline;
 use crate::scan::cut_at_tablet;
+use ebla_kernel::op::Token;
 use ebla_kernel::range::KeyRange;
-use ebla_proto::convert::span_to_wire;
+use ebla_proto::convert::{lock_owner, span_to_wire, token_to_wire};
 use ebla_proto::v1::transaction_service_client::TransactionServiceClient;
 use ebla_proto::v1::{self, LockMode};
 use futures::stream::{self, StreamExt as _};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 /// Locks by table.
 pub(super) type Held = BTreeMap<String, BTreeSet<(KeyRange, LockMode)>>;
 
+/// Makes several [`crate::RowLocks`] one owner for deadlock detection: while one of them waits, all do.
+///
+/// Each keeps its own name at the leaders. A commit releases all locks of its name, and may do so after it has returned.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct LockOwner(Arc<Mutex<Vec<Weak<Lease>>>>);
+
+impl LockOwner {
+    fn leases(&self) -> MutexGuard<'_, Vec<Weak<Lease>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Its leases that have locks.
+    fn holders(&self) -> Vec<Arc<Lease>> {
+        let mut leases = self.leases();
+        leases.retain(|lease| lease.strong_count() > 0);
+        let has_locks = |lease: &Arc<Lease>| lease.held().values().any(|locks| !locks.is_empty());
+        leases.iter().filter_map(Weak::upgrade).filter(has_locks).collect()
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Lease {
     client: Client,
-    pub(super) owner: v1::Token,
+    /// The secret name of its locks.
+    secret: Token,
+    group: Option<LockOwner>,
     /// With those that it has asked for.
     held: Mutex<Held>,
 }
@@ -43,10 +68,20 @@ pub(super) enum Notice {
 pub(super) type Pieces = BTreeMap<(String, u64), Vec<KeyRange>>;
 
 impl Lease {
-    /// A lease, and the task that renews it until that is aborted.
-    pub(super) fn start(client: &Client, owner: v1::Token) -> (Arc<Self>, JoinHandle<()>) {
-        let lease =
-            Arc::new(Self { client: client.with_timeout(LOCK_RENEW_EVERY), owner, held: Mutex::default() });
+    /// A lease, and the task that renews it until that is aborted. It is as old as the oldest holder of its group.
+    pub(super) fn start(
+        client: &Client,
+        began_ms: u64,
+        group: Option<LockOwner>,
+    ) -> (Arc<Self>, JoinHandle<()>) {
+        let ages = group.iter().flat_map(LockOwner::holders).map(|holder| holder.secret.issued_ms);
+        // The name is a secret, and the tokens of writes show the client's id.
+        let secret = Token { issued_ms: ages.fold(began_ms, u64::min), client: rand::random(), seq: 0 };
+        let client = client.with_timeout(LOCK_RENEW_EVERY);
+        let lease = Arc::new(Self { client, secret, group, held: Mutex::default() });
+        if let Some(group) = &lease.group {
+            group.leases().push(Arc::downgrade(&lease));
+        }
         let renewed = Arc::clone(&lease);
         let task = tokio::spawn(async move {
             loop {
@@ -61,7 +96,26 @@ impl Lease {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) async fn renew(&self, wait: Option<v1::LockWait>) {
+    pub(super) fn owner(&self) -> v1::Token {
+        token_to_wire(self.secret)
+    }
+
+    /// Attaches to the locks of its group whom it waits for. None ends the wait.
+    pub(super) async fn announce(&self, wait: Option<v1::LockWait>) {
+        let others = self.group.as_ref().map(LockOwner::holders).unwrap_or_default();
+        for other in others {
+            if other.secret != self.secret {
+                let mut through = v1::LockWait::default();
+                if let Some(wait) = &wait {
+                    through.waits_for = lock_owner(self.secret).prepended_to(&wait.waits_for);
+                }
+                other.renew(Some(through)).await;
+            }
+        }
+        self.renew(Some(wait.unwrap_or_default())).await;
+    }
+
+    async fn renew(&self, wait: Option<v1::LockWait>) {
         let pieces = self.cut_all(&self.held());
         self.tell(pieces, &Notice::Renew(wait)).await;
     }
@@ -154,7 +208,7 @@ impl Lease {
     ) -> Result<u64, Error> {
         let mut service =
             TransactionServiceClient::new(self.client.shared.channels.get(&address, Lane::Calls)?);
-        let (table, owner, key) = (table.to_owned(), Some(self.owner.clone()), spans[0].start().clone());
+        let (table, owner, key) = (table.to_owned(), Some(self.owner()), spans[0].start().clone());
         let (spans, mode) = match notice {
             Notice::Renew(wait) => {
                 let request = v1::RenewRequest { table, owner, key, wait: wait.clone() };

@@ -1,7 +1,7 @@
 //! The row locks of one transaction, in any tablets and tables.
 
 use super::commit::{checked_keys, written_keys};
-use super::lease::{Lease, Notice};
+use super::lease::{Lease, LockOwner, Notice};
 use super::locked_rows::scan_keys;
 use crate::client::{Client, Taker};
 use crate::error::Error;
@@ -12,7 +12,6 @@ use crate::row::Cell;
 use crate::scan::cut_at_tablet;
 use crate::silence::Sent;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::op::Token;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::transaction::DeadlockDetector;
 use ebla_kernel::transaction::limits::LOCKED_SPANS_MAX;
@@ -62,6 +61,7 @@ pub struct Locked {
 pub struct RowLocks {
     client: Client,
     began_ms: u64,
+    group: Option<LockOwner>,
     /// From the first lock on, with the task that renews it.
     lease: Option<(Arc<Lease>, JoinHandle<()>)>,
     /// An unlock in flight. A later call must not overtake it.
@@ -91,14 +91,36 @@ impl Client {
     /// An owner of row locks. It calls no server before its first lock.
     #[must_use]
     pub fn row_locks(&self) -> RowLocks {
-        RowLocks { client: self.clone(), began_ms: self.shared.now_ms(), lease: None, unlocking: None }
+        RowLocks {
+            client: self.clone(),
+            began_ms: self.shared.now_ms(),
+            group: None,
+            lease: None,
+            unlocking: None,
+        }
+    }
+}
+
+impl LockOwner {
+    /// Further locks of this owner, with the rights of `client`. They must not conflict with its other locks.
+    #[must_use]
+    pub fn row_locks(&self, client: &Client) -> RowLocks {
+        let mut locks = client.row_locks();
+        locks.group = Some(self.clone());
+        locks
     }
 }
 
 impl RowLocks {
     /// Another owner of the same age.
     pub(super) fn successor(&self) -> Self {
-        Self { client: self.client.clone(), began_ms: self.began_ms, lease: None, unlocking: None }
+        Self {
+            client: self.client.clone(),
+            began_ms: self.began_ms,
+            group: self.group.clone(),
+            lease: None,
+            unlocking: None,
+        }
     }
 
     /// Locks keys or ranges, and reads the rows of the keys. Above 10,000 locks in a table it locks one range that covers
@@ -189,10 +211,7 @@ impl RowLocks {
     }
 
     fn lease(&mut self) -> &Arc<Lease> {
-        // The name is a secret, and the tokens of writes show the client's id.
-        let owner =
-            || convert::token_to_wire(Token { issued_ms: self.began_ms, client: rand::random(), seq: 0 });
-        &self.lease.get_or_insert_with(|| Lease::start(&self.client, owner())).0
+        &self.lease.get_or_insert_with(|| Lease::start(&self.client, self.began_ms, self.group.clone())).0
     }
 
     /// Releases the locks with exactly these spans and this mode.
@@ -232,7 +251,7 @@ impl RowLocks {
 
     pub(super) async fn finish(&mut self, mut request: v1::CommitRequest) -> Result<Outcome, Error> {
         self.settle().await;
-        request.owner = self.lease.as_ref().map(|(lease, _)| lease.owner.clone());
+        request.owner = self.lease.as_ref().map(|(lease, _)| lease.owner());
         // A commit releases the locks in its tablets, unless it only repeats an earlier one.
         let mut named = BTreeSet::new();
         if request.owner.is_some() && request.token.is_none() {
@@ -365,7 +384,7 @@ impl<'a> Acquisition<'a> {
                 return Err(self.refusal(Reason::Locked, "at the timeout, another transaction still holds"));
             }
             self.has_waited = true;
-            Box::pin(self.lease.renew(Some(wait))).await;
+            Box::pin(self.lease.announce(Some(wait))).await;
         }
     }
 
@@ -378,7 +397,7 @@ impl<'a> Acquisition<'a> {
             let limit = if matches!(wait, LockWait::Until(_)) { 0 } else { limit.min(cut.0.len()) };
             let request = v1::LockRequest {
                 table: table.to_owned(),
-                owner: Some(self.lease.owner.clone()),
+                owner: Some(self.lease.owner()),
                 spans: cut.0.iter().map(convert::span_to_wire).collect(),
                 mode: mode.into(),
                 skip_locked_limit: u32::try_from(limit).unwrap_or(u32::MAX),
@@ -424,7 +443,7 @@ impl Drop for Acquisition<'_> {
         if has_waited || !pieces.is_empty() {
             self.locks.in_background(async move {
                 lease.tell(pieces, &Notice::Unlock(mode)).await;
-                lease.renew(Some(v1::LockWait::default())).await;
+                lease.announce(None).await;
             });
         }
     }

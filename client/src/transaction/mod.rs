@@ -21,6 +21,7 @@ mod transact;
 mod write_set;
 
 pub use check::Check;
+pub use lease::LockOwner;
 pub use locks::{LockWait, Locked, RowLocks};
 pub use open::Transaction;
 pub use read_set::ReadSet;

@@ -38,6 +38,14 @@ impl Owner {
     pub fn is_coordinator(self) -> bool {
         self.began_ms == u64::MAX
     }
+
+    /// Puts it at the front of an encoded list of owners.
+    #[must_use]
+    pub fn prepended_to(self, encoded: &[u8]) -> Bytes {
+        let mut owners: Vec<Self> = borsh::from_slice(encoded).unwrap_or_default();
+        owners.insert(0, self);
+        borsh::to_vec(&owners).expect("writing to a vector does not fail").into()
+    }
 }
 
 /// The strength of a lock. Clients use PostgreSQL's four modes. The other three are those of a commit.

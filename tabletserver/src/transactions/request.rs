@@ -20,7 +20,6 @@ use ebla_proto::message::REQUEST_BYTES_MAX;
 use ebla_proto::v1::span_check::Test as WireTest;
 use ebla_proto::v1::write_op::Op as WireOp;
 use ebla_proto::{convert, v1};
-use ring::digest::{SHA256, digest};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -66,13 +65,10 @@ pub(super) fn check_shape(table: &TableInfo) -> Result<(), ApiError> {
     Err(ApiError::new(Reason::WrongShape, hint).with("shape", shape))
 }
 
-/// The owner that a secret token stands for. Waiters and operators learn its id, and cannot act as the owner with it.
 pub(super) fn owner(secret: Option<&v1::Token>) -> Result<Owner, ApiError> {
-    let secret =
-        convert::token(secret)?.ok_or_else(|| bad_request("the locks have no owner: give a token"))?;
-    let hash = digest(&SHA256, &[&secret.client.to_be_bytes()[..], &secret.seq.to_be_bytes()].concat());
-    let id = u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"));
-    Ok(Owner { began_ms: secret.issued_ms.min(Owner::coordinator(id).began_ms - 1), id })
+    convert::token(secret)?
+        .map(convert::lock_owner)
+        .ok_or_else(|| bad_request("the locks have no owner: give a token"))
 }
 
 pub(super) fn span(wire: &v1::Span) -> Result<KeyRange, ApiError> {
