@@ -91,7 +91,7 @@ pub(crate) fn functions() -> Vec<Function> {
         .called_on_null(),
     ];
     all.extend(locks::<false>("").into_iter().chain(locks::<true>("_shared")));
-    all.into_iter().map(Function::volatile).collect()
+    all.into_iter().map(Function::with_effect).collect()
 }
 
 fn locks<const SHARED: bool>(suffix: &str) -> Vec<Function> {

@@ -93,6 +93,8 @@ pub struct Function {
     pub volatility: Volatility,
     /// Whether its time or its result can be far larger than its arguments. Leaders do not run such functions.
     pub is_costly: bool,
+    /// Whether it changes or reads state outside of its statement, so that the number and order of its calls matter.
+    pub has_effect: bool,
     /// What it does with settings.
     pub settings: Option<SettingUse>,
 }
@@ -112,6 +114,7 @@ impl Function {
             is_strict: true,
             volatility: Volatility::Immutable,
             is_costly: false,
+            has_effect: false,
             settings: None,
         }
     }
@@ -150,6 +153,11 @@ impl Function {
     #[must_use]
     pub fn costly(self) -> Self {
         Self { is_costly: true, ..self }
+    }
+
+    /// See [`Self::has_effect`].
+    pub(crate) fn with_effect(self) -> Self {
+        Self { has_effect: true, ..self.volatile() }
     }
 
     /// See [`SettingUse`].

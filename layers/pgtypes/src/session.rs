@@ -88,7 +88,7 @@ pub(crate) fn functions() -> Vec<Function> {
     let set = Function::scalar("set_config(text, text, bool) text", set_config)
         .with(SettingUse::Changes)
         .called_on_null()
-        .volatile();
+        .with_effect();
     stable.into_iter().map(Function::stable).chain([set]).collect()
 }
 

@@ -185,7 +185,7 @@ impl Binder<'_> {
         self.sorted(Rows::new(typed.plan, rows.items), targets.width, keys, unique)
     }
 
-    /// As in PostgreSQL, set-returning calls run after the sort unless a key needs one of them.
+    /// As in PostgreSQL, set-returning calls and effects run after the sort unless a key needs them.
     pub(super) fn expand_and_arrange(
         &mut self,
         plan: LogicalPlan,
@@ -203,7 +203,11 @@ impl Binder<'_> {
         let results: Vec<_> = sets.iter().map(|(name, _)| ident(name)).collect();
         let needs_results =
             |place: &usize| trees::contains(&targets.items[*place].value.expr, |node| results.contains(node));
-        if sets.is_empty() || keys.is_empty() || places.iter().any(needs_results) {
+        let postpones = !sets.is_empty()
+            || (0_usize..)
+                .zip(&targets.items)
+                .any(|(place, it)| !places.contains(&place) && trees::has_effect(&it.value.expr));
+        if !postpones || keys.is_empty() || places.iter().any(needs_results) {
             let plan = self.expand_sets(plan, sets)?;
             return self.arrange(plan, targets, keys, unique);
         }

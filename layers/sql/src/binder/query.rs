@@ -271,6 +271,10 @@ impl Binder<'_> {
                 (rows.plan, count) = (self.sort(trees::filter(plan, Some(is_wanted))?, &rows.order)?, None);
             }
         }
+        // The rows that `OFFSET` skips have their effects too.
+        let calls = rows.items.iter_mut().filter(|it| skip.is_some() && trees::has_effect(&it.value.expr));
+        let calls = calls.map(|item| self.define(&item.name, &mut item.value.expr)).collect();
+        rows.plan = nodes::extend(rows.plan, calls)?;
         if skip.is_some() || count.is_some() {
             rows.plan = LogicalPlanBuilder::from(rows.plan).limit_by_expr(skip, count)?.build()?;
         }

@@ -5,7 +5,8 @@ use crate::optimizer::trees::{self, any_node, has_expr};
 use crate::traversal::{Tree as _, apply_with_subqueries, transform_up_with_subqueries};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::{
-    Expr, LogicalPlan, MaterializedCte, MaterializedCteId, MaterializedCtePlan, MaterializedCteScan,
+    Expr, LogicalPlan, LogicalPlanBuilder, MaterializedCte, MaterializedCteId, MaterializedCtePlan,
+    MaterializedCteScan, lit,
 };
 use std::sync::Arc;
 
@@ -35,6 +36,11 @@ pub(super) fn count_nodes(plan: &LogicalPlan, test: impl Fn(&LogicalPlan) -> boo
     count
 }
 
+/// Adds `OFFSET 0`, below which no condition moves.
+pub(super) fn fenced(plan: LogicalPlan) -> Result<LogicalPlan> {
+    Ok(LogicalPlanBuilder::from(plan).limit_by_expr(Some(lit(0_i64)), None)?.build()?)
+}
+
 /// An uncorrelated common table.
 pub(super) struct SharedTable {
     id: MaterializedCteId,
@@ -59,14 +65,34 @@ impl SharedTable {
 
     /// Adds its body to the plan of the whole statement.
     pub(super) fn provide(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
-        let inline = |node| {
-            Ok(if self.is_scan(&node) { Transformed::yes(self.body.clone()) } else { Transformed::no(node) })
+        let body = match count_nodes(&plan, |node| self.is_scan(node)) {
+            0 => return Ok(plan),
+            1 if !self.is_volatile => self.body.clone(),
+            1 if trees::runs_effects(&self.body) && self.is_streamed_by(&plan) => fenced(self.body.clone())?,
+            _ => return self.materialize(plan),
         };
-        match count_nodes(&plan, |node| self.is_scan(node)) {
-            0 => Ok(plan),
-            1 if !self.is_volatile => Ok(transform_up_with_subqueries(plan, inline)?.data),
-            _ => self.materialize(plan),
-        }
+        let inline = |node| {
+            Ok(if self.is_scan(&node) { Transformed::yes(body.clone()) } else { Transformed::no(node) })
+        };
+        Ok(transform_up_with_subqueries(plan, inline)?.data)
+    }
+
+    /// Whether its only use runs once, and may stop or have effects between two rows.
+    fn is_streamed_by(&self, plan: &LogicalPlan) -> bool {
+        use LogicalPlan::{Join, Limit, RecursiveQuery, Subquery};
+        let is_below = |test: fn(&LogicalPlan) -> bool| {
+            count_nodes(plan, |node| test(node) && count_nodes(node, |it| self.is_scan(it)) > 0) > 0
+        };
+        let repeats = is_below(|node| match node {
+            Subquery(subquery) => !subquery.outer_ref_columns.is_empty(),
+            Join(_) => has_expr(node, trees::has_subquery),
+            _ => matches!(node, RecursiveQuery(_)),
+        });
+        let stops = is_below(|node| {
+            matches!(node, Limit(_))
+                || has_expr(node, |it| trees::contains(it, |it| matches!(it, Expr::Exists(_))))
+        });
+        !repeats && (stops || !is_below(|node| matches!(node, Subquery(_) | Join(_))))
     }
 
     /// The sort and the limit of the statement stay on top.

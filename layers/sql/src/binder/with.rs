@@ -3,7 +3,7 @@
 
 use super::from::rename;
 use super::query::{keeps_duplicates, renamed};
-use super::sharing::{SharedTable, depends_on_order};
+use super::sharing::{SharedTable, depends_on_order, fenced};
 use super::{Binder, Item, Rows, nodes};
 use crate::arrays::field;
 use crate::error::{Failure, Result, bad_query, refuse_if};
@@ -14,7 +14,7 @@ use datafusion::arrow::datatypes::Schema;
 use datafusion::common::TableReference;
 use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::provider_as_source;
-use datafusion::logical_expr::{JoinType, LogicalPlan, LogicalPlanBuilder, RecursiveQuery, lit};
+use datafusion::logical_expr::{JoinType, LogicalPlan, LogicalPlanBuilder, RecursiveQuery};
 use datafusion::sql::sqlparser::ast::{Cte, CteAsMaterialized, Query, SetExpr, SetOperator, With};
 use ebla_pgtypes::types::base;
 use ebla_pgtypes::{Coercion, Volatility};
@@ -154,8 +154,7 @@ impl Binder<'_> {
         self.typer.volatility.update(|own| own.max(before));
         rename(&mut rows.items, &definition.alias)?;
         if definition.materialized == Some(CteAsMaterialized::Materialized) {
-            // No condition moves below `OFFSET 0`.
-            rows.plan = LogicalPlanBuilder::from(rows.plan).limit_by_expr(Some(lit(0_i64)), None)?.build()?;
+            rows.plan = fenced(rows.plan)?;
         }
         Ok(rows)
     }

@@ -1,7 +1,7 @@
 //! Chooses the number of rows in a batch.
 //!
 //! DataFusion measures batches in rows, and fixes their length before a plan starts. A batch of wide rows can take
-//! gigabytes. So a plan that meets wide rows before its first result starts again, with shorter batches.
+//! gigabytes. So a plan that meets wide rows before its first result or effect starts again, with shorter batches.
 
 use super::{lock, sizes};
 use crate::error::Result;
@@ -88,6 +88,11 @@ impl Batching {
 /// [`Batching::check`] for the current operator.
 pub(crate) fn check(bytes: usize, rows: usize) -> Result<()> {
     BATCHING.try_with(|batching| batching.check(bytes, rows)).unwrap_or(Ok(()))
+}
+
+/// Makes the attempt of the current operator final, because another would repeat an effect.
+pub(crate) fn forbid_restart() {
+    _ = BATCHING.try_with(|batching| batching.retry());
 }
 
 /// The most that one aggregate of a plan has; at least one.

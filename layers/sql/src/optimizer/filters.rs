@@ -3,7 +3,7 @@
 use super::bounds::may_replace;
 use super::effects::{has_call, may_fail};
 use super::simplify::{never_holds, simplified};
-use super::trees::{columns, contains, filter, is_on, substitute};
+use super::trees::{columns, contains, filter, has_effect, is_on, substitute};
 use crate::binder::source::Source;
 use crate::fragment::Term;
 use crate::governor::{checkpoint, scratch, sizes};
@@ -84,14 +84,16 @@ fn inlined(condition: &Expr, schema: &DFSchema, values: &[Expr]) -> Option<Expr>
     substitute(condition.clone(), schema, values).ok().filter(|result| may_replace(result, condition))
 }
 
-/// Simplifies conditions, and puts those first that cannot fail.
+/// Simplifies conditions, and puts those first that cannot fail. Those with effects come last, in their order.
 pub(super) fn arranged(conditions: Vec<Expr>, schema: &DFSchemaRef) -> Result<Vec<Expr>> {
     let (mut all, mut seen) = (Vec::new(), HashSet::new());
     for condition in conditions {
         all.extend(split_conjunction_owned(simplified(condition, schema)?));
     }
     all.retain(|it| *it != lit(true) && (it.is_volatile() || seen.insert(it.clone())));
-    all.sort_by_cached_key(|condition| (may_fail(condition), has_call(condition)));
+    all.sort_by_cached_key(|it| {
+        if has_effect(it) { (true, true, true) } else { (false, may_fail(it), has_call(it)) }
+    });
     Ok(all)
 }
 

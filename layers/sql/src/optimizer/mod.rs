@@ -37,7 +37,7 @@ pub(crate) mod trees;
 pub(crate) use sequence::must_be_serial;
 
 use crate::functions::is_abbreviated;
-use crate::subqueries::{Node, add_caches};
+use crate::subqueries::{Node, add_caches, row_by_row};
 use crate::traversal::Tree as _;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _};
 use datafusion::common::{DFSchema, Result};
@@ -57,8 +57,8 @@ pub(crate) fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         Arc::new(logical::propagate_empty_relation::PropagateEmptyRelation::new()),
         // A second run would add `=` to keys that match NULL with NULL.
         Arc::new(logical::extract_equijoin_predicate::ExtractEquijoinPredicate::new()),
-        Arc::new(Rule("push_limits", pruning::push_limits)),
         Arc::new(Rule("keep_effects", pruning::keep_effects)),
+        Arc::new(Rule("push_limits", pruning::push_limits)),
         Arc::new(Rule("separate_projections", |plan, _| {
             plan.transform_up(bounds::separate_projections).data()
         })),
@@ -96,7 +96,8 @@ pub(crate) fn finish(plan: LogicalPlan) -> Result<LogicalPlan> {
             .transform_data(effects::sort_after_joins)?
             .transform_data(allow_nulls_in_recursion)?
             .update_data(name_long_keys)
-            .transform_data(bounds::hide_long_lists)
+            .transform_data(bounds::hide_long_lists)?
+            .transform_data(row_by_row)
     });
     number_volatile_calls(finished?.data)
 }

@@ -1,16 +1,16 @@
 //! Keeps subqueries from running for rows beyond a limit, and for columns that nothing reads. Calls with effects stay.
 
 use super::bounds::may_replace;
-use super::trees::{contains, filter, is_on, project, substitute};
+use super::trees::{
+    columns, filter, has_effect, has_expr, is_on, project, reads_table, runs_effects, substitute,
+};
 use crate::subqueries::Node;
 use crate::traversal::Tree as _;
-use crate::typed::routine::{Action, Routine};
 use datafusion::common::tree_node::{Transformed, TransformedResult as _};
 use datafusion::common::{Column, Result};
-use datafusion::logical_expr::{Expr, Limit, LogicalPlan, Sort};
+use datafusion::logical_expr::{Expr, Limit, LogicalPlan, LogicalPlanBuilder, Sort};
 use datafusion::optimizer::push_down_limit::PushDownLimit;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule as _};
-use ebla_pgtypes::SettingUse;
 use std::sync::Arc;
 
 /// Moves limits towards the scans, and below subqueries.
@@ -49,6 +49,8 @@ pub(super) fn drop_unused(node: LogicalPlan) -> Result<Transformed<LogicalPlan>>
 }
 
 /// Moves `ORDER BY` with a limit below a subquery that its keys do not need.
+///
+/// A condition with an effect goes between the sort and the limit, where an index scan of PostgreSQL evaluates it.
 fn push_top(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     fn below(plan: &LogicalPlan, mut sort: Sort) -> Option<LogicalPlan> {
         if let LogicalPlan::Projection(node) = plan {
@@ -58,6 +60,14 @@ fn push_top(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
                     .filter(|inlined| may_replace(inlined, &key.expr))?;
             }
             return project(below(&node.input, sort)?, node.expr.clone()).ok();
+        }
+        if let LogicalPlan::Filter(node) = plan
+            && has_effect(&node.predicate)
+            && reads_table(plan)
+        {
+            let sorted = Sort { expr: sort.expr, input: Arc::clone(&node.input), fetch: None };
+            let passed = filter(LogicalPlan::Sort(sorted), [node.predicate.clone()]).ok()?;
+            return LogicalPlanBuilder::from(passed).limit(0, sort.fetch).ok()?.build().ok();
         }
         let apply = Node::of(plan).filter(|apply| apply.column().is_some() && apply.repeats())?;
         let outer =
@@ -72,17 +82,20 @@ fn push_top(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
 }
 
 /// A call with an effect runs even if the query ignores its column. A condition that always holds reads that column.
+/// It also keeps an `OFFSET`, a sort and the next projection above the call.
 pub(super) fn keep_effects(plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<LogicalPlan> {
-    let has_effect = |expr: &Expr| match Routine::of(expr) {
-        Some((Routine { action: Action::Call(function), .. }, _)) => {
-            function.settings == Some(SettingUse::Changes)
-        }
-        _ => false,
-    };
+    use LogicalPlan::{Aggregate, Projection, Window};
     let keep = |plan: LogicalPlan| {
-        let LogicalPlan::Projection(node) = &plan else { return Ok(Transformed::no(plan)) };
-        let kept = node.expr.iter().zip(node.schema.iter()).filter(|(expr, _)| contains(expr, has_effect));
-        let tests: Vec<_> = kept.map(|(_, column)| Expr::from(column).is_null().is_not_null()).collect();
+        // Whether each of its last columns has an effect.
+        let last: Vec<_> = match (&plan, Node::of(&plan).and_then(Node::column)) {
+            (Projection(_) | Aggregate(_) | Window(_), _) if has_expr(&plan, has_effect) => {
+                plan.expressions().iter().map(has_effect).collect()
+            }
+            (_, Some(_)) if runs_effects(plan.inputs()[1]) => vec![true],
+            _ => return Ok(Transformed::no(plan)),
+        };
+        let pairs = columns(plan.schema()).into_iter().rev().zip(last.into_iter().rev());
+        let tests = pairs.filter(|(_, is_kept)| *is_kept).map(|(column, _)| column.is_null().is_not_null());
         filter(plan, tests).map(Transformed::yes)
     };
     plan.map_children(|input| input.transform_up(keep)).data()

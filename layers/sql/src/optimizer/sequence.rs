@@ -3,7 +3,7 @@
 //! DataFusion drops a sort that no operator requires, and runs the inputs of a union at the same time. It also
 //! derives a wrong order for some joins.
 
-use super::trees::{any_node, reads_table};
+use super::trees::{any_node, reads_table, runs_effects};
 use crate::extensions::one_partition;
 use crate::traversal::Tree as _;
 use datafusion::common::Result;
@@ -30,14 +30,14 @@ use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// Whether a plan has parameters, or an operator that sees the order of a subquery or of a function's rows.
+/// Whether a plan has parameters or effects, or an operator that sees the order of a subquery or of a function's rows.
 pub(crate) fn must_be_serial(plan: &LogicalPlan) -> bool {
     let sorts = |plan: &LogicalPlan| any_node(plan, |node| matches!(node, LogicalPlan::Sort(_)));
     let mut top = plan;
     while let LogicalPlan::Projection(_) | LogicalPlan::Limit(_) | LogicalPlan::SubqueryAlias(_) = top {
         top = top.inputs()[0];
     }
-    super::repeats(plan) || top.inputs().into_iter().any(sorts) || !reads_table(plan)
+    super::repeats(plan) || top.inputs().into_iter().any(sorts) || !reads_table(plan) || runs_effects(plan)
 }
 
 /// The steps before and after DataFusion places the sorts of a serial plan.

@@ -3,6 +3,7 @@
 use crate::governor::{checkpoint, scratch, sizes};
 use crate::limits::CONJUNCTS_MAX;
 use crate::traversal::{Tree as _, apply_expressions, map_expressions};
+use crate::typed::routine::Routine;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNodeRecursion};
 use datafusion::common::{DFSchema, JoinConstraint, JoinType, NullEquality, Result};
@@ -31,6 +32,18 @@ pub(crate) fn reads_table(plan: &LogicalPlan) -> bool {
 pub(crate) fn has_expr(node: &LogicalPlan, test: impl Fn(&Expr) -> bool) -> bool {
     use TreeNodeRecursion::{Continue, Stop};
     matches!(apply_expressions(node, |expr| Ok(if test(expr) { Stop } else { Continue })), Ok(Stop))
+}
+
+/// Whether an expression or one of its subqueries calls a function with an effect.
+pub(crate) fn has_effect(expr: &Expr) -> bool {
+    contains(expr, |part| {
+        Routine::of(part).is_some_and(|(routine, _)| routine.action.has_effect())
+            || subquery_of(part).is_some_and(|it| runs_effects(&it.subquery))
+    })
+}
+
+pub(crate) fn runs_effects(plan: &LogicalPlan) -> bool {
+    any_node(plan, |node| has_expr(node, has_effect))
 }
 
 /// Whether an expression needs no other columns than these.

@@ -5,6 +5,7 @@ use super::cache::{Cache, cached};
 use super::caching::Dependencies;
 use super::lateral::{lateral, slice};
 use super::node::{Node, Step};
+use super::row_by_row::{rows_of_values, single_rows};
 use crate::extensions::{Storage, one_partition};
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
 use datafusion::catalog::Session;
@@ -151,6 +152,8 @@ impl ExecutionPlan for NodeExec {
             Step::Apply { test, .. } => apply(running, test)?,
             Step::Lateral { is_outer } => lateral(running, is_outer)?,
             Step::Slice => slice(running),
+            Step::RowByRow => single_rows(running)?,
+            Step::Values(ref schema) => rows_of_values(running, schema.fields().len())?,
             Step::Cache { .. } => cached(running),
             Step::Unique { ref seen, is_first } => seen.clone().filter(running, is_first)?,
         };

@@ -12,7 +12,7 @@ use super::parameter::{is_correlated, localized};
 use crate::optimizer::effects::may_fail;
 use crate::optimizer::trees::{
     any_node, columns, conditions, equality, filter, has_expr, has_subquery, is_on, is_sorted, join, project,
-    reads_table, substitute,
+    reads_table, runs_effects, substitute,
 };
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::cast::as_int64_array;
@@ -37,7 +37,8 @@ struct Split {
 
 impl Split {
     fn of(plan: &LogicalPlan, outer: &LogicalPlan) -> Option<Self> {
-        Self::in_any_order(plan, outer).filter(|_| !is_sorted(outer))
+        // A join also reads outer rows before they are demanded.
+        Self::in_any_order(plan, outer).filter(|_| !is_sorted(outer) && !runs_effects(outer))
     }
 
     fn in_any_order(plan: &LogicalPlan, outer: &LogicalPlan) -> Option<Self> {

@@ -3,6 +3,7 @@
 use super::exec::{Batches, Running, values};
 use crate::error::failed;
 use crate::limits::SUBQUERY_RESULT_BYTES;
+use crate::optimizer::trees::runs_effects;
 use datafusion::arrow::array::{RecordBatch, new_null_array};
 use datafusion::arrow::compute::concat_batches;
 use datafusion::common::{Result, ScalarValue, internal_err};
@@ -12,17 +13,18 @@ use futures::future::ready;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::sync::Arc;
 
-/// A run mostly gives few rows, so the output of up to so many runs is merged.
+/// A run mostly gives few rows, so the output of up to so many runs is merged, unless they have effects.
 const MERGED_BATCHES: usize = 16;
 
 pub(super) fn lateral(running: Arc<Running>, is_outer: bool) -> Result<Batches> {
     let schema = running.exec.schema();
+    let ahead = if running.exec.node.inputs.iter().any(|it| runs_effects(it)) { 1 } else { MERGED_BATCHES };
     let rows = running.input()?.map_ok(|rows| pieces(rows, 1)).try_flatten();
     let pairs = rows.and_then(move |row| pairs(Arc::clone(&running), row, is_outer)).try_flatten().boxed();
     let merge = move |batches: Vec<Result<RecordBatch>>| {
         Ok(concat_batches(&schema, &batches.into_iter().collect::<Result<Vec<_>>>()?)?)
     };
-    Ok(pairs.ready_chunks(MERGED_BATCHES).map(merge).boxed())
+    Ok(pairs.ready_chunks(ahead).map(merge).boxed())
 }
 
 fn pieces(rows: RecordBatch, size: usize) -> Batches {

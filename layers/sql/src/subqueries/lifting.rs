@@ -5,11 +5,11 @@
 use super::lowering::Lowering;
 use super::node::{Node, Step, Test};
 use super::parameter::parameterized;
-use crate::optimizer::trees::{conjunction, has_subquery, project, subquery_of};
+use crate::optimizer::trees::{columns, conjunction, has_subquery, project, subquery_of};
 use crate::traversal::Tree as _;
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
-use datafusion::logical_expr::{Case, Expr, LogicalPlan, LogicalPlanBuilder, Operator, ident, lit};
+use datafusion::logical_expr::{Case, Expr, LogicalPlan, LogicalPlanBuilder, Operator, ident, lit, when};
 
 impl Lowering {
     /// Adds columns to `input`, and returns the expression on them.
@@ -29,7 +29,8 @@ struct Lifting<'a> {
 
 impl Lifting<'_> {
     fn visit(&mut self, expr: &mut Expr) -> Result<()> {
-        if !has_subquery(expr) {
+        let lifts_calls = self.lowering.lifts_calls && expr.is_volatile();
+        if !lifts_calls && !has_subquery(expr) {
             return Ok(());
         }
         let depth = self.guard.len();
@@ -62,7 +63,19 @@ impl Lifting<'_> {
         let visit = |mut child| self.visit(&mut child).map(|()| Transformed::yes(child));
         *expr = std::mem::take(expr).map_children(visit)?.data;
         self.guard.truncate(depth);
-        self.subquery(expr)
+        if lifts_calls && expr.is_volatile_node() { self.call(expr) } else { self.subquery(expr) }
+    }
+
+    /// The guard is evaluated again in its own place, where a volatile condition could choose other rows.
+    fn is_reached(&self) -> Expr {
+        conjunction(self.guard.iter().take_while(|it| !it.is_volatile()).cloned()).unwrap_or(lit(true))
+    }
+
+    fn call(&mut self, expr: &mut Expr) -> Result<()> {
+        let (column, mut exprs) = (self.lowering.name(), columns(self.input.schema()));
+        exprs.push(when(self.is_reached(), std::mem::replace(expr, ident(&column))).end()?.alias(column));
+        *self.input = project(std::mem::take(self.input), exprs)?;
+        Ok(())
     }
 
     fn case(&mut self, case: &mut Case) -> Result<()> {
@@ -109,9 +122,7 @@ impl Lifting<'_> {
             Test::In => plan,
         };
         let (plan, parameters, mut exprs) = parameterized(plan, self.input.schema())?;
-        // The guard is evaluated again in its own place, where a volatile condition could choose other rows.
-        let guard = self.guard.iter().take_while(|condition| !condition.is_volatile()).cloned();
-        exprs.push(conjunction(guard).unwrap_or(lit(true)));
+        exprs.push(self.is_reached());
         exprs.extend(operand);
         let column = self.lowering.name();
         let step = Step::Apply { test, column: column.clone() };

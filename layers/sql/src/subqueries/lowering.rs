@@ -4,8 +4,8 @@ use super::node::{Node, Step};
 use super::parameter::{correlated, parameterized, refers_to};
 use crate::limits::PLAIN_LIMIT_MAX;
 use crate::optimizer::trees::{
-    columns, conditions, conjunction, contains, filter, has_expr, has_subquery, join, one_row, project,
-    rewrite_exprs, subquery_of,
+    columns, conditions, conjunction, contains, filter, has_effect, has_expr, has_subquery, join, one_row,
+    project, rewrite_exprs, subquery_of,
 };
 use crate::traversal::Tree as _;
 use datafusion::arrow::datatypes::DataType;
@@ -21,6 +21,8 @@ use std::sync::Arc;
 pub(super) struct Lowering {
     names: usize,
     has_changed: bool,
+    /// Whether the volatile calls of the current node become columns too. Their order then includes its subqueries.
+    pub(super) lifts_calls: bool,
 }
 
 impl Lowering {
@@ -31,7 +33,7 @@ impl Lowering {
     }
 
     pub(super) fn visit(&mut self, node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
-        let node = self.repeat_volatile_values(node)?;
+        self.lifts_calls = has_expr(&node, |expr| contains(expr, runs_effect_early));
         let has_work = match &node {
             LogicalPlan::Join(join) if matches!(*join.right, LogicalPlan::Subquery(_)) => true,
             LogicalPlan::Values(_) => has_expr(&node, |expr| has_subquery(expr) || expr.contains_outer()),
@@ -40,7 +42,7 @@ impl Lowering {
             }),
             _ => has_expr(&node, has_subquery),
         };
-        if !has_work {
+        if !has_work && !self.lifts_calls {
             // A column of an input may have become nullable.
             return Ok(Transformed::no(if self.has_changed { node.recompute_schema()? } else { node }));
         }
@@ -73,9 +75,11 @@ impl Lowering {
             .recompute_schema()
     }
 
-    /// Conditions without subqueries come first. The result may have further columns.
+    /// Conditions without subqueries come first, and those with effects last. The result may have further columns.
     fn filter(&mut self, input: LogicalPlan, conditions: Vec<Expr>) -> Result<LogicalPlan> {
-        let (nested, plain): (Vec<_>, Vec<_>) = conditions.into_iter().partition(has_subquery);
+        let (mut nested, plain): (Vec<_>, Vec<_>) =
+            conditions.into_iter().partition(|it| has_subquery(it) || has_effect(it));
+        nested.sort_by_cached_key(has_effect);
         nested.into_iter().try_fold(filter(input, plain)?, |mut input, condition| {
             if let Some(joined) = super::joins::semi_join(&input, &condition)? {
                 return Ok(joined);
@@ -174,21 +178,6 @@ impl Lowering {
         Ok(Node::new(Step::Lateral { is_outer }, parameters, arguments, vec![left, right])?.into())
     }
 
-    /// Each run of a correlated subquery or of a recursive term evaluates its volatile `VALUES` again.
-    fn repeat_volatile_values(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {
-        let repeats = match &plan {
-            LogicalPlan::Subquery(subquery) => !subquery.outer_ref_columns.is_empty(),
-            other => matches!(other, LogicalPlan::RecursiveQuery(_)),
-        };
-        let lower = |node| match node {
-            LogicalPlan::Values(node) if node.values.iter().flatten().any(Expr::is_volatile) => {
-                self.values(node).map(Transformed::yes)
-            }
-            other => Ok(Transformed::no(other)),
-        };
-        Ok(if repeats { plan.transform_up(lower)?.data } else { plan })
-    }
-
     /// DataFusion evaluates `VALUES` while it plans, so each row becomes a query.
     fn values(&mut self, Values { schema, values }: Values) -> Result<LogicalPlan> {
         let rows = values.into_iter().map(|row| self.unary(project(one_row(), named(row, &schema))?));
@@ -215,6 +204,16 @@ impl Lowering {
         });
         let inputs = vec![Arc::unwrap_or_clone(input), self.unary(project(one_row(), bounds.into())?)?];
         Ok(Node::new(Step::Slice, Vec::new(), Vec::new(), inputs)?.into())
+    }
+}
+
+/// A subquery runs before its expression, and DataFusion's `coalesce` evaluates all arguments after a volatile one.
+fn runs_effect_early(part: &Expr) -> bool {
+    match part {
+        Expr::ScalarFunction(call) if call.name() == "coalesce" => {
+            call.args.iter().skip_while(|argument| !argument.is_volatile()).skip(1).any(has_effect)
+        }
+        _ => subquery_of(part).is_some() && has_effect(part),
     }
 }
 

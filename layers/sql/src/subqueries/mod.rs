@@ -12,6 +12,7 @@
 //! | `apply.rs`, `lateral.rs` | runs a subplan for a value; for rows |
 //! | `caching.rs`, `cache.rs` | finds the parts of a subplan that never change; keeps their rows |
 //! | `recursion.rs` | drops the repeated rows of a recursive `UNION` |
+//! | `row_by_row.rs` | gives functions with effects one row at a time |
 
 mod apply;
 mod cache;
@@ -24,11 +25,13 @@ mod lowering;
 mod node;
 mod parameter;
 mod recursion;
+mod row_by_row;
 
 pub(crate) use caching::{add_caches, reads_work_table};
 pub(crate) use node::Node;
 pub(crate) use parameter::{has_parameter, localized};
 pub(crate) use recursion::unique_terms;
+pub(crate) use row_by_row::row_by_row;
 
 use crate::error::Result;
 use crate::traversal::transform_up_with_subqueries;

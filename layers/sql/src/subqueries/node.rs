@@ -31,6 +31,10 @@ pub(super) enum Step {
     Cache { scan: Option<Box<TableScan>> },
     /// Drops the rows that a term of a recursive query repeats. The expression is their key.
     Unique { seen: Seen, is_first: bool },
+    /// Returns each row as a batch.
+    RowByRow,
+    /// Computes rows with these columns, one at a time. The expressions are their cells.
+    Values(DFSchemaRef),
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -53,7 +57,8 @@ impl Node {
     ) -> Result<Self> {
         let shown = inputs.iter().take(if matches!(step, Step::Lateral { .. }) { 2 } else { 1 });
         let mut fields: Vec<_> = shown
-            .flat_map(|input| input.schema().iter())
+            .map(|input| if let Step::Values(schema) = &step { schema } else { input.schema() })
+            .flat_map(|schema| schema.iter())
             .map(|(table, field)| (table.cloned(), Arc::new(Field::clone(field).with_nullable(true))))
             .collect();
         if let Step::Apply { test, column } = &step {
@@ -116,6 +121,8 @@ impl UserDefinedLogicalNodeCore for Node {
             Step::Slice => "Slice",
             Step::Cache { .. } => "Cache",
             Step::Unique { .. } => "Unique",
+            Step::RowByRow => "RowByRow",
+            Step::Values(_) => "Values",
         }
     }
 

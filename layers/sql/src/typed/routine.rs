@@ -35,6 +35,10 @@ impl Action {
         matches!(self, Self::Call(function) if function.volatility == Volatility::Volatile)
     }
 
+    pub(crate) fn has_effect(self) -> bool {
+        matches!(self, Self::Call(function) if function.has_effect)
+    }
+
     fn run(self, call: &Call<'_>) -> ebla_pgtypes::Result<Value> {
         match (self, call.arguments, call.types) {
             (Self::Call(function), ..) => function.value(call),
@@ -148,6 +152,9 @@ impl Routine {
             let results: ArrayRef = Arc::new(results);
             scratch::keep(&results)?;
             return Ok(results.into());
+        }
+        if self.action.has_effect() {
+            batching::forbid_restart();
         }
         let count = if is_constant { 1 } else { rows };
         // The expressions of fragments and feeds are planned in one activity, and run in others.

@@ -48,7 +48,7 @@ impl SettingUses {
         self.reads_fixed.update(|reads| reads || depends_on_style(types));
     }
 
-    /// Each call runs for a whole batch, so a row would not see the change of the row before it.
+    /// A `current_setting` may run once for many rows, so a row would not see the change of the row before it.
     pub(crate) fn check(&self, columns: &[Column], is_one_row: bool) -> Result<()> {
         if !is_one_row && self.changes.get() {
             refuse_if(self.reads.get(), "set_config together with current_setting in a query with FROM")?;
