@@ -169,7 +169,7 @@ impl Worker {
         let entered = sessions.handle().enter();
         let openers = plan.does.iter().filter_map(|work| match work {
             Work::Sql => None,
-            Work::Feeds => Some(Arc::new(Sinks(Arc::clone(&engine))) as Arc<dyn Opener>),
+            Work::Feeds => Some(Arc::new(Sinks) as Arc<dyn Opener>),
             Work::Search => Some(Arc::clone(&search) as _),
         });
         let (stop, stopped) = oneshot::channel();

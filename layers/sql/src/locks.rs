@@ -1,5 +1,7 @@
 //! The row locks of a transaction. They can be lost, so its commit validates the versions that it has locked (x17).
 
+pub(crate) use crate::syntax::locking::Wait;
+
 use crate::error::{Result, unsupported};
 use crate::write::memory::WriteMemory;
 use bytes::Bytes;
@@ -25,14 +27,6 @@ impl Clock {
     pub(crate) fn observe(&self, ts: Hlc) -> Hlc {
         Hlc(self.0.fetch_max(ts.0, Relaxed)).max(ts)
     }
-}
-
-/// What happens at a row that another transaction holds.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Wait {
-    Block,
-    Skip,
-    Fail,
 }
 
 pub(crate) struct Request<'a> {

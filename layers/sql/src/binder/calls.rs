@@ -6,6 +6,7 @@ use super::{Binder, constructs, nodes};
 use crate::aggregates;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::syntax::{VARIADIC, folded, is_lacking_type, parts};
+use crate::typed::routine::Action;
 use crate::typed::{Bound, Typed};
 use datafusion::sql::sqlparser::ast::{
     self, BinaryOperator, Function, FunctionArg, FunctionArgExpr, FunctionArgOperator, FunctionArguments,
@@ -168,6 +169,16 @@ impl Binder<'_> {
                 Err(unsupported("* as this argument"))
             }
         }
+    }
+
+    /// Calls one of the [`constructs`].
+    pub(super) fn construct(
+        &self,
+        function: &'static ebla_pgtypes::Function,
+        arguments: Vec<Typed>,
+        result: Type,
+    ) -> Result<Typed> {
+        self.typer.apply(Action::Call(function), arguments, result)
     }
 
     /// A call within an expression.

@@ -1,9 +1,5 @@
 //! Computes the constructs that are no listed function. The binder decides their types.
 
-use super::Binder;
-use crate::error::Result;
-use crate::typed::Typed;
-use crate::typed::routine::Action;
 use ebla_pgtypes::containers::dimension_count;
 use ebla_pgtypes::limits::NAME_BYTES_MAX;
 use ebla_pgtypes::types::rectangular_oid;
@@ -16,40 +12,29 @@ type Construct = LazyLock<Function>;
 type Computed = ebla_pgtypes::Result<Value>;
 
 /// An array or a record of its arguments.
-pub(super) static LIST: Construct = LazyLock::new(|| lax("list_of", |call| Ok(list(call.arguments))));
+pub(crate) static LIST: Construct = LazyLock::new(|| lax("list_of", |call| Ok(list(call.arguments))));
 /// Checks that a list of lists is an array of several dimensions.
 pub(crate) static RECTANGULAR: Construct = LazyLock::new(|| strict("rectangular", rectangular));
 /// An element or a field, counted from 1.
-pub(super) static SUBSCRIPT: Construct = LazyLock::new(|| strict("subscript", subscript));
-pub(super) static SLICE: Construct = LazyLock::new(|| strict("slice", slice));
+pub(crate) static SUBSCRIPT: Construct = LazyLock::new(|| strict("subscript", subscript));
+pub(crate) static SLICE: Construct = LazyLock::new(|| strict("slice", slice));
 /// A `name` is an array of bytes, counted from 0 and padded with zeros.
-pub(super) static NAME_BYTE: Construct = LazyLock::new(|| strict("name_byte", name_byte));
+pub(crate) static NAME_BYTE: Construct = LazyLock::new(|| strict("name_byte", name_byte));
 /// Whether all fields of a record are NULL or, if the second argument is false, none is.
-pub(super) static FIELDS_ARE_NULL: Construct = LazyLock::new(|| lax("fields_are_null", fields_are_null));
+pub(crate) static FIELDS_ARE_NULL: Construct = LazyLock::new(|| lax("fields_are_null", fields_are_null));
 /// These three take two operands and the signature of an operator.
-pub(super) static ANY: Construct = LazyLock::new(|| lax("any_of", |call| quantified(call, false)));
-pub(super) static ALL: Construct = LazyLock::new(|| lax("all_of", |call| quantified(call, true)));
-pub(super) static NULL_IF: Construct = LazyLock::new(|| lax("null_if", null_if));
+pub(crate) static ANY: Construct = LazyLock::new(|| lax("any_of", |call| quantified(call, false)));
+pub(crate) static ALL: Construct = LazyLock::new(|| lax("all_of", |call| quantified(call, true)));
+pub(crate) static NULL_IF: Construct = LazyLock::new(|| lax("null_if", null_if));
 /// A call with `VARIADIC`. It takes the other arguments, the array and the signature of the function.
-pub(super) static SPREAD: Construct = LazyLock::new(|| lax("spread", spread).costly());
-pub(super) static GREATEST: Construct =
+pub(crate) static SPREAD: Construct = LazyLock::new(|| lax("spread", spread).costly());
+pub(crate) static GREATEST: Construct =
     LazyLock::new(|| lax("greatest_of", |call| extreme(call, Ordering::Greater)));
-pub(super) static LEAST: Construct = LazyLock::new(|| lax("least_of", |call| extreme(call, Ordering::Less)));
-pub(super) static IDENTITY: Construct = LazyLock::new(|| lax("identity", |call| Ok(first(call))));
-pub(super) static TYPE_OF: Construct =
+pub(crate) static LEAST: Construct = LazyLock::new(|| lax("least_of", |call| extreme(call, Ordering::Less)));
+pub(crate) static IDENTITY: Construct = LazyLock::new(|| lax("identity", |call| Ok(first(call))));
+pub(crate) static TYPE_OF: Construct =
     LazyLock::new(|| lax("type_of", |call| Ok(Datum::Integer(rectangular_oid(&call.types[0]).into()))));
-pub(super) static TRY_CAST: Construct = LazyLock::new(|| strict("try_cast", try_cast));
-
-impl Binder<'_> {
-    pub(super) fn construct(
-        &self,
-        function: &'static Function,
-        arguments: Vec<Typed>,
-        result: Type,
-    ) -> Result<Typed> {
-        self.typer.apply(Action::Call(function), arguments, result)
-    }
-}
+pub(crate) static TRY_CAST: Construct = LazyLock::new(|| strict("try_cast", try_cast));
 
 /// The construct with this name and these types, if a leader may run it.
 pub(crate) fn at_leader(name: &str, types: &[Type], result: &Type) -> Option<&'static Function> {

@@ -2,8 +2,7 @@
 
 use crate::error::Result;
 use crate::limits::MERGED_DEPTH_MAX;
-use crate::optimizer::bounds::depth;
-use crate::optimizer::trees::{columns, contains, subquery_of};
+use crate::optimizer::trees::{columns, contains, depth, subquery_of};
 use crate::traversal::{Tree as _, apply_expressions};
 use crate::typed::Typed;
 use datafusion::common::tree_node::TreeNodeRecursion;

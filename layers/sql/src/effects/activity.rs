@@ -9,7 +9,7 @@ use crate::settings::Shared;
 use ebla_pgtypes::objects::{DATABASE, ROLE};
 use ebla_pgtypes::session::{Login, Session as _};
 use sha2::{Digest as _, Sha256};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::Notify;
 

@@ -9,6 +9,9 @@ use std::collections::HashSet;
 /// The hidden column with the exact key.
 pub(crate) const KEY_BYTES: &str = "_key_bytes";
 
+/// The columns with which a query tells a stored row.
+pub(crate) const STORED: [&str; 4] = [KEY_BYTES, "_value", "_ts", "_expires"];
+
 /// The columns that `*` leaves out.
 pub(crate) const HIDDEN: [&str; 5] = ["_key", KEY_BYTES, "_value", "_ts", "_expires"];
 

@@ -1,28 +1,14 @@
 //! Avoids the shapes that DataFusion plans in cubic or exponential time, without a checkpoint.
 
-use super::trees::{contains, filter, has_expr, rewrite_exprs, size};
+use super::trees::{contains, depth, filter, has_expr, rewrite_exprs, size};
 use crate::functions::packed_keys;
-use crate::limits::{CASE_DEPTH, COPIED_NODES_MAX, FACTORS_MAX, MERGED_DEPTH_MAX, SORT_KEYS_MAX};
+use crate::limits::{COPIED_NODES_MAX, FACTORS_MAX, MERGED_DEPTH_MAX, SORT_KEYS_MAX};
 use crate::traversal::{Tree as _, map_expressions};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, SortExpr, lit, try_cast};
-
-/// The levels of operations in an expression.
-pub(crate) fn depth(expr: &Expr) -> usize {
-    let mut below = 0;
-    _ = expr.apply_children(|child| {
-        below = depth(child).max(below);
-        Ok(TreeNodeRecursion::Continue)
-    });
-    match expr {
-        Expr::Alias(_) | Expr::Column(_) | Expr::Literal(..) => below,
-        Expr::Case(_) => below + CASE_DEPTH,
-        _ => below + 1,
-    }
-}
 
 /// Whether an expression with inlined columns may replace the original.
 pub(super) fn may_replace(inlined: &Expr, original: &Expr) -> bool {

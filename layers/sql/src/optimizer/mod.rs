@@ -22,7 +22,7 @@
 //! | `ProjectionPushdown` | It evaluates parts of a join's condition for rows that never reach them. |
 //! | `TopKAggregation`, `LimitPushPastWindows` | They drop rows early, and are not proven for our aggregates and window functions. |
 
-pub(crate) mod bounds;
+mod bounds;
 pub(crate) mod effects;
 pub(crate) mod estimates;
 mod filters;

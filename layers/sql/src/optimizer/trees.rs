@@ -1,18 +1,21 @@
 //! Searches, rewrites and builds expressions and logical plans.
 
 use crate::governor::{checkpoint, scratch, sizes};
-use crate::limits::CONJUNCTS_MAX;
+use crate::limits::{CASE_DEPTH, CONJUNCTS_MAX};
 use crate::traversal::{Tree as _, apply_expressions, map_expressions};
 use crate::typed::routine::Routine;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNodeRecursion};
 use datafusion::common::{DFSchema, JoinConstraint, JoinType, NullEquality, Result};
+use datafusion::datasource::cte_worktable::CteWorkTable;
+use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
     BinaryExpr, EmptyRelation, Expr, Filter, Join, LogicalPlan, Operator, Projection, Subquery, binary_expr,
     cast, lit,
 };
+use std::any::Any;
 use std::sync::Arc;
 
 /// Whether any part of an expression passes a test.
@@ -194,4 +197,39 @@ pub(crate) fn has_subquery(expr: &Expr) -> bool {
 
 pub(crate) fn cast_if_needed(expr: Expr, from: &DataType, to: &DataType) -> Expr {
     if from == to { expr } else { cast(expr, to.clone()) }
+}
+
+/// The levels of operations in an expression.
+pub(crate) fn depth(expr: &Expr) -> usize {
+    let mut below = 0;
+    _ = expr.apply_children(|child| {
+        below = depth(child).max(below);
+        Ok(TreeNodeRecursion::Continue)
+    });
+    match expr {
+        Expr::Alias(_) | Expr::Column(_) | Expr::Literal(..) => below,
+        Expr::Case(_) => below + CASE_DEPTH,
+        _ => below + 1,
+    }
+}
+
+/// Whether a plan reads the work table of a recursive query around it.
+pub(crate) fn reads_work_table(plan: &LogicalPlan) -> bool {
+    let is_outside = |table: &CteWorkTable| {
+        !any_node(plan, |node| matches!(node, LogicalPlan::RecursiveQuery(it) if it.name == table.name()))
+    };
+    any_node(plan, |node| {
+        let LogicalPlan::TableScan(scan) = node else { return false };
+        source_as_provider(&scan.source)
+            .is_ok_and(|provider| (&*provider as &dyn Any).downcast_ref().is_some_and(is_outside))
+    })
+}
+
+/// Turns outer references to these columns into plain columns.
+pub(crate) fn localized(expr: Expr, outer: &DFSchema) -> Result<Expr> {
+    replace(expr, |part| match part {
+        Expr::OuterReferenceColumn(_, column) if outer.has_column(column) => Some(column.clone().into()),
+        _ => None,
+    })
+    .data()
 }

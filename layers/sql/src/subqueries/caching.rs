@@ -2,15 +2,12 @@
 
 use super::node::{Node, Step};
 use super::parameter::has_parameter;
-use crate::optimizer::trees::{any_node, equality, filter, has_expr};
+use crate::optimizer::trees::{any_node, equality, filter, has_expr, reads_work_table};
 use crate::traversal::Tree as _;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _};
-use datafusion::datasource::cte_worktable::CteWorkTable;
-use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use std::any::Any;
 
 /// Why the rows of a plan can change while its parameters do not.
 #[derive(Clone, Copy, Default, Debug)]
@@ -24,18 +21,6 @@ impl Dependencies {
         let is_volatile = any_node(plan, |node| has_expr(node, Expr::is_volatile));
         Self { is_volatile, reads_work_table: reads_work_table(plan) }
     }
-}
-
-/// Whether a plan reads the work table of a recursive query around it.
-pub(crate) fn reads_work_table(plan: &LogicalPlan) -> bool {
-    let is_outside = |table: &CteWorkTable| {
-        !any_node(plan, |node| matches!(node, LogicalPlan::RecursiveQuery(it) if it.name == table.name()))
-    };
-    any_node(plan, |node| {
-        let LogicalPlan::TableScan(scan) = node else { return false };
-        source_as_provider(&scan.source)
-            .is_ok_and(|provider| (&*provider as &dyn Any).downcast_ref().is_some_and(is_outside))
-    })
 }
 
 /// Puts a cache above each largest part of a subplan that never changes. It runs after the optimizer.

@@ -5,9 +5,11 @@ use super::cache::{Cache, cached};
 use super::caching::Dependencies;
 use super::lateral::{lateral, slice};
 use super::node::{Node, Step};
+use super::recursion::Seen;
 use super::row_by_row::{rows_of_values, single_rows};
 use crate::extensions::{Storage, one_partition};
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
+use datafusion::arrow::compute::filter_record_batch;
 use datafusion::catalog::Session;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Result, ScalarValue, Statistics};
@@ -22,6 +24,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, InputDistributionRequirements, PlanProperties,
     StatisticsArgs, apply_expression_roots, execute_stream,
 };
+use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use std::fmt;
 use std::sync::Arc;
@@ -155,7 +158,12 @@ impl ExecutionPlan for NodeExec {
             Step::RowByRow => single_rows(running)?,
             Step::Values(ref schema) => rows_of_values(running, schema.fields().len())?,
             Step::Cache { .. } => cached(running),
-            Step::Unique { ref seen, is_first } => seen.clone().filter(running, is_first)?,
+            Step::Unique { ref seen, is_first } => {
+                if is_first {
+                    seen.clear();
+                }
+                unique(seen.clone(), running)?
+            }
         };
         Ok(make_cooperative(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches))))
     }
@@ -172,4 +180,15 @@ impl ExecutionPlan for NodeExec {
         let rows = inputs.first().map(|input| input.num_rows.to_inexact()).unwrap_or_default();
         Ok(Arc::new(Statistics::new_unknown(&self.schema()).with_num_rows(rows)))
     }
+}
+
+/// The rows of a recursive query's term that have new keys.
+fn unique(seen: Seen, running: Arc<Running>) -> Result<Batches> {
+    let batches = running.input()?.map(move |rows| {
+        let rows = rows?;
+        let keys = running.exec.exprs[0].evaluate(&rows)?.into_array(rows.num_rows())?;
+        let rows = filter_record_batch(&rows, &seen.insert(&keys, running.task.memory_pool())?)?;
+        running.output(rows.columns().to_vec(), rows.num_rows())
+    });
+    Ok(batches.boxed())
 }

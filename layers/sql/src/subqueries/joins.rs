@@ -8,11 +8,11 @@
 
 use super::lowering::Lowering;
 use super::node::{Node, Test};
-use super::parameter::{is_correlated, localized};
+use super::parameter::is_correlated;
 use crate::optimizer::effects::may_fail;
 use crate::optimizer::trees::{
-    any_node, columns, conditions, equality, filter, has_expr, has_subquery, is_on, is_sorted, join, project,
-    reads_table, runs_effects, substitute,
+    any_node, columns, conditions, equality, filter, has_expr, has_subquery, is_on, is_sorted, join,
+    localized, project, reads_table, runs_effects, substitute,
 };
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::cast::as_int64_array;

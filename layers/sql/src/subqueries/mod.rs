@@ -24,13 +24,12 @@ mod lifting;
 mod lowering;
 mod node;
 mod parameter;
-mod recursion;
+pub(crate) mod recursion;
 mod row_by_row;
 
-pub(crate) use caching::{add_caches, reads_work_table};
+pub(crate) use caching::add_caches;
 pub(crate) use node::Node;
-pub(crate) use parameter::{has_parameter, localized};
-pub(crate) use recursion::unique_terms;
+pub(crate) use parameter::has_parameter;
 pub(crate) use row_by_row::row_by_row;
 
 use crate::error::Result;

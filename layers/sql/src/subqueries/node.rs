@@ -11,14 +11,14 @@ use std::sync::Arc;
 
 /// What an expression asks of a subquery.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(super) enum Test {
+pub(crate) enum Test {
     Scalar,
     Exists,
     In,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) enum Step {
+pub(crate) enum Step {
     /// Adds a column with the result of the subplan. The expressions are the arguments, the condition under which
     /// the result is needed, and the left operand of `IN`.
     Apply { test: Test, column: String },
@@ -39,17 +39,17 @@ pub(super) enum Step {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Node {
-    pub(super) step: Step,
-    pub(super) parameters: Vec<Parameter>,
+    pub(crate) step: Step,
+    pub(crate) parameters: Vec<Parameter>,
     /// On the rows of the first input.
-    pub(super) exprs: Vec<Expr>,
+    pub(crate) exprs: Vec<Expr>,
     /// The second is the subplan.
-    pub(super) inputs: Vec<Arc<LogicalPlan>>,
-    pub(super) schema: DFSchemaRef,
+    pub(crate) inputs: Vec<Arc<LogicalPlan>>,
+    pub(crate) schema: DFSchemaRef,
 }
 
 impl Node {
-    pub(super) fn new(
+    pub(crate) fn new(
         step: Step,
         parameters: Vec<Parameter>,
         exprs: Vec<Expr>,

@@ -1,6 +1,6 @@
 //! Outer references, and the parameters that replace them in a subplan.
 
-use crate::optimizer::trees::{any_node, contains, has_expr, replace, rewrite_exprs};
+use crate::optimizer::trees::{any_node, contains, has_expr, localized, replace, rewrite_exprs};
 use crate::traversal::Tree as _;
 use datafusion::arrow::array::new_null_array;
 use datafusion::arrow::datatypes::DataType;
@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// A function without arguments, whose result is set before each run of its subplan.
 #[derive(Clone, Debug)]
-pub(super) struct Parameter {
+pub(crate) struct Parameter {
     name: String,
     kind: DataType,
     signature: Signature,
@@ -23,12 +23,12 @@ pub(super) struct Parameter {
 }
 
 impl Parameter {
-    pub(super) fn of(expr: &Expr) -> Option<&Self> {
+    pub(crate) fn of(expr: &Expr) -> Option<&Self> {
         let Expr::ScalarFunction(call) = expr else { return None };
         call.func.inner().downcast_ref()
     }
 
-    pub(super) fn set(&self, value: ScalarValue) {
+    pub(crate) fn set(&self, value: ScalarValue) {
         *self.value.lock().unwrap_or_else(PoisonError::into_inner) = Some(value);
     }
 
@@ -84,32 +84,23 @@ pub(crate) fn has_parameter(expr: &Expr) -> bool {
 }
 
 /// An expression with the current values of its parameters.
-pub(super) fn with_values(expr: Expr) -> Result<Expr> {
+pub(crate) fn with_values(expr: Expr) -> Result<Expr> {
     replace(expr, |part| Parameter::of(part)?.get().map(lit)).data()
 }
 
-pub(super) fn is_correlated(plan: &LogicalPlan) -> bool {
+pub(crate) fn is_correlated(plan: &LogicalPlan) -> bool {
     any_node(plan, |node| has_expr(node, Expr::contains_outer))
 }
 
 /// Whether a plan has an outer reference to one of these columns.
-pub(super) fn refers_to(plan: &LogicalPlan, outer: &DFSchema) -> bool {
+pub(crate) fn refers_to(plan: &LogicalPlan, outer: &DFSchema) -> bool {
     let is_to =
         |part: &Expr| matches!(part, Expr::OuterReferenceColumn(_, column) if outer.has_column(column));
     any_node(plan, |node| has_expr(node, |expr| contains(expr, is_to)))
 }
 
-/// Turns outer references to these columns into plain columns.
-pub(crate) fn localized(expr: Expr, outer: &DFSchema) -> Result<Expr> {
-    replace(expr, |part| match part {
-        Expr::OuterReferenceColumn(_, column) if outer.has_column(column) => Some(column.clone().into()),
-        _ => None,
-    })
-    .data()
-}
-
 /// Turns these columns into outer references.
-pub(super) fn correlated(expr: Expr, outer: &DFSchema) -> Result<Expr> {
+pub(crate) fn correlated(expr: Expr, outer: &DFSchema) -> Result<Expr> {
     replace(expr, |part| {
         let column = part.try_as_col()?;
         let field = outer.field(outer.maybe_index_of_column(column)?);
@@ -119,7 +110,7 @@ pub(super) fn correlated(expr: Expr, outer: &DFSchema) -> Result<Expr> {
 }
 
 /// Replaces all outer references of a plan. Returns the parameters, and the argument of each on the rows of `outer`.
-pub(super) fn parameterized(
+pub(crate) fn parameterized(
     plan: LogicalPlan,
     outer: &DFSchema,
 ) -> Result<(LogicalPlan, Vec<Parameter>, Vec<Expr>)> {

@@ -10,6 +10,14 @@ use datafusion::sql::sqlparser::ast::{LockClause, LockType};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use ebla_client::v1::LockMode;
 
+/// What happens at a row that another transaction holds.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Wait {
+    Block,
+    Skip,
+    Fail,
+}
+
 /// The mode of a clause, and the item of `FROM` that it names.
 pub(crate) fn meaning(clause: &LockClause) -> Result<(LockMode, Option<String>)> {
     let mut name = clause.of.as_ref().map(parts).unwrap_or_default();

@@ -40,7 +40,6 @@ pub(crate) mod truncate;
 mod with;
 
 pub(crate) use statement::{Write, is_write, written_table};
-pub(crate) use target::STORED;
 pub(crate) use with::Parts;
 
 use crate::answer::Answer;

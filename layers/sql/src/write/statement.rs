@@ -2,11 +2,11 @@
 
 use super::arbiters::Arbiters;
 use super::insert::{Insert, OnConflict};
-use super::target::{STORED, Target};
+use super::target::Target;
 use super::with::{with_writes, write_of};
 use crate::binder::Purpose;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::fragment::layout::KEY_BYTES;
+use crate::fragment::layout::{KEY_BYTES, STORED};
 use crate::rules::expressions;
 use crate::run::{Relation, Run};
 use crate::syntax::walk::visit_expressions;

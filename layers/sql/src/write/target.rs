@@ -3,15 +3,12 @@
 use super::changes::{Change, Changes, Expected};
 use crate::arrays::{Row, bytes};
 use crate::error::{Result, SQLSTATE, bad_query, failed, failure, refuse_if, unsupported};
-use crate::fragment::layout::KEY_BYTES;
+use crate::fragment::layout::STORED;
 use crate::table::Table;
 use bytes::Bytes;
 use ebla_client::{Hlc, Reason, v1};
 use ebla_schema::{Column, Datum, Misfit, Schema, Type};
 use std::sync::Arc;
-
-/// The columns with which a query tells a stored row.
-pub(crate) const STORED: [&str; 4] = [KEY_BYTES, "_value", "_ts", "_expires"];
 
 /// What a statement does to one row.
 #[derive(Clone)]

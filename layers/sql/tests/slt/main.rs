@@ -56,7 +56,7 @@ async fn faults(path: String) -> Vec<String> {
     let clients = database.client_builder().timeout(DEADLINE);
     let feeds = Feeds::new(WORKER.to_owned(), clients.clone(), None);
     let engine = Engine::new(1 << 30, 256 << 20, place.path().to_owned(), Arc::clone(&feeds));
-    let sinks = Arc::new(Sinks(Arc::clone(&engine)));
+    let sinks = Arc::new(Sinks);
     let client = clients.connect().await.unwrap();
     let mut session = Session::new(engine, client.clone());
     announce(&client).await;
