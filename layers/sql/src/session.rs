@@ -22,7 +22,6 @@ pub use generated::TABLE_PARAMETER;
 
 use crate::answer::Answer;
 use crate::binder::Purpose;
-use crate::catalog::long_names;
 use crate::effects::channels;
 use crate::engine::Engine;
 use crate::error::{DEADLOCK, Failure, Result, bad_query, panicked, refuse_if, unsupported};
@@ -35,11 +34,10 @@ use crate::pages::Page;
 use crate::parameters::{Parameters, are_plainly_valid};
 use crate::prepared::{Prepared, explained, plan_column};
 use crate::read::{Confinement, Reading};
-use crate::run::Run;
 use crate::run::caller::Status;
+use crate::run::{Run, truncate_long_names};
 use crate::settings::{
     AT, BOUNDED, FOREVER, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT, LENIENT, PARTIAL, Settings, TIMEOUT,
-    search_path,
 };
 use crate::syntax::commands::Command;
 use crate::syntax::{Statement, parse, parse_lenient};
@@ -274,7 +272,7 @@ impl Session {
             self.terms(true).start(|_| async move { parse(&sql).map_err(Failure) }.boxed()).end().await?
         };
         if !is_lenient {
-            self.terms(true).wait_for(long_names::truncate(&mut statements, &self.client).boxed()).await?;
+            self.terms(true).wait_for(truncate_long_names(&mut statements, &self.client).boxed()).await?;
         }
         Ok(statements)
     }
@@ -519,9 +517,8 @@ impl Session {
     /// Only these statements run. The engine sees nothing but queries.
     async fn run(&mut self, prepared: &Prepared, locker: &Locker) -> Result<Answer> {
         let statement = &*prepared.statement.tree;
-        self.state.changes().draft.check_qualified_names(statement)?;
-        if !self.state.settings().searches_public() {
-            search_path::check_qualified(self.begin(), statement).await?;
+        if self.state.changes().draft.has_temporary() || !self.state.settings().searches_public() {
+            self.begin().check_names(statement).boxed().await?;
         }
         if let Some((query, analyzes)) = explained(statement)? {
             let mut run = Run { locker: analyzes.then(|| locker.clone()), ..self.begin() };

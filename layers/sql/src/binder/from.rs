@@ -6,7 +6,7 @@ use super::table_functions::Expansion;
 use super::{Binder, Environment, Item, Rows};
 use crate::arrays::data_type;
 use crate::catalog;
-use crate::catalog::resolved::{Relation, no_relation};
+use crate::catalog::resolved::{Relation, find};
 use crate::derived::materialized::Materialized;
 use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
 use crate::fragment::layout::HIDDEN;
@@ -169,14 +169,8 @@ impl Binder<'_> {
             range.schema = Some(reference.schema().unwrap_or("pg_catalog").to_owned());
             return self.scan(Arc::new(table), range, alias);
         }
-        let schema = range.schema.insert(reference.schema().unwrap_or("public").to_owned());
-        let found = self.env.relations.get(&range.name).filter(|_| schema == "public");
-        if catalog::is_reserved(&reference)
-            && found.is_none_or(|it| it.as_ref().is_err_and(|why| why.is("42P01")))
-        {
-            return Err(unsupported(format!("the catalog table {reference}")));
-        }
-        let rows = match found.cloned().ok_or_else(|| no_relation(&reference))?? {
+        range.schema = Some("public".to_owned());
+        let rows = match find(self.env.relations, &reference)? {
             Relation::Table(table) if table.is_temporary() && !self.inputs.is_empty() => {
                 return Err(unsupported("a temporary table with a name that a view reads"));
             }

@@ -1,28 +1,31 @@
 //! Truncates identifiers to 63 bytes. Other interfaces can create longer names, so one that exists stays whole.
 
 use super::load::catalog;
-use crate::error::Result;
 use crate::syntax::commands::Command;
 use crate::syntax::walk::{Node, edit};
 use crate::syntax::{Statement, conflicts, folded};
 use datafusion::sql::sqlparser::ast::Ident;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use ebla_client::Client;
+use ebla_client::v1;
 use ebla_pgtypes::objects::names::truncated;
 use ebla_pgtypes::objects::relations::Relations;
 use ebla_schema::{Column, Type};
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// It asks a master only if there is a long identifier.
-pub(crate) async fn truncate(statements: &mut [Statement], client: &Client) -> Result<()> {
-    let mut unknown = HashSet::new();
-    LongNames(&mut |name| unknown.extend([folded(name)])).visit_all(statements);
-    if unknown.is_empty() {
-        return Ok(());
-    }
-    let tables = client.admin().list_tables().await?;
-    for relation in catalog(Some(&tables)).relations.iter().flat_map(Relations::all) {
+pub(crate) fn find(statements: &mut [Statement]) -> HashSet<String> {
+    let mut found = HashSet::new();
+    LongNames(&mut |name| found.extend([folded(name)])).visit_all(statements);
+    found
+}
+
+/// Truncates those of the `unknown` names that these tables lack.
+pub(crate) fn truncate(
+    statements: &mut [Statement],
+    mut unknown: HashSet<String>,
+    tables: &[v1::TableSummary],
+) {
+    for relation in catalog(Some(tables)).relations.iter().flat_map(Relations::all) {
         unknown.remove(&relation.name);
         remove_columns(&mut unknown, &relation.columns);
     }
@@ -32,7 +35,6 @@ pub(crate) async fn truncate(statements: &mut [Statement], client: &Client) -> R
         }
     };
     LongNames(&mut shorten).visit_all(statements);
-    Ok(())
 }
 
 fn remove_columns(names: &mut HashSet<String>, columns: &[Column]) {

@@ -32,6 +32,7 @@ pub(crate) mod types;
 mod views;
 
 use crate::settings::Settings;
+use crate::syntax::names::{DEFAULT_PATH, schemas};
 use crate::table::{Content, Table};
 use datafusion::common::TableReference;
 use ebla_client::v1;
@@ -89,17 +90,17 @@ fn declare(line: &str) -> Option<Relation> {
 }
 
 /// What the columns of a table hold for an object without their facts.
-fn defaults(table: &str) -> facts::Facts {
+fn defaults(table: &str) -> Facts {
     let line = DECLARATIONS.lines().find(|line| line.split(' ').next() == Some(table)).unwrap_or_default();
     let default = |column: &'static str| {
         Some((column.split_whitespace().next()?, column.split_once(" = ")?.1.parse().ok()?))
     };
-    facts::Facts(line.split([':', ',']).filter_map(default).collect())
+    Facts(line.split([':', ',']).filter_map(default).collect())
 }
 
 fn declaration(reference: &TableReference) -> Option<&'static Relation> {
-    let schema = reference.schema().unwrap_or(Namespace::CATALOG.name);
-    TABLES.iter().find(|table| table.name == reference.table() && table.schema.name == schema)
+    let searched = schemas(reference.schema(), DEFAULT_PATH);
+    TABLES.iter().find(|table| table.name == reference.table() && searched.contains(&table.schema))
 }
 
 pub(crate) fn has(reference: &TableReference) -> bool {
@@ -108,10 +109,10 @@ pub(crate) fn has(reference: &TableReference) -> bool {
 
 /// Whether PostgreSQL may have a catalog table of this name.
 pub(crate) fn is_reserved(reference: &TableReference) -> bool {
-    let schema = reference.schema().unwrap_or(Namespace::CATALOG.name);
-    schema == Namespace::INFORMATION.name
-        || schema.starts_with("pg_temp")
-        || (schema == Namespace::CATALOG.name && reference.table().starts_with("pg_"))
+    match schemas(reference.schema(), DEFAULT_PATH) {
+        [Namespace::INFORMATION | Namespace::TEMPORARY] => true,
+        searched => searched.contains(&Namespace::CATALOG) && reference.table().starts_with("pg_"),
+    }
 }
 
 /// Whether the rows of a catalog table come from the masters.

@@ -1,9 +1,12 @@
 //! The relations that the names of a statement stand for.
 
-use crate::error::{Failure, Result, bad_query};
+use crate::error::{Failure, Result, bad_query, unsupported};
+use crate::syntax::names::{DEFAULT_PATH, schemas};
 use crate::table::{Content, Table};
 use crate::view::View;
+use datafusion::common::TableReference;
 use ebla_feed::Feed;
+use ebla_pgtypes::objects::names::Namespace;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -20,6 +23,18 @@ pub(crate) enum Relation {
 
 pub(crate) fn no_relation(name: impl std::fmt::Display) -> Failure {
     bad_query("42P01", format!("there is no table or view \"{name}\": see `ebla table list`"))
+}
+
+/// What a name means that is no table of the catalog.
+pub(crate) fn find(relations: &Resolved, name: &TableReference) -> Result<Relation> {
+    let is_searched = schemas(name.schema(), DEFAULT_PATH).contains(&Namespace::PUBLIC);
+    let found = relations.get(name.table()).filter(|_| is_searched).cloned();
+    match found.unwrap_or_else(|| Err(no_relation(name))) {
+        Err(why) if why.is("42P01") && super::is_reserved(name) => {
+            Err(unsupported(format!("the catalog table {name}")))
+        }
+        found => found,
+    }
 }
 
 /// The stored tables among some relations.

@@ -18,9 +18,8 @@ pub(crate) mod publish;
 pub(crate) mod redo;
 pub(crate) mod temporary;
 
-use crate::catalog::record::{pending, set_definition};
+use crate::catalog::record::set_definition;
 use crate::error::{Failure, Result, failure};
-use crate::limits::PENDING_POLL;
 use crate::read::Reading;
 use crate::rules::Rules;
 use crate::run::{Run, no_relation};
@@ -54,7 +53,7 @@ struct Drafted {
     lease: Option<Arc<Lease>>,
 }
 
-fn missing(name: &str) -> Failure {
+pub(crate) fn missing(name: &str) -> Failure {
     failure(Reason::TableNotFound, "42P01", no_relation(name).0.message())
 }
 
@@ -80,6 +79,11 @@ impl Draft {
     /// Whether the transaction has made a table, or it is temporary.
     pub(crate) fn is_private(&self, name: &str) -> bool {
         draft_of(self.stored_name(name)).is_some()
+    }
+
+    /// Those that are not dropped, as the transaction sees them.
+    pub(crate) fn tables(&self) -> impl Iterator<Item = &Arc<v1::Table>> {
+        self.0.values().filter_map(|it| it.wanted.as_ref())
     }
 
     /// The stored name of each table, and what becomes of it.
@@ -117,45 +121,7 @@ impl Draft {
     }
 }
 
-impl Reading {
-    /// A table as the transaction sees it. It waits for the writes that belong to its definitions.
-    pub(crate) async fn stored(&self, name: &str) -> Result<Arc<v1::Table>> {
-        let draft = &self.uncommitted.draft;
-        match draft.named(name) {
-            Some((drafted, wanted)) if drafted.is_temporary => {
-                self.check_hides_nothing(name).await.map(|()| Arc::clone(wanted))
-            }
-            Some((_, wanted)) => Ok(Arc::clone(wanted)),
-            None if draft.has(name) || draft_of(name).is_some() => Err(missing(name)),
-            None => loop {
-                let table = self.client.current_table(name).await?;
-                if pending(&table).is_none() {
-                    break Ok(table);
-                }
-                tokio::time::sleep(PENDING_POLL).await;
-            },
-        }
-    }
-
-    pub(crate) fn decode(&self, stored: Arc<v1::Table>) -> Result<Arc<Table>> {
-        let name = self.uncommitted.draft.stored_name(&stored.name).to_owned();
-        Ok(Arc::new(Table { name, ..Table::of(stored)? }))
-    }
-}
-
 impl Run {
-    pub(crate) async fn table(&self, name: &str) -> Result<Arc<Table>> {
-        self.reading.decode(self.reading.stored(name).await?)
-    }
-
-    /// The same, unless it was dropped outside of SQL.
-    pub(crate) async fn table_if_any(&self, name: &str) -> Result<Option<Arc<Table>>> {
-        self.table(name)
-            .await
-            .map(Some)
-            .or_else(|failure| if failure.is("42P01") { Ok(None) } else { Err(failure) })
-    }
-
     /// Changes the transaction. Later queries of the run see that, and the newest rows.
     pub(crate) fn change(&mut self, change: impl FnOnce(&mut Changes)) {
         let (old, mut changes) = (&self.reading, Changes::clone(&self.reading.uncommitted));

@@ -4,15 +4,10 @@
 //! Only one session sees its rows, so they need no atomic write. They are stored after the commit of the other tables.
 
 use super::Draft;
-use crate::error::{Result, refuse_if, unsupported};
-use crate::read::Reading;
+use crate::error::Result;
 use crate::syntax::definitions::OnCommit;
-use crate::syntax::parts;
-use crate::syntax::walk::{Step, walk};
 use crate::write::changes::Changes;
-use datafusion::sql::sqlparser::ast::{ObjectName, Statement};
-use ebla_client::{Client, Reason, v1};
-use std::ops::ControlFlow;
+use ebla_client::{Client, v1};
 use std::sync::Arc;
 
 impl Draft {
@@ -23,26 +18,6 @@ impl Draft {
     /// Dropped ones count too.
     pub(crate) fn has_temporary(&self) -> bool {
         self.0.values().any(|it| it.is_temporary)
-    }
-
-    /// `public.t` never means a temporary table.
-    pub(crate) fn check_qualified_names(&self, statement: &Statement) -> Result<()> {
-        if !self.has_temporary() {
-            return Ok(());
-        }
-        let is_qualified = |name: &ObjectName| matches!(&parts(name)[..], [.., schema, table] if schema == "public" && self.is_temporary(table));
-        let visit = |step: Step<'_>| {
-            if matches!(step, Step::Relation(name) if is_qualified(name)) {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            }
-        };
-        let found = match statement {
-            Statement::Drop { names, .. } => names.iter().any(is_qualified),
-            _ => walk(statement, visit).is_break(),
-        };
-        refuse_if(found, "a schema in the name of a temporary table")
     }
 }
 
@@ -75,18 +50,5 @@ impl Changes {
         next.draft = self.draft;
         Arc::make_mut(&mut next.draft).0.values_mut().for_each(|it| it.is_committed = true);
         Ok(next)
-    }
-}
-
-impl Reading {
-    /// Views and foreign keys find tables by name, so a temporary table must not hide one that another session has created.
-    pub(super) async fn check_hides_nothing(&self, name: &str) -> Result<()> {
-        match self.client.current_table(name).await {
-            Ok(_) if !self.uncommitted.draft.has(name) => Err(unsupported(format!(
-                "DISCARD TEMP drops {name:?}, but a temporary table with the name of a permanent one"
-            ))),
-            Err(error) if error.reason() != Reason::TableNotFound => Err(error.into()),
-            Ok(_) | Err(_) => Ok(()),
-        }
     }
 }

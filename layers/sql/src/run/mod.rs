@@ -2,6 +2,7 @@
 //!
 //! | File | What it holds |
 //! |---|---|
+//! | `names.rs` | fetches what it names |
 //! | `timestamp.rs` | chooses the timestamp at which it reads |
 //! | `execution.rs` | optimizes and executes its plans |
 //! | `locking.rs` | locks the rows that it has found |
@@ -11,36 +12,33 @@
 pub(crate) mod caller;
 mod execution;
 mod locking;
+mod names;
 pub(crate) mod system_tables;
 mod timestamp;
 
 pub(crate) use crate::catalog::resolved::{Relation, no_relation};
+pub(crate) use names::{references, truncate_long_names};
 
 use crate::arrays::Row;
 use crate::binder::locking::Place;
 use crate::binder::{Environment, Planned, Purpose};
 use crate::catalog::resolved::{self, Resolved};
-use crate::catalog::{self, SessionObjects, enums};
+use crate::catalog::{self, SessionObjects};
 use crate::effects::Actor;
 use crate::engine::Engine;
-use crate::error::{Failure, Result, read_only, refuse_if, too_complex};
+use crate::error::{Result, read_only};
 use crate::fast_path::plans;
-use crate::limits::{ESTIMATE_TIMEOUT, RELATIONS_MAX};
+use crate::limits::ESTIMATE_TIMEOUT;
 use crate::locks::Locker;
 use crate::parameters::Parameters;
 use crate::read::Reading;
 use crate::settings::Settings;
-use crate::syntax::references;
 use crate::table::Table;
-use crate::view::View;
 use caller::Caller;
-use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast::Query;
-use ebla_client::{Client, Hlc, Reason, v1};
-use ebla_feed::{Feed, Kind};
-use ebla_kernel::range::KeyRange;
+use ebla_client::{Client, Hlc, v1};
+use ebla_feed::Feed;
 use ebla_pgtypes::Volatility;
-use ebla_schema::Type;
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -116,37 +114,6 @@ impl Run {
         }
     }
 
-    /// The feed of this name, also if the caller may not know its table.
-    async fn feed(&self, name: &str) -> Result<Option<Feed>> {
-        match self.engine.feeds.named(name).await {
-            Err(error) if error.reason() == Reason::FeedNotFound => Ok(None),
-            // The transaction may have dropped it.
-            Ok(feed) if self.reading.uncommitted.draft.has(&feed.table.name) => {
-                let mut kept = self
-                    .reading
-                    .uncommitted
-                    .draft
-                    .outcomes()
-                    .filter_map(|(_, table)| table)
-                    .flat_map(Feed::all);
-                Ok(kept.any(|kept| kept.spec.id == feed.spec.id && kept.is_called(name)).then_some(feed))
-            }
-            feed => Ok(Some(feed?)),
-        }
-    }
-
-    /// A materialized view has rights of its own, under its name.
-    async fn materialized(&self, name: &str) -> Result<Option<Relation>> {
-        let Some(feed) = self.feed(name).await?.filter(|feed| feed.spec.sink == Kind::View) else {
-            let mut drafted =
-                self.reading.uncommitted.draft.outcomes().filter_map(|(_, table)| table).flat_map(Feed::all);
-            let is_unbuilt = drafted.any(|feed| feed.spec.sink == Kind::View && feed.is_called(name));
-            return refuse_if(is_unbuilt, "before COMMIT, a read of a new materialized view").map(|()| None);
-        };
-        self.reading.client.check_read(name, &KeyRange::all(), false).await?;
-        Ok(Some(Relation::Materialized(Box::new(feed))))
-    }
-
     /// The materialized views that it has found.
     pub(crate) fn views(&self) -> Vec<&Feed> {
         self.relations
@@ -156,156 +123,6 @@ impl Run {
                 |relation| if let Relation::Materialized(feed) = relation { Some(&**feed) } else { None },
             )
             .collect()
-    }
-
-    pub(crate) async fn listed(&mut self) -> Result<&[v1::TableSummary]> {
-        if self.listed.is_none() {
-            let listed = self.listed.insert(self.reading.client.admin().list_tables().await?);
-            self.reading.uncommitted.draft.show_in(listed);
-        }
-        Ok(self.listed.as_deref().unwrap_or_default())
-    }
-
-    pub(crate) async fn view(&mut self, name: &str) -> Result<Option<View>> {
-        Ok(View::all(self.listed().await?).find(|view| view.name == name))
-    }
-
-    /// A user's table or view.
-    pub(crate) async fn relation(&mut self, name: &str) -> Result<Relation> {
-        if let Some(known) = self.relations.get(name) {
-            return known.clone();
-        }
-        let found = match self.reading.stored(name).await {
-            Ok(table) => match self.reading.decode(table) {
-                Ok(table) if table.is_temporary() => {
-                    Box::pin(self.check_enums(&table)).await.map(|()| Relation::Table(table))
-                }
-                Ok(table) if table.rules.is_type && enums::of_tables(&self.relations, name).is_some() => {
-                    Err(no_relation(name))
-                }
-                // The binder looks for other enums in the list.
-                Ok(table) if table.rules.is_type => self.listed().await.map(|_| Err(no_relation(name)))?,
-                table => table.map(|table| Relation::Table(self.reading.confined(table))),
-            },
-            Err(Failure(error))
-                if matches!(
-                    error.reason(),
-                    Reason::TableNotFound | Reason::BadRequest | Reason::PermissionDenied
-                ) =>
-            {
-                let missing = if error.reason() == Reason::PermissionDenied {
-                    Failure(error)
-                } else {
-                    no_relation(name)
-                };
-                // A dashboard reads its view without the masters.
-                let is_materialized = self
-                    .reading
-                    .feeds
-                    .known()
-                    .iter()
-                    .any(|feed| feed.spec.sink == Kind::View && feed.name() == name)
-                    && self.feed(name).await?.is_some();
-                match if is_materialized { None } else { self.view(name).await? } {
-                    None if missing.0.reason() != Reason::PermissionDenied => {
-                        self.materialized(name).await?.ok_or(missing)
-                    }
-                    view => view.map(Box::new).map(Relation::View).ok_or(missing),
-                }
-            }
-            Err(failure) => return Err(failure),
-        };
-        self.relations.insert(name.to_owned(), found.clone());
-        found
-    }
-
-    /// Finds everything that a query reads, also through views.
-    async fn resolve(&mut self, query: &Query) -> Result<()> {
-        let (mut open, mut names) = (references(query)?, 0);
-        let mut needs_relations = self.parameters.types.iter().any(catalog::load::names_relations);
-        while let Some(reference) = open.pop() {
-            names += 1;
-            if names > RELATIONS_MAX {
-                return Err(too_complex(format!("{RELATIONS_MAX} tables")));
-            }
-            let name = reference.table();
-            if catalog::has(&reference) {
-                needs_relations |= catalog::lists_relations(&reference);
-                self.copy_session_objects(name);
-            } else if self.reading.fast_path.is_none() || enums::of_tables(&self.relations, name).is_none() {
-                match self.relation(name).await {
-                    Ok(Relation::View(view)) => open.extend(references(&*view.query()?)?),
-                    Err(failure) if !self.relations.contains_key(name) => return Err(failure),
-                    Ok(Relation::Table(_) | Relation::Materialized(_)) | Err(_) => {}
-                }
-            }
-        }
-        self.refresh_parameter_types().await?;
-        needs_relations |=
-            self.tables().flat_map(|table| &table.columns).any(|it| catalog::load::names_relations(&it.kind));
-        if needs_relations && self.catalog.relations.is_none() {
-            self.catalog = match self.reading.settings.searches_public() {
-                true => catalog::load::catalog(Some(self.listed().await?)),
-                false => catalog::load::qualified_catalog(self.listed().await?),
-            };
-        }
-        Ok(())
-    }
-
-    /// Copies those that a table of the catalog shows.
-    fn copy_session_objects(&mut self, table: &str) {
-        self.session.has_temporary = self.reading.uncommitted.draft.has_temporary();
-        match (table, &self.caller) {
-            ("pg_cursors", Some(caller)) => self.session.cursors = caller.cursors.facts(),
-            ("pg_stat_activity", Some(caller)) => {
-                let seen = self.engine.activities.seen_by(&caller.backend);
-                self.session.activities = seen.iter().map(|it| it.facts()).collect();
-            }
-            _ => {}
-        }
-    }
-
-    /// Another session cannot change the copies in a temporary table.
-    async fn check_enums(&mut self, table: &Table) -> Result<()> {
-        let copies: Vec<_> = table.columns.iter().filter_map(|column| column.kind.enumeration()).collect();
-        if !copies.is_empty() {
-            let current = enums::all(self.listed().await?);
-            refuse_if(
-                copies.into_iter().any(|copy| current.get(copy.name()) != Some(copy)),
-                "DISCARD TEMP drops it, but a temporary table whose enum another session has changed",
-            )?;
-        }
-        Ok(())
-    }
-
-    /// A label may have been added since the statement was prepared.
-    async fn refresh_parameter_types(&mut self) -> Result<()> {
-        for index in 0..self.parameters.types.len() {
-            let Some(old) = self.parameters.types[index].enumeration().cloned() else { continue };
-            let current = match enums::of_tables(&self.relations, old.name()).cloned() {
-                None => enums::all(Box::pin(self.listed()).await?).remove(old.name()),
-                found => found,
-            };
-            *self.parameters.types[index].element_mut() = Type::Enum(current.unwrap_or(old));
-        }
-        Ok(())
-    }
-
-    /// Reads the values of all parameters, also of those that the statement does not use.
-    pub(crate) async fn check_parameters(mut self) -> Result<()> {
-        if self.parameters.types.iter().any(catalog::load::names_relations) {
-            self.catalog = catalog::load::catalog(Some(self.listed().await?));
-        }
-        let context = self.context();
-        let check = |all: &Parameters| {
-            (0..all.values.len()).try_for_each(|index| all.value(index, &context).map(drop))
-        };
-        if self.parameters.types.iter().any(|kind| kind.enumeration().is_some())
-            && check(&self.parameters).is_err()
-        {
-            self.refresh_parameter_types().await?;
-        }
-        check(&self.parameters)
     }
 
     /// The stored tables that it has found.
@@ -416,10 +233,4 @@ impl Run {
             .map(|actor| Arc::new(actor) as _);
         Arc::new(ebla_pgtypes::Context { effects, catalog: Arc::clone(&self.catalog), ..context })
     }
-}
-
-pub(crate) fn references(query: &Query) -> Result<Vec<TableReference>> {
-    let mut references = references::tables(query)?;
-    references.extend(catalog::load::is_implied(query).then(|| TableReference::bare("pg_class")));
-    Ok(references)
 }

@@ -129,7 +129,7 @@ impl Session {
 
 async fn run_definition(run: &mut Run, statement: &Statement) -> Result<Answer> {
     let ddl = if let Some(Command::Define(it)) = statement.command() {
-        Some(it.parse(run.reading.settings.searches_public())?)
+        Some(it.parse(run.reading.settings.path())?)
     } else {
         None
     };

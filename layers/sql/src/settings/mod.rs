@@ -12,7 +12,7 @@
 mod known;
 mod numbers;
 mod scopes;
-pub(crate) mod search_path;
+mod search_path;
 mod statements;
 mod stored;
 

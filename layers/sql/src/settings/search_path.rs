@@ -1,11 +1,8 @@
 //! `search_path`. All tables are in `public`, so a path only decides whether their names need that prefix.
 
 use super::{SEARCH_PATH, Settings};
-use crate::error::{Result, bad_query, refuse_if};
-use crate::run::Run;
-use datafusion::sql::parser::Statement as EngineStatement;
-use datafusion::sql::resolve::resolve_table_references;
-use datafusion::sql::sqlparser::ast::{CreateView, Statement};
+use crate::syntax::names::{DEFAULT_PATH, Path};
+use ebla_pgtypes::objects::names::Namespace;
 
 const PUBLIC: &str = "public";
 
@@ -37,35 +34,14 @@ impl Settings {
         schemas
     }
 
+    /// Temporary tables share their names with `public`, so they are hidden with it.
+    pub(crate) fn path(&self) -> Path {
+        if self.searches_public() { DEFAULT_PATH } else { &[Namespace::CATALOG] }
+    }
+
     pub(crate) fn searches_public(&self) -> bool {
         !self.0.assigned.contains_key(SEARCH_PATH) || self.schemas().contains(&PUBLIC)
     }
-}
-
-/// Checks a statement of a session whose path lacks `public`. Views keep the meaning of their names.
-pub(crate) async fn check_qualified(mut run: Run, statement: &Statement) -> Result<()> {
-    let error =
-        |state, name: &str| bad_query(state, format!("public is not in search_path: write public.{name}"));
-    match statement {
-        Statement::CreateView(CreateView { name, .. }) if name.0.len() == 1 => {
-            return Err(error("3F000", &name.to_string()));
-        }
-        Statement::Drop { names, .. } => {
-            refuse_if(names.iter().any(|name| name.0.len() == 1), "DROP of a name outside of search_path")?;
-        }
-        _ => {}
-    }
-    let (references, _) =
-        resolve_table_references(&EngineStatement::Statement(Box::new(statement.clone())), true)?;
-    for reference in references.iter().filter(|it| it.schema().is_none() && !crate::catalog::has(it)) {
-        match run.relation(reference.table()).await {
-            Ok(_) => return Err(error("42P01", reference.table())),
-            Err(failure) if failure.0.is_retryable() => return Err(failure),
-            // It names a function, or the statement reports it.
-            Err(_) => {}
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

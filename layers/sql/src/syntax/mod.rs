@@ -15,7 +15,7 @@
 //! | `operators.rs` | operators and their precedence |
 //! | `operands.rs` | constants, names, calls and subqueries |
 //! | `arguments.rs` | argument lists with keywords |
-//! | `references.rs` | the tables and names that a query uses |
+//! | `references.rs`, `names.rs` | the tables and names that a query uses; the schemas that a name can mean |
 //! | `growth.rs` | bounds what planning expands |
 //! | `types.rs` | the names of types |
 //! | `nodes.rs` | builds and reads nodes of the tree |
@@ -33,6 +33,7 @@ pub(crate) mod growth;
 mod keywords;
 mod lexer;
 pub(crate) mod locking;
+pub(crate) mod names;
 mod nodes;
 mod operands;
 mod operators;
@@ -42,9 +43,8 @@ mod types;
 pub(crate) mod walk;
 
 pub(crate) use exclusions::Exclusion;
-pub(crate) use nodes::{
-    bare, folded, is_default, own, parts, select, string_of, table_factor, table_name, unqualified,
-};
+pub(crate) use names::table_name;
+pub(crate) use nodes::{bare, folded, is_default, own, parts, select, string_of, table_factor, unqualified};
 pub(crate) use operators::{DISTINCT, SYMMETRIC, VARIADIC};
 pub(crate) use types::{is_lacking_type, no_type, rename_type, type_among, type_of, user_type};
 

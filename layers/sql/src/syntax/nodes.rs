@@ -1,6 +1,6 @@
 //! Builds and reads nodes of the syntax tree.
 
-use crate::error::{Result, bad_query, unsupported};
+use crate::error::Result;
 use datafusion::sql::sqlparser::ast::{
     Expr, Ident, ObjectName, Query, SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins, Value,
 };
@@ -52,20 +52,6 @@ pub(crate) fn parts(name: &ObjectName) -> Vec<String> {
 /// The last part of a name.
 pub(crate) fn unqualified(name: &ObjectName) -> String {
     name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default()
-}
-
-/// The name of a user's table or view.
-pub(crate) fn table_name(name: &ObjectName) -> Result<String> {
-    match parts(name).into_iter().nth_back(1).filter(|schema| schema != "public") {
-        Some(schema) if schema.starts_with("pg_temp") => {
-            Err(unsupported("a schema in the name of a temporary table"))
-        }
-        Some(schema) => Err(bad_query(
-            "3F000",
-            format!("tables are in the schema public, not {schema:?}: quote a name that has a dot"),
-        )),
-        None => Ok(unqualified(name)),
-    }
 }
 
 /// An expression without the parentheses around it.

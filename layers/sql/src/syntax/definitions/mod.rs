@@ -20,8 +20,9 @@ use super::commands::{
     eat, enclosed, expect, expected, is_create_as, is_next, is_table, list, on_commit, persistence,
 };
 use super::dialect::Grammar;
-use super::{RECURSION_MAX, folded, table_name};
-use crate::error::{Result, bad_query, refuse_if, unsupported};
+use super::names::{Path, table_name_in};
+use super::{RECURSION_MAX, folded};
+use crate::error::{Result, refuse_if, unsupported};
 use datafusion::sql::sqlparser::ast::ObjectName;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -50,12 +51,12 @@ impl Definition {
         definition.parse(true).map(|_| Some(definition))
     }
 
-    pub(crate) fn parse(&self, searches_public: bool) -> Result<Ddl> {
+    pub(crate) fn parse(&self, path: Path) -> Result<Ddl> {
         let grammar = &Grammar::default();
         let parser = &mut Parser::new(grammar)
             .with_recursion_limit(RECURSION_MAX)
             .with_tokens_with_locations(self.0.clone());
-        let statement = Syntax { grammar, searches_public }.statement(parser)?;
+        let statement = Syntax { grammar, path }.statement(parser)?;
         parser.expect_token(&Token::EOF)?;
         Ok(statement)
     }
@@ -64,7 +65,7 @@ impl Definition {
 #[derive(Clone, Copy)]
 struct Syntax<'a> {
     grammar: &'a Grammar,
-    searches_public: bool,
+    path: Path,
 }
 
 /// Release 0.3.0 also took reserved words.
@@ -79,10 +80,7 @@ fn cascades(parser: &mut Parser<'_>) -> bool {
 impl Syntax<'_> {
     /// `state` is that of a name outside of `search_path`.
     fn resolve(self, name: &ObjectName, state: &str) -> Result<String> {
-        if name.0.len() == 1 && !self.searches_public {
-            return Err(bad_query(state, format!("public is not in search_path: write public.{name}")));
-        }
-        table_name(name)
+        table_name_in(name, self.path, state)
     }
 
     fn relation(self, parser: &mut Parser<'_>) -> Result<String> {

@@ -8,7 +8,8 @@ use crate::draft::loader::Loader;
 use crate::error::{Result, bad_query, unsupported};
 use crate::run::Run;
 use crate::syntax::definitions::OnCommit;
-use crate::syntax::{table_name, unqualified};
+use crate::syntax::names::table_name_in;
+use crate::syntax::unqualified;
 use crate::write::batches;
 use crate::write::target::Target;
 use datafusion::sql::sqlparser::ast::{self, TableObject};
@@ -25,16 +26,14 @@ pub(crate) async fn create_as(
     let (TableObject::TableName(name), Some(query)) = (&insert.table, &insert.source) else {
         return Err(unsupported("this form of CREATE TABLE"));
     };
-    if name.0.len() == 1 && !run.reading.settings.searches_public() {
-        return Err(bad_query("3F000", format!("public is not in search_path: write public.{name}")));
-    }
+    let name = table_name_in(name, run.reading.settings.path(), "3F000")?;
     let Planned { plan, mut columns, .. } = run.plan(query, Purpose::Result).await?;
     if insert.columns.len() > columns.len() {
         return Err(bad_query("42601", "the table has more columns than its query: remove some names"));
     }
     columns.iter_mut().zip(&insert.columns).for_each(|(column, name)| column.name = unqualified(name));
     let (mut rows, mut answer) = (batches(run, plan).await?, Answer::done("CREATE TABLE AS"));
-    let Some(new) = Alteration::of_new(run, table_name(name)?, temporary, if_not_exists).await? else {
+    let Some(new) = Alteration::of_new(run, name, temporary, if_not_exists).await? else {
         return Ok(answer);
     };
     new.adopt_enums(run, &mut columns).await?;

@@ -1,0 +1,306 @@
+//! Fetches what a statement names: from its transaction's draft, the servers and the masters.
+//!
+//! [`schemas`] decides where a name is searched.
+
+use super::{Relation, Run, no_relation};
+use crate::catalog::record::pending;
+use crate::catalog::{self, enums, long_names};
+use crate::draft::missing;
+use crate::error::{Failure, Result, refuse_if, too_complex, unsupported};
+use crate::limits::{PENDING_POLL, RELATIONS_MAX};
+use crate::parameters::Parameters;
+use crate::read::Reading;
+use crate::syntax::names::{
+    DEFAULT_PATH, outside_path, qualified_temporary, qualifier, schemas, table_name_in,
+};
+use crate::syntax::walk::{Step, walk};
+use crate::syntax::{Statement, references, unqualified};
+use crate::table::Table;
+use crate::view::View;
+use datafusion::common::TableReference;
+use datafusion::sql::parser::Statement as EngineStatement;
+use datafusion::sql::resolve::resolve_table_references;
+use datafusion::sql::sqlparser::ast::{self, ObjectName, Query};
+use ebla_client::{Client, Reason, v1};
+use ebla_feed::{Feed, Kind};
+use ebla_kernel::meta::draft_of;
+use ebla_kernel::range::KeyRange;
+use ebla_pgtypes::objects::names::Namespace;
+use ebla_schema::Type;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+impl Run {
+    /// Finds everything that a query reads, also through views.
+    pub(super) async fn resolve(&mut self, query: &Query) -> Result<()> {
+        let (mut open, mut names) = (references(query)?, 0);
+        let mut needs_relations = self.parameters.types.iter().any(catalog::load::names_relations);
+        while let Some(reference) = open.pop() {
+            names += 1;
+            if names > RELATIONS_MAX {
+                return Err(too_complex(format!("{RELATIONS_MAX} tables")));
+            }
+            let name = reference.table();
+            if catalog::has(&reference) {
+                needs_relations |= catalog::lists_relations(&reference);
+                self.copy_session_objects(name);
+            } else if self.reading.fast_path.is_none() || enums::of_tables(&self.relations, name).is_none() {
+                match self.relation(name).await {
+                    Ok(Relation::View(view)) => open.extend(references(&*view.query()?)?),
+                    Err(failure) if !self.relations.contains_key(name) => return Err(failure),
+                    Ok(Relation::Table(_) | Relation::Materialized(_)) | Err(_) => {}
+                }
+            }
+        }
+        self.refresh_parameter_types().await?;
+        needs_relations |=
+            self.tables().flat_map(|table| &table.columns).any(|it| catalog::load::names_relations(&it.kind));
+        if needs_relations && self.catalog.relations.is_none() {
+            self.catalog = match self.reading.settings.searches_public() {
+                true => catalog::load::catalog(Some(self.listed().await?)),
+                false => catalog::load::qualified_catalog(self.listed().await?),
+            };
+        }
+        Ok(())
+    }
+
+    /// A user's table or view.
+    pub(crate) async fn relation(&mut self, name: &str) -> Result<Relation> {
+        if let Some(known) = self.relations.get(name) {
+            return known.clone();
+        }
+        let found = match self.reading.stored(name).await {
+            Ok(table) => match self.reading.decode(table) {
+                Ok(table) if table.is_temporary() => {
+                    Box::pin(self.check_enums(&table)).await.map(|()| Relation::Table(table))
+                }
+                Ok(table) if table.rules.is_type && enums::of_tables(&self.relations, name).is_some() => {
+                    Err(no_relation(name))
+                }
+                // The binder looks for other enums in the list.
+                Ok(table) if table.rules.is_type => self.listed().await.map(|_| Err(no_relation(name)))?,
+                table => table.map(|table| Relation::Table(self.reading.confined(table))),
+            },
+            Err(Failure(error))
+                if matches!(
+                    error.reason(),
+                    Reason::TableNotFound | Reason::BadRequest | Reason::PermissionDenied
+                ) =>
+            {
+                let missing = if error.reason() == Reason::PermissionDenied {
+                    Failure(error)
+                } else {
+                    no_relation(name)
+                };
+                // A dashboard reads its view without the masters.
+                let is_materialized = self
+                    .reading
+                    .feeds
+                    .known()
+                    .iter()
+                    .any(|feed| feed.spec.sink == Kind::View && feed.name() == name)
+                    && self.feed(name).await?.is_some();
+                match if is_materialized { None } else { self.view(name).await? } {
+                    None if missing.0.reason() != Reason::PermissionDenied => {
+                        self.materialized(name).await?.ok_or(missing)
+                    }
+                    view => view.map(Box::new).map(Relation::View).ok_or(missing),
+                }
+            }
+            Err(failure) => return Err(failure),
+        };
+        self.relations.insert(name.to_owned(), found.clone());
+        found
+    }
+
+    pub(crate) async fn table(&self, name: &str) -> Result<Arc<Table>> {
+        self.reading.decode(self.reading.stored(name).await?)
+    }
+
+    /// The same, unless it was dropped outside of SQL.
+    pub(crate) async fn table_if_any(&self, name: &str) -> Result<Option<Arc<Table>>> {
+        self.table(name)
+            .await
+            .map(Some)
+            .or_else(|failure| if failure.is("42P01") { Ok(None) } else { Err(failure) })
+    }
+
+    pub(crate) async fn listed(&mut self) -> Result<&[v1::TableSummary]> {
+        if self.listed.is_none() {
+            let listed = self.listed.insert(self.reading.client.admin().list_tables().await?);
+            self.reading.uncommitted.draft.show_in(listed);
+        }
+        Ok(self.listed.as_deref().unwrap_or_default())
+    }
+
+    pub(crate) async fn view(&mut self, name: &str) -> Result<Option<View>> {
+        Ok(View::all(self.listed().await?).find(|view| view.name == name))
+    }
+
+    /// The feed of this name, also if the caller may not know its table.
+    async fn feed(&self, name: &str) -> Result<Option<Feed>> {
+        match self.engine.feeds.named(name).await {
+            Err(error) if error.reason() == Reason::FeedNotFound => Ok(None),
+            // The transaction may have dropped it.
+            Ok(feed) if self.reading.uncommitted.draft.has(&feed.table.name) => {
+                let mut kept = self.reading.uncommitted.draft.tables().flat_map(Feed::all);
+                Ok(kept.any(|kept| kept.spec.id == feed.spec.id && kept.is_called(name)).then_some(feed))
+            }
+            feed => Ok(Some(feed?)),
+        }
+    }
+
+    /// A materialized view has rights of its own, under its name.
+    async fn materialized(&self, name: &str) -> Result<Option<Relation>> {
+        let Some(feed) = self.feed(name).await?.filter(|feed| feed.spec.sink == Kind::View) else {
+            let mut drafted = self.reading.uncommitted.draft.tables().flat_map(Feed::all);
+            let is_unbuilt = drafted.any(|feed| feed.spec.sink == Kind::View && feed.is_called(name));
+            return refuse_if(is_unbuilt, "before COMMIT, a read of a new materialized view").map(|()| None);
+        };
+        self.reading.client.check_read(name, &KeyRange::all(), false).await?;
+        Ok(Some(Relation::Materialized(Box::new(feed))))
+    }
+
+    /// Copies those that a table of the catalog shows.
+    fn copy_session_objects(&mut self, table: &str) {
+        self.session.has_temporary = self.reading.uncommitted.draft.has_temporary();
+        match (table, &self.caller) {
+            ("pg_cursors", Some(caller)) => self.session.cursors = caller.cursors.facts(),
+            ("pg_stat_activity", Some(caller)) => {
+                let seen = self.engine.activities.seen_by(&caller.backend);
+                self.session.activities = seen.iter().map(|it| it.facts()).collect();
+            }
+            _ => {}
+        }
+    }
+
+    /// Another session cannot change the copies in a temporary table.
+    async fn check_enums(&mut self, table: &Table) -> Result<()> {
+        let copies: Vec<_> = table.columns.iter().filter_map(|column| column.kind.enumeration()).collect();
+        if !copies.is_empty() {
+            let current = enums::all(self.listed().await?);
+            refuse_if(
+                copies.into_iter().any(|copy| current.get(copy.name()) != Some(copy)),
+                "DISCARD TEMP drops it, but a temporary table whose enum another session has changed",
+            )?;
+        }
+        Ok(())
+    }
+
+    /// A label may have been added since the statement was prepared.
+    async fn refresh_parameter_types(&mut self) -> Result<()> {
+        for index in 0..self.parameters.types.len() {
+            let Some(old) = self.parameters.types[index].enumeration().cloned() else { continue };
+            let current = match enums::of_tables(&self.relations, old.name()).cloned() {
+                None => enums::all(Box::pin(self.listed()).await?).remove(old.name()),
+                found => found,
+            };
+            *self.parameters.types[index].element_mut() = Type::Enum(current.unwrap_or(old));
+        }
+        Ok(())
+    }
+
+    /// Reads the values of all parameters, also of those that the statement does not use.
+    pub(crate) async fn check_parameters(mut self) -> Result<()> {
+        if self.parameters.types.iter().any(catalog::load::names_relations) {
+            self.catalog = catalog::load::catalog(Some(self.listed().await?));
+        }
+        let context = self.context();
+        let check = |all: &Parameters| {
+            (0..all.values.len()).try_for_each(|index| all.value(index, &context).map(drop))
+        };
+        if self.parameters.types.iter().any(|kind| kind.enumeration().is_some())
+            && check(&self.parameters).is_err()
+        {
+            self.refresh_parameter_types().await?;
+        }
+        check(&self.parameters)
+    }
+
+    /// Refuses the names that the binder would find, although their qualifier or `search_path` hides them.
+    pub(crate) async fn check_names(mut self, statement: &ast::Statement) -> Result<()> {
+        let (draft, path) = (&self.reading.uncommitted.draft, self.reading.settings.path());
+        let hides_temporary = |name: &ObjectName| {
+            schemas(qualifier(name).as_deref(), path) == [Namespace::PUBLIC]
+                && draft.is_temporary(&unqualified(name))
+        };
+        let dropped = if let ast::Statement::Drop { names, .. } = statement { &names[..] } else { &[] };
+        let visit = |step: Step<'_>| match step {
+            Step::Relation(name) if hides_temporary(name) => ControlFlow::Break(()),
+            _ => ControlFlow::Continue(()),
+        };
+        if dropped.iter().any(hides_temporary) || walk(statement, visit).is_break() {
+            return Err(qualified_temporary());
+        }
+        if path == DEFAULT_PATH {
+            return Ok(());
+        }
+        refuse_if(dropped.iter().any(|name| name.0.len() == 1), "DROP of a name outside of search_path")?;
+        if let ast::Statement::CreateView(view) = statement {
+            table_name_in(&view.name, path, "3F000")?;
+        }
+        let (references, _) =
+            resolve_table_references(&EngineStatement::Statement(Box::new(statement.clone())), true)?;
+        for reference in references.iter().filter(|it| it.schema().is_none() && !catalog::has(it)) {
+            match self.relation(reference.table()).await {
+                Ok(_) => return Err(outside_path(reference.table(), "42P01")),
+                Err(failure) if failure.0.is_retryable() => return Err(failure),
+                // It names a function, or the statement reports it.
+                Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Reading {
+    /// A table as the transaction sees it. It waits for the writes that belong to its definitions.
+    pub(crate) async fn stored(&self, name: &str) -> Result<Arc<v1::Table>> {
+        let draft = &self.uncommitted.draft;
+        match draft.tables().find(|table| table.name == name) {
+            Some(wanted) if draft.is_temporary(name) => {
+                self.check_hides_nothing(name).await.map(|()| Arc::clone(wanted))
+            }
+            Some(wanted) => Ok(Arc::clone(wanted)),
+            None if draft.has(name) || draft_of(name).is_some() => Err(missing(name)),
+            None => loop {
+                let table = self.client.current_table(name).await?;
+                if pending(&table).is_none() {
+                    break Ok(table);
+                }
+                tokio::time::sleep(PENDING_POLL).await;
+            },
+        }
+    }
+
+    pub(crate) fn decode(&self, stored: Arc<v1::Table>) -> Result<Arc<Table>> {
+        let name = self.uncommitted.draft.stored_name(&stored.name).to_owned();
+        Ok(Arc::new(Table { name, ..Table::of(stored)? }))
+    }
+
+    /// Views and foreign keys find tables by name, so a temporary table must not hide one that another session has created.
+    async fn check_hides_nothing(&self, name: &str) -> Result<()> {
+        match self.client.current_table(name).await {
+            Ok(_) if !self.uncommitted.draft.has(name) => Err(unsupported(format!(
+                "DISCARD TEMP drops {name:?}, but a temporary table with the name of a permanent one"
+            ))),
+            Err(error) if error.reason() != Reason::TableNotFound => Err(error.into()),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+}
+
+pub(crate) fn references(query: &Query) -> Result<Vec<TableReference>> {
+    let mut references = references::tables(query)?;
+    references.extend(catalog::load::is_implied(query).then(|| TableReference::bare("pg_class")));
+    Ok(references)
+}
+
+/// It asks a master only if there is a long identifier.
+pub(crate) async fn truncate_long_names(statements: &mut [Statement], client: &Client) -> Result<()> {
+    let names = long_names::find(statements);
+    if !names.is_empty() {
+        long_names::truncate(statements, names, &client.admin().list_tables().await?);
+    }
+    Ok(())
+}
