@@ -9,10 +9,9 @@ use crate::optimizer::trees;
 use crate::parameters;
 use crate::syntax::{bare, string_of, type_among, type_of, unqualified, user_type};
 use crate::typed::Typed;
-use crate::typed::routine::Routine;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::simplify::SimplifyContext;
-use datafusion::logical_expr::{Expr, ScalarUDFImpl as _, lit};
+use datafusion::logical_expr::{Expr, lit};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::sql::sqlparser::ast::{
     self, DataType, DateTimeField, IntervalFields, TypedString, UnaryOperator, Value,
@@ -43,11 +42,6 @@ pub(super) fn signed_number(expr: &ast::Expr) -> Option<String> {
         }
         _ => None,
     }
-}
-
-fn has_effect(node: &Expr) -> bool {
-    const PURE: [&str; 5] = ["clock_timestamp", "current_setting", "gen_random_uuid", "random", "timeofday"];
-    node.is_volatile_node() && Routine::of(node).is_some_and(|(call, _)| !PURE.contains(&call.name()))
 }
 
 fn untyped(text: &str) -> Typed {
@@ -257,10 +251,7 @@ impl Binder<'_> {
             return Ok(constant);
         }
         refuse_if(!nodes::is_closed(&value.expr), &format!("a column or a subquery in {place}"))?;
-        refuse_if(
-            trees::contains(&value.expr, has_effect),
-            &format!("a function with an effect in {place}"),
-        )?;
+        refuse_if(trees::has_effect(&value.expr), &format!("a function with an effect in {place}"))?;
         if trees::contains(&value.expr, |node| matches!(node, Expr::Placeholder(_))) {
             return Ok(Datum::Null);
         }

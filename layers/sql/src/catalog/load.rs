@@ -5,6 +5,7 @@ use super::types::parse_type;
 use super::views::qualified_text;
 use crate::derived::index;
 use crate::derived::materialized::Materialized;
+use crate::governor::interrupt;
 use crate::rules::expressions::with_qualified_types;
 use crate::rules::{self, Rules};
 use crate::syntax::{type_of, unqualified};
@@ -12,6 +13,7 @@ use crate::table::Table;
 use crate::view::{Inputs, View};
 use datafusion::sql::sqlparser::ast::{Expr, Query, TypedString};
 use ebla_client::v1;
+use ebla_pgtypes::Context;
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Index, Kind, Relation, Relations, are_read_by};
 use ebla_pgtypes::objects::{Catalog, FIRST_USER_OID};
@@ -53,6 +55,12 @@ pub(crate) fn catalog(tables: Option<&[v1::TableSummary]>) -> Arc<Catalog> {
 /// The same for a session whose `search_path` lacks `public`.
 pub(crate) fn qualified_catalog(tables: &[v1::TableSummary]) -> Arc<Catalog> {
     Arc::new(Catalog { relations: Some(relations(tables, true)), parse_type: Some(parse_type) })
+}
+
+/// The context of a query outside of a session.
+pub(crate) fn context_at(us: i64) -> Context {
+    let (transaction_us, statement_us, catalog) = (Some(us), Some(us), catalog(None));
+    Context { transaction_us, statement_us, catalog, interrupt: interrupt(), ..Context::default() }
 }
 
 fn relations(tables: &[v1::TableSummary], qualifies: bool) -> Relations {

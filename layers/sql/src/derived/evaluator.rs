@@ -2,7 +2,7 @@
 
 use crate::arrays::{Row, kind_of, rows};
 use crate::binder::materialized::Parts;
-use crate::catalog::load::catalog;
+use crate::catalog::load::context_at;
 use crate::derived::index::Index;
 use crate::derived::totals::contribution;
 use crate::error::{Result, bad_query, panicked, refuse_if};
@@ -10,7 +10,7 @@ use crate::fragment::decoder::{Counts, Decoder, Records};
 use crate::fragment::layout::HIDDEN;
 use crate::functions::{OPTIONS, physical};
 use crate::governor::threads::blocking_if;
-use crate::governor::{Activity, Until, interrupt};
+use crate::governor::{Activity, Until};
 use crate::limits::{BATCH_ROWS, FEED_STEPS_MAX};
 use crate::memory::Account;
 use crate::optimizer::trees::{contains, has_subquery};
@@ -193,16 +193,9 @@ impl Parts {
     }
 }
 
-/// The context in which a feed binds its query. It has the time, and no session.
+/// The context in which a feed binds its query.
 pub(crate) fn feed_context() -> Arc<Context> {
-    let (us, catalog) = (Some(wall_ms().cast_signed() * 1_000), catalog(None));
-    Arc::new(Context {
-        transaction_us: us,
-        statement_us: us,
-        interrupt: interrupt(),
-        catalog,
-        ..Context::default()
-    })
+    Arc::new(context_at(wall_ms().cast_signed() * 1_000))
 }
 
 /// An old version must give what it gave when it was new.

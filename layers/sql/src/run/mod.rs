@@ -38,7 +38,7 @@ use caller::Caller;
 use datafusion::sql::sqlparser::ast::Query;
 use ebla_client::{Client, Hlc, v1};
 use ebla_feed::Feed;
-use ebla_pgtypes::Volatility;
+use ebla_pgtypes::{Context, Volatility};
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -209,7 +209,7 @@ impl Run {
     }
 
     /// What functions know of the session and the statement. The time is provisional until its tables have a timestamp.
-    pub(crate) fn context(&self) -> Arc<ebla_pgtypes::Context> {
+    pub(crate) fn context(&self) -> Arc<Context> {
         let at = self.reading.at();
         let us = self.time_ms() * 1_000;
         let context = match &self.caller {
@@ -217,12 +217,7 @@ impl Run {
                 caller.describing().context(&self.reading.settings, us)
             }
             Some(caller) => caller.context(&self.reading.settings, us),
-            None => ebla_pgtypes::Context {
-                transaction_us: Some(us),
-                statement_us: Some(us),
-                interrupt: crate::governor::interrupt(),
-                ..Default::default()
-            },
+            None => catalog::load::context_at(us),
         };
         let effects = self
             .reading
@@ -231,6 +226,6 @@ impl Run {
             .then(|| self.actor())
             .flatten()
             .map(|actor| Arc::new(actor) as _);
-        Arc::new(ebla_pgtypes::Context { effects, catalog: Arc::clone(&self.catalog), ..context })
+        Arc::new(Context { effects, catalog: Arc::clone(&self.catalog), ..context })
     }
 }
