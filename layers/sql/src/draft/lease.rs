@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 /// Dropping it before its commit releases the table, or drops a private one.
 #[derive(Debug)]
-pub(super) struct Lease {
+pub(crate) struct Lease {
     pub(super) definition: v1::Definition,
     /// The constraints whose entries were written under it; none once it is committed.
     pub(super) built: watch::Sender<Option<Vec<u64>>>,

@@ -1,8 +1,4 @@
-//! The tables that a transaction has created, altered or dropped. Only it sees them, until one command commits them all.
-//!
-//! A new or rewritten table is *private*: it is stored under a hidden name. Its stored rows do not change while a
-//! savepoint needs them, so that is only a copy of the draft. The stored rows of all tables always keep the
-//! drafted constraints, and the transaction's buffered writes lie on top of them.
+//! Changes and commits the [draft](crate::run::draft) of a transaction.
 //!
 //! | File | What it holds |
 //! |---|---|
@@ -12,114 +8,26 @@
 //! | `redo.rs` | the writes that follow that command, and their recovery |
 //! | `temporary.rs` | temporary tables |
 
-mod lease;
+pub(crate) mod lease;
 pub(crate) mod loader;
 pub(crate) mod publish;
 pub(crate) mod redo;
 pub(crate) mod temporary;
 
 use crate::catalog::record::set_definition;
-use crate::error::{Failure, Result, failure};
+use crate::error::Result;
 use crate::read::Reading;
 use crate::rules::Rules;
-use crate::run::{Run, no_relation};
+use crate::run::Run;
 use crate::settings::LOCK_TIMEOUT;
 use crate::syntax::definitions::OnCommit;
 use crate::table::Table;
 use crate::write::changes::Changes;
 use bytes::Bytes;
-use ebla_client::{Client, Reason, v1};
+use ebla_client::v1;
 use ebla_kernel::definition::{HOLD, LEASE, PENDING, REWRITTEN, TABLE};
-use ebla_kernel::meta::draft_of;
 use lease::Lease;
-use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// By the id of each table.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Draft(BTreeMap<u32, Drafted>);
-
-#[derive(Clone, Debug, Default)]
-struct Drafted {
-    /// As the masters have it.
-    stored: Arc<v1::Table>,
-    /// As the transaction sees it; none once it is dropped.
-    wanted: Option<Arc<v1::Table>>,
-    /// Whether a private table has taken its place.
-    is_replaced: bool,
-    is_temporary: bool,
-    /// Whether an earlier transaction has made this temporary table. A rollback needs its stored rows.
-    is_committed: bool,
-    lease: Option<Arc<Lease>>,
-}
-
-pub(crate) fn missing(name: &str) -> Failure {
-    failure(Reason::TableNotFound, "42P01", no_relation(name).0.message())
-}
-
-impl Draft {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    fn named(&self, name: &str) -> Option<(&Drafted, &Arc<v1::Table>)> {
-        self.0.values().find_map(|it| Some((it, it.wanted.as_ref().filter(|wanted| wanted.name == name)?)))
-    }
-
-    /// Whether it has changed the table that is stored under this name.
-    pub(crate) fn has(&self, stored: &str) -> bool {
-        self.0.values().any(|it| it.stored.name == stored)
-    }
-
-    /// The name under which a table is stored.
-    pub(crate) fn stored_name<'a>(&'a self, name: &'a str) -> &'a str {
-        self.named(name).map_or(name, |(drafted, _)| &drafted.stored.name)
-    }
-
-    /// Whether the transaction has made a table, or it is temporary.
-    pub(crate) fn is_private(&self, name: &str) -> bool {
-        draft_of(self.stored_name(name)).is_some()
-    }
-
-    /// Those that are not dropped, as the transaction sees them.
-    pub(crate) fn tables(&self) -> impl Iterator<Item = &Arc<v1::Table>> {
-        self.0.values().filter_map(|it| it.wanted.as_ref())
-    }
-
-    /// The stored name of each table, and what becomes of it.
-    pub(crate) fn outcomes(&self) -> impl Iterator<Item = (&str, Option<&Arc<v1::Table>>)> {
-        self.0.values().map(|it| (&*it.stored.name, it.wanted.as_ref()))
-    }
-
-    /// The table that is stored under this name, as it is once the draft is committed.
-    pub(crate) async fn outcome(&self, client: &Client, stored: &str) -> Result<Arc<v1::Table>> {
-        match self.outcomes().find(|(name, _)| *name == stored) {
-            Some((_, wanted)) => wanted.cloned().ok_or_else(|| missing(stored)),
-            None => Ok(client.current_table(stored).await?),
-        }
-    }
-
-    /// Puts its tables into a master's list.
-    pub(crate) fn show_in(&self, listed: &mut Vec<v1::TableSummary>) {
-        let id_of = |it: &v1::TableSummary| it.table.as_ref().map_or(0, |table| table.id);
-        let drafted = listed.extract_if(.., |it| self.0.contains_key(&id_of(it)));
-        let mut old: BTreeMap<_, _> = drafted.map(|it| (id_of(&it), it)).collect();
-        for wanted in self.0.values().filter_map(|it| it.wanted.as_deref()) {
-            let summary = listed.push_mut(old.remove(&wanted.id).unwrap_or_default());
-            if summary.table.as_ref() != Some(wanted) {
-                summary.table = Some(wanted.clone());
-            }
-        }
-    }
-
-    /// `table` is as the transaction sees it.
-    fn entry(&mut self, table: &v1::Table) -> &mut Drafted {
-        self.0.entry(table.id).or_insert_with(|| {
-            let stored = Arc::new(table.clone());
-            Drafted { wanted: Some(Arc::clone(&stored)), stored, ..Drafted::default() }
-        })
-    }
-}
 
 impl Run {
     /// Changes the transaction. Later queries of the run see that, and the newest rows.

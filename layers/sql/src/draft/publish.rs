@@ -3,13 +3,13 @@
 use super::lease::delete_entries;
 use super::loader::write;
 use super::redo::Redo;
-use super::{Draft, Drafted};
 use crate::catalog::record::set_rewritten;
 use crate::error::{CONFLICT, Failure, Result, failure};
 use crate::limits::VIEW_BUILD_PATIENCE;
 use crate::locks::Held;
 use crate::read::Reading;
 use crate::rules::Rules;
+use crate::run::draft::{Draft, Drafted};
 use crate::write::changes::Changes;
 use ebla_client::{Client, Reason, v1};
 use ebla_feed::{Feed, Kind, control};

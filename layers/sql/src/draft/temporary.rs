@@ -3,23 +3,12 @@
 //!
 //! Only one session sees its rows, so they need no atomic write. They are stored after the commit of the other tables.
 
-use super::Draft;
 use crate::error::Result;
+use crate::run::draft::Draft;
 use crate::syntax::definitions::OnCommit;
 use crate::write::changes::Changes;
 use ebla_client::{Client, v1};
 use std::sync::Arc;
-
-impl Draft {
-    pub(crate) fn is_temporary(&self, name: &str) -> bool {
-        self.named(name).is_some_and(|(it, _)| it.is_temporary)
-    }
-
-    /// Dropped ones count too.
-    pub(crate) fn has_temporary(&self) -> bool {
-        self.0.values().any(|it| it.is_temporary)
-    }
-}
 
 impl Changes {
     /// Takes the temporary tables out, with their rows.

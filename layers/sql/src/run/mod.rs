@@ -8,8 +8,10 @@
 //! | `locking.rs` | locks the rows that it has found |
 //! | `caller.rs` | what it knows of its session |
 //! | `system_tables.rs` | the tables that a worker writes with its own rights |
+//! | `draft.rs` | the tables that a transaction has created, altered or dropped |
 
 pub(crate) mod caller;
+pub(crate) mod draft;
 mod execution;
 mod locking;
 mod names;

@@ -2,10 +2,10 @@
 //!
 //! [`schemas`] decides where a name is searched.
 
+use super::draft::missing;
 use super::{Relation, Run, no_relation};
 use crate::catalog::record::pending;
 use crate::catalog::{self, enums, long_names};
-use crate::draft::missing;
 use crate::error::{Failure, Result, refuse_if, too_complex, unsupported};
 use crate::limits::{PENDING_POLL, RELATIONS_MAX};
 use crate::parameters::Parameters;

@@ -2,9 +2,9 @@
 
 use super::deferred::Deferred;
 use super::receipt::Receipt;
-use crate::draft::Draft;
 use crate::error::{Failure, Result, SQLSTATE, changed, failure};
 use crate::limits::{CHANGE_BYTES, FLUSH_BYTES, RETRY_PAUSE_MAX, WRITTEN_ROW_BYTES};
+use crate::run::draft::Draft;
 use bytes::Bytes;
 use ebla_client::{Action, Batch, Cause, Client, Condition, Error, Hlc, Outcome, Reason, v1};
 use ebla_kernel::key::is_entry;
