@@ -71,18 +71,9 @@ impl Table {
                     .collect(),
             ),
         };
-        Ok(Self {
-            name: stored.name.clone(),
-            rules: Arc::new(Rules::of(&stored)?),
-            compiled: OnceLock::new(),
-            content: Content::Tablets,
-            columns: layout.columns(schema.as_deref()).into_iter().map(|(column, _)| column).collect(),
-            layout,
-            schema,
-            stored: Some(stored),
-            rows_estimate: None,
-            confined_to: None,
-        })
+        let columns = layout.columns(schema.as_deref()).into_iter().map(|(column, _)| column).collect();
+        let plain = Self::computed(stored.name.clone(), columns, Content::Tablets);
+        Ok(Self { rules: Arc::new(Rules::of(&stored)?), layout, schema, stored: Some(stored), ..plain })
     }
 
     /// A table whose rows no fragment decodes.

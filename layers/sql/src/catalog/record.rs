@@ -24,6 +24,11 @@ pub(crate) fn set_definition(table: &mut v1::Table, (kind, name): (&str, &str), 
     }));
 }
 
+/// The request that sets a definition at once.
+pub(crate) fn defining(table: &str, definition: &v1::Definition) -> v1::DefineRequest {
+    v1::DefineRequest { table: table.to_owned(), definition: Some(definition.clone()), remove: false }
+}
+
 fn mark<'a>(table: &'a v1::Table, name: &str) -> Option<&'a Bytes> {
     table.definitions.iter().find(|it| it.kind == TABLE && it.name == name).map(|it| &it.content)
 }

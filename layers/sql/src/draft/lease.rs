@@ -1,5 +1,6 @@
 //! The lease of a table. Its holder renews it, and the masters end it if the holder dies.
 
+use crate::catalog::record::defining;
 use crate::error::Result;
 use crate::limits::RETRY_PAUSE_MAX;
 use bytes::Bytes;
@@ -52,10 +53,8 @@ impl Lease {
     /// Returns when no write of the table is left.
     pub(super) async fn of_existing(client: &Client, name: &str) -> Result<(v1::Table, Arc<Self>)> {
         let definition = new_definition();
-        let request =
-            v1::DefineRequest { table: name.to_owned(), definition: Some(definition.clone()), remove: false };
         let table = loop {
-            match client.admin().define(request.clone()).await {
+            match client.admin().define(defining(name, &definition)).await {
                 Err(error) if error.reason() == Reason::ConditionFailed => {
                     tokio::time::sleep(RETRY_PAUSE_MAX).await
                 }
@@ -85,14 +84,7 @@ async fn keep(
 ) {
     let (v1::Table { name, id: table_id, .. }, pause) = (table, Duration::from_millis(TABLE_LEASE_RENEW_MS));
     while tokio::time::timeout(pause, built.wait_for(Option::is_none)).await.is_err() {
-        _ = client
-            .admin()
-            .define(v1::DefineRequest {
-                table: name.clone(),
-                definition: Some(definition.clone()),
-                remove: false,
-            })
-            .await;
+        _ = client.admin().define(defining(&name, &definition)).await;
     }
     let Some(built) = built.borrow().clone() else { return };
     let stays = draft_of(&name).is_none();

@@ -1,6 +1,6 @@
 //! Writes rows to a private table, or the entries of new constraints to a frozen one, in batches of bounded memory.
 
-use crate::catalog::record::{set_rewritten, surviving_failover};
+use crate::catalog::record::{defining, set_rewritten, surviving_failover};
 use crate::error::{Result, panicked, refuse_if};
 use crate::governor::checkpoint;
 use crate::limits::COPY_BATCHES_AT_ONCE;
@@ -93,11 +93,8 @@ impl Loader {
             && definitions(&client.admin().table(name).await?).get(TABLE, CONSTRAINTS).is_none()
         {
             // Scans must leave out the entries.
-            let definition = Some(to_wire(&Definition::new(TABLE, CONSTRAINTS, "")));
-            let marked = client
-                .admin()
-                .define(v1::DefineRequest { table: name.clone(), definition, remove: false })
-                .await?;
+            let definition = to_wire(&Definition::new(TABLE, CONSTRAINTS, ""));
+            let marked = client.admin().define(defining(name, &definition)).await?;
             client
                 .confirm_definition(name, marked.definitions.iter().map(|it| it.version).max().unwrap_or(0))
                 .await?;
