@@ -18,10 +18,8 @@ mod left_out;
 mod lossless;
 pub(crate) mod materialized;
 pub mod migration;
-mod opener;
+pub(crate) mod opener;
 pub(crate) mod portable;
 mod rekey;
 pub(crate) mod statements;
 pub(crate) mod totals;
-
-pub use opener::Sinks;
