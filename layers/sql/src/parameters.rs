@@ -2,6 +2,7 @@
 
 use crate::error::{Result, bad_query, refuse_if};
 use crate::limits::{HINT_DIMENSIONS_MAX, INLINE_TEXT_BYTES, PARAMETERS_MAX};
+use crate::syntax::Clauses;
 use crate::syntax::walk::visit_expressions;
 use crate::text::{array, output, unquoted};
 use datafusion::sql::sqlparser::ast::{Expr, Statement, Value};
@@ -13,6 +14,7 @@ use serde_json::value::RawValue;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+/// What every query of a statement is bound with, beside its tree.
 #[derive(Clone, Default)]
 pub(crate) struct Parameters {
     /// `Unknown` where no use has decided yet.
@@ -23,6 +25,7 @@ pub(crate) struct Parameters {
     pub(crate) values: Arc<[Option<String>]>,
     /// The settings when the statement was prepared. Its literals are read with them, and the values are not.
     pub(crate) literal_style: Option<Style>,
+    pub(crate) clauses: Clauses,
 }
 
 impl Parameters {

@@ -71,6 +71,7 @@ impl Prepared {
             hints: Vec::new(),
             values: values.into(),
             literal_style: self.style.clone(),
+            clauses: self.statement.clauses.clone(),
         }
     }
 
@@ -94,7 +95,8 @@ impl Prepared {
         types.resize(types.len().max(parameter_count(&statement)?), None);
         let types = types.iter().map(|kind| kind.as_ref().map_or(Type::Unknown, base)).collect();
         let hints = std::mem::take(&mut run.parameters.hints);
-        run.parameters = Parameters { types, hints, ..Parameters::default() };
+        run.parameters =
+            Parameters { types, hints, clauses: statement.clauses.clone(), ..Parameters::default() };
         let columns = match &*statement.tree {
             ast::Statement::Insert(ast::Insert { source: Some(query), .. })
                 if matches!(statement.command(), Some(Command::CreateAs { .. })) =>

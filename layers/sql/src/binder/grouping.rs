@@ -162,7 +162,7 @@ impl Binder<'_> {
         targets: &mut Targets<'_>,
     ) -> Result<usize> {
         let is_input = matches!(expr, ast::Expr::Identifier(name) if find(&self.level().scope.items, &folded(name))?.is_some());
-        let output = if is_input { None } else { targets.find(expr)? };
+        let output = if is_input { None } else { targets.find(expr, self.clauses)? };
         let value = match output {
             Some(place) => &mut targets.items[place].value,
             None => &mut self.expr(expr)?,

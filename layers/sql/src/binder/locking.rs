@@ -8,11 +8,11 @@ use super::{Binder, Item, Rows, nodes};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::fragment::layout::KEY_BYTES;
 use crate::optimizer::trees::reads_work_table;
-use crate::syntax::locking::{Wait, meaning};
+use crate::syntax::locking::{Lock, Wait};
 use crate::table::{Content, Table};
 use datafusion::common::TableReference;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use datafusion::sql::sqlparser::ast::{Distinct, LockClause, NonBlock, OrderByExpr, Query, Select};
+use datafusion::sql::sqlparser::ast::{Distinct, OrderByExpr, Query, Select};
 use datafusion::sql::sqlparser::tokenizer::Location;
 use ebla_client::v1::LockMode;
 use ebla_pgtypes::Volatility;
@@ -64,16 +64,15 @@ pub(crate) struct RowMark {
 }
 
 /// If several clauses name a table, the strongest mode and the shortest wait apply.
-fn row_marks(scope: &Scope, clauses: &[LockClause]) -> Result<Vec<RowMark>> {
+fn row_marks(scope: &Scope, clauses: &[Lock]) -> Result<Vec<RowMark>> {
     let mut marks = Vec::<RowMark>::new();
     for clause in clauses {
-        let (mode, name) = meaning(clause)?;
-        let wait = clause.nonblock.map_or(Wait::Block, |option| match option {
-            NonBlock::SkipLocked => Wait::Skip,
-            NonBlock::Nowait => Wait::Fail,
-        });
-        let is_named = |range: &&Range| name.as_ref().is_none_or(|name| range.name == *name);
-        if let (Some(name), None) = (&name, scope.ranges.iter().find(is_named)) {
+        if clause.name.len() > 1 {
+            return Err(bad_query("42601", "a name after OF has no schema: remove it"));
+        }
+        let (mode, wait, name) = (clause.mode, clause.wait, clause.name.first());
+        let is_named = |range: &&Range| name.is_none_or(|name| range.name == *name);
+        if let (Some(name), None) = (name, scope.ranges.iter().find(is_named)) {
             return Err(bad_query("42P01", format!("FROM has no {name:?} to lock: give its name or alias")));
         }
         for range in scope.ranges.iter().filter(is_named) {
@@ -95,7 +94,7 @@ fn row_marks(scope: &Scope, clauses: &[LockClause]) -> Result<Vec<RowMark>> {
 }
 
 /// The columns that a query with these clauses selects after its result.
-pub(super) fn versions(scope: &Scope, clauses: &[LockClause]) -> Result<Vec<Item>> {
+pub(super) fn versions(scope: &Scope, clauses: &[Lock]) -> Result<Vec<Item>> {
     Ok(row_marks(scope, clauses)?.into_iter().flat_map(|mark| mark.version).collect())
 }
 
@@ -109,9 +108,10 @@ impl Binder<'_> {
         refuse_if(!matches!(select.distinct, None | Some(Distinct::All)), "a FOR clause with DISTINCT")?;
         refuse_if(query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties), "a FOR clause with ties")?;
         self.mentioned.insert(KEY_BYTES.to_owned());
-        let candidates = self.select_locking(select, order, Allows::Sets, &query.locks)?;
+        let locks = self.clauses.locks(query);
+        let candidates = self.select_locking(select, order, Allows::Sets, &locks)?;
         let (marks, place) =
-            (row_marks(&candidates.scope, &query.locks)?, Place::Text(select.select_token.0.span.start));
+            (row_marks(&candidates.scope, &locks)?, Place::Text(select.select_token.0.span.start));
         let mut rows = self.limit(candidates.clone(), query)?;
         rows.items.truncate(rows.items.len() - VERSION.len() * marks.len());
         if let Some(locked) = self.env.locked.get(&place) {

@@ -61,7 +61,7 @@ use crate::limits::{COPIES_MAX, PLAN_NODES_MAX};
 use crate::optimizer::trees;
 use crate::parameters::Parameters;
 use crate::settings::{LENIENT, Settings};
-use crate::syntax::{growth, references};
+use crate::syntax::{Clauses, growth, references};
 use crate::table::Table;
 use crate::traversal::apply_with_subqueries;
 use crate::typed::{Typed, Typer};
@@ -204,6 +204,7 @@ fn bind_as(
     let mut binder = Binder {
         env,
         typer: &typer,
+        clauses: &env.parameters.clauses,
         levels: Vec::new(),
         common_tables: Vec::new(),
         shared_tables: Vec::new(),
@@ -348,6 +349,8 @@ impl Rows {
 struct Binder<'a> {
     env: &'a Environment<'a>,
     typer: &'a Typer,
+    /// Those of the text that is being bound.
+    clauses: &'a Clauses,
     /// The queries around the current expression, outermost first.
     levels: Vec<Level>,
     /// Those in scope, outermost first.

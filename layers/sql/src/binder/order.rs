@@ -8,7 +8,7 @@ use super::{Binder, Item, Rows, nodes};
 use crate::aggregates::Order;
 use crate::error::{Result, bad_query, refuse_if};
 use crate::optimizer::trees;
-use crate::syntax::{bare, folded, unqualified};
+use crate::syntax::{Clauses, bare, folded, unqualified};
 use crate::typed::{Bound, Typed};
 use datafusion::logical_expr::{Expr, LogicalPlan, Sort, ident, lit};
 use datafusion::sql::sqlparser::ast::{self, Distinct, OrderByExpr, OrderBySort, Value};
@@ -47,7 +47,7 @@ pub(super) fn direction(OrderByExpr { expr: _, options, with_fill }: &OrderByExp
 
 impl Targets<'_> {
     /// The target that an expression means by its name, its number or the same syntax.
-    pub(super) fn find(&self, expr: &ast::Expr) -> Result<Option<usize>> {
+    pub(super) fn find(&self, expr: &ast::Expr, clauses: &Clauses) -> Result<Option<usize>> {
         let not_integer =
             || bad_query("42601", "a constant here must be the number of a column: give an integer");
         if let Some(digits) = signed_number(expr) {
@@ -69,7 +69,7 @@ impl Targets<'_> {
                     first => Ok(first),
                 }
             }
-            expr => Ok(self.sources.iter().find(|(source, _)| bare(source) == expr).map(|(_, place)| *place)),
+            expr => Ok(self.sources.iter().find(|it| clauses.are_equal(bare(it.0), expr)).map(|it| it.1)),
         }
     }
 
@@ -84,7 +84,7 @@ impl Targets<'_> {
 impl Binder<'_> {
     /// The place of a key among the targets. It is added if it is not there.
     fn target<'q>(&mut self, expr: &'q ast::Expr, targets: &mut Targets<'q>) -> Result<usize> {
-        let place = match targets.find(expr)? {
+        let place = match targets.find(expr, self.clauses)? {
             Some(place) => place,
             None => targets.add(self.expr(expr)?),
         };

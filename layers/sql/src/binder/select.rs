@@ -9,11 +9,12 @@ use super::{Binder, Item, Rows, nodes};
 use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
 use crate::limits::COLUMNS_MAX;
 use crate::optimizer::trees;
+use crate::syntax::locking::Lock;
 use crate::syntax::{folded, parts};
 use crate::typed::Bound;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{
-    self, LockClause, OrderByExpr, Select, SelectFlavor, SelectItem, SelectItemQualifiedWildcardKind,
+    self, OrderByExpr, Select, SelectFlavor, SelectItem, SelectItemQualifiedWildcardKind,
     WildcardAdditionalOptions,
 };
 
@@ -39,7 +40,7 @@ impl Binder<'_> {
         select: &Select,
         order: &[OrderByExpr],
         allows: Allows,
-        locks: &[LockClause],
+        locks: &[Lock],
     ) -> Result<Rows> {
         refuse_if(select.into.is_some(), "SELECT INTO")?;
         refuse_if(!is_standard(select), "this form of SELECT")?;

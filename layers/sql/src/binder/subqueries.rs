@@ -67,8 +67,8 @@ impl Binder<'_> {
         if self.shared_tables[shared..].iter().any(|table| table.is_volatile) {
             return expr;
         }
-        let known = &mut self.level().subqueries;
-        match known.iter().find(|(syntax, first)| form(first) == form(&expr) && syntax == query) {
+        let (clauses, known) = (self.clauses, &mut self.level().subqueries);
+        match known.iter().find(|(it, first)| form(first) == form(&expr) && clauses.are_equal(it, query)) {
             Some((_, first)) if !nodes::is_volatile(first) => return first.clone(),
             Some(_) => {}
             None => known.push((query.clone(), expr.clone())),

@@ -175,7 +175,9 @@ impl Binder<'_> {
             over: match &syntax.over {
                 None => None,
                 Some(WindowType::NamedWindow(name)) => Some(self.named_window(name)?),
-                Some(WindowType::WindowSpec(window)) => Some(self.window(window)?),
+                Some(WindowType::WindowSpec(window)) => {
+                    Some(self.window(window, self.clauses.exclusion_of_call(syntax))?)
+                }
             },
         };
         for clause in &list.clauses {
@@ -205,7 +207,9 @@ impl Binder<'_> {
             }
             let window = match definition {
                 NamedWindowExpr::NamedWindow(other) => self.named_window(other)?,
-                NamedWindowExpr::WindowSpec(window) => self.window(window)?,
+                NamedWindowExpr::WindowSpec(window) => {
+                    self.window(window, self.clauses.exclusion_of_window(name))?
+                }
             };
             self.level().windows.push((folded(name), window));
         }
@@ -223,8 +227,8 @@ impl Binder<'_> {
     fn window(
         &mut self,
         WindowSpec { window_name, partition_by, order_by, window_frame }: &WindowSpec,
+        exclusion: Option<Exclusion>,
     ) -> Result<Window> {
-        let (exclusion, partition_by) = Exclusion::split(partition_by);
         let (mut partition, mut order) = self.restricted(Allows::Aggregates, |binder| {
             Ok((binder.exprs(partition_by)?, binder.orders(order_by)?))
         })?;

@@ -104,6 +104,7 @@ pub(crate) fn bind(run: &Run, query: &Query, purpose: Purpose<'_>) -> Result<Pla
 }
 
 /// The literals of a statement without parameters seldom repeat. The value of an array decides its dimensions.
+/// The key of an entry lacks the clauses beside the tree.
 fn is_reusable(run: &Run, query: &Query) -> bool {
     let (settings, given) = (&run.reading.settings, &run.parameters);
     let find_literal = |expr: &ast::Expr| match expr {
@@ -114,6 +115,7 @@ fn is_reusable(run: &Run, query: &Query) -> bool {
         && !given.types.iter().any(|kind| matches!(kind, Type::Array(_)))
         && given.literal_style.as_ref().is_none_or(|style| style == settings.style())
         && query.locks.is_empty()
+        && given.clauses.is_empty()
         && run.listed.is_none()
         && !settings.is_on(LENIENT)
 }

@@ -153,7 +153,7 @@ async fn run_definition(run: &mut Run, statement: &Statement) -> Result<Answer> 
         return definitions::create_as(run, insert, temporary, if_not_exists, with_data).await;
     }
     // A definition stores its text, so it can have no parameters.
-    run.parameters = Parameters::default();
+    run.parameters = Parameters { clauses: run.parameters.clauses.clone(), ..Parameters::default() };
     match ddl {
         Some(ddl) => definitions::run_ddl(run, ddl).await,
         None => definitions::run(run, (*statement.tree).clone()).await,

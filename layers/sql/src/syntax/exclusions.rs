@@ -1,10 +1,10 @@
-//! `EXCLUDE` in a window frame. The tree has no field for it, so it becomes the first key of `PARTITION BY`: an
-//! unquoted name with spaces, which no statement can contain.
+//! `EXCLUDE` in a window frame.
 
 use super::keywords::is_among;
-use super::spellings::open_parenthesis;
-use datafusion::sql::sqlparser::ast::{Expr, Ident};
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use super::lexer::malformed;
+use super::spellings::{ends_with, open_parenthesis, starts_with};
+use crate::error::Result;
+use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 
 /// The rows that a frame leaves out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -14,38 +14,44 @@ pub(crate) enum Exclusion {
     Ties,
 }
 
-pub(super) const CLAUSES: [(&str, Exclusion); 3] = [
-    ("exclude current row", Exclusion::CurrentRow),
-    ("exclude group", Exclusion::Group),
-    ("exclude ties", Exclusion::Ties),
+const CLAUSES: [(&str, Exclusion); 3] = [
+    ("exclude current row )", Exclusion::CurrentRow),
+    ("exclude group )", Exclusion::Group),
+    ("exclude ties )", Exclusion::Ties),
 ];
 
 /// The words that begin a part of a window definition.
 pub(super) const WINDOW_PARTS: &str = "partition|order|rows|range|groups";
 
-impl Exclusion {
-    /// Separates it from the real keys of `PARTITION BY`.
-    pub(crate) fn split(keys: &[Expr]) -> (Option<Self>, &[Expr]) {
-        if let [Expr::Identifier(Ident { value, quote_style: None, .. }), others @ ..] = keys
-            && let Some((_, exclusion)) = CLAUSES.iter().find(|(clause, _)| clause == value)
-        {
-            return (Some(*exclusion), others);
-        }
-        (None, keys)
+/// Takes the clause with which `rest` begins, if any. The location is that of its [`owner`].
+pub(super) fn take(
+    passed: &[TokenWithSpan],
+    rest: &mut &[TokenWithSpan],
+) -> Result<Option<(Location, Exclusion)>> {
+    if rest.first().is_some_and(|first| is_among(&first.token, "exclude"))
+        && ends_with(passed, "row|preceding|following")
+        && let Some((words, exclusion)) = CLAUSES.into_iter().find(|(words, _)| starts_with(rest, words))
+    {
+        let name = owner(passed).ok_or_else(|| malformed("EXCLUDE follows no window frame: remove it"))?;
+        *rest = &rest[words.matches(' ').count()..];
+        return Ok(Some((name.span.start, exclusion)));
     }
+    Ok(None)
 }
 
-/// Adds a clause to the window definition that is open at the end of `tokens`. None if there is no such definition.
-pub(super) fn insert(tokens: &mut Vec<TokenWithSpan>, clause: &str) -> Option<()> {
-    let open = open_parenthesis(tokens)?;
-    let start = open + tokens[open..].iter().position(|token| is_among(&token.token, WINDOW_PARTS))?;
-    if let [first, by, ..] = &tokens[start..]
-        && is_among(&first.token, "partition")
-        && is_among(&by.token, "by")
-    {
-        tokens.splice(start..start + 2, [TokenWithSpan::wrap(Token::Comma)]);
+/// The name of the window whose definition is open at the end of `tokens`, or else that of its function.
+fn owner(tokens: &[TokenWithSpan]) -> Option<&TokenWithSpan> {
+    let (before, definition) = tokens.split_at(open_parenthesis(tokens)?);
+    let parts = definition.get(if starts_with(definition, "( NAME") { 1..3 } else { 1..2 })?;
+    let (word, mut head) = before.split_last()?;
+    if !is_among(&word.token, "over|as") || !parts.iter().any(|part| is_among(&part.token, WINDOW_PARTS)) {
+        return None;
     }
-    tokens
-        .splice(start..start, ["PARTITION", "BY", clause].map(Token::make_keyword).map(TokenWithSpan::wrap));
-    Some(())
+    let mut is_within_call = is_among(&word.token, "over");
+    while is_within_call {
+        let close = head.iter().rposition(|token| token.token == Token::RParen)?;
+        head = &head[..open_parenthesis(&head[..close])?];
+        is_within_call = ends_with(head, "filter|group");
+    }
+    head.last()
 }

@@ -36,7 +36,7 @@ impl Growth {
             Step::Relation(name) => self.add(self.sizes.get(&unqualified(name)).copied().unwrap_or(1))?,
             Step::Expr(expr) => self.doublings += usize::from(doubles(expr)),
             Step::ExprEnd(expr) => self.doublings -= usize::from(doubles(expr)),
-            Step::Factor(_) => {}
+            Step::Select(_) | Step::Factor(_) => {}
         }
         at_most(self.doublings, DOUBLINGS_MAX, "levels of coalesce, BETWEEN and IN")
     }

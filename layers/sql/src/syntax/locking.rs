@@ -1,12 +1,11 @@
 //! `FOR UPDATE` and its weaker forms.
 //!
-//! sqlparser knows two strengths, one table after `OF`, and no `LIMIT` after the clause. So each table gets its own
-//! clause behind the limit, and the word `KEY` becomes an empty first part of the name, which no statement can have.
+//! sqlparser knows two strengths, and one table after `OF`. So each table gets its own clause in the tree, and
+//! `clauses.rs` keeps a mode with the word `KEY`.
 
 use super::keywords::is_among;
 use super::parts;
-use crate::error::{Result, bad_query};
-use datafusion::sql::sqlparser::ast::{LockClause, LockType};
+use datafusion::sql::sqlparser::ast::{LockClause, LockType, NonBlock};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use ebla_client::v1::LockMode;
 
@@ -18,56 +17,47 @@ pub(crate) enum Wait {
     Fail,
 }
 
-/// The mode of a clause, and the item of `FROM` that it names.
-pub(crate) fn meaning(clause: &LockClause) -> Result<(LockMode, Option<String>)> {
-    let mut name = clause.of.as_ref().map(parts).unwrap_or_default();
-    let mode = match (clause.lock_type, name.first().is_some_and(String::is_empty)) {
-        (LockType::Share, true) => LockMode::KeyShare,
-        (LockType::Share, false) => LockMode::Share,
-        (LockType::Update, true) => LockMode::NoKeyUpdate,
-        (LockType::Update, false) => LockMode::Update,
-    };
-    name.retain(|part| !part.is_empty());
-    if name.len() > 1 {
-        return Err(bad_query("42601", "a name after OF has no schema: remove it"));
-    }
-    Ok((mode, name.pop()))
+/// A locking clause.
+#[derive(PartialEq)]
+pub(crate) struct Lock {
+    pub(crate) mode: LockMode,
+    /// The parts of the name after `OF`.
+    pub(crate) name: Vec<String>,
+    pub(crate) wait: Wait,
 }
 
-/// The tokens of a statement, with locking clauses as sqlparser needs them.
-pub(super) fn respell(mut rest: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
-    // The clauses that wait for the end of their query, and those of the queries around it.
-    let (mut result, mut waiting, mut outer) = (Vec::with_capacity(rest.len()), Vec::new(), Vec::new());
-    while let Some(first) = rest.first() {
-        if let Some((tokens, after)) = clause(rest) {
-            waiting.extend(tokens.into_iter().map(|token| TokenWithSpan::new(token, first.span)));
-            rest = after;
-            if take(&mut &*rest, "for|limit|offset|fetch").is_none() {
-                result.append(&mut waiting);
-            }
-            continue;
-        }
-        match &first.token {
-            Token::LParen => outer.push(std::mem::take(&mut waiting)),
-            Token::RParen => result.extend(std::mem::replace(&mut waiting, outer.pop().unwrap_or_default())),
-            word if is_among(word, "on|returning") => result.append(&mut waiting),
-            _ => {}
-        }
-        result.extend(rest.split_off_first().cloned());
+impl Lock {
+    pub(super) fn new(clause: &LockClause, key_mode: Option<LockMode>) -> Self {
+        let mode = key_mode.unwrap_or(match clause.lock_type {
+            LockType::Share => LockMode::Share,
+            LockType::Update => LockMode::Update,
+        });
+        // A view of release 0.4.0 can have an empty part, in a clause that locks nothing.
+        let name = clause.of.iter().flat_map(parts).filter(|part| !part.is_empty()).collect();
+        let wait = clause.nonblock.map_or(Wait::Block, |option| match option {
+            NonBlock::SkipLocked => Wait::Skip,
+            NonBlock::Nowait => Wait::Fail,
+        });
+        Self { mode, name, wait }
     }
-    result.extend(waiting);
-    result
 }
 
-/// The replacement for a clause at the start of `rest`, and what follows it.
-fn clause(mut rest: &[TokenWithSpan]) -> Option<(Vec<Token>, &[TokenWithSpan])> {
-    let mut head = take(&mut rest, "for")?;
-    let mut strength =
-        ["update|share", "no key update", "key share"].iter().find_map(|it| take(&mut rest, it))?;
+/// The words after `FOR`, with the mode if sqlparser lacks it.
+const STRENGTHS: [(&str, Option<LockMode>); 3] = [
+    ("update|share", None),
+    ("no key update", Some(LockMode::NoKeyUpdate)),
+    ("key share", Some(LockMode::KeyShare)),
+];
+
+/// Takes the clause with which `tokens` begin, if any. Returns such a mode, and the clauses for the tree.
+pub(super) fn take(tokens: &mut &[TokenWithSpan]) -> Option<(Option<LockMode>, Vec<Vec<Token>>)> {
+    let mut rest = *tokens;
+    let mut head = take_words(&mut rest, "for")?;
+    let (mut strength, key_mode) =
+        STRENGTHS.iter().find_map(|(words, mode)| Some((take_words(&mut rest, words)?, *mode)))?;
     head.extend(strength.pop());
-    let mark = (!strength.is_empty()).then(|| Token::make_word("", Some('"')));
     let mut names = Vec::new();
-    if take(&mut rest, "of").is_some() {
+    if take_words(&mut rest, "of").is_some() {
         names.push(Some(rest.split_off_first()?));
         while let [TokenWithSpan { token: Token::Comma, .. }, name, after @ ..] = rest {
             names.push(Some(name));
@@ -76,17 +66,18 @@ fn clause(mut rest: &[TokenWithSpan]) -> Option<(Vec<Token>, &[TokenWithSpan])> 
     } else {
         names.push(None);
     }
-    let wait = take(&mut rest, "nowait").or_else(|| take(&mut rest, "skip locked")).unwrap_or_default();
+    let wait =
+        take_words(&mut rest, "nowait").or_else(|| take_words(&mut rest, "skip locked")).unwrap_or_default();
     let one = |name: Option<&TokenWithSpan>| {
-        let parts = mark.iter().chain(name.map(|name| &name.token)).cloned();
-        let of = [Token::make_keyword("OF"), Token::Period].into_iter().zip(parts).flat_map(<[_; 2]>::from);
+        let of = name.into_iter().flat_map(|name| [Token::make_keyword("OF"), name.token.clone()]);
         [head.clone(), of.collect(), wait.clone()].concat()
     };
-    Some((names.into_iter().flat_map(one).collect(), rest))
+    *tokens = rest;
+    Some((key_mode, names.into_iter().map(one).collect()))
 }
 
 /// Takes these words from the start of `rest`.
-fn take(rest: &mut &[TokenWithSpan], words: &str) -> Option<Vec<Token>> {
+fn take_words(rest: &mut &[TokenWithSpan], words: &str) -> Option<Vec<Token>> {
     let mut tokens = rest.iter();
     let word = |word| tokens.next().map(|next| &next.token).filter(|token| is_among(token, word)).cloned();
     let taken = words.split(' ').map(word).collect::<Option<_>>()?;

@@ -8,6 +8,7 @@
 //! | `spellings.rs` | clauses that sqlparser lacks |
 //! | `commands.rs`, `copy.rs` | cursors, `PREPARE` and other statements around a query; `COPY` |
 //! | `definitions/` | tables, sequences and comments |
+//! | `clauses.rs` | clauses that are kept beside the tree |
 //! | `exclusions.rs` | `EXCLUDE` in a window frame |
 //! | `locking.rs` | `FOR UPDATE` and its weaker forms |
 //! | `conflicts.rs` | expressions as the target of `ON CONFLICT` |
@@ -22,6 +23,7 @@
 //! | `walk.rs` | walks over expressions |
 
 mod arguments;
+mod clauses;
 pub(crate) mod commands;
 pub(crate) mod conflicts;
 pub(crate) mod copy;
@@ -42,6 +44,7 @@ mod spellings;
 mod types;
 pub(crate) mod walk;
 
+pub(crate) use clauses::{Clauses, NO_CLAUSES};
 pub(crate) use exclusions::Exclusion;
 pub(crate) use names::table_name;
 pub(crate) use nodes::{bare, folded, is_default, own, parts, select, string_of, table_factor, unqualified};
@@ -74,6 +77,7 @@ pub struct Statement {
     pub(crate) tree: Arc<ast::Statement>,
     /// What is to be done with the tree, other than to run it.
     pub(crate) command: Option<Arc<Command>>,
+    pub(crate) clauses: Clauses,
     pub(crate) start: Location,
     /// The length of the whole text that it is a part of.
     pub(crate) text_bytes: usize,
@@ -115,10 +119,18 @@ fn parse_all(sql: &str) -> Result<Vec<Statement>, Error> {
         check_depth(tokens)?;
         spellings::check_offered(tokens)?;
         let (start, end) = (tokens[0].span.start, tokens[tokens.len() - 1].span.end);
-        let (tree, command) = parse_tree(tokens).map_err(|failure| {
+        let mut clauses = Clauses::default();
+        let (tree, command) = parse_tree(tokens, &mut clauses).map_err(|failure| {
             spellings::refusal(tokens).unwrap_or_else(|| failure.at(end.line, end.column))
         })?;
-        Ok(Statement { tree, command, start, text_bytes: sql.len(), _memory: Some(Arc::clone(&memory)) })
+        Ok(Statement {
+            tree,
+            command,
+            clauses,
+            start,
+            text_bytes: sql.len(),
+            _memory: Some(Arc::clone(&memory)),
+        })
     };
     tokens
         .split(|token| token.token == Token::SemiColon)
@@ -135,11 +147,14 @@ fn tree_bytes(token: &TokenWithSpan) -> usize {
     }
 }
 
-fn parse_tree(tokens: &[TokenWithSpan]) -> Result<(Arc<ast::Statement>, Option<Arc<Command>>)> {
+fn parse_tree(
+    tokens: &[TokenWithSpan],
+    clauses: &mut Clauses,
+) -> Result<(Arc<ast::Statement>, Option<Arc<Command>>)> {
     let grammar = dialect::Grammar::default();
     let mut parser = Parser::new(&grammar)
         .with_recursion_limit(RECURSION_MAX)
-        .with_tokens_with_locations(locking::respell(&spellings::respell(tokens)?));
+        .with_tokens_with_locations(clauses.extract(&spellings::respell(tokens)?)?);
     let (tree, command) = commands::parse(&mut parser)?;
     parser.expect_token(&Token::EOF)?;
     Ok((Arc::new(tree), command.map(Arc::new)))
@@ -169,6 +184,7 @@ pub(crate) fn parse_lenient(sql: &str) -> Result<Vec<Statement>, Error> {
         let statement = |tree| Statement {
             tree: Arc::new(tree),
             command: None,
+            clauses: Clauses::default(),
             start: Location::new(1, 1),
             text_bytes: sql.len(),
             _memory: None,

@@ -77,7 +77,7 @@ impl Factors {
                 Step::QueryEnd(query) => found.leave(query),
                 Step::Expr(expr) => found.add_type(expr),
                 Step::Factor(factor) => found.add(factor),
-                Step::ExprEnd(_) | Step::Relation(_) => {}
+                Step::Select(_) | Step::ExprEnd(_) | Step::Relation(_) => {}
             }
             ControlFlow::Continue(())
         });

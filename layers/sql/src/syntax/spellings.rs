@@ -4,7 +4,7 @@
 //! string, and `EDGE` is the start or the end of the statement. In a refusal, `NAMES` is a list with commas,
 //! and `...` separates patterns that must all occur.
 
-use super::exclusions::{self, WINDOW_PARTS};
+use super::exclusions::WINDOW_PARTS;
 use super::keywords::{is_among, is_name, unquoted};
 use super::lexer::{malformed, tokenize};
 use super::operators::binary_operator;
@@ -136,7 +136,7 @@ fn fits(token: Option<&TokenWithSpan>, alternatives: &str) -> bool {
     })
 }
 
-fn starts_with(tokens: &[TokenWithSpan], pattern: &str) -> bool {
+pub(super) fn starts_with(tokens: &[TokenWithSpan], pattern: &str) -> bool {
     let mut tokens = tokens.iter();
     pattern.split_terminator(' ').all(|wanted| {
         while wanted == "NAMES" && starts_with(tokens.as_slice(), "NAME ,") {
@@ -146,7 +146,7 @@ fn starts_with(tokens: &[TokenWithSpan], pattern: &str) -> bool {
     })
 }
 
-fn ends_with(tokens: &[TokenWithSpan], pattern: &str) -> bool {
+pub(super) fn ends_with(tokens: &[TokenWithSpan], pattern: &str) -> bool {
     let mut tokens = tokens.iter();
     pattern.rsplit_terminator(' ').all(|wanted| fits(tokens.next_back(), wanted))
 }
@@ -257,15 +257,6 @@ pub(super) fn respell(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
                 if result.pop_if(|last| last.token == Token::Comma).is_none() && fits(rest.get(1), ",") {
                     place += 1;
                 }
-            }
-            _ if follows("row|preceding|following")
-                && let Some((clause, _)) = exclusions::CLAUSES
-                    .iter()
-                    .find(|(clause, _)| starts_with(rest, &format!("{clause} )"))) =>
-            {
-                exclusions::insert(&mut result, clause)
-                    .ok_or_else(|| malformed("EXCLUDE follows no window frame: remove it"))?;
-                place += clause.matches(' ').count();
             }
             _ if let Some((count, synonym)) = synonym(passed, rest) => {
                 result.extend(tokenize(synonym)?.into_iter().map(|new| placed(new.token)));

@@ -3,7 +3,7 @@
 //! The parser compiles a walk of the whole grammar for each type of visitor, about 400 kB of code. These share two.
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, ObjectName, Query, TableFactor, Visit, VisitMut, Visitor, VisitorMut,
+    Expr, Ident, ObjectName, Query, Select, TableFactor, Visit, VisitMut, Visitor, VisitorMut,
 };
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -13,6 +13,7 @@ use std::ops::ControlFlow;
 pub(crate) enum Step<'a> {
     Query(&'a Query),
     QueryEnd(&'a Query),
+    Select(&'a Select),
     Expr(&'a Expr),
     ExprEnd(&'a Expr),
     Factor(&'a TableFactor),
@@ -60,6 +61,10 @@ impl Visitor for Walker<'_> {
 
     fn post_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
         self.0(Step::QueryEnd(query))
+    }
+
+    fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<()> {
+        self.0(Step::Select(select))
     }
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
