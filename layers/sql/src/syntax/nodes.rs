@@ -1,6 +1,5 @@
 //! Builds and reads nodes of the syntax tree.
 
-use crate::error::Result;
 use datafusion::sql::sqlparser::ast::{
     Expr, Ident, ObjectName, Query, SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins, Value,
 };
