@@ -1,4 +1,6 @@
 //! The row locks of a transaction. They can be lost, so its commit validates the versions that it has locked (x17).
+//!
+//! A session keeps its advisory locks in a second [`Locks`], because they have other rights and lifetimes. Both have one owner.
 
 pub(crate) use crate::syntax::locking::Wait;
 
@@ -7,7 +9,7 @@ use crate::write::memory::WriteMemory;
 use bytes::Bytes;
 use ebla_client::v1::span_check::Test;
 use ebla_client::v1::{self, LockMode};
-use ebla_client::{Client, Error, Hlc, LockWait, ReadSet, Reason, RowLocks};
+use ebla_client::{Client, Error, Hlc, LockOwner, LockWait, Locked, ReadSet, Reason, RowLocks};
 use ebla_kernel::key::is_entry;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::transaction::limits::{CHECKS_BYTES_MAX, CHECKS_MAX, SPAN_FRAMING_BYTES};
@@ -55,10 +57,10 @@ pub(crate) fn lacks_transactions(error: &Error) -> bool {
     matches!(error.reason(), Reason::NotFinalized | Reason::WrongShape) && error.is_definite()
 }
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Locks(Mutex<Held>);
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Held {
     pub(crate) owner: Option<RowLocks>,
     rows: BTreeMap<(String, LockMode), BTreeMap<Bytes, Lock>>,
@@ -69,6 +71,7 @@ pub(crate) struct Held {
 }
 
 /// When a row was first locked, and its version then.
+#[derive(Debug)]
 struct Lock {
     statement: u64,
     ts: Hlc,
@@ -112,6 +115,13 @@ impl Locks {
         if let Some(owner) = self.0.lock().await.owner.take() {
             owner.release().await;
         }
+    }
+
+    pub(crate) async fn unlock(&self, table: &str, mode: LockMode, keys: Vec<Bytes>) {
+        let Held { owner: Some(owner), rows, .. } = &mut *self.0.lock().await else { return };
+        let locks = rows.entry((table.to_owned(), mode)).or_default();
+        let spans = keys.iter().filter_map(|key| locks.remove(key).map(|_| KeyRange::only(key))).collect();
+        owner.unlock(table, spans, mode).await;
     }
 
     pub(crate) async fn held(&self) -> MutexGuard<'_, Held> {
@@ -191,6 +201,8 @@ fn fit_one_commit(parts: &[v1::CommitPart]) -> bool {
 /// Takes locks for one statement.
 #[derive(Clone)]
 pub(crate) struct Locker {
+    /// That of all locks of its session.
+    pub(crate) owner: LockOwner,
     pub(crate) locks: Arc<Locks>,
     pub(crate) memory: WriteMemory,
     /// Its number in the transaction.
@@ -201,6 +213,27 @@ pub(crate) struct Locker {
 }
 
 impl Locker {
+    /// Every row, table and advisory lock is granted here. None if the table [`lacks_transactions`].
+    async fn acquire(
+        &self,
+        client: &Client,
+        (table, spans, mode): (&str, Vec<KeyRange>, LockMode),
+        wait: LockWait,
+    ) -> Result<Option<(MutexGuard<'_, Held>, Locked)>> {
+        let mut held = self.locks.held().await;
+        let owner = held.owner.get_or_insert_with(|| self.owner.row_locks(client));
+        self.idle.send_replace(true);
+        let locked = owner.lock(table, spans, mode, wait).await;
+        self.idle.send_replace(false);
+        let locked = match locked {
+            Err(error) if lacks_transactions(&error) => return Ok(None),
+            locked => locked?,
+        };
+        self.clock.observe(locked.ts);
+        held.last_statement = self.statement;
+        Ok(Some((held, locked)))
+    }
+
     /// None if the table [`lacks_transactions`]. A caller that may not read the rows gets an empty list.
     pub(crate) async fn lock(
         &self,
@@ -219,18 +252,10 @@ impl Locker {
             Wait::Skip => LockWait::Skip(limit),
             Wait::Fail => LockWait::Never,
         };
-        let (mut held, spans) =
-            (self.locks.0.lock().await, asked.iter().map(|key| KeyRange::only(key)).collect());
-        self.idle.send_replace(true);
-        let locked =
-            held.owner.get_or_insert_with(|| client.row_locks()).lock(table, spans, mode, wait).await;
-        self.idle.send_replace(false);
-        let locked = match locked {
-            Err(error) if lacks_transactions(&error) => return Ok(None),
-            locked => locked?,
+        let spans = asked.iter().map(|key| KeyRange::only(key)).collect();
+        let Some((mut held, locked)) = self.acquire(client, (table, spans, mode), wait).await? else {
+            return Ok(None);
         };
-        self.clock.observe(locked.ts);
-        held.last_statement = self.statement;
         let locks = held.rows.entry((table.to_owned(), mode)).or_default();
         let rows: HashMap<_, _> = locked.granted.iter().map(|place| asked[*place]).zip(locked.rows).collect();
         let granted = keys.iter().enumerate().filter_map(|(place, key)| {
@@ -249,18 +274,12 @@ impl Locker {
         timeout: Option<Duration>,
         table: &str,
     ) -> Result<()> {
-        let (mut held, wait) =
-            (self.locks.0.lock().await, LockWait::Until(timeout.map(|it| Instant::now() + it)));
-        let owner = held.owner.get_or_insert_with(|| client.row_locks());
-        self.idle.send_replace(true);
-        let locked = owner.lock(table, vec![KeyRange::all()], LockMode::Update, wait).await;
-        self.idle.send_replace(false);
-        match locked {
-            Err(error) if lacks_transactions(&error) => return Ok(()),
-            locked => self.clock.observe(locked?.ts),
-        };
-        held.last_statement = self.statement;
-        held.whole_tables.entry(table.to_owned()).or_insert((self.statement, None));
+        let wait = LockWait::Until(timeout.map(|it| Instant::now() + it));
+        if let Some((mut held, _)) =
+            self.acquire(client, (table, vec![KeyRange::all()], LockMode::Update), wait).await?
+        {
+            held.whole_tables.entry(table.to_owned()).or_insert((self.statement, None));
+        }
         Ok(())
     }
 
@@ -279,12 +298,5 @@ impl Locker {
             .ok_or_else(|| unsupported("LOCK of a table without transactions"))?;
         since.get_or_insert(self.clock.observe(now));
         Ok(())
-    }
-
-    pub(crate) async fn unlock(&self, table: &str, mode: LockMode, keys: Vec<Bytes>) {
-        let Held { owner: Some(owner), rows, .. } = &mut *self.locks.0.lock().await else { return };
-        let locks = rows.entry((table.to_owned(), mode)).or_default();
-        let spans = keys.iter().filter_map(|key| locks.remove(key).map(|_| KeyRange::only(key))).collect();
-        owner.unlock(table, spans, mode).await;
     }
 }

@@ -177,11 +177,9 @@ impl Session {
 
     /// Fails the open transaction. The caller must do that after every error.
     pub async fn fail(&mut self) {
-        match &mut self.state.transaction {
-            Some(open) => open.has_failed = true,
-            None => self.state.end(false),
-        }
+        self.state.fail();
         self.settle(self.locks()).await;
+        self.release_advisory_locks().await;
     }
 
     fn locks(&self) -> Option<Arc<Locks>> {
@@ -358,7 +356,7 @@ impl Session {
             return self.terms(true).wait_for(self.maintain(tag, tables)).boxed().await;
         }
         self.state.note_query();
-        self.state.caller.backend.drawn.lock().await.begin_statement();
+        self.state.caller.backend.begin_statement().await;
         // A cancel request counts from here on, also if the fast path gives up.
         let (began, cancelled) = (Instant::now(), self.canceller().notified_owned());
         if let Some(answer) = self.run_fast(prepared, values).await? {
@@ -496,7 +494,8 @@ impl Session {
         let (open, clock) = (self.state.transaction.as_ref(), self.state.caller.clock.clone());
         let (locks, statement) = (self.locks().unwrap_or_default(), open.map_or(1, |open| open.statements));
         let memory = open.map(|open| open.memory.clone()).unwrap_or_default();
-        let locker = Locker { locks, memory, statement, idle, clock };
+        let locker =
+            Locker { owner: self.state.caller.backend.owner.clone(), locks, memory, statement, idle, clock };
         let retries = open.is_none() && !self.state.settings().is_on(PARTIAL);
         loop {
             let answer = self.run(prepared, &locker).await;
@@ -504,7 +503,13 @@ impl Session {
                 locker.locks.release_after(0).await;
             }
             match answer {
-                Err(failure) if retries && failure.is(DEADLOCK) => scratch::remove_constants(usize::MAX),
+                Err(failure)
+                    if retries
+                        && failure.is(DEADLOCK)
+                        && !self.state.caller.backend.has_advisory_locks().await =>
+                {
+                    scratch::remove_constants(usize::MAX)
+                }
                 // The transaction may go on after `ROLLBACK TO`.
                 Err(_) if self.savepoint_count() > 0 => {
                     return self.begin().ensure_snapshot().await.and(answer);

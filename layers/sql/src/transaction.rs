@@ -7,9 +7,9 @@
 //! their settings. The gateway begins a transaction at the first write that others follow.
 
 use crate::answer::Answer;
+use crate::effects::Mark;
 use crate::effects::channels::Request;
 use crate::error::{Failure, Result, bad_query, failure, refuse_if};
-use crate::governor::lock;
 use crate::limits::{SAVEPOINT_BYTES_MAX, SAVEPOINTS_MAX};
 use crate::locks::Locks;
 use crate::read::read_set::Reads;
@@ -47,7 +47,7 @@ struct Savepoint {
     changes: Arc<Changes>,
     statements: u64,
     settings: Saved,
-    notifications: usize,
+    effects: Mark,
 }
 
 /// What outlasts a statement.
@@ -60,8 +60,7 @@ pub(crate) struct State {
     pub(crate) temporary: Arc<Changes>,
     /// When the transaction began, whether it is implicit or not.
     began: Option<Instant>,
-    /// Whether the advisory locks of a transaction are yet to be released, and whether all are.
-    pub(crate) has_ended: bool,
+    /// Whether the advisory locks of the session are yet to be released.
     pub(crate) is_discarded: bool,
 }
 
@@ -111,9 +110,15 @@ impl State {
     /// Ends the transaction, whether it is implicit or not.
     pub(crate) fn end(&mut self, commits: bool) {
         self.caller.settings.end(commits);
-        self.caller.backend.channels.end(commits);
-        self.has_ended = true;
+        self.caller.backend.end_transaction(commits);
         (self.transaction, self.began, self.caller.transaction_us) = Default::default();
+    }
+
+    /// An error undoes the effects since the last savepoint, and ends an implicit transaction.
+    pub(crate) fn fail(&mut self) {
+        let Some(open) = &mut self.transaction else { return self.end(false) };
+        open.has_failed = true;
+        self.caller.backend.roll_back(open.savepoints.last().map(|it| it.effects).unwrap_or_default());
     }
 
     /// Completes `COMMIT` or `ROLLBACK`. `AND CHAIN` begins a transaction with the same modes.
@@ -263,7 +268,7 @@ impl State {
             changes,
             statements: open.statements,
             settings,
-            notifications: lock(&self.caller.backend.channels.pending).len(),
+            effects: self.caller.backend.mark(),
         });
         Ok(())
     }
@@ -279,7 +284,7 @@ impl State {
         let savepoint = open.unwind(name)?;
         self.caller.settings.restore(&savepoint.settings);
         (open.changes, open.has_failed) = (Arc::clone(&savepoint.changes), false);
-        lock(&self.caller.backend.channels.pending).truncate(savepoint.notifications);
+        self.caller.backend.roll_back(savepoint.effects);
         open.statements = savepoint.statements;
         open.savepoints.push(savepoint);
         Ok(())

@@ -65,7 +65,7 @@ impl Request {
 #[derive(Debug, Default)]
 pub(crate) struct Channels {
     /// Those of the open transaction.
-    pub(crate) pending: Mutex<Vec<Request>>,
+    pub(super) pending: Mutex<Vec<Request>>,
     committed: Mutex<Vec<Request>>,
     /// The channels that have passed `check_room`.
     allowed: Mutex<HashSet<String>>,
@@ -104,7 +104,7 @@ impl Channels {
     }
 
     /// As in PostgreSQL, a transaction sends equal notifications once, and hears its own.
-    pub(crate) fn end(&self, commits: bool) {
+    pub(super) fn end(&self, commits: bool) {
         let (mut requests, mut seen) = (std::mem::take(&mut *lock(&self.pending)), HashSet::new());
         requests.retain(|request| {
             commits && (!matches!(request, Request::Notify(..)) || seen.insert(request.clone()))

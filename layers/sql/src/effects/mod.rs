@@ -14,29 +14,101 @@ pub(crate) mod sequences;
 
 use crate::engine::Engine;
 use crate::error::{Result, panicked, refuse_if, sqlstate};
+use crate::governor::lock;
 use crate::governor::statement::Idle;
 use crate::limits::TURN;
+use crate::locks::{Clock, Locker, Locks};
 use crate::read::Reading;
 use crate::run::Run;
+use crate::syntax::locking::Wait;
 use datafusion::common::runtime::SpawnedTask;
-use ebla_client::Hlc;
+use ebla_client::{Hlc, LockOwner};
 use ebla_pgtypes::effects::{Effect, Effects};
 use ebla_pgtypes::{Interrupt, Value};
 use ebla_schema::Datum;
 use std::sync::mpsc::{RecvTimeoutError, channel};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
-/// The state of a session that no rollback restores.
+/// What the effects of a session have left behind.
 #[derive(Debug, Default)]
 pub(crate) struct Backend {
     pub(crate) drawn: tokio::sync::Mutex<sequences::Drawn>,
-    pub(crate) advisory: tokio::sync::Mutex<advisory::Held>,
+    pub(crate) owner: LockOwner,
+    advisory: tokio::sync::Mutex<advisory::Held>,
+    marks: Mutex<Marks>,
     pub(crate) channels: channels::Channels,
     /// Only a registered session has it.
     pub(crate) activity: OnceLock<Arc<activity::Activity>>,
 }
 
+/// A point to which a rollback returns.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Mark {
+    /// It rises within a session. The default, 0, stands for the start of the transaction.
+    number: u64,
+    notifications: usize,
+}
+
+#[derive(Debug, Default)]
+struct Marks {
+    last: u64,
+    of_statement: Mark,
+    /// The advisory locks that the transaction has taken since this one are yet to be released.
+    undone: Option<u64>,
+}
+
 impl Backend {
+    fn marks(&self) -> MutexGuard<'_, Marks> {
+        lock(&self.marks)
+    }
+
+    pub(crate) fn mark(&self) -> Mark {
+        let mut marks = self.marks();
+        marks.last += 1;
+        Mark { number: marks.last, notifications: lock(&self.channels.pending).len() }
+    }
+
+    /// Drops the later notifications and advisory locks of the transaction. [`Self::release_locks`] must follow.
+    pub(crate) fn roll_back(&self, to: Mark) {
+        lock(&self.channels.pending).truncate(to.notifications);
+        let mut marks = self.marks();
+        marks.undone = Some(to.number.min(marks.undone.unwrap_or(u64::MAX)));
+    }
+
+    pub(crate) fn end_transaction(&self, commits: bool) {
+        self.channels.end(commits);
+        self.roll_back(Mark::default());
+    }
+
+    /// Releases the advisory locks that a rollback or a commit has ended.
+    pub(crate) async fn release_locks(&self) {
+        let Some(undone) = self.marks().undone.take() else { return };
+        self.advisory.lock().await.release(|lock, mark| lock.ends_with_transaction && mark >= undone).await;
+    }
+
+    pub(crate) async fn release_session_locks(&self) {
+        self.advisory.lock().await.release(|lock, _| !lock.ends_with_transaction).await;
+    }
+
+    /// They outlast a statement, so another run of it would meet the same deadlock.
+    pub(crate) async fn has_advisory_locks(&self) -> bool {
+        !self.advisory.lock().await.counts.is_empty()
+    }
+
+    pub(crate) async fn begin_statement(&self) {
+        let mark = self.mark();
+        self.marks().of_statement = mark;
+        self.drawn.lock().await.begin_statement();
+    }
+
+    /// Takes back the notifications, new advisory locks and drawn values of a statement that runs again.
+    pub(crate) async fn rewind(&self) {
+        let start = self.marks().of_statement;
+        lock(&self.channels.pending).truncate(start.notifications);
+        self.advisory.lock().await.release(|_, mark| mark >= start.number).await;
+        self.drawn.lock().await.rewind();
+    }
+
     pub(crate) fn has_connection(&self) -> bool {
         self.activity.get().is_some_and(|it| it.has_connection())
     }
@@ -48,7 +120,8 @@ pub(crate) struct Actor {
     pub(crate) engine: Arc<Engine>,
     pub(crate) reading: Arc<Reading>,
     pub(crate) backend: Arc<Backend>,
-    pub(crate) idle: Option<Idle>,
+    pub(crate) idle: Idle,
+    pub(crate) clock: Clock,
     pub(crate) snapshot: Option<Arc<OnceLock<Hlc>>>,
 }
 
@@ -69,13 +142,13 @@ impl Actor {
             Effect::SetValue(name, value, is_called) => {
                 self.set_value(&name, value, is_called).await.map(|()| Datum::Integer(value))
             }
-            Effect::Lock { lock, waits: true } => self.lock(lock, true).await.map(drop).map(nothing),
-            Effect::Lock { lock, waits: false } => self.lock(lock, false).await.map(Datum::Boolean),
+            Effect::Lock { lock, waits: true } => self.lock(lock, Wait::Block).await.map(drop).map(nothing),
+            Effect::Lock { lock, waits: false } => self.lock(lock, Wait::Skip).await.map(Datum::Boolean),
             Effect::Unlock(lock) => {
                 Ok(Datum::Boolean(self.backend.advisory.lock().await.unlock(&lock).await))
             }
             Effect::UnlockAll => {
-                self.backend.advisory.lock().await.release(false).await;
+                self.backend.release_session_locks().await;
                 Ok(nothing(()))
             }
             Effect::Notify(channel, payload) => {
@@ -94,18 +167,18 @@ impl Actor {
                 Ok(Datum::Text(run.export_snapshot().await?.0.to_string().into()))
             }
             Effect::Sleep(duration) => {
-                self.waiting(tokio::time::sleep(duration)).await;
+                // The statement needs no slot meanwhile.
+                self.idle.send_replace(true);
+                tokio::time::sleep(duration).await;
+                self.idle.send_replace(false);
                 Ok(nothing(()))
             }
         }
     }
 
-    /// The statement needs no slot meanwhile.
-    async fn waiting<T>(&self, wait: impl Future<Output = T>) -> T {
-        self.idle.iter().for_each(|idle| _ = idle.send_replace(true));
-        let result = wait.await;
-        self.idle.iter().for_each(|idle| _ = idle.send_replace(false));
-        result
+    fn locker(&self, locks: Arc<Locks>) -> Locker {
+        let (owner, idle, clock) = (self.backend.owner.clone(), self.idle.clone(), self.clock.clone());
+        Locker { owner, locks, memory: Default::default(), statement: 1, idle, clock }
     }
 }
 

@@ -30,6 +30,7 @@ use crate::effects::Actor;
 use crate::engine::Engine;
 use crate::error::{Result, read_only};
 use crate::fast_path::plans;
+use crate::governor::statement::Idle;
 use crate::limits::ESTIMATE_TIMEOUT;
 use crate::locks::Locker;
 use crate::parameters::Parameters;
@@ -199,13 +200,13 @@ impl Run {
 
     /// What runs the effects of its functions.
     pub(crate) fn actor(&self) -> Option<Actor> {
-        let (backend, idle) =
-            (Arc::clone(&self.caller.as_ref()?.backend), self.locker.as_ref().map(|it| it.idle.clone()));
+        let caller = self.caller.as_ref()?;
         Some(Actor {
             engine: Arc::clone(&self.engine),
             reading: Arc::clone(&self.reading),
-            backend,
-            idle,
+            backend: Arc::clone(&caller.backend),
+            idle: self.locker.as_ref().map_or_else(|| Idle::new(false), |it| it.idle.clone()),
+            clock: caller.clock.clone(),
             snapshot: self.snapshot.clone(),
         })
     }

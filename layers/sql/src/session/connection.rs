@@ -75,14 +75,11 @@ impl Session {
         Ok(self.state.caller.backend.channels.flush(&self.client).await?)
     }
 
-    /// Releases those of a transaction that has ended, and all after `DISCARD ALL`.
+    /// Releases those that a rollback or a commit has ended, and all after `DISCARD ALL`.
     pub(super) async fn release_advisory_locks(&mut self) {
-        for (is_due, of_transaction) in
-            [(&mut self.state.has_ended, true), (&mut self.state.is_discarded, false)]
-        {
-            if std::mem::take(is_due) {
-                self.state.caller.backend.advisory.lock().await.release(of_transaction).await;
-            }
+        self.state.caller.backend.release_locks().await;
+        if std::mem::take(&mut self.state.is_discarded) {
+            self.state.caller.backend.release_session_locks().await;
         }
     }
 

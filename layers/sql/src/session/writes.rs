@@ -28,7 +28,7 @@ impl Session {
         let (retries, mut pause) =
             (scope != Scope::Transaction && !self.state.settings().is_on(PARTIAL), Duration::from_millis(2));
         loop {
-            self.state.caller.backend.drawn.lock().await.rewind();
+            self.state.caller.backend.rewind().await;
             let mut run = Run { locker: Some(locker.clone()), ..self.begin() };
             run.check_writable()?;
             let write = Write::new(&mut run, (*prepared.statement.tree).clone()).await?;

@@ -204,7 +204,7 @@ impl Write {
         if let (Some(locker), []) = (&run.locker, self.assigned()) {
             let unused = taken.iter().filter(|lock| lock.is_new && found[lock.place].is_some());
             let keys = unused.map(|lock| lock.key.clone()).collect();
-            locker.unlock(table, LockMode::NoKeyUpdate, keys).await;
+            locker.locks.unlock(table, LockMode::NoKeyUpdate, keys).await;
         }
         Ok(found)
     }
