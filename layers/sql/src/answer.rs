@@ -16,7 +16,7 @@ use ebla_pgtypes::{Context, Interrupt};
 use ebla_schema::Column;
 use futures::TryStreamExt as _;
 use std::sync::Arc;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 /// The result of a statement. Dropping it stops the statement and its fragments.
 #[derive(Default)]
@@ -34,6 +34,9 @@ pub struct Answer {
     ready: std::vec::IntoIter<Row>,
     rest: Rest,
     producer: Option<Running<()>>,
+    /// How many rows the caller has asked for, if the statement must not compute any in advance.
+    demand: Option<watch::Sender<usize>>,
+    received: usize,
     /// That of the rows that are ready.
     memory: Option<Arc<Charge>>,
     reading: Option<Arc<Reading>>,
@@ -63,6 +66,10 @@ impl Answer {
 
     pub(crate) fn streaming(columns: Vec<Column>, batches: SendableRecordBatchStream) -> Self {
         Self { rest: Rest::Planned(batches), ..Self::of("SELECT", columns, Vec::new()) }
+    }
+
+    pub(crate) fn on_demand(self) -> Self {
+        Self { demand: Some(watch::Sender::new(0)), ..self }
     }
 
     /// Those that are ready.
@@ -100,10 +107,20 @@ impl Answer {
             _ = caller.send(self);
             return Ok(());
         };
+        let (mut demand, mut sent) = (self.demand.as_ref().map(watch::Sender::subscribe), 0);
         // Without a receiver, the statement is stopped.
         let (sender, receiver) = mpsc::channel(1);
         _ = caller.send(Self { rest: Rest::Running(receiver), ..self });
-        while let Some(batch) = batches.try_next().await? {
+        loop {
+            if let Some(demand) = &mut demand {
+                idle.send_replace(true);
+                if demand.wait_for(|wanted| *wanted > sent).await.is_err() {
+                    return Ok(());
+                }
+                idle.send_replace(false);
+            }
+            let Some(batch) = batches.try_next().await? else { return Ok(()) };
+            sent += batch.num_rows();
             let (count, bytes) = (batch.num_rows(), sizes::of_rows(batch.columns(), 0..batch.num_rows()));
             let charge = Arc::new(Charge::of(bytes, &memory())?);
             let step = (INLINE_VALUE_BYTES * count / bytes.max(1)).clamp(1, BATCH_ROWS);
@@ -117,7 +134,6 @@ impl Answer {
                 }
             }
         }
-        Ok(())
     }
 
     pub(crate) fn produced_by(self, producer: Running<()>) -> Self {
@@ -140,13 +156,14 @@ impl Answer {
             let (columns, count) = (batch.columns(), batch.num_rows());
             let is_large = sizes::of_rows(columns, 0..count) > 2 * INLINE_VALUE_BYTES;
             self.ready = blocking_if(is_large, || rows(columns, count))?.into_iter();
-            self.memory = Some(charge);
+            (self.memory, self.received) = (Some(charge), self.received + count);
         }
         Ok(self.ready.next())
     }
 
     async fn next_slice(&mut self) -> Result<Option<Slice>> {
         let Rest::Running(slices) = &mut self.rest else { return Ok(None) };
+        self.demand.iter().for_each(|demand| _ = demand.send_replace(self.received + 1));
         if self.memory.take().is_some() && !slices.is_empty() {
             tokio::task::yield_now().await;
         }
