@@ -12,7 +12,7 @@ use ebla_gateway::{Reservation, StopSignal};
 use ebla_pgtypes::enums::element_oid;
 use ebla_pgtypes::types::{oid_of, type_of_oid};
 use ebla_schema::Column;
-use ebla_sql::{Answer, Cursor, Grouping, Prepared, Session, Status, blocking_if, sqlstate};
+use ebla_sql::{Answer, Command, Cursor, Prepared, Session, Status, blocking_if, sqlstate};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -67,20 +67,12 @@ struct Connection<'a> {
     portals: HashMap<String, Portal>,
     /// Rows that statements have committed by themselves since it was last ready.
     committed: u64,
-    /// Whether it has begun the transaction itself, and must end it before it is ready.
-    is_implicit: bool,
 }
 
 /// Serves until the client leaves or the port stops.
 pub(crate) async fn serve(wire: &mut Wire, session: Session, mut stop: StopSignal) -> Result<(), Error> {
-    let mut connection = Connection {
-        wire,
-        session,
-        statements: HashMap::new(),
-        portals: HashMap::new(),
-        committed: 0,
-        is_implicit: false,
-    };
+    let mut connection =
+        Connection { wire, session, statements: HashMap::new(), portals: HashMap::new(), committed: 0 };
     let (mut stopped, mut awaits_sync) = (std::pin::pin!(stop.requested()), false);
     connection.ready().await;
     let mut is_ready = true;
@@ -112,9 +104,8 @@ pub(crate) async fn serve(wire: &mut Wire, session: Session, mut stop: StopSigna
         }
         is_ready = matches!(tag, b'S' | b'Q');
         if is_ready {
-            // The commit of a failed transaction is a rollback.
-            if connection.is_implicit
-                && let Err(error) = connection.control("COMMIT").await
+            if connection.session.has_implicit_writes()
+                && let Err(error) = connection.commit().await
             {
                 connection.fail(error).await?;
             }
@@ -201,6 +192,13 @@ fn no_portal() -> Error {
 
 impl Connection<'_> {
     async fn ready(&mut self) {
+        self.committed = 0;
+        if let Err(error) = self.session.sync().await {
+            self.wire.report(
+                "WARNING",
+                &error.context("the transaction is committed, but its LISTEN or NOTIFY has failed"),
+            );
+        }
         let status = match self.session.status() {
             Status::Open => b'T',
             Status::Failed => b'E',
@@ -208,13 +206,6 @@ impl Connection<'_> {
         };
         if status == b'I' {
             self.hold_portals();
-        }
-        (self.committed, self.is_implicit) = (0, false);
-        if let Err(error) = self.session.sync().await {
-            self.wire.report(
-                "WARNING",
-                &error.context("the transaction is committed, but its LISTEN or NOTIFY has failed"),
-            );
         }
         report_settings(self.wire, &mut self.session);
         self.wire.send(b'Z', |out| out.push(status));
@@ -244,12 +235,16 @@ impl Connection<'_> {
     /// Runs a statement and sends its result. Gives the rest of that, unless it is a command that has none.
     async fn respond(&mut self, call: Call<'_>, is_last: bool) -> Result<Option<Cursor>, Error> {
         self.session.report(call.sql);
-        if self.is_implicit || !is_last && self.session.status() == Status::Idle {
-            Box::pin(self.group(call.prepared)).await?;
+        let command = call.prepared.statement.command();
+        let named = if let Command::Execute(name, _) = command { self.statements.get(name) } else { None };
+        let executed = named.and_then(|it| it.prepared.as_ref()).unwrap_or(call.prepared);
+        if !self.session.join(executed.statement.command(), is_last).await {
+            self.commit().await?;
         }
-        let answer = match call.prepared.statement.command() {
-            None => Some(self.run(call.prepared, call.values).await?),
-            Some(command) => Box::pin(self.command(command, call)).await?,
+        let answer = if command.is_served() {
+            Box::pin(self.command(command, call)).await?
+        } else {
+            Some(self.run(call.prepared, call.values).await?)
         };
         let (Some(mut cursor), text) = (answer.map(Cursor::from), &Formats::default()) else {
             return Ok(None);
@@ -263,20 +258,9 @@ impl Connection<'_> {
         Ok(Some(cursor))
     }
 
-    /// Makes one transaction of a message or pipeline.
-    async fn group(&mut self, prepared: &Prepared) -> Result<(), Error> {
-        match self.session.grouping(prepared).await {
-            Grouping::Begins if !self.is_implicit => {
-                self.control("BEGIN").await.map(|()| self.is_implicit = true)
-            }
-            Grouping::Alone if self.is_implicit => self.control("COMMIT").await,
-            _ => Ok(()),
-        }
-    }
-
-    /// Runs a statement that the client has not sent.
-    async fn control(&mut self, sql: &str) -> Result<(), Error> {
-        for statement in ebla_sql::parse(sql)? {
+    /// Commits the implicit transaction.
+    async fn commit(&mut self) -> Result<(), Error> {
+        for statement in ebla_sql::parse("COMMIT")? {
             Box::pin(self.run(&Prepared::direct(statement)?, &[])).await?;
         }
         Ok(())
@@ -311,6 +295,11 @@ impl Connection<'_> {
         });
     }
 
+    /// The unnamed statement stays.
+    fn deallocate_all(&mut self) {
+        self.statements.retain(|name, _| name.is_empty());
+    }
+
     fn note_committed(&mut self, answer: &Answer) {
         if self.session.status() == Status::Idle {
             self.committed += answer.changed.unwrap_or(0);
@@ -318,28 +307,18 @@ impl Connection<'_> {
     }
 
     async fn run(&mut self, prepared: &Prepared, values: &[Option<String>]) -> Result<Answer, Error> {
-        let mut answer = self.wire.attend(self.session.execute(prepared, values)).await?;
-        if self.is_implicit
-            && (matches!(answer.command, "BEGIN" | "START TRANSACTION")
-                || self.session.status() == Status::Idle)
-        {
-            (self.is_implicit, answer.warning) = (false, None);
-        }
+        let answer = self.wire.attend(self.session.execute(prepared, values)).await?;
         self.note_committed(&answer);
         let depth = self.session.savepoint_count();
         match answer.command {
             "COMMIT" => self.hold_portals(),
-            "CLOSE CURSOR ALL" | "DISCARD ALL" => self.portals.clear(),
+            "DISCARD ALL" => {
+                self.portals.clear();
+                self.deallocate_all();
+            }
             "ROLLBACK" => self.portals.retain(|_, portal| portal.is_held || portal.depth < depth),
             "RELEASE" => self.portals.values_mut().for_each(|portal| portal.depth = portal.depth.min(depth)),
             _ => {}
-        }
-        if matches!(answer.command, "DEALLOCATE" | "DEALLOCATE ALL" | "DISCARD ALL") {
-            let removed =
-                self.statements.extract_if(|name, _| !name.is_empty() && prepared.deallocates(name)).count();
-            if removed == 0 && answer.command == "DEALLOCATE" {
-                return Err(no_statement());
-            }
         }
         Ok(answer)
     }

@@ -1,17 +1,17 @@
 //! The parameters of a statement. Their values become constants of its plan, and are never parsed as SQL.
 
-use crate::error::{Result, bad_query, refuse_if};
-use crate::limits::{HINT_DIMENSIONS_MAX, INLINE_TEXT_BYTES, PARAMETERS_MAX};
+pub(crate) use crate::syntax::index_of;
+
+use crate::error::{Result, bad_query};
+use crate::limits::{HINT_DIMENSIONS_MAX, INLINE_TEXT_BYTES};
 use crate::syntax::Clauses;
-use crate::syntax::walk::visit_expressions;
 use crate::text::{array, output, unquoted};
-use datafusion::sql::sqlparser::ast::{Expr, Statement, Value};
+use datafusion::sql::sqlparser::ast::{Expr, Value};
 use ebla_pgtypes::containers::{dimension_count, literal_dimensions, with_dimensions};
 use ebla_pgtypes::types::{array_of, named};
 use ebla_pgtypes::{Context, Style, common_type, input};
 use ebla_schema::{Datum, Type};
 use serde_json::value::RawValue;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// What every query of a statement is bound with, beside its tree.
@@ -58,37 +58,10 @@ pub(crate) fn are_plainly_valid(types: &[Type], values: &[Option<String>], style
     })
 }
 
-/// `$1` has the index 0.
-pub(crate) fn index_of(name: &str) -> Option<usize> {
-    name.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1).filter(|index| *index < PARAMETERS_MAX)
-}
-
-fn name(expr: &Expr) -> Option<&str> {
-    let Expr::Value(value) = expr else { return None };
-    if let Value::Placeholder(name) = &value.value { Some(name) } else { None }
-}
-
 /// The index of the parameter that `expr` is.
 pub(crate) fn index(expr: &Expr) -> Option<usize> {
-    index_of(name(expr)?)
-}
-
-/// The highest number of a parameter.
-pub(crate) fn count(statement: &Statement) -> Result<usize> {
-    // Its parameters are those of the statement within it.
-    refuse_if(matches!(statement, Statement::Prepare { .. }), "PREPARE")?;
-    let mut count = 0;
-    let malformed = visit_expressions(statement, |expr| {
-        match (name(expr), index(expr)) {
-            (Some(name), None) => {
-                return ControlFlow::Break(format!("there is no parameter {name}: write $1, $2 and so on"));
-            }
-            (_, Some(index)) => count = count.max(index + 1),
-            (None, None) => {}
-        }
-        ControlFlow::Continue(())
-    });
-    malformed.break_value().map_or(Ok(count), |message| Err(bad_query("42P02", message)))
+    let Expr::Value(value) = expr else { return None };
+    if let Value::Placeholder(name) = &value.value { index_of(name) } else { None }
 }
 
 /// The hint for a value whose type has this name in a request.

@@ -2,19 +2,17 @@
 
 use crate::answer::Answer;
 use crate::binder::Purpose;
-use crate::error::{Result, refuse_if, unsupported};
+use crate::error::{Result, unsupported};
 use crate::fast_path::candidates;
 use crate::fast_path::lookup::Lookup;
-use crate::parameters::{self, Parameters};
+use crate::parameters::Parameters;
 use crate::run::Run;
 use crate::settings::LENIENT;
-use crate::syntax::commands::Command;
-use crate::syntax::{Statement, folded, string_of};
-use crate::write::{Parts, Write, is_write};
-use datafusion::sql::sqlparser::ast::{self, Query};
+use crate::syntax::definitions::Ddl;
+use crate::syntax::{Command, Setting, Statement};
+use crate::write::{Parts, Write};
 use ebla_client::Error;
 use ebla_pgtypes::Style;
-use ebla_pgtypes::strings::parse_boolean;
 use ebla_pgtypes::types::{array_of, base};
 use ebla_schema::{Column, Type};
 use std::sync::Arc;
@@ -40,7 +38,7 @@ impl Prepared {
     /// `BAD_QUERY` for a malformed parameter.
     pub fn direct(statement: Statement) -> Result<Self, Error> {
         Ok(Self {
-            parameters: vec![Type::Text; parameter_count(&statement)?],
+            parameters: vec![Type::Text; statement.parameter_count()?],
             columns: Arc::default(),
             statement,
             lookup: None,
@@ -51,18 +49,7 @@ impl Prepared {
     /// Whether it returns rows. Those of a query may have no columns.
     #[must_use]
     pub fn returns_rows(&self) -> bool {
-        let tree = &*self.statement.tree;
-        self.statement.command.is_none()
-            && (!self.columns.is_empty() || matches!(tree, ast::Statement::Query(_)) && !is_write(tree))
-    }
-
-    /// Whether running it removes the prepared statement of this name.
-    #[must_use]
-    pub fn deallocates(&self, prepared: &str) -> bool {
-        match &*self.statement.tree {
-            ast::Statement::Deallocate { name, .. } => [prepared, "all"].contains(&folded(name).as_str()),
-            other => matches!(other, ast::Statement::Discard { .. }),
-        }
+        self.statement.command.returns_rows(self.columns.len())
     }
 
     pub(crate) fn with_values(&self, values: &[Option<String>]) -> Parameters {
@@ -92,32 +79,28 @@ impl Prepared {
         statement: Statement,
         mut types: Vec<Option<Type>>,
     ) -> Result<Self> {
-        types.resize(types.len().max(parameter_count(&statement)?), None);
+        types.resize(types.len().max(statement.parameter_count()?), None);
         let types = types.iter().map(|kind| kind.as_ref().map_or(Type::Unknown, base)).collect();
         let hints = std::mem::take(&mut run.parameters.hints);
         run.parameters =
             Parameters { types, hints, clauses: statement.clauses.clone(), ..Parameters::default() };
-        let columns = match &*statement.tree {
-            ast::Statement::Insert(ast::Insert { source: Some(query), .. })
-                if matches!(statement.command(), Some(Command::CreateAs { .. })) =>
-            {
+        let columns = match statement.command() {
+            Command::Query(query) | Command::Declare(_, query) => {
                 run.describe(query, Purpose::Result).await?.columns
             }
-            _ if statement.command().is_some_and(|command| !matches!(command, Command::Declare(_))) => {
-                Vec::new()
+            Command::Define(it) if let Ddl::CreateAs(table) = &it.ddl => {
+                run.describe(&table.query, Purpose::Result).await?.columns
             }
-            tree if let Some(parts) = Parts::of(tree)? => Box::pin(parts.describe(&mut run)).await?,
-            tree if is_write(tree) => Write::new(&mut run, tree.clone()).await?.describe(&mut run).await?,
-            ast::Statement::Query(query) => run.describe(query, Purpose::Result).await?.columns,
-            ast::Statement::ShowVariable { variable } => {
-                run.caller.clone().unwrap_or_default().settings.show(variable)?.columns.to_vec()
+            Command::Write(write) => Write::new(&mut run, write).await?.describe(&mut run).await?,
+            Command::Compound(compound) => Box::pin(Parts::of(compound)?.describe(&mut run)).await?,
+            Command::Explain { query, .. } => {
+                run.describe(query, Purpose::Result).await.map(|_| vec![plan_column()])?
             }
-            other => match explained(other)? {
-                Some((query, _)) => {
-                    run.describe(&query, Purpose::Result).await.map(|_| vec![plan_column()])?
-                }
-                None => Vec::new(),
-            },
+            Command::Setting(Setting::Show(name)) => {
+                run.caller.clone().unwrap_or_default().settings.show(name)?.columns.to_vec()
+            }
+            Command::UnsupportedForm(what) => return Err(unsupported(what)),
+            _ => Vec::new(),
         };
         let takes_json = run.reading.settings.is_on(LENIENT) || run.tables().any(|table| table.has_lists());
         let described = |kind: &Type| match kind {
@@ -129,7 +112,7 @@ impl Prepared {
         let parameters = run.parameters.types.iter().map(described).collect();
         let table = candidates::table_of(&statement).and_then(|name| run.tables().find(|it| it.name == name));
         Ok(Self {
-            lookup: table.and_then(|table| Lookup::of(&statement.tree, table)),
+            lookup: table.and_then(|table| Lookup::of(statement.command.query()?, table)),
             parameters,
             columns: columns.into(),
             statement,
@@ -138,39 +121,6 @@ impl Prepared {
     }
 }
 
-/// The parameters within `PREPARE` are not its own.
-fn parameter_count(statement: &Statement) -> Result<usize> {
-    if let Some(Command::Prepare { .. }) = statement.command() {
-        Ok(0)
-    } else {
-        parameters::count(&statement.tree)
-    }
-}
-
 pub(crate) fn plan_column() -> Column {
     Column::new("QUERY PLAN", Type::Text)
-}
-
-/// The query of an `EXPLAIN`, and whether it is to run.
-pub(crate) fn explained(statement: &ast::Statement) -> Result<Option<(Box<Query>, bool)>> {
-    let ast::Statement::Explain { analyze, statement, format, options, .. } = statement else {
-        return Ok(None);
-    };
-    let ast::Statement::Query(query) = &**statement else {
-        return Err(unsupported("EXPLAIN of anything but a query"));
-    };
-    refuse_if(format.is_some(), "this form of EXPLAIN")?;
-    let mut analyzes = *analyze;
-    for ast::UtilityOption { name, arg } in options.iter().flatten() {
-        let value =
-            arg.as_ref().map_or("on".to_owned(), |it| string_of(it).unwrap_or_else(|| it.to_string()));
-        match (&*folded(name), parse_boolean(&value)) {
-            ("analyze", Some(is_on)) => analyzes = is_on,
-            // They choose details of PostgreSQL's plans.
-            ("buffers" | "costs" | "settings" | "summary" | "timing" | "verbose" | "wal", Some(_)) => {}
-            ("format", _) if value.eq_ignore_ascii_case("text") => {}
-            _ => return Err(unsupported(format!("the option {name} {value} of EXPLAIN"))),
-        }
-    }
-    Ok(Some((query.clone(), analyzes)))
 }

@@ -2,64 +2,61 @@
 //!
 //! | File | What it holds |
 //! |---|---|
+//! | `dispatch.rs` | where each kind of statement runs, and what it does |
+//! | `implicit.rs` | the transaction of a message or pipeline |
 //! | `fast.rs` | tries them on the fast path first |
 //! | `queries.rs`, `writes.rs` | queries; writes, with their retries |
 //! | `bulk.rs` | `COPY FROM`, `TRUNCATE` and definitions |
-//! | `connection.rs` | implicit transactions, notifications and `pg_stat_activity` |
+//! | `connection.rs` | notifications and `pg_stat_activity` |
 //! | `generated.rs` | statements that a gateway generates |
 //! | `commands.rs` | cursors, the arguments of `EXECUTE`, `LOCK` and maintenance |
 
 mod bulk;
 mod commands;
 mod connection;
+mod dispatch;
 mod fast;
 mod generated;
+mod implicit;
 mod queries;
 mod writes;
 
-pub use connection::Grouping;
 pub use generated::TABLE_PARAMETER;
 
 use crate::answer::Answer;
-use crate::binder::Purpose;
-use crate::effects::channels;
+use crate::catalog::long_names;
 use crate::engine::Engine;
-use crate::error::{DEADLOCK, Failure, Result, bad_query, panicked, refuse_if, unsupported};
+use crate::error::{Failure, Result, bad_query, unsupported};
 use crate::fast_path::FastPath;
-use crate::governor::scratch;
-use crate::governor::statement::{Idle, Terms, is_probe};
+use crate::governor::statement::Terms;
 use crate::limits::{IDLE_LOCKS_TIMEOUT, INLINE_TEXT_BYTES};
-use crate::locks::{Locker, Locks};
+use crate::locks::Locks;
 use crate::pages::Page;
 use crate::parameters::{Parameters, are_plainly_valid};
-use crate::prepared::{Prepared, explained, plan_column};
+use crate::prepared::Prepared;
 use crate::read::{Confinement, Reading};
+use crate::run::Run;
 use crate::run::caller::Status;
-use crate::run::{Run, truncate_long_names};
 use crate::settings::{
-    AT, BOUNDED, FOREVER, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT, LENIENT, PARTIAL, Settings, TIMEOUT,
+    AT, BOUNDED, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT, LENIENT, PARTIAL, Settings, TIMEOUT,
 };
-use crate::syntax::commands::Command;
-use crate::syntax::{Statement, parse, parse_lenient};
+use crate::syntax::{Statement, parse_lenient, parse_truncating};
 use crate::table::Table;
 use crate::transaction::{State, Transaction};
 use crate::write::changes::Progress;
-use crate::write::commit::{Commit, Scope};
 use crate::write::copy::CopyInput;
-use crate::write::is_write;
 use bytes::Bytes;
 use datafusion::common::runtime::SpawnedTask;
-use datafusion::sql::sqlparser::ast;
 use ebla_client::{Client, Error, v1};
 use ebla_pgtypes::Context;
 use ebla_pgtypes::session::Session as _;
-use ebla_schema::{Datum, Type};
-use futures::FutureExt as _;
+use ebla_schema::Type;
 use futures::future::BoxFuture;
-use std::collections::HashMap;
+use futures::{FutureExt as _, TryFutureExt as _};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use tokio::sync::{Mutex, Notify, oneshot};
+use std::time::Duration;
+use tokio::sync::Notify;
 
 /// The settings and the transaction of one caller.
 pub struct Session {
@@ -127,19 +124,9 @@ impl Session {
         let activity = self.activity().cloned().inspect(|it| it.begin_request(&request.sql));
         self.set(LENIENT, "on")?;
         let statement = self.parse_one(&request.sql).await?;
-        let is_control =
-            State::default().control(&statement.tree)?.is_some_and(|answer| answer.columns.is_empty());
-        refuse_if(is_control, "a transaction or setting outside of the Postgres port")?;
-        let needs_connection = !matches!(
-            statement.command(),
-            None | Some(
-                Command::Define(_)
-                    | Command::CreateAs { .. }
-                    | Command::Maintain { .. }
-                    | Command::Refresh(_)
-            )
-        );
-        refuse_if(needs_connection, "COPY, PREPARE, LOCK or a cursor outside of the Postgres port")?;
+        if let Some(kind) = statement.command.needs_connection() {
+            return Err(unsupported(format!("{kind} outside of the Postgres port")).into());
+        }
         (self.page, self.ago_ms, self.reports_timestamp) = (Page::of(&request)?, request.ago_ms, true);
         let at = self.page.as_ref().map(|page| page.ts).filter(|ts| *ts > 0).unwrap_or(request.at_ts);
         for (name, value) in [
@@ -159,7 +146,7 @@ impl Session {
         tokio::select! {
             answer = self.execute(&prepared, &values) => answer.map(|it| it.with_activity(activity)),
             // The caller of a write must learn its outcome.
-            refusal = token_end, if only_reads(&prepared.statement.tree) => Err(refusal),
+            refusal = token_end, if prepared.statement.command.only_reads() => Err(refusal),
         }
     }
 
@@ -175,10 +162,11 @@ impl Session {
         self.state.savepoint_count()
     }
 
-    /// Fails the open transaction. The caller must do that after every error.
+    /// Fails the transaction of `BEGIN`, or rolls back an implicit one. The caller must do that after every error.
     pub async fn fail(&mut self) {
+        let locks = self.locks();
         self.state.fail();
-        self.settle(self.locks()).await;
+        self.settle(locks).await;
         self.release_advisory_locks().await;
     }
 
@@ -259,20 +247,27 @@ impl Session {
     /// Parses statements within the session's timeout. A cancel request applies too.
     ///
     /// # Errors
-    /// Those of [`parse`], and `TIMED_OUT`.
+    /// Those of [`crate::parse`], and `TIMED_OUT`.
     pub async fn parse(&self, sql: &str) -> Result<Vec<Statement>, Error> {
-        let is_lenient = self.is_lenient();
-        let parse = if is_lenient { parse_lenient } else { parse };
-        let mut statements = if sql.len() <= INLINE_TEXT_BYTES {
-            parse(sql)?
-        } else {
-            let sql = sql.to_owned();
-            self.terms(true).start(|_| async move { parse(&sql).map_err(Failure) }.boxed()).end().await?
-        };
-        if !is_lenient {
-            self.terms(true).wait_for(truncate_long_names(&mut statements, &self.client).boxed()).await?;
+        let statements = self.parse_truncating(sql, HashSet::new()).await?;
+        let long: HashSet<_> = statements.iter().flat_map(|it| &it.long_names).cloned().collect();
+        if long.is_empty() || self.is_lenient() {
+            return Ok(statements);
         }
-        Ok(statements)
+        drop(statements);
+        let tables = self.terms(true).wait_for(self.client.admin().list_tables().err_into().boxed()).await?;
+        self.parse_truncating(sql, long_names::unknown(long, &tables)).await
+    }
+
+    async fn parse_truncating(&self, sql: &str, names: HashSet<String>) -> Result<Vec<Statement>, Error> {
+        let is_lenient = self.is_lenient();
+        let parse =
+            move |sql: &str| if is_lenient { parse_lenient(sql) } else { parse_truncating(sql, &names) };
+        if sql.len() <= INLINE_TEXT_BYTES {
+            return parse(sql);
+        }
+        let sql = sql.to_owned();
+        Ok(self.terms(true).start(|_| async move { parse(&sql).map_err(Failure) }.boxed()).end().await?)
     }
 
     /// Finds the types of a statement's columns, and of the parameters that `types` leaves open.
@@ -285,7 +280,7 @@ impl Session {
         types: Vec<Option<Type>>,
     ) -> BoxFuture<'_, Result<Prepared, Error>> {
         Box::pin(async move {
-            self.state.admit(&statement.tree)?;
+            self.state.admit(statement.command())?;
             let (start, caller) = (statement.start, Some(self.state.caller.describing()));
             // The caller counts the statements that it keeps.
             let statement = Statement { _memory: None, ..statement };
@@ -307,7 +302,7 @@ impl Session {
     /// # Errors
     /// Those of the types' input functions, or that of a failed transaction.
     pub async fn bind(&mut self, prepared: &Prepared, values: &[Option<String>]) -> Result<(), Error> {
-        self.state.admit(&prepared.statement.tree)?;
+        self.state.admit(prepared.statement.command())?;
         if are_plainly_valid(&prepared.parameters, values, self.state.settings().style()) {
             return Ok(());
         }
@@ -331,131 +326,15 @@ impl Session {
         }
         (self.lock_expiry, self.fast_path) = (None, None);
         let locks = self.locks();
-        let answer = self.dispatch(prepared, values).await;
+        let answer = self.schedule(prepared, values).await;
         self.settle(locks).await;
         self.release_advisory_locks().await;
         Ok(answer?)
     }
 
-    async fn dispatch(&mut self, prepared: &Prepared, values: &[Option<String>]) -> Result<Answer> {
-        if let ast::Statement::Set(ast::Set::SetTransaction { snapshot: Some(name), .. }) =
-            &*prepared.statement.tree
-        {
-            self.state.admit(&prepared.statement.tree)?;
-            return self.import_snapshot(name.value.clone().into_string().unwrap_or_default()).boxed().await;
-        }
-        if let Some(request) = channels::Request::of(&prepared.statement.tree) {
-            self.state.admit(&prepared.statement.tree)?;
-            request.check(&self.client, &self.state.caller.backend.channels).boxed().await?;
-        }
-        if let Some(answer) = self.state.control(&prepared.statement.tree)? {
-            return Ok(answer);
-        }
-        metrics::counter!("ebla_sql_statements_total").increment(1);
-        if let Some(Command::Maintain { tag, tables }) = prepared.statement.command() {
-            return self.terms(true).wait_for(self.maintain(tag, tables)).boxed().await;
-        }
-        self.state.note_query();
-        self.state.caller.backend.begin_statement().await;
-        // A cancel request counts from here on, also if the fast path gives up.
-        let (began, cancelled) = (Instant::now(), self.canceller().notified_owned());
-        if let Some(answer) = self.run_fast(prepared, values).await? {
-            metrics::counter!("ebla_sql_fast_path_total").increment(1);
-            return Ok(answer);
-        }
-        self.state.transaction.iter_mut().for_each(|open| open.has_planned = true);
-        // The statements in the slots may be waiting for its locks.
-        let skips_queue =
-            is_probe(&prepared.statement.tree) || self.locks().is_some_and(|locks| locks.are_held());
-        let terms = Terms { spent: began.elapsed(), cancelled, ..self.terms(skips_queue) };
-        match prepared.statement.command() {
-            // Each `FETCH` has a timeout and can be cancelled. In between, the query only waits.
-            Some(Command::Declare(_)) => {
-                let never = Arc::new(Notify::new()).notified_owned();
-                let lasting = Terms { timeout: FOREVER, cancelled: never, ..self.terms(skips_queue) };
-                terms.wait_for(self.until_interrupted(prepared, values, lasting)).await
-            }
-            _ => self.until_interrupted(prepared, values, terms).await,
-        }
-    }
-
-    async fn import_snapshot(&mut self, name: String) -> Result<Answer> {
-        let now = self.terms(true).wait_for(self.begin().time_of_cluster()).await?;
-        self.state.import_snapshot(&name, now).map(|()| Answer::done("SET"))
-    }
-
     fn terms(&self, skips_queue: bool) -> Terms {
         let (timeout, cancelled) = (self.state.settings().timeout(), self.canceller().notified_owned());
         Terms { engine: Arc::clone(&self.engine), timeout, spent: Duration::ZERO, cancelled, skips_queue }
-    }
-
-    /// The copy in which a statement runs. The transaction counts as failed until the copy's state comes back.
-    fn fork(&mut self, parameters: Parameters) -> Self {
-        let state = self.state.clone();
-        if let Some(open) = &mut self.state.transaction {
-            (open.changes, open.has_failed) = (Arc::default(), true);
-        }
-        Self {
-            state,
-            cancel: self.canceller(),
-            page: self.page.take(),
-            input: self.input.take(),
-            ago_ms: self.ago_ms,
-            parameters,
-            table_parameter: self.table_parameter.take(),
-            confinement: self.confinement.clone(),
-            engine: Arc::clone(&self.engine),
-            client: self.client.clone(),
-            reported: None,
-            progress: Progress::default(),
-            lock_expiry: None,
-            fast_path: None,
-            reports_timestamp: self.reports_timestamp,
-            recent_keys: HashMap::new(),
-        }
-    }
-
-    fn until_interrupted<'a>(
-        &'a mut self,
-        prepared: &'a Prepared,
-        values: &'a [Option<String>],
-        terms: Terms,
-    ) -> BoxFuture<'a, Result<Answer>> {
-        Box::pin(async move {
-            let Statement { tree, start, .. } = &prepared.statement;
-            let parameters = prepared.with_values(values);
-            let (columns, statement) = (Arc::clone(&prepared.columns), prepared.statement.clone());
-            let copy = Prepared { parameters: Vec::new(), columns, statement, lookup: None, style: None };
-            let fork = Arc::new(Mutex::new(self.fork(parameters)));
-            let (mut session, (sender, mut answered)) =
-                (Arc::clone(&fork).lock_owned().await, oneshot::channel());
-            let mut running = terms.start(|idle| {
-                Box::pin(async move {
-                    let answer = session.run_with_locks(&copy, idle.clone()).await?;
-                    drop((session, copy));
-                    answer.deliver(sender, idle).await
-                })
-            });
-            let ended = tokio::select! {
-                biased;
-                Ok(answer) = &mut answered => Ok(answer.produced_by(running)),
-                ended = running.end() => match ended {
-                    Err(failure) if only_reads(tree) => {
-                        return Err(failure.at(start.line, start.column));
-                    }
-                    ended if answered.is_terminated() => Err(ended.err().unwrap_or_else(panicked)),
-                    // The caller must learn what an interrupted write has changed, so it waits for its end.
-                    ended => answered.await.map_err(|_| ended.err().unwrap_or_else(panicked)),
-                },
-            };
-            let mut fork = fork.lock().await;
-            std::mem::swap(&mut self.state, &mut fork.state);
-            // A `COMMIT` that fails in the queue ends its transaction too.
-            if ended.is_err() && matches!(**tree, ast::Statement::Commit { .. }) {
-                self.state.end(false);
-            }
-            ended.map_err(|failure| fork.progress.explain(failure.at(start.line, start.column)))
-        })
     }
 
     fn begin(&self) -> Run {
@@ -488,111 +367,4 @@ impl Session {
             ..Run::of(&self.engine, Arc::new(reading))
         }
     }
-
-    /// Outside of `BEGIN`, the locks end with the statement, and the victim of a deadlock runs again.
-    async fn run_with_locks(&mut self, prepared: &Prepared, idle: Idle) -> Result<Answer> {
-        let (open, clock) = (self.state.transaction.as_ref(), self.state.caller.clock.clone());
-        let (locks, statement) = (self.locks().unwrap_or_default(), open.map_or(1, |open| open.statements));
-        let memory = open.map(|open| open.memory.clone()).unwrap_or_default();
-        let locker =
-            Locker { owner: self.state.caller.backend.owner.clone(), locks, memory, statement, idle, clock };
-        let retries = open.is_none() && !self.state.settings().is_on(PARTIAL);
-        loop {
-            let answer = self.run(prepared, &locker).await;
-            if self.state.transaction.is_none() {
-                locker.locks.release_after(0).await;
-            }
-            match answer {
-                Err(failure)
-                    if retries
-                        && failure.is(DEADLOCK)
-                        && !self.state.caller.backend.has_advisory_locks().await =>
-                {
-                    scratch::remove_constants(usize::MAX)
-                }
-                // The transaction may go on after `ROLLBACK TO`.
-                Err(_) if self.savepoint_count() > 0 => {
-                    return self.begin().ensure_snapshot().await.and(answer);
-                }
-                answer => return answer,
-            }
-        }
-    }
-
-    /// Only these statements run. The engine sees nothing but queries.
-    async fn run(&mut self, prepared: &Prepared, locker: &Locker) -> Result<Answer> {
-        let statement = &*prepared.statement.tree;
-        if self.state.changes().draft.has_temporary() || !self.state.settings().searches_public() {
-            self.begin().check_names(statement).boxed().await?;
-        }
-        if let Some((query, analyzes)) = explained(statement)? {
-            let mut run = Run { locker: analyzes.then(|| locker.clone()), ..self.begin() };
-            let plan = run.plan(&query, Purpose::Result).await?.plan;
-            run.ensure_snapshot().await?;
-            let lines = run
-                .explain(plan, analyzes)
-                .await?
-                .lines()
-                .map(|line| vec![Datum::Text(line.to_owned().into())])
-                .collect();
-            return Ok(Answer::of("EXPLAIN", [plan_column()], lines).with_statistics(&run.reading));
-        }
-        match statement {
-            _ if let Some(Command::CopyFrom(_)) = prepared.statement.command() => {
-                self.copy(statement, locker).boxed().await
-            }
-            _ if let Some(Command::Define(_) | Command::CreateAs { .. }) = prepared.statement.command() => {
-                self.define(&prepared.statement, locker).boxed().await
-            }
-            _ if let Some(Command::Lock { tables, waits }) = prepared.statement.command() => {
-                self.lock(tables, *waits, locker).boxed().await
-            }
-            _ if let Some(Command::Refresh(view)) = prepared.statement.command() => {
-                self.refresh(view).boxed().await
-            }
-            ast::Statement::Truncate(statement) => self.truncate(statement, locker).boxed().await,
-            _ if is_write(statement) => self.write(prepared, locker).await,
-            ast::Statement::Query(query) => prepared.check_columns(
-                self.select(query, locker, matches!(prepared.statement.command(), Some(Command::Declare(_))))
-                    .await?,
-            ),
-            ast::Statement::Commit { chain, .. } => {
-                let reading = self.begin().reading;
-                // The transaction becomes an implicit one, so an error ends it.
-                self.state.transaction = None;
-                // The commit checks them anyway, but after the definitions.
-                if !reading.uncommitted.draft.is_empty() {
-                    Run { locker: Some(locker.clone()), ..Run::of(&self.engine, Arc::clone(&reading)) }
-                        .check_deferred(true)
-                        .boxed()
-                        .await?;
-                }
-                let commit = Commit {
-                    changes: &reading.uncommitted,
-                    reading: &reading,
-                    locker,
-                    scope: Scope::Transaction,
-                };
-                commit.run_in_session(&mut self.state.temporary, &mut self.progress).await?;
-                Ok(self.state.finish(true, *chain))
-            }
-            ast::Statement::CreateView(_) | ast::Statement::CreateIndex(_) | ast::Statement::Drop { .. } => {
-                self.define(&prepared.statement, locker).boxed().await
-            }
-            other => {
-                let text = other.to_string();
-                Err(unsupported(
-                    text.split(' ')
-                        .take(3)
-                        .take_while(|word| word.bytes().all(|byte| byte.is_ascii_uppercase()))
-                        .collect::<Vec<_>>()
-                        .join(" "),
-                ))
-            }
-        }
-    }
-}
-
-fn only_reads(statement: &ast::Statement) -> bool {
-    matches!(statement, ast::Statement::Query(_) | ast::Statement::Explain { .. }) && !is_write(statement)
 }

@@ -4,7 +4,7 @@
 //! and a lost connection have nothing to undo.
 //!
 //! Outside of `BEGIN`, the statements of one message or pipeline share `now()` and local settings, and an error undoes
-//! their settings. The gateway begins a transaction at the first write that others follow.
+//! their settings. They have a [`Transaction`] only while they need one.
 
 use crate::answer::Answer;
 use crate::effects::Mark;
@@ -15,17 +15,30 @@ use crate::locks::Locks;
 use crate::read::read_set::Reads;
 use crate::run::caller::{Caller, Status};
 use crate::settings::{Saved, Settings};
-use crate::syntax::folded;
+use crate::syntax::{Command, Control, folded};
 use crate::write::changes::Changes;
 use crate::write::memory::WriteMemory;
-use datafusion::sql::sqlparser::ast::{CloseCursor, DiscardObject, Ident, Statement};
+use datafusion::sql::sqlparser::ast::{DiscardObject, Ident};
 use ebla_client::{Hlc, Reason};
 use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+/// What has begun a transaction. It can only advance.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(crate) enum Block {
+    /// A message or pipeline that has not written. It ends without a commit.
+    #[default]
+    Reading,
+    /// One that has.
+    Writing,
+    /// `BEGIN`.
+    Explicit,
+}
+
 #[derive(Clone, Default)]
 pub(crate) struct Transaction {
+    pub(crate) block: Block,
     pub(crate) changes: Arc<Changes>,
     pub(crate) locks: Arc<Locks>,
     pub(crate) memory: WriteMemory,
@@ -54,7 +67,7 @@ struct Savepoint {
 #[derive(Clone, Default)]
 pub(crate) struct State {
     pub(crate) caller: Caller,
-    /// None in an implicit transaction.
+    /// None while a statement commits by itself.
     pub(crate) transaction: Option<Transaction>,
     /// What each transaction begins with: a draft of the temporary tables.
     pub(crate) temporary: Arc<Changes>,
@@ -69,6 +82,10 @@ impl State {
         self.transaction
             .as_ref()
             .map_or(Status::Idle, |open| if open.has_failed { Status::Failed } else { Status::Open })
+    }
+
+    pub(crate) fn block(&self) -> Option<Block> {
+        self.transaction.as_ref().map(|open| open.block)
     }
 
     pub(crate) fn settings(&self) -> Settings {
@@ -95,16 +112,20 @@ impl State {
         self.caller.age = now - *self.began.get_or_insert(now);
         if let Some(open) = &mut self.transaction {
             open.statements += 1;
-            self.caller.settings.note_query();
+            // Unlike in PostgreSQL, a `BEGIN` after the reads of its message can still set modes.
+            if open.block != Block::Reading {
+                self.caller.settings.note_query();
+            }
         }
     }
 
-    fn begin(&mut self) {
+    pub(crate) fn begin(&mut self, block: Block) {
         self.began.get_or_insert_with(Instant::now);
-        self.transaction.get_or_insert_with(|| Transaction {
+        let open = self.transaction.get_or_insert_with(|| Transaction {
             changes: Arc::clone(&self.temporary),
             ..Transaction::default()
         });
+        open.block = open.block.max(block);
     }
 
     /// Ends the transaction, whether it is implicit or not.
@@ -116,27 +137,29 @@ impl State {
 
     /// An error undoes the effects since the last savepoint, and ends an implicit transaction.
     pub(crate) fn fail(&mut self) {
-        let Some(open) = &mut self.transaction else { return self.end(false) };
+        let Some(open) = self.transaction.as_mut().filter(|open| open.block == Block::Explicit) else {
+            return self.end(false);
+        };
         open.has_failed = true;
         self.caller.backend.roll_back(open.savepoints.last().map(|it| it.effects).unwrap_or_default());
     }
 
     /// Completes `COMMIT` or `ROLLBACK`. `AND CHAIN` begins a transaction with the same modes.
-    pub(crate) fn finish(&mut self, commits: bool, chains: bool) -> Answer {
+    pub(crate) fn finish(&mut self, commits: bool, chained: Option<Block>) -> Answer {
         let before = self.settings();
         self.end(commits);
-        if chains {
-            self.begin();
+        if let Some(block) = chained {
+            self.begin(block);
             self.caller.settings.copy_modes(&before);
         }
         Answer::done(if commits { "COMMIT" } else { "ROLLBACK" })
     }
 
     /// A failed transaction takes only the statements that roll it back.
-    pub(crate) fn admit(&self, statement: &Statement) -> Result<()> {
-        if self.status() == Status::Failed
-            && !matches!(statement, Statement::Commit { .. } | Statement::Rollback { .. })
-        {
+    pub(crate) fn admit(&self, command: &Command) -> Result<()> {
+        let rolls_back =
+            matches!(command, Command::Transaction(Control::Rollback { .. } | Control::RollbackTo(_)));
+        if self.status() == Status::Failed && !rolls_back && !command.is_commit() {
             return Err(failure(
                 Reason::BadRequest,
                 "25P02",
@@ -144,51 +167,6 @@ impl State {
             ));
         }
         Ok(())
-    }
-
-    /// Runs a statement that needs no server. None for all others.
-    pub(crate) fn control(&mut self, statement: &Statement) -> Result<Option<Answer>> {
-        self.admit(statement)?;
-        let (status, settings, channels) =
-            (self.status(), &self.caller.settings, &self.caller.backend.channels);
-        let command = match statement {
-            Statement::StartTransaction { modes, begin, .. } => {
-                settings.set_modes(modes, false)?;
-                self.begin();
-                let answer = Answer::done(if *begin { "BEGIN" } else { "START TRANSACTION" });
-                return Ok(Some(answer.with_warning((status == Status::Open).then(in_transaction))));
-            }
-            Statement::Savepoint { name } => self.save(name).map(|()| "SAVEPOINT")?,
-            Statement::ReleaseSavepoint { name } => self.release(name).map(|()| "RELEASE")?,
-            Statement::Rollback { savepoint: Some(name), .. } => self.restore(name).map(|()| "ROLLBACK")?,
-            Statement::Commit { .. } if status == Status::Open => return Ok(None),
-            Statement::Commit { chain, .. } | Statement::Rollback { chain, .. } => {
-                let is_idle = status == Status::Idle;
-                if is_idle && *chain {
-                    return Err(no_transaction());
-                }
-                let answer = self.finish(is_idle && matches!(statement, Statement::Commit { .. }), *chain);
-                return Ok(Some(answer.with_warning(is_idle.then(no_transaction))));
-            }
-            Statement::Set(set) => settings.run_set(set).map(|()| "SET")?,
-            Statement::Reset(reset) => settings.reset(&reset.reset).map(|()| "RESET")?,
-            Statement::ShowVariable { variable } => return settings.show(variable).map(Some),
-            Statement::Discard { object_type } => self.discard(*object_type)?,
-            Statement::Deallocate { name, .. } if folded(name) == "all" => "DEALLOCATE ALL",
-            Statement::Deallocate { .. } => "DEALLOCATE",
-            Statement::Close { cursor: CloseCursor::All } => "CLOSE CURSOR ALL",
-            Statement::LISTEN { channel } => {
-                channels.request(Request::Listen(folded(channel))).map(|()| "LISTEN")?
-            }
-            Statement::UNLISTEN { channel } => channels
-                .request(Request::Unlisten((channel.to_string() != "*").then(|| folded(channel))))
-                .map(|()| "UNLISTEN")?,
-            Statement::NOTIFY { channel, payload } => channels
-                .request(Request::Notify(folded(channel), payload.clone().unwrap_or_default()))
-                .map(|()| "NOTIFY")?,
-            _ => return Ok(None),
-        };
-        Ok(Some(Answer::done(command)))
     }
 
     /// `SET TRANSACTION SNAPSHOT`, at this time of the cluster.
@@ -216,7 +194,7 @@ impl State {
     }
 
     /// A session keeps no plans.
-    fn discard(&mut self, object: DiscardObject) -> Result<&'static str> {
+    pub(crate) fn discard(&mut self, object: DiscardObject) -> Result<&'static str> {
         if let (DiscardObject::ALL | DiscardObject::SEQUENCES, Ok(mut drawn)) =
             (object, self.caller.backend.drawn.try_lock())
         {
@@ -244,7 +222,7 @@ impl State {
         })
     }
 
-    fn save(&mut self, name: &Ident) -> Result<()> {
+    pub(crate) fn save(&mut self, name: &Ident) -> Result<()> {
         let open = self.transaction.as_mut().ok_or_else(no_transaction)?;
         refuse_if(
             open.savepoints.len() >= SAVEPOINTS_MAX,
@@ -273,13 +251,13 @@ impl State {
         Ok(())
     }
 
-    fn release(&mut self, name: &Ident) -> Result<()> {
+    pub(crate) fn release(&mut self, name: &Ident) -> Result<()> {
         let open = self.transaction.as_mut().ok_or_else(no_transaction)?;
         self.caller.settings.release(&open.unwind(name)?.settings);
         Ok(())
     }
 
-    fn restore(&mut self, name: &Ident) -> Result<()> {
+    pub(crate) fn restore(&mut self, name: &Ident) -> Result<()> {
         let open = self.transaction.as_mut().ok_or_else(no_transaction)?;
         let savepoint = open.unwind(name)?;
         self.caller.settings.restore(&savepoint.settings);
@@ -292,6 +270,11 @@ impl State {
 }
 
 impl Transaction {
+    /// Whether it has neither a snapshot nor a row lock.
+    pub(crate) async fn holds_nothing(&self) -> bool {
+        self.snapshot.get().is_none() && self.locks.held().await.tables().is_empty()
+    }
+
     /// The last statement whose locks it still needs. An error releases those since the last savepoint.
     pub(crate) fn last_valid_statement(&self) -> u64 {
         if self.has_failed { self.savepoints.last().map_or(0, |it| it.statements) } else { self.statements }

@@ -3,7 +3,7 @@
 
 use crate::error::{Result, bad_query};
 use crate::settings::StoredStyle;
-use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, SelectItem, SetExpr, Statement};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, SelectItem, SetExpr};
 use ebla_client::v1;
 use ebla_pgtypes::Context;
 use ebla_schema::{Column, Type};
@@ -64,10 +64,9 @@ impl View {
     }
 
     pub(crate) fn query(&self) -> Result<Box<Query>> {
-        match crate::syntax::parse_stored(&self.sql)? {
-            Some(Statement::Query(query)) => Ok(query),
-            _ => Err(bad_query("42P17", format!("view {:?} holds no query: create it again", self.name))),
-        }
+        crate::syntax::parse_stored(&self.sql)?.ok_or_else(|| {
+            bad_query("42P17", format!("view {:?} holds no query: create it again", self.name))
+        })
     }
 
     /// The context in which its literals are read.

@@ -17,10 +17,10 @@ impl Connection<'_> {
     pub(super) fn columns_of(&self, parsed: &Parsed) -> Option<Arc<[Column]>> {
         let own = parsed.prepared.as_ref()?;
         let prepared = match own.statement.command() {
-            Some(Command::Fetch { name, returns_rows: true, .. }) => {
+            Command::Fetch { name, returns_rows: true, .. } => {
                 return self.portals.get(name)?.columns.clone();
             }
-            Some(Command::Execute(name)) => self.statements.get(name)?.prepared.as_ref()?,
+            Command::Execute(name, _) => self.statements.get(name)?.prepared.as_ref()?,
             _ => own,
         };
         prepared.returns_rows().then(|| Arc::clone(&prepared.columns))
@@ -34,7 +34,7 @@ impl Connection<'_> {
     ) -> Result<Option<Answer>, Error> {
         self.check_not_failed()?;
         let tag = match command {
-            Command::Declare(declaration) => {
+            Command::Declare(declaration, _) => {
                 self.declare(declaration, call).await.map(|()| "DECLARE CURSOR")?
             }
             Command::Fetch { name, motion, returns_rows } => {
@@ -43,18 +43,32 @@ impl Connection<'_> {
                 let rows = self.fetch(name, *motion, *returns_rows, call).await?;
                 &format!("{} {rows}", if *returns_rows { "FETCH" } else { "MOVE" })
             }
-            Command::Close(name) => {
+            Command::Close(Some(name)) => {
                 self.portals.remove(name).map(|_| "CLOSE CURSOR").ok_or_else(no_portal)?
             }
-            Command::Prepare { name, types } => self.prepare(name, types, call).await.map(|()| "PREPARE")?,
-            Command::Execute(name) => return self.execute_named(name, call).await.map(Some),
-            Command::CopyTo(options) => {
-                let query = self.wire.attend(self.session.copy_query(&call.prepared.statement)).await?;
+            Command::Close(None) => {
+                self.portals.clear();
+                "CLOSE CURSOR ALL"
+            }
+            Command::Deallocate(Some(name)) => {
+                self.statements.remove(name).map(|_| "DEALLOCATE").ok_or_else(no_statement)?
+            }
+            Command::Deallocate(None) => {
+                self.deallocate_all();
+                "DEALLOCATE ALL"
+            }
+            Command::Prepare { name, types, body } => {
+                self.prepare(name, types, body, call).await.map(|()| "PREPARE")?
+            }
+            Command::Execute(name, _) => return self.execute_named(name, call).await.map(Some),
+            Command::CopyTo(body, options) => {
+                let query = call.prepared.statement.inner(body);
+                let query = self.wire.attend(self.session.copy_query(query, options)).await?;
                 let writer = copy::Writer::new(options, result_of(&query)?)?;
                 let answer = self.run(&query, &[]).await?;
                 &format!("COPY {}", copy::send(self.wire, &self.session, writer, answer).await?)
             }
-            Command::CopyFrom(options) => {
+            Command::CopyFrom { options, .. } => {
                 let answer = copy::receive(self.wire, &mut self.session, call.prepared, options).await?;
                 self.note_committed(&answer);
                 return Ok(Some(answer));
@@ -144,10 +158,18 @@ impl Connection<'_> {
         read.await.inspect_err(|_| drop(self.portals.remove(name)))
     }
 
-    async fn prepare(&mut self, name: &str, types: &[Option<Type>], call: Call<'_>) -> Result<(), Error> {
+    async fn prepare(
+        &mut self,
+        name: &str,
+        types: &[Option<Type>],
+        body: &Arc<Command>,
+        call: Call<'_>,
+    ) -> Result<(), Error> {
         let _memory = self.wire.reserve(TREE_BYTES_PER_BYTE * call.sql.len())?;
-        let prepared =
-            self.wire.attend(self.session.prepare(call.prepared.statement.inner(), types.to_vec())).await?;
+        let prepared = self
+            .wire
+            .attend(self.session.prepare(call.prepared.statement.inner(body), types.to_vec()))
+            .await?;
         check_new(&self.statements, name, "42P05")?;
         let (oids, sql) = (prepared.parameters.iter().map(oid_of).collect(), call.sql.to_owned());
         self.statements
@@ -157,7 +179,7 @@ impl Connection<'_> {
 
     async fn execute_named(&mut self, name: &str, call: Call<'_>) -> Result<Answer, Error> {
         let parsed = Arc::clone(self.statements.get(name).ok_or_else(no_statement)?);
-        let Some(prepared) = parsed.prepared.as_ref().filter(|it| it.statement.command().is_none()) else {
+        let Some(prepared) = parsed.prepared.as_ref().filter(|it| !it.statement.command().is_served()) else {
             return Err(refusal("0A000", "EXECUTE takes only a query or a write: send Bind and Execute"));
         };
         let values = self

@@ -160,7 +160,7 @@ mod tests {
 
     fn read(options: &str, data: &[u8], step: usize) -> Vec<(u64, Option<Values>)> {
         let statements = ebla_sql::parse(&format!("COPY t FROM STDIN {options}")).unwrap();
-        let Some(Command::CopyFrom(options)) = statements[0].command() else { panic!("it is no COPY") };
+        let Command::CopyFrom { options, .. } = statements[0].command() else { panic!("it is no COPY") };
         let mut reader = Reader::new(options, vec![Column::new("a", Type::Text)]).unwrap();
         let early = data.chunks(step).find_map(|message| {
             reader.push(message);

@@ -2,7 +2,7 @@
 
 use crate::error::{Result, bad_query, sqlstate};
 use crate::syntax::type_among;
-use datafusion::sql::sqlparser::ast::{Expr, SelectItem, Statement};
+use datafusion::sql::sqlparser::ast::{Expr, SelectItem};
 use ebla_pgtypes::objects::Catalog;
 use ebla_schema::Type;
 
@@ -18,7 +18,7 @@ pub(super) fn parse_type(name: &str, catalog: &Catalog) -> ebla_pgtypes::Result<
 /// The name is parsed within a statement, so that it has the grammar and the limits of one.
 fn target_of_cast(name: &str, catalog: &Catalog) -> Result<Type> {
     if let [statement] = &crate::syntax::parse(&format!("SELECT CAST(NULL AS {name}\n)"))?[..]
-        && let Statement::Query(query) = &*statement.tree
+        && let Some(query) = statement.command.query()
         && let Some(select) = query.body.as_select()
         && let [SelectItem::UnnamedExpr(Expr::Cast { data_type, .. })] = &select.projection[..]
         // A type has at most one list of modifiers, and must not close the cast.

@@ -38,7 +38,6 @@ pub(super) fn qualified_text(view: &View, current: &Inputs) -> Result<String> {
     edit(&mut query, |node| match node {
         Node::Expr(expr) => _ = rename_type(expr, |name| format!("public.{}", quote_ident(name))),
         Node::Factor(factor) => qualifier.qualify(factor),
-        Node::Ident(_) => {}
     });
     let names: Vec<_> = view.columns.iter().map(|column| column.name.clone()).collect();
     let has_sources = !view.inputs.is_empty() && names == view.sources;

@@ -1,11 +1,11 @@
 //! `LISTEN` and `NOTIFY`. A channel is the room of its name. Requests take effect after their transaction commits.
 //! Their rights are checked at once, because a commit cannot be undone.
 
+pub(crate) use crate::syntax::ChannelRequest as Request;
+
 use crate::error::{Result, bad_query, failure};
 use crate::governor::lock;
 use crate::limits::{ALLOWED_CHANNELS_MAX, NOTIFICATIONS_MAX, PAYLOAD_BYTES_MAX};
-use crate::syntax::folded;
-use datafusion::sql::sqlparser::ast::Statement;
 use ebla_client::{Client, Reason, RoomEvent, RoomSubscriber};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::room::ROOMS_TABLE;
@@ -13,27 +13,7 @@ use ebla_pgtypes::objects::names::truncated;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Mutex;
 
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) enum Request {
-    Listen(String),
-    /// None for all channels.
-    Unlisten(Option<String>),
-    /// With a payload.
-    Notify(String, String),
-}
-
 impl Request {
-    /// That of `LISTEN` or `NOTIFY`.
-    pub(crate) fn of(statement: &Statement) -> Option<Self> {
-        match statement {
-            Statement::LISTEN { channel } => Some(Self::Listen(folded(channel))),
-            Statement::NOTIFY { channel, payload } => {
-                Some(Self::Notify(folded(channel), payload.clone().unwrap_or_default()))
-            }
-            _ => None,
-        }
-    }
-
     /// Checks its size, and the caller's right to its room.
     pub(crate) async fn check(&self, client: &Client, channels: &Channels) -> Result<()> {
         match self {

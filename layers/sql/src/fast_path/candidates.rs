@@ -3,40 +3,34 @@
 use crate::catalog;
 use crate::limits::{FAST_KEYS_MAX, FAST_TEXT_BYTES};
 use crate::syntax::walk::visit_expressions;
-use crate::syntax::{Statement, table_name};
+use crate::syntax::writes::{Action, Write};
+use crate::syntax::{Command, Statement, table_name};
 use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast::{
-    self, Delete, Expr, FromTable, GroupByExpr, Insert, ObjectName, Query, SetExpr, TableFactor, TableObject,
-    TableWithJoins, Update,
+    self, Expr, GroupByExpr, ObjectName, Query, SetExpr, TableFactor, TableWithJoins, Visit,
 };
 use std::ops::ControlFlow;
 
 /// The only table of a short statement that has no subquery.
 pub(crate) fn table_of(statement: &Statement) -> Option<String> {
-    let name = match &*statement.tree {
-        _ if statement.text_bytes > FAST_TEXT_BYTES || statement.command.is_some() => None,
-        ast::Statement::Query(query) => of_query(query),
-        ast::Statement::Insert(insert) => of_insert(insert),
-        ast::Statement::Update(Update { table, from: None, selection: Some(_), .. }) => {
-            only(std::slice::from_ref(table))
-        }
-        ast::Statement::Delete(Delete {
-            from: FromTable::WithFromKeyword(from),
-            using: None,
-            selection: Some(_),
-            ..
-        }) => only(from),
+    let name = match statement.command() {
+        _ if statement.text_bytes > FAST_TEXT_BYTES => None,
+        Command::Query(query) => of_query(query).filter(|_| !has_subquery(&**query)),
+        Command::Write(write) => (is_small(write) && !has_subquery(&**write)).then_some(&write.table),
         _ => None,
     };
-    let name = table_name(name?).ok()?;
-    let subquery = visit_expressions(&*statement.tree, |expr| match expr {
+    table_name(name?).ok().filter(|name| !catalog::is_reserved(&TableReference::bare(name.as_str())))
+}
+
+fn has_subquery(tree: &impl Visit) -> bool {
+    let found = visit_expressions(tree, |expr| match expr {
         Expr::Subquery(_) | Expr::InSubquery { .. } | Expr::Exists { .. } => ControlFlow::Break(()),
         Expr::Function(call) if matches!(call.args, ast::FunctionArguments::Subquery(_)) => {
             ControlFlow::Break(())
         }
         _ => ControlFlow::Continue(()),
     });
-    (subquery.is_continue() && !catalog::is_reserved(&TableReference::bare(&*name))).then_some(name)
+    found.is_break()
 }
 
 fn of_query(query: &Query) -> Option<&ObjectName> {
@@ -48,12 +42,15 @@ fn of_query(query: &Query) -> Option<&ObjectName> {
     only(&select.from).filter(|_| is_narrowed && !is_grouped && !has_ties)
 }
 
-fn of_insert(insert: &Insert) -> Option<&ObjectName> {
-    let source = insert.source.as_ref().filter(|source| source.with.is_none())?;
-    let (TableObject::TableName(name), SetExpr::Values(values)) = (&insert.table, &*source.body) else {
-        return None;
-    };
-    (values.rows.len() <= if insert.on.is_some() { 1 } else { FAST_KEYS_MAX }).then_some(name)
+fn is_small(write: &Write) -> bool {
+    match &write.action {
+        _ if write.with.is_some() => false,
+        Action::Insert(insert) => insert.source.as_ref().is_some_and(|source| {
+            let rows_max = if insert.on_conflict.is_some() { 1 } else { FAST_KEYS_MAX };
+            source.with.is_none() && matches!(&*source.body, SetExpr::Values(it) if it.rows.len() <= rows_max)
+        }),
+        Action::Update(_) | Action::Delete => write.from.len() == 1 && write.condition.is_some(),
+    }
 }
 
 fn only(from: &[TableWithJoins]) -> Option<&ObjectName> {

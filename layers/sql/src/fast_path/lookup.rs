@@ -14,8 +14,8 @@ use crate::table::Table;
 use crate::typed::Typed;
 use datafusion::logical_expr::Operator;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, LimitClause, OrderBy, OrderByKind, OrderBySort, Query, SelectItem, Statement,
-    TableFactor, Value,
+    BinaryOperator, Expr, LimitClause, OrderBy, OrderByKind, OrderBySort, Query, SelectItem, TableFactor,
+    Value,
 };
 use ebla_client::v1;
 use ebla_kernel::key::successor;
@@ -63,9 +63,8 @@ pub(crate) struct Arguments<'a> {
 }
 
 impl Lookup {
-    /// The statement reads only this table. None if it has another form, or any error.
-    pub(crate) fn of(statement: &Statement, table: &Arc<Table>) -> Option<Self> {
-        let Statement::Query(query) = statement else { return None };
+    /// The query reads only this table. None if it has another form, or any error.
+    pub(crate) fn of(query: &Query, table: &Arc<Table>) -> Option<Self> {
         let body = query.body.as_select().filter(|_| table.has_rows())?;
         let TableFactor::Table { alias, .. } = &body.from.first()?.relation else { return None };
         let qualifier = alias.as_ref().map_or_else(|| table.name.clone(), |alias| folded(&alias.name));

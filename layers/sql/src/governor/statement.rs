@@ -7,7 +7,6 @@ use crate::engine::Engine;
 use crate::error::{Failure, Result, failure, panicked};
 use crate::fast_path::gives_up;
 use crate::limits::{SLOT_GRACE, TURNS_WITHOUT_SLOT};
-use datafusion::sql::sqlparser::ast::{self, SetExpr};
 use ebla_client::Reason;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, poll_fn};
@@ -28,12 +27,6 @@ pub(crate) struct Terms {
     pub(crate) cancelled: OwnedNotified,
     /// Whether it begins without a slot. It needs one after [`TURNS_WITHOUT_SLOT`].
     pub(crate) skips_queue: bool,
-}
-
-/// Whether a statement is a query without `FROM`. Pools and health checks send those.
-pub(crate) fn is_probe(statement: &ast::Statement) -> bool {
-    matches!(statement, ast::Statement::Query(query)
-        if matches!(&*query.body, SetExpr::Select(select) if select.from.is_empty()))
 }
 
 /// A statement sets it while it waits for its caller to read rows, or for a row lock.

@@ -48,6 +48,12 @@ impl Reads {
         self.spans.lock().await.note_row(table, key, version);
     }
 
+    /// Those that were scanned. None if no commit can validate the reads.
+    pub(crate) async fn tables(&self) -> Option<Vec<String>> {
+        let ids = self.table_ids.lock().await;
+        self.unsupported.get().is_none().then(|| ids.keys().cloned().collect())
+    }
+
     pub(crate) async fn take(&self) -> Result<ReadSet> {
         match self.unsupported.get() {
             Some(name) => {

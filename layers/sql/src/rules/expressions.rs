@@ -7,17 +7,16 @@ use crate::syntax::{bare, folded, references, rename_type, select, string_of, un
 use crate::table::no_column;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
-    SelectItem, Statement, UnaryOperator, Value,
+    SelectItem, UnaryOperator, Value,
 };
 use ebla_pgtypes::strings::{quote_ident, quote_literal};
-use ebla_schema::Column;
-use ebla_schema::Type;
+use ebla_schema::{Column, Type};
 
 const NEXT_VALUE: &str = "nextval('";
 
 pub(crate) fn parse(text: &str) -> Result<Expr> {
     if let [statement] = &crate::syntax::parse(&format!("SELECT {text}"))?[..]
-        && let Statement::Query(query) = &*statement.tree
+        && let Some(query) = statement.command.query()
         && let Some([SelectItem::UnnamedExpr(expr)]) =
             query.body.as_select().map(|select| &select.projection[..])
     {

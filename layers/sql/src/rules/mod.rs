@@ -18,9 +18,8 @@ mod generated;
 pub(crate) mod sequence;
 pub(crate) mod violation;
 
-pub(crate) use constraint::{
-    Action, Actions, Constraint, Deferral, ForeignKey, Index, Referrer, Rule, Target,
-};
+pub(crate) use crate::syntax::definitions::{Action, Actions, Deferral, Index};
+pub(crate) use constraint::{Constraint, ForeignKey, Referrer, Rule, Target};
 
 use crate::catalog::record::set_definition;
 use crate::error::{Result, failure};

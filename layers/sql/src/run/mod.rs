@@ -19,7 +19,7 @@ pub(crate) mod system_tables;
 mod timestamp;
 
 pub(crate) use crate::catalog::resolved::{Relation, no_relation};
-pub(crate) use names::{references, truncate_long_names};
+pub(crate) use names::references;
 
 use crate::arrays::Row;
 use crate::binder::locking::Place;

@@ -5,29 +5,23 @@
 use super::draft::missing;
 use super::{Relation, Run, no_relation};
 use crate::catalog::record::pending;
-use crate::catalog::{self, enums, long_names};
+use crate::catalog::{self, enums};
 use crate::error::{Failure, Result, refuse_if, too_complex, unsupported};
 use crate::limits::{PENDING_POLL, RELATIONS_MAX};
 use crate::parameters::Parameters;
 use crate::read::Reading;
-use crate::syntax::names::{
-    DEFAULT_PATH, outside_path, qualified_temporary, qualifier, schemas, table_name_in,
-};
-use crate::syntax::walk::{Step, walk};
-use crate::syntax::{Statement, references, unqualified};
+use crate::syntax::names::{DEFAULT_PATH, outside_path, qualified_temporary, qualifier, schemas};
+use crate::syntax::{Command, references, unqualified};
 use crate::table::Table;
 use crate::view::View;
 use datafusion::common::TableReference;
-use datafusion::sql::parser::Statement as EngineStatement;
-use datafusion::sql::resolve::resolve_table_references;
-use datafusion::sql::sqlparser::ast::{self, ObjectName, Query};
-use ebla_client::{Client, Reason, v1};
+use datafusion::sql::sqlparser::ast::{ObjectName, Query};
+use ebla_client::{Reason, v1};
 use ebla_feed::{Feed, Kind};
 use ebla_kernel::meta::draft_of;
 use ebla_kernel::range::KeyRange;
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_schema::Type;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 impl Run {
@@ -218,34 +212,33 @@ impl Run {
     }
 
     /// Refuses the names that the binder would find, although their qualifier or `search_path` hides them.
-    pub(crate) async fn check_names(mut self, statement: &ast::Statement) -> Result<()> {
+    pub(crate) async fn check_names(mut self, command: &Command) -> Result<()> {
         let (draft, path) = (&self.reading.uncommitted.draft, self.reading.settings.path());
         let hides_temporary = |name: &ObjectName| {
             schemas(qualifier(name).as_deref(), path) == [Namespace::PUBLIC]
                 && draft.is_temporary(&unqualified(name))
         };
-        let dropped = if let ast::Statement::Drop { names, .. } = statement { &names[..] } else { &[] };
-        let visit = |step: Step<'_>| match step {
-            Step::Relation(name) if hides_temporary(name) => ControlFlow::Break(()),
-            _ => ControlFlow::Continue(()),
-        };
-        if dropped.iter().any(hides_temporary) || walk(statement, visit).is_break() {
+        let names = command.relations();
+        if names.iter().any(hides_temporary) {
             return Err(qualified_temporary());
         }
         if path == DEFAULT_PATH {
             return Ok(());
         }
-        refuse_if(dropped.iter().any(|name| name.0.len() == 1), "DROP of a name outside of search_path")?;
-        if let ast::Statement::CreateView(view) = statement {
-            table_name_in(&view.name, path, "3F000")?;
+        if let Command::Define(definition) = command
+            && let Some(failure) = &definition.outside_path
+        {
+            return Err(failure.clone());
         }
-        let (references, _) =
-            resolve_table_references(&EngineStatement::Statement(Box::new(statement.clone())), true)?;
-        for reference in references.iter().filter(|it| it.schema().is_none() && !catalog::has(it)) {
+        for name in names {
+            let reference = TableReference::bare(unqualified(&name));
+            if name.0.len() > 1 || catalog::has(&reference) {
+                continue;
+            }
             match self.relation(reference.table()).await {
                 Ok(_) => return Err(outside_path(reference.table(), "42P01")),
                 Err(failure) if failure.0.is_retryable() => return Err(failure),
-                // It names a function, or the statement reports it.
+                // The statement reports it.
                 Err(_) => {}
             }
         }
@@ -294,13 +287,4 @@ pub(crate) fn references(query: &Query) -> Result<Vec<TableReference>> {
     let mut references = references::tables(query)?;
     references.extend(catalog::load::is_implied(query).then(|| TableReference::bare("pg_class")));
     Ok(references)
-}
-
-/// It asks a master only if there is a long identifier.
-pub(crate) async fn truncate_long_names(statements: &mut [Statement], client: &Client) -> Result<()> {
-    let names = long_names::find(statements);
-    if !names.is_empty() {
-        long_names::truncate(statements, names, &client.admin().list_tables().await?);
-    }
-    Ok(())
 }

@@ -8,10 +8,9 @@ use crate::locks::Locker;
 use crate::parameters::Parameters;
 use crate::prepared::Prepared;
 use crate::run::{Relation, Run};
-use crate::syntax::commands::Command;
 use crate::syntax::copy::{CopyOptions, scan};
 use crate::syntax::definitions::Ddl;
-use crate::syntax::{Statement, table_name};
+use crate::syntax::{Command, Statement, table_name};
 use crate::write::changes::Changes;
 use crate::write::commit::Scope;
 use crate::write::copy::CopyInput;
@@ -28,9 +27,12 @@ impl Session {
     /// # Errors
     /// If it cannot write them.
     pub async fn copy_columns(&self, prepared: &Prepared) -> Result<Vec<Column>, Error> {
+        let Command::CopyFrom { table, columns, .. } = prepared.statement.command() else {
+            return Ok(Vec::new());
+        };
         let mut run = self.begin();
         run.check_writable()?;
-        let write = Write::new(&mut run, (*prepared.statement.tree).clone()).boxed();
+        let write = Write::of_copy(&mut run, table, columns).boxed();
         Ok(self.terms(true).wait_for(write).await?.inserted().to_vec())
     }
 
@@ -38,15 +40,19 @@ impl Session {
     ///
     /// # Errors
     /// As [`Self::prepare`].
-    pub async fn copy_query(&mut self, copy: &Statement) -> Result<Prepared, Error> {
-        let (mut query, mut run) = (copy.inner(), self.begin());
-        if let Some(Command::CopyTo(CopyOptions { whole_table: Some(name), .. })) = copy.command()
+    pub async fn copy_query(
+        &mut self,
+        mut query: Statement,
+        options: &CopyOptions,
+    ) -> Result<Prepared, Error> {
+        let mut run = self.begin();
+        if let Some(name) = &options.whole_table
             && let Ok(title) = table_name(name)
             && !crate::catalog::has(&TableReference::bare(&*title))
             && let Relation::Table(table) = self.terms(true).wait_for(run.relation(&title).boxed()).await?
         {
             let stored = table.visible().filter(|column| !table.rules.is_generated(&column.name));
-            query.tree =
+            query.command =
                 scan(name.clone(), stored.map(|it| ast::Ident::with_quote('"', &it.name)).collect())?.into();
         }
         self.prepare(query, Vec::new()).await
@@ -67,9 +73,14 @@ impl Session {
         if self.state.transaction.is_some() { Scope::Transaction } else { Scope::LockingStatement }
     }
 
-    pub(super) async fn copy(&mut self, insert: &ast::Statement, locker: &Locker) -> Result<Answer> {
+    pub(super) async fn copy(
+        &mut self,
+        table: &ast::ObjectName,
+        columns: &[String],
+        locker: &Locker,
+    ) -> Result<Answer> {
         let mut run = Run { locker: Some(locker.clone()), ..self.begin() };
-        let write = Write::new(&mut run, insert.clone()).await?;
+        let write = Write::of_copy(&mut run, table, columns).await?;
         self.copy_rows(run, &write, locker).await.map_err(|failure| write.table().naming_key(failure))
     }
 
@@ -100,7 +111,7 @@ impl Session {
     }
 
     /// Outside of `BEGIN`, a definition runs again if another one has come first.
-    pub(super) async fn define(&mut self, statement: &Statement, locker: &Locker) -> Result<Answer> {
+    pub(super) async fn define(&mut self, ddl: &Ddl, locker: &Locker) -> Result<Answer> {
         let mut tries = 1..DEFINITION_TRIES;
         loop {
             let mut run = Run {
@@ -108,7 +119,7 @@ impl Session {
                 drafts: self.state.transaction.is_some() || self.state.temporary.draft.has_temporary(),
                 ..self.begin()
             };
-            let answer = match run_definition(&mut run, statement).await {
+            let answer = match run_definition(&mut run, ddl).await {
                 Err(failure)
                     if failure.is(CONFLICT) && self.state.transaction.is_none() && tries.next().is_some() =>
                 {
@@ -127,35 +138,20 @@ impl Session {
     }
 }
 
-async fn run_definition(run: &mut Run, statement: &Statement) -> Result<Answer> {
-    let ddl = if let Some(Command::Define(it)) = statement.command() {
-        Some(it.parse(run.reading.settings.path())?)
-    } else {
-        None
-    };
-    if !matches!(ddl, Some(Ddl::SetConstraints { .. })) {
+async fn run_definition(run: &mut Run, ddl: &Ddl) -> Result<Answer> {
+    if !matches!(ddl, Ddl::SetConstraints { .. }) {
         run.check_writable()?;
         if run.drafts {
             definitions::require_finalized(run).await?;
         }
     }
     // Deferred checks name tables and constraints, which these may change.
-    if matches!(ddl, Some(Ddl::Alter { .. } | Ddl::AlterEnum { .. }))
-        || matches!(*statement.tree, ast::Statement::Drop { .. })
-    {
+    if matches!(ddl, Ddl::Alter { .. } | Ddl::AlterEnum { .. } | Ddl::Drop { .. }) {
         run.check_deferred(true).await?;
     }
-    if let (
-        Some(&Command::CreateAs { if_not_exists, with_data, temporary }),
-        ast::Statement::Insert(insert),
-    ) = (statement.command(), &*statement.tree)
-    {
-        return definitions::create_as(run, insert, temporary, if_not_exists, with_data).await;
+    // Any other definition stores its text, so it can have no parameters.
+    if !matches!(ddl, Ddl::CreateAs(_)) {
+        run.parameters = Parameters { clauses: run.parameters.clauses.clone(), ..Parameters::default() };
     }
-    // A definition stores its text, so it can have no parameters.
-    run.parameters = Parameters { clauses: run.parameters.clauses.clone(), ..Parameters::default() };
-    match ddl {
-        Some(ddl) => definitions::run_ddl(run, ddl).await,
-        None => definitions::run(run, (*statement.tree).clone()).await,
-    }
+    definitions::run_ddl(run, ddl.clone()).await
 }

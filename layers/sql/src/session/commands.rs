@@ -11,10 +11,10 @@ use crate::prepared::Prepared;
 use crate::run::{Relation, Run};
 use crate::settings::LOCK_TIMEOUT;
 use crate::syntax::commands::Declaration;
-use crate::syntax::table_name;
+use crate::syntax::{Command, Maintenance, select, table_name};
 use crate::text::DEFAULTS;
 use crate::transaction::{in_transaction, no_transaction};
-use datafusion::sql::sqlparser::ast::{self, ObjectName};
+use datafusion::sql::sqlparser::ast::{ObjectName, SelectItem};
 use ebla_client::Error;
 use ebla_schema::{Column, Datum, Type};
 use futures::FutureExt as _;
@@ -60,13 +60,13 @@ impl Session {
         (execute, values): (&Prepared, &[Option<String>]),
         types: &[Type],
     ) -> Result<Vec<Option<String>>, Error> {
-        let ast::Statement::Query(query) = (*execute.statement.tree).clone() else {
+        let Command::Execute(_, arguments) = execute.statement.command() else {
             return Err(unsupported("this form of EXECUTE").into());
         };
         if types.is_empty() {
             return Ok(Vec::new());
         }
-        if query.body.as_select().is_none_or(|select| select.projection.len() != types.len()) {
+        if arguments.len() != types.len() {
             let hint = format!("the statement has {} parameters: give one value for each", types.len());
             return Err(bad_query("42601", hint).into());
         }
@@ -78,6 +78,8 @@ impl Session {
         let columns: Vec<_> =
             types.iter().zip(1..).map(|(kind, n)| Column::new(format!("${n}"), assigned(kind))).collect();
         let mut run = Run { parameters: execute.with_values(values), ..self.begin() };
+        let query =
+            select(arguments.iter().cloned().map(SelectItem::UnnamedExpr).collect(), Vec::new(), None);
         let work = async move {
             let planned = run.plan(&query, Purpose::Insert(&columns)).await?;
             let rows = match planned.constant_rows() {
@@ -125,17 +127,33 @@ impl Session {
         Ok(Answer::done("REFRESH MATERIALIZED VIEW"))
     }
 
-    /// Servers collect garbage and count rows by themselves, and a snapshot needs no lock.
-    pub(super) async fn maintain(&self, tag: &'static str, tables: &[ObjectName]) -> Result<Answer> {
-        match (tag, &self.state.transaction) {
-            ("VACUUM", Some(_)) => return Err(in_transaction()),
-            ("LOCK TABLE", None) => return Err(no_transaction()),
-            _ => {}
-        }
+    /// A snapshot needs no lock.
+    pub(super) async fn lock_for_reading(&self, tables: &[ObjectName]) -> Result<Answer> {
+        self.state.block().ok_or_else(no_transaction)?;
+        self.find_tables("LOCK TABLE", tables).await
+    }
+
+    /// Servers collect garbage and count rows by themselves.
+    pub(super) async fn maintain(&self, kind: Maintenance, tables: &[ObjectName]) -> Result<Answer> {
+        let tag = match kind {
+            Maintenance::Vacuum if self.state.transaction.is_some() => return Err(in_transaction()),
+            Maintenance::Vacuum => "VACUUM",
+            Maintenance::Analyze => "ANALYZE",
+            Maintenance::CreateSchema => "CREATE SCHEMA",
+        };
+        self.find_tables(tag, tables).await
+    }
+
+    /// Runs a statement that only needs its tables to exist.
+    async fn find_tables(&self, tag: &'static str, tables: &[ObjectName]) -> Result<Answer> {
+        metrics::counter!("ebla_sql_statements_total").increment(1);
         let mut run = self.begin();
-        for table in tables {
-            run.relation(&table_name(table)?).await?;
-        }
-        Ok(Answer::done(tag))
+        let find = async {
+            for table in tables {
+                run.relation(&table_name(table)?).await?;
+            }
+            Ok(Answer::done(tag))
+        };
+        self.terms(true).wait_for(find).await
     }
 }

@@ -1,34 +1,18 @@
-//! The implicit transactions and notifications of a connection, and a session's row in `pg_stat_activity`.
+//! The notifications of a connection, and a session's row in `pg_stat_activity`.
 
 use super::Session;
+use crate::answer::Answer;
 use crate::catalog::enums;
 use crate::effects::activity::Activity;
-use crate::limits::SCHEMA_PROBE_TIMEOUT;
-use crate::prepared::Prepared;
+use crate::error::Failure;
 use crate::run::caller::Status;
-use crate::settings::PARTIAL;
-use crate::syntax::commands::Command;
-use crate::write::{definitions, is_write, written_table};
-use datafusion::sql::sqlparser::ast::Statement;
-use ebla_client::{Error, Shape, v1};
+use crate::syntax::ChannelRequest;
+use ebla_client::Error;
 use ebla_pgtypes::enums::element_oid;
 use ebla_pgtypes::session::Login;
 use ebla_pgtypes::types::{array_of, oid_of, type_of_oid};
 use ebla_schema::Type;
 use std::sync::Arc;
-use tokio::time::timeout;
-
-/// How a statement outside of `BEGIN` relates to the others of its message or pipeline.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum Grouping {
-    /// It writes, and forms a transaction with those that follow.
-    Begins,
-    /// It is a part of that transaction, if one has begun.
-    Joins,
-    /// It cannot be a part of one. What precedes it commits first.
-    Alone,
-}
 
 impl Session {
     /// Lists it in `pg_stat_activity`, for sessions with the same token.
@@ -67,6 +51,7 @@ impl Session {
     /// # Errors
     /// If a `LISTEN` or `NOTIFY` of a committed transaction fails.
     pub async fn sync(&mut self) -> Result<(), Error> {
+        self.end_reads().await;
         if self.status() == Status::Idle {
             self.state.end(true);
         }
@@ -111,41 +96,14 @@ impl Session {
         Ok(self.state.caller.backend.channels.next().await?)
     }
 
-    /// For a statement that is not the only one of its message or pipeline.
-    pub async fn grouping(&self, prepared: &Prepared) -> Grouping {
-        let tree = &*prepared.statement.tree;
-        let is_possible = match (prepared.statement.command(), tree) {
-            // These wait for their builds.
-            (_, Statement::CreateIndex(create)) => create.unique,
-            (_, Statement::CreateView(create)) => !create.materialized,
-            (Some(Command::Maintain { tag: "VACUUM", .. }), _) => false,
-            (Some(Command::Refresh(_)), _) => false,
-            (Some(Command::Define(_) | Command::CreateAs { .. } | Command::Lock { .. }), _)
-            | (_, Statement::Drop { .. } | Statement::Truncate(_)) => true,
-            (None | Some(Command::CopyFrom(_)), _) if is_write(tree) => {
-                self.has_transactions(written_table(tree)).await
-            }
-            _ => return Grouping::Joins,
-        };
-        if !is_possible || self.state.settings().is_on(PARTIAL) {
-            return Grouping::Alone;
-        }
-        // If no master answers, the commit finds out.
-        let is_old = self.status() == Status::Idle
-            && matches!(
-                timeout(SCHEMA_PROBE_TIMEOUT, definitions::is_finalized(&self.begin())).await,
-                Ok(Ok(false))
-            );
-        if is_old { Grouping::Alone } else { Grouping::Begins }
-    }
-
-    async fn has_transactions(&self, table: Option<String>) -> bool {
-        let Some(name) = table.filter(|name| !self.state.changes().draft.is_private(name)) else {
-            return true;
-        };
-        let spec = self.client.cached_table(&name).await.ok().and_then(|table| table.spec);
-        spec.is_none_or(|spec| {
-            ebla_proto::shape::shape(&spec) == Shape::Rows && spec.kind() != v1::TableKind::Memory
-        })
+    pub(super) async fn request(&self, request: &ChannelRequest) -> Result<Answer, Failure> {
+        let channels = &self.state.caller.backend.channels;
+        request.check(&self.client, channels).await?;
+        channels.request(request.clone())?;
+        Ok(Answer::done(match request {
+            ChannelRequest::Listen(_) => "LISTEN",
+            ChannelRequest::Unlisten(_) => "UNLISTEN",
+            ChannelRequest::Notify(..) => "NOTIFY",
+        }))
     }
 }

@@ -14,7 +14,6 @@ use crate::prepared::Prepared;
 use crate::run::Run;
 use crate::settings::{BOUNDED, FAST_PATH, PARTIAL, PUSHDOWN};
 use crate::syntax::Statement;
-use datafusion::sql::sqlparser::ast;
 use ebla_client::Hlc;
 use ebla_pgtypes::Context;
 use ebla_schema::Type;
@@ -80,8 +79,8 @@ impl Session {
         {
             return Ok(Some(answer));
         }
-        if let (ast::Statement::Commit { .. }, Some(open)) =
-            (&*prepared.statement.tree, &self.state.transaction)
+        if prepared.statement.command.is_commit()
+            && let Some(open) = &self.state.transaction
             && !open.has_planned
             && open.statements <= FAST_STATEMENTS_MAX
             && open.changes.rows <= FAST_ROWS_MAX
@@ -95,7 +94,8 @@ impl Session {
             return Ok(None);
         };
         if prepared.style.is_none()
-            && let Some(lookup) = Lookup::of(&prepared.statement.tree, &path.table)
+            && let Some(lookup) =
+                prepared.statement.command.query().and_then(|it| Lookup::of(it, &path.table))
             && let Some(answer) = self.look_up(&lookup, &prepared.parameters, values).await?
         {
             return Ok(Some(answer));

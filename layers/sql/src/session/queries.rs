@@ -6,29 +6,41 @@ use crate::binder::Purpose;
 use crate::error::{CONFLICT, Result};
 use crate::limits::DEFINITION_TRIES;
 use crate::locks::Locker;
+use crate::prepared::{Prepared, plan_column};
 use crate::run::Run;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::sql::sqlparser::ast::Query;
 use ebla_pgtypes::Volatility;
+use ebla_schema::Datum;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 impl Session {
     /// A query that chooses its own timestamp starts again if a table is rewritten before its first row.
-    pub(super) async fn select(&mut self, query: &Query, locker: &Locker, is_cursor: bool) -> Result<Answer> {
+    pub(super) async fn select(
+        &mut self,
+        prepared: &Prepared,
+        query: &Query,
+        locker: &Locker,
+    ) -> Result<Answer> {
         let has_time = self.state.snapshot().is_some()
             || self.state.settings().at().max(self.ago_ms) > 0
             || self.page.is_some();
-        let mut retries =
-            if has_time || is_cursor || self.fast_path.is_some() { 0 } else { DEFINITION_TRIES };
+        let mut retries = if has_time || self.fast_path.is_some() { 0 } else { DEFINITION_TRIES };
         loop {
-            match self.try_select(query, locker, retries > 0).await {
+            match self.try_select(prepared, query, locker, retries > 0).await {
                 Err(failure) if retries > 0 && (failure.is(CONFLICT) || failure.is("72000")) => retries -= 1,
                 answer => return answer,
             }
         }
     }
 
-    async fn try_select(&mut self, query: &Query, locker: &Locker, may_retry: bool) -> Result<Answer> {
+    pub(super) async fn try_select(
+        &mut self,
+        prepared: &Prepared,
+        query: &Query,
+        locker: &Locker,
+        may_retry: bool,
+    ) -> Result<Answer> {
         let mut run = Run { locker: Some(locker.clone()), ..self.begin() };
         let planned = run.plan(query, Purpose::Result).await?;
         run.ensure_snapshot().await?;
@@ -51,6 +63,19 @@ impl Session {
                 Answer::streaming(planned.columns, batches)
             }
         };
-        Ok(answer.with_context(run.context()).with_statistics(&run.reading))
+        prepared.check_columns(answer.with_context(run.context()).with_statistics(&run.reading))
+    }
+
+    pub(super) async fn explain(&self, query: &Query, analyzes: bool, locker: &Locker) -> Result<Answer> {
+        let mut run = Run { locker: analyzes.then(|| locker.clone()), ..self.begin() };
+        let plan = run.plan(query, Purpose::Result).await?.plan;
+        run.ensure_snapshot().await?;
+        let lines = run
+            .explain(plan, analyzes)
+            .await?
+            .lines()
+            .map(|line| vec![Datum::Text(line.to_owned().into())])
+            .collect();
+        Ok(Answer::of("EXPLAIN", [plan_column()], lines).with_statistics(&run.reading))
     }
 }

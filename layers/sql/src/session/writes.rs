@@ -1,4 +1,4 @@
-//! `INSERT`, `UPDATE` and `DELETE`, with their retries.
+//! `INSERT`, `UPDATE` and `DELETE`, with their retries, and `COMMIT`.
 
 use super::Session;
 use crate::answer::Answer;
@@ -10,6 +10,8 @@ use crate::locks::Locker;
 use crate::prepared::Prepared;
 use crate::run::Run;
 use crate::settings::PARTIAL;
+use crate::syntax::writes::{self, Compound};
+use crate::transaction::Block;
 use crate::write::changes::Changes;
 use crate::write::commit::{Commit, Scope};
 use crate::write::{Parts, Write};
@@ -19,10 +21,12 @@ use std::time::{Duration, Instant};
 
 impl Session {
     /// Outside of `BEGIN`, it runs without locks first, and with them after a conflict.
-    pub(super) async fn write(&mut self, prepared: &Prepared, locker: &Locker) -> Result<Answer> {
-        if let Some(parts) = Parts::of(&prepared.statement.tree)? {
-            return self.write_parts(prepared, &parts, locker).boxed().await;
-        }
+    pub(super) async fn write(
+        &mut self,
+        prepared: &Prepared,
+        parsed: &writes::Write,
+        locker: &Locker,
+    ) -> Result<Answer> {
         let mut scope =
             if self.state.transaction.is_some() { Scope::Transaction } else { Scope::OptimisticStatement };
         let (retries, mut pause) =
@@ -31,7 +35,7 @@ impl Session {
             self.state.caller.backend.rewind().await;
             let mut run = Run { locker: Some(locker.clone()), ..self.begin() };
             run.check_writable()?;
-            let write = Write::new(&mut run, (*prepared.statement.tree).clone()).await?;
+            let write = Write::new(&mut run, parsed).await?;
             if scope == Scope::OptimisticStatement && write.needs_locks() {
                 scope = Scope::LockingStatement;
             }
@@ -57,9 +61,14 @@ impl Session {
         }
     }
 
-    async fn write_parts(&mut self, prepared: &Prepared, parts: &Parts, locker: &Locker) -> Result<Answer> {
+    pub(super) async fn write_parts(
+        &mut self,
+        prepared: &Prepared,
+        compound: &Compound,
+        locker: &Locker,
+    ) -> Result<Answer> {
         let mut run = Run { locker: Some(locker.clone()), ..self.begin() };
-        let (changes, answer) = parts.run(&mut run).await?;
+        let (changes, answer) = Parts::of(compound)?.run(&mut run).await?;
         let answer = prepared.check_columns(answer)?.with_context(run.context());
         self.keep(run, (changes, answer), locker, self.scope()).await
     }
@@ -100,6 +109,8 @@ impl Session {
         run.ensure_snapshot().await?;
         let may_flush = self.savepoint_count() == 0 && !run.reading.settings.is_repeatable();
         if let Some(open) = &mut self.state.transaction {
+            // `FETCH` can start the write of a portal.
+            open.block = open.block.max(Block::Writing);
             // The transaction's writes are copied if the run still shares them.
             open.changes = Arc::clone(&run.reading.uncommitted);
             drop(run);
@@ -115,5 +126,21 @@ impl Session {
             .run_in_session(&mut self.state.temporary, &mut self.progress)
             .await?;
         Ok(answer.with_statistics(&run.reading))
+    }
+
+    pub(super) async fn commit(&mut self, locker: &Locker) -> Result<()> {
+        let reading = self.begin().reading;
+        // The transaction becomes an implicit one, so an error ends it.
+        self.state.transaction = None;
+        // The commit checks them anyway, but after the definitions.
+        if !reading.uncommitted.draft.is_empty() {
+            Run { locker: Some(locker.clone()), ..Run::of(&self.engine, Arc::clone(&reading)) }
+                .check_deferred(true)
+                .boxed()
+                .await?;
+        }
+        let commit =
+            Commit { changes: &reading.uncommitted, reading: &reading, locker, scope: Scope::Transaction };
+        commit.run_in_session(&mut self.state.temporary, &mut self.progress).await
     }
 }

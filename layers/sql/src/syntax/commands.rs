@@ -1,77 +1,18 @@
-//! The statements that sqlparser reads differently from PostgreSQL. Most wrap a query or a write, which is their tree.
+//! The statements that sqlparser reads differently from PostgreSQL.
 
-use super::copy::{self, CopyOptions};
-use super::definitions::{Definition, OnCommit};
+use super::classify::classify;
+use super::copy;
+use super::definitions::{CreateAs, Ddl, Definition, OnCommit};
+use super::dialect::Grammar;
 use super::keywords::{is_among, is_name};
-use super::{folded, own, select, type_of};
+use super::writes::query_or_write;
+use super::{Command, Maintenance, folded, type_of};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::write::is_write;
-use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, ObjectName, Query, SelectItem, SetExpr, Statement, TableObject,
-};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName, SetExpr};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use ebla_pgtypes::objects::names::truncated;
-use ebla_schema::Type;
-
-/// What a statement does beyond running a query or a write.
-#[derive(Debug)]
-#[non_exhaustive]
-pub enum Command {
-    /// `DECLARE`.
-    Declare(Declaration),
-    /// `FETCH` or `MOVE`.
-    Fetch {
-        /// The cursor.
-        name: String,
-        /// Its rows.
-        motion: Motion,
-        /// False for `MOVE`.
-        returns_rows: bool,
-    },
-    /// `CLOSE` of one cursor.
-    Close(String),
-    /// `PREPARE`.
-    Prepare {
-        /// The name for its inner statement.
-        name: String,
-        /// Those of the first parameters.
-        types: Vec<Option<Type>>,
-    },
-    /// `EXECUTE`. Its tree selects the arguments.
-    Execute(String),
-    /// `COPY TO STDOUT`.
-    CopyTo(CopyOptions),
-    /// `COPY FROM STDIN`. Its tree is an `INSERT` that names the table and the columns.
-    CopyFrom(CopyOptions),
-    /// `CREATE TABLE AS`. Its tree is an `INSERT` of the query.
-    CreateAs {
-        /// Whether the table may exist.
-        if_not_exists: bool,
-        /// False for `WITH NO DATA`.
-        with_data: bool,
-        /// None for a permanent table.
-        temporary: Option<OnCommit>,
-    },
-    /// A statement about tables, sequences or comments.
-    Define(Definition),
-    /// `LOCK` in a mode that excludes writers and itself.
-    Lock {
-        /// In the order of locking.
-        tables: Vec<ObjectName>,
-        /// False for `NOWAIT`.
-        waits: bool,
-    },
-    /// `REFRESH MATERIALIZED VIEW`.
-    Refresh(ObjectName),
-    /// `VACUUM`, `ANALYZE`, a `LOCK` that only reads, or `CREATE SCHEMA IF NOT EXISTS public`. They have no effect.
-    Maintain {
-        /// Its command tag.
-        tag: &'static str,
-        /// They must exist.
-        tables: Vec<ObjectName>,
-    },
-}
+use std::sync::Arc;
 
 /// The name and the options of a cursor.
 #[derive(Clone, Debug, Default)]
@@ -99,41 +40,43 @@ pub enum Motion {
 
 pub(crate) const BACKWARD: &str = "a cursor that does not move forward";
 
-/// The tree of a command that has none. It would be refused if it ran.
-const NO_TREE: Statement = Statement::UnlockTables;
-
-pub(super) fn parse(parser: &mut Parser<'_>) -> Result<(Statement, Option<Command>)> {
-    if let Some(definition) = Definition::take(parser)? {
-        return Ok((NO_TREE, Some(Command::Define(definition))));
+pub(super) fn parse(parser: &mut Parser<'_>, grammar: &Grammar) -> Result<Command> {
+    if let Some(definition) = Definition::take(parser, grammar)? {
+        return Ok(Command::Define(Box::new(definition)));
     }
-    if !is_next(
-        parser,
-        0,
-        "analyse|analyze|close|copy|create|declare|execute|fetch|lock|move|prepare|refresh|vacuum",
-    ) {
-        return select_into(parser.parse_statement()?);
+    let own = "analyse|analyze|close|copy|create|declare|execute|fetch|lock|move|prepare|refresh|vacuum";
+    if !is_next(parser, 0, own) {
+        return select_into(parse_common(parser)?);
     }
-    let (tree, command) = match parser.next_token().to_string().to_ascii_lowercase().as_str() {
-        "analyse" | "analyze" => (NO_TREE, maintenance(parser, "ANALYZE", &["verbose"])?),
+    match parser.next_token().to_string().to_ascii_lowercase().as_str() {
+        "analyse" | "analyze" => maintenance(parser, Maintenance::Analyze, &["verbose"]),
         "vacuum" => {
-            (NO_TREE, maintenance(parser, "VACUUM", &["full", "freeze", "verbose", "analyse|analyze"])?)
+            maintenance(parser, Maintenance::Vacuum, &["full", "freeze", "verbose", "analyse|analyze"])
         }
-        "close" if !is_next(parser, 0, "all") => (NO_TREE, Command::Close(name(parser)?)),
-        "copy" => copy::parse(parser)?,
-        "create" if is_create_as(parser, 0) => create_as(parser)?,
-        "create" if eat(parser, "schema") => (NO_TREE, create_schema(parser)?),
-        "declare" => declare(parser)?,
-        "execute" => execute(parser)?,
-        word @ ("fetch" | "move") => (NO_TREE, fetch(parser, word == "fetch")?),
-        "lock" => (NO_TREE, lock(parser)?),
-        "refresh" => (NO_TREE, refresh(parser)?),
-        "prepare" => prepare(parser)?,
+        "close" if !is_next(parser, 0, "all") => Ok(Command::Close(Some(name(parser)?))),
+        "copy" => copy::parse(parser),
+        "create" if is_create_as(parser, 0) => create_as(parser),
+        "create" if eat(parser, "schema") => create_schema(parser),
+        "declare" => declare(parser),
+        "execute" => Ok(Command::Execute(name(parser)?, enclosed(parser, |it| Ok(it.parse_expr()?))?)),
+        word @ ("fetch" | "move") => fetch(parser, word == "fetch"),
+        "lock" => lock(parser),
+        "refresh" => refresh(parser),
+        "prepare" => prepare(parser),
         _ => {
             parser.prev_token();
-            return Ok((parser.parse_statement()?, None));
+            parse_common(parser)
         }
-    };
-    Ok((tree, Some(command)))
+    }
+}
+
+/// The statements that may also have the expressions of release 0.3.0.
+pub(super) fn parse_common(parser: &mut Parser<'_>) -> Result<Command> {
+    if is_next(parser, 0, "with|insert") {
+        query_or_write(parser)
+    } else {
+        Ok(classify(parser.parse_statement()?))
+    }
 }
 
 pub(super) fn is_next(parser: &Parser<'_>, ahead: usize, words: &str) -> bool {
@@ -194,26 +137,7 @@ pub(super) fn enclosed<T>(
     Ok(items)
 }
 
-pub(super) fn query_or_write(parser: &mut Parser<'_>) -> Result<Statement> {
-    if is_next(parser, 0, "insert|update|delete|merge") {
-        Ok(parser.parse_statement()?)
-    } else {
-        Ok(Statement::Query(parser.parse_query()?))
-    }
-}
-
-pub(super) fn insert(table: ObjectName, columns: Vec<Ident>, source: Option<Box<Query>>) -> Statement {
-    let mut tree = own("INSERT INTO t DEFAULT VALUES", Parser::parse_statement);
-    if let Statement::Insert(insert) = &mut tree {
-        // As `OVERRIDING SYSTEM VALUE`.
-        insert.overwrite = true;
-        (insert.table, insert.source) = (TableObject::TableName(table), source);
-        insert.columns = columns.into_iter().map(|name| vec![name].into()).collect();
-    }
-    tree
-}
-
-fn declare(parser: &mut Parser<'_>) -> Result<(Statement, Command)> {
+fn declare(parser: &mut Parser<'_>) -> Result<Command> {
     let mut cursor = Declaration { name: name(parser)?, ..Declaration::default() };
     while !eat(parser, "cursor") {
         refuse_if(eat(parser, "scroll"), BACKWARD)?;
@@ -225,13 +149,11 @@ fn declare(parser: &mut Parser<'_>) -> Result<(Statement, Command)> {
     }
     cursor.is_holdable = !eat(parser, "without hold") && eat(parser, "with hold");
     expect(parser, "for")?;
-    let query = parser.parse_query()?;
-    refuse_if(cursor.is_holdable && !query.locks.is_empty(), "a FOR clause in a cursor WITH HOLD")?;
-    let tree = Statement::Query(query);
-    if is_write(&tree) {
+    let Command::Query(query) = query_or_write(parser)? else {
         return Err(bad_query("42601", "a cursor cannot write: give a query"));
-    }
-    Ok((tree, Command::Declare(cursor)))
+    };
+    refuse_if(cursor.is_holdable && !query.locks.is_empty(), "a FOR clause in a cursor WITH HOLD")?;
+    Ok(Command::Declare(cursor, query))
 }
 
 /// A number of rows, if one follows.
@@ -264,7 +186,7 @@ fn fetch(parser: &mut Parser<'_>, returns_rows: bool) -> Result<Command> {
     Ok(Command::Fetch { name: name(parser)?, motion, returns_rows })
 }
 
-fn prepare(parser: &mut Parser<'_>) -> Result<(Statement, Command)> {
+fn prepare(parser: &mut Parser<'_>) -> Result<Command> {
     let name = name(parser)?;
     let types = enclosed(parser, |parser| {
         let data_type = parser.parse_data_type()?;
@@ -275,13 +197,7 @@ fn prepare(parser: &mut Parser<'_>) -> Result<(Statement, Command)> {
         Ok(Some(type_of(&data_type)?.0))
     })?;
     expect(parser, "as")?;
-    Ok((query_or_write(parser)?, Command::Prepare { name, types }))
-}
-
-fn execute(parser: &mut Parser<'_>) -> Result<(Statement, Command)> {
-    let name = name(parser)?;
-    let arguments = enclosed(parser, |parser| Ok(SelectItem::UnnamedExpr(parser.parse_expr()?)))?;
-    Ok((Statement::Query(select(arguments, Vec::new(), None)), Command::Execute(name)))
+    Ok(Command::Prepare { name, types, body: Arc::new(query_or_write(parser)?) })
 }
 
 /// Whether `AS` follows `TABLE`, outside of parentheses and without options before it.
@@ -320,43 +236,44 @@ pub(super) fn on_commit(parser: &mut Parser<'_>, is_temporary: bool) -> Result<O
 }
 
 /// Turns `SELECT INTO` into `CREATE TABLE AS`.
-fn select_into(tree: Statement) -> Result<(Statement, Option<Command>)> {
-    let Statement::Query(mut query) = tree else { return Ok((tree, None)) };
+fn select_into(command: Command) -> Result<Command> {
+    let Command::Query(mut query) = command else { return Ok(command) };
     let mut first = &mut *query.body;
     while let SetExpr::SetOperation { left, .. } = first {
         first = left;
     }
     let into = if let SetExpr::Select(select) = first { select.into.take() } else { None };
-    let Some(into) = into else { return Ok((Statement::Query(query), None)) };
+    let Some(into) = into else { return Ok(Command::Query(query)) };
     let name = match &into.targets[..] {
         [Expr::Identifier(name)] => vec![name.clone()],
         [Expr::CompoundIdentifier(parts)] => parts.clone(),
         _ => return Err(bad_query("42601", "INTO creates one table: give its name")),
     };
     let temporary = into.temporary.then_some(OnCommit::PreserveRows);
-    let command = Command::CreateAs { if_not_exists: false, with_data: true, temporary };
-    Ok((insert(name.into(), Vec::new(), Some(query)), Some(command)))
+    let (name, columns) = (ObjectName::from(name), Vec::new());
+    Ok(Ddl::CreateAs(CreateAs { name, columns, query, if_not_exists: false, with_data: true, temporary })
+        .into())
 }
 
-fn create_as(parser: &mut Parser<'_>) -> Result<(Statement, Command)> {
+fn create_as(parser: &mut Parser<'_>) -> Result<Command> {
     let is_temporary = persistence(parser);
     expect(parser, "table")?;
-    let (if_not_exists, table) = (eat(parser, "if not exists"), parser.parse_object_name(false)?);
+    let (if_not_exists, name) = (eat(parser, "if not exists"), parser.parse_object_name(false)?);
     let (columns, temporary) = (enclosed(parser, identifier)?, on_commit(parser, is_temporary)?);
     expect(parser, "as")?;
     refuse_if(eat(parser, "execute"), "CREATE TABLE AS EXECUTE")?;
-    let tree = insert(table, columns, Some(parser.parse_query()?));
+    let query = parser.parse_query()?;
     let with_data = eat(parser, "with data") || !eat(parser, "with no data");
-    Ok((tree, Command::CreateAs { if_not_exists, with_data, temporary }))
+    Ok(Ddl::CreateAs(CreateAs { name, columns, query, if_not_exists, with_data, temporary }).into())
 }
 
 fn create_schema(parser: &mut Parser<'_>) -> Result<Command> {
     let exists = eat(parser, "if not exists") && name(parser).is_ok_and(|name| name == "public");
     refuse_if(!exists, "CREATE SCHEMA")?;
-    Ok(Command::Maintain { tag: "CREATE SCHEMA", tables: Vec::new() })
+    Ok(Command::Maintain(Maintenance::CreateSchema, Vec::new()))
 }
 
-fn maintenance(parser: &mut Parser<'_>, tag: &'static str, flags: &[&str]) -> Result<Command> {
+fn maintenance(parser: &mut Parser<'_>, kind: Maintenance, flags: &[&str]) -> Result<Command> {
     enclosed(parser, copy::option)?;
     flags.iter().for_each(|flag| _ = eat(parser, flag));
     let table = |parser: &mut Parser<'_>| {
@@ -364,22 +281,17 @@ fn maintenance(parser: &mut Parser<'_>, tag: &'static str, flags: &[&str]) -> Re
         enclosed(parser, identifier).map(|_| name)
     };
     let tables = if parser.peek_token_ref().token == Token::EOF { Vec::new() } else { list(parser, table)? };
-    Ok(Command::Maintain { tag, tables })
+    Ok(Command::Maintain(kind, tables))
 }
 
 fn lock(parser: &mut Parser<'_>) -> Result<Command> {
     eat(parser, "table");
     let tables = list(parser, |parser| Ok(parser.parse_object_name(false)?))?;
-    let only_reads = eat(parser, "in access share mode");
+    let is_exclusive = !eat(parser, "in access share mode");
     let mut exclusive =
         ["in exclusive mode", "in access exclusive mode", "in share row exclusive mode"].into_iter();
     refuse_if(is_next(parser, 0, "in") && !exclusive.any(|mode| eat(parser, mode)), "this mode of LOCK")?;
-    let waits = !eat(parser, "nowait");
-    Ok(if only_reads {
-        Command::Maintain { tag: "LOCK TABLE", tables }
-    } else {
-        Command::Lock { tables, waits }
-    })
+    Ok(Command::Lock { tables, is_exclusive, waits: !eat(parser, "nowait") })
 }
 
 fn refresh(parser: &mut Parser<'_>) -> Result<Command> {

@@ -1,14 +1,14 @@
 //! `COPY` and its options, in both of PostgreSQL's syntaxes. It reaches no file and no program.
 
-use super::commands::{
-    Command, eat, enclosed, expect, expected, identifier, insert, list, name, query_or_write,
-};
-use super::{folded, select, table_factor};
+use super::commands::{eat, enclosed, expect, expected, identifier, list, name};
+use super::writes::query_or_write;
+use super::{Command, folded, select, table_factor};
 use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
-use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName, SelectItem, Statement};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName, SelectItem};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 
 /// The format of the data of `COPY`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,43 +68,46 @@ pub(super) enum Argument {
     All,
 }
 
-pub(super) fn parse(parser: &mut Parser<'_>) -> Result<(Statement, Command)> {
-    let mut given = Vec::from_iter(eat(parser, "binary").then(|| format_option("binary")));
-    let mut whole_table = None;
-    let (tree, is_from) = if parser.consume_token(&Token::LParen) {
-        let tree = query_or_write(parser)?;
+pub(super) fn parse(parser: &mut Parser<'_>) -> Result<Command> {
+    let given = Vec::from_iter(eat(parser, "binary").then(|| format_option("binary")));
+    let (whole_table, body) = if parser.consume_token(&Token::LParen) {
+        let body = query_or_write(parser)?;
         parser.expect_token(&Token::RParen)?;
-        (tree, false)
+        (None, body)
     } else {
         let (table, columns) = (parser.parse_object_name(false)?, enclosed(parser, identifier)?);
-        whole_table = columns.is_empty().then(|| table.clone());
         if eat(parser, "from") {
-            (insert(table, columns, None), true)
-        } else {
-            (scan(table, columns)?, false)
+            let options = clauses(parser, given)?.options(true)?;
+            refuse_if(eat(parser, "where"), "WHERE in COPY")?;
+            return Ok(Command::CopyFrom { table, columns: columns.iter().map(folded).collect(), options });
         }
+        (columns.is_empty().then(|| table.clone()), scan(table, columns)?)
     };
-    if !is_from {
-        expect(parser, "to")?;
-    }
+    expect(parser, "to")?;
+    Ok(Command::CopyTo(
+        Arc::new(body),
+        CopyOptions { whole_table, ..clauses(parser, given)?.options(false)? },
+    ))
+}
+
+/// What follows `FROM` or `TO`.
+fn clauses(parser: &mut Parser<'_>, mut given: Vec<(String, Argument)>) -> Result<Given> {
     refuse_if(!eat(parser, "stdin|stdout"), r"psql's \copy takes files, but COPY with a file or a program")?;
     eat(parser, "with");
     given.extend(enclosed(parser, option)?);
     while let Some(option) = old_option(parser)? {
         given.push(option);
     }
-    refuse_if(is_from && eat(parser, "where"), "WHERE in COPY")?;
-    let options = CopyOptions { whole_table, ..Given::new(given)?.options(is_from)? };
-    Ok((tree, if is_from { Command::CopyFrom(options) } else { Command::CopyTo(options) }))
+    Given::new(given)
 }
 
-pub(crate) fn scan(table: ObjectName, columns: Vec<Ident>) -> Result<Statement> {
+pub(crate) fn scan(table: ObjectName, columns: Vec<Ident>) -> Result<Command> {
     if columns.iter().map(folded).collect::<HashSet<_>>().len() < columns.len() {
         return Err(bad_query("42701", "COPY names a column twice: remove one"));
     }
     let all = columns.is_empty().then(|| SelectItem::Wildcard(Default::default()));
     let items = columns.into_iter().map(Expr::Identifier).map(SelectItem::UnnamedExpr).chain(all).collect();
-    Ok(Statement::Query(select(items, vec![table_factor(table, None)], None)))
+    Ok(Command::Query(select(items, vec![table_factor(table, None)], None)))
 }
 
 fn text(parser: &mut Parser<'_>) -> Result<String> {

@@ -29,7 +29,7 @@ impl Growth {
     fn take(&mut self, step: Step<'_>) -> ControlFlow<Failure> {
         match step {
             Step::Query(query) => {
-                self.names.extend(common_tables(query));
+                self.names.extend(common_tables(query.with.as_ref()));
                 self.open.push(0);
             }
             Step::QueryEnd(query) => self.leave(query)?,

@@ -2,6 +2,8 @@
 //!
 //! | File | What it holds |
 //! |---|---|
+//! | `statement.rs` | the kinds of statements, and their properties |
+//! | `classify.rs` | the statements that sqlparser reads |
 //! | `lexer.rs` | tokens |
 //! | `escapes.rs` | escapes in strings |
 //! | `keywords.rs` | reserved words |
@@ -11,7 +13,7 @@
 //! | `clauses.rs` | clauses that are kept beside the tree |
 //! | `exclusions.rs` | `EXCLUDE` in a window frame |
 //! | `locking.rs` | `FOR UPDATE` and its weaker forms |
-//! | `conflicts.rs` | expressions as the target of `ON CONFLICT` |
+//! | `writes.rs` | `INSERT`, `UPDATE` and `DELETE`, also within `WITH` |
 //! | `dialect.rs` | joins our expressions to sqlparser's statements |
 //! | `operators.rs` | operators and their precedence |
 //! | `operands.rs` | constants, names, calls and subqueries |
@@ -23,9 +25,9 @@
 //! | `walk.rs` | walks over expressions |
 
 mod arguments;
+mod classify;
 mod clauses;
 pub(crate) mod commands;
-pub(crate) mod conflicts;
 pub(crate) mod copy;
 pub(crate) mod definitions;
 mod dialect;
@@ -41,17 +43,23 @@ mod operands;
 mod operators;
 pub(crate) mod references;
 mod spellings;
+mod statement;
 mod types;
 pub(crate) mod walk;
+pub(crate) mod writes;
 
 pub(crate) use clauses::{Clauses, NO_CLAUSES};
 pub(crate) use exclusions::Exclusion;
 pub(crate) use names::table_name;
-pub(crate) use nodes::{bare, folded, is_default, own, parts, select, string_of, table_factor, unqualified};
+pub(crate) use nodes::{
+    bare, folded, index_of, is_default, own, parts, select, string_of, table_factor, unqualified,
+};
 pub(crate) use operators::{DISTINCT, SYMMETRIC, VARIADIC};
+pub(crate) use statement::{ChannelRequest, Control, Grouping, Maintenance, Setting};
+pub use statement::{Command, Statement};
 pub(crate) use types::{is_lacking_type, no_type, rename_type, type_among, type_of, user_type};
 
-use crate::error::{Failure, Result, too_complex};
+use crate::error::{Failure, Result, bad_query, too_complex};
 use crate::governor::memory;
 use crate::governor::threads::blocking_if;
 use crate::limits::{
@@ -59,84 +67,90 @@ use crate::limits::{
     TOKEN_BYTES,
 };
 use crate::memory::Charge;
-use commands::Command;
-use datafusion::sql::sqlparser::ast;
+use datafusion::sql::sqlparser::ast::Query;
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer, Word};
 use ebla_client::Error;
+use ebla_pgtypes::limits::NAME_BYTES_MAX;
+use ebla_pgtypes::objects::names::truncated;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 /// The parser recurses several times for each level of parentheses.
 const RECURSION_MAX: usize = 4 * LEVELS_MAX;
-
-/// A parsed statement.
-#[derive(Clone, Debug)]
-pub struct Statement {
-    pub(crate) tree: Arc<ast::Statement>,
-    /// What is to be done with the tree, other than to run it.
-    pub(crate) command: Option<Arc<Command>>,
-    pub(crate) clauses: Clauses,
-    pub(crate) start: Location,
-    /// The length of the whole text that it is a part of.
-    pub(crate) text_bytes: usize,
-    /// That of all trees of its text.
-    pub(crate) _memory: Option<Arc<Charge>>,
-}
-
-impl Statement {
-    /// What it does beyond running a query or a write.
-    #[must_use]
-    pub fn command(&self) -> Option<&Command> {
-        self.command.as_deref()
-    }
-
-    /// The query or the write within its command.
-    #[must_use]
-    pub fn inner(&self) -> Self {
-        Self { command: None, ..self.clone() }
-    }
-}
 
 /// Parses statements that are separated by semicolons.
 ///
 /// # Errors
 /// `BAD_QUERY` with the place of a syntax error; `BAD_REQUEST` if the text is too long or too deep.
 pub fn parse(sql: &str) -> Result<Vec<Statement>, Error> {
-    blocking_if(sql.len() > INLINE_TEXT_BYTES, || parse_all(sql))
+    parse_truncating(sql, &HashSet::new())
 }
 
-fn parse_all(sql: &str) -> Result<Vec<Statement>, Error> {
+/// As [`parse`], with these long identifiers truncated.
+pub(crate) fn parse_truncating(sql: &str, names: &HashSet<String>) -> Result<Vec<Statement>, Error> {
+    blocking_if(sql.len() > INLINE_TEXT_BYTES, || parse_all(sql, names))
+}
+
+fn parse_all(sql: &str, names: &HashSet<String>) -> Result<Vec<Statement>, Error> {
     if sql.len() > STATEMENT_BYTES_MAX {
         return Err(too_complex(format!("{STATEMENT_BYTES_MAX} bytes")).into());
     }
-    let tokens = lexer::tokenize(sql)?;
+    let mut tokens = lexer::tokenize(sql)?;
+    for token in tokens.iter_mut().filter(|token| long_name(token).is_some_and(|name| names.contains(&name)))
+    {
+        if let Token::Word(word) = &mut token.token {
+            word.value.truncate(truncated(&word.value).len());
+        }
+    }
     let memory = Arc::new(
         Charge::of(tokens.iter().map(tree_bytes).sum(), &memory().of_worker()).map_err(Failure::from)?,
     );
-    let statement = |tokens: &[TokenWithSpan]| {
+    Ok(statements(sql, &tokens, Some(&memory), |tokens, clauses| {
         check_depth(tokens)?;
         spellings::check_offered(tokens)?;
-        let (start, end) = (tokens[0].span.start, tokens[tokens.len() - 1].span.end);
+        let end = tokens[tokens.len() - 1].span.end;
+        parse_command(tokens, clauses)
+            .map_err(|failure| spellings::refusal(tokens).unwrap_or_else(|| failure.at(end.line, end.column)))
+    })?)
+}
+
+/// Parses what lies between the semicolons.
+fn statements(
+    sql: &str,
+    tokens: &[TokenWithSpan],
+    memory: Option<&Arc<Charge>>,
+    parse: fn(&[TokenWithSpan], &mut Clauses) -> Result<Command>,
+) -> Result<Vec<Statement>> {
+    let statement = |tokens: &[TokenWithSpan]| {
         let mut clauses = Clauses::default();
-        let (tree, command) = parse_tree(tokens, &mut clauses).map_err(|failure| {
-            spellings::refusal(tokens).unwrap_or_else(|| failure.at(end.line, end.column))
-        })?;
         Ok(Statement {
-            tree,
-            command,
+            command: Arc::new(parse(tokens, &mut clauses)?),
             clauses,
-            start,
+            start: tokens[0].span.start,
+            parameters: highest_parameter(tokens),
+            long_names: tokens.iter().filter_map(long_name).collect(),
             text_bytes: sql.len(),
-            _memory: Some(Arc::clone(&memory)),
+            _memory: memory.cloned(),
         })
     };
-    tokens
-        .split(|token| token.token == Token::SemiColon)
-        .filter(|tokens| !tokens.is_empty())
-        .map(statement)
-        .collect()
+    tokens.split(|it| it.token == Token::SemiColon).filter(|it| !it.is_empty()).map(statement).collect()
+}
+
+fn long_name(token: &TokenWithSpan) -> Option<String> {
+    let Token::Word(word) = &token.token else { return None };
+    (word.value.len() > NAME_BYTES_MAX).then(|| folded(&word.to_ident(token.span)))
+}
+
+fn highest_parameter(tokens: &[TokenWithSpan]) -> Result<usize> {
+    tokens.iter().try_fold(0, |highest: usize, token| {
+        let Token::Placeholder(name) = &token.token else { return Ok(highest) };
+        let malformed =
+            || bad_query("42P02", format!("there is no parameter {name}: write $1, $2 and so on"));
+        index_of(name).map(|index| highest.max(index + 1)).ok_or_else(malformed)
+    })
 }
 
 /// What a token adds to the memory of the trees.
@@ -147,27 +161,24 @@ fn tree_bytes(token: &TokenWithSpan) -> usize {
     }
 }
 
-fn parse_tree(
-    tokens: &[TokenWithSpan],
-    clauses: &mut Clauses,
-) -> Result<(Arc<ast::Statement>, Option<Arc<Command>>)> {
+fn parse_command(tokens: &[TokenWithSpan], clauses: &mut Clauses) -> Result<Command> {
     let grammar = dialect::Grammar::default();
     let mut parser = Parser::new(&grammar)
         .with_recursion_limit(RECURSION_MAX)
         .with_tokens_with_locations(clauses.extract(&spellings::respell(tokens)?)?);
-    let (tree, command) = commands::parse(&mut parser)?;
+    let command = commands::parse(&mut parser, &grammar)?;
     parser.expect_token(&Token::EOF)?;
-    Ok((Arc::new(tree), command.map(Arc::new)))
+    Ok(command)
 }
 
 /// Parses the text of a view. A view of release 0.3.0 may use syntax that only sqlparser accepts.
-pub(crate) fn parse_stored(sql: &str) -> Result<Option<ast::Statement>> {
-    if let Ok(mut statements) = parse(sql)
-        && !has_released_operator(sql)
-    {
-        return Ok(statements.pop().map(|statement| Arc::unwrap_or_clone(statement.tree)));
-    }
-    Ok(parse_released(sql)?.pop())
+pub(crate) fn parse_stored(sql: &str) -> Result<Option<Box<Query>>> {
+    let mut statements = match parse(sql) {
+        Ok(statements) if !has_released_operator(sql) => statements,
+        _ => parse_released(sql)?,
+    };
+    let command = statements.pop().and_then(|statement| Arc::into_inner(statement.command));
+    Ok(if let Some(Command::Query(query)) = command { Some(query) } else { None })
 }
 
 /// As [`parse`], but it also takes the syntax of release 0.3.0, such as `f(x)[1]` and `x'ff'`.
@@ -180,16 +191,8 @@ pub(crate) fn parse_lenient(sql: &str) -> Result<Vec<Statement>, Error> {
         Ok(_) => has_released_operator(sql),
         Err(error) => may_be_released(crate::error::sqlstate(error)),
     };
-    if needs_other_grammar && let Ok(trees) = blocking_if(true, || parse_released(sql)) {
-        let statement = |tree| Statement {
-            tree: Arc::new(tree),
-            command: None,
-            clauses: Clauses::default(),
-            start: Location::new(1, 1),
-            text_bytes: sql.len(),
-            _memory: None,
-        };
-        return Ok(trees.into_iter().map(statement).collect());
+    if needs_other_grammar && let Ok(statements) = blocking_if(true, || parse_released(sql)) {
+        return Ok(statements);
     }
     parsed
 }
@@ -202,13 +205,18 @@ fn has_released_operator(sql: &str) -> bool {
         && lexer::tokenize(sql).is_ok_and(|tokens| tokens.iter().any(is_released))
 }
 
-fn parse_released(sql: &str) -> Result<Vec<ast::Statement>> {
+fn parse_released(sql: &str) -> Result<Vec<Statement>> {
     let tokens =
         Tokenizer::new(&PostgreSqlDialect {}, sql).tokenize_with_location().map_err(ParserError::from)?;
-    let tokens: Vec<_> = tokens.into_iter().flat_map(split_sign).collect();
+    let tokens: Vec<_> = tokens.into_iter().filter(|token| !is_blank(token)).flat_map(split_sign).collect();
     check_depth(&tokens)?;
-    let parser = Parser::new(&PostgreSqlDialect {}).with_recursion_limit(RECURSION_MAX);
-    Ok(parser.with_tokens_with_locations(tokens).parse_statements()?)
+    statements(sql, &tokens, None, |tokens, _| {
+        let parser = Parser::new(&PostgreSqlDialect {}).with_recursion_limit(RECURSION_MAX);
+        let mut parser = parser.with_tokens_with_locations(tokens.to_vec());
+        let command = commands::parse_common(&mut parser)?;
+        parser.expect_token(&Token::EOF)?;
+        Ok(command)
+    })
 }
 
 /// sqlparser takes `>-` in `a>-1` for one operator.
@@ -335,8 +343,9 @@ mod tests {
         fn a_printed_tree_parses_to_itself(expr in expressions()) {
             let parsed = parse(&format!("SELECT {expr}"));
             prop_assume!(parsed.is_ok());
-            let tree = &parsed.unwrap()[0].tree;
-            prop_assert_eq!(&parse(&tree.to_string()).unwrap()[0].tree, tree);
+            let first = parsed.unwrap();
+            let again = parse(&first[0].command.query().unwrap().to_string()).unwrap();
+            prop_assert_eq!(again[0].command.query(), first[0].command.query());
         }
 
         #[test]

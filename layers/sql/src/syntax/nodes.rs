@@ -1,5 +1,6 @@
 //! Builds and reads nodes of the syntax tree.
 
+use crate::limits::PARAMETERS_MAX;
 use datafusion::sql::sqlparser::ast::{
     Expr, Ident, ObjectName, Query, SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins, Value,
 };
@@ -67,4 +68,9 @@ pub(crate) fn is_default(expr: &Expr) -> bool {
 pub(crate) fn string_of(expr: &Expr) -> Option<String> {
     let Expr::Value(value) = expr else { return None };
     value.value.clone().into_string().filter(|_| !matches!(value.value, Value::HexStringLiteral(_)))
+}
+
+/// `$1` has the index 0.
+pub(crate) fn index_of(name: &str) -> Option<usize> {
+    name.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1).filter(|index| *index < PARAMETERS_MAX)
 }

@@ -7,7 +7,7 @@ use datafusion::common::TableReference;
 use datafusion::sql::planner::object_name_to_table_reference;
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Query, TableFactor,
-    TableFunctionArgs, TypedString,
+    TableFunctionArgs, TypedString, Visit, With,
 };
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::convert::Infallible;
@@ -39,7 +39,7 @@ pub(crate) fn identifiers(query: &Query) -> HashSet<String> {
 
 /// The tables and views that it reads, searches or uses as types, and the enums that it names.
 pub(crate) fn tables(query: &Query) -> Result<Vec<TableReference>> {
-    let found = Factors::of(query);
+    let found = Factors::of(None, query);
     let named = found.named.into_iter().map(|name| object_name_to_table_reference(name, true));
     let named: BTreeSet<_> = named.collect::<Result<_, _>>()?;
     Ok(named.into_iter().chain(found.others.into_iter().map(TableReference::bare)).collect())
@@ -47,12 +47,17 @@ pub(crate) fn tables(query: &Query) -> Result<Vec<TableReference>> {
 
 /// Each name in a `FROM` that is no common table.
 pub(crate) fn table_names(query: &Query) -> Vec<ObjectName> {
-    Factors::of(query).named
+    table_names_after(None, query)
 }
 
-/// The address of each query in its `WITH`, and its name.
-pub(super) fn common_tables(query: &Query) -> impl Iterator<Item = (*const Query, String)> {
-    let tables = query.with.iter().flat_map(|with| &with.cte_tables);
+/// The same for a tree that is no query, and begins with this `WITH`.
+pub(super) fn table_names_after(with: Option<&With>, tree: &impl Visit) -> Vec<ObjectName> {
+    Factors::of(with, tree).named
+}
+
+/// The address of each query in a `WITH`, and its name.
+pub(super) fn common_tables(with: Option<&With>) -> impl Iterator<Item = (*const Query, String)> {
+    let tables = with.into_iter().flat_map(|with| &with.cte_tables);
     tables.map(|table| (&raw const *table.query, folded(&table.alias.name)))
 }
 
@@ -69,11 +74,12 @@ struct Factors {
 }
 
 impl Factors {
-    fn of(query: &Query) -> Self {
+    fn of(with: Option<&With>, tree: &impl Visit) -> Self {
         let mut found = Self::default();
-        let ControlFlow::Continue(()) = walk::<Infallible>(query, |step| {
+        found.enter(with);
+        let ControlFlow::Continue(()) = walk::<Infallible>(tree, |step| {
             match step {
-                Step::Query(query) => found.enter(query),
+                Step::Query(query) => found.enter(query.with.as_ref()),
                 Step::QueryEnd(query) => found.leave(query),
                 Step::Expr(expr) => found.add_type(expr),
                 Step::Factor(factor) => found.add(factor),
@@ -88,10 +94,10 @@ impl Factors {
         name.0.len() == 1 && self.scopes.iter().any(|scope| scope.contains(&unqualified(name)))
     }
 
-    fn enter(&mut self, query: &Query) {
-        let recursive = query.with.iter().filter(|with| with.recursive).flat_map(|with| &with.cte_tables);
+    fn enter(&mut self, with: Option<&With>) {
+        let recursive = with.iter().filter(|with| with.recursive).flat_map(|with| &with.cte_tables);
         self.scopes.push(recursive.map(|table| folded(&table.alias.name)).collect());
-        self.pending.extend(common_tables(query));
+        self.pending.extend(common_tables(with));
     }
 
     fn leave(&mut self, query: &Query) {

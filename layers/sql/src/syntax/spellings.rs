@@ -98,6 +98,8 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("update ... set|,|( NAME [", "an assignment to an element"),
     ("into NAME ( NAMES [", "an assignment to an element"),
     ("on conflict ( NAMES NAME", "an operator class in a conflict target"),
+    ("EDGE explain ... insert into", "EXPLAIN of anything but a query"),
+    ("EDGE create|declare|select ... insert into", "a write within a query"),
     (") search depth|breadth first", "SEARCH"),
     (") cycle NAME set|,", "CYCLE"),
     ("join NAME cross|natural", "this nested join without parentheses"),
@@ -226,23 +228,6 @@ pub(super) fn respell(tokens: &[TokenWithSpan]) -> Result<Vec<TokenWithSpan>> {
                     && let Some(function) = record_function(passed) =>
             {
                 result.extend([first.clone(), function.clone()]);
-            }
-            // The tree has no field for this clause, so it becomes another dialect's word.
-            Token::Word(Word { keyword: Keyword::OVERWRITE, .. }) if follows("insert") => {
-                return Err(unsupported("INSERT OVERWRITE"));
-            }
-            word if is_among(word, "overriding")
-                && starts_with(rest, "overriding system value")
-                && let Some(insert) =
-                    result.windows(2).rposition(|pair| starts_with(pair, "insert into")) =>
-            {
-                result.insert(insert + 1, placed(Token::make_keyword("OVERWRITE")));
-                place += 2;
-            }
-            Token::LParen if ends_with(passed, "on conflict") && !starts_with(rest, "( NAMES ) do") => {
-                let (count, target) = super::conflicts::respell(rest)?;
-                result.extend(target.into_iter().map(placed));
-                place += count - 1;
             }
             // A materialized view is always populated.
             word if is_among(word, "with")

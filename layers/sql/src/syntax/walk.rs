@@ -3,7 +3,7 @@
 //! The parser compiles a walk of the whole grammar for each type of visitor, about 400 kB of code. These share two.
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, ObjectName, Query, Select, TableFactor, Visit, VisitMut, Visitor, VisitorMut,
+    Expr, ObjectName, Query, Select, TableFactor, Visit, VisitMut, Visitor, VisitorMut,
 };
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -22,7 +22,6 @@ pub(crate) enum Step<'a> {
 
 /// A node that [`edit`] can change.
 pub(crate) enum Node<'a> {
-    Ident(&'a mut Ident),
     Expr(&'a mut Expr),
     Factor(&'a mut TableFactor),
 }
@@ -88,11 +87,6 @@ struct Editor<'a>(&'a mut dyn FnMut(Node<'_>));
 
 impl VisitorMut for Editor<'_> {
     type Break = Infallible;
-
-    fn pre_visit_ident(&mut self, name: &mut Ident) -> ControlFlow<Infallible> {
-        self.0(Node::Ident(name));
-        ControlFlow::Continue(())
-    }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
         self.0(Node::Expr(expr));

@@ -4,15 +4,13 @@ use super::assigned;
 use super::insert::{Insert, OnConflict, is_unseen, updates_twice};
 use super::statement::Write;
 use super::target::Edit;
-use crate::error::refuse_if;
-use crate::error::{Result, bad_query, changed};
+use crate::error::{Result, bad_query, changed, refuse_if};
 use crate::rules::expressions::Printer;
 use crate::run::Run;
-use crate::syntax::conflicts;
-use crate::syntax::{folded, unqualified};
+use crate::syntax::folded;
+use crate::syntax::writes::ConflictTarget;
 use crate::table::Table;
 use bytes::Bytes;
-use datafusion::sql::sqlparser::ast::ConflictTarget;
 use ebla_client::v1::{self, LockMode};
 use ebla_kernel::constraint::Claim;
 use ebla_kernel::key::is_entry;
@@ -34,14 +32,13 @@ impl Arbiters {
             None => {
                 return Ok(Self { has_primary_key: true, uniques: uniques.map(|(it, _)| it.id).collect() });
             }
-            Some(ConflictTarget::OnConstraint(name))
-                if let Some((predicate, keys)) = conflicts::meaning(&name) =>
-            {
-                return Self::inferred(table, predicate, keys);
+            Some(ConflictTarget::Index { keys, predicate }) => {
+                let keys = keys.iter().map(ToString::to_string).collect();
+                return Self::inferred(table, predicate.map(|it| it.to_string()), keys);
             }
-            Some(ConflictTarget::OnConstraint(name)) => (
-                unqualified(&name) == table.key_name(),
-                uniques.filter(|(it, index)| index.is_constraint && it.name == unqualified(&name)).collect(),
+            Some(ConflictTarget::Constraint(name)) => (
+                name == table.key_name(),
+                uniques.filter(|(it, index)| index.is_constraint && it.name == name).collect(),
                 "42704",
             ),
             Some(ConflictTarget::Columns(names)) => {

@@ -39,7 +39,7 @@ mod target;
 pub(crate) mod truncate;
 mod with;
 
-pub(crate) use statement::{Write, is_write, written_table};
+pub(crate) use statement::Write;
 pub(crate) use with::Parts;
 
 use crate::answer::Answer;

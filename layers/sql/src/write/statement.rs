@@ -3,20 +3,19 @@
 use super::arbiters::Arbiters;
 use super::insert::{Insert, OnConflict};
 use super::target::Target;
-use super::with::{with_writes, write_of};
 use crate::binder::Purpose;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::fragment::layout::{KEY_BYTES, STORED};
 use crate::rules::expressions;
 use crate::run::{Relation, Run};
 use crate::syntax::walk::visit_expressions;
+use crate::syntax::writes::{self, Action};
 use crate::syntax::{folded, is_default, own, references, select, table_factor, table_name, unqualified};
 use crate::table::{Content, Table};
 use bytes::Bytes;
 use datafusion::sql::sqlparser::ast::{
-    self, Assignment, AssignmentTarget, BinaryOperator, Expr, FromTable, Ident, ObjectName, OnConflictAction,
-    OnInsert, Query, SelectItem, SetExpr, Statement, TableFactor, TableObject, TableWithJoins,
-    UpdateTableFromKind, Value, With,
+    self, Assignment, AssignmentTarget, BinaryOperator, Expr, Ident, ObjectName, Query, SelectItem, SetExpr,
+    TableFactor, TableWithJoins, Value, With,
 };
 use datafusion::sql::sqlparser::parser::Parser;
 use ebla_client::v1;
@@ -51,30 +50,6 @@ pub(super) struct Assignments {
     values: Vec<SelectItem>,
 }
 
-/// Whether it is an `INSERT`, `UPDATE` or `DELETE`. The parser takes one that follows `WITH` for a query.
-pub(crate) fn is_write(statement: &Statement) -> bool {
-    match statement {
-        Statement::Query(query) => write_of(query).is_some() || with_writes(query).is_some(),
-        _ => matches!(statement, Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_)),
-    }
-}
-
-/// The table that such a statement writes.
-pub(crate) fn written_table(statement: &Statement) -> Option<String> {
-    let relation = match statement {
-        Statement::Query(query) => return written_table(write_of(query)?),
-        Statement::Insert(ast::Insert { table: TableObject::TableName(name), .. }) => {
-            return table_name(name).ok();
-        }
-        Statement::Update(update) => &update.table.relation,
-        Statement::Delete(ast::Delete { from: FromTable::WithFromKeyword(from), .. }) => {
-            &from.first()?.relation
-        }
-        _ => return None,
-    };
-    if let TableFactor::Table { name, .. } = relation { table_name(name).ok() } else { None }
-}
-
 fn binary(left: Expr, op: BinaryOperator, right: Expr) -> Expr {
     Expr::BinaryOp { left: Box::new(left), op, right: Box::new(right) }
 }
@@ -84,38 +59,35 @@ fn and(a: Option<Expr>, b: Option<Expr>) -> Option<Expr> {
 }
 
 impl Write {
-    pub(crate) async fn new(run: &mut Run, statement: Statement) -> Result<Self> {
-        let mut write = match statement {
-            Statement::Query(query) => Self::after_with(run, *query).await?,
-            statement => Self::of_statement(run, statement).await?,
+    pub(crate) async fn new(run: &mut Run, parsed: &writes::Write) -> Result<Self> {
+        let mut write = Self::of_table(run, &parsed.table, parsed.alias.clone()).await?;
+        (write.with, write.from) = (parsed.with.clone(), parsed.from.clone());
+        (write.condition, write.items) = (parsed.condition.clone(), parsed.returning.clone());
+        write.kind = match parsed.action.clone() {
+            Action::Insert(insert) => Kind::Insert(write.insert(insert)?),
+            Action::Update(assignments) => Kind::Update(write.assignments(assignments)?),
+            Action::Delete => Kind::Delete,
         };
+        if write.with.is_some()
+            && let Some(TableFactor::Table { name, .. }) = write.from.first_mut().map(|it| &mut it.relation)
+        {
+            // A common table does not hide the target.
+            *name = vec![Ident::new("public"), Ident::with_quote('"', write.target.0.title())].into();
+        }
         write.joined_columns = write.describe_joined(run).await?;
         write.check_common_tables().map(|()| write)
     }
 
-    async fn after_with(run: &mut Run, mut query: Query) -> Result<Self> {
-        let has_clauses = query.order_by.is_some()
-            || query.limit_clause.is_some()
-            || query.fetch.is_some()
-            || !query.locks.is_empty();
-        let (
-            SetExpr::Insert(statement) | SetExpr::Update(statement) | SetExpr::Delete(statement),
-            Some(_),
-            false,
-        ) = (&*query.body, &query.with, has_clauses)
-        else {
-            return Err(unsupported("a write within a query"));
-        };
-        let mut write =
-            Self { with: query.with.clone(), ..Self::of_statement(run, statement.clone()).await? };
-        if let Kind::Insert(insert) = &mut write.kind {
-            *query.body = SetExpr::Query(insert.source.clone());
-            *insert.source = query;
-        } else if let TableFactor::Table { name, .. } = &mut write.from[0].relation {
-            // A common table does not hide the target.
-            *name = vec![Ident::new("public"), Ident::with_quote('"', write.target.0.title())].into();
+    /// That of `COPY FROM`, which may give values to identity columns.
+    pub(crate) async fn of_copy(run: &mut Run, table: &ObjectName, columns: &[String]) -> Result<Self> {
+        let write = Self::of_table(run, table, None).await?;
+        let mut insert = Insert { overrides: true, ..write.plain_insert(columns.to_vec(), None)? };
+        let generated =
+            insert.columns.extract_if(.., |it| write.table().rules.is_generated(&it.name)).count();
+        if generated > 0 && insert.names_columns {
+            return Err(bad_query("42P10", "COPY names a generated column: remove it"));
         }
-        Ok(write)
+        Ok(Self { kind: Kind::Insert(insert), ..write })
     }
 
     /// `ON CONFLICT` and `RETURNING` run as separate queries, which would evaluate a common table again.
@@ -162,62 +134,6 @@ impl Write {
         self.set().map_or(&[], |set| &set.columns)
     }
 
-    async fn of_statement(run: &mut Run, statement: Statement) -> Result<Self> {
-        match statement {
-            Statement::Insert(insert) => Self::insert(run, insert).await,
-            Statement::Update(ast::Update {
-                table,
-                assignments,
-                from,
-                selection,
-                returning,
-                limit: None,
-                or: None,
-                output: None,
-                order_by,
-                ..
-            }) if order_by.is_empty() => {
-                let joined = from
-                    .map(|(UpdateTableFromKind::BeforeSet(from) | UpdateTableFromKind::AfterSet(from))| from);
-                let write =
-                    Self::of_tables(run, [table].into_iter().chain(joined.unwrap_or_default()).collect())
-                        .await?;
-                Ok(Self {
-                    kind: Kind::Update(write.assignments(assignments)?),
-                    condition: selection,
-                    items: returning,
-                    ..write
-                })
-            }
-            Statement::Delete(ast::Delete {
-                tables,
-                from: FromTable::WithFromKeyword(from),
-                using,
-                selection,
-                returning,
-                limit: None,
-                output: None,
-                order_by,
-                ..
-            }) if tables.is_empty() && order_by.is_empty() && from.len() == 1 => Ok(Self {
-                condition: selection,
-                items: returning,
-                ..Self::of_tables(run, [from, using.unwrap_or_default()].concat()).await?
-            }),
-            _ => Err(unsupported("this form of UPDATE or DELETE")),
-        }
-    }
-
-    async fn of_tables(run: &mut Run, from: Vec<TableWithJoins>) -> Result<Self> {
-        let (TableFactor::Table { name, alias, args: None, .. }, []) =
-            (&from[0].relation, &from[0].joins[..])
-        else {
-            return Err(unsupported("a write to anything but one table"));
-        };
-        let write = Self::of_table(run, name, alias.as_ref().map(|alias| alias.name.clone())).await?;
-        Ok(Self { from, ..write })
-    }
-
     async fn of_table(run: &mut Run, name: &ObjectName, alias: Option<Ident>) -> Result<Self> {
         let Relation::Table(table) = run.relation(&table_name(name)?).await? else {
             return Err(unsupported("a write to a view"));
@@ -239,69 +155,34 @@ impl Write {
         })
     }
 
-    async fn insert(run: &mut Run, insert: ast::Insert) -> Result<Self> {
-        let ast::Insert {
-            table: TableObject::TableName(name),
-            table_alias,
-            columns,
-            source,
-            on,
-            returning,
-            or: None,
-            ignore: false,
-            overwrite: overrides,
-            replace_into: false,
-            partitioned: None,
-            output: None,
-            ..
-        } = insert
-        else {
-            return Err(unsupported("this form of INSERT"));
-        };
-        let mut write = Self::of_table(run, &name, table_alias.map(|alias| alias.alias)).await?;
-        let mut arbiters = Arbiters::default();
-        let on_conflict = match on {
-            None => OnConflict::Fail,
-            Some(OnInsert::OnConflict(clause)) => {
-                arbiters = Arbiters::of(&write.target.0, clause.conflict_target)?;
-                match clause.action {
-                    OnConflictAction::DoNothing => OnConflict::Skip,
-                    OnConflictAction::DoUpdate(update) => {
-                        write.condition = update.selection;
-                        OnConflict::Update(write.assignments(update.assignments)?)
-                    }
-                }
-            }
-            Some(_) => return Err(unsupported("ON DUPLICATE KEY")),
-        };
-        let names_columns = !columns.is_empty();
-        let mut columns = if names_columns {
-            write.target.columns(columns.iter().map(unqualified))?
-        } else {
-            write.target.all_columns()
-        };
-        let is_copy = source.is_none() && overrides;
-        if is_copy
-            && columns.extract_if(.., |it| write.table().rules.is_generated(&it.name)).count() > 0
-            && names_columns
-        {
-            return Err(bad_query("42P10", "COPY names a generated column: remove it"));
-        }
-        let source = source.unwrap_or_else(|| own("VALUES (DEFAULT)", Parser::parse_query));
-        let mut insert = Insert {
-            columns,
-            names_columns,
-            source,
-            on_conflict,
-            arbiters,
+    fn plain_insert(&self, names: Vec<String>, source: Option<Box<Query>>) -> Result<Insert> {
+        Ok(Insert {
+            names_columns: !names.is_empty(),
+            columns: if names.is_empty() { self.target.all_columns() } else { self.target.columns(names)? },
+            source: source.unwrap_or_else(|| own("VALUES (DEFAULT)", Parser::parse_query)),
+            on_conflict: OnConflict::Fail,
+            arbiters: Arbiters::default(),
             defaulted: Vec::new(),
-            overrides,
-        };
-        // `COPY` has no source either, and values for all of its columns.
-        if !is_copy {
-            insert.expand_defaults(&write.target.0)?;
+            overrides: false,
+        })
+    }
+
+    fn insert(&mut self, parsed: writes::Insert) -> Result<Insert> {
+        let mut insert =
+            Insert { overrides: parsed.overrides, ..self.plain_insert(parsed.columns, parsed.source)? };
+        if let Some(clause) = parsed.on_conflict {
+            insert.arbiters = Arbiters::of(self.table(), clause.target)?;
+            (insert.on_conflict, self.condition) = match clause.update {
+                Some(update) => (OnConflict::Update(self.assignments(update.assignments)?), update.selection),
+                None => (OnConflict::Skip, None),
+            };
         }
-        Ok(Self { kind: Kind::Insert(insert), items: returning, ..write })
+        insert.expand_defaults(self.table())?;
+        if self.with.is_some() {
+            let source = std::mem::replace(&mut insert.source, select(Vec::new(), Vec::new(), None));
+            (insert.source.with, *insert.source.body) = (self.with.clone(), SetExpr::Query(source));
+        }
+        Ok(insert)
     }
 
     pub(crate) fn table(&self) -> &Arc<Table> {

@@ -1,15 +1,17 @@
 //! Writes within `WITH`. Each runs as a part of its own, on the snapshot of the statement, and later parts read its result.
 
+use super::Write;
 use super::changes::Changes;
-use super::{Write, is_write};
 use crate::answer::Answer;
 use crate::arrays::Row;
 use crate::binder::Purpose;
 use crate::error::{Result, refuse_if, unsupported};
 use crate::run::{Relation, Run};
-use crate::syntax::{folded, own, references, unqualified};
+use crate::syntax::references::table_names;
+use crate::syntax::writes::{self, Compound};
+use crate::syntax::{Command, folded, own, unqualified};
 use crate::table::{Content, Table};
-use datafusion::sql::sqlparser::ast::{Cte, Query, SetExpr, Statement, With};
+use datafusion::sql::sqlparser::ast::{Cte, ObjectName, Query, With};
 use datafusion::sql::sqlparser::parser::Parser;
 use ebla_schema::Column;
 use std::collections::HashSet;
@@ -20,42 +22,50 @@ pub(super) const INTERFERENCE: &str =
     "a transaction orders its statements, but a WITH whose writes depend on their order";
 
 /// The last is the main statement.
-pub(crate) struct Parts(Vec<Statement>);
+pub(crate) struct Parts(Vec<Part>);
 
-/// The write that is the body of a query.
-pub(super) fn write_of(query: &Query) -> Option<&Statement> {
-    match &*query.body {
-        SetExpr::Insert(write) | SetExpr::Update(write) | SetExpr::Delete(write) => Some(write),
-        _ => None,
-    }
+enum Part {
+    Query(Box<Query>),
+    Write(Box<writes::Write>),
 }
 
-pub(super) fn with_writes(query: &Query) -> Option<&With> {
-    query.with.as_ref().filter(|with| with.cte_tables.iter().any(|table| write_of(&table.query).is_some()))
+/// Those that may be common tables.
+fn bare_names(names: &[ObjectName]) -> HashSet<String> {
+    names.iter().filter(|name| name.0.len() == 1).map(unqualified).collect()
 }
 
-fn reads(query: &Query) -> HashSet<String> {
-    references::table_names(query).iter().filter(|name| name.0.len() == 1).map(unqualified).collect()
+fn reads(body: &Command) -> HashSet<String> {
+    bare_names(&if let Command::Write(write) = body { write.table_names() } else { body.relations() })
 }
 
-/// A query with those of the `earlier` tables that it needs.
-fn part(mut query: Query, earlier: &With) -> Statement {
-    let (mut names, mut needed) = (reads(&query), Vec::<Cte>::new());
-    for table in earlier.cte_tables.iter().rev() {
-        if names.contains(&folded(&table.alias.name)) {
-            names.extend(reads(&needed.push_mut(table.clone()).query));
+impl Part {
+    /// A query or a write with those of the `earlier` tables that it needs.
+    fn of(body: &Command, earlier: &With) -> Result<Self> {
+        let (mut names, mut needed) = (reads(body), Vec::<Cte>::new());
+        for table in earlier.cte_tables.iter().rev() {
+            if names.contains(&folded(&table.alias.name)) {
+                names.extend(bare_names(&table_names(&needed.push_mut(table.clone()).query)));
+            }
+        }
+        let extended = |mut with: Option<With>| {
+            if !needed.is_empty() {
+                let empty =
+                    With { cte_tables: Vec::new(), with_token: earlier.with_token.clone(), recursive: false };
+                with.get_or_insert(empty).cte_tables.splice(..0, needed.into_iter().rev());
+            }
+            with
+        };
+        match body {
+            Command::Query(it) => {
+                Ok(Self::Query(Box::new(Query { with: extended(it.with.clone()), ..(**it).clone() })))
+            }
+            Command::Write(it) => {
+                Ok(Self::Write(Box::new(writes::Write { with: extended(it.with.clone()), ..(**it).clone() })))
+            }
+            Command::Unsupported(what) | Command::UnsupportedForm(what) => Err(unsupported(what)),
+            _ => Err(unsupported("a write within a query")),
         }
     }
-    match write_of(&query) {
-        Some(write) if needed.is_empty() && query.with.is_none() => return write.clone(),
-        _ if needed.is_empty() => {}
-        _ => {
-            let empty =
-                With { cte_tables: Vec::new(), with_token: earlier.with_token.clone(), recursive: false };
-            query.with.get_or_insert(empty).cte_tables.splice(..0, needed.into_iter().rev());
-        }
-    }
-    Statement::Query(Box::new(query))
 }
 
 /// No stored table has a space in its name.
@@ -77,29 +87,25 @@ fn provide(run: &mut Run, place: usize, columns: &[Column], rows: Vec<Row>) {
 }
 
 impl Parts {
-    /// None if its `WITH` has no write. A query with several readers is a part too, so that it runs once.
-    pub(crate) fn of(statement: &Statement) -> Result<Option<Self>> {
-        let Statement::Query(query) = statement else { return Ok(None) };
-        let Some(mut with) = with_writes(query).cloned() else { return Ok(None) };
+    /// A query with several readers is a part too, so that it runs once.
+    pub(crate) fn of(Compound { with, tables, main }: &Compound) -> Result<Self> {
         refuse_if(with.recursive, "a write within WITH RECURSIVE")?;
-        let (tables, main, mut parts) =
-            (std::mem::take(&mut with.cte_tables), Query { with: None, ..(**query).clone() }, Vec::new());
-        let readers: Vec<_> = tables.iter().map(|table| &*table.query).chain([&main]).map(reads).collect();
-        for (place, mut table) in tables.into_iter().enumerate() {
+        let (mut with, mut parts) = (with.clone(), Vec::new());
+        let readers: Vec<_> = tables.iter().map(|(_, body)| body).chain([main]).map(reads).collect();
+        for (place, (heading, body)) in tables.iter().enumerate() {
             crate::governor::checkpoint()?;
-            let count = readers[place + 1..]
-                .iter()
-                .filter(|names| names.contains(&folded(&table.alias.name)))
-                .count();
-            if count > 1 || write_of(&table.query).is_some() {
-                let result =
-                    own(&format!("SELECT * FROM \"{}\"", result_name(parts.len())), Parser::parse_query);
-                parts.push(part(*std::mem::replace(&mut table.query, result), &with));
-            }
-            with.cte_tables.push(table);
+            let name = folded(&heading.alias.name);
+            let count = readers[place + 1..].iter().filter(|names| names.contains(&name)).count();
+            let query = if let (Command::Query(query), 0 | 1) = (body, count) {
+                query.clone()
+            } else {
+                parts.push(Part::of(body, &with)?);
+                own(&format!("SELECT * FROM \"{}\"", result_name(parts.len() - 1)), Parser::parse_query)
+            };
+            with.cte_tables.push(heading.clone().with_body(query));
         }
-        parts.push(part(main, &with));
-        Ok(Some(Self(parts)))
+        parts.push(Part::of(main, &with)?);
+        Ok(Self(parts))
     }
 
     /// Gives the columns of the main statement.
@@ -107,10 +113,8 @@ impl Parts {
         let mut columns = Vec::new();
         for (place, part) in self.0.iter().enumerate() {
             columns = match part {
-                Statement::Query(query) if !is_write(part) => {
-                    run.describe(query, Purpose::Result).await?.columns
-                }
-                _ => Write::new(run, part.clone()).await?.describe(run).await?,
+                Part::Query(query) => run.describe(query, Purpose::Result).await?.columns,
+                Part::Write(write) => Write::new(run, write).await?.describe(run).await?,
             };
             provide(run, place, &columns, Vec::new());
         }
@@ -128,20 +132,25 @@ impl Parts {
             }
             (run.rechecks, run.locked) = Default::default();
             (changes, answer) = match part {
-                Statement::Query(query) if !is_write(part) => {
+                Part::Query(query) => {
                     let planned = run.plan(query, Purpose::Result).await?;
                     (changes, Answer::of("SELECT", planned.columns, run.collect(planned.plan).await?))
                 }
-                _ => self.write(run, place, changes).await?,
+                Part::Write(write) => self.write(run, (place, &**write), changes).await?,
             };
         }
         Ok((changes, answer))
     }
 
-    async fn write(&self, run: &mut Run, place: usize, earlier: Changes) -> Result<(Changes, Answer)> {
-        let write = Write::new(run, self.0[place].clone()).await?;
-        let (follows, precedes) =
-            (earlier.has_rows_of(&write.table().name), self.0[place + 1..].iter().any(is_write));
+    async fn write(
+        &self,
+        run: &mut Run,
+        (place, parsed): (usize, &writes::Write),
+        earlier: Changes,
+    ) -> Result<(Changes, Answer)> {
+        let write = Write::new(run, parsed).await?;
+        let follows = earlier.has_rows_of(&write.table().name);
+        let precedes = self.0[place + 1..].iter().any(|part| matches!(part, Part::Write(_)));
         refuse_if(follows && write.has_on_conflict(), INTERFERENCE)?;
         write.at_once(run, true, earlier).await.map_err(|failure| {
             let may_pass = follows && failure.is("23505") || precedes && failure.is("23503");

@@ -101,8 +101,8 @@ async fn announce(client: &Client) {
 async fn run(session: &mut Session, sql: &str) -> Result<Vec<String>, Error> {
     let mut rows = Vec::new();
     for statement in session.parse(sql).await? {
-        if let Some(Command::Prepare { types, .. }) = statement.command() {
-            session.prepare(statement.inner(), types.clone()).await?;
+        if let Command::Prepare { types, body, .. } = statement.command() {
+            session.prepare(statement.inner(body), types.clone()).await?;
         } else {
             let answer = session.execute(&Prepared::direct(statement)?, &[]).await?;
             rows = lines(session, answer).await?;

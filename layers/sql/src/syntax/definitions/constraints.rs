@@ -1,8 +1,7 @@
 //! The constraints of a table or a column.
 
-use super::{NewConstraint, NewRule, Syntax, name};
+use super::{Action, Actions, Deferral, Index, NewConstraint, NewRule, Syntax, name};
 use crate::error::{Result, bad_query, refuse_if};
-use crate::rules::{Action, Actions, Deferral, Index};
 use crate::syntax::commands::{eat, enclosed, expect, expected, is_next};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;

@@ -2,38 +2,62 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `tree.rs` | the parsed statements |
+//! | `tree.rs`, `stored.rs` | the parsed statements; their clauses that tables store |
 //! | `columns.rs`, `constraints.rs`, `enums.rs`, `sequences.rs` | the clauses of each |
 
 mod columns;
 mod constraints;
 mod enums;
 mod sequences;
+mod stored;
 mod tree;
 
+pub(crate) use stored::{Action, Actions, Deferral, Index};
 pub(crate) use tree::{
-    ColumnChange, Ddl, EnumChange, Included, NewColumn, NewConstraint, NewRule, OnCommit, SequenceOption,
-    Step, Subject,
+    ColumnChange, CreateAs, Ddl, EnumChange, Included, NewColumn, NewConstraint, NewRule, OnCommit,
+    SequenceOption, Step, Subject,
 };
 
 use super::commands::{
     eat, enclosed, expect, expected, is_create_as, is_next, is_table, list, on_commit, persistence,
 };
 use super::dialect::Grammar;
-use super::names::{Path, table_name_in};
-use super::{RECURSION_MAX, folded};
-use crate::error::{Result, refuse_if, unsupported};
+use super::names::{outside_path, table_name};
+use super::{Command, folded};
+use crate::error::{Failure, Result, refuse_if, unsupported};
 use datafusion::sql::sqlparser::ast::ObjectName;
 use datafusion::sql::sqlparser::parser::Parser;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use datafusion::sql::sqlparser::tokenizer::Token;
+use std::cell::Cell;
 
-/// A statement of this grammar. It keeps its tokens, because the session decides what its names mean.
-#[derive(Clone, Debug)]
-pub struct Definition(pub(crate) Vec<TokenWithSpan>);
+#[derive(Debug)]
+pub struct Definition {
+    pub(crate) ddl: Ddl,
+    /// Its error in a session whose `search_path` lacks `public`.
+    pub(crate) outside_path: Option<Failure>,
+}
+
+impl From<Ddl> for Command {
+    fn from(ddl: Ddl) -> Self {
+        let outside_path = match &ddl {
+            Ddl::CreateAs(table) => if_unqualified(&table.name, "3F000"),
+            Ddl::CreateView(view) => if_unqualified(&view.name, "3F000"),
+            Ddl::Drop { names, .. } if names.iter().any(|name| name.0.len() == 1) => {
+                Some(unsupported("DROP of a name outside of search_path"))
+            }
+            _ => None,
+        };
+        Self::Define(Box::new(Definition { ddl, outside_path }))
+    }
+}
+
+fn if_unqualified(name: &ObjectName, state: &str) -> Option<Failure> {
+    (name.0.len() == 1).then(|| outside_path(name, state))
+}
 
 impl Definition {
     /// The statement of a parser that has read nothing yet, if it has this grammar.
-    pub(super) fn take(parser: &mut Parser<'_>) -> Result<Option<Self>> {
+    pub(super) fn take(parser: &mut Parser<'_>, grammar: &Grammar) -> Result<Option<Self>> {
         let begins = |first, second| is_next(parser, 0, first) && is_next(parser, 1, second);
         let creates =
             begins("create", "unlogged|sequence") || is_next(parser, 0, "create") && is_table(parser, 1);
@@ -45,27 +69,16 @@ impl Definition {
         if !is_ours {
             return Ok(None);
         }
-        let tokens =
-            std::iter::repeat_with(|| parser.next_token()).take_while(|token| token.token != Token::EOF);
-        let definition = Self(tokens.collect());
-        definition.parse(true).map(|_| Some(definition))
-    }
-
-    pub(crate) fn parse(&self, path: Path) -> Result<Ddl> {
-        let grammar = &Grammar::default();
-        let parser = &mut Parser::new(grammar)
-            .with_recursion_limit(RECURSION_MAX)
-            .with_tokens_with_locations(self.0.clone());
-        let statement = Syntax { grammar, path }.statement(parser)?;
-        parser.expect_token(&Token::EOF)?;
-        Ok(statement)
+        let outside_path = Cell::new(None);
+        let ddl = Syntax { grammar, outside_path: &outside_path }.statement(parser)?;
+        Ok(Some(Self { ddl, outside_path: outside_path.into_inner() }))
     }
 }
 
 #[derive(Clone, Copy)]
 struct Syntax<'a> {
     grammar: &'a Grammar,
-    path: Path,
+    outside_path: &'a Cell<Option<Failure>>,
 }
 
 /// Release 0.3.0 also took reserved words.
@@ -80,7 +93,8 @@ fn cascades(parser: &mut Parser<'_>) -> bool {
 impl Syntax<'_> {
     /// `state` is that of a name outside of `search_path`.
     fn resolve(self, name: &ObjectName, state: &str) -> Result<String> {
-        table_name_in(name, self.path, state)
+        self.outside_path.set(self.outside_path.take().or_else(|| if_unqualified(name, state)));
+        table_name(name)
     }
 
     fn relation(self, parser: &mut Parser<'_>) -> Result<String> {
@@ -277,8 +291,8 @@ mod tests {
             start in select(&STARTS[..]),
             words in prop::collection::vec(select(WORDS.split(';').collect::<Vec<_>>()), 0..7),
         ) {
-            if let Err(error) = crate::parse(&format!("{start} {}", words.join(" "))) {
-                prop_assert!(error.fact(crate::SQLSTATE).is_some());
+            if let Err(error) = crate::syntax::parse(&format!("{start} {}", words.join(" "))) {
+                prop_assert!(error.fact(crate::error::SQLSTATE).is_some());
             }
         }
     }

@@ -3,9 +3,9 @@
 use super::{SequenceOption, Syntax};
 use crate::error::{Failure, Result, bad_query};
 use crate::syntax::commands::{eat, expected};
-use crate::text::DEFAULTS;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
+use ebla_pgtypes::Context;
 use ebla_schema::{Datum, Type};
 use std::mem::discriminant;
 
@@ -14,7 +14,7 @@ fn number(parser: &mut Parser<'_>) -> Result<i64> {
         if !parser.consume_token(&Token::Plus) && parser.consume_token(&Token::Minus) { "-" } else { "" };
     if let Token::Number(digits, _) = parser.next_token().token
         && let Datum::Integer(number) =
-            ebla_pgtypes::input(&format!("{sign}{digits}"), &Type::Bigint, &DEFAULTS)
+            ebla_pgtypes::input(&format!("{sign}{digits}"), &Type::Bigint, &Context::default())
                 .map_err(Failure::from)?
     {
         return Ok(number);

@@ -1,8 +1,12 @@
-//! Parsed statements about tables, sequences and comments. Their names are folded.
+//! Parsed definitions. A name that is a string is folded.
 
-use crate::rules::{Actions, Deferral, Index};
-use datafusion::sql::sqlparser::ast::{DataType, Expr, SqlOption};
+use super::{Actions, Deferral, Index};
+use crate::syntax::references::table_names;
+use datafusion::sql::sqlparser::ast::{
+    CreateIndex, CreateView, DataType, DropBehavior, Expr, Ident, ObjectName, ObjectType, Query, SqlOption,
+};
 
+#[derive(Clone, Debug)]
 pub(crate) enum Ddl {
     CreateTable {
         name: String,
@@ -10,6 +14,15 @@ pub(crate) enum Ddl {
         steps: Vec<Step>,
         options: Vec<SqlOption>,
         temporary: Option<OnCommit>,
+    },
+    CreateAs(CreateAs),
+    CreateIndex(Box<CreateIndex>),
+    CreateView(Box<CreateView>),
+    Drop {
+        object_type: ObjectType,
+        names: Vec<ObjectName>,
+        if_exists: bool,
+        behavior: Option<DropBehavior>,
     },
     CreateSequence {
         name: String,
@@ -45,6 +58,31 @@ pub(crate) enum Ddl {
     },
 }
 
+impl Ddl {
+    /// The relations whose names it keeps as they are written.
+    pub(crate) fn relations(&self) -> Vec<ObjectName> {
+        match self {
+            Self::CreateAs(table) => [table_names(&table.query), vec![table.name.clone()]].concat(),
+            Self::CreateView(view) => [table_names(&view.query), vec![view.name.clone()]].concat(),
+            Self::CreateIndex(index) => vec![index.table_name.clone()],
+            Self::Drop { names, .. } => names.clone(),
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// `CREATE TABLE AS` or `SELECT INTO`.
+#[derive(Clone, Debug)]
+pub(crate) struct CreateAs {
+    pub(crate) name: ObjectName,
+    pub(crate) columns: Vec<Ident>,
+    pub(crate) query: Box<Query>,
+    pub(crate) if_not_exists: bool,
+    pub(crate) with_data: bool,
+    pub(crate) temporary: Option<OnCommit>,
+}
+
+#[derive(Clone, Debug)]
 pub(crate) enum EnumChange {
     /// Without a neighbor, it comes last.
     Add {
@@ -60,6 +98,7 @@ pub(crate) enum EnumChange {
 }
 
 /// What a comment describes.
+#[derive(Clone, Debug)]
 pub(crate) enum Subject {
     Table,
     Column(String),
@@ -67,6 +106,7 @@ pub(crate) enum Subject {
 }
 
 /// One change of a relation.
+#[derive(Clone, Debug)]
 pub(crate) enum Step {
     AddColumn(NewColumn),
     Like(String, Vec<Included>),
@@ -87,7 +127,7 @@ pub(crate) enum Step {
 }
 
 /// What `LIKE` copies beside the columns.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Included {
     Comments,
     Constraints,
@@ -108,6 +148,7 @@ impl Included {
     ];
 }
 
+#[derive(Clone, Debug)]
 pub(crate) struct NewColumn {
     pub(crate) if_not_exists: bool,
     pub(crate) name: String,
@@ -116,6 +157,7 @@ pub(crate) struct NewColumn {
     pub(crate) constraints: Vec<NewConstraint>,
 }
 
+#[derive(Clone, Debug)]
 pub(crate) enum ColumnChange {
     NotNull(bool),
     Default(Option<Box<Expr>>),
@@ -130,6 +172,7 @@ pub(crate) enum ColumnChange {
     Rename(String),
 }
 
+#[derive(Clone, Debug)]
 pub(crate) struct NewConstraint {
     pub(crate) name: Option<String>,
     pub(crate) columns: Vec<String>,
@@ -138,6 +181,7 @@ pub(crate) struct NewConstraint {
     pub(crate) is_valid: bool,
 }
 
+#[derive(Clone, Debug)]
 pub(crate) enum NewRule {
     PrimaryKey,
     Index(Index),
@@ -153,6 +197,7 @@ pub(crate) enum NewRule {
 }
 
 /// A missing value stands for the default.
+#[derive(Clone, Debug)]
 pub(crate) enum SequenceOption {
     As(DataType),
     Increment(i64),
@@ -169,7 +214,7 @@ pub(crate) enum SequenceOption {
 
 /// What a commit does with a temporary table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum OnCommit {
+pub(crate) enum OnCommit {
     PreserveRows,
     DeleteRows,
     Drop,

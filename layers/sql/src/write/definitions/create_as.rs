@@ -5,33 +5,23 @@ use super::tables::schema_for;
 use crate::answer::Answer;
 use crate::binder::{Planned, Purpose};
 use crate::draft::loader::Loader;
-use crate::error::{Result, bad_query, unsupported};
+use crate::error::{Result, bad_query};
 use crate::run::Run;
-use crate::syntax::definitions::OnCommit;
-use crate::syntax::names::table_name_in;
-use crate::syntax::unqualified;
+use crate::syntax::definitions::CreateAs;
+use crate::syntax::{folded, table_name};
 use crate::write::batches;
 use crate::write::target::Target;
-use datafusion::sql::sqlparser::ast::{self, TableObject};
 use futures::TryStreamExt as _;
 
 /// The query is planned before the table exists.
-pub(crate) async fn create_as(
-    run: &mut Run,
-    insert: &ast::Insert,
-    temporary: Option<OnCommit>,
-    if_not_exists: bool,
-    with_data: bool,
-) -> Result<Answer> {
-    let (TableObject::TableName(name), Some(query)) = (&insert.table, &insert.source) else {
-        return Err(unsupported("this form of CREATE TABLE"));
-    };
-    let name = table_name_in(name, run.reading.settings.path(), "3F000")?;
-    let Planned { plan, mut columns, .. } = run.plan(query, Purpose::Result).await?;
-    if insert.columns.len() > columns.len() {
+pub(super) async fn create(run: &mut Run, statement: CreateAs) -> Result<Answer> {
+    let CreateAs { name, columns: names, query, if_not_exists, with_data, temporary } = statement;
+    let name = table_name(&name)?;
+    let Planned { plan, mut columns, .. } = run.plan(&query, Purpose::Result).await?;
+    if names.len() > columns.len() {
         return Err(bad_query("42601", "the table has more columns than its query: remove some names"));
     }
-    columns.iter_mut().zip(&insert.columns).for_each(|(column, name)| column.name = unqualified(name));
+    columns.iter_mut().zip(&names).for_each(|(column, name)| column.name = folded(name));
     let (mut rows, mut answer) = (batches(run, plan).await?, Answer::done("CREATE TABLE AS"));
     let Some(new) = Alteration::of_new(run, name, temporary, if_not_exists).await? else {
         return Ok(answer);

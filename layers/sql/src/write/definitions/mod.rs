@@ -26,7 +26,6 @@ pub(super) mod sequences;
 mod tables;
 mod views;
 
-pub(crate) use create_as::create_as;
 pub use rename::rename_table;
 pub(crate) use tables::is_finalized;
 pub(crate) use views::rename_columns;
@@ -41,7 +40,7 @@ use crate::syntax::definitions::{Ddl, Step, Subject};
 use crate::syntax::table_name;
 use crate::table::{Table, key_name, no_column};
 use crate::view::View;
-use datafusion::sql::sqlparser::ast::{DropBehavior, ObjectType, Statement};
+use datafusion::sql::sqlparser::ast::{DropBehavior, ObjectName, ObjectType};
 use ebla_client::Reason;
 use ebla_feed::{Feed, Kind};
 use ebla_kernel::meta::check_table_name;
@@ -50,7 +49,6 @@ use ebla_schema::{Column, Type};
 use futures::future::BoxFuture;
 use std::collections::HashSet;
 
-/// Runs a statement about tables, sequences or comments.
 pub(crate) fn run_ddl(run: &mut Run, statement: Ddl) -> BoxFuture<'_, Result<Answer>> {
     Box::pin(async move {
         let command = match statement {
@@ -59,6 +57,15 @@ pub(crate) fn run_ddl(run: &mut Run, statement: Ddl) -> BoxFuture<'_, Result<Ans
                     alter::create(run, table, steps, &options, if_not_exists).await?;
                 }
                 Ok("CREATE TABLE")
+            }
+            Ddl::CreateAs(table) => return create_as::create(run, table).await,
+            Ddl::CreateIndex(create) => indexes::create(run, *create).await.map(|()| "CREATE INDEX"),
+            Ddl::CreateView(create) if create.materialized => {
+                statements::create_view(run, *create).await.map(|()| "CREATE MATERIALIZED VIEW")
+            }
+            Ddl::CreateView(create) => views::create(run, *create).await.map(|()| "CREATE VIEW"),
+            Ddl::Drop { object_type, names, if_exists, behavior } => {
+                drop_named(run, object_type, &names, if_exists, behavior).await
             }
             Ddl::CreateSequence { name, if_not_exists, options } => {
                 if !(if_not_exists && is_taken(run, &name).await?) {
@@ -149,57 +156,36 @@ async fn set_constraints(run: &mut Run, names: Vec<String>, is_deferred: bool) -
     run.check_deferred(false).await
 }
 
-/// Runs any other statement.
-pub(crate) fn run(run: &mut Run, statement: Statement) -> BoxFuture<'_, Result<Answer>> {
-    Box::pin(async move {
-        let command = match statement {
-            Statement::CreateIndex(create) => indexes::create(run, create).await.map(|()| "CREATE INDEX"),
-            Statement::CreateView(create) if create.materialized => {
-                statements::create_view(run, create).await.map(|()| "CREATE MATERIALIZED VIEW")
+async fn drop_named(
+    run: &mut Run,
+    object_type: ObjectType,
+    names: &[ObjectName],
+    if_exists: bool,
+    behavior: Option<DropBehavior>,
+) -> Result<&'static str> {
+    let kind = match object_type {
+        ObjectType::Table => Object::Table,
+        ObjectType::View => Object::View,
+        ObjectType::MaterializedView => Object::Materialized,
+        ObjectType::Index => Object::Index,
+        ObjectType::Sequence => Object::Sequence,
+        ObjectType::Type => {
+            for name in names {
+                enums::remove(run, &table_name(name)?, if_exists, behavior == Some(DropBehavior::Cascade))
+                    .await?;
             }
-            Statement::CreateView(create) => views::create(run, create).await.map(|()| "CREATE VIEW"),
-            Statement::Drop { object_type: ObjectType::Type, if_exists, names, cascade, .. } => {
-                for name in names {
-                    enums::remove(run, &table_name(&name)?, if_exists, cascade).await?;
-                }
-                Ok("DROP TYPE")
-            }
-            Statement::Drop {
-                object_type,
-                if_exists,
-                names,
-                cascade,
-                restrict,
-                purge: false,
-                temporary: false,
-                table: None,
-                ..
-            } => {
-                let kind = match object_type {
-                    ObjectType::Table => Object::Table,
-                    ObjectType::View => Object::View,
-                    ObjectType::MaterializedView => Object::Materialized,
-                    ObjectType::Index => Object::Index,
-                    ObjectType::Sequence => Object::Sequence,
-                    _ => {
-                        return Err(unsupported(
-                            "DROP of anything but tables, views, indexes, sequences and types",
-                        ));
-                    }
-                };
-                let names = names
-                    .iter()
-                    .map(table_name)
-                    .filter(|name| !(if_exists && name.as_ref().is_err_and(|why| why.is("3F000"))))
-                    .collect::<Result<_>>()?;
-                let behavior =
-                    cascade.then_some(DropBehavior::Cascade).or(restrict.then_some(DropBehavior::Restrict));
-                drop::all(run, names, kind, if_exists, behavior).await.map(|()| kind.drop_command())
-            }
-            _ => Err(unsupported("this form of DROP")),
-        };
-        Ok(Answer::done(command?).with_statistics(&run.reading))
-    })
+            return Ok("DROP TYPE");
+        }
+        _ => {
+            return Err(unsupported("DROP of anything but tables, views, indexes, sequences and types"));
+        }
+    };
+    let names = names
+        .iter()
+        .map(table_name)
+        .filter(|name| !(if_exists && name.as_ref().is_err_and(|why| why.is("3F000"))))
+        .collect::<Result<_>>()?;
+    drop::all(run, names, kind, if_exists, behavior).await.map(|()| kind.drop_command())
 }
 
 /// What can have a name.

@@ -1,0 +1,240 @@
+//! Decides where a statement runs, and then what it does.
+//!
+//! One that accesses no data runs in the caller's task, as those of the fast path do. Any other runs under the governor,
+//! in a copy of its session. All of them pass [`Session::dispatch`], except a lookup by key.
+
+use super::Session;
+use crate::answer::Answer;
+use crate::error::{DEADLOCK, Result, panicked, unsupported};
+use crate::governor::scratch;
+use crate::governor::statement::{Idle, Terms};
+use crate::locks::Locker;
+use crate::parameters::Parameters;
+use crate::prepared::Prepared;
+use crate::run::caller::Status;
+use crate::settings::{FOREVER, PARTIAL};
+use crate::syntax::{Command, Control, Setting, Statement};
+use crate::transaction::{Block, in_transaction, no_transaction};
+use crate::write::changes::Progress;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, ready};
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Instant;
+use tokio::sync::{Mutex, Notify, oneshot};
+
+impl Session {
+    pub(super) async fn schedule(
+        &mut self,
+        prepared: &Prepared,
+        values: &[Option<String>],
+    ) -> Result<Answer> {
+        let command = prepared.statement.command();
+        self.state.admit(command)?;
+        let commits = command.is_commit() && self.status() == Status::Open;
+        if !commits && !command.accesses_data() {
+            let locker = self.locker(Idle::new(false));
+            return self.dispatch(prepared, &locker).await;
+        }
+        metrics::counter!("ebla_sql_statements_total").increment(1);
+        self.state.note_query();
+        self.state.caller.backend.begin_statement().await;
+        // A cancel request counts from here on, also if the fast path gives up.
+        let (began, cancelled) = (Instant::now(), self.canceller().notified_owned());
+        if let Some(answer) = self.run_fast(prepared, values).await? {
+            metrics::counter!("ebla_sql_fast_path_total").increment(1);
+            return Ok(answer);
+        }
+        self.state.transaction.iter_mut().for_each(|open| open.has_planned = true);
+        // The statements in the slots may be waiting for its locks.
+        let skips_queue = command.is_probe() || self.locks().is_some_and(|locks| locks.are_held());
+        let terms = Terms { spent: began.elapsed(), cancelled, ..self.terms(skips_queue) };
+        match command {
+            // Each `FETCH` has a timeout and can be cancelled. In between, the query only waits.
+            Command::Declare(..) => {
+                let never = Arc::new(Notify::new()).notified_owned();
+                let lasting = Terms { timeout: FOREVER, cancelled: never, ..self.terms(skips_queue) };
+                terms.wait_for(self.until_interrupted(prepared, values, lasting)).await
+            }
+            _ => self.until_interrupted(prepared, values, terms).await,
+        }
+    }
+
+    /// The copy in which a statement runs. The transaction counts as failed until the copy's state comes back.
+    fn fork(&mut self, parameters: Parameters) -> Self {
+        let state = self.state.clone();
+        if let Some(open) = &mut self.state.transaction {
+            (open.changes, open.has_failed) = (Arc::default(), true);
+        }
+        Self {
+            state,
+            cancel: self.canceller(),
+            page: self.page.take(),
+            input: self.input.take(),
+            ago_ms: self.ago_ms,
+            parameters,
+            table_parameter: self.table_parameter.take(),
+            confinement: self.confinement.clone(),
+            engine: Arc::clone(&self.engine),
+            client: self.client.clone(),
+            reported: None,
+            progress: Progress::default(),
+            lock_expiry: None,
+            fast_path: None,
+            reports_timestamp: self.reports_timestamp,
+            recent_keys: HashMap::new(),
+        }
+    }
+
+    fn until_interrupted<'a>(
+        &'a mut self,
+        prepared: &'a Prepared,
+        values: &'a [Option<String>],
+        terms: Terms,
+    ) -> BoxFuture<'a, Result<Answer>> {
+        Box::pin(async move {
+            let Statement { command, start, .. } = &prepared.statement;
+            let parameters = prepared.with_values(values);
+            let (columns, statement) = (Arc::clone(&prepared.columns), prepared.statement.clone());
+            let copy = Prepared { parameters: Vec::new(), columns, statement, lookup: None, style: None };
+            let fork = Arc::new(Mutex::new(self.fork(parameters)));
+            let (mut session, (sender, mut answered)) =
+                (Arc::clone(&fork).lock_owned().await, oneshot::channel());
+            let mut running = terms.start(|idle| {
+                Box::pin(async move {
+                    let answer = session.run_with_locks(&copy, idle.clone()).await?;
+                    drop((session, copy));
+                    answer.deliver(sender, idle).await
+                })
+            });
+            let ended = tokio::select! {
+                biased;
+                Ok(answer) = &mut answered => Ok(answer.produced_by(running)),
+                ended = running.end() => match ended {
+                    Err(failure) if command.only_reads() => {
+                        return Err(failure.at(start.line, start.column));
+                    }
+                    ended if answered.is_terminated() => Err(ended.err().unwrap_or_else(panicked)),
+                    // The caller must learn what an interrupted write has changed, so it waits for its end.
+                    ended => answered.await.map_err(|_| ended.err().unwrap_or_else(panicked)),
+                },
+            };
+            let mut fork = fork.lock().await;
+            std::mem::swap(&mut self.state, &mut fork.state);
+            // A `COMMIT` that fails in the queue ends its transaction too.
+            if ended.is_err() && command.is_commit() {
+                self.state.end(false);
+            }
+            ended.map_err(|failure| fork.progress.explain(failure.at(start.line, start.column)))
+        })
+    }
+
+    fn locker(&self, idle: Idle) -> Locker {
+        let (open, clock) = (self.state.transaction.as_ref(), self.state.caller.clock.clone());
+        let (locks, statement) = (self.locks().unwrap_or_default(), open.map_or(1, |open| open.statements));
+        let memory = open.map(|open| open.memory.clone()).unwrap_or_default();
+
+        Locker { owner: self.state.caller.backend.owner.clone(), locks, memory, statement, idle, clock }
+    }
+
+    /// Outside of `BEGIN`, the locks end with the statement, and the victim of a deadlock runs again.
+    pub(super) async fn run_with_locks(&mut self, prepared: &Prepared, idle: Idle) -> Result<Answer> {
+        let locker = self.locker(idle);
+        let retries = self.state.transaction.is_none() && !self.state.settings().is_on(PARTIAL);
+        if self.state.changes().draft.has_temporary() || !self.state.settings().searches_public() {
+            self.begin().check_names(prepared.statement.command()).boxed().await?;
+        }
+        loop {
+            let answer = self.dispatch(prepared, &locker).await;
+            if self.state.transaction.is_none() {
+                locker.locks.release_after(0).await;
+            }
+            match answer {
+                Err(failure)
+                    if retries
+                        && failure.is(DEADLOCK)
+                        && !self.state.caller.backend.has_advisory_locks().await =>
+                {
+                    scratch::remove_constants(usize::MAX)
+                }
+                // The transaction may go on after `ROLLBACK TO`.
+                Err(_) if self.savepoint_count() > 0 => {
+                    return self.begin().ensure_snapshot().await.and(answer);
+                }
+                answer => return answer,
+            }
+        }
+    }
+
+    fn dispatch<'a>(
+        &'a mut self,
+        prepared: &'a Prepared,
+        locker: &'a Locker,
+    ) -> BoxFuture<'a, Result<Answer>> {
+        match prepared.statement.command() {
+            Command::Query(query) => self.select(prepared, query, locker).boxed(),
+            Command::Declare(_, query) => self.try_select(prepared, query, locker, false).boxed(),
+            Command::Explain { query, analyzes } => self.explain(query, *analyzes, locker).boxed(),
+            Command::Write(write) => self.write(prepared, write, locker).boxed(),
+            Command::Compound(compound) => self.write_parts(prepared, compound, locker).boxed(),
+            Command::CopyFrom { table, columns, .. } => self.copy(table, columns, locker).boxed(),
+            Command::Define(definition) => self.define(&definition.ddl, locker).boxed(),
+            Command::Truncate(truncate) => self.truncate(truncate, locker).boxed(),
+            Command::Lock { tables, is_exclusive: true, waits } => self.lock(tables, *waits, locker).boxed(),
+            Command::Lock { tables, is_exclusive: false, .. } => self.lock_for_reading(tables).boxed(),
+            Command::Refresh(view) => self.refresh(view).boxed(),
+            Command::Maintain(kind, tables) => self.maintain(*kind, tables).boxed(),
+            Command::Transaction(control) => self.control(control, locker).boxed(),
+            Command::Setting(setting) => ready(self.run_setting(setting)).boxed(),
+            Command::Channel(request) => self.request(request).boxed(),
+            Command::CopyTo(..)
+            | Command::Fetch { .. }
+            | Command::Close(_)
+            | Command::Prepare { .. }
+            | Command::Execute(..)
+            | Command::Deallocate(_) => ready(Err(unsupported("this statement without a gateway"))).boxed(),
+            Command::Unsupported(what) | Command::UnsupportedForm(what) => {
+                ready(Err(unsupported(what))).boxed()
+            }
+        }
+    }
+
+    async fn control(&mut self, control: &Control, locker: &Locker) -> Result<Answer> {
+        let (status, block) = (self.status(), self.state.block());
+        match control {
+            Control::Begin { modes, tag } => {
+                self.state.caller.settings.set_modes(modes, false)?;
+                self.state.begin(Block::Explicit);
+                Ok(Answer::done(tag).with_warning((block == Some(Block::Explicit)).then(in_transaction)))
+            }
+            Control::Commit { chains: true } | Control::Rollback { chains: true } if block.is_none() => {
+                Err(no_transaction())
+            }
+            Control::Commit { chains } | Control::Rollback { chains } => {
+                let commits = matches!(control, Control::Commit { .. }) && status != Status::Failed;
+                if commits && block.is_some() {
+                    self.commit(locker).boxed().await?;
+                }
+                let answer = self.state.finish(commits, block.filter(|_| *chains));
+                Ok(answer.with_warning(block.is_none().then(no_transaction)))
+            }
+            Control::Savepoint(name) => self.state.save(name).map(|()| Answer::done("SAVEPOINT")),
+            Control::Release(name) => self.state.release(name).map(|()| Answer::done("RELEASE")),
+            Control::RollbackTo(name) => self.state.restore(name).map(|()| Answer::done("ROLLBACK")),
+            Control::ImportSnapshot(name) => {
+                let now = self.terms(true).wait_for(self.begin().time_of_cluster().boxed()).await?;
+                self.state.import_snapshot(name, now).map(|()| Answer::done("SET"))
+            }
+        }
+    }
+
+    fn run_setting(&mut self, setting: &Setting) -> Result<Answer> {
+        let settings = &self.state.caller.settings;
+        match setting {
+            Setting::Set(set) => settings.run_set(set).map(|()| Answer::done("SET")),
+            Setting::Reset(reset) => settings.reset(reset).map(|()| Answer::done("RESET")),
+            Setting::Show(name) => settings.show(name),
+            Setting::Discard(object) => self.state.discard(*object).map(Answer::done),
+        }
+    }
+}
