@@ -3,13 +3,13 @@
 //! As in PostgreSQL, only the locked scans see the new versions. All other scans stay at the snapshot.
 
 use super::Run;
-use crate::arrays::{Row, bytes};
+use crate::arrays::{self, Row, bytes};
 use crate::binder::locking::{LockingQuery, RowMark, VERSION};
 use crate::binder::source::Source;
 use crate::error::{Result, changed, failed, unsupported};
 use crate::limits::{BATCH_ROWS, CANDIDATES_GROWTH, CANDIDATES_SPARE};
 use crate::locks::{Granted, Request, Wait};
-use crate::optimizer::trees::{one_row, project};
+use crate::optimizer::trees::{one_row, project, runs_effects};
 use crate::settings::LOCK_TIMEOUT;
 use crate::table::{Content, Table};
 use crate::traversal::Tree as _;
@@ -21,6 +21,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use ebla_client::Hlc;
 use ebla_client::v1::LockMode;
 use ebla_schema::{Datum, Type};
+use futures::TryStreamExt as _;
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
@@ -36,6 +37,21 @@ struct Candidate {
 }
 
 impl Candidate {
+    /// `counts` has the repetitions of the earlier rows of the query.
+    fn all(rows: Vec<Row>, marks: &[RowMark], counts: &mut HashMap<Vec<Bytes>, usize>) -> VecDeque<Self> {
+        let candidate = |mut row: Row| {
+            let version = |pair: &[Datum<'static>]| {
+                let ts = if let Datum::Integer(ts) = pair[1] { ts.cast_unsigned() } else { 0 };
+                (bytes(&pair[0]).unwrap_or_default(), Hlc(ts))
+            };
+            let hidden = row.split_off(row.len() - VERSION.len() * marks.len());
+            let (keys, versions): (Vec<_>, _) = hidden.chunks(VERSION.len()).map(version).unzip();
+            let repetition = *counts.entry(keys.clone()).and_modify(|count| *count += 1).or_insert(0);
+            Self { row, keys, versions, repetition, is_outdated: false }
+        };
+        rows.into_iter().map(candidate).collect()
+    }
+
     fn id(&self) -> (Vec<Bytes>, usize) {
         (self.keys.clone(), self.repetition)
     }
@@ -92,14 +108,28 @@ impl Run {
         };
         let (mut rows, mut tried, mut window) =
             (Vec::new(), HashSet::new(), wanted.saturating_add(CANDIDATES_SPARE));
-        let mut has_more = true;
+        let first = |count: usize| match u32::try_from(count) {
+            Ok(_) => LogicalPlanBuilder::from(query.plan.clone()).limit(0, Some(count))?.build(),
+            Err(_) => Ok(query.plan.clone()),
+        };
+        let (mut has_more, mut counts, mut stream) = (true, HashMap::new(), None);
+        // A query with effects runs once, and reads no spare rows. The limit tells the optimizer that it may stop early.
+        if (1..usize::MAX).contains(&wanted) && self.reading.fast_path.is_none() && runs_effects(&query.plan)
+        {
+            let plan = first(u32::MAX as usize)?;
+            stream = Some(Box::pin(self.stream(plan)).await?);
+        }
         while has_more && rows.len() < wanted {
-            let mut plan = query.plan.clone();
-            if u32::try_from(window).is_ok() {
-                plan = LogicalPlanBuilder::from(plan).limit(0, Some(window))?.build()?;
-            }
-            let mut candidates = self.candidates(plan, &query.marks).await?;
-            (has_more, window) = (candidates.len() == window, window.saturating_mul(CANDIDATES_GROWTH));
+            let found = if let Some(stream) = &mut stream {
+                let Some(batch) = stream.try_next().await? else { break };
+                arrays::rows(batch.columns(), batch.num_rows())?
+            } else {
+                let found = self.collect(first(window)?).await?;
+                (has_more, window) = (found.len() == window, window.saturating_mul(CANDIDATES_GROWTH));
+                counts.clear();
+                found
+            };
+            let mut candidates = Candidate::all(found, &query.marks, &mut counts);
             candidates.retain(|candidate| tried.insert(candidate.id()));
             while rows.len() < wanted && !candidates.is_empty() {
                 let locked = self.lock_next(&mut candidates, &query.marks, wanted - rows.len()).await?;
@@ -119,21 +149,6 @@ impl Run {
         }
         let Some(Datum::Integer(count)) = value else { return Ok(None) };
         count.try_into().map(Some).map_err(|_| failed(state, "a count of rows is negative: give 0 or more"))
-    }
-
-    async fn candidates(&self, plan: LogicalPlan, marks: &[RowMark]) -> Result<VecDeque<Candidate>> {
-        let mut counts = HashMap::new();
-        let candidate = |mut row: Row| {
-            let version = |pair: &[Datum<'static>]| {
-                let ts = if let Datum::Integer(ts) = pair[1] { ts.cast_unsigned() } else { 0 };
-                (bytes(&pair[0]).unwrap_or_default(), Hlc(ts))
-            };
-            let hidden = row.split_off(row.len() - VERSION.len() * marks.len());
-            let (keys, versions): (Vec<_>, _) = hidden.chunks(VERSION.len()).map(version).unzip();
-            let repetition = *counts.entry(keys.clone()).and_modify(|count| *count += 1).or_insert(0);
-            Candidate { row, keys, versions, repetition, is_outdated: false }
-        };
-        Ok(self.collect(plan).await?.into_iter().map(candidate).collect())
     }
 
     /// Takes candidates from the front, and returns at most `limit` whose rows are all locked.
@@ -176,7 +191,8 @@ impl Run {
                 let keys = outdated.iter().map(|candidate| candidate.keys[index].clone()).collect();
                 plan = self.with_newest(plan, (&mark.table, &mark.scan), &keys).await?;
             }
-            newer.extend(self.candidates(plan, &query.marks).await?.into_iter().map(|it| (it.id(), it.row)));
+            let found = Candidate::all(self.collect(plan).await?, &query.marks, &mut HashMap::new());
+            newer.extend(found.into_iter().map(|it| (it.id(), it.row)));
         }
         let current = |it: Candidate| if it.is_outdated { newer.remove(&it.id()) } else { Some(it.row) };
         Ok(locked.into_iter().filter_map(current).collect())
