@@ -137,7 +137,7 @@ impl Actor {
         )?;
         let nothing = |()| Datum::Text("".into());
         match effect {
-            Effect::NextValue(name) => self.next_value(&name).await.map(Datum::Integer),
+            Effect::NextValue(name) => self.draw(&name, 1, None).await.map(Datum::Integer),
             Effect::CurrentValue(name) => self.current_value(name.as_deref()).await.map(Datum::Integer),
             Effect::SetValue(name, value, is_called) => {
                 self.set_value(&name, value, is_called).await.map(|()| Datum::Integer(value))

@@ -19,18 +19,33 @@ use std::sync::{Arc, Mutex};
 #[derive(Debug, Default)]
 pub(crate) struct Drawn {
     current: HashMap<String, i64>,
-    last: Option<i64>,
-    /// The values of its statement, and how many of them the present run has used. A run that is repeated gets the same.
-    of_statement: HashMap<String, (Vec<i64>, usize)>,
+    /// The sequence of `lastval`, now and before the statement.
+    last: String,
+    last_before: String,
+    of_statement: HashMap<String, Supply>,
+}
+
+/// The values of one sequence for a statement. A run that is repeated gets the same.
+#[derive(Debug)]
+struct Supply {
+    values: Vec<i64>,
+    used: usize,
+    /// `currval` before the statement.
+    before: Option<i64>,
 }
 
 impl Drawn {
-    pub(crate) fn begin_statement(&mut self) {
+    pub(super) fn begin_statement(&mut self) {
         self.of_statement.clear();
+        self.last_before.clone_from(&self.last);
     }
 
-    pub(crate) fn rewind(&mut self) {
-        self.of_statement.values_mut().for_each(|(_, used)| *used = 0);
+    pub(super) fn rewind(&mut self) {
+        self.last.clone_from(&self.last_before);
+        for (name, supply) in &mut self.of_statement {
+            supply.used = 0;
+            self.current.extend(supply.before.map(|value| (name.clone(), value)));
+        }
     }
 }
 
@@ -179,35 +194,29 @@ impl Actor {
         Ok(values)
     }
 
-    /// The next values, for the defaults of the table that is `inserted` into, or else for a call.
-    pub(crate) async fn draw(&self, name: &str, count: usize, inserted: Option<&Table>) -> Result<Vec<i64>> {
+    /// The next value, for a default of the table that is `inserted` into, or else for a call.
+    /// One write fetches the values of all `rows` that are known to need one.
+    pub(crate) async fn draw(&self, name: &str, rows: usize, inserted: Option<&Table>) -> Result<i64> {
         self.reading.check_writable()?;
         let drawn = &mut *self.backend.drawn.lock().await;
-        let (values, used) = drawn.of_statement.entry(name.to_owned()).or_default();
-        let ahead = if inserted.is_none() && *used >= SEQUENCE_BLOCK { SEQUENCE_BLOCK } else { 0 };
-        while values.len() < *used + count {
-            values.extend(self.fetch(name, ahead.max(*used + count - values.len()), inserted).await?);
+        let new = || Supply { values: Vec::new(), used: 0, before: drawn.current.get(name).copied() };
+        let Supply { values, used, .. } = drawn.of_statement.entry(name.to_owned()).or_insert_with(new);
+        let count = if inserted.is_none() && *used >= SEQUENCE_BLOCK { SEQUENCE_BLOCK } else { rows };
+        while values.len() == *used {
+            values.extend(Box::pin(self.fetch(name, count, inserted)).await?);
         }
-        let taken = values[*used..][..count].to_vec();
         // A larger statement cannot run again.
-        if *used < TRANSACTION_OPS_MAX {
-            *used += count
-        } else {
-            drop(values.drain(*used..*used + count))
-        }
-        drawn.last = taken.last().copied().or(drawn.last);
-        drawn.current.extend(taken.last().map(|last| (name.to_owned(), *last)));
-        Ok(taken)
-    }
-
-    pub(super) async fn next_value(&self, name: &str) -> Result<i64> {
-        Ok(self.draw(name, 1, None).await?[0])
+        let value = if *used < TRANSACTION_OPS_MAX { values[*used] } else { values.remove(*used) };
+        *used = TRANSACTION_OPS_MAX.min(*used + 1);
+        name.clone_into(&mut drawn.last);
+        drawn.current.insert(name.to_owned(), value);
+        Ok(value)
     }
 
     /// `currval`, or `lastval`.
     pub(super) async fn current_value(&self, name: Option<&str>) -> Result<i64> {
         let drawn = self.backend.drawn.lock().await;
-        let value = name.map_or(drawn.last, |name| drawn.current.get(name).copied());
+        let value = drawn.current.get(name.unwrap_or(&drawn.last)).copied();
         value.ok_or_else(|| failed("55000", "this session has drawn no such value yet: call nextval first"))
     }
 

@@ -210,7 +210,7 @@ impl Enforcement<'_> {
             child.columns(child.0.rules.constraint(id).map(|it| it.columns.clone()).unwrap_or_default())?;
         for (place, column) in columns.iter().enumerate() {
             if let (Action::SetDefault, Some(default)) = (action, child.0.rules.defaults.get(&column.name)) {
-                defaults::fill(self.run, &child.0, (place, column, default), &mut values).await?;
+                defaults::fill(self.run, &child.0, &[(place, column, default.as_str())], &mut values).await?;
             }
         }
         rows.into_iter().zip(values).map(|(row, values)| child.changing(row, &columns, values)).collect()

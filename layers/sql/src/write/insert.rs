@@ -78,7 +78,7 @@ impl Insert {
         given: &'a [Column],
         rows: &mut [Row],
     ) -> Result<Cow<'a, [Column]>> {
-        let mut columns = Cow::Borrowed(given);
+        let (mut columns, mut missing) = (Cow::Borrowed(given), Vec::new());
         for column in &table.columns {
             let Some(default) = table.rules.defaults.get(&column.name) else { continue };
             let place = given.iter().position(|it| it.name == column.name).unwrap_or(columns.len());
@@ -87,7 +87,10 @@ impl Insert {
             } else if !self.defaulted.contains(&column.name) {
                 continue;
             }
-            Box::pin(defaults::fill(run, table, (place, column, default), rows)).await?;
+            missing.push((place, column, default.as_str()));
+        }
+        if !missing.is_empty() {
+            Box::pin(defaults::fill(run, table, &missing, rows)).await?;
         }
         Ok(columns)
     }

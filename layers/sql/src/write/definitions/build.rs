@@ -248,12 +248,14 @@ impl Alteration {
             if is_empty(run, old).await? { stream::empty().boxed() } else { batches(run, plan).await? };
         let target = Target(self.replace(run, old, schema).await?);
         let mut loader = Loader::of_rows(run, &target.0, |it| it.is_valid || it.has_entries())?;
-        while let Some(mut rows) = rows.try_next().await? {
-            for (place, column) in columns.iter().enumerate() {
-                if let Some(Source::Added(Some(default))) = self.sources.get(&column.name) {
-                    defaults::fill(run, &target.0, (place, column, default), &mut rows).await?;
-                }
+        let mut added = Vec::new();
+        for (place, column) in columns.iter().enumerate() {
+            if let Some(Source::Added(Some(default))) = self.sources.get(&column.name) {
+                added.push((place, column, default.as_str()));
             }
+        }
+        while let Some(mut rows) = rows.try_next().await? {
+            defaults::fill(run, &target.0, &added, &mut rows).await?;
             let rows = rows.into_iter().map(|row| Ok(target.inserted(&columns, row)?.change.row));
             loader.push(rows.collect::<Result<_>>()?).await?;
         }

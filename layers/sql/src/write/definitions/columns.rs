@@ -46,8 +46,10 @@ async fn default_text(run: &mut Run, expr: &Expr, column: &Column) -> Result<Opt
     let text = Printer::new("", &[]).print(expr)?;
     if string_of(bare(expr)).is_some() {
         let kind = base(&column.kind);
-        let value =
-            defaults::computed(run, &text, &Column::new(&column.name, kind.clone()), 1).await?.remove(0);
+        let value = defaults::Computed::start(run, &text, &Column::new(&column.name, kind.clone()), 1)
+            .await?
+            .take()
+            .await?;
         return Ok(Some(match (&value, &kind) {
             (Datum::Integer(0..), Type::Integer) | (Datum::Boolean(_), _) => value.text(&kind).into_owned(),
             (_, Type::Char) => format!("{text}::bpchar"),
