@@ -45,6 +45,85 @@ def test_advisory_locks(pair):
     second.execute("SELECT pg_advisory_lock(1), pg_advisory_unlock_all()")
 
 
+def held(other, keys):
+    """Those of the keys that another session has locked."""
+    return [key for key in keys if not value(other, f"pg_try_advisory_xact_lock({key})")]
+
+
+@pytest.fixture
+def chores(pair):
+    pair[0].execute("CREATE TABLE IF NOT EXISTS chores (id int PRIMARY KEY, n int)")
+    pair[0].execute("INSERT INTO chores SELECT generate_series(11, 15) ON CONFLICT DO NOTHING")
+    yield range(11, 16)
+    for db in pair:
+        db.execute("ROLLBACK; SELECT pg_advisory_unlock_all()")
+
+
+@pytest.mark.parametrize("end", ["ROLLBACK TO s", "SELECT 1 / 0"])
+def test_a_rollback_releases_the_advisory_locks_since_its_savepoint(pair, chores, end):
+    first, second = pair
+    first.execute("BEGIN; SELECT pg_advisory_xact_lock(11); SAVEPOINT s")
+    first.execute("SELECT pg_advisory_xact_lock(id) FROM chores; SELECT pg_advisory_lock(12)")
+    outcome(first, end)
+    assert held(second, chores) == [11, 12]
+    outcome(first, "ROLLBACK TO s; RELEASE s; SELECT 1 / 0")
+    assert held(second, chores) == [12]
+
+
+@pytest.mark.usefixtures("chores")
+@pytest.mark.parametrize(
+    "locks",
+    [
+        ("BEGIN; SELECT pg_advisory_xact_lock(11)", "BEGIN; UPDATE chores SET n = 1"),
+        ("SELECT pg_advisory_lock(11)", "BEGIN; UPDATE chores SET n = 1"),
+        ("SELECT pg_advisory_lock(11)", "SELECT pg_advisory_lock(12)"),
+    ],
+)
+def test_a_deadlock_with_advisory_locks_has_one_victim(pair, locks):
+    def is_victim(db, sql):
+        result = outcome(db, sql.removeprefix("BEGIN; "))
+        db.execute("ROLLBACK; SELECT pg_advisory_unlock_all()")
+        return result == Failure("40P01")
+
+    for db, sql in zip(pair, locks):
+        db.execute(sql)
+    with ThreadPoolExecutor() as pool:
+        assert sum(pool.map(is_victim, pair, reversed(locks))) == 1
+
+
+def test_a_consumer_locks_only_the_job_that_it_gets(pair, chores):
+    free = "SELECT id FROM chores WHERE pg_try_advisory_xact_lock(id)"
+    for claim in [
+        f"{free} LIMIT 1",
+        f"{free} ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED",
+        f"WITH free AS ({free}) SELECT id FROM free LIMIT 1",
+        f"WITH chores AS MATERIALIZED (SELECT id FROM chores ORDER BY id) {free} LIMIT 1",
+        f"UPDATE chores SET n = 2 WHERE id = ({free} LIMIT 1) RETURNING id",
+    ]:
+        assert [db.execute("BEGIN").execute(claim).fetchall() for db in pair] == [[(11,)], [(12,)]], claim
+        pair[1].execute("ROLLBACK")
+        assert held(pair[1], chores) == [11], claim
+        pair[0].execute("ROLLBACK")
+
+
+def test_a_cursor_has_effects_only_for_fetched_rows(pair, chores):
+    first, second = pair
+    first.execute("BEGIN; DECLARE c CURSOR FOR SELECT pg_advisory_xact_lock(id) FROM chores ORDER BY id")
+    assert held(second, chores) == []
+    first.execute("FETCH 2 c")
+    assert held(second, chores) == [11, 12]
+    first.execute("DECLARE d CURSOR WITH HOLD FOR SELECT pg_advisory_lock(id) FROM chores; COMMIT")
+    assert held(second, chores) == [*chores]
+
+
+def test_copy_computes_defaults_row_by_row(pair):
+    db = pair[0]
+    db.execute("CREATE TABLE threads (id serial PRIMARY KEY, root int DEFAULT lastval(), body text)")
+    with db.cursor().copy("COPY threads (body) FROM STDIN") as copy:
+        copy.write("a\nb\nc\n")
+    assert value(db, "array_agg(root ORDER BY id) FROM threads") == [1, 2, 3]
+
+
 def test_one_connection_cancels_another(pair):
     first, second = pair
     first.execute("SET statement_timeout = 0")
