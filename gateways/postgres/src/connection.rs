@@ -192,13 +192,6 @@ fn no_portal() -> Error {
 
 impl Connection<'_> {
     async fn ready(&mut self) {
-        self.committed = 0;
-        if let Err(error) = self.session.sync().await {
-            self.wire.report(
-                "WARNING",
-                &error.context("the transaction is committed, but its LISTEN or NOTIFY has failed"),
-            );
-        }
         let status = match self.session.status() {
             Status::Open => b'T',
             Status::Failed => b'E',
@@ -206,6 +199,13 @@ impl Connection<'_> {
         };
         if status == b'I' {
             self.hold_portals();
+        }
+        self.committed = 0;
+        if let Err(error) = self.session.sync().await {
+            self.wire.report(
+                "WARNING",
+                &error.context("the transaction is committed, but its LISTEN or NOTIFY has failed"),
+            );
         }
         report_settings(self.wire, &mut self.session);
         self.wire.send(b'Z', |out| out.push(status));

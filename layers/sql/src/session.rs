@@ -42,7 +42,7 @@ use crate::settings::{
 };
 use crate::syntax::{Statement, parse_lenient, parse_truncating};
 use crate::table::Table;
-use crate::transaction::{State, Transaction};
+use crate::transaction::{Block, State, Transaction};
 use crate::write::changes::Progress;
 use crate::write::copy::CopyInput;
 use bytes::Bytes;
@@ -150,10 +150,10 @@ impl Session {
         }
     }
 
-    /// Whether it is in a transaction.
+    /// Whether it is in a transaction that needs a commit.
     #[must_use]
     pub fn status(&self) -> Status {
-        self.state.status()
+        if self.state.block() == Some(Block::Reading) { Status::Idle } else { self.state.status() }
     }
 
     /// How many savepoints its transaction has.

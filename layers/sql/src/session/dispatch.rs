@@ -133,7 +133,6 @@ impl Session {
         let (open, clock) = (self.state.transaction.as_ref(), self.state.caller.clock.clone());
         let (locks, statement) = (self.locks().unwrap_or_default(), open.map_or(1, |open| open.statements));
         let memory = open.map(|open| open.memory.clone()).unwrap_or_default();
-
         Locker { owner: self.state.caller.backend.owner.clone(), locks, memory, statement, idle, clock }
     }
 

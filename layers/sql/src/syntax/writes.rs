@@ -13,6 +13,7 @@ use datafusion::sql::sqlparser::ast::{
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{IsOptional, Parser};
 use datafusion::sql::sqlparser::tokenizer::Token;
+use std::collections::HashSet;
 use std::ops::ControlFlow;
 
 #[derive(Clone, Debug)]
@@ -118,10 +119,10 @@ impl Visit for Write {
 
 impl Compound {
     pub(super) fn relations(&self) -> Vec<ObjectName> {
-        let mut names = self.main.relations();
-        for (heading, body) in self.tables.iter().rev() {
-            names.retain(|name| parts(name) != [folded(&heading.alias.name)]);
-            names.extend(body.relations());
+        let (mut names, mut common) = (Vec::new(), HashSet::<Vec<String>>::new());
+        for (heading, body) in self.tables.iter().map(|it| (Some(&it.0), &it.1)).chain([(None, &self.main)]) {
+            names.extend(body.relations().into_iter().filter(|name| !common.contains(&parts(name))));
+            common.extend(heading.map(|it| vec![folded(&it.alias.name)]));
         }
         names
     }
