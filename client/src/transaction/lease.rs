@@ -53,6 +53,8 @@ pub(super) struct Lease {
     group: Option<LockOwner>,
     /// With those that it has asked for.
     held: Mutex<Held>,
+    /// By table, where `client` lacks the right to some of the locks.
+    delegates: Mutex<BTreeMap<String, Client>>,
 }
 
 /// What the leaders of some locks are told.
@@ -78,7 +80,8 @@ impl Lease {
         // The name is a secret, and the tokens of writes show the client's id.
         let secret = Token { issued_ms: ages.fold(began_ms, u64::min), client: rand::random(), seq: 0 };
         let client = client.with_timeout(LOCK_RENEW_EVERY);
-        let lease = Arc::new(Self { client, secret, group, held: Mutex::default() });
+        let lease =
+            Arc::new(Self { client, secret, group, held: Mutex::default(), delegates: Mutex::default() });
         if let Some(group) = &lease.group {
             group.leases().push(Arc::downgrade(&lease));
         }
@@ -94,6 +97,17 @@ impl Lease {
 
     pub(super) fn held(&self) -> MutexGuard<'_, Held> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Renews and releases the locks in a table with another client.
+    pub(super) fn delegate(&self, table: &str, client: &Client) {
+        let mut delegates = self.delegates.lock().unwrap_or_else(PoisonError::into_inner);
+        delegates.insert(table.to_owned(), client.with_timeout(LOCK_RENEW_EVERY));
+    }
+
+    fn client_of(&self, table: &str) -> Client {
+        let delegates = self.delegates.lock().unwrap_or_else(PoisonError::into_inner);
+        delegates.get(table).unwrap_or(&self.client).clone()
     }
 
     pub(super) fn owner(&self) -> v1::Token {
@@ -158,10 +172,11 @@ impl Lease {
 
     /// Spans without a known route get the tablet 0.
     fn cut(&self, table: &str, spans: impl IntoIterator<Item = KeyRange>, pieces: &mut Pieces) {
+        let client = self.client_of(table);
         for span in spans {
             let mut rest = Some(span);
             while let Some(span) = rest {
-                let route = self.client.shared.routes.find(table, span.start());
+                let route = client.shared.routes.find(table, span.start());
                 let (piece, after) =
                     route.as_ref().map_or((span.clone(), None), |route| cut_at_tablet(&span, route, false));
                 pieces
@@ -177,7 +192,8 @@ impl Lease {
     pub(super) async fn tell(&self, pieces: Pieces, notice: &Notice) {
         let (began, mut again) = (Instant::now(), Pieces::new());
         for ((table, _), spans) in self.tell_once(pieces, notice).await {
-            if self.client.shared.refresh(&table, began, Deadline::after(self.client.timeout)).await.is_ok() {
+            let client = self.client_of(&table);
+            if client.shared.refresh(&table, began, Deadline::after(client.timeout)).await.is_ok() {
                 self.cut(&table, spans, &mut again);
             }
         }
@@ -188,10 +204,10 @@ impl Lease {
     async fn tell_once(&self, pieces: Pieces, notice: &Notice) -> Pieces {
         let calls = pieces.into_iter().map(|((table, tablet_id), spans)| async move {
             let size = if matches!(notice, Notice::Unlock(_)) { LOCK_CALL_SPANS_MAX } else { usize::MAX };
-            let mut has_moved = false;
+            let (client, mut has_moved) = (self.client_of(&table), false);
             for spans in spans.chunks(size) {
                 let call = |address| self.call(address, &table, spans, notice);
-                has_moved |= self.client.at_leader(&table, spans[0].start(), call).await.ok()? != tablet_id;
+                has_moved |= client.at_leader(&table, spans[0].start(), call).await.ok()? != tablet_id;
             }
             has_moved.then_some(((table, tablet_id), spans))
         });
@@ -207,7 +223,7 @@ impl Lease {
         notice: &Notice,
     ) -> Result<u64, Error> {
         let mut service =
-            TransactionServiceClient::new(self.client.shared.channels.get(&address, Lane::Calls)?);
+            TransactionServiceClient::new(self.client_of(table).shared.channels.get(&address, Lane::Calls)?);
         let (table, owner, key) = (table.to_owned(), Some(self.owner()), spans[0].start().clone());
         let (spans, mode) = match notice {
             Notice::Renew(wait) => {

@@ -75,6 +75,8 @@ struct Wish<'a> {
     mode: LockMode,
     wait: LockWait,
     with_rows: bool,
+    /// Makes the calls in place of the owner's client.
+    delegate: Option<&'a Client>,
 }
 
 /// What the leaders have answered.
@@ -135,7 +137,27 @@ impl RowLocks {
         mode: LockMode,
         wait: LockWait,
     ) -> Result<Locked, Error> {
-        let mut wish = Wish { table, mode, wait, with_rows: true };
+        self.lock_as(None, table, spans, mode, wait).await
+    }
+
+    /// The same with the rights of a `delegate`, if there is one. It never locks a range in place of the spans, because
+    /// that would cover keys to which the owner has no claim.
+    ///
+    /// # Errors
+    /// As [`Self::lock`].
+    #[doc(hidden)]
+    pub async fn lock_as(
+        &mut self,
+        delegate: Option<&Client>,
+        table: &str,
+        spans: Vec<KeyRange>,
+        mode: LockMode,
+        wait: LockWait,
+    ) -> Result<Locked, Error> {
+        if let Some(client) = delegate {
+            self.lease().delegate(table, client);
+        }
+        let mut wish = Wish { table, mode, wait, with_rows: true, delegate };
         let Grant { rows, ts, epoch, is_escalated } = loop {
             match self.take(&spans, wish).await {
                 Err(error) if wish.with_rows && error.reason() == Reason::PermissionDenied => {
@@ -144,7 +166,8 @@ impl RowLocks {
                 grant => break grant?,
             }
         };
-        let (granted, client, spans) = (rows.keys().copied().collect(), &self.client, &spans);
+        let (granted, client, spans) =
+            (rows.keys().copied().collect(), delegate.unwrap_or(&self.client), &spans);
         let rows = if wish.with_rows { rows } else { BTreeMap::new() };
         // Only a lock of their whole range keeps a scan from waiting for other transactions.
         let scanned = &if is_escalated && rows.len() > LOCKED_ROW_READS {
@@ -172,7 +195,7 @@ impl RowLocks {
         mode: LockMode,
         wait: LockWait,
     ) -> Result<Hlc, Error> {
-        Ok(self.take(spans, Wish { table, mode, wait, with_rows: false }).await?.ts)
+        Ok(self.take(spans, Wish { table, mode, wait, with_rows: false, delegate: None }).await?.ts)
     }
 
     /// Takes the spans, or one range in place of too many locks.
@@ -201,6 +224,7 @@ impl RowLocks {
         let held = held.get(wish.table);
         if held.map_or(0, BTreeSet::len) + spans.len() <= LOCKED_SPANS_MAX
             || matches!(wish.wait, LockWait::Skip(_))
+            || wish.delegate.is_some()
         {
             return None;
         }
@@ -347,6 +371,10 @@ impl<'a> Acquisition<'a> {
         Ok(grant)
     }
 
+    fn client(&self) -> &Client {
+        self.wish.delegate.unwrap_or(&self.locks.client)
+    }
+
     async fn take_all(&mut self) -> Result<Grant, Error> {
         let mut grant = Grant { rows: BTreeMap::new(), ts: Hlc::MIN, epoch: u64::MAX, is_escalated: false };
         let wanted = if let LockWait::Skip(limit) = self.wish.wait { limit } else { usize::MAX };
@@ -389,7 +417,7 @@ impl<'a> Acquisition<'a> {
     }
 
     async fn ask(&self, limit: usize) -> Result<(Cut, v1::LockResponse), Error> {
-        let (client, Wish { table, mode, wait, with_rows }) = (&self.locks.client, self.wish);
+        let (client, Wish { table, mode, wait, with_rows, .. }) = (self.client(), self.wish);
         let row = (table, self.queue[0].1.start());
         let ask = |sent: Sent, deadline| async move {
             // Each try cuts again, because the tablet may have split.
@@ -412,7 +440,7 @@ impl<'a> Acquisition<'a> {
     /// The next spans, as far as they lie in one tablet.
     fn cut(&self) -> Cut {
         let first = &self.queue[0].1;
-        let Some(route) = self.locks.client.shared.routes.find(self.wish.table, first.start()) else {
+        let Some(route) = self.client().shared.routes.find(self.wish.table, first.start()) else {
             return (vec![first.clone()], None);
         };
         let ((tablet, _), mut spans) = (cut_at_tablet(&KeyRange::all(), &route, false), Vec::new());
