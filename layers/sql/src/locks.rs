@@ -5,6 +5,7 @@
 pub(crate) use crate::syntax::locking::Wait;
 
 use crate::error::{Result, unsupported};
+use crate::read::wire_row;
 use crate::write::memory::WriteMemory;
 use bytes::Bytes;
 use ebla_client::v1::span_check::Test;
@@ -31,23 +32,26 @@ impl Clock {
     }
 }
 
+#[derive(Clone, Copy)]
 pub(crate) struct Request<'a> {
     pub(crate) table: &'a str,
-    pub(crate) keys: Vec<Bytes>,
+    pub(crate) keys: &'a [Bytes],
     pub(crate) mode: LockMode,
     pub(crate) wait: Wait,
     /// [`Wait::Skip`] locks at most so many.
     pub(crate) limit: usize,
     /// Whether a `FOR` clause asks, and not a write.
     pub(crate) is_explicit: bool,
+    /// Lends its rights to the caller.
+    pub(crate) delegate: Option<&'a Client>,
 }
 
 pub(crate) struct Granted {
     /// Among the keys of the request.
     pub(crate) place: usize,
     pub(crate) key: Bytes,
-    /// That of the committed row, if there is one.
-    pub(crate) version: Option<Hlc>,
+    /// The committed one, without its expiry.
+    pub(crate) row: Option<v1::Row>,
     /// Whether the transaction did not have this lock yet.
     pub(crate) is_new: bool,
 }
@@ -216,14 +220,14 @@ impl Locker {
     /// Every row, table and advisory lock is granted here. None if the table [`lacks_transactions`].
     async fn acquire(
         &self,
-        client: &Client,
+        (client, delegate): (&Client, Option<&Client>),
         (table, spans, mode): (&str, Vec<KeyRange>, LockMode),
         wait: LockWait,
     ) -> Result<Option<(MutexGuard<'_, Held>, Locked)>> {
         let mut held = self.locks.held().await;
         let owner = held.owner.get_or_insert_with(|| self.owner.row_locks(client));
         self.idle.send_replace(true);
-        let locked = owner.lock(table, spans, mode, wait).await;
+        let locked = owner.lock_as(delegate, table, spans, mode, wait).await;
         self.idle.send_replace(false);
         let locked = match locked {
             Err(error) if lacks_transactions(&error) => return Ok(None),
@@ -239,7 +243,7 @@ impl Locker {
         &self,
         client: &Client,
         timeout: Option<Duration>,
-        Request { table, keys, mode, wait, limit, is_explicit }: Request<'_>,
+        Request { table, keys, mode, wait, limit, is_explicit, delegate }: Request<'_>,
     ) -> Result<Option<Vec<Granted>>> {
         if keys.is_empty() {
             return Ok(Some(Vec::new()));
@@ -253,16 +257,18 @@ impl Locker {
             Wait::Fail => LockWait::Never,
         };
         let spans = asked.iter().map(|key| KeyRange::only(key)).collect();
-        let Some((mut held, locked)) = self.acquire(client, (table, spans, mode), wait).await? else {
+        let Some((mut held, locked)) = self.acquire((client, delegate), (table, spans, mode), wait).await?
+        else {
             return Ok(None);
         };
         let locks = held.rows.entry((table.to_owned(), mode)).or_default();
         let rows: HashMap<_, _> = locked.granted.iter().map(|place| asked[*place]).zip(locked.rows).collect();
         let granted = keys.iter().enumerate().filter_map(|(place, key)| {
-            let (version, is_new) = (rows.get(key)?.as_ref().map(|row| row.ts), !locks.contains_key(key));
+            let row = rows.get(key)?.clone().map(|cell| wire_row(key.clone(), cell.value, cell.ts, None));
+            let (version, is_new) = (row.as_ref().map(|row| Hlc(row.ts)), !locks.contains_key(key));
             let lock = Lock { statement: self.statement, ts: locked.ts, version, is_explicit };
             locks.entry(key.clone()).or_insert(lock).is_explicit |= is_explicit;
-            Some(Granted { place, key: key.clone(), version, is_new })
+            Some(Granted { place, key: key.clone(), row, is_new })
         });
         Ok(Some(granted.take(limit).collect()))
     }
@@ -276,7 +282,7 @@ impl Locker {
     ) -> Result<()> {
         let wait = LockWait::Until(timeout.map(|it| Instant::now() + it));
         if let Some((mut held, _)) =
-            self.acquire(client, (table, vec![KeyRange::all()], LockMode::Update), wait).await?
+            self.acquire((client, None), (table, vec![KeyRange::all()], LockMode::Update), wait).await?
         {
             held.whole_tables.entry(table.to_owned()).or_insert((self.statement, None));
         }

@@ -145,6 +145,25 @@ impl Table {
         }
     }
 
+    /// The columns of the unique keys that a foreign key could refer to.
+    pub(crate) fn unique_columns(&self) -> impl Iterator<Item = &String> {
+        self.rules.uniques().filter(|(_, index)| index.expressions.is_empty()).flat_map(|(it, _)| &it.columns)
+    }
+
+    pub(crate) fn changes_unique(&self, old: &v1::Row, new: &v1::Row) -> bool {
+        self.values(old, self.unique_columns()) != self.values(new, self.unique_columns())
+    }
+
+    /// Some fields of a stored row.
+    pub(crate) fn values<'a>(&self, row: &v1::Row, names: impl IntoIterator<Item = &'a String>) -> Row {
+        let Some(schema) = &self.schema else { return Row::new() };
+        let all = schema.row(Some(&row.key), &row.value).0;
+        names
+            .into_iter()
+            .filter_map(|name| Some(all[schema.fields().place(name)?].clone().into_owned()))
+            .collect()
+    }
+
     /// The name that statements use.
     pub(crate) fn title(&self) -> &str {
         self.stored.as_ref().map_or(&self.name, |stored| &stored.name)

@@ -64,7 +64,15 @@ impl Actor {
         }
         create_system_table(client, LOCKS_TABLE, None).await?;
         let ((keys, mode), locker) = (row_lock(&lock), self.locker(Arc::clone(&held.locks)));
-        let request = Request { table: LOCKS_TABLE, keys, mode, wait, limit: 1, is_explicit: true };
+        let request = Request {
+            table: LOCKS_TABLE,
+            keys: &keys,
+            mode,
+            wait,
+            limit: 1,
+            is_explicit: true,
+            delegate: None,
+        };
         let granted = locker.lock(client, self.reading.settings.duration(LOCK_TIMEOUT), request).await?;
         let granted =
             granted.ok_or_else(|| unsupported("an advisory lock before `ebla upgrade finalize`"))?;

@@ -49,7 +49,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::filter::batch_filter;
 use ebla_client::{Client, Hlc, ReadPositions, ReadProgress, Reason, v1};
 use ebla_feed::Feeds;
-use ebla_kernel::key::{is_entry, successor};
+use ebla_kernel::key::successor;
 use ebla_kernel::meta::draft_of;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::definition::definitions;
@@ -148,17 +148,10 @@ impl Reading {
 
     async fn newest_row(&self, table: &str, key: Bytes) -> Result<Option<v1::Row>> {
         if let Some(change) = self.uncommitted.get(table, &key) {
-            return Ok((!change.deletes).then(|| change.row.clone()));
+            return Ok(change.written().cloned());
         }
         let row = match &self.fast_path {
             _ if self.uncommitted.is_truncated(table) => None,
-            _ if is_entry(&key) => {
-                return Ok(self
-                    .client
-                    .get(table, key.clone())
-                    .await?
-                    .map(|cell| wire_row(key, cell.value, cell.ts, None)));
-            }
             Some(path) if path.gets_expiry() => path.get(&self.client, &key).await?,
             _ => {
                 let only = ebla_client::Scan::range(key.clone(), successor(&key));

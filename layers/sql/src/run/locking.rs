@@ -8,8 +8,9 @@ use crate::binder::locking::{LockingQuery, RowMark, VERSION};
 use crate::binder::source::Source;
 use crate::error::{Result, changed, failed, unsupported};
 use crate::limits::{BATCH_ROWS, CANDIDATES_GROWTH, CANDIDATES_SPARE};
-use crate::locks::{Granted, Request, Wait};
+use crate::locks::{Granted, Locker, Request, Wait};
 use crate::optimizer::trees::{one_row, project, runs_effects};
+use crate::read::{Reading, wire_row};
 use crate::settings::LOCK_TIMEOUT;
 use crate::table::{Content, Table};
 use crate::traversal::Tree as _;
@@ -19,7 +20,7 @@ use datafusion::common::TableReference;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use ebla_client::Hlc;
-use ebla_client::v1::LockMode;
+use ebla_client::v1::{self, LockMode};
 use ebla_schema::{Datum, Type};
 use futures::TryStreamExt as _;
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
@@ -57,23 +58,41 @@ impl Candidate {
     }
 }
 
-impl Run {
+impl Reading {
     /// None if there are no row locks: before `upgrade finalize`, or in this kind of table.
-    pub(crate) async fn lock(&self, request: Request<'_>) -> Result<Option<Vec<Granted>>> {
-        let Some(locker) = &self.locker else { return Ok(None) };
+    pub(crate) async fn lock(
+        &self,
+        locker: Option<&Locker>,
+        request: Request<'_>,
+    ) -> Result<Option<Vec<Granted>>> {
+        let Some(locker) = locker else { return Ok(None) };
         // The transaction holds the whole table, and has written all of its rows.
-        if self.reading.uncommitted.is_truncated(request.table) {
-            let granted = |(place, key)| Granted { place, key, version: None, is_new: false };
-            return Ok(Some(request.keys.into_iter().enumerate().take(request.limit).map(granted).collect()));
+        if self.uncommitted.is_truncated(request.table) {
+            let granted = |(place, key)| Granted { place, key, row: None, is_new: false };
+            return Ok(Some(
+                request.keys.iter().take(request.limit).cloned().enumerate().map(granted).collect(),
+            ));
         }
-        locker.lock(&self.reading.client, self.reading.settings.duration(LOCK_TIMEOUT), request).await
+        locker.lock(&self.client, self.settings.duration(LOCK_TIMEOUT), request).await
     }
 
     /// Whether a locked row must be evaluated again. A transaction with one snapshot fails instead.
-    pub(crate) fn is_outdated(&self, table: &str, read: Hlc, lock: &Granted) -> Result<bool> {
+    pub(crate) fn is_outdated(
+        &self,
+        (table, key): (&str, &Bytes),
+        read: Hlc,
+        newest: Option<&v1::Row>,
+    ) -> Result<bool> {
         let is_outdated =
-            lock.version != Some(read) && self.reading.uncommitted.get(table, &lock.key).is_none();
-        if is_outdated && self.reading.settings.is_repeatable() { Err(changed()) } else { Ok(is_outdated) }
+            newest.is_none_or(|row| row.ts != read.0) && self.uncommitted.get(table, key).is_none();
+        if is_outdated && self.settings.is_repeatable() { Err(changed()) } else { Ok(is_outdated) }
+    }
+}
+
+impl Run {
+    /// The one snapshot of a transaction precedes its first wait for a lock.
+    pub(crate) async fn take_snapshot(&self) -> Result<()> {
+        if self.reading.settings.is_repeatable() { Box::pin(self.choose_time()).await } else { Ok(()) }
     }
 
     /// The plan in which one scan of `table` reads only the newest versions of `keys`.
@@ -162,23 +181,41 @@ impl Run {
         let mut chosen: Vec<_> = candidates.drain(..candidates.len().min(limit.max(BATCH_ROWS))).collect();
         for (index, &RowMark { ref table, mode, wait, .. }) in marks.iter().enumerate() {
             let asked = if wait == Wait::Skip { chosen.len() } else { limit };
-            let keys = chosen.iter().take(asked).map(|candidate| candidate.keys[index].clone()).collect();
-            let granted = self.lock(Request { table, keys, mode, wait, limit, is_explicit: true }).await?;
-            let granted = granted.ok_or_else(|| {
+            let keys: Vec<_> =
+                chosen.iter().take(asked).map(|candidate| candidate.keys[index].clone()).collect();
+            let request =
+                Request { table, keys: &keys, mode, wait, limit, is_explicit: true, delegate: None };
+            let granted = self.reading.lock(self.locker.as_ref(), request).await?.ok_or_else(|| {
                 unsupported("a FOR clause on this kind of table, or before `ebla upgrade finalize`,")
             })?;
             if let Some(last) = granted.get(limit - 1) {
                 chosen.drain(last.place + 1..).rev().for_each(|untried| candidates.push_front(untried));
             }
-            for lock in granted.iter().filter(|lock| mode != LockMode::KeyShare || lock.version.is_none()) {
-                let candidate = &mut chosen[lock.place];
-                candidate.is_outdated |= self.is_outdated(table, candidate.versions[index], lock)?;
+            for Granted { place, key, row, .. } in &granted {
+                let (read, row) = (chosen[*place].versions[index], row.as_ref());
+                if mode != LockMode::KeyShare || Box::pin(self.has_lost_key(table, read, row)).await? {
+                    chosen[*place].is_outdated |=
+                        self.reading.is_outdated((table.as_str(), key), read, row)?;
+                }
             }
             let mut are_granted =
                 (0..).map(|place| granted.binary_search_by_key(&place, |it| it.place).is_ok());
             chosen.retain(|_| are_granted.next() == Some(true));
         }
         Ok(chosen)
+    }
+
+    /// Whether a row may have been deleted, or have got another unique key, since a version of it was read.
+    async fn has_lost_key(&self, name: &str, read: Hlc, newest: Option<&v1::Row>) -> Result<bool> {
+        let (Some(new), at) = (newest, self.reading.at()) else { return Ok(true) };
+        let table = self.tables().find(|it| it.name == name && it.unique_columns().next().is_some());
+        let Some(table) = table.filter(|_| new.ts != read.0) else { return Ok(false) };
+        if at == Hlc::MIN || self.reading.uncommitted.get(name, &new.key).is_some() {
+            return Ok(true);
+        }
+        let old = self.reading.client.get_at(name, new.key.clone(), at).await?;
+        Ok(old
+            .is_none_or(|old| table.changes_unique(&wire_row(new.key.clone(), old.value, old.ts, None), new)))
     }
 
     /// A changed row keeps its place in the order, if it still meets the conditions.

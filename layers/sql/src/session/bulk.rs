@@ -93,7 +93,7 @@ impl Session {
             return write.copy_in_parts(&mut run, input, &mut self.progress).await;
         }
         let rows = write.read_all(&mut run, input).await?;
-        if scope != Scope::Transaction && !run.drafts && !write.table().is_temporary() {
+        if scope != Scope::Transaction && !run.drafts && !write.needs_locks() {
             let copied = write.copy(&mut run, &rows, false).await?;
             match self.keep(self.begin(), copied, locker, Scope::OptimisticStatement).await {
                 Err(failure) if failure.is(CONFLICT) => {}
@@ -147,7 +147,7 @@ async fn run_definition(run: &mut Run, ddl: &Ddl) -> Result<Answer> {
     }
     // Deferred checks name tables and constraints, which these may change.
     if matches!(ddl, Ddl::Alter { .. } | Ddl::AlterEnum { .. } | Ddl::Drop { .. }) {
-        run.check_deferred(true).await?;
+        run.check_deferred(&[]).await?;
     }
     // Any other definition stores its text, so it can have no parameters.
     if !matches!(ddl, Ddl::CreateAs(_)) {

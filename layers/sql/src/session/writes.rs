@@ -132,13 +132,6 @@ impl Session {
         let reading = self.begin().reading;
         // The transaction becomes an implicit one, so an error ends it.
         self.state.transaction = None;
-        // The commit checks them anyway, but after the definitions.
-        if !reading.uncommitted.draft.is_empty() {
-            Run { locker: Some(locker.clone()), ..Run::of(&self.engine, Arc::clone(&reading)) }
-                .check_deferred(true)
-                .boxed()
-                .await?;
-        }
         let commit =
             Commit { changes: &reading.uncommitted, reading: &reading, locker, scope: Scope::Transaction };
         commit.run_in_session(&mut self.state.temporary, &mut self.progress).await

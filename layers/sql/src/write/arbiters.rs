@@ -1,27 +1,21 @@
-//! `ON CONFLICT` with unique constraints. Their entries name the rows that proposed rows conflict with.
+//! The keys that the target of `ON CONFLICT` names.
 
-use super::assigned;
-use super::insert::{Insert, OnConflict, is_unseen, updates_twice};
-use super::statement::Write;
 use super::target::Edit;
-use crate::error::{Result, bad_query, changed, refuse_if};
+use crate::error::{Result, bad_query, refuse_if};
+use crate::rules::Rule;
 use crate::rules::expressions::Printer;
-use crate::run::Run;
 use crate::syntax::folded;
 use crate::syntax::writes::ConflictTarget;
 use crate::table::Table;
 use bytes::Bytes;
-use ebla_client::v1::{self, LockMode};
 use ebla_kernel::constraint::Claim;
-use ebla_kernel::key::is_entry;
 use ebla_pgtypes::strings::quote_ident;
-use futures::TryStreamExt as _;
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::BTreeSet;
 
 /// The keys whose conflicts a statement handles.
 #[derive(Default)]
 pub(super) struct Arbiters {
-    has_primary_key: bool,
+    pub(super) has_primary_key: bool,
     pub(super) uniques: Vec<u64>,
 }
 
@@ -93,72 +87,20 @@ impl Arbiters {
         .map(|()| found)
     }
 
-    /// The keys of the row and the entries that each edit needs.
-    fn keys(&self, table: &Table, edits: &[Edit]) -> Result<Vec<Vec<Bytes>>> {
-        let claims = table
-            .enforcer()?
-            .claims_of(&edits.iter().map(|edit| &edit.change.row).collect::<Vec<_>>(), true)?;
-        let keys = edits.iter().zip(&claims).map(|(edit, claims)| {
-            let entries =
-                claims.iter().filter(|claim| self.uniques.contains(&claim.id())).filter_map(Claim::entry);
-            self.has_primary_key.then(|| edit.key()).into_iter().chain(entries).cloned().collect()
-        });
-        Ok(keys.collect())
-    }
-}
-
-impl Write {
-    /// As [`Self::resolve`]. `seen` also has the entries of the rows that the statement has changed.
-    pub(super) async fn arbitrate(
-        &self,
-        run: &mut Run,
-        insert: &Insert,
-        edits: Vec<Edit>,
-        seen: &mut HashSet<Bytes>,
-    ) -> Result<Vec<Edit>> {
-        let (keys, updates) = (insert.arbiters.keys(&self.target.0, &edits)?, !self.assigned().is_empty());
-        let owners = self.owners(run, keys.concat(), updates).await?;
-        let (mut resolved, mut existing, mut excluded, mut places) =
-            (Vec::new(), Vec::new(), Vec::new(), HashMap::new());
-        for (place, (edit, keys)) in edits.into_iter().zip(keys).enumerate() {
-            match (keys.iter().find_map(|key| owners.get(key)), keys.iter().any(|key| seen.contains(key))) {
-                (_, true) if updates => return Err(updates_twice()),
-                (Some(row), _) if is_unseen(run, row) => return Err(changed()),
-                (Some(row), false) if updates => {
-                    places.insert(row.key.clone(), place);
-                    excluded.push(v1::Row { key: row.key.clone(), ..edit.change.row });
-                    existing.push(row.clone());
-                }
-                (None, false) => {
-                    places.insert(edit.key().clone(), place);
-                    resolved.push(edit);
-                }
-                (Some(_), _) | (_, true) => continue,
+    /// The key and the entries of each new row, as far as they are arbiters. As in PostgreSQL, it must pass `CHECK`
+    /// even if it conflicts.
+    pub(super) fn keys(&self, table: &Table, edits: &[Edit]) -> Result<Vec<Vec<Bytes>>> {
+        let rows: Vec<_> = edits.iter().map(|edit| &edit.change.row).collect();
+        let mut all: Vec<_> =
+            rows.iter().map(|row| Vec::from_iter(self.has_primary_key.then(|| row.key.clone()))).collect();
+        if !self.uniques.is_empty()
+            || table.rules.constraints.iter().any(|it| matches!(it.rule, Rule::Check(_)))
+        {
+            for (keys, claims) in all.iter_mut().zip(table.enforcer()?.claims_of(&rows, true)?) {
+                let arbiters = claims.iter().filter(|claim| self.uniques.contains(&claim.id()));
+                keys.extend(arbiters.filter_map(Claim::entry).cloned());
             }
-            seen.extend(keys);
         }
-        let mut resolved =
-            self.resolve_together(run, resolved, &OnConflict::Fail, &mut HashSet::new(), true).await?;
-        if !existing.is_empty() {
-            let query = self.conflicting(run, existing, excluded);
-            for row in assigned(run, query, self.assigned()).await?.try_concat().await? {
-                resolved.push(self.target.updated(self.assigned(), row)?);
-            }
-            resolved.sort_by_key(|edit| places.get(edit.key()));
-        }
-        Ok(resolved)
-    }
-
-    /// Locks keys of rows and entries, and gives the row that has each. It locks those rows too if it `updates` them.
-    async fn owners(&self, run: &Run, keys: Vec<Bytes>, updates: bool) -> Result<HashMap<Bytes, v1::Row>> {
-        let taken = self.lock_keys(run, keys.clone()).await?;
-        let found = self.existing(run, keys, &taken).await?.into_iter().flatten();
-        let (keys, owners): (Vec<_>, Vec<_>) =
-            found.map(|row| (row.key.clone(), if is_entry(&row.key) { row.value } else { row.key })).unzip();
-        if updates {
-            self.lock(run, owners.clone(), LockMode::NoKeyUpdate).await?;
-        }
-        let rows = run.reading.newest(&self.target.0.name, owners).await?;
-        Ok(keys.into_iter().zip(rows).filter_map(|(key, row)| Some((key, row?))).collect())
+        Ok(all)
     }
 }

@@ -42,6 +42,10 @@ pub(crate) struct Change {
 }
 
 impl Change {
+    pub(crate) fn written(&self) -> Option<&v1::Row> {
+        (!self.deletes).then_some(&self.row)
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.row.key.len() + if self.deletes { 0 } else { self.row.value.len() }
     }
@@ -211,7 +215,7 @@ impl Changes {
     pub(super) fn written_in(&self, table: &str, range: &KeyRange) -> impl Iterator<Item = &v1::Row> {
         let later = self.tables.get(table).into_iter().flat_map(|it| it.rows.range(range.start().clone()..));
         let changes = later.map_while(|(key, change)| range.contains(key).then_some(change));
-        changes.filter(|change| !change.deletes).map(|change| &change.row)
+        changes.filter_map(Change::written)
     }
 
     /// A later change of a row keeps the condition of the first one.

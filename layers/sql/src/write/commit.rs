@@ -3,6 +3,7 @@
 use super::changes::{
     Changes, Expected, PERMIT_PARTS, Progress, TableChanges, batch, failed_operation, resolve,
 };
+use super::locking::View;
 use crate::error::{CONFLICT, Failure, Result, SQLSTATE, changed, failure, refuse_if};
 use crate::limits::LARGE_COMMIT_TIMEOUT;
 use crate::locks::{Held, Locker, lacks_transactions};
@@ -32,9 +33,14 @@ pub(crate) struct Commit<'a> {
 }
 
 impl<'a> Commit<'a> {
-    /// It releases the locks, whatever its result. Without writes and locks it validates nothing.
+    /// It runs the deferred checks, commits, and releases the locks. Without writes and locks it validates nothing.
     pub(super) fn run(self, progress: &'a mut Progress) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
+            // The servers check them too, but know neither the snapshot nor `FOR KEY SHARE`.
+            if !self.changes.deferred.is_empty() {
+                let view = View { reading: self.reading, locker: Some(self.locker), own: self.changes };
+                Box::pin(view.check(self.changes.deferred.checks.values().collect())).await?;
+            }
             let mut held = self.locker.locks.take().await;
             if !self.changes.draft.is_empty() {
                 refuse_if(self.changes.receipt.is_some(), "an idempotency key with a bulk load")?;
@@ -83,14 +89,11 @@ impl<'a> Commit<'a> {
         Err(failure(Reason::ConditionFailed, CONFLICT, hint))
     }
 
-    async fn involves_memory(&self, held: &Held) -> Result<bool> {
-        for table in held.tables() {
-            let spec = self.reading.client.cached_table(table).await?.spec;
-            if spec.is_some_and(|spec| spec.kind() == v1::TableKind::Memory) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+    /// The caller knows the tables that it has locked with its own rights. No other is in memory.
+    fn involves_memory(&self, held: &Held) -> bool {
+        let mut specs =
+            held.tables().into_iter().filter_map(|table| self.reading.client.known_table(table)?.spec);
+        specs.any(|spec| spec.kind() == v1::TableKind::Memory)
     }
 
     pub(super) async fn request(&self, held: &mut Held) -> Result<v1::CommitRequest> {
@@ -113,7 +116,7 @@ impl<'a> Commit<'a> {
             }
         }
         // Such a commit must stay in one tablet. A row that a write has left unchanged may lie in another.
-        if self.involves_memory(held).await? {
+        if self.involves_memory(held) {
             held.retain_explicit();
         }
         let reads = if let Some(reads) = read_set { reads.take().await? } else { ReadSet::default() };

@@ -2,10 +2,12 @@
 
 use super::changes::{Changes, Progress};
 use super::definitions::build;
+use super::locking::is_denied;
+use super::path::write_rows;
 use super::statement::{Kind, Write};
 use super::target::Edit;
 use crate::answer::Answer;
-use crate::arrays::data_type;
+use crate::arrays::{Row, data_type};
 use crate::binder::constructs::RECTANGULAR;
 use crate::builder::array;
 use crate::catalog;
@@ -23,7 +25,6 @@ use ebla_pgtypes::{Call, Context, Value, input, modify};
 use ebla_schema::{Column, Datum, Type};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use std::collections::HashSet;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
@@ -86,7 +87,7 @@ impl Write {
             if (is_faster || !may_fit) && std::mem::take(&mut may_load) {
                 match build::replace_empty(run, &self.target.0).await {
                     Ok(Some(table)) => return self.load(run, &table, all, (input, &context)).await,
-                    Err(failure) if !failure.is("42501") => return Err(failure),
+                    Err(failure) if !is_denied(&failure) => return Err(failure),
                     Ok(None) | Err(_) => {}
                 }
             }
@@ -124,8 +125,8 @@ impl Write {
         Copied { edits: rows, loaded }: &Copied,
         locks: bool,
     ) -> Result<(Changes, Answer)> {
-        let all = self.resolve(run, rows.clone(), &mut HashSet::new(), locks).await?;
-        Ok((self.changes(run, &all, locks, Changes::default()).await?, answer(loaded + all.len())))
+        let changes = write_rows(run, &self.target, &mut rows.clone(), locks, Changes::default()).await?;
+        Ok((changes, answer(loaded + rows.len())))
     }
 
     /// Writes each chunk as a batch. After an error, it waits for those in flight.
@@ -193,7 +194,7 @@ impl Write {
         rows.into_iter().zip(numbers).map(edit).collect()
     }
 
-    fn row_of(&self, CopyLine { number, values }: CopyLine, context: &Context) -> Result<crate::Row> {
+    fn row_of(&self, CopyLine { number, values }: CopyLine, context: &Context) -> Result<Row> {
         checkpoint()?;
         let placed = |failure, column| self.placed(failure, number, column);
         let mut values = values.map_err(|error| placed(error.into(), None))?.into_iter();

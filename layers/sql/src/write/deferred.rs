@@ -1,6 +1,7 @@
 //! The checks of foreign keys that a transaction has deferred.
 
-use crate::rules::Deferral;
+use crate::arrays::Row;
+use crate::rules::{Action, Deferral};
 use crate::table::Table;
 use bytes::Bytes;
 use ebla_client::v1;
@@ -9,17 +10,20 @@ use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// One check: a child has no entry with a prefix, or else a parent has a key.
+/// What a changed row means for a foreign key: the child has no entry under its claim, or else the parent has a key.
 #[derive(Clone, Debug)]
 pub(crate) struct Reference {
     pub(crate) child: String,
-    pub(crate) prefix: Bytes,
+    pub(crate) claim: Claim,
     /// None for `RESTRICT`.
     pub(crate) parent: Option<(String, Bytes)>,
     pub(crate) name: String,
     pub(crate) deferral: Deferral,
-    /// What its error describes.
-    pub(crate) source: (Arc<Table>, Claim, v1::Row),
+    pub(crate) action: Action,
+    /// The row that has the claim.
+    pub(crate) source: (Arc<Table>, v1::Row),
+    /// The referenced values of a parent after its update.
+    pub(crate) new: Option<Row>,
 }
 
 /// The checks that wait for the end of a transaction.
@@ -41,7 +45,7 @@ impl Deferred {
     }
 
     pub(crate) fn add(&mut self, reference: Reference) {
-        self.checks.insert_mut(reference.prefix.clone(), reference);
+        self.checks.insert_mut(reference.claim.key().clone(), reference);
     }
 
     pub(crate) fn append(&mut self, later: &Self) {

@@ -1,74 +1,179 @@
-//! The row locks of statements that write.
+//! How a write locks and reads the newest rows, and with whose rights.
+//!
+//! Constraints reach beyond a caller's prefix. So the worker lends its rights to lock entries, to lock rows
+//! `FOR KEY SHARE`, and to read both. Of those the caller learns only that they exist. All else needs its own rights.
 
-use super::changes::Changes;
-use super::insert::key_taken;
-use super::statement::{Kind, Write};
-use super::target::Edit;
-use crate::binder::Planned;
-use crate::error::Result;
-use crate::limits::SCHEMA_PROBE_TIMEOUT;
-use crate::locks::{Granted, Request, Wait};
+use super::changes::{Change, Changes};
+use crate::error::{Failure, Result, changed, failure};
+use crate::limits::GETS_AT_ONCE;
+use crate::locks::{Locker, Request, Wait};
+use crate::read::{Reading, wire_row};
 use crate::run::Run;
 use bytes::Bytes;
-use ebla_client::v1::LockMode;
-use ebla_kernel::key::successor;
-use std::collections::{BTreeSet, HashMap, HashSet};
+use ebla_client::v1::{self, LockMode};
+use ebla_client::{Client, Hlc, Reason};
+use ebla_kernel::key::is_entry;
+use ebla_kernel::meta::draft_of;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use std::collections::HashMap;
 
-impl Write {
-    /// Whether the leader of one of its rows has a later schema.
-    pub(crate) async fn is_altered(&self, run: &Run, changes: Option<&Changes>) -> bool {
-        let (table, client) = (&self.target.0, &run.reading.client);
-        let first = changes.and_then(|changes| changes.tables.get(&table.name)?.by_operation().next()?);
-        let key = successor(first.map_or(&[][..], |change| &change.row.key));
-        let probe = tokio::time::timeout(SCHEMA_PROBE_TIMEOUT, client.get_with_metadata(&table.name, &key));
-        !run.reading.uncommitted.draft.has(&table.name)
-            && matches!(probe.await, Ok(Ok(row)) if row.schema_version > table.schema_version())
+/// The rows or entries that exist, by key.
+pub(super) type Rows = HashMap<Bytes, v1::Row>;
+
+/// The newest rows, below the changes of a transaction and of its statement.
+#[derive(Clone, Copy)]
+pub(super) struct View<'a> {
+    pub(super) reading: &'a Reading,
+    pub(super) locker: Option<&'a Locker>,
+    pub(super) own: &'a Changes,
+}
+
+#[derive(Default)]
+pub(super) struct Locked {
+    /// The row of each key, without its expiry. A key is missing if there are no row locks, or the caller may not read it.
+    pub(super) rows: HashMap<Bytes, Option<v1::Row>>,
+    /// The keys that the transaction did not hold before.
+    pub(super) fresh: Vec<Bytes>,
+    /// Whether it took the worker's rights.
+    pub(super) is_delegated: bool,
+}
+
+pub(super) fn is_denied(failure: &Failure) -> bool {
+    failure.0.reason() == Reason::PermissionDenied
+}
+
+pub(super) fn forbidden(table: &str) -> Failure {
+    let hint = format!(
+        "the statement reaches a row of table {table:?} that the token may not read and write: use another token"
+    );
+    failure(Reason::PermissionDenied, "42501", hint)
+}
+
+/// A server's refusal can name a key that only an entry has told.
+pub(super) fn concealed(failure: Failure, table: &str) -> Failure {
+    if is_denied(&failure) { forbidden(table) } else { failure }
+}
+
+impl<'a> View<'a> {
+    /// For a statement that has no changes yet.
+    pub(super) fn of(run: &'a Run) -> Self {
+        Self { reading: &run.reading, locker: run.locker.as_ref(), own: &run.reading.uncommitted }
     }
 
-    /// Where there are no row locks, the conditions of the changes alone protect the rows.
-    pub(super) async fn lock(&self, run: &Run, keys: Vec<Bytes>, mode: LockMode) -> Result<Vec<Granted>> {
-        let (table, limit) = (&self.target.0.name, keys.len());
-        let request = Request { table, keys, mode, wait: Wait::Block, limit, is_explicit: false };
-        Ok(run.lock(request).await?.unwrap_or_default())
+    pub(super) fn change(self, table: &str, key: &[u8]) -> Option<&'a Change> {
+        self.own.get(table, key).or_else(|| self.reading.uncommitted.get(table, key))
     }
 
-    /// Locks the rows of an `UPDATE` or `DELETE`. Those that have changed since the snapshot are evaluated again.
-    pub(super) async fn lock_rows(&self, run: &Run, planned: Planned, edits: Vec<Edit>) -> Result<Vec<Edit>> {
-        let mode = if matches!(self.kind, Kind::Delete) { LockMode::Update } else { LockMode::NoKeyUpdate };
-        let (table, mut outdated) = (&self.target.0.name, BTreeSet::new());
-        for lock in self.lock(run, edits.iter().map(|edit| edit.key().clone()).collect(), mode).await? {
-            if run.is_outdated(table, edits[lock.place].version(), &lock)? {
-                outdated.insert(lock.key);
+    pub(super) async fn worker(self) -> Result<Client> {
+        Ok(Box::pin(self.reading.feeds.client()).await?.clone().outwaiting_commits())
+    }
+
+    pub(super) async fn lock(self, table: &str, keys: Vec<Bytes>, mode: LockMode) -> Result<Locked> {
+        self.acquire(table, keys, mode, Wait::Block).await
+    }
+
+    /// None if another transaction holds one of them.
+    pub(super) async fn try_lock(
+        self,
+        table: &str,
+        keys: Vec<Bytes>,
+        mode: LockMode,
+    ) -> Result<Option<Locked>> {
+        match self.acquire(table, keys, mode, Wait::Fail).await {
+            Err(Failure(error)) if error.reason() == Reason::Locked => Ok(None),
+            locked => locked.map(Some),
+        }
+    }
+
+    /// Fails unless the caller may write these keys.
+    pub(super) async fn authorize(self, table: &str, keys: Vec<Bytes>) -> Result<()> {
+        let locked = self.acquire(table, keys, LockMode::Share, Wait::Skip).await?;
+        self.unlock(table, locked.fresh, LockMode::Share).await;
+        Ok(())
+    }
+
+    async fn acquire(self, table: &str, mut keys: Vec<Bytes>, mode: LockMode, wait: Wait) -> Result<Locked> {
+        let own =
+            keys.iter().filter_map(|key| Some((key.clone(), self.change(table, key)?.written().cloned())));
+        let mut locked = Locked { rows: own.collect(), ..Locked::default() };
+        // The transaction holds what it has changed, but maybe not in the strongest mode.
+        keys.retain(|key| mode == LockMode::Update || !locked.rows.contains_key(key));
+        if keys.is_empty() {
+            return Ok(locked);
+        }
+        let may_delegate = mode == LockMode::KeyShare || keys.iter().all(|key| is_entry(key));
+        let request =
+            Request { table, limit: keys.len(), keys: &keys, mode, wait, is_explicit: false, delegate: None };
+        let mut granted = Box::pin(self.reading.lock(self.locker, request)).await;
+        if may_delegate
+            && granted.as_ref().map_or_else(is_denied, |it| it.as_ref().is_some_and(Vec::is_empty))
+        {
+            let worker = self.worker().await?;
+            granted =
+                Box::pin(self.reading.lock(self.locker, Request { delegate: Some(&worker), ..request }))
+                    .await;
+            locked.is_delegated = true;
+        }
+        for lock in granted?.into_iter().flatten() {
+            locked.fresh.extend(lock.is_new.then(|| lock.key.clone()));
+            locked.rows.entry(lock.key).or_insert(lock.row);
+        }
+        Ok(locked)
+    }
+
+    pub(super) async fn unlock(self, table: &str, keys: Vec<Bytes>, mode: LockMode) {
+        if let Some(locker) = self.locker.filter(|_| !keys.is_empty()) {
+            Box::pin(locker.locks.unlock(table, mode, keys)).await;
+        }
+    }
+
+    /// Rows for the caller, with their expiry. They join its read set.
+    pub(super) async fn read(self, table: &str, mut keys: Vec<Bytes>, locked: &Locked) -> Result<Rows> {
+        keys.retain(|key| !matches!(locked.rows.get(key), Some(None)));
+        let own = keys.extract_if(.., |key| self.change(table, key).is_some());
+        let mut rows: Vec<_> = own.map(|key| self.change(table, &key)?.written().cloned()).collect();
+        if !keys.is_empty() {
+            rows.extend(self.reading.newest(table, keys).await?);
+        }
+        Ok(by_key(rows))
+    }
+
+    /// Rows or entries that the caller must not get: the newest ones, or those `at` a timestamp.
+    pub(super) async fn peek(self, table: &str, keys: Vec<Bytes>, at: Option<Hlc>) -> Result<Rows> {
+        let get = |key: Bytes| async move {
+            let cell = match (self.change(table, &key), at) {
+                (Some(change), _) => return Ok(change.written().cloned()),
+                _ if self.reading.uncommitted.is_truncated(table) => None,
+                (None, Some(at)) => self.worker().await?.get_at(table, key.clone(), at).await?,
+                (None, None) => self.worker().await?.get(table, key.clone()).await?,
+            };
+            Ok::<_, Failure>(cell.map(|cell| wire_row(key, cell.value, cell.ts, None)))
+        };
+        stream::iter(keys).map(get).buffered(GETS_AT_ONCE).try_collect::<Vec<_>>().await.map(by_key)
+    }
+
+    /// The one snapshot of the transaction, if it has one. All rows of a private table are its own, however new.
+    pub(super) fn snapshot(self, table: &str) -> Option<Hlc> {
+        let applies = self.reading.settings.is_repeatable() && draft_of(table).is_none();
+        Some(self.reading.at()).filter(|at| applies && *at > Hlc::MIN)
+    }
+
+    /// Fails if a row is newer than that snapshot.
+    pub(super) fn check_snapshot(self, table: &str, row: &v1::Row) -> Result<()> {
+        if self.snapshot(table).is_some_and(|at| at.0 < row.ts) { Err(changed()) } else { Ok(()) }
+    }
+
+    /// Whether a new key has a holder. A serializable transaction may have read that it has none.
+    pub(super) fn is_taken(self, table: &str, holder: Option<&v1::Row>) -> Result<bool> {
+        match holder {
+            Some(row) if self.reading.settings.is_serializable() => {
+                self.check_snapshot(table, row).map(|()| true)
             }
+            holder => Ok(holder.is_some()),
         }
-        if outdated.is_empty() {
-            return Ok(edits);
-        }
-        let scan = planned.target.expect("the target of a write has rows");
-        let mut newer = HashMap::new();
-        for row in run.collect(run.with_newest(planned.plan, (table, &scan), &outdated).await?).await? {
-            let edit = self.edit(self.assigned(), row)?;
-            newer.entry(edit.key().clone()).or_insert(edit);
-        }
-        let current =
-            |edit: Edit| if outdated.contains(edit.key()) { newer.remove(edit.key()) } else { Some(edit) };
-        Ok(edits.into_iter().filter_map(current).collect())
-    }
-
-    /// Locks both keys of the rows that change their key. The new one must be free, or be left by another row.
-    pub(super) async fn lock_new_keys(&self, run: &Run, edits: &[Edit]) -> Result<()> {
-        let left = edits.iter().filter(|edit| edit.leaves.is_some()).map(|edit| edit.key().clone()).collect();
-        let taken = newly_taken(edits);
-        self.lock(run, left, LockMode::Update).await?;
-        self.lock(run, taken.clone(), LockMode::NoKeyUpdate).await?;
-        let rows = run.reading.newest(&self.target.0.name, taken).await?;
-        rows.iter().flatten().next().map_or(Ok(()), |row| Err(key_taken(run, row)))
     }
 }
 
-/// The keys to which rows move, and which no other row leaves.
-pub(super) fn newly_taken(edits: &[Edit]) -> Vec<Bytes> {
-    let moved = edits.iter().filter(|edit| edit.leaves.is_some());
-    let left: HashSet<_> = moved.clone().map(Edit::key).collect();
-    moved.map(|edit| edit.change.row.key.clone()).filter(|key| !left.contains(key)).collect()
+pub(super) fn by_key(rows: Vec<Option<v1::Row>>) -> Rows {
+    rows.into_iter().flatten().map(|row| (row.key.clone(), row)).collect()
 }

@@ -7,13 +7,14 @@
 //! |---|---|
 //! | `statement.rs` | `INSERT`, `UPDATE` and `DELETE` as queries |
 //! | `target.rs` | the rows of those queries as keys and values |
-//! | `insert.rs`, `arbiters.rs` | `VALUES` and `ON CONFLICT`; the same with unique constraints |
+//! | `path.rs` | the path of every changed row: lock, snapshot check, constraints, actions |
+//! | `insert.rs`, `arbiters.rs`, `upsert.rs` | `VALUES`; the target of `ON CONFLICT`; its action |
 //! | `with.rs` | writes within `WITH` |
 //! | `defaults.rs` | the values of defaults |
-//! | `enforce.rs`, `references.rs` | checks constraints and runs their actions; the checks of foreign keys |
+//! | `references.rs` | the parents and children of foreign keys |
 //! | `copy.rs`, `truncate.rs` | `COPY FROM`; `TRUNCATE` |
 //! | `loading.rs` | the rows of `COPY`, for a client that writes them itself |
-//! | `locking.rs`, `memory.rs` | their row locks; the memory of their changes |
+//! | `locking.rs`, `memory.rs` | locks and reads the newest rows; the memory of changes |
 //! | `changes.rs`, `commit.rs`, `commit_draft.rs` | conditional changes; their commit; the same with definitions |
 //! | `receipt.rs` | makes a transaction idempotent |
 //! | `definitions/` | `CREATE`, `ALTER` and `DROP` |
@@ -27,16 +28,17 @@ pub(crate) mod copy;
 mod defaults;
 mod deferred;
 pub(crate) mod definitions;
-mod enforce;
 mod insert;
 pub(crate) mod loading;
 mod locking;
 pub(crate) mod memory;
+mod path;
 pub(crate) mod receipt;
 mod references;
 mod statement;
 mod target;
 pub(crate) mod truncate;
+mod upsert;
 mod with;
 
 pub(crate) use statement::Write;
@@ -47,24 +49,29 @@ use crate::arrays::{Row, rows};
 use crate::binder::{Planned, Purpose};
 use crate::error::{Result, changed, refuse_if};
 use crate::governor::sizes;
-use crate::limits::BATCH_ROWS;
+use crate::limits::{BATCH_ROWS, SCHEMA_PROBE_TIMEOUT};
 use crate::read::Reading;
 use crate::run::Run;
 use bytes::Bytes;
 use changes::{Change, Changes, Expected, Progress, batch, check_size, failed_operation, operations};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Query;
+use ebla_client::v1::LockMode;
 use ebla_client::{Outcome, WriteOptions};
+use ebla_kernel::key::successor;
 use ebla_kernel::limits::BATCH_BYTES_MAX;
 use ebla_schema::Column;
 use futures::future::{BoxFuture, ready};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
+use insert::{Insert, OnConflict};
+use locking::View;
 use statement::Kind;
 use std::borrow::Cow;
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::sync::Arc;
 use target::Edit;
+use upsert::Written;
 
 /// The rows of a plan, batch by batch.
 async fn batches(run: &Run, plan: LogicalPlan) -> Result<BoxStream<'static, Result<Vec<Row>>>> {
@@ -172,9 +179,31 @@ impl Write {
         }
     }
 
+    fn has_on_conflict(&self) -> bool {
+        matches!(&self.kind, Kind::Insert(insert) if !matches!(insert.on_conflict, OnConflict::Fail))
+    }
+
+    /// Applies `ON CONFLICT`, or drops the rows that a join repeats.
+    async fn resolve(
+        &self,
+        run: &mut Run,
+        mut edits: Vec<Edit>,
+        written: &mut Written,
+        locks: bool,
+    ) -> Result<Vec<Edit>> {
+        match &self.kind {
+            Kind::Insert(Insert { on_conflict: OnConflict::Fail, .. }) => {}
+            Kind::Insert(Insert { arbiters, .. }) => {
+                edits = Box::pin(self.upsert(run, (arbiters, edits), written, locks)).await?
+            }
+            Kind::Update(_) | Kind::Delete => edits.retain(|edit| written.rows.insert(edit.key().clone())),
+        }
+        Ok(edits)
+    }
+
     /// The edits that remain after [`Self::resolve`] and [`Self::lock_rows`], if they fit one commit.
     async fn resolved_edits(&self, run: &mut Run, locks: bool) -> Result<Vec<Edit>> {
-        let (mut all, mut seen, mut bytes) = (Vec::new(), HashSet::new(), 0);
+        let (mut all, mut written, mut bytes) = (Vec::new(), Written::default(), 0);
         let mut chunks = self.edits(run, None).await?;
         while let Some(mut proposed) = chunks.next(run).await? {
             // Chunks arrive in any order. One call for all keys locks in key order, which avoids deadlocks.
@@ -186,7 +215,7 @@ impl Write {
                 proposed_bytes += size(&more);
                 proposed.extend(more);
             }
-            let (count, edits) = (proposed.len(), self.resolve(run, proposed, &mut seen, locks).await);
+            let (count, edits) = (proposed.len(), self.resolve(run, proposed, &mut written, locks).await);
             // The commit meets only the writers of rows that change. `ON CONFLICT` must wait for the others too.
             if !locks && self.has_on_conflict() && !edits.as_ref().is_ok_and(|edits| edits.len() == count) {
                 return Err(changed());
@@ -204,6 +233,34 @@ impl Write {
         }
     }
 
+    /// Locks the rows of an `UPDATE` or `DELETE`. Those that have changed since the snapshot are evaluated again.
+    async fn lock_rows(&self, run: &Run, planned: Planned, mut edits: Vec<Edit>) -> Result<Vec<Edit>> {
+        let table = &self.target.0.name;
+        let outdated = path::lock_rows(View::of(run), table, &mut edits).await?;
+        if outdated.is_empty() {
+            return Ok(edits);
+        }
+        let scan = planned.target.expect("the target of a write has rows");
+        let mut newer = HashMap::new();
+        for row in run.collect(run.with_newest(planned.plan, (table, &scan), &outdated).await?).await? {
+            let edit = self.edit(self.assigned(), row)?.holding(LockMode::NoKeyUpdate);
+            newer.entry(edit.key().clone()).or_insert(edit);
+        }
+        let current =
+            |edit: Edit| if outdated.contains(edit.key()) { newer.remove(edit.key()) } else { Some(edit) };
+        Ok(edits.into_iter().filter_map(current).collect())
+    }
+
+    /// Whether the leader of one of its rows has a later schema.
+    pub(crate) async fn is_altered(&self, run: &Run, changes: Option<&Changes>) -> bool {
+        let (table, client) = (&self.target.0, &run.reading.client);
+        let first = changes.and_then(|changes| changes.tables.get(&table.name)?.by_operation().next()?);
+        let key = successor(first.map_or(&[][..], |change| &change.row.key));
+        let probe = tokio::time::timeout(SCHEMA_PROBE_TIMEOUT, client.get_with_metadata(&table.name, &key));
+        !run.reading.uncommitted.draft.has(&table.name)
+            && matches!(probe.await, Ok(Ok(row)) if row.schema_version > table.schema_version())
+    }
+
     /// All changes of the statement, after those of its `earlier` parts, and its answer if they are committed.
     pub(crate) fn at_once<'a>(
         &'a self,
@@ -213,10 +270,12 @@ impl Write {
     ) -> BoxFuture<'a, Result<(Changes, Answer)>> {
         Box::pin(async move {
             run.rechecks = locks && !matches!(self.kind, Kind::Insert(_));
-            let all = self.resolved_edits(run, locks).await?;
-            if locks {
-                self.lock_new_keys(run, &all).await?;
-            }
+            let mut all = self.resolved_edits(run, locks).await?;
+            let is_written = |key: &Bytes| earlier.get(&self.target.0.name, key).is_some();
+            let interferes =
+                all.iter().any(|edit| is_written(edit.key()) || is_written(&edit.change.row.key));
+            refuse_if(interferes, with::INTERFERENCE)?;
+            let changes = path::write_rows(run, &self.target, &mut all, locks, earlier).await;
             if let Some(path) = &run.reading.fast_path {
                 all.iter().take(1).for_each(|edit| path.note_key(edit.key()));
                 // Otherwise the commit follows at once, and names the version.
@@ -224,8 +283,7 @@ impl Write {
                     path.confirm(&run.reading.client).await?;
                 }
             }
-            let changes = self.changes(run, &all, locks, earlier).await?;
-            let (count, mut answer) = (all.len(), Answer::done(self.command()));
+            let (changes, count, mut answer) = (changes?, all.len(), Answer::done(self.command()));
             if let Some(columns) = &self.joined_columns {
                 answer = Answer::of(
                     self.command(),
@@ -241,27 +299,6 @@ impl Write {
             answer.changed = Some(count as u64);
             Ok((changes, answer))
         })
-    }
-
-    /// Without `locks`, only the commit checks constraints.
-    async fn changes(
-        &self,
-        run: &mut Run,
-        all: &[Edit],
-        locks: bool,
-        mut earlier: Changes,
-    ) -> Result<Changes> {
-        let mut changes = self.target.changes(all)?;
-        if !earlier.is_empty() {
-            let rows = earlier.rows + changes.rows;
-            earlier.append(changes)?;
-            refuse_if(earlier.rows < rows, with::INTERFERENCE)?;
-            changes = earlier;
-        }
-        if locks && self.target.0.rules.are_enforced() {
-            enforce::enforce(run, &self.target.0, all, &mut changes).await?;
-        }
-        Ok(changes)
     }
 
     /// Writes batch after batch. The rows of a batch that has met another write are read and judged again.
@@ -284,7 +321,7 @@ impl Write {
             let (first, mut chunks) = (Arc::clone(&run.reading), self.edits(run, None).await?);
             while let Some(mut proposed) = chunks.next(run).await? {
                 loop {
-                    let edits = self.resolve(run, proposed.clone(), &mut HashSet::new(), false).await?;
+                    let edits = self.resolve(run, proposed.clone(), &mut Written::default(), false).await?;
                     refuse_if(
                         edits.iter().any(|edit| edit.leaves.is_some()),
                         "a change of the key in a partial write",

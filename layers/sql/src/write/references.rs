@@ -1,200 +1,249 @@
-//! The checks of foreign keys, on rows and entries as a statement sees them now.
+//! Finds and locks the parents and children of foreign keys, as PostgreSQL's `ri_triggers.c` does.
+//!
+//! Children are always the newest ones. With one snapshot, a parent must exist both there and now.
 
-use super::changes::{Change, Changes, check_size};
+use super::changes::check_size;
 use super::deferred::Reference;
-use crate::error::{Failure, Result};
-use crate::limits::{CHILD_READS_AT_ONCE, GETS_AT_ONCE};
-use crate::locks::{Request, Wait};
-use crate::read::wire_row;
-use crate::rules::Referrer;
+use super::locking::{Locked, Rows, View, by_key};
+use super::target::Edit;
+use crate::error::{Failure, Result, changed};
+use crate::limits::{BATCH_ROWS, CHILD_READS_AT_ONCE};
+use crate::rules::{Action, Deferral};
 use crate::run::Run;
 use crate::table::Table;
 use bytes::Bytes;
+use ebla_client::Reason;
 use ebla_client::v1::{self, LockMode};
 use ebla_kernel::constraint::Claim;
+use ebla_kernel::key::is_entry;
 use ebla_kernel::range::KeyRange;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+
+/// The references that have children, each with the keys of those.
+type Families<'a> = Vec<(&'a Reference, Vec<Bytes>)>;
 
 impl Reference {
     /// For a claim that a row begins.
     pub(super) fn of_child(table: &Arc<Table>, claim: &Claim, row: &v1::Row) -> Option<Self> {
-        let (Claim::Refers { entry, parent: parent @ Some(_) }, constraint) =
-            (claim, table.rules.constraint(claim.id())?)
-        else {
-            return None;
-        };
+        let Claim::Refers { parent: parent @ Some(_), .. } = claim else { return None };
+        let constraint = table.rules.constraint(claim.id())?;
         Some(Self {
             child: table.title().to_owned(),
-            prefix: entry.clone(),
             parent: parent.clone(),
             name: constraint.name.clone(),
             deferral: constraint.foreign_key()?.actions.deferral,
-            source: (Arc::clone(table), claim.clone(), row.clone()),
+            action: Action::Nothing,
+            claim: claim.clone(),
+            source: (Arc::clone(table), row.clone()),
+            new: None,
         })
     }
 
-    /// For a claim that has ended, with the old row and all its claims.
-    pub(super) fn of_parent(
-        table: &Arc<Table>,
-        referrer: &Referrer,
-        claim: &Claim,
-        (row, claims): (&v1::Row, &[Claim]),
-    ) -> Self {
-        let entry = claims.iter().find(|claim| Some(claim.id()) == referrer.unique).and_then(Claim::entry);
-        Self {
-            child: referrer.child.clone(),
-            prefix: claim.key().clone(),
-            parent: Some((table.title().to_owned(), entry.unwrap_or(&row.key).clone())),
+    /// For a claim that an edit ends, among `all` of its old row.
+    pub(super) fn of_parent(table: &Arc<Table>, edit: &Edit, claim: &Claim, all: &[Claim]) -> Option<Self> {
+        let (Claim::Referred { child, .. }, Some(old)) = (claim, &edit.old) else { return None };
+        let referrer = table.rules.referrers.iter().find(|it| it.id == claim.id() && it.child == *child)?;
+        let entry = all.iter().find(|claim| Some(claim.id()) == referrer.unique).and_then(Claim::entry);
+        let action = referrer.actions.of(edit.change.deletes);
+        Some(Self {
+            child: child.clone(),
+            parent: (action != Action::Restrict)
+                .then(|| (table.title().to_owned(), entry.unwrap_or(&old.key).clone())),
             name: referrer.name.clone(),
-            deferral: referrer.actions.deferral,
-            source: (Arc::clone(table), claim.clone(), row.clone()),
-        }
+            deferral: if action == Action::Nothing { referrer.actions.deferral } else { Deferral::Never },
+            action,
+            claim: claim.clone(),
+            source: (Arc::clone(table), old.clone()),
+            new: edit.change.written().map(|row| table.values(row, &referrer.columns)),
+        })
+    }
+
+    /// Whether it changes the children. Otherwise it is a check.
+    pub(super) fn acts(&self) -> bool {
+        matches!(self.action, Action::Cascade | Action::SetNull | Action::SetDefault)
     }
 }
 
 impl Run {
-    /// Runs the deferred checks of the transaction: `all`, or those that have become immediate.
-    pub(crate) async fn check_deferred(&mut self, all: bool) -> Result<()> {
-        let deferred = &self.reading.uncommitted.deferred;
-        let due: Vec<_> =
-            deferred.checks.values().filter(|it| all || !deferred.defers(it)).cloned().collect();
+    /// Runs the deferred checks of the constraints with these names, or all if there is no name.
+    pub(crate) async fn check_deferred(&mut self, names: &[String]) -> Result<()> {
+        let earlier = Arc::clone(&self.reading.uncommitted);
+        let due: Vec<_> = earlier
+            .deferred
+            .checks
+            .values()
+            .filter(|it| names.is_empty() || names.contains(&it.name))
+            .collect();
         if !due.is_empty() {
-            View { run: self, own: &Changes::default() }.check(&due).await?;
+            View::of(self).check(due.clone()).await?;
             self.change(|changes| {
-                due.iter().for_each(|it| _ = changes.deferred.checks.remove_mut(&it.prefix))
+                due.iter().for_each(|it| _ = changes.deferred.checks.remove_mut(it.claim.key()))
             });
         }
         Ok(())
     }
 }
 
-/// The newest rows, below the changes of a transaction and of its statement.
-#[derive(Clone, Copy)]
-pub(super) struct View<'a> {
-    pub(super) run: &'a Run,
-    pub(super) own: &'a Changes,
-}
-
-/// Whether only the commit can tell: the caller lacks a right, or the table was dropped outside of SQL.
-fn is_hidden(failure: &Failure) -> bool {
-    failure.is("42501") || failure.is("42P01")
-}
-
 impl<'a> View<'a> {
-    fn change(self, table: &str, key: &[u8]) -> Option<&'a Change> {
-        self.own.get(table, key).or_else(|| self.run.reading.uncommitted.get(table, key))
+    fn stored_name(self, table: &'a str) -> &'a str {
+        self.reading.uncommitted.draft.stored_name(table)
     }
 
-    /// Locks keys, and tells whether each has a row, as far as the caller may know. It holds those that it has changed.
-    pub(super) async fn lock(
-        self,
-        table: &str,
-        mut keys: Vec<Bytes>,
-        mode: LockMode,
-    ) -> Result<HashMap<Bytes, bool>> {
-        let mut exist: HashMap<_, _> =
-            keys.iter().filter_map(|key| Some((key.clone(), !self.change(table, key)?.deletes))).collect();
-        keys.retain(|key| !exist.contains_key(key));
-        match self
-            .run
-            .lock(Request { table, limit: keys.len(), keys, mode, wait: Wait::Block, is_explicit: false })
-            .await
-        {
-            Err(failure) if is_hidden(&failure) => {}
-            granted => {
-                exist.extend(granted?.into_iter().flatten().map(|lock| (lock.key, lock.version.is_some())))
+    /// Groups the references to changed parents. A batch has only checks, or the actions of one foreign key.
+    ///
+    /// PostgreSQL runs them row by row. That shows only where deletes reach one child with different actions, so such
+    /// references keep their order. Updates must run together, because parents may exchange their keys.
+    pub(super) async fn batches(self, all: &[Reference]) -> Result<Vec<Vec<&Reference>>> {
+        let mut actions = HashMap::new();
+        let may_interfere = all.iter().any(|it| it.acts() && it.new.is_none())
+            && all.iter().any(|it| it.source.1.key != all[0].source.1.key)
+            && all.iter().any(|it| *actions.entry(&it.child).or_insert(it.action) != it.action);
+        let families = self.families(all.iter().filter(|_| may_interfere).collect(), BATCH_ROWS).await?;
+        let mut children: BTreeMap<_, _> = families.into_iter().map(|(it, keys)| (&it.claim, keys)).collect();
+        // The last batch of each foreign key, and the last that reaches each child.
+        let mut of_key = HashMap::<(&String, u64), usize>::new();
+        let mut of_child = HashMap::<(&String, Bytes), usize>::new();
+        let mut batches = Vec::<Vec<&Reference>>::new();
+        for reference @ Reference { child, claim, .. } in all {
+            let rows: Vec<_> = children.remove(claim).into_iter().flatten().map(|key| (child, key)).collect();
+            let earliest = rows.iter().filter_map(|row| of_child.get(row)).max();
+            let place = match of_key.get(&(child, claim.id())) {
+                Some(place) if Some(place) >= earliest => *place,
+                _ if !reference.acts() && batches.last().is_some_and(|last| !last[0].acts()) => {
+                    batches.len() - 1
+                }
+                _ => batches.len(),
+            };
+            batches.resize(batches.len().max(place + 1), Vec::new());
+            batches[place].push(reference);
+            of_key.insert((child, claim.id()), place);
+            of_child.extend(rows.into_iter().map(|row| (row, place)));
+        }
+        Ok(batches)
+    }
+
+    /// Fails at the first reference that has a child and no parent.
+    pub(super) async fn check(self, mut references: Vec<&'a Reference>) -> Result<()> {
+        // A child that has lost its reference since needs no parent.
+        references.retain(|it| {
+            self.change(self.stored_name(&it.child), it.claim.key()).is_none_or(|it| !it.deletes)
+        });
+        let mut parents = BTreeMap::<&String, BTreeSet<Bytes>>::new();
+        for (table, key) in references.iter().copied().flat_map(|it| &it.parent) {
+            parents.entry(table).or_default().insert(key.clone());
+        }
+        for (table, keys) in parents {
+            let found = match Box::pin(self.lock_parents(self.stored_name(table), keys)).await {
+                // It was renamed or dropped outside of SQL. The commit knows which.
+                Err(Failure(error)) if error.reason() == Reason::TableNotFound => None,
+                Err(Failure(error)) if error.reason() == Reason::TimestampOutOfRange => return Err(changed()),
+                found => Some(found?),
+            };
+            let exists = |(name, key): &(String, Bytes)| {
+                name == table && found.as_ref().is_none_or(|it| it.contains_key(key))
+            };
+            references.retain(|it| !it.parent.as_ref().is_some_and(exists));
+        }
+        for family in self.families(references, 1).await? {
+            // Another transaction may be deleting the child.
+            let mut families = vec![family];
+            Box::pin(self.lock_children(&mut families, LockMode::KeyShare)).await?;
+            if let Some((Reference { claim, source: (table, row), .. }, _)) = families.pop() {
+                return Err(table.enforcer()?.failure(claim, Some(row)));
             }
         }
-        Ok(exist)
+        Ok(())
     }
 
-    /// Rows of a table with constraints. They have no expiry.
-    pub(super) async fn rows(self, table: &str, keys: Vec<Bytes>) -> Result<Vec<Option<v1::Row>>> {
-        let read = |key: Bytes| async move {
-            Ok(match self.change(table, &key) {
-                Some(change) => (!change.deletes).then(|| change.row.clone()),
-                None => self
-                    .run
-                    .reading
-                    .client
-                    .get(table, key.clone())
-                    .await?
-                    .map(|cell| wire_row(key, cell.value, cell.ts, None)),
-            })
+    /// Locks the rows that have these keys or unique entries `FOR KEY SHARE`. Gives those keys that exist.
+    async fn lock_parents(self, table: &str, keys: BTreeSet<Bytes>) -> Result<Rows> {
+        let (entries, rows): (Vec<_>, Vec<_>) = keys.iter().cloned().partition(|key| is_entry(key));
+        let mut found = self.peek(table, entries.clone(), None).await?;
+        let locked = loop {
+            let rows = found.values().map(|entry| &entry.value).chain(&rows).cloned().collect();
+            let locked = self.lock(table, rows, LockMode::KeyShare).await?;
+            // A row may have given up its entry before it was locked.
+            let before = std::mem::replace(&mut found, self.peek(table, entries.clone(), None).await?);
+            if before == found {
+                break locked;
+            }
         };
-        stream::iter(keys).map(read).buffered(GETS_AT_ONCE).try_collect().await
-    }
-
-    /// For each child table and prefix, its entries: all, or at least `enough`.
-    pub(super) async fn children(
-        self,
-        prefixes: Vec<(&str, &Bytes)>,
-        enough: usize,
-    ) -> Result<Vec<Vec<v1::Row>>> {
-        let reads: Vec<_> =
-            prefixes.into_iter().map(|(child, prefix)| self.entries(child, prefix, enough)).collect();
-        let (mut reads, mut all, mut count) =
-            (stream::iter(reads).buffered(CHILD_READS_AT_ONCE), Vec::new(), 0);
-        while let Some(entries) = reads.try_next().await? {
-            count += all.push_mut(entries).len();
-            check_size(count, 0)?;
+        found.extend(by_key(locked.rows.into_values().collect()));
+        // The transaction itself may have built the entries since.
+        let Some(at) = self.snapshot(table).filter(|_| !self.reading.uncommitted.draft.has(table)) else {
+            return Ok(found);
+        };
+        let newer: Vec<_> =
+            keys.into_iter().filter(|key| found.get(key).is_none_or(|it| it.ts > at.0)).collect();
+        let earlier = self.peek(table, newer.clone(), Some(at)).await?;
+        for key in newer {
+            if !earlier.contains_key(&key) {
+                found.remove(&key);
+            } else if is_entry(&key) || !found.contains_key(&key) {
+                return Err(changed());
+            }
         }
-        Ok(all)
+        Ok(found)
     }
 
-    async fn entries(self, child: &str, prefix: &Bytes, enough: usize) -> Result<Vec<v1::Row>> {
-        let (earlier, range) = (&self.run.reading.uncommitted, KeyRange::prefix(prefix.clone()));
+    /// Locks children in one table, and updates `families` with what has happened to them before that.
+    pub(super) async fn lock_children(self, families: &mut Families<'_>, mode: LockMode) -> Result<Locked> {
+        while let Some(&(first, _)) = families.first() {
+            let table = self.reading.uncommitted.draft.stored_name(&first.child);
+            let (references, keys): (Vec<&Reference>, Vec<Vec<Bytes>>) =
+                std::mem::take(families).into_iter().unzip();
+            let locked = self.lock(table, keys.concat(), mode).await?;
+            *families = self.families(references, 1).await?;
+            if families.iter().map(|(_, keys)| keys).eq(&keys) {
+                return Ok(locked);
+            }
+            if self.snapshot(table).is_some() {
+                return Err(changed());
+            }
+        }
+        Ok(Locked::default())
+    }
+
+    /// An action gets all of its children, and a check at most `checked`.
+    pub(super) async fn families(self, all: Vec<&Reference>, checked: usize) -> Result<Families<'_>> {
+        let read =
+            |place: usize| self.children(all[place], if all[place].acts() { usize::MAX } else { checked });
+        let mut reads = stream::iter(0..all.len()).map(read).buffered(CHILD_READS_AT_ONCE);
+        let (mut families, mut count) = (Vec::new(), 0);
+        for reference in &all {
+            let Some(keys) = reads.try_next().await?.filter(|keys| !keys.is_empty()) else { continue };
+            count += keys.len();
+            check_size(count, 0)?;
+            families.push((*reference, keys));
+        }
+        Ok(families)
+    }
+
+    async fn children(self, Reference { child, claim, .. }: &Reference, limit: usize) -> Result<Vec<Bytes>> {
+        let (earlier, range) = (&self.reading.uncommitted, KeyRange::prefix(claim.key().clone()));
         let table = earlier.draft.stored_name(child);
         let kept =
             earlier.written_in(table, &range).filter(|entry| self.own.get(table, &entry.key).is_none());
-        let mut all: Vec<_> = kept.chain(self.own.written_in(table, &range)).take(enough).cloned().collect();
+        let mut keys: Vec<_> =
+            kept.chain(self.own.written_in(table, &range)).take(limit).map(|it| it.value.clone()).collect();
         let mut request = v1::ReadEntriesRequest {
             table: table.to_owned(),
-            from: prefix.clone(),
+            from: range.start().clone(),
             to: range.end().cloned().unwrap_or_default(),
         };
-        while all.len() < enough && !request.from.is_empty() && !earlier.is_truncated(table) {
-            let page = match self.run.reading.client.read_entries(&request).await.map_err(Failure) {
-                Err(failure) if is_hidden(&failure) => break,
+        while keys.len() < limit && !request.from.is_empty() && !earlier.is_truncated(table) {
+            let page = match self.worker().await?.read_entries(&request).await {
+                // It was dropped outside of SQL.
+                Err(error) if error.reason() == Reason::TableNotFound => break,
                 page => page?,
             };
-            all.extend(
-                page.entries
-                    .into_iter()
-                    .filter(|entry| self.change(table, &entry.key).is_none())
-                    .take(enough),
-            );
-            check_size(all.len(), 0)?;
+            let stored = page.entries.into_iter().filter(|entry| self.change(table, &entry.key).is_none());
+            keys.extend(stored.take(limit - keys.len()).map(|entry| entry.value));
+            check_size(keys.len(), 0)?;
             request.from = page.next;
         }
-        Ok(all)
-    }
-
-    /// Fails at the first reference that does not hold. Parents stay locked against deletion.
-    pub(super) async fn check(self, references: &[Reference]) -> Result<()> {
-        let (mut keys, mut exist) = (BTreeMap::<_, Vec<_>>::new(), HashMap::new());
-        references
-            .iter()
-            .flat_map(|it| &it.parent)
-            .for_each(|(table, key)| keys.entry(table).or_default().push(key.clone()));
-        for (table, keys) in keys {
-            exist.insert(
-                table,
-                self.lock(self.run.reading.uncommitted.draft.stored_name(table), keys, LockMode::KeyShare)
-                    .await?,
-            );
-        }
-        let lacks_parent = |it: &&Reference| {
-            it.parent.as_ref().is_none_or(|(table, key)| exist[table].get(key) == Some(&false))
-        };
-        let open: Vec<_> = references.iter().filter(lacks_parent).collect();
-        let children = self.children(open.iter().map(|it| (&*it.child, &it.prefix)).collect(), 1).await?;
-        let Some((broken, _)) = open.iter().zip(children).find(|(_, children)| !children.is_empty()) else {
-            return Ok(());
-        };
-        let (table, claim, row) = &broken.source;
-        Err(table.enforcer()?.failure(claim, Some(row)))
+        Ok(keys)
     }
 }

@@ -6,7 +6,8 @@ use crate::error::{Result, SQLSTATE, bad_query, failed, failure, refuse_if, unsu
 use crate::fragment::layout::STORED;
 use crate::table::Table;
 use bytes::Bytes;
-use ebla_client::{Hlc, Reason, v1};
+use ebla_client::v1::{self, LockMode};
+use ebla_client::{Hlc, Reason};
 use ebla_schema::{Column, Datum, Misfit, Schema, Type};
 use std::sync::Arc;
 
@@ -20,11 +21,24 @@ pub(super) struct Edit {
     pub(super) leaves: Option<Change>,
     /// The values of a `RETURNING` that reads joined tables.
     pub(super) returned: Row,
+    /// The lock that it has yet to take on the old row.
+    pub(super) lock: Option<LockMode>,
+    /// Those of its new keys and entries that are locked already, and free.
+    pub(super) reserved: Vec<Bytes>,
 }
 
 impl Edit {
+    fn new(change: Change) -> Self {
+        Self { change, old: None, leaves: None, returned: Row::new(), lock: None, reserved: Vec::new() }
+    }
+
+    /// For an old row that was read under this lock.
+    pub(super) fn holding(self, mode: LockMode) -> Self {
+        Self { lock: self.lock.filter(|needed| *needed > mode), ..self }
+    }
+
     pub(super) fn deleting(row: v1::Row) -> Self {
-        Self { change: deletion(row.clone()), old: Some(row), leaves: None, returned: Row::new() }
+        Self { old: Some(row.clone()), lock: Some(LockMode::Update), ..Self::new(deletion(row)) }
     }
 
     /// The key that the row had, or that an `INSERT` proposes.
@@ -34,10 +48,7 @@ impl Edit {
 
     /// The version that an `UPDATE` or `DELETE` has read.
     pub(super) fn version(&self) -> Hlc {
-        match self.leaves.as_ref().unwrap_or(&self.change).expected {
-            Expected::Version(ts) => ts,
-            Expected::Unique | Expected::Absent => Hlc::MIN,
-        }
+        self.old.as_ref().map_or(Hlc::MIN, |old| Hlc(old.ts))
     }
 }
 
@@ -58,6 +69,11 @@ fn take_stored(row: &mut Row) -> v1::Row {
         expires_ms: number(&own[3]) / 1_000,
         value_bytes: 0,
     }
+}
+
+/// As in PostgreSQL, only a change of a key waits for `FOR KEY SHARE`.
+fn update_mode(changes_key: bool) -> LockMode {
+    if changes_key { LockMode::Update } else { LockMode::NoKeyUpdate }
 }
 
 fn deletion(row: v1::Row) -> Change {
@@ -108,16 +124,19 @@ impl Target {
     }
 
     pub(super) fn inserted(&self, columns: &[Column], values: Row) -> Result<Edit> {
-        Ok(Edit {
-            change: Change {
-                expected: Expected::Unique,
-                row: self.row(None, columns, values)?,
-                deletes: false,
-            },
-            old: None,
-            leaves: None,
-            returned: Row::new(),
-        })
+        let row = self.row(None, columns, values)?;
+        Ok(Edit::new(Change { expected: Expected::Unique, row, deletes: false }))
+    }
+
+    /// The lock that suffices for any new values of these columns.
+    pub(super) fn lock_mode(&self, columns: &[Column]) -> LockMode {
+        let key = self.0.key_columns();
+        update_mode(self.may_change_unique(columns) || columns.iter().any(|it| key.contains(&&*it.name)))
+    }
+
+    fn may_change_unique(&self, columns: &[Column]) -> bool {
+        let mut names = self.0.unique_columns();
+        names.any(|name| columns.iter().any(|it| it.name == *name || self.0.rules.is_generated(name)))
     }
 
     /// `row` has the [`STORED`] columns, the new values, and the returned ones.
@@ -147,12 +166,10 @@ impl Target {
         let row = self.row(Some(&old.row), columns, row)?;
         let (expected, leaves) =
             if row.key == old.row.key { (old.expected, None) } else { (Expected::Unique, Some(old)) };
-        Ok(Edit {
-            change: Change { expected, row, deletes: false },
-            old: Some(stored),
-            leaves,
-            returned: Row::new(),
-        })
+        let changes_key =
+            leaves.is_some() || self.may_change_unique(columns) && self.0.changes_unique(&stored, &row);
+        let (lock, change) = (Some(update_mode(changes_key)), Change { expected, row, deletes: false });
+        Ok(Edit { old: Some(stored), leaves, lock, ..Edit::new(change) })
     }
 
     /// A new row with all columns in order. None leaves it, and any error, to the general encoder.

@@ -123,8 +123,9 @@ impl Parts {
 
     pub(crate) async fn run(&self, run: &mut Run) -> Result<(Changes, Answer)> {
         run.check_writable()?;
-        // The timestamp must suit the tables of all parts.
+        // The timestamp must suit the tables of all parts, and precede their waits for locks.
         self.describe(run).await?;
+        run.choose_time().await?;
         let (mut changes, mut answer) = (Changes::default(), Answer::default());
         for (place, part) in self.0.iter().enumerate() {
             if let Some(previous) = place.checked_sub(1) {

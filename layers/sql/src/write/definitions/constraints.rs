@@ -277,9 +277,12 @@ pub(super) async fn link(run: &mut Run, (child, parent): &(String, String)) -> R
     }
     let update = |rules: &mut Rules| {
         *rules = std::mem::take(rules).for_name(parent);
+        let old = rules.referrers.clone();
         rules.referrers.retain(|referrer| referrer.child != *child);
         rules.referrers.extend(referrers);
-        rules.referrers.sort_by(|a, b| a.child.cmp(&b.child));
+        // They stay in the order of their creation. `ALTER` can change the id or the name.
+        let is_same = |a: &Referrer, b: &Referrer| a.child == b.child && (a.id == b.id || a.name == b.name);
+        rules.referrers.sort_by_cached_key(|new| old.iter().take_while(|it| !is_same(it, new)).count());
     };
     run.edit_rules(parent, update).await
 }

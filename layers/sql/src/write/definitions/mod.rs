@@ -149,11 +149,14 @@ async fn set_constraints(run: &mut Run, names: Vec<String>, is_deferred: bool) -
             ));
         }
     }
+    if !is_deferred {
+        run.check_deferred(&names).await?;
+    }
     run.change(|changes| match names.is_empty() {
         true => changes.deferred.modes = [(String::new(), is_deferred)].into(),
         false => changes.deferred.modes.extend(names.into_iter().map(|name| (name, is_deferred))),
     });
-    run.check_deferred(false).await
+    Ok(())
 }
 
 async fn drop_named(

@@ -1,0 +1,266 @@
+//! The path of every changed row, whether a statement, an upsert, `COPY` or the action of a foreign key changes it.
+//!
+//! A row arrives as an [`Edit`], which has its defaults and generated columns. [`RowWriter::write`] has the steps.
+//!
+//! Tablet servers enforce constraints at the commit. This path makes a violation fail its own statement, and takes the
+//! locks that keep the commit from failing. It locks rows before entries, so the writers of one row cannot deadlock.
+
+use super::changes::{Change, Changes, Expected, duplicate};
+use super::defaults;
+use super::deferred::Reference;
+use super::locking::{View, concealed, forbidden, is_denied};
+use super::target::{Edit, Target};
+use crate::error::{Result, changed};
+use crate::fast_path::gives_up;
+use crate::governor::checkpoint;
+use crate::rules::Action;
+use crate::run::Run;
+use crate::table::Table;
+use bytes::Bytes;
+use ebla_client::v1::{self, LockMode};
+use ebla_kernel::constraint::{Claim, Rewrite};
+use ebla_schema::Datum;
+use futures::future::BoxFuture;
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
+use std::sync::Arc;
+
+struct RowWriter<'a> {
+    run: &'a mut Run,
+    /// Those of the statement so far.
+    changes: Changes,
+    /// For each write, the references to keys that it has removed. As in PostgreSQL, they run breadth-first.
+    of_parents: VecDeque<Vec<Reference>>,
+    /// The references that rows have begun. They are checked after all actions.
+    of_children: Vec<Reference>,
+    /// Those that actions have reached.
+    tables: HashMap<String, Arc<Table>>,
+}
+
+/// Adds edits to the `changes` of a statement, with their entries, their actions and their deferred checks.
+/// Without `locks`, they must be its only changes.
+pub(super) fn write_rows<'a>(
+    run: &'a mut Run,
+    target: &'a Target,
+    edits: &'a mut [Edit],
+    locks: bool,
+    changes: Changes,
+) -> BoxFuture<'a, Result<Changes>> {
+    Box::pin(async move {
+        if !locks {
+            return write_optimistically(run, target, edits).await;
+        }
+        run.take_snapshot().await?;
+        let (of_parents, of_children, tables) = Default::default();
+        let mut writer = RowWriter { run, changes, of_parents, of_children, tables };
+        writer.write(target, edits).await?;
+        if target.0.rules.are_enforced() {
+            Box::pin(writer.enforce_references()).await?;
+        }
+        Ok(writer.changes)
+    })
+}
+
+/// Leaves all steps to a commit that follows at once, and fails at another's lock. No edit may change a reference.
+async fn write_optimistically(run: &Run, target: &Target, edits: &[Edit]) -> Result<Changes> {
+    // A commit passes `FOR KEY SHARE` unless it deletes the row.
+    let changes_unique =
+        |it: &&Edit| it.lock == Some(LockMode::Update) && !it.change.deletes && it.leaves.is_none();
+    let keys = edits.iter().filter(changes_unique).map(|edit| edit.key().clone()).collect();
+    View::of(run).try_lock(&target.0.name, keys, LockMode::Update).await?.ok_or_else(changed)?;
+    target.changes(edits)
+}
+
+/// Takes the locks that edits still need on their old rows. Gives the keys of those that have changed since they were
+/// read. A statement calls it first, to evaluate those again.
+pub(super) async fn lock_rows(view: View<'_>, table: &str, edits: &mut [Edit]) -> Result<BTreeSet<Bytes>> {
+    let mut outdated = BTreeSet::new();
+    for mode in [LockMode::Update, LockMode::NoKeyUpdate] {
+        let due: Vec<_> = edits.iter_mut().filter(|edit| edit.lock == Some(mode)).collect();
+        let locked = view.lock(table, due.iter().map(|edit| edit.key().clone()).collect(), mode).await?;
+        for edit in due {
+            edit.lock = None;
+            if let Some(newest) = locked.rows.get(edit.key())
+                && view.reading.is_outdated((table, edit.key()), edit.version(), newest.as_ref())?
+            {
+                outdated.insert(edit.key().clone());
+            }
+        }
+    }
+    Ok(outdated)
+}
+
+impl RowWriter<'_> {
+    fn view(&self) -> View<'_> {
+        View { own: &self.changes, ..View::of(self.run) }
+    }
+
+    /// Locks the old rows and compares their versions, checks the new ones, takes their keys, and queues their references.
+    async fn write(&mut self, target: &Target, edits: &mut [Edit]) -> Result<()> {
+        let table = &target.0;
+        if !lock_rows(self.view(), &table.name, edits).await?.is_empty() {
+            return Err(changed());
+        }
+        let claims = check_rows(table, edits)?;
+        self.take_primary_keys(table, edits).await?;
+        self.changes.append(target.changes(edits)?)?;
+        self.take_entries(table, edits, &claims).await?;
+        self.queue_references(table, edits, &claims);
+        Ok(())
+    }
+
+    /// A new key must be free, or be left by another row.
+    async fn take_primary_keys(&self, table: &Table, edits: &mut [Edit]) -> Result<()> {
+        let left: HashSet<_> = edits.iter().flat_map(|it| &it.leaves).map(|it| it.row.key.clone()).collect();
+        let taking: Vec<_> = edits.iter_mut().filter(|it| it.old.is_none() || it.leaves.is_some()).collect();
+        let unreserved = taking.iter().filter(|edit| !edit.reserved.contains(&edit.change.row.key));
+        let keys: Vec<_> =
+            unreserved.map(|edit| edit.change.row.key.clone()).filter(|key| !left.contains(key)).collect();
+        let (view, mut seen) = (self.view(), HashSet::new());
+        let locked = view.lock(&table.name, keys.clone(), LockMode::NoKeyUpdate).await?;
+        let rows = match view.read(&table.name, keys, &locked).await {
+            // A caller that may only write learns of a duplicate at the commit.
+            Err(failure) if is_denied(&failure) => return Ok(()),
+            rows => rows?,
+        };
+        for edit in taking {
+            let key = &edit.change.row.key;
+            if view.is_taken(&table.name, rows.get(key))? || !seen.insert(key.clone()) {
+                return Err(table.naming_key(duplicate(key)));
+            }
+            edit.change.expected = Expected::Absent;
+        }
+        Ok(())
+    }
+
+    /// A row that changes its key keeps its unique entries, with another value.
+    async fn take_entries(&mut self, table: &Table, edits: &[Edit], claims: &[Rewrite]) -> Result<()> {
+        let (mut ended, mut begun) = (Vec::new(), Vec::new());
+        for (edit, Rewrite { before, after }) in edits.iter().zip(claims) {
+            let after = after.as_deref().unwrap_or_default();
+            for (claims, others, list) in [(&before[..], after, &mut ended), (after, before, &mut begun)] {
+                let changed = claims.iter().filter(|claim| edit.leaves.is_some() || !others.contains(claim));
+                list.extend(changed.filter_map(|claim| Some((claim.entry()?, claim, edit))));
+            }
+        }
+        let uniques = (ended.iter().chain(&begun))
+            .filter(|(key, claim, edit)| matches!(claim, Claim::Unique(_)) && !edit.reserved.contains(key))
+            .map(|(key, ..)| Bytes::clone(key));
+        let mut entries = self.view().lock(&table.name, uniques.collect(), LockMode::NoKeyUpdate).await?.rows;
+        for (key, _, edit) in ended {
+            entries.remove(key);
+            self.changes.add(&table.name, entry(key, edit, true))?;
+        }
+        for (key, claim, edit) in begun {
+            let own = self.changes.get(&table.name, key).and_then(Change::written);
+            if self.view().is_taken(&table.name, own.or(entries.get(key).and_then(Option::as_ref)))? {
+                return Err(table.enforcer()?.failure(claim, Some(&edit.change.row)));
+            }
+            self.changes.add(&table.name, entry(key, edit, false))?;
+        }
+        Ok(())
+    }
+
+    /// A row has its claims in the order in which the foreign keys were created.
+    fn queue_references(&mut self, table: &Arc<Table>, edits: &[Edit], claims: &[Rewrite]) {
+        let mut of_parents = Vec::new();
+        for (edit, claims) in edits.iter().zip(claims) {
+            let ended = claims.ended().filter_map(|it| Reference::of_parent(table, edit, it, &claims.before));
+            let begun = claims.begun().filter_map(|it| Reference::of_child(table, it, &edit.change.row));
+            for reference in ended.chain(begun) {
+                if self.run.reading.uncommitted.deferred.defers(&reference) {
+                    self.changes.deferred.add(reference);
+                } else if matches!(reference.claim, Claim::Referred { .. }) {
+                    of_parents.push(reference);
+                } else {
+                    self.of_children.push(reference);
+                }
+            }
+        }
+        self.of_parents.extend(Some(of_parents).filter(|all| !all.is_empty()));
+    }
+
+    /// Each check or action sees the changes of those before it.
+    async fn enforce_references(&mut self) -> Result<()> {
+        while let Some(references) = self.of_parents.pop_front() {
+            for batch in self.view().batches(&references).await? {
+                checkpoint()?;
+                let first = batch[0];
+                if first.acts() {
+                    self.act(&batch).await.map_err(|failure| concealed(failure, &first.child))?;
+                }
+                // A default may name the same parent.
+                if !first.acts() || first.action == Action::SetDefault {
+                    self.view().check(batch).await?;
+                }
+            }
+        }
+        self.view().check(self.of_children.iter().collect()).await
+    }
+
+    /// Runs the action of one foreign key on the children of some parents.
+    async fn act(&mut self, batch: &[&Reference]) -> Result<()> {
+        let (first, mut families) = (batch[0], self.view().families(batch.to_vec(), 0).await?);
+        if families.is_empty() {
+            return Ok(());
+        }
+        let child = self.child(&first.child).await?;
+        let key = child.0.rules.constraint(first.claim.id()).ok_or_else(changed)?;
+        let (name, columns) = (&child.0.name, child.columns(key.columns.clone())?);
+        let deletes = first.action == Action::Cascade && first.new.is_none();
+        let mode = if deletes { LockMode::Update } else { child.lock_mode(&columns) };
+        let mut locked = self.view().lock_children(&mut families, mode).await?;
+        let (mut rows, mut values) = (Vec::new(), Vec::new());
+        for (reference, keys) in families {
+            for key in keys {
+                rows.extend(locked.rows.remove(&key).ok_or_else(|| forbidden(&first.child))?);
+            }
+            let new = reference.new.clone().filter(|_| first.action == Action::Cascade);
+            values.resize(rows.len(), new.unwrap_or_else(|| vec![Datum::Null; columns.len()]));
+        }
+        rows.iter().try_for_each(|row| self.view().check_snapshot(name, row))?;
+        if first.action == Action::SetDefault {
+            let missing: Vec<_> = (columns.iter().enumerate())
+                .filter_map(|(place, it)| Some((place, it, child.0.rules.default_of(&it.name)?)))
+                .collect();
+            defaults::fill(self.run, &child.0, &missing, &mut values).await?;
+        }
+        let mut edits = Vec::new();
+        for (row, values) in rows.into_iter().zip(values) {
+            let edit = if deletes { Edit::deleting(row) } else { child.changing(row, &columns, values)? };
+            edits.push(edit.holding(mode));
+        }
+        self.write(&child, &mut edits).await
+    }
+
+    async fn child(&mut self, name: &str) -> Result<Target> {
+        if self.run.reading.fast_path.is_some() {
+            return Err(gives_up());
+        }
+        if !self.tables.contains_key(name) {
+            self.tables.insert(name.to_owned(), self.run.table(name).await?);
+        }
+        Ok(Target(Arc::clone(&self.tables[name])))
+    }
+}
+
+/// Evaluates `CHECK`, and gives the claims of each edit. Empty if the table has no constraints.
+fn check_rows(table: &Table, edits: &[Edit]) -> Result<Vec<Rewrite>> {
+    if !table.rules.are_enforced() {
+        return Ok(Vec::new());
+    }
+    let (old, enforcer): (Vec<_>, _) =
+        (edits.iter().filter_map(|edit| edit.old.as_ref()).collect(), table.enforcer()?);
+    let new: Vec<_> = edits.iter().filter_map(|edit| edit.change.written()).collect();
+    let (mut before, mut after) =
+        (enforcer.claims_of(&old, false)?.into_iter(), enforcer.claims_of(&new, true)?.into_iter());
+    let rewrite = |edit: &Edit| Rewrite {
+        before: edit.old.as_ref().and_then(|_| before.next()).unwrap_or_default(),
+        after: if edit.change.deletes { None } else { after.next() },
+    };
+    Ok(edits.iter().map(rewrite).collect())
+}
+
+fn entry(key: &Bytes, edit: &Edit, deletes: bool) -> Change {
+    let row = v1::Row { key: key.clone(), value: edit.change.row.key.clone(), ..Default::default() };
+    Change { expected: Expected::Absent, row, deletes }
+}

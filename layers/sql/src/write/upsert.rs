@@ -1,0 +1,218 @@
+//! `ON CONFLICT` turns each proposed row into an insert, an update or nothing.
+//!
+//! The primary key names a conflicting row itself, and a unique constraint by its entry.
+
+use super::arbiters::Arbiters;
+use super::assigned;
+use super::changes::Expected;
+use super::locking::{Locked, Rows, View, by_key, concealed};
+use super::statement::Write;
+use super::target::Edit;
+use crate::error::{Result, failed, refuse_if};
+use crate::run::Run;
+use bytes::Bytes;
+use ebla_client::v1::{self, LockMode};
+use ebla_kernel::key::is_entry;
+use futures::TryStreamExt as _;
+use std::collections::{HashMap, HashSet};
+
+/// What the earlier edits of a statement have done.
+#[derive(Default)]
+pub(super) struct Written {
+    /// The former keys of the rows that they change.
+    pub(super) rows: HashSet<Bytes>,
+    /// The arbiter keys that their rows have now.
+    keys: HashSet<Bytes>,
+}
+
+struct Proposal {
+    edit: Edit,
+    /// Its key and its entries, as far as they are arbiters.
+    keys: Vec<Bytes>,
+    /// The row that had one of them before the statement.
+    conflict: Option<v1::Row>,
+}
+
+/// Finds and locks the rows that proposals conflict with.
+struct Arbitration<'a> {
+    view: View<'a>,
+    table: &'a str,
+    arbiters: &'a Arbiters,
+    mode: LockMode,
+    /// Whether the action is `DO UPDATE`.
+    updates: bool,
+}
+
+impl Write {
+    /// The edits keep their order: applications match the rows of `RETURNING` with those of `VALUES` by position.
+    pub(super) async fn upsert(
+        &self,
+        run: &mut Run,
+        (arbiters, edits): (&Arbiters, Vec<Edit>),
+        written: &mut Written,
+        locks: bool,
+    ) -> Result<Vec<Edit>> {
+        refuse_if(
+            !locks && !arbiters.uniques.is_empty(),
+            "ON CONFLICT with a unique constraint in a partial write",
+        )?;
+        if locks {
+            run.take_snapshot().await?;
+        }
+        let (table, mode, updates) =
+            (self.table(), self.target.lock_mode(self.assigned()), !self.assigned().is_empty());
+        let keys = arbiters.keys(table, &edits)?;
+        let mut proposals: Vec<_> =
+            edits.into_iter().zip(keys).map(|(edit, keys)| Proposal { edit, keys, conflict: None }).collect();
+        let view = View { locker: run.locker.as_ref().filter(|_| locks), ..View::of(run) };
+        let arbitration = Arbitration { view, table: &table.name, arbiters, mode, updates };
+        match arbitration.find_conflicts(&mut proposals).await {
+            Err(failure) if !arbiters.uniques.is_empty() => return Err(concealed(failure, table.title())),
+            found => found?,
+        }
+        let (mut proposals, mut resolved) = (proposals.into_iter().peekable(), Vec::new());
+        while proposals.peek().is_some() {
+            // A row may conflict again until it has changed, so a repetition waits for the outcome of the rows before it.
+            let mut rows = HashSet::new();
+            let mut is_first =
+                |it: &Proposal| it.conflict.as_ref().is_none_or(|row| rows.insert(row.key.clone()));
+            let mut batch: Vec<_> = std::iter::from_fn(|| proposals.next_if(&mut is_first)).collect();
+            batch.iter_mut().for_each(|it| drop(it.conflict.take_if(|row| written.rows.contains(&row.key))));
+            let edits = self.updates(run, &batch).await?;
+            let keys = arbiters.keys(table, &edits)?;
+            let mut updated: HashMap<_, _> =
+                edits.into_iter().zip(keys).map(|it| (it.0.key().clone(), it)).collect();
+            for Proposal { edit, keys, conflict } in batch {
+                let (edit, keys) = match (keys.iter().any(|key| written.keys.contains(key)), conflict) {
+                    (true, _) if updates => {
+                        return Err(failed(
+                            "21000",
+                            "ON CONFLICT cannot update a row twice: give each key once",
+                        ));
+                    }
+                    (true, _) => continue,
+                    (false, None) => (edit, keys),
+                    (false, Some(row)) => {
+                        let Some(update) = updated.remove(&row.key) else { continue };
+                        written.rows.insert(row.key);
+                        update
+                    }
+                };
+                written.keys.extend(keys);
+                resolved.push(if locks { edit.holding(mode) } else { edit });
+            }
+        }
+        Ok(resolved)
+    }
+
+    /// What `DO UPDATE` makes of the conflicting rows that meet its condition.
+    async fn updates(&self, run: &mut Run, batch: &[Proposal]) -> Result<Vec<Edit>> {
+        let pair = |Proposal { edit, conflict, .. }: &Proposal| {
+            let row = conflict.as_ref().filter(|_| !self.assigned().is_empty())?;
+            Some((row.clone(), v1::Row { key: row.key.clone(), ..edit.change.row.clone() }))
+        };
+        let (existing, excluded): (Vec<_>, Vec<_>) = batch.iter().filter_map(pair).unzip();
+        if existing.is_empty() {
+            if run.reading.fast_path.is_some() {
+                self.check_conflict_action(run).await?;
+            }
+            return Ok(Vec::new());
+        }
+        let query = self.conflicting(run, existing, excluded);
+        let rows = assigned(run, query, self.assigned()).await?.try_concat().await?;
+        rows.into_iter().map(|row| self.target.updated(self.assigned(), row)).collect()
+    }
+}
+
+impl Proposal {
+    fn entries(&self) -> impl Iterator<Item = Bytes> {
+        self.keys.iter().filter(|key| is_entry(key)).cloned()
+    }
+
+    /// The key of the first row that has one of its entries.
+    fn owner<'a>(&self, entries: &'a Rows) -> Option<&'a Bytes> {
+        self.keys.iter().find_map(|key| Some(&entries.get(key)?.value))
+    }
+}
+
+impl Arbitration<'_> {
+    async fn find_conflicts(&self, proposals: &mut [Proposal]) -> Result<()> {
+        let &Self { view, table, arbiters, mode, updates } = self;
+        let (mut locked, entries) = self.lock(proposals).await?;
+        let candidates = |it: &Proposal| {
+            let own = arbiters.has_primary_key.then(|| it.edit.key().clone());
+            own.into_iter().chain(it.owner(&entries).cloned())
+        };
+        let keys = proposals.iter().flat_map(candidates).collect();
+        // `DO NOTHING` can skip for a row that the caller may not read, unless its commit must validate that row.
+        let rows = if locked.is_delegated && !updates && !view.reading.settings.is_serializable() {
+            view.authorize(table, proposals.iter().map(|it| it.edit.key().clone()).collect()).await?;
+            view.peek(table, keys, None).await?
+        } else {
+            view.read(table, keys, &locked).await?
+        };
+        for proposal in &mut *proposals {
+            let conflict = candidates(proposal).find_map(|key| rows.get(&key));
+            if let Some(row) = conflict {
+                view.check_snapshot(table, row)?;
+                proposal.conflict = Some(row.clone());
+                continue;
+            }
+            proposal.edit.reserved = proposal.entries().collect();
+            let edit = &mut proposal.edit;
+            if arbiters.has_primary_key || matches!(locked.rows.get(edit.key()), Some(None)) {
+                edit.reserved.push(edit.change.row.key.clone());
+                edit.change.expected = Expected::Absent;
+            }
+        }
+        if !updates {
+            let reserved: HashSet<_> = proposals.iter().flat_map(|it| &it.edit.reserved).collect();
+            locked.fresh.retain(|key| !reserved.contains(key));
+            view.unlock(table, locked.fresh, mode).await;
+        }
+        Ok(())
+    }
+
+    /// Locks the row that each proposal would update, or else its keys. Also gives the entries that exist.
+    ///
+    /// The holder of a row may need its entries, and the holder of an entry the proposed key. So it waits for either
+    /// without the other. Only after one such wait does it queue for both, because it could starve otherwise.
+    async fn lock(&self, proposals: &[Proposal]) -> Result<(Locked, Rows)> {
+        let &Self { view, table, arbiters, mode, updates } = self;
+        let mut has_waited = false;
+        loop {
+            let all: Vec<_> = proposals.iter().flat_map(Proposal::entries).collect();
+            let (before, mut rows, mut wanted) =
+                (view.peek(table, all.clone(), None).await?, Vec::new(), Vec::new());
+            for proposal in proposals {
+                let owner = proposal.owner(&before);
+                rows.extend(
+                    (arbiters.has_primary_key || owner.is_none()).then(|| proposal.edit.key().clone()),
+                );
+                match owner {
+                    Some(row) if updates => rows.push(row.clone()),
+                    Some(_) | None => wanted.extend(proposal.entries()),
+                }
+            }
+            let mut locked = view.lock(table, rows, mode).await?;
+            let entries = if has_waited || locked.fresh.is_empty() {
+                view.lock(table, wanted, mode).await?
+            } else if let Some(entries) = view.try_lock(table, wanted.clone(), mode).await? {
+                entries
+            } else {
+                view.unlock(table, locked.fresh, mode).await;
+                view.unlock(table, view.lock(table, wanted, mode).await?.fresh, mode).await;
+                has_waited = true;
+                continue;
+            };
+            let unlocked = all.into_iter().filter(|key| !entries.rows.contains_key(key)).collect();
+            let mut now = view.peek(table, unlocked, None).await?;
+            now.extend(by_key(entries.rows.into_values().collect()));
+            locked.fresh.extend(entries.fresh);
+            if now == before {
+                return Ok((Locked { is_delegated: entries.is_delegated, ..locked }, now));
+            }
+            view.unlock(table, locked.fresh, mode).await;
+        }
+    }
+}
