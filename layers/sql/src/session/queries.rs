@@ -2,17 +2,20 @@
 
 use super::Session;
 use crate::answer::Answer;
-use crate::binder::Purpose;
+use crate::binder::{Planned, Purpose};
 use crate::error::{CONFLICT, Result};
 use crate::limits::DEFINITION_TRIES;
 use crate::locks::Locker;
+use crate::optimizer::trees::runs_effects;
 use crate::prepared::{Prepared, plan_column};
 use crate::run::Run;
+use crate::syntax::Command;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::sql::sqlparser::ast::Query;
 use ebla_pgtypes::Volatility;
 use ebla_schema::Datum;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use std::sync::Arc;
 
 impl Session {
     /// A query that chooses its own timestamp starts again if a table is rewritten before its first row.
@@ -53,6 +56,11 @@ impl Session {
             }
             // Constants need no optimizer.
             None if let Some(rows) = planned.constant_rows() => Answer::of("SELECT", planned.columns, rows),
+            None if planned.volatility == Volatility::Volatile && runs_effects(&planned.plan) => {
+                return prepared.check_columns(
+                    Box::pin(with_effects(run, planned, prepared.statement.command())).await?,
+                );
+            }
             None => {
                 let mut batches = run.stream(planned.plan).await?;
                 if may_retry && planned.volatility != Volatility::Volatile && run.tables().next().is_some() {
@@ -78,4 +86,22 @@ impl Session {
             .collect();
         Ok(Answer::of("EXPLAIN", [plan_column()], lines).with_statistics(&run.reading))
     }
+}
+
+/// A query with effects computes a row when its caller asks for it. A cursor `WITH HOLD` has all of them within its transaction.
+async fn with_effects(run: Run, planned: Planned, command: &Command) -> Result<Answer> {
+    let (Planned { plan, columns, .. }, context, reading) =
+        (planned, run.context(), Arc::clone(&run.reading));
+    let answer = match command {
+        Command::Declare(cursor, _) if cursor.is_holdable => {
+            Answer::of("SELECT", columns, run.collect(plan).await?)
+        }
+        Command::Declare(..) => {
+            let schema = Arc::clone(plan.schema().inner());
+            let batches = stream::once(async move { run.stream(plan).await }).try_flatten();
+            Answer::streaming(columns, Box::pin(RecordBatchStreamAdapter::new(schema, batches)))
+        }
+        _ => Answer::streaming(columns, run.stream(plan).await?),
+    };
+    Ok(answer.on_demand().with_context(context).with_statistics(&reading))
 }
