@@ -347,7 +347,7 @@ pub(crate) const KNOWN_PARENTS_MAX: usize = 200_000;
 /// Parents whose children a statement reads at once.
 pub(crate) const CHILD_READS_AT_ONCE: usize = 16;
 
-/// After so many calls of `nextval`, a statement draws as many values with each write.
+/// After so many writes for single values, a statement draws as many values with each write.
 pub(crate) const SEQUENCE_BLOCK: usize = 1_000;
 
 /// How long a commit waits for the materialized views that it has created or whose table it has rewritten.

@@ -30,6 +30,8 @@ pub(crate) struct Drawn {
 struct Supply {
     values: Vec<i64>,
     used: usize,
+    /// The writes that were made for one row.
+    single_writes: usize,
     /// `currval` before the statement.
     before: Option<i64>,
 }
@@ -199,10 +201,17 @@ impl Actor {
     pub(crate) async fn draw(&self, name: &str, rows: usize, inserted: Option<&Table>) -> Result<i64> {
         self.reading.check_writable()?;
         let drawn = &mut *self.backend.drawn.lock().await;
-        let new = || Supply { values: Vec::new(), used: 0, before: drawn.current.get(name).copied() };
-        let Supply { values, used, .. } = drawn.of_statement.entry(name.to_owned()).or_insert_with(new);
-        let count = if inserted.is_none() && *used >= SEQUENCE_BLOCK { SEQUENCE_BLOCK } else { rows };
+        let new = || Supply {
+            values: Vec::new(),
+            used: 0,
+            single_writes: 0,
+            before: drawn.current.get(name).copied(),
+        };
+        let Supply { values, used, single_writes, .. } =
+            drawn.of_statement.entry(name.to_owned()).or_insert_with(new);
+        let count = if rows == 1 && *single_writes >= SEQUENCE_BLOCK { SEQUENCE_BLOCK } else { rows };
         while values.len() == *used {
+            *single_writes += usize::from(rows == 1);
             values.extend(Box::pin(self.fetch(name, count, inserted)).await?);
         }
         // A larger statement cannot run again.

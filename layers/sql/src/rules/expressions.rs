@@ -245,12 +245,22 @@ fn is_operator(node: &Expr) -> bool {
 
 /// The sequence of a call of `nextval` with a constant.
 fn drawn(call: &Function) -> Option<String> {
+    let is_unary = matches!(&call.args, FunctionArguments::List(list) if list.args.len() == 1);
+    if is_unary && unqualified(&call.name) == "nextval" { named_relation(call) } else { None }
+}
+
+pub(crate) fn first_argument(call: &Function) -> Option<&Expr> {
     let FunctionArguments::List(list) = &call.args else { return None };
-    let ("nextval", [FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))]) =
-        (&*unqualified(&call.name), &list.args[..])
-    else {
-        return None;
-    };
+    if let FunctionArg::Unnamed(FunctionArgExpr::Expr(first)) = list.args.first()? {
+        Some(first)
+    } else {
+        None
+    }
+}
+
+/// The relation that the first argument names, if that is a constant.
+pub(crate) fn named_relation(call: &Function) -> Option<String> {
+    let argument = first_argument(call)?;
     let literal = if let Expr::Cast { expr, .. } = argument { expr } else { argument };
     match parse(&string_of(literal)?).ok()? {
         Expr::Identifier(name) => Some(folded(&name)),

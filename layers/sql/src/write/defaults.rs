@@ -42,8 +42,11 @@ impl Computed {
         let chunks = match described.constant_rows() {
             Some(rows) => stream::iter([Ok(rows)]).boxed(),
             None => {
-                let plan = run.plan(&query, purpose).await?.plan;
-                batches(run, plan).await?
+                let planned = run.plan(&query, purpose).await?;
+                match planned.folded_rows() {
+                    Some(rows) => stream::iter([Ok(rows)]).boxed(),
+                    None => batches(run, planned.plan).await?,
+                }
             }
         };
         Ok(Self::repeating(chunks, if varies { 1 } else { count }))

@@ -10,7 +10,7 @@ use crate::rules::expressions;
 use crate::run::Run;
 use crate::syntax::is_default;
 use crate::table::Table;
-use datafusion::sql::sqlparser::ast::{Query, SetExpr};
+use datafusion::sql::sqlparser::ast::{Query, SetExpr, Values};
 use ebla_pgtypes::Volatility;
 use ebla_schema::Column;
 use futures::StreamExt as _;
@@ -26,6 +26,8 @@ pub(super) struct Insert {
     pub(super) arbiters: Arbiters,
     /// The columns for which every row says `DEFAULT`.
     pub(super) defaulted: Vec<String>,
+    /// Those of them that the source computes.
+    pub(super) inlined: Vec<String>,
     /// `OVERRIDING SYSTEM VALUE`.
     pub(super) overrides: bool,
 }
@@ -36,14 +38,18 @@ pub(super) enum OnConflict {
     Update(Assignments),
 }
 
+pub(super) fn values_of(source: &mut Query) -> Option<&mut Values> {
+    match &mut *source.body {
+        SetExpr::Query(inner) => values_of(inner),
+        SetExpr::Values(values) => Some(values),
+        _ => None,
+    }
+}
+
 impl Insert {
     /// Replaces `DEFAULT` by its expression, in the columns for which other rows have values.
     pub(super) fn expand_defaults(&mut self, table: &Table) -> Result<()> {
-        let mut body = &mut *self.source.body;
-        while let SetExpr::Query(inner) = body {
-            body = &mut inner.body;
-        }
-        let SetExpr::Values(values) = body else { return Ok(()) };
+        let Some(values) = values_of(&mut self.source) else { return Ok(()) };
         for (place, Column { name, .. }) in self.columns.iter().enumerate() {
             let (Some(default), count) = (table.rules.default_of(name), values.rows.len()) else {
                 continue;
@@ -78,7 +84,7 @@ impl Insert {
             let place = given.iter().position(|it| it.name == column.name).unwrap_or(columns.len());
             if place == columns.len() {
                 columns.to_mut().push(column.clone());
-            } else if !self.defaulted.contains(&column.name) {
+            } else if !self.defaulted.contains(&column.name) || self.inlined.contains(&column.name) {
                 continue;
             }
             missing.push((place, column, default.as_str()));

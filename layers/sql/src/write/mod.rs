@@ -11,6 +11,7 @@
 //! | `insert.rs`, `arbiters.rs`, `upsert.rs` | `VALUES`; the target of `ON CONFLICT`; its action |
 //! | `with.rs` | writes within `WITH` |
 //! | `defaults.rs` | the values of defaults |
+//! | `interleaving.rs` | the order of the calls on sequences |
 //! | `references.rs` | the parents and children of foreign keys |
 //! | `copy.rs`, `truncate.rs` | `COPY FROM`; `TRUNCATE` |
 //! | `loading.rs` | the rows of `COPY`, for a client that writes them itself |
@@ -29,6 +30,7 @@ mod defaults;
 mod deferred;
 pub(crate) mod definitions;
 mod insert;
+mod interleaving;
 pub(crate) mod loading;
 mod locking;
 pub(crate) mod memory;
@@ -56,7 +58,7 @@ use bytes::Bytes;
 use changes::{Change, Changes, Expected, Progress, batch, check_size, failed_operation, operations};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Query;
-use ebla_client::v1::LockMode;
+use ebla_client::v1::{self, LockMode};
 use ebla_client::{Outcome, WriteOptions};
 use ebla_kernel::key::successor;
 use ebla_kernel::limits::BATCH_BYTES_MAX;
@@ -162,10 +164,11 @@ impl Write {
             }
         };
         let rows = rows.map_ok(|rows| stream::iter(rows).map(Ok)).try_flatten();
+        let length = if self.is_interleaved { 1 } else { BATCH_ROWS };
         Ok(Edits {
             write: self,
             columns,
-            chunks: rows.try_ready_chunks(BATCH_ROWS).map_err(|error| error.1).fuse().boxed(),
+            chunks: rows.try_ready_chunks(length).map_err(|error| error.1).fuse().boxed(),
             matching,
         })
     }
@@ -209,6 +212,7 @@ impl Write {
             // Chunks arrive in any order. One call for all keys locks in key order, which avoids deadlocks.
             let mut proposed_bytes = size(&proposed);
             while locks
+                && !self.is_interleaved
                 && reserve(run, all.len() + proposed.len(), bytes + proposed_bytes).is_ok()
                 && let Some(more) = chunks.next(run).await?
             {
@@ -220,7 +224,16 @@ impl Write {
             if !locks && self.has_on_conflict() && !edits.as_ref().is_ok_and(|edits| edits.len() == count) {
                 return Err(changed());
             }
-            let edits = edits?;
+            let mut edits = edits?;
+            if self.is_interleaved {
+                if let (true, Some(matching)) = (locks, &chunks.matching) {
+                    edits = Box::pin(self.lock_rows(run, matching, edits)).await?;
+                }
+                for edit in &mut edits {
+                    let answer = Box::pin(self.answer(run, vec![edit.change.row.clone()])).await?;
+                    edit.returned = answer.into_rows().concat();
+                }
+            }
             bytes += size(&edits);
             all.extend(edits);
             reserve(run, all.len(), bytes)?;
@@ -228,21 +241,22 @@ impl Write {
         // Frees the memory of the operators before the wait for locks.
         drop(chunks.chunks);
         match chunks.matching.filter(|_| locks) {
-            Some(matching) => self.lock_rows(run, matching, all).await,
+            Some(matching) => self.lock_rows(run, &matching, all).await,
             None => Ok(all),
         }
     }
 
     /// Locks the rows of an `UPDATE` or `DELETE`. Those that have changed since the snapshot are evaluated again.
-    async fn lock_rows(&self, run: &Run, planned: Planned, mut edits: Vec<Edit>) -> Result<Vec<Edit>> {
+    async fn lock_rows(&self, run: &Run, planned: &Planned, mut edits: Vec<Edit>) -> Result<Vec<Edit>> {
         let table = &self.target.0.name;
         let outdated = path::lock_rows(View::of(run), table, &mut edits).await?;
         if outdated.is_empty() {
             return Ok(edits);
         }
-        let scan = planned.target.expect("the target of a write has rows");
+        let scan = planned.target.as_ref().expect("the target of a write has rows");
         let mut newer = HashMap::new();
-        for row in run.collect(run.with_newest(planned.plan, (table, &scan), &outdated).await?).await? {
+        for row in run.collect(run.with_newest(planned.plan.clone(), (table, scan), &outdated).await?).await?
+        {
             let edit = self.edit(self.assigned(), row)?.holding(LockMode::NoKeyUpdate);
             newer.entry(edit.key().clone()).or_insert(edit);
         }
@@ -283,22 +297,29 @@ impl Write {
                     path.confirm(&run.reading.client).await?;
                 }
             }
-            let (changes, count, mut answer) = (changes?, all.len(), Answer::done(self.command()));
-            if let Some(columns) = &self.joined_columns {
-                answer = Answer::of(
-                    self.command(),
-                    columns.clone(),
-                    all.into_iter().map(|edit| edit.returned).collect(),
-                );
-            } else if let Some(query) =
-                self.returning(run, all.into_iter().map(|edit| edit.change.row).collect())
+            let (changes, count) = (changes?, all.len());
+            let mut computed = self.joined_columns.clone();
+            if self.is_interleaved
+                && let Some(query) = self.returning(run, Vec::new())
             {
-                let planned = run.plan(&query, Purpose::Returning).await?;
-                answer = Answer::of(self.command(), planned.columns, run.collect(planned.plan).await?);
+                computed = Some(run.describe(&query, Purpose::Returning).await?.columns);
             }
+            let mut answer = match computed {
+                Some(columns) => {
+                    Answer::of(self.command(), columns, all.into_iter().map(|edit| edit.returned).collect())
+                }
+                None => self.answer(run, all.into_iter().map(|edit| edit.change.row).collect()).await?,
+            };
             answer.changed = Some(count as u64);
             Ok((changes, answer))
         })
+    }
+
+    /// Evaluates `RETURNING` for written rows.
+    async fn answer(&self, run: &mut Run, rows: Vec<v1::Row>) -> Result<Answer> {
+        let Some(query) = self.returning(run, rows) else { return Ok(Answer::done(self.command())) };
+        let planned = run.plan(&query, Purpose::Returning).await?;
+        Ok(Answer::of(self.command(), planned.columns, run.collect(planned.plan).await?))
     }
 
     /// Writes batch after batch. The rows of a batch that has met another write are read and judged again.

@@ -2,6 +2,7 @@
 
 use super::arbiters::Arbiters;
 use super::insert::{Insert, OnConflict};
+use super::interleaving::Uses;
 use super::target::Target;
 use crate::binder::Purpose;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
@@ -31,12 +32,14 @@ pub(crate) struct Write {
     alias: Ident,
     /// That table, and those that it joins.
     pub(super) from: Vec<TableWithJoins>,
-    condition: Option<Expr>,
-    with: Option<With>,
+    pub(super) condition: Option<Expr>,
+    pub(super) with: Option<With>,
     /// Those of `RETURNING`.
     pub(super) items: Option<Vec<SelectItem>>,
     /// The columns of a `RETURNING` that reads joined tables. The query that finds the rows computes them.
     pub(super) joined_columns: Option<Vec<Column>>,
+    /// Whether each row passes all steps before the next one begins.
+    pub(super) is_interleaved: bool,
 }
 
 pub(super) enum Kind {
@@ -47,7 +50,7 @@ pub(super) enum Kind {
 
 pub(super) struct Assignments {
     pub(super) columns: Vec<Column>,
-    values: Vec<SelectItem>,
+    pub(super) values: Vec<SelectItem>,
 }
 
 fn binary(left: Expr, op: BinaryOperator, right: Expr) -> Expr {
@@ -75,6 +78,7 @@ impl Write {
             *name = vec![Ident::new("public"), Ident::with_quote('"', write.target.0.title())].into();
         }
         write.joined_columns = write.describe_joined(run).await?;
+        write.is_interleaved = write.order_calls()?;
         write.check_common_tables().map(|()| write)
     }
 
@@ -152,6 +156,7 @@ impl Write {
             items: None,
             with: None,
             joined_columns: None,
+            is_interleaved: false,
         })
     }
 
@@ -163,6 +168,7 @@ impl Write {
             on_conflict: OnConflict::Fail,
             arbiters: Arbiters::default(),
             defaulted: Vec::new(),
+            inlined: Vec::new(),
             overrides: false,
         })
     }
@@ -262,6 +268,16 @@ impl Write {
 
     fn assignments(&self, mut assignments: Vec<Assignment>) -> Result<Assignments> {
         assignments.iter_mut().try_for_each(|assignment| self.expand_defaults(assignment))?;
+        if assignments.len() > 1 && !Uses::of(&assignments, self.table()).is_empty() {
+            // PostgreSQL evaluates them in the order of the table's columns.
+            assignments.sort_by_cached_key(|assignment| {
+                let name = unqualified(match &assignment.target {
+                    AssignmentTarget::ColumnName(name) => name,
+                    AssignmentTarget::Tuple(names) => names.first()?,
+                });
+                self.table().columns.iter().position(|column| column.name == name)
+            });
+        }
         let (mut names, mut values) = (Vec::new(), Vec::new());
         for Assignment { target, value } in assignments {
             let (targets, item) = match target {
@@ -289,7 +305,7 @@ impl Write {
         }
     }
 
-    fn set(&self) -> Option<&Assignments> {
+    pub(super) fn set(&self) -> Option<&Assignments> {
         if let Kind::Update(set) | Kind::Insert(Insert { on_conflict: OnConflict::Update(set), .. }) =
             &self.kind
         {
