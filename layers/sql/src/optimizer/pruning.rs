@@ -8,6 +8,7 @@ use crate::subqueries::Node;
 use crate::traversal::Tree as _;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _};
 use datafusion::common::{Column, Result};
+use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, Limit, LogicalPlan, LogicalPlanBuilder, Sort};
 use datafusion::optimizer::push_down_limit::PushDownLimit;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule as _};
@@ -23,9 +24,29 @@ pub(super) fn push_limits(plan: LogicalPlan, config: &dyn OptimizerConfig) -> Re
             let limit = Limit { input: Arc::new(outer.clone()), ..limit.clone() };
             return apply.with_outer(LogicalPlan::Limit(limit)).map(Transformed::yes);
         }
-        PushDownLimit::new().rewrite(node, config)?.transform_data(push_top)
+        PushDownLimit::new()
+            .rewrite(node, config)?
+            .transform_data(push_top)?
+            .transform_data(push_below_effects)
     };
     plan.transform_down(push).data()
+}
+
+/// Repeats a limit below the condition of [`keep_effects`], with the rows of its offset.
+fn push_below_effects(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let always_holds = |test: &Expr| matches!(test, Expr::IsNotNull(it) if matches!(**it, Expr::IsNull(_)));
+    if let LogicalPlan::Limit(limit) = &node
+        && let LogicalPlan::Filter(kept) = &*limit.input
+        && split_conjunction(&kept.predicate).into_iter().all(always_holds)
+        && let Some(fetch) = node.fetch()?
+    {
+        let rows = fetch + node.skip()?.unwrap_or(0);
+        let first =
+            LogicalPlanBuilder::from(LogicalPlan::clone(&kept.input)).limit(0, Some(rows))?.build()?;
+        let input = Arc::new(filter(first, [kept.predicate.clone()])?);
+        return Ok(Transformed::yes(LogicalPlan::Limit(Limit { input, ..limit.clone() })));
+    }
+    Ok(Transformed::no(node))
 }
 
 /// Removes the subqueries whose columns a projection does not read.
