@@ -74,6 +74,20 @@ SCRIPTS = {
         | UPDATE tree SET id = id + 10 WHERE id < 3 | TABLE tree | TABLE leaf | DELETE FROM tree WHERE id = 11
         | INSERT INTO tree VALUES (9) | DELETE FROM tree WHERE id = 11 RETURNING id | TABLE tree | TABLE leaf
         | DELETE FROM tree WHERE id = 5 | DELETE FROM tree WHERE id = 9 | DROP TABLE tree, leaf""",
+    "order_of_actions": """CREATE TABLE who (id int PRIMARY KEY) | INSERT INTO who SELECT generate_series(1, 9)
+        | CREATE TABLE memo (id int PRIMARY KEY, payer int REFERENCES who ON DELETE RESTRICT, author int REFERENCES who ON DELETE CASCADE,
+        doer int DEFAULT 9 NOT NULL REFERENCES who ON DELETE SET NULL) | INSERT INTO memo VALUES (1, 1, 1), (2, 3, 2), (3, 4, 5)
+        | DELETE FROM who WHERE id = 1 | DELETE FROM who WHERE id BETWEEN 2 AND 3 | DELETE FROM who WHERE id BETWEEN 4 AND 5
+        | INSERT INTO memo VALUES (4, NULL, 6, 6) | DELETE FROM who WHERE id = 6 | TABLE memo
+        | CREATE TABLE edge (a int REFERENCES who ON UPDATE CASCADE, b int REFERENCES who ON UPDATE CASCADE, PRIMARY KEY (a, b),
+        c int DEFAULT 8 REFERENCES who ON DELETE SET DEFAULT DEFERRABLE INITIALLY DEFERRED) | INSERT INTO edge VALUES (7, 7), (9, 9)
+        | UPDATE who SET id = 70 WHERE id = 7 | TABLE edge | DELETE FROM who WHERE id = 9 | BEGIN | DELETE FROM who WHERE id = 8 | ROLLBACK""",
+    "order_of_conflicts": """CREATE TABLE oo (id int PRIMARY KEY, a int UNIQUE, n int CHECK (n >= 0)) | INSERT INTO oo VALUES (1, 1, 5)
+        | INSERT INTO oo VALUES (2, 1, 3), (3, 1, 6) ON CONFLICT (a) DO UPDATE SET n = excluded.n WHERE excluded.n > oo.n RETURNING *
+        | INSERT INTO oo VALUES (2, 1), (3, 7) ON CONFLICT (a) DO UPDATE SET a = 7 | INSERT INTO oo VALUES (1), (7) ON CONFLICT (id) DO UPDATE SET id = 7
+        | INSERT INTO oo VALUES (2, 1), (3, 1) ON CONFLICT (a) DO UPDATE SET a = 7 | INSERT INTO oo VALUES (1), (1) ON CONFLICT (id) DO UPDATE SET id = 7
+        | INSERT INTO oo VALUES (8, 8), (9, 8) ON CONFLICT (a) DO UPDATE SET a = excluded.a + 20
+        | INSERT INTO oo VALUES (8, 8), (8, 9) ON CONFLICT (a) DO NOTHING | INSERT INTO oo VALUES (1, 1, -1) ON CONFLICT (id) DO NOTHING | TABLE oo""",
     "deferral": """CREATE TABLE dp (a int, b text, PRIMARY KEY (a, b)) | CREATE TABLE dc (b text, a int,
         CONSTRAINT late FOREIGN KEY (b, a) REFERENCES dp (b, a) MATCH FULL DEFERRABLE INITIALLY DEFERRED)
         | INSERT INTO dc VALUES ('x', 1) | INSERT INTO dc VALUES ('x', NULL) | BEGIN | INSERT INTO dc VALUES ('x', 1) | COMMIT

@@ -12,6 +12,7 @@ import pytest
 
 from harness import DEADLINE, Client, Cluster, Dev, directory, meanwhile, size, wait
 
+from .oracle import Failure, outcome
 from .test_isolation import owned
 
 SCHEMA = """CREATE TABLE teams (id text PRIMARY KEY, code int UNIQUE CHECK (code >= 0));
@@ -86,6 +87,37 @@ def test_rights():
     assert "users_team_fkey" in app.refusal("sql", "INSERT INTO users VALUES ('w', 'z')")["message"]
     for command in ("sql", "ALTER TABLE users DROP CONSTRAINT users_team_fkey"), ("table", "rename", "teams", "users2"):
         assert app.refusal(*command)["reason"] == "PERMISSION_DENIED"
+
+
+def test_a_right_to_a_prefix():
+    ebla = Dev("--auth", "required")
+    admin = owned(ebla.connect(password=ebla.token_file.read_text().strip()))
+    admin.execute("""CREATE TABLE kinds (id int PRIMARY KEY); INSERT INTO kinds VALUES (1);
+        CREATE TABLE tags (owner text, id int, name text UNIQUE, kind int REFERENCES kinds, PRIMARY KEY (owner, id));
+        CREATE TABLE uses (owner text, tag text REFERENCES tags (name) ON DELETE CASCADE, PRIMARY KEY (owner, tag));
+        INSERT INTO tags VALUES ('ann', 1, 'own'), ('ann', 2, 'shared'), ('bob', 1, 'hidden');
+        INSERT INTO uses VALUES ('ann', 'own'), ('bob', 'shared')""")
+    rights = "--allow", "read,write tags/ann/", "--allow", "read,write uses/ann/"
+    ann = owned(ebla.connect(password=ebla.ebla("token", "create", "ann", *rights)["secret"]))
+    upsert = "INSERT INTO tags VALUES ({}) ON CONFLICT (name) DO {}".format
+    for sql, expected in [
+        (upsert("'ann', 3, 'new', 1", "NOTHING"), "INSERT 0 1"),
+        (upsert("'ann', 3, 'hidden'", "NOTHING"), "INSERT 0 0"),
+        (upsert("'ann', 3, 'own'", "UPDATE SET kind = 1"), "INSERT 0 1"),
+        (upsert("'ann', 3, 'hidden'", "UPDATE SET kind = 1"), "42501"),
+        (upsert("'bob', 3, 'hidden'", "NOTHING"), "42501"),
+        ("INSERT INTO tags VALUES ('ann', 3, 'hidden')", "23505"),
+        ("INSERT INTO tags VALUES ('ann', 3, 'new', 2)", "23503"),
+        ("UPDATE tags SET name = 'new' WHERE owner = 'ann' AND id = 2", "23503"),
+        ("DELETE FROM tags WHERE owner = 'ann' AND id = 2", "42501"),
+    ]:
+        got = outcome(ann, f"BEGIN; {sql}")
+        assert (got.state if isinstance(got, Failure) else got.tag) == expected and "bob" not in repr(got), sql
+        ann.execute("ROLLBACK")
+    ann.execute("BEGIN; DELETE FROM tags WHERE owner = 'ann' AND id = 1; INSERT INTO tags VALUES ('ann', 1, 'own', 1)")
+    assert outcome(admin, "TABLE kinds FOR UPDATE NOWAIT") == Failure("55P03")
+    ann.execute("COMMIT")
+    assert admin.execute("TABLE uses").fetchall() == [("bob", "shared")]
 
 
 def test_a_migration_writes_with_its_own_rights():

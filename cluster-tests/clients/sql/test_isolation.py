@@ -21,7 +21,10 @@ from harness.resources import scopes
 from .oracle import Failure, from_literal, outcome, to_literal
 
 LEVELS = "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"
-TABLES = "CREATE TABLE pot (id int PRIMARY KEY, n int); CREATE TABLE lid (id int PRIMARY KEY, pot int)"
+TABLES = """CREATE TABLE pot (id int PRIMARY KEY, n int); CREATE TABLE lid (id int PRIMARY KEY, pot int);
+CREATE TABLE bill (id int PRIMARY KEY, code int UNIQUE, n int);
+CREATE TABLE item (bill int REFERENCES bill ON DELETE CASCADE, code int REFERENCES bill (code),
+    late int REFERENCES bill DEFERRABLE INITIALLY DEFERRED)"""
 ROWS = """DELETE FROM pot; INSERT INTO pot VALUES (1, 10), (2, 20), (9, 90);
 DELETE FROM lid; INSERT INTO lid VALUES (1, 1), (2, 9), (3, 9)"""
 
@@ -99,6 +102,19 @@ def test_a_schedule_runs_as_in_postgresql(ebla, pool, level, steps):
             assert running.pop(session).result() == from_literal(expected), f"{session} after {name} {sql}"
         if running:
             wait_for_waiters(ebla, len(running))
+
+
+def test_copy_waits_for_a_locked_parent(ebla, db, pool):
+    def load(connection):
+        with connection.cursor().copy("COPY item (bill) FROM STDIN") as copy:
+            copy.write("7\n")
+
+    db.execute("INSERT INTO bill VALUES (7)")
+    db.execute("BEGIN; TABLE bill FOR UPDATE")
+    waiter = pool.submit(load, owned(ebla.connect()))
+    wait_for_waiters(ebla, 1)
+    db.execute("COMMIT")
+    waiter.result()
 
 
 def test_the_younger_transaction_of_a_deadlock_fails(ebla, db, pool):
