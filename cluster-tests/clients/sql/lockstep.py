@@ -33,6 +33,7 @@ ERRORS = ABORTS | {"ERROR 23503", "ERROR 23505", "ERROR 23514"}
 OBSERVER = "o"
 # These statements show whether a lock is held.
 PROBE = re.compile("NOWAIT|SKIP LOCKED|pg_try")
+WROTE = re.compile("(INSERT 0|UPDATE|DELETE) [1-9]")
 REMOVAL = "DELETE FROM parent|UPDATE parent SET (id|code)"
 CHILD_UPDATE = f"UPDATE child|INSERT INTO child .* DO UPDATE|{REMOVAL}"
 
@@ -267,7 +268,7 @@ def allowed_difference(trace, session, theirs):
 
     def ran(sessions, *patterns):
         """Whether these sessions have changed rows with such statements, in this order."""
-        writes = (it.sql for it in every if it.session in sessions and re.match("(INSERT 0|[A-Z]+) [1-9]", it.result))
+        writes = (it.sql for it in every if it.session in sessions and WROTE.match(it.result))
         return all(any(re.match(pattern, sql) for sql in writes) for pattern in patterns)
 
     # These are in "Row locks" of docs/sql.md.
@@ -285,6 +286,10 @@ def allowed_difference(trace, session, theirs):
     # No isolation level promises these locks of PostgreSQL.
     if theirs == WAITS and last.result == "INSERT 0 0":
         return "DO NOTHING passes an updater"
+    # PostgreSQL's FOR KEY SHARE fails if any key of the row has changed since the snapshot, even one that is not used.
+    shares = re.match("INSERT INTO child|UPDATE child SET (one|two)|COMMIT|SET CONS|.* parent .* KEY SHARE", last.sql)
+    if theirs == "ERROR 40001" and shares and ran(others, "UPDATE parent SET (id|code)"):
+        return "another key has changed"
     # When a transaction updates its own version of a row, PostgreSQL checks the unchanged foreign keys too.
     rechecking = {it for it in "abc" if ran(it, f"INSERT INTO child|{CHILD_UPDATE}", CHILD_UPDATE)}
     takes = session in rechecking and re.match(f"{CHILD_UPDATE}|COMMIT|SET CONSTRAINTS", last.sql)
