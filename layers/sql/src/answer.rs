@@ -3,11 +3,11 @@
 use crate::arrays::{Row, rows};
 use crate::effects::activity::Activity;
 use crate::error::{Failure, Result};
+use crate::governor::memory::Charge;
 use crate::governor::statement::{Idle, Running};
 use crate::governor::threads::blocking_if;
 use crate::governor::{memory, sizes};
 use crate::limits::{BATCH_ROWS, INLINE_VALUE_BYTES};
-use crate::memory::Charge;
 use crate::read::Reading;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::execution::SendableRecordBatchStream;

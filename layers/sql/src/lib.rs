@@ -10,29 +10,32 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `engine.rs`, `memory.rs` | what all statements of a worker share; their memory |
-//! | `governor/` | stops, pauses and queues statements; measures their batches |
-//! | `session.rs`, `transaction.rs`, `settings/` | runs statements; `BEGIN` to `COMMIT`; `SET` and `SHOW` |
+//! | `limits.rs`, `error.rs`, `traversal.rs` | every bound with its reason; errors; visits expressions and plans |
+//! | `governor/` | bounds the time, the CPU share and the memory of all stages |
+//! | `catalog/` | tables, views and settings as plain data; `pg_catalog` |
+//! | `run/` | fetches relations, executes plans, and reads and locks rows |
+//! | `write/` | changes rows and definitions, and commits them |
+//! | `session/` | dispatches the statements of one caller; transactions and prepared statements |
+//! | `engine.rs` | what all statements of a worker share |
+//! | `transaction.rs`, `settings/` | `BEGIN` to `COMMIT`; `SET` and `SHOW` |
 //! | `cursor.rs` | cursors |
 //! | `rules/`, `draft/` | constraints, defaults and sequences; the tables that a transaction has changed |
 //! | `effects/` | `nextval`, advisory locks, notifications and `pg_stat_activity` |
 //! | `locks.rs` | the row locks of a transaction |
 //! | `prepared.rs`, `parameters.rs` | types before execution; parameters |
 //! | `fast_path/` | statements on a few rows, without the optimizer |
-//! | `answer.rs`, `error.rs` | the rows of a statement; its errors |
+//! | `answer.rs` | the rows of a statement |
 //! | `syntax/` | parses statements |
 //! | `typed/`, `functions/` | expressions with PostgreSQL's types; vectorized kernels and DataFusion's functions |
 //! | `aggregates/`, `sets/`, `extensions.rs` | aggregate and window functions; set-returning functions; plans our operators |
-//! | `run/`, `binder/` | the tables, timestamp and execution of a statement; its logical plan |
+//! | `binder/` | its logical plan |
 //! | `subqueries/`, `optimizer/` | subqueries as operators; the rules that rewrite a plan |
-//! | `traversal.rs` | visits and rewrites expressions and plans |
 //! | `pushdown.rs`, `pages.rs` | moves aggregates and top rows to the leaders; pages |
-//! | `table.rs`, `view.rs`, `catalog/` | tables; views; `pg_catalog` |
-//! | `read/`, `fragment/`, `write/` | scans; what runs at a leader; statements that write |
+//! | `table.rs`, `view.rs` | tables; views |
+//! | `read/`, `fragment/` | scans; what runs at a leader |
 //! | `derived/` | indexes, materialized views and migrations |
 //! | `arrays.rs`, `builder.rs`, `text.rs` | values as Arrow arrays, and as PostgreSQL's text |
 //! | `json_forms.rs` | values and names of types in JSON results |
-//! | `limits.rs` | every bound with its reason |
 
 mod aggregates;
 mod answer;
@@ -54,7 +57,6 @@ mod governor;
 pub mod json_forms;
 pub mod limits;
 mod locks;
-mod memory;
 mod optimizer;
 mod pages;
 mod parameters;

@@ -1,21 +1,20 @@
-//! `pg_catalog` and `information_schema`. Their rows are made for each statement, from the tables that a master lists
-//! for the caller's token.
+//! Relations and settings as plain data. Nothing here calls a server.
 //!
 //! | File | What it holds |
 //! |---|---|
+//! | `record.rs` | the masters' record of a table |
+//! | `enums.rs` | enumerated types |
+//! | `outline.rs` | tables and views for gateways that generate statements |
 //! | `tables.txt` | the tables, their OIDs and columns, with defaults as JSON; those without `pg_` are in `information_schema` |
 //! | `load.rs` | finds the queries that need the relations, and makes them from a master's list |
 //! | `resolved.rs` | the relations that the names of a statement stand for |
-//! | `outline.rs` | tables and views for gateways that generate statements |
 //! | `long_names.rs` | truncates the long identifiers that name no object |
 //! | `facts.rs` | named values, from which a table takes its columns |
 //! | `built_in.rs` | rows about types, functions, schemas and the like |
 //! | `relations.rs`, `columns.rs` | rows about tables, views and indexes; about their columns |
 //! | `constraints.rs` | constraints, defaults, sequences and comments |
-//! | `enums.rs` | enumerated types |
 //! | `views.rs` | the dependencies of views, and their text for `pg_dump` |
 //! | `types.rs` | reads the names of types |
-//! | `record.rs` | the definitions and marks in the record of a table |
 
 mod built_in;
 mod columns;
@@ -28,7 +27,7 @@ pub(crate) mod outline;
 pub(crate) mod record;
 mod relations;
 pub(crate) mod resolved;
-pub(crate) mod types;
+mod types;
 mod views;
 
 use crate::settings::Settings;

@@ -12,7 +12,7 @@ pub(crate) mod lease;
 pub(crate) mod loader;
 pub(crate) mod publish;
 pub(crate) mod redo;
-pub(crate) mod temporary;
+mod temporary;
 
 use crate::catalog::record::set_definition;
 use crate::error::Result;

@@ -23,12 +23,12 @@ pub(crate) use term::Term;
 
 use crate::aggregates::Partial;
 use crate::error::{Failure, Result};
+use crate::governor::memory::Account;
 use crate::governor::{Activity, Until};
 use crate::limits::{
     BATCH_ROWS, FRAGMENT_BYTES_MAX, FRAGMENT_HELD_BYTES, FRAGMENT_HELD_BYTES_MAX, FRAGMENT_OPERATIONS_MAX,
     FRAGMENT_PAGE_TIME, FRAGMENT_WORK_BYTES_MAX,
 };
-use crate::memory::Account;
 use bytes::Bytes;
 use datafusion::arrow::ipc::writer::StreamWriter;
 use decoder::{Counts, Records, points};

@@ -3,10 +3,10 @@
 //! DataFusion measures batches in rows, and fixes their length before a plan starts. A batch of wide rows can take
 //! gigabytes. So a plan that meets wide rows before its first result or effect starts again, with shorter batches.
 
+use super::memory::exhausted;
 use super::{lock, sizes};
 use crate::error::Result;
 use crate::limits::{GROUPED_ROWS_MAX, PLAN_BATCH_BYTES, PLAN_BATCH_ROWS};
-use crate::memory::exhausted;
 use crate::traversal::{Tree as _, apply_expressions};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;

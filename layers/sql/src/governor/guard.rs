@@ -2,8 +2,8 @@
 
 use super::batching::{BATCHING, Batching};
 use super::joins::{BUILD, Forecast};
+use super::memory::Charge;
 use super::{checkpoint, checkpoints, lock, memory, scratch, sizes};
-use crate::memory::Charge;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions, UInt64Array};
 use datafusion::arrow::compute::take_arrays;
 use datafusion::common::Result;

@@ -5,8 +5,8 @@
 
 use super::batching::Batching;
 use super::memory;
+use super::memory::Charge;
 use crate::error::Result;
-use crate::memory::Charge;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::JoinType;
 use datafusion::common::hash_utils::{RandomState, create_hashes};

@@ -5,7 +5,8 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `statement.rs`, `slots.rs` | runs a statement until it ends or is interrupted; the queue of statements |
+//! | `slots.rs`, `memory.rs` | the queue of statements; the memory of one |
+//! | `statement.rs` | runs a statement until it ends or is interrupted |
 //! | `threads.rs`, `watchdog.rs` | polls futures outside of the runtime; enforces deadlines and shares the cores |
 //! | `guard.rs`, `checkpoints.rs`, `windows.rs` | checks between operators; within joins and the optimizer; within windows |
 //! | `batching.rs`, `joins.rs` | shorter batches for wide rows; predicts the batches of joins |
@@ -15,6 +16,7 @@ pub(crate) mod batching;
 pub(crate) mod checkpoints;
 pub(crate) mod guard;
 mod joins;
+pub(crate) mod memory;
 pub(crate) mod scratch;
 pub(crate) mod sizes;
 pub(crate) mod slots;
@@ -25,8 +27,8 @@ pub(crate) mod windows;
 
 use crate::error::Result;
 use crate::limits::TURN;
-use crate::memory::{Account, Charge};
 use ebla_pgtypes::{Interrupt, Supervisor};
+use memory::{Account, Charge};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};

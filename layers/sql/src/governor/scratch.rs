@@ -1,9 +1,9 @@
 //! Counts the memory of expressions: constants, and the results of functions until their operator returns a batch.
 
+use super::memory::Charge;
 use super::{CURRENT, batching, checkpoint, lock, memory, sizes};
 use crate::error::Result;
 use crate::limits::{CONSTANT_COPIES, UNCOUNTED_BYTES};
-use crate::memory::Charge;
 use datafusion::arrow::array::{Array, ArrayRef};
 use std::cell::RefCell;
 use std::sync::{Arc, Weak};

@@ -16,7 +16,7 @@ pub(crate) mod entries;
 pub(crate) mod expressions;
 mod generated;
 pub(crate) mod sequence;
-pub(crate) mod violation;
+mod violation;
 
 pub(crate) use crate::syntax::definitions::{Action, Actions, Deferral, Index};
 pub(crate) use constraint::{Constraint, ForeignKey, Referrer, Rule, Target};

@@ -3,9 +3,9 @@
 use super::ProjectSet;
 use crate::arrays::{Row, batch, data_type, rows};
 use crate::builder::Builder;
+use crate::governor::memory::Charge;
 use crate::governor::{checkpoint, memory, scratch, sizes};
 use crate::limits::{BATCH_BYTES, BATCH_ROWS};
-use crate::memory::Charge;
 use crate::typed::routine::Routine;
 use datafusion::arrow::array::{Int64Array, RecordBatch, UInt64Array};
 use datafusion::arrow::compute::take_arrays;

@@ -61,12 +61,12 @@ pub(crate) use types::{is_lacking_type, no_type, rename_type, type_among, type_o
 
 use crate::error::{Failure, Result, bad_query, too_complex};
 use crate::governor::memory;
+use crate::governor::memory::Charge;
 use crate::governor::threads::blocking_if;
 use crate::limits::{
     CHAIN_TOKENS_MAX, INLINE_TEXT_BYTES, LEVELS_MAX, QUERY_BYTES, RELATIONS_MAX, STATEMENT_BYTES_MAX,
     TOKEN_BYTES,
 };
-use crate::memory::Charge;
 use datafusion::sql::sqlparser::ast::Query;
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;

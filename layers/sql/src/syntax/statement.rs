@@ -7,7 +7,7 @@ use super::definitions::{Ddl, Definition};
 use super::references::table_names;
 use super::writes::{Compound, Write};
 use crate::error::Result;
-use crate::memory::Charge;
+use crate::governor::memory::Charge;
 use datafusion::sql::sqlparser::ast::{
     DiscardObject, Expr, Ident, ObjectName, Query, Reset, Set, TransactionMode, Truncate,
 };

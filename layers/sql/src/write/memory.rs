@@ -1,8 +1,8 @@
 //! Counts the buffered writes of a transaction in the memory of its worker.
 
 use crate::error::{Result, failure};
+use crate::governor::memory::Charge;
 use crate::governor::{self, lock};
-use crate::memory::Charge;
 use ebla_client::Reason;
 use std::sync::{Arc, Mutex};
 

@@ -16,10 +16,11 @@
 //! | `copy.rs`, `truncate.rs` | `COPY FROM`; `TRUNCATE` |
 //! | `loading.rs` | the rows of `COPY`, for a client that writes them itself |
 //! | `locking.rs`, `memory.rs` | locks and reads the newest rows; the memory of changes |
-//! | `changes.rs`, `commit.rs`, `commit_draft.rs` | conditional changes; their commit; the same with definitions |
+//! | `changes.rs` | conditional changes |
 //! | `receipt.rs` | makes a transaction idempotent |
-//! | `definitions/` | `CREATE`, `ALTER` and `DROP` |
 //! | `deferred.rs` | the checks that wait for the end of a transaction |
+//! | `commit.rs`, `commit_draft.rs` | commits changes; the same with definitions |
+//! | `definitions/` | `CREATE`, `ALTER` and `DROP` |
 
 mod arbiters;
 pub(crate) mod changes;

@@ -13,7 +13,7 @@
 //! | `drop.rs` | `DROP`, with `RESTRICT` or `CASCADE` |
 
 mod alter;
-pub(super) mod build;
+pub(crate) mod build;
 mod columns;
 mod constraints;
 mod create_as;
@@ -22,7 +22,7 @@ mod enums;
 mod indexes;
 mod like;
 mod rename;
-pub(super) mod sequences;
+pub(crate) mod sequences;
 mod tables;
 mod views;
 

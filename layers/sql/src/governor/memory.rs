@@ -3,7 +3,7 @@
 //! Sorts, groups and joins reserve memory in a [`StatementPool`], and spill or fail at its limit. An [`Account`] counts
 //! that memory and all other. Its limit is higher by [`WORKING_BYTES`], because operators that spill fill their pool.
 
-use crate::governor::checkpoint;
+use super::checkpoint;
 use crate::limits::{UNCOUNTED_BYTES, WORKING_BYTES};
 use datafusion::common::{Result, resources_err};
 use datafusion::execution::memory_pool::{
