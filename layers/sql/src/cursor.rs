@@ -5,7 +5,7 @@ use crate::arrays::Row;
 use crate::catalog::facts::{Facts, facts};
 use crate::error::unsupported;
 use crate::governor::lock;
-use crate::syntax::commands::{BACKWARD, Declaration, Motion};
+use crate::parse::commands::{BACKWARD, Declaration, Motion};
 use ebla_client::Error;
 use std::sync::{Arc, Mutex, Weak};
 

@@ -12,6 +12,7 @@
 //! |---|---|
 //! | `limits.rs`, `error.rs`, `traversal.rs` | every bound with its reason; errors; visits expressions and plans |
 //! | `governor/` | bounds the time, the CPU share and the memory of all stages |
+//! | `parse/` | turns text into statements |
 //! | `catalog/` | tables, views and settings as plain data; `pg_catalog` |
 //! | `run/` | fetches relations, executes plans, and reads and locks rows |
 //! | `write/` | changes rows and definitions, and commits them |
@@ -25,7 +26,6 @@
 //! | `prepared.rs`, `parameters.rs` | types before execution; parameters |
 //! | `fast_path/` | statements on a few rows, without the optimizer |
 //! | `answer.rs` | the rows of a statement |
-//! | `syntax/` | parses statements |
 //! | `typed/`, `functions/` | expressions with PostgreSQL's types; vectorized kernels and DataFusion's functions |
 //! | `aggregates/`, `sets/`, `extensions.rs` | aggregate and window functions; set-returning functions; plans our operators |
 //! | `binder/` | its logical plan |
@@ -60,6 +60,7 @@ mod locks;
 mod optimizer;
 mod pages;
 mod parameters;
+mod parse;
 mod prepared;
 mod pushdown;
 mod read;
@@ -69,7 +70,6 @@ mod session;
 mod sets;
 mod settings;
 mod subqueries;
-mod syntax;
 mod table;
 pub mod text;
 mod transaction;
@@ -89,15 +89,15 @@ pub use engine::Engine;
 pub use error::{SQLSTATE, sqlstate};
 pub use fragment::FRAGMENTS;
 pub use governor::threads::blocking_if;
+pub use parse::commands::{Declaration, Motion};
+pub use parse::copy::{CopyFormat, CopyHeader, CopyOptions};
+pub use parse::{Command, Statement, parse, split};
 pub use prepared::Prepared;
 pub use read::Confinement;
 pub use rules::enforcer::{CONSTRAINT, CONSTRAINTS};
 pub use run::caller::Status;
 pub use session::{Session, TABLE_PARAMETER};
 pub use settings::check_default_settings;
-pub use syntax::commands::{Declaration, Motion};
-pub use syntax::copy::{CopyFormat, CopyHeader, CopyOptions};
-pub use syntax::{Command, Statement, parse, split};
 pub use write::copy::{CopyInput, CopyLine};
 pub use write::definitions::rename_table;
 pub use write::loading::{LoadTarget, RowLinks};

@@ -2,7 +2,7 @@
 //!
 //! A session keeps its advisory locks in a second [`Locks`], because they have other rights and lifetimes. Both have one owner.
 
-pub(crate) use crate::syntax::locking::Wait;
+pub(crate) use crate::parse::locking::Wait;
 
 use crate::error::{Result, unsupported};
 use crate::read::wire_row;

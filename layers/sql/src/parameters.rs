@@ -1,10 +1,10 @@
 //! The parameters of a statement. Their values become constants of its plan, and are never parsed as SQL.
 
-pub(crate) use crate::syntax::index_of;
+pub(crate) use crate::parse::index_of;
 
 use crate::error::{Result, bad_query};
 use crate::limits::{HINT_DIMENSIONS_MAX, INLINE_TEXT_BYTES};
-use crate::syntax::Clauses;
+use crate::parse::Clauses;
 use crate::text::{array, output, unquoted};
 use datafusion::sql::sqlparser::ast::{Expr, Value};
 use ebla_pgtypes::containers::{dimension_count, literal_dimensions, with_dimensions};

@@ -33,6 +33,7 @@ use crate::limits::{IDLE_LOCKS_TIMEOUT, INLINE_TEXT_BYTES};
 use crate::locks::Locks;
 use crate::pages::Page;
 use crate::parameters::{Parameters, are_plainly_valid};
+use crate::parse::{Statement, parse_lenient, parse_truncating};
 use crate::prepared::Prepared;
 use crate::read::{Confinement, Reading};
 use crate::run::Run;
@@ -40,7 +41,6 @@ use crate::run::caller::Status;
 use crate::settings::{
     AT, BOUNDED, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT, LENIENT, PARTIAL, Settings, TIMEOUT,
 };
-use crate::syntax::{Statement, parse_lenient, parse_truncating};
 use crate::table::Table;
 use crate::transaction::{Block, State, Transaction};
 use crate::write::changes::Progress;

@@ -64,7 +64,7 @@ impl View {
     }
 
     pub(crate) fn query(&self) -> Result<Box<Query>> {
-        crate::syntax::parse_stored(&self.sql)?.ok_or_else(|| {
+        crate::parse::parse_stored(&self.sql)?.ok_or_else(|| {
             bad_query("42P17", format!("view {:?} holds no query: create it again", self.name))
         })
     }

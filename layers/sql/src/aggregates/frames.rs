@@ -2,7 +2,7 @@
 
 use crate::arrays::{borrowed, datums};
 use crate::error::{Result, failed};
-use crate::syntax::Exclusion;
+use crate::parse::Exclusion;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::compute::partition;
 use datafusion::logical_expr::WindowFrameUnits;

@@ -25,7 +25,7 @@ pub(crate) use function::own_aggregate;
 pub(crate) use partial::Partial;
 
 use crate::error::{Result, bad_query, refuse_if};
-use crate::syntax::Exclusion;
+use crate::parse::Exclusion;
 use crate::typed::routine::Action;
 use crate::typed::{Typed, Typer};
 use datafusion::functions_aggregate::array_agg::array_agg_udaf;

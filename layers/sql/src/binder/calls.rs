@@ -5,7 +5,7 @@ use super::scope::Allows;
 use super::{Binder, constructs, nodes};
 use crate::aggregates;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::syntax::{VARIADIC, folded, is_lacking_type, parts};
+use crate::parse::{VARIADIC, folded, is_lacking_type, parts};
 use crate::typed::routine::Action;
 use crate::typed::{Bound, Typed};
 use datafusion::sql::sqlparser::ast::{

@@ -9,7 +9,7 @@ use super::{Binder, Item, Rows, nodes};
 use crate::error::{Result, bad_query, unsupported};
 use crate::fragment::layout::STORED;
 use crate::optimizer::trees;
-use crate::syntax::{bare, is_default};
+use crate::parse::{bare, is_default};
 use crate::typed::Typed;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, Select, SelectItem};

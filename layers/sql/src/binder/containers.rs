@@ -5,7 +5,7 @@ use super::{Binder, Item, constructs, nodes};
 use crate::error::{Failure, Result, bad_query, refuse_if, too_complex, unsupported};
 use crate::functions::FUNCTIONS;
 use crate::limits::COLUMNS_MAX;
-use crate::syntax::{bare, folded, parts};
+use crate::parse::{bare, folded, parts};
 use crate::typed::Typed;
 use datafusion::logical_expr::lit;
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;

@@ -7,7 +7,7 @@ use crate::aggregates::representative;
 use crate::error::{Result, bad_query, too_complex, unsupported};
 use crate::limits::GROUPING_SETS_MAX;
 use crate::optimizer::trees;
-use crate::syntax::{DISTINCT, bare, folded};
+use crate::parse::{DISTINCT, bare, folded};
 use crate::traversal::Tree as _;
 use crate::typed::{Bound, Typed};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};

@@ -5,7 +5,7 @@ use super::scope::{Allows, Lockable, Scope, find, no_column};
 use super::{Binder, Item, nodes};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::optimizer::trees::{self, connect};
-use crate::syntax::unqualified;
+use crate::parse::unqualified;
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, lit};
 use datafusion::sql::sqlparser::ast::{JoinConstraint, JoinOperator, TableWithJoins};
 use std::sync::Arc;

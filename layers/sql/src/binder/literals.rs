@@ -7,7 +7,7 @@ use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::functions::physical;
 use crate::optimizer::trees;
 use crate::parameters;
-use crate::syntax::{bare, string_of, type_among, type_of, unqualified, user_type};
+use crate::parse::{bare, string_of, type_among, type_of, unqualified, user_type};
 use crate::typed::Typed;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::simplify::SimplifyContext;

@@ -8,7 +8,7 @@ use super::{Binder, Item, Rows, nodes};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::fragment::layout::KEY_BYTES;
 use crate::optimizer::trees::reads_work_table;
-use crate::syntax::locking::{Lock, Wait};
+use crate::parse::locking::{Lock, Wait};
 use crate::table::{Content, Table};
 use datafusion::common::TableReference;
 use datafusion::logical_expr::{Expr, LogicalPlan};

@@ -1,6 +1,6 @@
 //! The names of result columns.
 
-use crate::syntax::{folded, type_of, unqualified, user_type};
+use crate::parse::{folded, type_of, unqualified, user_type};
 use datafusion::sql::sqlparser::ast::{AccessExpr, BinaryOperator, DataType, Expr, TrimWhereField};
 use ebla_pgtypes::types::{TYPES, base};
 

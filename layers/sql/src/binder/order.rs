@@ -8,7 +8,7 @@ use super::{Binder, Item, Rows, nodes};
 use crate::aggregates::Order;
 use crate::error::{Result, bad_query, refuse_if};
 use crate::optimizer::trees;
-use crate::syntax::{Clauses, bare, folded, unqualified};
+use crate::parse::{Clauses, bare, folded, unqualified};
 use crate::typed::{Bound, Typed};
 use datafusion::logical_expr::{Expr, LogicalPlan, Sort, ident, lit};
 use datafusion::sql::sqlparser::ast::{self, Distinct, OrderByExpr, OrderBySort, Value};

@@ -6,7 +6,7 @@ use crate::error::{Result, bad_query, refuse_if, too_complex};
 use crate::governor::scratch;
 use crate::limits::ORDERED_FIELDS_MAX;
 use crate::optimizer::trees::connect;
-use crate::syntax::bare;
+use crate::parse::bare;
 use crate::typed::Typed;
 use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
 use datafusion::sql::sqlparser::ast;

@@ -6,7 +6,7 @@ use super::{Binder, Item, Rows, filled, nodes};
 use crate::arrays::field;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::optimizer::trees;
-use crate::syntax::is_default;
+use crate::parse::is_default;
 use crate::typed::Typed;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::DFSchema;

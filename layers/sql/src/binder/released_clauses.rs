@@ -6,7 +6,7 @@ use super::{Binder, Item, Rows, nodes};
 use crate::aggregates::Order;
 use crate::error::{Result, refuse_if, unsupported};
 use crate::optimizer::trees::{self, connect};
-use crate::syntax::{bare, unqualified};
+use crate::parse::{bare, unqualified};
 use datafusion::logical_expr::LogicalPlanBuilder;
 use datafusion::sql::sqlparser::ast::BinaryOperator::{Gt, GtEq, Lt, LtEq};
 use datafusion::sql::sqlparser::ast::{

@@ -9,8 +9,8 @@ use super::{Binder, Item, Rows, nodes};
 use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
 use crate::limits::COLUMNS_MAX;
 use crate::optimizer::trees;
-use crate::syntax::locking::Lock;
-use crate::syntax::{folded, parts};
+use crate::parse::locking::Lock;
+use crate::parse::{folded, parts};
 use crate::typed::Bound;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{

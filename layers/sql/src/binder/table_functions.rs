@@ -7,9 +7,9 @@ use super::{Binder, Item, constructs, nodes};
 use crate::catalog::resolved::Relation;
 use crate::error::{Result, bad_query, refuse_if};
 use crate::optimizer::trees::{self, localized};
+use crate::parse::references::SEARCH;
+use crate::parse::{bare, folded, type_of};
 use crate::sets;
-use crate::syntax::references::SEARCH;
-use crate::syntax::{bare, folded, type_of};
 use crate::typed::{Bound, Typed};
 use datafusion::logical_expr::{Expr, LogicalPlan, ident};
 use datafusion::sql::sqlparser::ast::{
@@ -39,7 +39,7 @@ fn take_definitions(alias: Option<&mut TableAlias>) -> Result<Type> {
     for definition in &mut alias.filter(|alias| !alias.columns.is_empty()).ok_or_else(missing)?.columns {
         let data_type = definition.data_type.take().ok_or_else(missing)?;
         refuse_if(
-            crate::syntax::user_type(&data_type).is_some(),
+            crate::parse::user_type(&data_type).is_some(),
             "in a column definition list, a type that is not built in",
         )?;
         let (kind, modifier) = type_of(&data_type)?;

@@ -7,7 +7,7 @@ use super::{Binder, nodes};
 use crate::aggregates::{self, AggregateCall, FrameBound, Order, Window};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::optimizer::trees;
-use crate::syntax::{Exclusion, folded};
+use crate::parse::{Exclusion, folded};
 use crate::traversal::Tree as _;
 use crate::typed::Typed;
 use datafusion::common::tree_node::Transformed;

@@ -6,9 +6,9 @@ use super::views::qualified_text;
 use crate::derived::index;
 use crate::derived::materialized::Materialized;
 use crate::governor::interrupt;
+use crate::parse::{type_of, unqualified};
 use crate::rules::expressions::with_qualified_types;
 use crate::rules::{self, Rules};
-use crate::syntax::{type_of, unqualified};
 use crate::table::Table;
 use crate::view::{Inputs, View};
 use datafusion::sql::sqlparser::ast::{Expr, Query, TypedString};
@@ -34,7 +34,7 @@ pub(crate) fn names_relations(kind: &Type) -> bool {
 
 /// Whether a function or a cast of the query needs the relations.
 pub(crate) fn is_implied(query: &Query) -> bool {
-    let found = crate::syntax::walk::visit_expressions(query, |expr| {
+    let found = crate::parse::walk::visit_expressions(query, |expr| {
         let reads = match expr {
             Expr::Function(function) => are_read_by(&unqualified(&function.name)),
             Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) => {

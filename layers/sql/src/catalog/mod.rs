@@ -30,8 +30,8 @@ pub(crate) mod resolved;
 mod types;
 mod views;
 
+use crate::parse::names::{DEFAULT_PATH, schemas};
 use crate::settings::Settings;
-use crate::syntax::names::{DEFAULT_PATH, schemas};
 use crate::table::{Content, Table};
 use datafusion::common::TableReference;
 use ebla_client::v1;

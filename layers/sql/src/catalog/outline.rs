@@ -1,8 +1,8 @@
 //! Typed tables and views, as a gateway needs them to generate statements.
 
 use crate::derived::materialized::Materialized;
+use crate::parse::references;
 use crate::rules::{Constraint, Rules};
-use crate::syntax::references;
 use crate::table::Table;
 use crate::view::View;
 use ebla_client::v1;

@@ -1,6 +1,6 @@
 //! Reads and edits the record that the masters keep of a table.
 
-use crate::syntax::definitions::OnCommit;
+use crate::parse::definitions::OnCommit;
 use bytes::Bytes;
 use ebla_client::{Hlc, WriteOptions, v1};
 use ebla_kernel::definition::{PENDING, REWRITTEN, TABLE};

@@ -1,7 +1,7 @@
 //! The relations that the names of a statement stand for.
 
 use crate::error::{Failure, Result, bad_query, unsupported};
-use crate::syntax::names::{DEFAULT_PATH, schemas};
+use crate::parse::names::{DEFAULT_PATH, schemas};
 use crate::table::{Content, Table};
 use crate::view::View;
 use datafusion::common::TableReference;

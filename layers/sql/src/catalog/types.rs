@@ -1,7 +1,7 @@
 //! The parser of type names.
 
 use crate::error::{Result, bad_query, sqlstate};
-use crate::syntax::type_among;
+use crate::parse::type_among;
 use datafusion::sql::sqlparser::ast::{Expr, SelectItem};
 use ebla_pgtypes::objects::Catalog;
 use ebla_schema::Type;
@@ -17,7 +17,7 @@ pub(super) fn parse_type(name: &str, catalog: &Catalog) -> ebla_pgtypes::Result<
 
 /// The name is parsed within a statement, so that it has the grammar and the limits of one.
 fn target_of_cast(name: &str, catalog: &Catalog) -> Result<Type> {
-    if let [statement] = &crate::syntax::parse(&format!("SELECT CAST(NULL AS {name}\n)"))?[..]
+    if let [statement] = &crate::parse::parse(&format!("SELECT CAST(NULL AS {name}\n)"))?[..]
         && let Some(query) = statement.command.query()
         && let Some(select) = query.body.as_select()
         && let [SelectItem::UnnamedExpr(Expr::Cast { data_type, .. })] = &select.projection[..]

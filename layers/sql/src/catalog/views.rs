@@ -3,8 +3,8 @@
 use super::constraints::CLASSES;
 use super::facts::{Facts, facts};
 use crate::error::Result;
-use crate::syntax::walk::{Node, edit};
-use crate::syntax::{folded, references, rename_type, select, table_factor, unqualified};
+use crate::parse::walk::{Node, edit};
+use crate::parse::{folded, references, rename_type, select, table_factor, unqualified};
 use crate::view::{Inputs, View};
 use datafusion::sql::sqlparser::ast::{
     Expr, Ident, ObjectName, Query, SelectItem, Spanned as _, TableAlias, TableFactor,

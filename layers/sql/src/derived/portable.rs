@@ -5,8 +5,8 @@
 
 use crate::derived::totals::Total;
 use crate::optimizer::trees::contains;
-use crate::syntax::unqualified;
-use crate::syntax::walk::visit_expressions;
+use crate::parse::unqualified;
+use crate::parse::walk::visit_expressions;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{
     self, BinaryOperator, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Query,

@@ -5,9 +5,9 @@ use super::materialized::Materialized;
 use crate::binder::Purpose;
 use crate::error::{Result, bad_query, failure, refuse_if, unsupported};
 use crate::limits::INDEX_COLUMNS_MAX;
+use crate::parse::{folded, table_name};
 use crate::run::Run;
 use crate::settings::StoredStyle;
-use crate::syntax::{folded, table_name};
 use crate::table::{Table, no_column};
 use crate::write::definitions::{is_finalized, is_taken, rename_columns};
 use datafusion::sql::sqlparser::ast::{

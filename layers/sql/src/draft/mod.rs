@@ -16,11 +16,11 @@ mod temporary;
 
 use crate::catalog::record::set_definition;
 use crate::error::Result;
+use crate::parse::definitions::OnCommit;
 use crate::read::Reading;
 use crate::rules::Rules;
 use crate::run::Run;
 use crate::settings::LOCK_TIMEOUT;
-use crate::syntax::definitions::OnCommit;
 use crate::table::Table;
 use crate::write::changes::Changes;
 use bytes::Bytes;

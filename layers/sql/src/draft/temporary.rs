@@ -4,8 +4,8 @@
 //! Only one session sees its rows, so they need no atomic write. They are stored after the commit of the other tables.
 
 use crate::error::Result;
+use crate::parse::definitions::OnCommit;
 use crate::run::draft::Draft;
-use crate::syntax::definitions::OnCommit;
 use crate::write::changes::Changes;
 use ebla_client::{Client, v1};
 use std::sync::Arc;

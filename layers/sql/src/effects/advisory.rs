@@ -3,9 +3,9 @@
 use super::Actor;
 use crate::error::{Result, failure, unsupported};
 use crate::locks::{Locks, Request};
+use crate::parse::locking::Wait;
 use crate::run::system_tables::create_system_table;
 use crate::settings::LOCK_TIMEOUT;
-use crate::syntax::locking::Wait;
 use bytes::Bytes;
 use ebla_client::Reason;
 use ebla_client::v1::LockMode;

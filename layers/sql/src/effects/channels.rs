@@ -1,7 +1,7 @@
 //! `LISTEN` and `NOTIFY`. A channel is the room of its name. Requests take effect after their transaction commits.
 //! Their rights are checked at once, because a commit cannot be undone.
 
-pub(crate) use crate::syntax::ChannelRequest as Request;
+pub(crate) use crate::parse::ChannelRequest as Request;
 
 use crate::error::{Result, bad_query, failure};
 use crate::governor::lock;

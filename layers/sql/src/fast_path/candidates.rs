@@ -2,9 +2,9 @@
 
 use crate::catalog;
 use crate::limits::{FAST_KEYS_MAX, FAST_TEXT_BYTES};
-use crate::syntax::walk::visit_expressions;
-use crate::syntax::writes::{Action, Write};
-use crate::syntax::{Command, Statement, table_name};
+use crate::parse::walk::visit_expressions;
+use crate::parse::writes::{Action, Write};
+use crate::parse::{Command, Statement, table_name};
 use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast::{
     self, Expr, GroupByExpr, ObjectName, Query, SetExpr, TableFactor, TableWithJoins, Visit,

@@ -2,8 +2,8 @@
 
 use crate::error::{Result, bad_query, refuse_if};
 use crate::fragment::layout::HIDDEN;
-use crate::syntax::walk::{Node, edit};
-use crate::syntax::{bare, folded, references, rename_type, select, string_of, unqualified};
+use crate::parse::walk::{Node, edit};
+use crate::parse::{bare, folded, references, rename_type, select, string_of, unqualified};
 use crate::table::no_column;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
@@ -15,7 +15,7 @@ use ebla_schema::{Column, Type};
 const NEXT_VALUE: &str = "nextval('";
 
 pub(crate) fn parse(text: &str) -> Result<Expr> {
-    if let [statement] = &crate::syntax::parse(&format!("SELECT {text}"))?[..]
+    if let [statement] = &crate::parse::parse(&format!("SELECT {text}"))?[..]
         && let Some(query) = statement.command.query()
         && let Some([SelectItem::UnnamedExpr(expr)]) =
             query.body.as_select().map(|select| &select.projection[..])

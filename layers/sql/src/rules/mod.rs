@@ -18,7 +18,7 @@ mod generated;
 pub(crate) mod sequence;
 mod violation;
 
-pub(crate) use crate::syntax::definitions::{Action, Actions, Deferral, Index};
+pub(crate) use crate::parse::definitions::{Action, Actions, Deferral, Index};
 pub(crate) use constraint::{Constraint, ForeignKey, Referrer, Rule, Target};
 
 use crate::catalog::record::set_definition;

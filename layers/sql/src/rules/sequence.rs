@@ -1,8 +1,8 @@
 //! The settings and the row of a sequence. As in PostgreSQL, it is a relation with one row.
 
 use crate::error::{Result, bad_query};
-use crate::syntax::definitions::SequenceOption;
-use crate::syntax::type_of;
+use crate::parse::definitions::SequenceOption;
+use crate::parse::type_of;
 use bytes::Bytes;
 use ebla_schema::{Schema, Type};
 use serde::{Deserialize, Serialize};

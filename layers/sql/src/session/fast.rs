@@ -10,10 +10,10 @@ use crate::governor::statement::Idle;
 use crate::limits::{
     FAST_PARAMETER_BYTES, FAST_ROWS_MAX, FAST_STATEMENTS_MAX, RECENT_KEYS_MAX, SCHEMA_PROBE_TIMEOUT,
 };
+use crate::parse::Statement;
 use crate::prepared::Prepared;
 use crate::run::Run;
 use crate::settings::{BOUNDED, FAST_PATH, PARTIAL, PUSHDOWN};
-use crate::syntax::Statement;
 use ebla_client::Hlc;
 use ebla_pgtypes::Context;
 use ebla_schema::Type;

@@ -5,8 +5,8 @@
 
 use super::Session;
 use crate::limits::SCHEMA_PROBE_TIMEOUT;
+use crate::parse::{Command, Grouping, table_name};
 use crate::settings::PARTIAL;
-use crate::syntax::{Command, Grouping, table_name};
 use crate::transaction::Block;
 use crate::write::definitions::is_finalized;
 use datafusion::sql::sqlparser::ast::ObjectName;

@@ -1,7 +1,7 @@
 //! `search_path`. All tables are in `public`, so a path only decides whether their names need that prefix.
 
 use super::{SEARCH_PATH, Settings};
-use crate::syntax::names::{DEFAULT_PATH, Path};
+use crate::parse::names::{DEFAULT_PATH, Path};
 use ebla_pgtypes::objects::names::Namespace;
 
 const PUBLIC: &str = "public";

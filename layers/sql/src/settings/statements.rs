@@ -4,7 +4,7 @@ use super::known::known;
 use super::{ISOLATION, READ_ONLY, SEARCH_PATH, Shared};
 use crate::answer::Answer;
 use crate::error::{Failure, Result, bad_query, unsupported};
-use crate::syntax::{folded, parts, string_of};
+use crate::parse::{folded, parts, string_of};
 use datafusion::sql::sqlparser::ast::{
     ContextModifier, DateTimeField, Expr, Ident, Interval, Reset, Set, SetSessionAuthorizationParamKind,
     TransactionAccessMode, TransactionMode, UnaryOperator, Value,

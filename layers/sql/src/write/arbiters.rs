@@ -2,10 +2,10 @@
 
 use super::target::Edit;
 use crate::error::{Result, bad_query, refuse_if};
+use crate::parse::folded;
+use crate::parse::writes::ConflictTarget;
 use crate::rules::Rule;
 use crate::rules::expressions::Printer;
-use crate::syntax::folded;
-use crate::syntax::writes::ConflictTarget;
 use crate::table::Table;
 use bytes::Bytes;
 use ebla_kernel::constraint::Claim;

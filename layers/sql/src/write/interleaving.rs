@@ -6,9 +6,9 @@
 use super::insert::{Insert, values_of};
 use super::statement::{Kind, Write};
 use crate::error::Result;
+use crate::parse::unqualified;
+use crate::parse::walk::visit_expressions;
 use crate::rules::expressions::{first_argument, named_relation, parse_default};
-use crate::syntax::unqualified;
-use crate::syntax::walk::visit_expressions;
 use crate::table::Table;
 use datafusion::sql::sqlparser::ast::{Expr, Value, Visit};
 use std::collections::{BTreeSet, HashMap};

@@ -7,11 +7,11 @@ use super::target::Target;
 use crate::binder::Purpose;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::fragment::layout::{KEY_BYTES, STORED};
+use crate::parse::walk::visit_expressions;
+use crate::parse::writes::{self, Action};
+use crate::parse::{folded, is_default, own, references, select, table_factor, table_name, unqualified};
 use crate::rules::expressions;
 use crate::run::{Relation, Run};
-use crate::syntax::walk::visit_expressions;
-use crate::syntax::writes::{self, Action};
-use crate::syntax::{folded, is_default, own, references, select, table_factor, table_name, unqualified};
 use crate::table::{Content, Table};
 use bytes::Bytes;
 use datafusion::sql::sqlparser::ast::{

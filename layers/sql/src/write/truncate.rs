@@ -4,10 +4,10 @@ use super::changes::Changes;
 use super::definitions::sequences;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::locks::Locker;
+use crate::parse::definitions::SequenceOption;
+use crate::parse::table_name;
 use crate::run::{Relation, Run};
 use crate::settings::LOCK_TIMEOUT;
-use crate::syntax::definitions::SequenceOption;
-use crate::syntax::table_name;
 use datafusion::sql::sqlparser::ast::{CascadeOption, Truncate, TruncateIdentityOption};
 
 /// Waits for the transactions that write the tables, and keeps later ones out.

@@ -5,10 +5,10 @@ use super::check_distinct;
 use crate::derived::index::Index;
 use crate::effects::sequences::settings;
 use crate::error::{Result, unsupported};
+use crate::parse::definitions::{ColumnChange, Included, NewConstraint, NewRule, SequenceOption};
 use crate::rules::expressions::parse;
 use crate::rules::{Constraint, Rule};
 use crate::run::{Relation, Run};
-use crate::syntax::definitions::{ColumnChange, Included, NewConstraint, NewRule, SequenceOption};
 use ebla_schema::Column;
 
 impl Alteration {

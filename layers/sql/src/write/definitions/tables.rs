@@ -3,8 +3,8 @@
 use super::{check_column_name, check_distinct, invalid};
 use crate::engine::Engine;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::parse::{folded, type_among};
 use crate::run::Run;
-use crate::syntax::{folded, type_among};
 use crate::table::no_column;
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, SqlOption, Value};
 use ebla_client::v1;

@@ -2,7 +2,7 @@
 
 use super::{Action, Actions, Deferral, Index, NewConstraint, NewRule, Syntax, name};
 use crate::error::{Result, bad_query, refuse_if};
-use crate::syntax::commands::{eat, enclosed, expect, expected, is_next};
+use crate::parse::commands::{eat, enclosed, expect, expected, is_next};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 

@@ -132,10 +132,10 @@ mod tests {
     fn each_lock_has_its_mode() {
         let sql = "SELECT (TABLE t FOR KEY SHARE) AS select FROM a, b FOR SHARE FOR NO KEY UPDATE OF a, b";
         let modes = |clauses: &Clauses, sql: &str| -> Vec<_> {
-            let query = crate::syntax::parse_stored(sql).unwrap().unwrap();
+            let query = crate::parse::parse_stored(sql).unwrap().unwrap();
             clauses.within(&query).1.into_iter().map(|lock| (lock.mode, lock.name.len())).collect()
         };
-        let (clauses, weak) = (&crate::syntax::parse(sql).unwrap()[0].clauses, (LockMode::NoKeyUpdate, 1));
+        let (clauses, weak) = (&crate::parse::parse(sql).unwrap()[0].clauses, (LockMode::NoKeyUpdate, 1));
         assert_eq!(modes(clauses, sql), [(LockMode::Share, 0), weak, weak, (LockMode::KeyShare, 0)]);
         assert_eq!(modes(&NO_CLAUSES, r#"SELECT 1 FROM t FOR SHARE OF "".t"#), [(LockMode::Share, 1)]);
     }

@@ -2,7 +2,7 @@
 
 use super::{SequenceOption, Syntax};
 use crate::error::{Failure, Result, bad_query};
-use crate::syntax::commands::{eat, expected};
+use crate::parse::commands::{eat, expected};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use ebla_pgtypes::Context;

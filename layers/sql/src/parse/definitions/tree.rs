@@ -1,7 +1,7 @@
 //! Parsed definitions. A name that is a string is folded.
 
 use super::{Actions, Deferral, Index};
-use crate::syntax::references::table_names;
+use crate::parse::references::table_names;
 use datafusion::sql::sqlparser::ast::{
     CreateIndex, CreateView, DataType, DropBehavior, Expr, Ident, ObjectName, ObjectType, Query, SqlOption,
 };

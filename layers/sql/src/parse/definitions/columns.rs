@@ -2,8 +2,8 @@
 
 use super::{ColumnChange, NewColumn, NewConstraint, NewRule, Syntax, name};
 use crate::error::{Result, bad_query, refuse_if};
-use crate::syntax::commands::{eat, expect, expected, is_next};
-use crate::syntax::{type_of, unqualified};
+use crate::parse::commands::{eat, expect, expected, is_next};
+use crate::parse::{type_of, unqualified};
 use datafusion::sql::sqlparser::ast::DataType;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;

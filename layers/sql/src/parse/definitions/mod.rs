@@ -291,7 +291,7 @@ mod tests {
             start in select(&STARTS[..]),
             words in prop::collection::vec(select(WORDS.split(';').collect::<Vec<_>>()), 0..7),
         ) {
-            if let Err(error) = crate::syntax::parse(&format!("{start} {}", words.join(" "))) {
+            if let Err(error) = crate::parse::parse(&format!("{start} {}", words.join(" "))) {
                 prop_assert!(error.fact(crate::error::SQLSTATE).is_some());
             }
         }

@@ -2,8 +2,8 @@
 
 use super::{Ddl, EnumChange, Syntax, name};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::syntax::commands::{eat, enclosed, expect, expected};
-use crate::syntax::string_of;
+use crate::parse::commands::{eat, enclosed, expect, expected};
+use crate::parse::string_of;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use ebla_pgtypes::limits::NAME_BYTES_MAX;
