@@ -1,8 +1,8 @@
 //! The result of a statement.
 
-use crate::arrays::{Row, rows};
 use crate::effects::activity::Activity;
 use crate::error::{Failure, Result};
+use crate::expr::arrays::{Row, rows};
 use crate::governor::memory::Charge;
 use crate::governor::statement::{Idle, Running};
 use crate::governor::threads::blocking_if;

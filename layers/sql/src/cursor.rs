@@ -1,9 +1,9 @@
 //! A cursor is the answer of a query that is read in steps. It stores no rows, so it moves only forward.
 
 use crate::answer::Answer;
-use crate::arrays::Row;
 use crate::catalog::facts::{Facts, facts};
 use crate::error::unsupported;
+use crate::expr::arrays::Row;
 use crate::governor::lock;
 use crate::parse::commands::{BACKWARD, Declaration, Motion};
 use ebla_client::Error;

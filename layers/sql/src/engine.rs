@@ -3,9 +3,9 @@
 use crate::effects::activity::Activities;
 use crate::effects::sequences::Queues;
 use crate::error::Result;
+use crate::expr::functions::OPTIONS;
 use crate::fast_path::plans::Plans;
 use crate::fast_path::tables::Tables;
-use crate::functions::OPTIONS;
 use crate::governor::memory::{Account, StatementPool};
 use crate::governor::slots::Slots;
 use crate::governor::{self, checkpoints, threads};
@@ -136,7 +136,7 @@ impl Engine {
                 1
             };
             let mut analyzer = Analyzer::new();
-            analyzer.rules.insert(0, Arc::new(crate::functions::FlattenChains));
+            analyzer.rules.insert(0, Arc::new(crate::expr::functions::FlattenChains));
             SessionStateBuilder::new()
                 .with_analyzer_rules(analyzer.rules)
                 .with_config(config.with_target_partitions(partitions.max(1)))

@@ -1,6 +1,6 @@
 //! Makes the physical plans of our own operators.
 
-use crate::sets::ProjectSet;
+use crate::expr::sets::ProjectSet;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session;
 use datafusion::common::Result;
@@ -56,7 +56,7 @@ impl ExtensionPlanner for Extensions {
             let arguments = node.expressions().into_iter().map(physical).collect::<Result<_>>()?;
             Ok(set.physical(Arc::clone(&inputs[0]), arguments))
         };
-        let plan = match node.as_any().downcast_ref::<crate::subqueries::Node>() {
+        let plan = match node.as_any().downcast_ref::<crate::expr::subplans::node::Node>() {
             Some(node) => Some(node.physical(inputs, session, Arc::clone(&self.0))),
             None => node.as_any().downcast_ref().map(project),
         };

@@ -13,6 +13,7 @@
 //! | `limits.rs`, `error.rs`, `traversal.rs` | every bound with its reason; errors; visits expressions and plans |
 //! | `governor/` | bounds the time, the CPU share and the memory of all stages |
 //! | `parse/` | turns text into statements |
+//! | `expr/` | values, and expressions with PostgreSQL's types |
 //! | `catalog/` | tables, views and settings as plain data; `pg_catalog` |
 //! | `run/` | fetches relations, executes plans, and reads and locks rows |
 //! | `write/` | changes rows and definitions, and commits them |
@@ -23,25 +24,19 @@
 //! | `rules/`, `draft/` | constraints, defaults and sequences; the tables that a transaction has changed |
 //! | `effects/` | `nextval`, advisory locks, notifications and `pg_stat_activity` |
 //! | `locks.rs` | the row locks of a transaction |
-//! | `prepared.rs`, `parameters.rs` | types before execution; parameters |
+//! | `prepared.rs` | types before execution |
 //! | `fast_path/` | statements on a few rows, without the optimizer |
 //! | `answer.rs` | the rows of a statement |
-//! | `typed/`, `functions/` | expressions with PostgreSQL's types; vectorized kernels and DataFusion's functions |
-//! | `aggregates/`, `sets/`, `extensions.rs` | aggregate and window functions; set-returning functions; plans our operators |
+//! | `extensions.rs` | plans our operators |
 //! | `binder/` | its logical plan |
 //! | `subqueries/`, `optimizer/` | subqueries as operators; the rules that rewrite a plan |
 //! | `pushdown.rs`, `pages.rs` | moves aggregates and top rows to the leaders; pages |
 //! | `table.rs`, `view.rs` | tables; views |
 //! | `read/`, `fragment/` | scans; what runs at a leader |
 //! | `derived/` | indexes, materialized views and migrations |
-//! | `arrays.rs`, `builder.rs`, `text.rs` | values as Arrow arrays, and as PostgreSQL's text |
-//! | `json_forms.rs` | values and names of types in JSON results |
 
-mod aggregates;
 mod answer;
-mod arrays;
 mod binder;
-mod builder;
 mod catalog;
 mod cursor;
 mod derived;
@@ -49,17 +44,15 @@ mod draft;
 mod effects;
 mod engine;
 mod error;
+mod expr;
 mod extensions;
 mod fast_path;
 mod fragment;
-mod functions;
 mod governor;
-pub mod json_forms;
 pub mod limits;
 mod locks;
 mod optimizer;
 mod pages;
-mod parameters;
 mod parse;
 mod prepared;
 mod pushdown;
@@ -67,19 +60,15 @@ mod read;
 mod rules;
 mod run;
 mod session;
-mod sets;
 mod settings;
 mod subqueries;
 mod table;
-pub mod text;
 mod transaction;
 mod traversal;
-mod typed;
 mod view;
 mod write;
 
 pub use answer::Answer;
-pub use arrays::Row;
 pub use catalog::outline::{ForeignKey, Outline};
 pub use cursor::Cursor;
 pub use derived::migration;
@@ -87,6 +76,8 @@ pub use derived::opener::Sinks;
 pub use draft::redo::recover_commits;
 pub use engine::Engine;
 pub use error::{SQLSTATE, sqlstate};
+pub use expr::arrays::Row;
+pub use expr::{json_forms, text};
 pub use fragment::FRAGMENTS;
 pub use governor::threads::blocking_if;
 pub use parse::commands::{Declaration, Motion};

@@ -7,9 +7,9 @@ use crate::answer::Answer;
 use crate::binder::Planned;
 use crate::binder::source::Source;
 use crate::error::{Result, bad_query, failure};
+use crate::expr::trees::any_node;
 use crate::fragment::layout::KEY_BYTES;
 use crate::limits::{PAGE_POSITIONS_MAX, PAGE_ROWS_MAX};
-use crate::optimizer::trees::any_node;
 use crate::pushdown::sorted_scan;
 use crate::read::Reading;
 use crate::read::ranges::key_order;
@@ -195,7 +195,9 @@ fn break_ties(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
             LogicalPlan::Sort(mut sort) => {
                 for column in sort.input.schema().iter().filter(|_| !is_seeded("TiesDropped")) {
                     let key = match column.1.data_type() {
-                        DataType::Map(..) => crate::functions::FUNCTIONS["to_text"].call(vec![column.into()]),
+                        DataType::Map(..) => {
+                            crate::expr::functions::FUNCTIONS["to_text"].call(vec![column.into()])
+                        }
                         _ => column.into(),
                     };
                     sort.expr.push(key.sort(true, false));

@@ -3,9 +3,9 @@
 use crate::answer::Answer;
 use crate::binder::Purpose;
 use crate::error::{Result, unsupported};
+use crate::expr::parameters::Parameters;
 use crate::fast_path::candidates;
 use crate::fast_path::lookup::Lookup;
-use crate::parameters::Parameters;
 use crate::parse::definitions::Ddl;
 use crate::parse::{Command, Setting, Statement};
 use crate::run::Run;

@@ -1,14 +1,14 @@
 //! Moves partial aggregates and top rows into the fragments of an optimized plan. The engine itself hands filters,
 //! projections and limits to a scan.
 
-use crate::aggregates::Partial;
+use crate::expr::aggregates::Partial;
+use crate::expr::subplans::parameter::has_parameter;
+use crate::expr::trees::{columns, substitute};
 use crate::fragment::{Order, Term};
 use crate::limits::PUSHDOWN_NODES_MAX;
 use crate::optimizer::effects::lazy_condition;
-use crate::optimizer::trees::{columns, substitute};
 use crate::read::ranges::key_order;
 use crate::read::{Decided, Reading, Scan, Top};
-use crate::subqueries::has_parameter;
 use crate::traversal::{Tree as _, transform_up_with_subqueries};
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::common::tree_node::{Transformed, TransformedResult as _};

@@ -2,12 +2,12 @@
 
 use super::containers::has_field;
 use super::scope::Allows;
-use super::{Binder, constructs, nodes};
-use crate::aggregates;
+use super::{Binder, nodes};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::expr::typed::routine::Action;
+use crate::expr::typed::{Bound, Typed};
+use crate::expr::{aggregates, constructs};
 use crate::parse::{VARIADIC, folded, is_lacking_type, parts};
-use crate::typed::routine::Action;
-use crate::typed::{Bound, Typed};
 use datafusion::sql::sqlparser::ast::{
     self, BinaryOperator, Function, FunctionArg, FunctionArgExpr, FunctionArgOperator, FunctionArguments,
     ObjectName,

@@ -1,10 +1,11 @@
 //! `CASE`, `COALESCE`, `NULLIF`, `GREATEST` and `LEAST`.
 
 use super::scope::Allows;
-use super::{Binder, constructs, nodes};
+use super::{Binder, nodes};
 use crate::error::{Result, refuse_if};
-use crate::functions::FUNCTIONS;
-use crate::typed::Typed;
+use crate::expr::constructs;
+use crate::expr::functions::FUNCTIONS;
+use crate::expr::typed::Typed;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, CaseWhen};
 use ebla_schema::Datum;

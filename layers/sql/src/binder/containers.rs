@@ -1,12 +1,13 @@
 //! Arrays, rows, fields and subscripts.
 
 use super::scope::{ambiguous, no_column, refuse_call_as_field};
-use super::{Binder, Item, constructs, nodes};
+use super::{Binder, Item, nodes};
 use crate::error::{Failure, Result, bad_query, refuse_if, too_complex, unsupported};
-use crate::functions::FUNCTIONS;
+use crate::expr::constructs;
+use crate::expr::functions::FUNCTIONS;
+use crate::expr::typed::Typed;
 use crate::limits::COLUMNS_MAX;
 use crate::parse::{bare, folded, parts};
-use crate::typed::Typed;
 use datafusion::logical_expr::lit;
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{

@@ -5,9 +5,9 @@ use super::literals::signed_number;
 use super::names::function_of;
 use super::nodes::{self, boolean, not_if};
 use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
+use crate::expr::typed::Typed;
 use crate::limits::EXPRESSIONS_MAX;
 use crate::parse::{SYMMETRIC, folded, is_default, parts, unqualified};
-use crate::typed::Typed;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, CastKind, CeilFloorKind, DateTimeField, Expr as Syntax, FunctionArg, FunctionArgExpr,

@@ -1,11 +1,12 @@
 //! What Ebla offers beyond PostgreSQL: DataFusion's other functions, and `->` on text.
 
-use super::{Binder, constructs, nodes};
-use crate::arrays::{data_type, kind_of};
+use super::{Binder, nodes};
 use crate::error::{Result, bad_query, refuse_if};
-use crate::functions::{FUNCTIONS, OPTIONS};
-use crate::optimizer::trees::cast_if_needed;
-use crate::typed::Typed;
+use crate::expr::arrays::{data_type, kind_of};
+use crate::expr::constructs;
+use crate::expr::functions::{FUNCTIONS, OPTIONS};
+use crate::expr::trees::cast_if_needed;
+use crate::expr::typed::Typed;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;

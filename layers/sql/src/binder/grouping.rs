@@ -3,13 +3,13 @@
 use super::scope::{Scope, find};
 use super::select::Targets;
 use super::{Binder, nodes};
-use crate::aggregates::representative;
 use crate::error::{Result, bad_query, too_complex, unsupported};
+use crate::expr::aggregates::representative;
+use crate::expr::trees;
+use crate::expr::typed::{Bound, Typed};
 use crate::limits::GROUPING_SETS_MAX;
-use crate::optimizer::trees;
 use crate::parse::{DISTINCT, bare, folded};
 use crate::traversal::Tree as _;
-use crate::typed::{Bound, Typed};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchemaRef};
 use datafusion::functions_aggregate::expr_fn::count;

@@ -4,7 +4,7 @@ use super::from::Input;
 use super::scope::{Allows, Lockable, Scope, find, no_column};
 use super::{Binder, Item, nodes};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::optimizer::trees::{self, connect};
+use crate::expr::trees::{self, connect};
 use crate::parse::unqualified;
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, lit};
 use datafusion::sql::sqlparser::ast::{JoinConstraint, JoinOperator, TableWithJoins};

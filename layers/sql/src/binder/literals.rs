@@ -1,14 +1,13 @@
 //! Constants, parameters, casts and assignments.
 
-use super::{Binder, constructs, nodes};
-use crate::arrays::{batch, datums};
+use super::{Binder, nodes};
 use crate::catalog::enums;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::functions::physical;
-use crate::optimizer::trees;
-use crate::parameters;
+use crate::expr::arrays::{batch, datums};
+use crate::expr::functions::physical;
+use crate::expr::typed::Typed;
+use crate::expr::{constructs, parameters, trees};
 use crate::parse::{bare, string_of, type_among, type_of, unqualified, user_type};
-use crate::typed::Typed;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, lit};
@@ -237,7 +236,7 @@ impl Binder<'_> {
 
     /// Converts values to their common type. They keep a modifier only if all have it.
     pub(super) fn unify(&self, values: Vec<Typed>, construct: &str) -> Result<Vec<Typed>> {
-        let are_numbers = crate::json_forms::are_numbers(&values);
+        let are_numbers = crate::expr::json_forms::are_numbers(&values);
         let mut values = self.lenient_unify(values, construct)?;
         if values.windows(2).any(|pair| pair[0].modifier != pair[1].modifier) {
             values.iter_mut().for_each(|value| value.modifier = None);

@@ -18,13 +18,11 @@
 //! | `calls.rs`, `windows.rs` | calls of functions; aggregate and window calls |
 //! | `extensions.rs`, `pg_proc.txt` | functions that only DataFusion has; the names of PostgreSQL's |
 //! | `released_types.rs`, `released_calls.rs`, `released_clauses.rs` | what release 0.3.0 accepted beyond PostgreSQL |
-//! | `constructs.rs` | computes the constructs that are no listed function |
 //! | `nodes.rs`, `source.rs` | builds and inspects DataFusion's nodes; the table of a scan |
 
 mod calls;
 mod changes;
 mod conditionals;
-pub(crate) mod constructs;
 mod containers;
 mod expressions;
 mod extensions;
@@ -51,20 +49,20 @@ mod table_functions;
 mod windows;
 mod with;
 
-use crate::aggregates::Order;
-use crate::arrays::Row;
 use crate::catalog::SessionObjects;
 use crate::catalog::resolved::{Relation, Resolved};
 use crate::error::{Result, bad_query, refuse_if, too_complex};
+use crate::expr::aggregates::Order;
+use crate::expr::arrays::Row;
+use crate::expr::parameters::Parameters;
+use crate::expr::trees;
+use crate::expr::typed::{Typed, Typer};
 use crate::governor::{scratch, sizes};
 use crate::limits::{COPIES_MAX, PLAN_NODES_MAX};
-use crate::optimizer::trees;
-use crate::parameters::Parameters;
 use crate::parse::{Clauses, growth, references};
 use crate::settings::{LENIENT, Settings};
 use crate::table::Table;
 use crate::traversal::apply_with_subqueries;
-use crate::typed::{Typed, Typer};
 use crate::view::Inputs;
 use datafusion::common::TableReference;
 use datafusion::common::tree_node::TreeNodeRecursion;

@@ -1,10 +1,10 @@
 //! Builds and inspects DataFusion's nodes. Its own builder would resolve names and coerce types again.
 
 use crate::error::Result;
+use crate::expr::trees::{columns, contains, depth, subquery_of};
+use crate::expr::typed::Typed;
 use crate::limits::MERGED_DEPTH_MAX;
-use crate::optimizer::trees::{columns, contains, depth, subquery_of};
 use crate::traversal::{Tree as _, apply_expressions};
-use crate::typed::Typed;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, ScalarValue, Spans};
 use datafusion::logical_expr::{Case, Expr, LogicalPlan, Projection, Subquery, lit};

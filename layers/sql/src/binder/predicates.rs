@@ -1,13 +1,14 @@
 //! `IN`, `ANY`, `ALL`, tests for NULL, and comparisons of rows.
 
+use super::Binder;
 use super::nodes::{self, boolean};
-use super::{Binder, constructs};
 use crate::error::{Result, bad_query, refuse_if, too_complex};
+use crate::expr::constructs;
+use crate::expr::trees::connect;
+use crate::expr::typed::Typed;
 use crate::governor::scratch;
 use crate::limits::ORDERED_FIELDS_MAX;
-use crate::optimizer::trees::connect;
 use crate::parse::bare;
-use crate::typed::Typed;
 use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
 use datafusion::sql::sqlparser::ast;
 use ebla_pgtypes::containers::with_dimensions;

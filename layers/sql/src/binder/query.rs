@@ -3,11 +3,11 @@
 use super::released_clauses::match_names;
 use super::scope::{Allows, Scope};
 use super::{Binder, Item, Rows, filled, nodes};
-use crate::arrays::field;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::optimizer::trees;
+use crate::expr::arrays::field;
+use crate::expr::trees;
+use crate::expr::typed::Typed;
 use crate::parse::is_default;
-use crate::typed::Typed;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::DFSchema;
 use datafusion::functions_aggregate::expr_fn::{max, min};

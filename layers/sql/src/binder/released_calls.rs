@@ -3,8 +3,8 @@
 use super::released_types::is_textual;
 use super::{Binder, nodes};
 use crate::error::Result;
+use crate::expr::typed::{Bound, Typed};
 use crate::settings::LENIENT;
-use crate::typed::{Bound, Typed};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Expr;
 use ebla_pgtypes::objects::vectors;

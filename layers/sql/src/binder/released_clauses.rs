@@ -3,9 +3,9 @@
 use super::from::Input;
 use super::scope::{Allows, Scope, find, no_column, seen};
 use super::{Binder, Item, Rows, nodes};
-use crate::aggregates::Order;
 use crate::error::{Result, refuse_if, unsupported};
-use crate::optimizer::trees::{self, connect};
+use crate::expr::aggregates::Order;
+use crate::expr::trees::{self, connect};
 use crate::parse::{bare, unqualified};
 use datafusion::logical_expr::LogicalPlanBuilder;
 use datafusion::sql::sqlparser::ast::BinaryOperator::{Gt, GtEq, Lt, LtEq};

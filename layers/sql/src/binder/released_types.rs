@@ -3,7 +3,7 @@
 use super::{Binder, nodes};
 use crate::catalog::resolved::tables;
 use crate::error::Result;
-use crate::typed::Typed;
+use crate::expr::typed::Typed;
 use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
 use ebla_pgtypes::types::base;
 use ebla_pgtypes::{Coercion, Function, common_type, input};

@@ -1,10 +1,10 @@
 //! What a name in an expression refers to.
 
 use super::{Binder, Item, nodes};
-use crate::aggregates::Window;
-use crate::arrays::field;
 use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
-use crate::typed::{Bound, Typed};
+use crate::expr::aggregates::Window;
+use crate::expr::arrays::field;
+use crate::expr::typed::{Bound, Typed};
 use datafusion::common::TableReference;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::Query;

@@ -7,11 +7,11 @@ use super::subqueries::as_filter;
 use super::windows::compute_keys;
 use super::{Binder, Item, Rows, nodes};
 use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
+use crate::expr::trees;
+use crate::expr::typed::Bound;
 use crate::limits::COLUMNS_MAX;
-use crate::optimizer::trees;
 use crate::parse::locking::Lock;
 use crate::parse::{folded, parts};
-use crate::typed::Bound;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{
     self, OrderByExpr, Select, SelectFlavor, SelectItem, SelectItemQualifiedWildcardKind,

@@ -1,7 +1,7 @@
 //! Common tables whose uses must see the same rows. Each is evaluated at most once in a statement.
 
 use crate::error::Result;
-use crate::optimizer::trees::{self, any_node, has_expr};
+use crate::expr::trees::{self, any_node, has_expr};
 use crate::traversal::{Tree as _, apply_with_subqueries, transform_up_with_subqueries};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::{

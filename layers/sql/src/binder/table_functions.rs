@@ -3,14 +3,14 @@
 use super::calls::{Called, function_name};
 use super::from::Input;
 use super::scope::{Allows, Range, Scope};
-use super::{Binder, Item, constructs, nodes};
+use super::{Binder, Item, nodes};
 use crate::catalog::resolved::Relation;
 use crate::error::{Result, bad_query, refuse_if};
-use crate::optimizer::trees::{self, localized};
+use crate::expr::trees::{self, localized};
+use crate::expr::typed::{Bound, Typed};
+use crate::expr::{constructs, sets};
 use crate::parse::references::SEARCH;
 use crate::parse::{bare, folded, type_of};
-use crate::sets;
-use crate::typed::{Bound, Typed};
 use datafusion::logical_expr::{Expr, LogicalPlan, ident};
 use datafusion::sql::sqlparser::ast::{
     self, DataType, FunctionArg, FunctionArgExpr, Ident, ObjectName, TableAlias,

@@ -1,15 +1,15 @@
-//! The syntax of aggregate and window calls, and where they may stand. `aggregates/` gives them their meaning.
+//! The syntax of aggregate and window calls, and where they may stand. `expr/aggregates/` gives them their meaning.
 
 use super::calls::has_aggregate_clauses;
 use super::order::direction;
 use super::scope::Allows;
 use super::{Binder, nodes};
-use crate::aggregates::{self, AggregateCall, FrameBound, Order, Window};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::optimizer::trees;
+use crate::expr::aggregates::{self, AggregateCall, FrameBound, Order, Window};
+use crate::expr::trees;
+use crate::expr::typed::Typed;
 use crate::parse::{Exclusion, folded};
 use crate::traversal::Tree as _;
-use crate::typed::Typed;
 use datafusion::common::tree_node::Transformed;
 use datafusion::functions_aggregate::grouping::grouping_udaf;
 use datafusion::logical_expr::{self, Expr, LogicalPlan, WindowFrameUnits, ident};
@@ -78,7 +78,7 @@ impl Binder<'_> {
             refuse_if(has_aggregate_clauses(syntax) || call.arguments.is_empty(), "this form of grouping()")?;
             Typed::new(grouping_udaf().call(inputs(&call).cloned().collect()), Type::Integer)
         } else {
-            let gives_numbers = crate::json_forms::gives_numbers(&call.name, &call.arguments);
+            let gives_numbers = crate::expr::json_forms::gives_numbers(&call.name, &call.arguments);
             call.arguments = self.lenient_arguments(&call.name, call.arguments);
             let bind = match (&*call.name, &call.arguments[..]) {
                 ("array_agg", [Typed { kind: Type::Array(_), .. }])

@@ -2,8 +2,8 @@
 
 use super::lossless::{Lossless, ROUNDED, is_nested, is_timestamp, takes_any};
 use super::rekey::Rekey;
-use crate::arrays::Row;
-use crate::text::DEFAULTS;
+use crate::expr::arrays::Row;
+use crate::expr::text::DEFAULTS;
 use ebla_client::v1;
 use ebla_feed::Entry;
 use ebla_kernel::limits::VALUE_BYTES_MAX;

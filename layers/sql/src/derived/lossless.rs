@@ -1,7 +1,7 @@
 //! Gives a value another type without loss, or fails. A value that the new type accepts as it is stays as a direct
 //! write would store it. Errors never quote a value.
 
-use crate::text::DEFAULTS;
+use crate::expr::text::DEFAULTS;
 use ebla_pgtypes::types::array_of;
 use ebla_pgtypes::{cast, input};
 use ebla_schema::{Datum, Fields, Schema, Type, members, object};

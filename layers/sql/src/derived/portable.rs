@@ -4,7 +4,7 @@
 //! groups and aggregates plain columns, and its conditions only compare them with plain constants.
 
 use crate::derived::totals::Total;
-use crate::optimizer::trees::contains;
+use crate::expr::trees::contains;
 use crate::parse::unqualified;
 use crate::parse::walk::visit_expressions;
 use datafusion::logical_expr::Expr;

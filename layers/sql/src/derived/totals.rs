@@ -5,10 +5,10 @@
 //! first limb 0 of each such column, then limb 1, and so on. Even limbs lead away from the point to the left, and
 //! odd limbs to the right.
 
-use crate::aggregates::own_aggregate;
-use crate::arrays::{Row, kind_of};
 use crate::error::{Result, overflow, refuse_if, unsupported};
-use crate::text::DEFAULTS;
+use crate::expr::aggregates::own_aggregate;
+use crate::expr::arrays::{Row, kind_of};
+use crate::expr::text::DEFAULTS;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::{Expr, cast, lit, when};
 use ebla_feed::Group;

@@ -2,12 +2,12 @@
 
 use super::require;
 use crate::error::Result;
-use crate::functions::physical;
+use crate::expr::functions::physical;
+use crate::expr::trees::contains;
+use crate::expr::typed::routine::Routine;
 use crate::governor::checkpoint;
 use crate::optimizer::effects::{lazy_condition, lazy_value};
-use crate::optimizer::trees::contains;
 use crate::traversal::Tree as _;
-use crate::typed::routine::Routine;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Case, Expr, Operator};

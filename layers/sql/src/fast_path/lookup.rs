@@ -1,17 +1,17 @@
 //! A read of plain columns by key, or of the first rows of a key range, needs no plan.
 
 use super::{gives_up, require};
-use crate::arrays::Row;
 use crate::catalog::load::names_relations;
 use crate::error::Result;
+use crate::expr::arrays::Row;
+use crate::expr::parameters;
+use crate::expr::typed::Typed;
 use crate::fragment::decoder::Decoder;
 use crate::limits::FAST_ROWS_MAX;
-use crate::parameters;
 use crate::parse::{bare, folded, is_default, select, table_factor};
 use crate::read::conditions::Comparison;
 use crate::read::ranges::pattern_range;
 use crate::table::Table;
-use crate::typed::Typed;
 use datafusion::logical_expr::Operator;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, LimitClause, OrderBy, OrderByKind, OrderBySort, Query, SelectItem, TableFactor,

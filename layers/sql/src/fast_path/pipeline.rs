@@ -3,10 +3,10 @@
 use super::expressions::{Compiled, condition, value};
 use super::fetch::Fetch;
 use super::{FastPath, gives_up, require};
-use crate::arrays::{Row, batch, rows};
 use crate::binder::source::Source;
-use crate::builder::array;
 use crate::error::Result;
+use crate::expr::arrays::{Row, batch, rows};
+use crate::expr::builder::array;
 use crate::fragment::decoder::{Counts, Decoder, Records};
 use crate::governor::{checkpoint, sizes};
 use crate::limits::{FAST_MEMORY_BYTES, FAST_ROWS_MAX, INLINE_VALUE_BYTES};

@@ -1,11 +1,11 @@
 //! Rows, messages, points and wide rows as Arrow batches.
 
 use super::layout::{Family, Layout, Origin};
-use crate::arrays::batch;
-use crate::builder::Builder;
 use crate::error::{Result, failure, unsupported};
+use crate::expr::arrays::batch;
+use crate::expr::builder::Builder;
+use crate::expr::text::DEFAULTS;
 use crate::limits::BATCH_ELEMENTS_MAX;
-use crate::text::DEFAULTS;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Schema as ArrowSchema, SchemaRef};
 use ebla_client::{Reason, v1};

@@ -1,6 +1,6 @@
 //! The columns of each shape of table, and where they come from.
 
-use crate::arrays::field;
+use crate::expr::arrays::field;
 use datafusion::arrow::datatypes::{DataType, Field};
 use ebla_schema::{Column, Schema, Type};
 use serde::{Deserialize, Serialize};

@@ -21,8 +21,8 @@ pub(crate) use program::Program;
 pub(crate) use reducer::Reducer;
 pub(crate) use term::Term;
 
-use crate::aggregates::Partial;
 use crate::error::{Failure, Result};
+use crate::expr::aggregates::Partial;
 use crate::governor::memory::Account;
 use crate::governor::{Activity, Until};
 use crate::limits::{

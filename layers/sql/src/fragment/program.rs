@@ -2,8 +2,8 @@
 
 use super::decoder::{Counts, Decoder, Records};
 use super::{Fragment, Term};
-use crate::arrays::batch;
 use crate::error::{Result, unsupported};
+use crate::expr::arrays::batch;
 use crate::optimizer::effects::{lazy_condition, lazy_value};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Field, Schema as ArrowSchema, SchemaRef};

@@ -1,10 +1,10 @@
 //! A listed function, a cast or a sort key within a fragment. A leader checks its types again.
 
 use super::Term;
-use crate::arrays::DIGITS_MAX;
-use crate::binder::constructs;
-use crate::typed::routine::{Action, Routine};
-use crate::typed::settings::depends_on_style;
+use crate::expr::arrays::DIGITS_MAX;
+use crate::expr::constructs;
+use crate::expr::typed::routine::{Action, Routine};
+use crate::expr::typed::settings::depends_on_style;
 use ebla_pgtypes::{Body, Context, Style, Volatility, coercion, resolve};
 use ebla_schema::Type;
 use serde::{Deserialize, Serialize};

@@ -2,9 +2,9 @@
 //! server needs neither a parser nor a planner.
 
 use super::routine::WireRoutine;
-use crate::functions::FUNCTIONS;
+use crate::expr::functions::FUNCTIONS;
+use crate::expr::typed::routine::Routine;
 use crate::limits::{FRAGMENT_LITERAL_BYTES_MAX, FRAGMENT_OPERATIONS_MAX, FRAGMENT_TYPE_BYTES_MAX};
-use crate::typed::routine::Routine;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, Like, Operator, binary_expr, cast, ident, lit};

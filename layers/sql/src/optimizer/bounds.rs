@@ -1,7 +1,7 @@
 //! Avoids the shapes that DataFusion plans in cubic or exponential time, without a checkpoint.
 
-use super::trees::{contains, depth, filter, has_expr, rewrite_exprs, size};
-use crate::functions::packed_keys;
+use crate::expr::functions::packed_keys;
+use crate::expr::trees::{contains, depth, filter, has_expr, rewrite_exprs, size};
 use crate::limits::{COPIED_NODES_MAX, FACTORS_MAX, MERGED_DEPTH_MAX, SORT_KEYS_MAX};
 use crate::traversal::{Tree as _, map_expressions};
 use datafusion::arrow::datatypes::DataType;

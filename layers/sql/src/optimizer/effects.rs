@@ -3,10 +3,10 @@
 //! DataFusion evaluates both operands of `AND` and `OR` for a whole batch. Only `CASE` skips rows, so
 //! `x <> 0 AND 1 / x > 0` becomes a `CASE`.
 
-use super::trees::{any_node, contains, filter, has_expr, rewrite_exprs, size};
+use crate::expr::trees::{any_node, contains, filter, has_expr, rewrite_exprs, size};
+use crate::expr::typed::routine::{Action, Routine};
 use crate::limits::COPIED_NODES_MAX;
 use crate::traversal::{Tree as _, map_expressions};
-use crate::typed::routine::{Action, Routine};
 use datafusion::common::tree_node::{Transformed, TransformedResult as _};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::utils::split_binary_owned;

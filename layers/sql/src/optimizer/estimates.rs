@@ -1,8 +1,8 @@
 //! The sizes of plans, roughly. Only the rows of tables and their primary keys are known.
 
 use crate::binder::source::Source;
+use crate::expr::subplans::node::Node;
 use crate::read::ranges::key_ranges;
-use crate::subqueries::Node;
 use crate::table::Table;
 use datafusion::common::JoinType;
 use datafusion::logical_expr::{Expr, LogicalPlan, MaterializedCtePlan, Operator};

@@ -3,11 +3,12 @@
 use super::bounds::may_replace;
 use super::effects::{has_call, may_fail};
 use super::simplify::{never_holds, simplified};
-use super::trees::{columns, contains, filter, has_effect, is_on, substitute};
 use crate::binder::source::Source;
+use crate::expr::subplans::node::Node;
+use crate::expr::subplans::parameter::has_parameter;
+use crate::expr::trees::{columns, contains, filter, has_effect, is_on, substitute};
 use crate::fragment::Term;
 use crate::governor::{checkpoint, scratch, sizes};
-use crate::subqueries::{Node, has_parameter};
 use crate::traversal::Tree as _;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, DFSchemaRef, HashSet, Result};

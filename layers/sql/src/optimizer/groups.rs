@@ -1,6 +1,6 @@
 //! Rewrites `DISTINCT` and aggregates.
 
-use super::trees::{any_node, columns};
+use crate::expr::trees::{any_node, columns};
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::functions_aggregate::count::{count, count_udaf};

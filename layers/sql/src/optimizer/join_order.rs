@@ -3,7 +3,7 @@
 use super::estimates::{SELECTIVITY, base_rows, key_values, rows};
 use super::filters::arranged;
 use super::joins::equal_to;
-use super::trees::{equality, is_on, join};
+use crate::expr::trees::{equality, is_on, join};
 use crate::governor::checkpoint;
 use datafusion::common::{JoinType, Result, internal_err};
 use datafusion::logical_expr::{Expr, LogicalPlan};

@@ -5,7 +5,9 @@ use super::estimates::rows;
 use super::filters::{self, arranged, settle};
 use super::join_order::{joined, ordered};
 use super::simplify::rejects_nulls;
-use super::trees::{columns, conditions, conjunction, connect, equality, is_on, project, replace, size};
+use crate::expr::trees::{
+    columns, conditions, conjunction, connect, equality, is_on, project, replace, size,
+};
 use crate::governor::checkpoint;
 use crate::limits::{COPIED_NODES_MAX, DERIVED_CONDITIONS_MAX};
 use datafusion::common::{DFSchema, JoinType, Result};

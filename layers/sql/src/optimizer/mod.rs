@@ -9,7 +9,6 @@
 //! | `pruning.rs` | limits, and subqueries whose results are not needed |
 //! | `sequence.rs` | keeps the order of subqueries and of `UNION ALL`; corrects that of joins |
 //! | `bounds.rs` | avoids shapes that take too long to plan |
-//! | `trees.rs` | searches, rewrites and builds plans |
 //!
 //! These rules of DataFusion are left out, besides those that serve only files or exact statistics:
 //!
@@ -32,12 +31,13 @@ mod joins;
 mod pruning;
 mod sequence;
 pub(crate) mod simplify;
-pub(crate) mod trees;
 
 pub(crate) use sequence::must_be_serial;
 
-use crate::functions::is_abbreviated;
-use crate::subqueries::{Node, add_caches, row_by_row};
+use crate::expr::functions::is_abbreviated;
+use crate::expr::subplans::node::Node;
+use crate::expr::trees::{any_node, has_expr, rewrite_exprs};
+use crate::subqueries::{add_caches, row_by_row};
 use crate::traversal::Tree as _;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _};
 use datafusion::common::{DFSchema, Result};
@@ -45,7 +45,6 @@ use datafusion::logical_expr::{Expr, LogicalPlan, lit, when};
 use datafusion::optimizer::{self as logical, OptimizerConfig, OptimizerRule};
 use datafusion::physical_optimizer::{self as physical, PhysicalOptimizerRule};
 use std::sync::Arc;
-use trees::{any_node, has_expr, rewrite_exprs};
 
 pub(crate) fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
     vec![

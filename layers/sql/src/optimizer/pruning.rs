@@ -1,10 +1,10 @@
 //! Keeps subqueries from running for rows beyond a limit, and for columns that nothing reads. Calls with effects stay.
 
 use super::bounds::may_replace;
-use super::trees::{
+use crate::expr::subplans::node::Node;
+use crate::expr::trees::{
     columns, filter, has_effect, has_expr, is_on, project, reads_table, runs_effects, substitute,
 };
-use crate::subqueries::Node;
 use crate::traversal::Tree as _;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _};
 use datafusion::common::{Column, Result};

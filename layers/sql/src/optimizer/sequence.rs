@@ -3,7 +3,7 @@
 //! DataFusion drops a sort that no operator requires, and runs the inputs of a union at the same time. It also
 //! derives a wrong order for some joins.
 
-use super::trees::{any_node, reads_table, runs_effects};
+use crate::expr::trees::{any_node, reads_table, runs_effects};
 use crate::extensions::one_partition;
 use crate::traversal::Tree as _;
 use datafusion::common::Result;

@@ -1,6 +1,6 @@
 //! Simplifies conditions.
 
-use super::trees::replace;
+use crate::expr::trees::replace;
 use crate::governor::checkpoint;
 use datafusion::common::{DFSchema, DFSchemaRef, Result, ScalarValue};
 use datafusion::logical_expr::simplify::SimplifyContext;

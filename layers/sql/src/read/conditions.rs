@@ -1,9 +1,9 @@
 //! What conditions say about single columns. More rows may meet the result than the conditions, and never fewer.
 
 use super::operands::{compared, converted};
-use crate::arrays::datums;
+use crate::expr::arrays::datums;
+use crate::expr::typed::routine::{Action, Routine};
 use crate::limits::{COMPARED_BYTES_MAX, COMPARISONS_MAX, RANGES_MAX};
-use crate::typed::routine::{Action, Routine};
 use datafusion::logical_expr::{BinaryExpr, Expr, Like, Operator};
 use ebla_pgtypes::Value;
 use ebla_schema::{Column, Datum};

@@ -1,8 +1,8 @@
 //! Finds the column within a sort key, a cast or `date_trunc`, and turns a bound of the result into bounds of the column.
 
 use super::conditions::Comparison;
-use crate::arrays::kind_of;
-use crate::typed::routine::{Action, Routine};
+use crate::expr::arrays::kind_of;
+use crate::expr::typed::routine::{Action, Routine};
 use datafusion::logical_expr::{Expr, Operator};
 use ebla_pgtypes::time::{DAY, HOUR, MINUTE, SECOND};
 use ebla_pgtypes::{Context, Value, cast};

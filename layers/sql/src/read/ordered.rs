@@ -9,7 +9,7 @@ use super::operands::sorted_column;
 use super::piece::{Job, Output};
 use super::seeks::{Nans, Seek, not_nulls, nulls};
 use super::{Scan, Top};
-use crate::arrays::{bytes, rows};
+use crate::expr::arrays::{bytes, rows};
 use crate::fragment::decoder::{Counts, Records};
 use crate::fragment::layout::KEY_BYTES;
 use crate::fragment::{Fragment, Program, Term};

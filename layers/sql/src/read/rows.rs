@@ -3,10 +3,10 @@
 use super::piece::{Job, Output, Outputs, Piece, count};
 use super::ranges::key_ranges;
 use super::{Scan, computed, indexed, shapes, unique};
-use crate::arrays::{Row, batch};
-use crate::builder::array;
 use crate::catalog::record::was_empty;
 use crate::error::Result;
+use crate::expr::arrays::{Row, batch};
+use crate::expr::builder::array;
 use crate::governor::memory::Charge;
 use crate::governor::{memory, sizes};
 use crate::limits::{BATCH_ROWS, FRAGMENT_HELD_BYTES, PIECES_AGGREGATING, PIECES_AHEAD};

@@ -44,7 +44,10 @@ impl Key {
     pub(super) fn new<'a>(names: &[String], values: impl Iterator<Item = (&'a Datum<'a>, &'a Type)>) -> Self {
         let values: Vec<_> = values
             .map(|(value, kind)| {
-                crate::text::output(value, kind).ok().filter(|_| !value.is_null()).unwrap_or("null".into())
+                crate::expr::text::output(value, kind)
+                    .ok()
+                    .filter(|_| !value.is_null())
+                    .unwrap_or("null".into())
             })
             .collect();
         Self(format!("({})=({:.1000})", names.join(", "), values.join(", ")))

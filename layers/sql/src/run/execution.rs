@@ -1,13 +1,13 @@
 //! Optimizes and executes the plans of a statement. A plan reads with the [`Reading`] that the run has when the plan starts.
 
 use super::Run;
-use crate::arrays::{Row, rows};
 use crate::error::Result;
+use crate::expr::arrays::{Row, rows};
+use crate::expr::trees::any_node;
 use crate::extensions::physical_planner;
 use crate::fast_path::pipeline;
 use crate::governor::batching::Batching;
 use crate::governor::guard::guarded;
-use crate::optimizer::trees::any_node;
 use crate::pushdown::{push_down, sees_order};
 use crate::read::{AnyOrder, Reading, guard_limits, point};
 use crate::table::Content;

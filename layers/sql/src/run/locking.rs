@@ -3,18 +3,18 @@
 //! As in PostgreSQL, only the locked scans see the new versions. All other scans stay at the snapshot.
 
 use super::Run;
-use crate::arrays::{self, Row, bytes};
 use crate::binder::locking::{LockingQuery, RowMark, VERSION};
 use crate::binder::source::Source;
 use crate::error::{Result, changed, failed, unsupported};
+use crate::expr::arrays::{self, Row, bytes};
+use crate::expr::trees::{one_row, project, runs_effects};
+use crate::expr::typed::Typed;
 use crate::limits::{BATCH_ROWS, CANDIDATES_GROWTH, CANDIDATES_SPARE};
 use crate::locks::{Granted, Locker, Request, Wait};
-use crate::optimizer::trees::{one_row, project, runs_effects};
 use crate::read::{Reading, wire_row};
 use crate::settings::LOCK_TIMEOUT;
 use crate::table::{Content, Table};
 use crate::traversal::Tree as _;
-use crate::typed::Typed;
 use bytes::Bytes;
 use datafusion::common::TableReference;
 use datafusion::common::tree_node::Transformed;

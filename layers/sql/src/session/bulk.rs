@@ -3,9 +3,9 @@
 use super::Session;
 use crate::answer::Answer;
 use crate::error::{CONFLICT, Result, changed};
+use crate::expr::parameters::Parameters;
 use crate::limits::DEFINITION_TRIES;
 use crate::locks::Locker;
-use crate::parameters::Parameters;
 use crate::parse::copy::{CopyOptions, scan};
 use crate::parse::definitions::Ddl;
 use crate::parse::{Command, Statement, table_name};

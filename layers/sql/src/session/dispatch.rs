@@ -6,10 +6,10 @@
 use super::Session;
 use crate::answer::Answer;
 use crate::error::{DEADLOCK, Result, panicked, unsupported};
+use crate::expr::parameters::Parameters;
 use crate::governor::scratch;
 use crate::governor::statement::{Idle, Terms};
 use crate::locks::Locker;
-use crate::parameters::Parameters;
 use crate::parse::{Command, Control, Setting, Statement};
 use crate::prepared::Prepared;
 use crate::run::caller::Status;

@@ -2,9 +2,9 @@
 
 use super::Session;
 use crate::answer::Answer;
-use crate::arrays::Row;
 use crate::error::{bad_query, sqlstate};
-use crate::parameters::{from_json_forms, hint, widened};
+use crate::expr::arrays::Row;
+use crate::expr::parameters::{from_json_forms, hint, widened};
 use crate::parse::Statement;
 use crate::prepared::Prepared;
 use crate::read::Confinement;

@@ -1,8 +1,8 @@
 //! Computes the value of a subquery for each row. The subplan runs once for equal arguments.
 
 use super::exec::{Batches, Running, values};
-use super::node::Test;
 use crate::error::failed;
+use crate::expr::subplans::node::Test;
 use crate::limits::SUBQUERY_RESULT_BYTES;
 use datafusion::arrow::array::{Array as _, ArrayRef, RecordBatch};
 use datafusion::arrow::row::{RowConverter, Rows, SortField};

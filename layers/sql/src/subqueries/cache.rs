@@ -5,9 +5,9 @@
 
 use super::apply::encode;
 use super::exec::{Batches, Running, evaluate};
-use super::node::Step;
-use super::parameter::with_values;
 use crate::binder::source::Source;
+use crate::expr::subplans::node::Step;
+use crate::expr::subplans::parameter::with_values;
 use crate::limits::ROWS_PER_RANGE;
 use crate::optimizer::simplify::simplified;
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
@@ -124,7 +124,7 @@ impl Running {
 
     /// The hash of the current values, unless one is NULL.
     fn wanted(&self) -> Result<Option<u64>> {
-        let row = crate::arrays::batch(&Arc::new(Schema::empty()), Vec::new(), 1)?;
+        let row = crate::expr::arrays::batch(&Arc::new(Schema::empty()), Vec::new(), 1)?;
         Ok(hashes(&evaluate(self.exec.exprs.iter().skip(1).step_by(2), &row)?)?.pop().map(|(hash, _)| hash))
     }
 

@@ -1,8 +1,8 @@
 //! Finds the parts of a subplan that give the same rows in every run.
 
-use super::node::{Node, Step};
-use super::parameter::has_parameter;
-use crate::optimizer::trees::{any_node, equality, filter, has_expr, reads_work_table};
+use crate::expr::subplans::node::{Node, Step};
+use crate::expr::subplans::parameter::has_parameter;
+use crate::expr::trees::{any_node, equality, filter, has_expr, reads_work_table};
 use crate::traversal::Tree as _;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _};

@@ -4,9 +4,9 @@ use super::apply::{Memo, apply};
 use super::cache::{Cache, cached};
 use super::caching::Dependencies;
 use super::lateral::{lateral, slice};
-use super::node::{Node, Step};
-use super::recursion::Seen;
 use super::row_by_row::{rows_of_values, single_rows};
+use crate::expr::subplans::node::{Node, Step};
+use crate::expr::subplans::recursion::Seen;
 use crate::extensions::{Storage, one_partition};
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
 use datafusion::arrow::compute::filter_record_batch;
@@ -95,7 +95,7 @@ impl Running {
     }
 
     pub(super) fn output(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
-        Ok(crate::arrays::batch(&self.exec.schema(), columns, rows)?)
+        Ok(crate::expr::arrays::batch(&self.exec.schema(), columns, rows)?)
     }
 }
 

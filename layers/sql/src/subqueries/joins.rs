@@ -7,13 +7,13 @@
 //! | aggregates without `GROUP BY`, any other value, any other `EXISTS` | left join to the rows, grouped by the keys |
 
 use super::lowering::Lowering;
-use super::node::{Node, Test};
-use super::parameter::is_correlated;
-use crate::optimizer::effects::may_fail;
-use crate::optimizer::trees::{
+use crate::expr::subplans::node::{Node, Test};
+use crate::expr::subplans::parameter::is_correlated;
+use crate::expr::trees::{
     any_node, columns, conditions, equality, filter, has_expr, has_subquery, is_on, is_sorted, join,
     localized, project, reads_table, runs_effects, substitute,
 };
+use crate::optimizer::effects::may_fail;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::cast::as_int64_array;
 use datafusion::common::{DFSchema, JoinType, Result, ScalarValue};

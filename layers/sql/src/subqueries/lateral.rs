@@ -2,8 +2,8 @@
 
 use super::exec::{Batches, Running, values};
 use crate::error::failed;
+use crate::expr::trees::runs_effects;
 use crate::limits::SUBQUERY_RESULT_BYTES;
-use crate::optimizer::trees::runs_effects;
 use datafusion::arrow::array::{RecordBatch, new_null_array};
 use datafusion::arrow::compute::concat_batches;
 use datafusion::common::{Result, ScalarValue, internal_err};

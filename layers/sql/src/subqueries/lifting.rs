@@ -3,9 +3,9 @@
 //! A subquery runs only for the rows whose evaluation reaches it. Its *guard* is the conditions for that.
 
 use super::lowering::Lowering;
-use super::node::{Node, Step, Test};
-use super::parameter::parameterized;
-use crate::optimizer::trees::{columns, conjunction, has_subquery, project, subquery_of};
+use crate::expr::subplans::node::{Node, Step, Test};
+use crate::expr::subplans::parameter::parameterized;
+use crate::expr::trees::{columns, conjunction, has_subquery, project, subquery_of};
 use crate::traversal::Tree as _;
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;

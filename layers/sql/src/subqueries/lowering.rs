@@ -1,12 +1,12 @@
 //! Takes the subqueries out of each kind of node. Those of its inputs and of its subqueries are gone by then.
 
-use super::node::{Node, Step};
-use super::parameter::{correlated, parameterized, refers_to};
-use crate::limits::PLAIN_LIMIT_MAX;
-use crate::optimizer::trees::{
+use crate::expr::subplans::node::{Node, Step};
+use crate::expr::subplans::parameter::{correlated, parameterized, refers_to};
+use crate::expr::trees::{
     columns, conditions, conjunction, contains, filter, has_effect, has_expr, has_subquery, join, one_row,
     project, rewrite_exprs, subquery_of,
 };
+use crate::limits::PLAIN_LIMIT_MAX;
 use crate::traversal::Tree as _;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;

@@ -7,12 +7,10 @@
 //! |---|---|
 //! | `lowering.rs`, `lifting.rs` | takes the subqueries out of each kind of node; out of an expression |
 //! | `joins.rs` | the shapes that become joins |
-//! | `parameter.rs` | outer references and parameters |
-//! | `node.rs`, `exec.rs` | the operators in a logical and in a physical plan |
 //! | `apply.rs`, `lateral.rs` | runs a subplan for a value; for rows |
 //! | `caching.rs`, `cache.rs` | finds the parts of a subplan that never change; keeps their rows |
-//! | `recursion.rs` | drops the repeated rows of a recursive `UNION` |
 //! | `row_by_row.rs` | gives functions with effects one row at a time |
+//! | `exec.rs` | the operators of subqueries in a physical plan |
 
 mod apply;
 mod cache;
@@ -22,14 +20,9 @@ mod joins;
 mod lateral;
 mod lifting;
 mod lowering;
-mod node;
-mod parameter;
-pub(crate) mod recursion;
 mod row_by_row;
 
 pub(crate) use caching::add_caches;
-pub(crate) use node::Node;
-pub(crate) use parameter::has_parameter;
 pub(crate) use row_by_row::row_by_row;
 
 use crate::error::Result;

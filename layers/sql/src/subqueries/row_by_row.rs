@@ -4,8 +4,8 @@
 //! one row. Its plan is serial, and filters, projections and limits pass each row on before they ask for another.
 
 use super::exec::{Batches, Running, evaluate};
-use super::node::{Node, Step};
-use crate::optimizer::trees::{has_effect, has_expr, one_row, runs_effects};
+use crate::expr::subplans::node::{Node, Step};
+use crate::expr::trees::{has_effect, has_expr, one_row, runs_effects};
 use crate::traversal::Tree as _;
 use datafusion::arrow::array::UInt64Array;
 use datafusion::arrow::compute::take_arrays;

@@ -1,14 +1,14 @@
 //! The values of defaults. One that only draws from a sequence fetches the values of a batch at once.
 
 use super::batches;
-use crate::arrays::Row;
 use crate::binder::Purpose;
 use crate::error::{Result, unsupported};
+use crate::expr::arrays::Row;
+use crate::expr::text::DEFAULTS;
 use crate::parse::{own, select};
 use crate::rules::expressions::{parse_default, sequence_of};
 use crate::run::Run;
 use crate::table::Table;
-use crate::text::DEFAULTS;
 use datafusion::sql::sqlparser::ast::{Query, SelectItem, SetExpr};
 use datafusion::sql::sqlparser::parser::Parser;
 use ebla_pgtypes::{Value, Volatility, cast};

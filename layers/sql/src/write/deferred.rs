@@ -1,6 +1,6 @@
 //! The checks of foreign keys that a transaction has deferred.
 
-use crate::arrays::Row;
+use crate::expr::arrays::Row;
 use crate::rules::{Action, Deferral};
 use crate::table::Table;
 use bytes::Bytes;

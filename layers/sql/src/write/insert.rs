@@ -3,9 +3,9 @@
 use super::arbiters::Arbiters;
 use super::statement::Assignments;
 use super::{batches, defaults};
-use crate::arrays::Row;
 use crate::binder::{Planned, Purpose, miscounted};
 use crate::error::Result;
+use crate::expr::arrays::Row;
 use crate::parse::is_default;
 use crate::rules::expressions;
 use crate::run::Run;

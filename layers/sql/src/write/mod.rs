@@ -48,9 +48,9 @@ pub(crate) use statement::Write;
 pub(crate) use with::Parts;
 
 use crate::answer::Answer;
-use crate::arrays::{Row, rows};
 use crate::binder::{Planned, Purpose};
 use crate::error::{Result, changed, refuse_if};
+use crate::expr::arrays::{Row, rows};
 use crate::governor::sizes;
 use crate::limits::{BATCH_ROWS, SCHEMA_PROBE_TIMEOUT};
 use crate::read::Reading;

@@ -3,9 +3,9 @@
 use super::Write;
 use super::changes::Changes;
 use crate::answer::Answer;
-use crate::arrays::Row;
 use crate::binder::Purpose;
 use crate::error::{Result, refuse_if, unsupported};
+use crate::expr::arrays::Row;
 use crate::parse::references::table_names;
 use crate::parse::writes::{self, Compound};
 use crate::parse::{Command, folded, own, unqualified};

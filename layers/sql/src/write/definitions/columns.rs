@@ -55,7 +55,9 @@ async fn default_text(run: &mut Run, expr: &Expr, column: &Column) -> Result<Opt
             (_, Type::Char) => format!("{text}::bpchar"),
             // The output of a nested array is JSON, which a cast cannot read.
             _ if column.is_rectangular => text,
-            _ => format!("{}::{}", quote_literal(&crate::text::output(&value, &kind)?), sql_name(&kind)),
+            _ => {
+                format!("{}::{}", quote_literal(&crate::expr::text::output(&value, &kind)?), sql_name(&kind))
+            }
         }));
     }
     match run.describe(&defaults::values(&text)?, Purpose::Insert(std::slice::from_ref(column))).await {

@@ -1,0 +1,22 @@
+//! Values, and the expressions and operators that plans are made of. Nothing here knows a table.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `arrays.rs`, `builder.rs` | reads Arrow arrays; builds them |
+//! | `text.rs`, `json_forms.rs`, `parameters.rs` | values as PostgreSQL's text; in JSON results; as parameters |
+//! | `typed/`, `constructs.rs` | expressions with PostgreSQL's types; the constructs that are no listed function |
+//! | `functions/`, `aggregates/`, `sets/` | scalar functions on arrays; aggregate and window functions; set-returning functions |
+//! | `subplans/`, `trees.rs` | the nodes and parameters of subqueries; searches, rewrites and builds plans |
+
+pub(crate) mod aggregates;
+pub(crate) mod arrays;
+pub(crate) mod builder;
+pub(crate) mod constructs;
+pub(crate) mod functions;
+pub mod json_forms;
+pub(crate) mod parameters;
+pub(crate) mod sets;
+pub(crate) mod subplans;
+pub mod text;
+pub(crate) mod trees;
+pub(crate) mod typed;

@@ -1,0 +1,198 @@
+//! The parameters of a statement. Their values become constants of its plan, and are never parsed as SQL.
+
+pub(crate) use crate::parse::index_of;
+
+use super::text::{array, output, unquoted};
+use crate::error::{Result, bad_query};
+use crate::limits::{HINT_DIMENSIONS_MAX, INLINE_TEXT_BYTES};
+use crate::parse::Clauses;
+use datafusion::sql::sqlparser::ast::{Expr, Value};
+use ebla_pgtypes::containers::{dimension_count, literal_dimensions, with_dimensions};
+use ebla_pgtypes::types::{array_of, named};
+use ebla_pgtypes::{Context, Style, common_type, input};
+use ebla_schema::{Datum, Type};
+use serde_json::value::RawValue;
+use std::sync::Arc;
+
+/// What every query of a statement is bound with, beside its tree.
+#[derive(Clone, Default)]
+pub(crate) struct Parameters {
+    /// `Unknown` where no use has decided yet.
+    pub(crate) types: Vec<Type>,
+    /// While the statement is described, the types that the values have in the caller's language, or `Unknown`.
+    pub(crate) hints: Vec<Type>,
+    /// Empty while the statement is only described.
+    pub(crate) values: Arc<[Option<String>]>,
+    /// The settings when the statement was prepared. Its literals are read with them, and the values are not.
+    pub(crate) literal_style: Option<Style>,
+    pub(crate) clauses: Clauses,
+}
+
+impl Parameters {
+    /// A value and its type. None while the statement is only described.
+    pub(crate) fn value(&self, index: usize, context: &Context) -> Result<Option<(Datum<'static>, Type)>> {
+        let Some((text, kind)) = self.values.get(index).zip(self.types.get(index)) else { return Ok(None) };
+        let kind = match (kind, text) {
+            (Type::Array(element), Some(text)) if !matches!(**element, Type::Array(_) | Type::Struct(_)) => {
+                with_dimensions((**element).clone(), literal_dimensions(text).max(1))
+            }
+            _ => kind.clone(),
+        };
+        let value = text.as_ref().map_or(Ok(Datum::Null), |text| input(text, &kind, context));
+        let value =
+            value.map_err(|error| bad_query(error.state, format!("parameter ${}: {error}", index + 1)))?;
+        Ok(Some((value, kind)))
+    }
+}
+
+/// Whether all values are valid, and so cheap to read that they need no governor. Those of a get usually are.
+pub(crate) fn are_plainly_valid(types: &[Type], values: &[Option<String>], style: &Style) -> bool {
+    let (context, mut bytes) = (Context { style: style.clone(), ..Context::default() }, 0);
+    types.iter().zip(values).all(|(kind, text)| match (kind, text) {
+        (Type::Text | Type::Varchar, _) | (_, None) => true,
+        (Type::Array(_) | Type::Struct(_) | Type::Json | Type::Jsonb | Type::Jsonpath, _) => false,
+        (_, Some(text)) => {
+            bytes += text.len();
+            bytes <= INLINE_TEXT_BYTES && input(text, kind, &context).is_ok()
+        }
+    })
+}
+
+/// The index of the parameter that `expr` is.
+pub(crate) fn index(expr: &Expr) -> Option<usize> {
+    let Expr::Value(value) = expr else { return None };
+    if let Value::Placeholder(name) = &value.value { index_of(name) } else { None }
+}
+
+/// The hint for a value whose type has this name in a request.
+pub(crate) fn hint(name: &str, value: Option<&str>) -> Result<Type> {
+    let unknown = || bad_query("42704", format!("type {name:?} does not exist: give its name in pg_type"));
+    match name {
+        "" => Ok(Type::Unknown),
+        "auto" => Ok(value.map_or(Type::Unknown, type_of_json)),
+        _ => named(name).ok_or_else(unknown),
+    }
+}
+
+/// A rectangular list of like scalars is an array. Any other list is `jsonb`.
+fn type_of_json(json: &str) -> Type {
+    let mut items = vec![json];
+    for dimensions in 0..=HINT_DIMENSIONS_MAX {
+        if !items.iter().any(|item| item.starts_with(['[', '{'])) {
+            let mut types: Vec<_> = items.into_iter().filter_map(type_of_scalar).collect();
+            types.dedup();
+            return match common_type(&types, "ARRAY") {
+                _ if types.is_empty() && dimensions == 1 => array_of(Type::Text),
+                Ok(Type::Double) if types.contains(&Type::Numeric) || types.contains(&Type::Bigint) => {
+                    with_dimensions(Type::Numeric, dimensions)
+                }
+                Ok(element) if !types.is_empty() => with_dimensions(element, dimensions),
+                _ => Type::Jsonb,
+            };
+        }
+        let lists: Result<Vec<Vec<&RawValue>>, _> = items.into_iter().map(serde_json::from_str).collect();
+        match lists {
+            Ok(lists) if lists.iter().all(|list| list.len() == lists[0].len()) => {
+                items = lists.into_iter().flatten().map(RawValue::get).collect();
+            }
+            _ => break,
+        }
+    }
+    Type::Jsonb
+}
+
+/// A number gets a type that keeps all its digits. None for `null`.
+fn type_of_scalar(json: &str) -> Option<Type> {
+    let digits = |number: &str| {
+        let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
+        mantissa.replace(['-', '.'], "").trim_matches('0').to_owned()
+    };
+    let is_exact = |number: f64| digits(&format!("{number:e}")) == digits(json);
+    Some(match json {
+        "null" => return None,
+        "true" | "false" => Type::Boolean,
+        _ if json.starts_with('"') => Type::Text,
+        // `abs` and a minus sign would overflow for the lowest `integer`.
+        _ if json.parse::<i32>().is_ok_and(|number| number != i32::MIN) => Type::Integer,
+        _ if json.parse::<i64>().is_ok() => Type::Bigint,
+        _ if json.contains(['.', 'e', 'E']) && json.parse::<f64>().is_ok_and(is_exact) => Type::Double,
+        _ => Type::Numeric,
+    })
+}
+
+/// The type for a value in JSON that is too wide or too deep for the type which the statement implies.
+pub(crate) fn widened(implied: &Type, text: &str) -> Option<Type> {
+    match implied {
+        Type::Smallint | Type::Integer if Datum::parse(text, implied).is_none() => {
+            Datum::parse(text, &Type::Bigint).map(|_| Type::Bigint)
+        }
+        Type::Array(element)
+            if !element.is_json() && !element.is_string() && dimension_count(implied) == 1 =>
+        {
+            let json: serde_json::Value = serde_json::from_str(text).ok()?;
+            let depth = std::iter::successors(json.as_array(), |items| items.first()?.as_array()).count();
+            (depth > 1).then(|| with_dimensions((**element).clone(), depth))
+        }
+        _ => None,
+    }
+}
+
+/// Converts values from the form that JSON results have to PostgreSQL's. They differ for `bytea`, signed years and arrays.
+pub(crate) fn from_json_forms(types: &[Type], values: &mut [Option<String>]) -> Result<()> {
+    for ((number, kind), value) in (1..).zip(types).zip(values) {
+        let Some(text) = value else { continue };
+        match kind {
+            Type::Bytea => {
+                let hint =
+                    || format!("parameter ${number} is a bytea: give base64, or \\x and hexadecimal digits");
+                let bytes = Datum::parse(text, kind).ok_or_else(|| bad_query("22P02", hint()))?;
+                *text = output(&bytes, kind)?.into_owned();
+            }
+            // Some languages write whole numbers as `5.0`.
+            Type::Smallint | Type::Integer | Type::Bigint if let Some(number) = Datum::parse(text, kind) => {
+                *text = output(&number, kind)?.into_owned();
+            }
+            Type::Date | Type::Timestamp | Type::Timestamptz
+                if text.starts_with(['-', '+'])
+                    && let Some(time) = Datum::parse(text, kind) =>
+            {
+                *text = output(&time, kind)?.into_owned();
+            }
+            Type::Array(element) if matches!(**element, Type::Array(_) | Type::Struct(_)) => {}
+            Type::Array(element) if let Ok(items) = serde_json::from_str::<Vec<&RawValue>>(text) => {
+                let mut items: Vec<_> = items.iter().map(|item| unquoted(item.get())).collect();
+                for item in items.chunks_mut(1) {
+                    // An element in another form is left to the input function.
+                    _ = from_json_forms(std::slice::from_ref(element), item);
+                }
+                *text = array(items)?;
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_gets_a_type_that_loses_nothing() {
+        for (texts, kind) in [
+            ("0 -2147483647", Type::Integer),
+            ("2147483648 -2147483648", Type::Bigint),
+            ("2.0 -0.0 1e+21 0.30000000000000004", Type::Double),
+            ("9223372036854775808 9007199254740993.0 1e400 1e-400", Type::Numeric),
+            ("[null,1,2.5]", array_of(Type::Double)),
+            ("[9007199254740993,2.5]", array_of(Type::Numeric)),
+            (r#"[] [null] ["[1]"]"#, array_of(Type::Text)),
+            ("[[true],[null]]", with_dimensions(Type::Boolean, 2)),
+            (r#"{} [{}] [1,"a"] [[1],[]] [[1],null] [[]] [[[[[[[1]]]]]]] ["#, Type::Jsonb),
+        ] {
+            for text in texts.split(' ') {
+                assert_eq!(type_of_json(text), kind, "{text}");
+            }
+        }
+    }
+}

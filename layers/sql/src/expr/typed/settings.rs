@@ -1,0 +1,80 @@
+//! Refuses a statement whose expressions would miss the effect of its own `set_config`.
+
+use super::Typed;
+use crate::error::{Result, refuse_if};
+use crate::expr::trees::contains;
+use datafusion::logical_expr::Expr;
+use ebla_pgtypes::SettingUse;
+use ebla_pgtypes::types::category;
+use ebla_schema::{Column, Datum, Type};
+use std::cell::Cell;
+
+/// Expressions use the values that these settings had at the start of their statement.
+const FIXED: [&str; 6] =
+    ["timezone", "datestyle", "intervalstyle", "extra_float_digits", "bytea_output", "search_path"];
+
+/// What the calls and casts of a statement do with settings.
+#[derive(Default)]
+pub(crate) struct SettingUses {
+    /// Whether it calls `current_setting`, and `set_config`.
+    reads: Cell<bool>,
+    pub(super) changes: Cell<bool>,
+    /// Whether it may depend on one of [`FIXED`], and may change one.
+    reads_fixed: Cell<bool>,
+    changes_fixed: Cell<bool>,
+}
+
+impl SettingUses {
+    pub(super) fn note_call(&self, declared: Option<SettingUse>, arguments: &[Typed], result: &Type) {
+        match (declared, arguments) {
+            (Some(SettingUse::Changes), [name, ..]) => {
+                let may_be_fixed = match name.value() {
+                    Some(Datum::Text(name)) => FIXED.contains(&&*name.to_ascii_lowercase()),
+                    // The statement is bound again once its parameters have values.
+                    _ => !contains(&name.expr, |part| matches!(part, Expr::Placeholder(_))),
+                };
+                self.changes.set(true);
+                self.changes_fixed.update(|changes| changes || may_be_fixed);
+            }
+            (Some(SettingUse::Reads), _) => self.reads.set(true),
+            (Some(SettingUse::Depends), _) => self.reads_fixed.set(true),
+            (_, []) => {}
+            (None, _) => self.note_types(arguments.iter().map(|argument| &argument.kind).chain([result])),
+        }
+    }
+
+    /// Notes the types of a call or a cast.
+    pub(super) fn note_types<'a>(&self, types: impl Iterator<Item = &'a Type> + Clone) {
+        self.reads_fixed.update(|reads| reads || depends_on_style(types));
+    }
+
+    /// A `current_setting` may run once for many rows, so a row would not see the change of the row before it.
+    pub(crate) fn check(&self, columns: &[Column], is_one_row: bool) -> Result<()> {
+        if !is_one_row && self.changes.get() {
+            refuse_if(self.reads.get(), "set_config together with current_setting in a query with FROM")?;
+            self.note_types(columns.iter().map(|column| &column.kind).chain([&Type::Text]));
+        }
+        refuse_if(
+            self.reads_fixed.get() && self.changes_fixed.get(),
+            "set_config of the time zone, a style or the search path in a statement that depends on one",
+        )
+    }
+}
+
+/// The time zone matters for `timestamptz`. The other settings matter where a value meets its text.
+pub(crate) fn depends_on_style<'a>(types: impl Iterator<Item = &'a Type> + Clone) -> bool {
+    fn has(kind: &Type, is_wanted: fn(&Type) -> bool) -> bool {
+        match kind {
+            Type::Array(element) => has(element, is_wanted),
+            Type::Struct(fields) | Type::Record(fields) => {
+                fields.iter().any(|field| has(&field.kind, is_wanted))
+            }
+            _ => is_wanted(kind),
+        }
+    }
+    let any = |is_wanted| types.clone().any(|kind| has(kind, is_wanted));
+    any(|kind| *kind == Type::Timestamptz)
+        || any(|kind| {
+            matches!(category(kind), 'D' | 'T') || matches!(kind, Type::Real | Type::Double | Type::Bytea)
+        }) && any(|kind| category(kind) == 'S' || matches!(kind, Type::Json | Type::Jsonb))
+}
