@@ -155,7 +155,7 @@ class Definitions(unittest.TestCase):
                 self.db.execute(f"CREATE MATERIALIZED VIEW refused AS SELECT count(*) FROM zoned {clause}")
 
     def test_a_change_of_the_plans_of_views_raises_their_revision(self):
-        """If the hash changes, raise REVISION in layers/sql/src/derived. Views of 0.3.0 have no hash to compare."""
+        """If the hash changes, raise REVISION in layers/sql/src/catalog/derived. Views of 0.3.0 have no hash to compare."""
         self.create("stamped", "n int, t text, d decimal(6,2), day date, at timestamp")
         query = TOTALS.format("stamped").replace("WHERE", "WHERE at IN ('2026-01-01 12:00+02') AND t LIKE 'a%' AND")
         self.db.execute(f"CREATE MATERIALIZED VIEW stamps AS {query} HAVING sum(n + 1) / 4 > avg(d / 3)")

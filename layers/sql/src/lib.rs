@@ -19,9 +19,9 @@
 //! | `write/` | changes rows and definitions, and commits them |
 //! | `session/` | dispatches the statements of one caller; transactions and prepared statements |
 //! | `engine.rs` | what all statements of a worker share |
-//! | `transaction.rs`, `settings/` | `BEGIN` to `COMMIT`; `SET` and `SHOW` |
+//! | `transaction.rs` | `BEGIN` to `COMMIT` |
 //! | `cursor.rs` | cursors |
-//! | `rules/`, `draft/` | constraints, defaults and sequences; the tables that a transaction has changed |
+//! | `draft/` | the tables that a transaction has changed |
 //! | `effects/` | `nextval`, advisory locks, notifications and `pg_stat_activity` |
 //! | `locks.rs` | the row locks of a transaction |
 //! | `prepared.rs` | types before execution |
@@ -31,15 +31,12 @@
 //! | `binder/` | its logical plan |
 //! | `subqueries/`, `optimizer/` | subqueries as operators; the rules that rewrite a plan |
 //! | `pushdown.rs`, `pages.rs` | moves aggregates and top rows to the leaders; pages |
-//! | `table.rs`, `view.rs` | tables; views |
 //! | `read/`, `fragment/` | scans; what runs at a leader |
-//! | `derived/` | indexes, materialized views and migrations |
 
 mod answer;
 mod binder;
 mod catalog;
 mod cursor;
-mod derived;
 mod draft;
 mod effects;
 mod engine;
@@ -57,22 +54,20 @@ mod parse;
 mod prepared;
 mod pushdown;
 mod read;
-mod rules;
 mod run;
 mod session;
-mod settings;
 mod subqueries;
-mod table;
 mod transaction;
 mod traversal;
-mod view;
 mod write;
 
 pub use answer::Answer;
+pub use catalog::derived::migration;
+pub use catalog::derived::opener::Sinks;
 pub use catalog::outline::{ForeignKey, Outline};
+pub use catalog::rules::enforcer::{CONSTRAINT, CONSTRAINTS};
+pub use catalog::settings::check_default_settings;
 pub use cursor::Cursor;
-pub use derived::migration;
-pub use derived::opener::Sinks;
 pub use draft::redo::recover_commits;
 pub use engine::Engine;
 pub use error::{SQLSTATE, sqlstate};
@@ -85,10 +80,8 @@ pub use parse::copy::{CopyFormat, CopyHeader, CopyOptions};
 pub use parse::{Command, Statement, parse, split};
 pub use prepared::Prepared;
 pub use read::Confinement;
-pub use rules::enforcer::{CONSTRAINT, CONSTRAINTS};
 pub use run::caller::Status;
 pub use session::{Session, TABLE_PARAMETER};
-pub use settings::check_default_settings;
 pub use write::copy::{CopyInput, CopyLine};
 pub use write::definitions::rename_table;
 pub use write::loading::{LoadTarget, RowLinks};

@@ -6,9 +6,9 @@
 use crate::answer::Answer;
 use crate::binder::Planned;
 use crate::binder::source::Source;
+use crate::catalog::layout::KEY_BYTES;
 use crate::error::{Result, bad_query, failure};
 use crate::expr::trees::any_node;
-use crate::fragment::layout::KEY_BYTES;
 use crate::limits::{PAGE_POSITIONS_MAX, PAGE_ROWS_MAX};
 use crate::pushdown::sorted_scan;
 use crate::read::Reading;

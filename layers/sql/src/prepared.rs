@@ -2,6 +2,7 @@
 
 use crate::answer::Answer;
 use crate::binder::Purpose;
+use crate::catalog::settings::LENIENT;
 use crate::error::{Result, unsupported};
 use crate::expr::parameters::Parameters;
 use crate::fast_path::candidates;
@@ -9,7 +10,6 @@ use crate::fast_path::lookup::Lookup;
 use crate::parse::definitions::Ddl;
 use crate::parse::{Command, Setting, Statement};
 use crate::run::Run;
-use crate::settings::LENIENT;
 use crate::write::{Parts, Write};
 use ebla_client::Error;
 use ebla_pgtypes::Style;

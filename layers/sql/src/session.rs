@@ -25,6 +25,10 @@ pub use generated::TABLE_PARAMETER;
 
 use crate::answer::Answer;
 use crate::catalog::long_names;
+use crate::catalog::settings::{
+    AT, BOUNDED, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT, LENIENT, PARTIAL, Settings, TIMEOUT,
+};
+use crate::catalog::table::Table;
 use crate::engine::Engine;
 use crate::error::{Failure, Result, bad_query, unsupported};
 use crate::expr::parameters::{Parameters, are_plainly_valid};
@@ -38,10 +42,6 @@ use crate::prepared::Prepared;
 use crate::read::{Confinement, Reading};
 use crate::run::Run;
 use crate::run::caller::Status;
-use crate::settings::{
-    AT, BOUNDED, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT, LENIENT, PARTIAL, Settings, TIMEOUT,
-};
-use crate::table::Table;
 use crate::transaction::{Block, State, Transaction};
 use crate::write::changes::Progress;
 use crate::write::copy::CopyInput;

@@ -7,6 +7,7 @@
 //! their settings. They have a [`Transaction`] only while they need one.
 
 use crate::answer::Answer;
+use crate::catalog::settings::{Saved, Settings};
 use crate::effects::Mark;
 use crate::effects::channels::Request;
 use crate::error::{Failure, Result, bad_query, failure, refuse_if};
@@ -15,7 +16,6 @@ use crate::locks::Locks;
 use crate::parse::{Command, Control, folded};
 use crate::read::read_set::Reads;
 use crate::run::caller::{Caller, Status};
-use crate::settings::{Saved, Settings};
 use crate::write::changes::Changes;
 use crate::write::memory::WriteMemory;
 use datafusion::sql::sqlparser::ast::{DiscardObject, Ident};

@@ -6,10 +6,10 @@
 use super::containers::row_syntax;
 use super::scope::{Allows, Lockable};
 use super::{Binder, Item, Rows, nodes};
+use crate::catalog::layout::STORED;
 use crate::error::{Result, bad_query, unsupported};
 use crate::expr::trees;
 use crate::expr::typed::Typed;
-use crate::fragment::layout::STORED;
 use crate::parse::{bare, is_default};
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, Select, SelectItem};

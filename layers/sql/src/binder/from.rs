@@ -4,18 +4,18 @@ use super::scope::{Lockable, Range, Scope};
 use super::source::Source;
 use super::table_functions::Expansion;
 use super::{Binder, Environment, Item, Rows};
-use crate::catalog;
+use crate::catalog::derived::materialized::Materialized;
+use crate::catalog::layout::HIDDEN;
 use crate::catalog::resolved::{Relation, find};
-use crate::derived::materialized::Materialized;
+use crate::catalog::settings::PUSHDOWN;
+use crate::catalog::system;
+use crate::catalog::table::Table;
+use crate::catalog::view::View;
 use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
 use crate::expr::arrays::data_type;
 use crate::expr::trees;
-use crate::fragment::layout::HIDDEN;
 use crate::limits::RELATIONS_MAX;
 use crate::parse::{NO_CLAUSES, folded, parts, references};
-use crate::settings::PUSHDOWN;
-use crate::table::Table;
-use crate::view::View;
 use datafusion::common::TableReference;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use datafusion::sql::sqlparser::ast::{ObjectName, TableAlias, TableFactor, TableFunctionArgs};
@@ -163,8 +163,7 @@ impl Binder<'_> {
             return Err(too_complex(format!("{RELATIONS_MAX} tables")));
         }
         let Environment { listed, session, settings, ref context, .. } = *self.env;
-        if let Some(table) =
-            catalog::table(&reference, catalog::Sources { listed, session, settings, context })
+        if let Some(table) = system::table(&reference, system::Sources { listed, session, settings, context })
         {
             range.schema = Some(reference.schema().unwrap_or("pg_catalog").to_owned());
             return self.scan(Arc::new(table), range, alias);
@@ -231,7 +230,7 @@ impl Binder<'_> {
                 self.typer.lists.note(&item.value);
             }
             range.key.extend(key.contains(&column.name.as_str()).then(|| item.value.expr.clone()));
-            if HIDDEN.contains(&column.name.as_str()) || catalog::is_system_column(&table, column) {
+            if HIDDEN.contains(&column.name.as_str()) || system::is_system_column(&table, column) {
                 range.hidden.push(item)
             } else {
                 range.items.push(item)

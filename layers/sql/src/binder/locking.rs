@@ -5,11 +5,11 @@
 use super::scope::{Allows, Lockable, Range, Scope};
 use super::sharing::count_nodes;
 use super::{Binder, Item, Rows, nodes};
+use crate::catalog::layout::KEY_BYTES;
+use crate::catalog::table::{Content, Table};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::expr::trees::reads_work_table;
-use crate::fragment::layout::KEY_BYTES;
 use crate::parse::locking::{Lock, Wait};
-use crate::table::{Content, Table};
 use datafusion::common::TableReference;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::sql::sqlparser::ast::{Distinct, OrderByExpr, Query, Select};

@@ -6,14 +6,14 @@
 
 use super::source::Source;
 use super::{Planned, Purpose, bind_stored};
-use crate::derived::materialized::{Materialized, PORTABLE, REVISION, Stamp};
-use crate::derived::portable::is_portable;
-use crate::derived::totals::Total;
+use crate::catalog::derived::materialized::{Materialized, PORTABLE, REVISION, Stamp};
+use crate::catalog::derived::portable::is_portable;
+use crate::catalog::derived::totals::Total;
+use crate::catalog::layout::HIDDEN;
+use crate::catalog::table::{Content, Table, feed_settings};
 use crate::error::{Result, refuse_if, unsupported};
 use crate::expr::arrays::kind_of;
 use crate::expr::typed::{Typed, Typer};
-use crate::fragment::layout::HIDDEN;
-use crate::table::{Content, Table, feed_settings};
 use crate::traversal::{Tree as _, apply_with_subqueries};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;

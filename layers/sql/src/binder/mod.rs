@@ -49,8 +49,11 @@ mod table_functions;
 mod windows;
 mod with;
 
-use crate::catalog::SessionObjects;
 use crate::catalog::resolved::{Relation, Resolved};
+use crate::catalog::settings::{LENIENT, Settings};
+use crate::catalog::system::SessionObjects;
+use crate::catalog::table::Table;
+use crate::catalog::view::Inputs;
 use crate::error::{Result, bad_query, refuse_if, too_complex};
 use crate::expr::aggregates::Order;
 use crate::expr::arrays::Row;
@@ -60,10 +63,7 @@ use crate::expr::typed::{Typed, Typer};
 use crate::governor::{scratch, sizes};
 use crate::limits::{COPIES_MAX, PLAN_NODES_MAX};
 use crate::parse::{Clauses, growth, references};
-use crate::settings::{LENIENT, Settings};
-use crate::table::Table;
 use crate::traversal::apply_with_subqueries;
-use crate::view::Inputs;
 use datafusion::common::TableReference;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan, ident};
@@ -466,8 +466,8 @@ pub(crate) fn miscounted(columns: &[Column], values: usize) -> crate::error::Fai
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::table::Content;
-    use crate::view::View;
+    use crate::catalog::table::Content;
+    use crate::catalog::view::View;
 
     #[test]
     fn a_query_binds_from_plain_data() {

@@ -2,9 +2,9 @@
 
 use super::released_types::is_textual;
 use super::{Binder, nodes};
+use crate::catalog::settings::LENIENT;
 use crate::error::Result;
 use crate::expr::typed::{Bound, Typed};
-use crate::settings::LENIENT;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Expr;
 use ebla_pgtypes::objects::vectors;

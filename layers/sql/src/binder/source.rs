@@ -1,7 +1,7 @@
 //! The table of a scan in a logical plan. The client, the timestamp and the transaction come when the plan runs.
 
-use crate::fragment::layout::HIDDEN;
-use crate::table::Table;
+use crate::catalog::layout::HIDDEN;
+use crate::catalog::table::Table;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::logical_expr::{TableScan, TableSource};
 use std::sync::Arc;

@@ -3,9 +3,9 @@
 //! `CREATE TYPE` makes an empty table with one column of the type, so it has the transactions, rights and backups of a
 //! table. Every other column has a copy of its type. So a caller also knows the types of the tables that it may know.
 
-use super::facts::{Facts, facts};
 use super::resolved::{Resolved, tables};
-use crate::rules::Rules;
+use super::rules::Rules;
+use super::system::facts::{Facts, facts};
 use ebla_client::v1;
 use ebla_pgtypes::enums::oids;
 use ebla_pgtypes::objects::FIRST_USER_OID;

@@ -1,6 +1,6 @@
 //! Identifiers are truncated to 63 bytes. Other interfaces can create longer names, so one that exists stays whole.
 
-use super::load::catalog;
+use super::system::load::catalog;
 use ebla_client::v1;
 use ebla_pgtypes::objects::relations::Relations;
 use ebla_schema::{Column, Type};

@@ -1,10 +1,10 @@
 //! Typed tables and views, as a gateway needs them to generate statements.
 
-use crate::derived::materialized::Materialized;
+use super::derived::materialized::Materialized;
+use super::rules::{Constraint, Rules};
+use super::table::Table;
+use super::view::View;
 use crate::parse::references;
-use crate::rules::{Constraint, Rules};
-use crate::table::Table;
-use crate::view::View;
 use ebla_client::v1;
 use ebla_feed::{Feed, Kind};
 use ebla_schema::{Column, Schema};
@@ -114,7 +114,7 @@ impl Outline {
 
 fn inputs(view: &View) -> Option<Vec<String>> {
     let references = references::tables(&*view.query().ok()?).ok()?;
-    Some(references.iter().filter(|it| !super::has(it)).map(|it| it.table().to_owned()).collect())
+    Some(references.iter().filter(|it| !super::system::has(it)).map(|it| it.table().to_owned()).collect())
 }
 
 /// Whether the columns of a constraint contain a key.

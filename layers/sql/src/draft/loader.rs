@@ -1,13 +1,13 @@
 //! Writes rows to a private table, or the entries of new constraints to a frozen one, in batches of bounded memory.
 
 use crate::catalog::record::{defining, set_rewritten, surviving_failover};
+use crate::catalog::rules::Constraint;
+use crate::catalog::rules::enforcer::Enforcer;
+use crate::catalog::table::Table;
 use crate::error::{Result, panicked, refuse_if};
 use crate::governor::checkpoint;
 use crate::limits::COPY_BATCHES_AT_ONCE;
-use crate::rules::Constraint;
-use crate::rules::enforcer::Enforcer;
 use crate::run::Run;
-use crate::table::Table;
 use crate::write::changes::{Change, Expected, batch, duplicate, failed_operation, operations};
 use bytes::Bytes;
 use ebla_client::{Action, Client, Condition, Error, Hlc, Outcome, v1};

@@ -15,13 +15,13 @@ pub(crate) mod redo;
 mod temporary;
 
 use crate::catalog::record::set_definition;
+use crate::catalog::rules::Rules;
+use crate::catalog::settings::LOCK_TIMEOUT;
+use crate::catalog::table::Table;
 use crate::error::Result;
 use crate::parse::definitions::OnCommit;
 use crate::read::Reading;
-use crate::rules::Rules;
 use crate::run::Run;
-use crate::settings::LOCK_TIMEOUT;
-use crate::table::Table;
 use crate::write::changes::Changes;
 use bytes::Bytes;
 use ebla_client::v1;
@@ -41,7 +41,7 @@ impl Run {
         };
         reading.summary().notes.clone_from(&old.summary().notes);
         (self.reading, self.snapshot, self.catalog) =
-            (Arc::new(reading), None, crate::catalog::load::catalog(None));
+            (Arc::new(reading), None, crate::catalog::system::load::catalog(None));
         self.relations.clear();
         self.drafts = true;
     }

@@ -1,11 +1,11 @@
 //! The connections and requests of a worker. A session sees and signals only those with its own token.
 
 use super::Backend;
-use crate::catalog::facts::{Facts, facts};
+use crate::catalog::settings::Shared;
+use crate::catalog::system::facts::{Facts, facts};
 use crate::governor::lock;
 use crate::limits::SHOWN_QUERY_BYTES;
 use crate::run::caller::Status;
-use crate::settings::Shared;
 use ebla_pgtypes::objects::{DATABASE, ROLE};
 use ebla_pgtypes::session::{Login, Session as _};
 use sha2::{Digest as _, Sha256};

@@ -1,11 +1,11 @@
 //! Advisory locks are row locks in a system table that has no rows. The worker takes them with its own rights.
 
 use super::Actor;
+use crate::catalog::settings::LOCK_TIMEOUT;
 use crate::error::{Result, failure, unsupported};
 use crate::locks::{Locks, Request};
 use crate::parse::locking::Wait;
 use crate::run::system_tables::create_system_table;
-use crate::settings::LOCK_TIMEOUT;
 use bytes::Bytes;
 use ebla_client::Reason;
 use ebla_client::v1::LockMode;

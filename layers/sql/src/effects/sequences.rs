@@ -4,11 +4,11 @@
 
 use super::Actor;
 use crate::catalog::record::surviving_failover;
+use crate::catalog::rules::sequence::{KEY, Position, Sequence};
+use crate::catalog::table::Table;
 use crate::error::{Result, bad_query, failed};
 use crate::governor::lock;
 use crate::limits::{FAST_TABLES_MAX, SEQUENCE_BLOCK};
-use crate::rules::sequence::{KEY, Position, Sequence};
-use crate::table::Table;
 use ebla_client::{Action, Batch, Client, Condition, Hlc, Outcome, Reason};
 use ebla_kernel::transaction::limits::TRANSACTION_OPS_MAX;
 use std::collections::{HashMap, VecDeque};

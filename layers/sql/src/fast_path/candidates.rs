@@ -1,6 +1,6 @@
 //! Chooses the statements that try the fast path, by their syntax. Their plans and rows decide the rest.
 
-use crate::catalog;
+use crate::catalog::system;
 use crate::limits::{FAST_KEYS_MAX, FAST_TEXT_BYTES};
 use crate::parse::walk::visit_expressions;
 use crate::parse::writes::{Action, Write};
@@ -19,7 +19,7 @@ pub(crate) fn table_of(statement: &Statement) -> Option<String> {
         Command::Write(write) => (is_small(write) && !has_subquery(&**write)).then_some(&write.table),
         _ => None,
     };
-    table_name(name?).ok().filter(|name| !catalog::is_reserved(&TableReference::bare(name.as_str())))
+    table_name(name?).ok().filter(|name| !system::is_reserved(&TableReference::bare(name.as_str())))
 }
 
 fn has_subquery(tree: &impl Visit) -> bool {

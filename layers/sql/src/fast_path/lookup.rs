@@ -1,7 +1,8 @@
 //! A read of plain columns by key, or of the first rows of a key range, needs no plan.
 
 use super::{gives_up, require};
-use crate::catalog::load::names_relations;
+use crate::catalog::system::load::names_relations;
+use crate::catalog::table::Table;
 use crate::error::Result;
 use crate::expr::arrays::Row;
 use crate::expr::parameters;
@@ -11,7 +12,6 @@ use crate::limits::FAST_ROWS_MAX;
 use crate::parse::{bare, folded, is_default, select, table_factor};
 use crate::read::conditions::Comparison;
 use crate::read::ranges::pattern_range;
-use crate::table::Table;
 use datafusion::logical_expr::Operator;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, LimitClause, OrderBy, OrderByKind, OrderBySort, Query, SelectItem, TableFactor,

@@ -21,9 +21,9 @@ pub(crate) mod pipeline;
 pub(crate) mod plans;
 pub(crate) mod tables;
 
+use crate::catalog::table::Table;
 use crate::error::{Failure, Result, sqlstate, unsupported};
 use crate::limits::SCHEMA_PROBE_TIMEOUT;
-use crate::table::Table;
 use bytes::Bytes;
 use ebla_client::{Client, Reason, v1};
 use ebla_kernel::key::successor;

@@ -6,6 +6,8 @@
 use super::{FastPath, gives_up, require};
 use crate::binder::source::Source;
 use crate::binder::{self, Environment, Planned, Purpose};
+use crate::catalog::settings::LENIENT;
+use crate::catalog::table::{Content, Table};
 use crate::error::Result;
 use crate::expr::parameters::{Parameters, index_of};
 use crate::expr::typed::routine::Routine;
@@ -14,8 +16,6 @@ use crate::governor::sizes;
 use crate::limits::{PLAN_CACHE_BYTES, PLAN_NODE_BYTES};
 use crate::parse::walk::visit_expressions;
 use crate::run::{Relation, Run};
-use crate::settings::LENIENT;
-use crate::table::{Content, Table};
 use crate::traversal::{Tree as _, map_expressions};
 use datafusion::common::TableReference;
 use datafusion::common::tree_node::Transformed;

@@ -1,7 +1,7 @@
 //! The decoded tables of a worker.
 
+use crate::catalog::table::Table;
 use crate::limits::FAST_TABLES_MAX;
-use crate::table::Table;
 use ebla_client::{Client, Shape, v1};
 use ebla_proto::hooks::SCHEMA;
 use std::collections::HashMap;

@@ -1,6 +1,6 @@
 //! Rows, messages, points and wide rows as Arrow batches.
 
-use super::layout::{Family, Layout, Origin};
+use crate::catalog::layout::{Family, Layout, Origin};
 use crate::error::{Result, failure, unsupported};
 use crate::expr::arrays::batch;
 use crate::expr::builder::Builder;

@@ -7,11 +7,10 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `term.rs`, `routine.rs` | the expressions that a fragment may contain; listed functions among them |
-//! | `layout.rs`, `decoder.rs` | the columns of each shape; rows as Arrow batches |
+//! | `decoder.rs` | rows as Arrow batches |
 //! | `program.rs`, `reducer.rs` | filters and computes; groups or sorts |
 
 pub(crate) mod decoder;
-pub(crate) mod layout;
 mod program;
 mod reducer;
 mod routine;
@@ -21,6 +20,7 @@ pub(crate) use program::Program;
 pub(crate) use reducer::Reducer;
 pub(crate) use term::Term;
 
+use crate::catalog::layout::Layout;
 use crate::error::{Failure, Result};
 use crate::expr::aggregates::Partial;
 use crate::governor::memory::Account;
@@ -36,7 +36,6 @@ use ebla_client::{Reason, v1};
 use ebla_proto::error::ApiError;
 use ebla_proto::hooks::{Input, OpenFunction, ScanFunction};
 use ebla_schema::Schema;
-use layout::Layout;
 use serde::{Deserialize, Serialize};
 use std::any::Any;
 use std::sync::Arc;

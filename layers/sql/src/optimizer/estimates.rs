@@ -1,9 +1,9 @@
 //! The sizes of plans, roughly. Only the rows of tables and their primary keys are known.
 
 use crate::binder::source::Source;
+use crate::catalog::table::Table;
 use crate::expr::subplans::node::Node;
 use crate::read::ranges::key_ranges;
-use crate::table::Table;
 use datafusion::common::JoinType;
 use datafusion::logical_expr::{Expr, LogicalPlan, MaterializedCtePlan, Operator};
 use ebla_kernel::range::KeyRange;

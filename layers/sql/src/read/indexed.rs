@@ -9,14 +9,14 @@ use super::piece::{Job, Outputs};
 use super::ranges::key_ranges;
 use super::seeks::{Seek, seeks};
 use super::{Scan, Top};
-use crate::derived::index::Index;
+use crate::catalog::derived::index::Index;
+use crate::catalog::settings::INDEX_SCAN;
+use crate::catalog::table::Content;
 use crate::error::Failure;
 use crate::limits::{
     INDEX_CANDIDATES, INDEX_CANDIDATES_OF_PREFIX, INDEX_KEY_RANGES_MAX, INDEX_LAG_MS, INDEX_SHARE,
     INDEX_TIMEOUT, INDEX_WRITTEN_MAX, PIECES_AGGREGATING,
 };
-use crate::settings::INDEX_SCAN;
-use crate::table::Content;
 use bytes::Bytes;
 use ebla_client::{Client, Error, Hlc, ScanStream};
 use ebla_feed::{Feed, Generation, Layout, Part};

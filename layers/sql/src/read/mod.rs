@@ -34,12 +34,12 @@ mod unique;
 pub(crate) use piece::wire_row;
 pub(crate) use source::{Decided, guard_limits};
 
+use crate::catalog::settings::{BOUNDED, PUSHDOWN, READ_ONLY, Settings};
+use crate::catalog::table::Table;
 use crate::error::{CONFLICT, Result, failure, read_only};
 use crate::fast_path::FastPath;
 use crate::fragment::Fragment;
 use crate::limits::{FAST_KEYS_AT_ONCE, GETS_AT_ONCE};
-use crate::settings::{BOUNDED, PUSHDOWN, READ_ONLY, Settings};
-use crate::table::Table;
 use crate::write::changes::Changes;
 use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;

@@ -1,9 +1,9 @@
 //! Runs a fragment over one piece of a table: at its leader, or here on rows that were fetched.
 
 use super::Scan;
+use crate::catalog::layout::Layout;
 use crate::error::{Failure, Result};
 use crate::fragment::decoder::{Counts, Records, points};
-use crate::fragment::layout::Layout;
 use crate::fragment::{Program, Reducer};
 use crate::limits::{BATCH_BYTES, BATCH_ROWS, GETS_AT_ONCE, INDEX_GETS_BYTES, INDEX_GETS_FIRST};
 use bytes::Bytes;
@@ -361,8 +361,11 @@ impl Job {
         if records.len() > 0 {
             reducer.push(fragment, self.program.compute(records, &mut counts)?)?;
         }
-        let fetched =
-            if matches!(table.content, crate::table::Content::Tablets) { counts.rows as u64 } else { 0 };
+        let fetched = if matches!(table.content, crate::catalog::table::Content::Tablets) {
+            counts.rows as u64
+        } else {
+            0
+        };
         reading.count(fetched, fetched, counts.misfits);
         reducer.finish(fragment).await
     }

@@ -3,8 +3,8 @@
 use super::ranges::key_ranges;
 use super::{Reading, Scan, rows};
 use crate::binder::source::Source;
+use crate::catalog::table::Content;
 use crate::fragment::Term;
-use crate::table::Content;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::simplify::SimplifyContext;

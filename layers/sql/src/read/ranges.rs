@@ -2,8 +2,8 @@
 
 use super::conditions::{Comparison, IS_NOT_NULL, IS_NULL, alternatives};
 use super::operands::sorted_column;
+use crate::catalog::table::Table;
 use crate::expr::arrays::bytes;
-use crate::table::Table;
 use bytes::Bytes;
 use datafusion::logical_expr::{Expr, Operator, SortExpr};
 use ebla_kernel::key::successor;

@@ -3,10 +3,10 @@
 use super::Scan;
 use super::ranges::key_ranges;
 use super::seeks::{nulls, seeks};
+use crate::catalog::rules::Constraint;
+use crate::catalog::rules::entries::unique_entry;
+use crate::catalog::settings::INDEX_SCAN;
 use crate::limits::GETS_AT_ONCE;
-use crate::rules::Constraint;
-use crate::rules::entries::unique_entry;
-use crate::settings::INDEX_SCAN;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 

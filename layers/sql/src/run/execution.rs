@@ -1,6 +1,7 @@
 //! Optimizes and executes the plans of a statement. A plan reads with the [`Reading`] that the run has when the plan starts.
 
 use super::Run;
+use crate::catalog::table::Content;
 use crate::error::Result;
 use crate::expr::arrays::{Row, rows};
 use crate::expr::trees::any_node;
@@ -10,7 +11,6 @@ use crate::governor::batching::Batching;
 use crate::governor::guard::guarded;
 use crate::pushdown::{push_down, sees_order};
 use crate::read::{AnyOrder, Reading, guard_limits, point};
-use crate::table::Content;
 use crate::traversal::Tree as _;
 use chrono::DateTime;
 use datafusion::execution::memory_pool::MemoryConsumer;

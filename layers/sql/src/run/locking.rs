@@ -5,6 +5,8 @@
 use super::Run;
 use crate::binder::locking::{LockingQuery, RowMark, VERSION};
 use crate::binder::source::Source;
+use crate::catalog::settings::LOCK_TIMEOUT;
+use crate::catalog::table::{Content, Table};
 use crate::error::{Result, changed, failed, unsupported};
 use crate::expr::arrays::{self, Row, bytes};
 use crate::expr::trees::{one_row, project, runs_effects};
@@ -12,8 +14,6 @@ use crate::expr::typed::Typed;
 use crate::limits::{BATCH_ROWS, CANDIDATES_GROWTH, CANDIDATES_SPARE};
 use crate::locks::{Granted, Locker, Request, Wait};
 use crate::read::{Reading, wire_row};
-use crate::settings::LOCK_TIMEOUT;
-use crate::table::{Content, Table};
 use crate::traversal::Tree as _;
 use bytes::Bytes;
 use datafusion::common::TableReference;

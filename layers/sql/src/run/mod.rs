@@ -24,7 +24,9 @@ pub(crate) use names::references;
 use crate::binder::locking::Place;
 use crate::binder::{Environment, Planned, Purpose};
 use crate::catalog::resolved::{self, Resolved};
-use crate::catalog::{self, SessionObjects};
+use crate::catalog::settings::Settings;
+use crate::catalog::system::{self, SessionObjects};
+use crate::catalog::table::Table;
 use crate::effects::Actor;
 use crate::engine::Engine;
 use crate::error::{Result, read_only};
@@ -35,8 +37,6 @@ use crate::governor::statement::Idle;
 use crate::limits::ESTIMATE_TIMEOUT;
 use crate::locks::Locker;
 use crate::read::Reading;
-use crate::settings::Settings;
-use crate::table::Table;
 use caller::Caller;
 use datafusion::sql::sqlparser::ast::Query;
 use ebla_client::{Client, Hlc, v1};
@@ -91,7 +91,7 @@ impl Run {
             ago_ms: 0,
             relations,
             listed: None,
-            catalog: catalog::load::catalog(None),
+            catalog: system::load::catalog(None),
             session: SessionObjects::default(),
             parameters: Parameters::default(),
             caller: None,
@@ -220,7 +220,7 @@ impl Run {
                 caller.describing().context(&self.reading.settings, us)
             }
             Some(caller) => caller.context(&self.reading.settings, us),
-            None => catalog::load::context_at(us),
+            None => system::load::context_at(us),
         };
         let effects = self
             .reading

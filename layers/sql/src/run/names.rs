@@ -4,16 +4,17 @@
 
 use super::draft::missing;
 use super::{Relation, Run, no_relation};
+use crate::catalog::enums;
 use crate::catalog::record::pending;
-use crate::catalog::{self, enums};
+use crate::catalog::system;
+use crate::catalog::table::Table;
+use crate::catalog::view::View;
 use crate::error::{Failure, Result, refuse_if, too_complex, unsupported};
 use crate::expr::parameters::Parameters;
 use crate::limits::{PENDING_POLL, RELATIONS_MAX};
 use crate::parse::names::{DEFAULT_PATH, outside_path, qualified_temporary, qualifier, schemas};
 use crate::parse::{Command, references, unqualified};
 use crate::read::Reading;
-use crate::table::Table;
-use crate::view::View;
 use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast::{ObjectName, Query};
 use ebla_client::{Reason, v1};
@@ -28,15 +29,15 @@ impl Run {
     /// Finds everything that a query reads, also through views.
     pub(super) async fn resolve(&mut self, query: &Query) -> Result<()> {
         let (mut open, mut names) = (references(query)?, 0);
-        let mut needs_relations = self.parameters.types.iter().any(catalog::load::names_relations);
+        let mut needs_relations = self.parameters.types.iter().any(system::load::names_relations);
         while let Some(reference) = open.pop() {
             names += 1;
             if names > RELATIONS_MAX {
                 return Err(too_complex(format!("{RELATIONS_MAX} tables")));
             }
             let name = reference.table();
-            if catalog::has(&reference) {
-                needs_relations |= catalog::lists_relations(&reference);
+            if system::has(&reference) {
+                needs_relations |= system::lists_relations(&reference);
                 self.copy_session_objects(name);
             } else if self.reading.fast_path.is_none() || enums::of_tables(&self.relations, name).is_none() {
                 match self.relation(name).await {
@@ -48,11 +49,11 @@ impl Run {
         }
         self.refresh_parameter_types().await?;
         needs_relations |=
-            self.tables().flat_map(|table| &table.columns).any(|it| catalog::load::names_relations(&it.kind));
+            self.tables().flat_map(|table| &table.columns).any(|it| system::load::names_relations(&it.kind));
         if needs_relations && self.catalog.relations.is_none() {
             self.catalog = match self.reading.settings.searches_public() {
-                true => catalog::load::catalog(Some(self.listed().await?)),
-                false => catalog::load::qualified_catalog(self.listed().await?),
+                true => system::load::catalog(Some(self.listed().await?)),
+                false => system::load::qualified_catalog(self.listed().await?),
             };
         }
         Ok(())
@@ -196,8 +197,8 @@ impl Run {
 
     /// Reads the values of all parameters, also of those that the statement does not use.
     pub(crate) async fn check_parameters(mut self) -> Result<()> {
-        if self.parameters.types.iter().any(catalog::load::names_relations) {
-            self.catalog = catalog::load::catalog(Some(self.listed().await?));
+        if self.parameters.types.iter().any(system::load::names_relations) {
+            self.catalog = system::load::catalog(Some(self.listed().await?));
         }
         let context = self.context();
         let check = |all: &Parameters| {
@@ -232,7 +233,7 @@ impl Run {
         }
         for name in names {
             let reference = TableReference::bare(unqualified(&name));
-            if name.0.len() > 1 || catalog::has(&reference) {
+            if name.0.len() > 1 || system::has(&reference) {
                 continue;
             }
             match self.relation(reference.table()).await {
@@ -285,6 +286,6 @@ impl Reading {
 
 pub(crate) fn references(query: &Query) -> Result<Vec<TableReference>> {
     let mut references = references::tables(query)?;
-    references.extend(catalog::load::is_implied(query).then(|| TableReference::bare("pg_class")));
+    references.extend(system::load::is_implied(query).then(|| TableReference::bare("pg_class")));
     Ok(references)
 }

@@ -2,12 +2,12 @@
 
 use super::Run;
 use crate::binder::Purpose;
-use crate::derived::index::Index;
-use crate::derived::materialized::Materialized;
+use crate::catalog::derived::index::Index;
+use crate::catalog::derived::materialized::Materialized;
+use crate::catalog::settings::{BOUNDED, FRESH};
 use crate::error::Result;
 use crate::limits::{BOUNDED_LAG_MS, GETS_AT_ONCE, SNAPSHOT_TIMEOUT};
 use crate::read::Reading;
-use crate::settings::{BOUNDED, FRESH};
 use ebla_client::Hlc;
 use ebla_feed::Generation;
 use ebla_proto::clock::wall_ms;

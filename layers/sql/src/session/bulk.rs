@@ -48,7 +48,7 @@ impl Session {
         let mut run = self.begin();
         if let Some(name) = &options.whole_table
             && let Ok(title) = table_name(name)
-            && !crate::catalog::has(&TableReference::bare(&*title))
+            && !crate::catalog::system::has(&TableReference::bare(&*title))
             && let Relation::Table(table) = self.terms(true).wait_for(run.relation(&title).boxed()).await?
         {
             let stored = table.visible().filter(|column| !table.rules.is_generated(&column.name));

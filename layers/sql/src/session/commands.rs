@@ -3,8 +3,9 @@
 use super::Session;
 use crate::answer::Answer;
 use crate::binder::Purpose;
+use crate::catalog::derived::materialized::Materialized;
+use crate::catalog::settings::LOCK_TIMEOUT;
 use crate::cursor::{Cursor, Listing};
-use crate::derived::materialized::Materialized;
 use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::expr::text::DEFAULTS;
 use crate::locks::Locker;
@@ -12,7 +13,6 @@ use crate::parse::commands::Declaration;
 use crate::parse::{Command, Maintenance, select, table_name};
 use crate::prepared::Prepared;
 use crate::run::{Relation, Run};
-use crate::settings::LOCK_TIMEOUT;
 use crate::transaction::{in_transaction, no_transaction};
 use datafusion::sql::sqlparser::ast::{ObjectName, SelectItem};
 use ebla_client::Error;

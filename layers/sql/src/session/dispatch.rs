@@ -5,6 +5,7 @@
 
 use super::Session;
 use crate::answer::Answer;
+use crate::catalog::settings::{FOREVER, PARTIAL};
 use crate::error::{DEADLOCK, Result, panicked, unsupported};
 use crate::expr::parameters::Parameters;
 use crate::governor::scratch;
@@ -13,7 +14,6 @@ use crate::locks::Locker;
 use crate::parse::{Command, Control, Setting, Statement};
 use crate::prepared::Prepared;
 use crate::run::caller::Status;
-use crate::settings::{FOREVER, PARTIAL};
 use crate::transaction::{Block, in_transaction, no_transaction};
 use crate::write::changes::Progress;
 use futures::FutureExt as _;

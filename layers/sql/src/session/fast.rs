@@ -2,6 +2,7 @@
 
 use super::Session;
 use crate::answer::Answer;
+use crate::catalog::settings::{BOUNDED, FAST_PATH, PARTIAL, PUSHDOWN};
 use crate::error::Result;
 use crate::fast_path::fetch::Fetch;
 use crate::fast_path::lookup::{Arguments, Lookup};
@@ -13,7 +14,6 @@ use crate::limits::{
 use crate::parse::Statement;
 use crate::prepared::Prepared;
 use crate::run::Run;
-use crate::settings::{BOUNDED, FAST_PATH, PARTIAL, PUSHDOWN};
 use ebla_client::Hlc;
 use ebla_pgtypes::Context;
 use ebla_schema::Type;

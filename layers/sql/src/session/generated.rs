@@ -2,13 +2,13 @@
 
 use super::Session;
 use crate::answer::Answer;
+use crate::catalog::table::{Content, Table};
 use crate::error::{bad_query, sqlstate};
 use crate::expr::arrays::Row;
 use crate::expr::parameters::{from_json_forms, hint, widened};
 use crate::parse::Statement;
 use crate::prepared::Prepared;
 use crate::read::Confinement;
-use crate::table::{Content, Table};
 use crate::write::receipt::Receipt;
 use ebla_client::Error;
 use ebla_schema::Column;

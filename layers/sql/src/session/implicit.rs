@@ -4,9 +4,9 @@
 //! nor a row lock, it equals no transaction, and is dropped. So a last write after plain reads commits in one step.
 
 use super::Session;
+use crate::catalog::settings::PARTIAL;
 use crate::limits::SCHEMA_PROBE_TIMEOUT;
 use crate::parse::{Command, Grouping, table_name};
-use crate::settings::PARTIAL;
 use crate::transaction::Block;
 use crate::write::definitions::is_finalized;
 use datafusion::sql::sqlparser::ast::ObjectName;

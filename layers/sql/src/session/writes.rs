@@ -2,6 +2,7 @@
 
 use super::Session;
 use crate::answer::Answer;
+use crate::catalog::settings::PARTIAL;
 use crate::error::{CONFLICT, Result};
 use crate::fast_path::gives_up;
 use crate::governor::scratch;
@@ -10,7 +11,6 @@ use crate::locks::Locker;
 use crate::parse::writes::{self, Compound};
 use crate::prepared::Prepared;
 use crate::run::Run;
-use crate::settings::PARTIAL;
 use crate::transaction::Block;
 use crate::write::changes::Changes;
 use crate::write::commit::{Commit, Scope};

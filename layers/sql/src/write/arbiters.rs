@@ -1,12 +1,12 @@
 //! The keys that the target of `ON CONFLICT` names.
 
 use super::target::Edit;
+use crate::catalog::rules::Rule;
+use crate::catalog::rules::expressions::Printer;
+use crate::catalog::table::Table;
 use crate::error::{Result, bad_query, refuse_if};
 use crate::parse::folded;
 use crate::parse::writes::ConflictTarget;
-use crate::rules::Rule;
-use crate::rules::expressions::Printer;
-use crate::table::Table;
 use bytes::Bytes;
 use ebla_kernel::constraint::Claim;
 use ebla_pgtypes::strings::quote_ident;
@@ -38,7 +38,7 @@ impl Arbiters {
             Some(ConflictTarget::Columns(names)) => {
                 let names: BTreeSet<_> = names.iter().map(folded).collect();
                 if let Some(unknown) = names.iter().find(|name| table.column(name).is_none()) {
-                    return Err(crate::table::no_column(unknown));
+                    return Err(crate::catalog::table::no_column(unknown));
                 }
                 (
                     names == table.key_columns().into_iter().map(str::to_owned).collect()

@@ -7,7 +7,8 @@ use super::path::write_rows;
 use super::statement::{Kind, Write};
 use super::target::Edit;
 use crate::answer::Answer;
-use crate::catalog;
+use crate::catalog::system;
+use crate::catalog::table::Table;
 use crate::draft::loader::Loader;
 use crate::error::{Failure, Result, failed};
 use crate::expr::arrays::{Row, data_type};
@@ -16,7 +17,6 @@ use crate::expr::constructs::RECTANGULAR;
 use crate::governor::{checkpoint, scratch};
 use crate::limits::{COPY_BATCHES_AT_ONCE, COPY_BUFFERED_BYTES, ENTRY_BYTES};
 use crate::run::Run;
-use crate::table::Table;
 use ebla_client::Error;
 use ebla_kernel::limits::BATCH_OPS_MAX;
 use ebla_kernel::transaction::limits::size_of_writes;
@@ -171,9 +171,9 @@ impl Write {
     async fn context(&self, run: &Run) -> Result<Arc<Context>> {
         run.choose_time().await?;
         let mut context = run.context();
-        if self.inserted().iter().any(|column| catalog::load::names_relations(&column.kind)) {
+        if self.inserted().iter().any(|column| system::load::names_relations(&column.kind)) {
             let tables = run.reading.client.admin().list_tables().await?;
-            Arc::make_mut(&mut context).catalog = catalog::load::catalog(Some(&tables));
+            Arc::make_mut(&mut context).catalog = system::load::catalog(Some(&tables));
         }
         Ok(context)
     }

@@ -2,13 +2,13 @@
 
 use super::batches;
 use crate::binder::Purpose;
+use crate::catalog::rules::expressions::{parse_default, sequence_of};
+use crate::catalog::table::Table;
 use crate::error::{Result, unsupported};
 use crate::expr::arrays::Row;
 use crate::expr::text::DEFAULTS;
 use crate::parse::{own, select};
-use crate::rules::expressions::{parse_default, sequence_of};
 use crate::run::Run;
-use crate::table::Table;
 use datafusion::sql::sqlparser::ast::{Query, SelectItem, SetExpr};
 use datafusion::sql::sqlparser::parser::Parser;
 use ebla_pgtypes::{Value, Volatility, cast};

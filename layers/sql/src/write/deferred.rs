@@ -1,8 +1,8 @@
 //! The checks of foreign keys that a transaction has deferred.
 
+use crate::catalog::rules::{Action, Deferral};
+use crate::catalog::table::Table;
 use crate::expr::arrays::Row;
-use crate::rules::{Action, Deferral};
-use crate::table::Table;
 use bytes::Bytes;
 use ebla_client::v1;
 use ebla_kernel::constraint::Claim;

@@ -5,11 +5,11 @@
 
 use super::insert::{Insert, values_of};
 use super::statement::{Kind, Write};
+use crate::catalog::rules::expressions::{first_argument, named_relation, parse_default};
+use crate::catalog::table::Table;
 use crate::error::Result;
 use crate::parse::unqualified;
 use crate::parse::walk::visit_expressions;
-use crate::rules::expressions::{first_argument, named_relation, parse_default};
-use crate::table::Table;
 use datafusion::sql::sqlparser::ast::{Expr, Value, Visit};
 use std::collections::{BTreeSet, HashMap};
 use std::ops::ControlFlow;

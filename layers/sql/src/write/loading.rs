@@ -2,11 +2,11 @@
 
 use super::copy::value_of;
 use super::target::generated_key;
+use crate::catalog::rules::expressions::{numbered, sequence_of, varies_by_row};
+use crate::catalog::table::Table;
 use crate::effects::sequences::draw_as;
 use crate::error::{Result, unsupported};
 use crate::expr::text::DEFAULTS;
-use crate::rules::expressions::{numbered, sequence_of, varies_by_row};
-use crate::table::Table;
 use bytes::Bytes;
 use ebla_client::{Client, Error, v1};
 use ebla_kernel::constraint::Claim;

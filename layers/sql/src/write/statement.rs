@@ -5,14 +5,14 @@ use super::insert::{Insert, OnConflict};
 use super::interleaving::Uses;
 use super::target::Target;
 use crate::binder::Purpose;
+use crate::catalog::layout::{KEY_BYTES, STORED};
+use crate::catalog::rules::expressions;
+use crate::catalog::table::{Content, Table};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::fragment::layout::{KEY_BYTES, STORED};
 use crate::parse::walk::visit_expressions;
 use crate::parse::writes::{self, Action};
 use crate::parse::{folded, is_default, own, references, select, table_factor, table_name, unqualified};
-use crate::rules::expressions;
 use crate::run::{Relation, Run};
-use crate::table::{Content, Table};
 use bytes::Bytes;
 use datafusion::sql::sqlparser::ast::{
     self, Assignment, AssignmentTarget, BinaryOperator, Expr, Ident, ObjectName, Query, SelectItem, SetExpr,
@@ -197,7 +197,7 @@ impl Write {
 
     /// Whether it writes several batches outside of `BEGIN`. No server knows the constraints of a temporary table.
     pub(crate) fn is_partial(&self, run: &Run) -> bool {
-        run.reading.settings.is_on(crate::settings::PARTIAL) && !self.table().is_temporary()
+        run.reading.settings.is_on(crate::catalog::settings::PARTIAL) && !self.table().is_temporary()
     }
 
     /// Whether it may change a reference, or must read entries. Only locks keep those from changing meanwhile.

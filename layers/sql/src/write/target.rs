@@ -1,10 +1,10 @@
 //! The table that a statement writes: the rows of its queries as keys and values.
 
 use super::changes::{Change, Changes, Expected};
+use crate::catalog::layout::STORED;
+use crate::catalog::table::Table;
 use crate::error::{Result, SQLSTATE, bad_query, failed, failure, refuse_if, unsupported};
 use crate::expr::arrays::{Row, bytes};
-use crate::fragment::layout::STORED;
-use crate::table::Table;
 use bytes::Bytes;
 use ebla_client::v1::{self, LockMode};
 use ebla_client::{Hlc, Reason};

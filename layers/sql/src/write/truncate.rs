@@ -2,12 +2,12 @@
 
 use super::changes::Changes;
 use super::definitions::sequences;
+use crate::catalog::settings::LOCK_TIMEOUT;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::locks::Locker;
 use crate::parse::definitions::SequenceOption;
 use crate::parse::table_name;
 use crate::run::{Relation, Run};
-use crate::settings::LOCK_TIMEOUT;
 use datafusion::sql::sqlparser::ast::{CascadeOption, Truncate, TruncateIdentityOption};
 
 /// Waits for the transactions that write the tables, and keeps later ones out.

@@ -3,13 +3,13 @@
 use super::drop::Dependents;
 use super::tables::{adapt, key_pattern, row_groups, schema};
 use super::{check_name, exists, is_taken, require_finalized};
-use crate::derived::index::Index;
-use crate::derived::statements::build_index;
+use crate::catalog::derived::index::Index;
+use crate::catalog::derived::statements::build_index;
+use crate::catalog::rules::Rules;
+use crate::catalog::table::Table;
 use crate::error::{Failure, Result, SQLSTATE, bad_query, refuse_if, unsupported};
 use crate::parse::definitions::{ColumnChange, NewConstraint, NewRule, OnCommit, Step};
-use crate::rules::Rules;
 use crate::run::Run;
-use crate::table::Table;
 use datafusion::sql::sqlparser::ast::{Expr, SqlOption};
 use ebla_client::{Reason, v1};
 use ebla_kernel::definition::GROUPS;

@@ -2,14 +2,14 @@
 
 use super::alter::Alteration;
 use super::{Object, check_distinct, exists, free_name, invalid, object, require_finalized};
+use crate::catalog::rules::expressions::Printer;
+use crate::catalog::rules::{Constraint, Deferral, ForeignKey, Referrer, Rule, Rules, Target};
+use crate::catalog::settings::StoredStyle;
+use crate::catalog::table::{Table, key_name, no_column};
 use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::limits::{CONSTRAINTS_MAX, INDEX_COLUMNS_MAX};
 use crate::parse::definitions::{NewConstraint, NewRule, OnCommit};
-use crate::rules::expressions::Printer;
-use crate::rules::{Constraint, Deferral, ForeignKey, Referrer, Rule, Rules, Target};
 use crate::run::{Run, no_relation};
-use crate::settings::StoredStyle;
-use crate::table::{Table, key_name, no_column};
 use ebla_pgtypes::types::{category, sql_name};
 use ebla_schema::{Column, Type};
 

@@ -3,11 +3,11 @@
 use super::alter::Alteration;
 use super::constraints::link;
 use super::{Object, alter, index_table, object, sequences};
+use crate::catalog::settings::LENIENT;
+use crate::catalog::view::View;
 use crate::error::{Result, bad_query};
 use crate::parse::definitions::Step;
 use crate::run::{Run, no_relation, references};
-use crate::settings::LENIENT;
-use crate::view::View;
 use datafusion::sql::sqlparser::ast::DropBehavior;
 use ebla_feed::{Feed, Kind, control};
 use std::collections::BTreeSet;
@@ -25,7 +25,7 @@ pub(super) fn needs(view: &View, names: &BTreeSet<String>) -> bool {
     // A view that does not parse reads nothing.
     let read = view.query().and_then(|query| references(&query)).unwrap_or_default();
     names.contains(&view.table)
-        || read.iter().any(|it| names.contains(it.table()) && !crate::catalog::has(it))
+        || read.iter().any(|it| names.contains(it.table()) && !crate::catalog::system::has(it))
 }
 
 impl Dependents {

@@ -1,13 +1,13 @@
 //! `CREATE INDEX`. A unique index is a constraint, and one on plain columns is a feed. Any other has no effect.
 
 use super::{alter, free_name, is_taken};
-use crate::derived::statements;
+use crate::catalog::derived::statements;
+use crate::catalog::rules::Index;
+use crate::catalog::rules::expressions::Printer;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::limits::RETRY_PAUSE_MAX;
 use crate::parse::definitions::{NewConstraint, NewRule, Step};
 use crate::parse::{bare, folded, table_name, unqualified};
-use crate::rules::Index;
-use crate::rules::expressions::Printer;
 use crate::run::{Relation, Run};
 use datafusion::sql::sqlparser::ast::{CreateIndex, Expr, IndexColumn, IndexType};
 use ebla_proto::definition::definitions;
@@ -75,7 +75,7 @@ pub(super) async fn create(run: &mut Run, create: CreateIndex) -> Result<()> {
         return statements::create_index(
             run,
             &table,
-            crate::derived::index::Index { columns: labels, options },
+            crate::catalog::derived::index::Index { columns: labels, options },
             create,
         )
         .await;

@@ -2,12 +2,12 @@
 
 use super::alter::Alteration;
 use super::check_distinct;
-use crate::derived::index::Index;
+use crate::catalog::derived::index::Index;
+use crate::catalog::rules::expressions::parse;
+use crate::catalog::rules::{Constraint, Rule};
 use crate::effects::sequences::settings;
 use crate::error::{Result, unsupported};
 use crate::parse::definitions::{ColumnChange, Included, NewConstraint, NewRule, SequenceOption};
-use crate::rules::expressions::parse;
-use crate::rules::{Constraint, Rule};
 use crate::run::{Relation, Run};
 use ebla_schema::Column;
 

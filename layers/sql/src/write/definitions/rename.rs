@@ -4,14 +4,14 @@ use super::build::{check_no_migration, validate};
 use super::constraints::link;
 use super::drop::needs;
 use super::{Object, alter, check_name, exists, index_table, is_taken};
+use crate::catalog::rules::Rules;
+use crate::catalog::rules::expressions::next_value;
+use crate::catalog::table::Table;
+use crate::catalog::view::View;
 use crate::engine::Engine;
 use crate::error::{Result, refuse_if, unsupported};
 use crate::parse::definitions::Step;
-use crate::rules::Rules;
-use crate::rules::expressions::next_value;
 use crate::run::Run;
-use crate::table::Table;
-use crate::view::View;
 use ebla_client::{Client, Error};
 use ebla_feed::{Feed, Feeds};
 use ebla_kernel::meta::check_table_name;
@@ -72,7 +72,8 @@ async fn table(run: &mut Run, old: &str, new: &str, keeps_key: bool) -> Result<(
     check_no_migration(&stored)?;
     refuse_if(crate::catalog::enums::is_type(&stored), "without ALTER TYPE, a new name for an enum")?;
     let mut links: BTreeSet<_> = Rules::children(listed, new).map(|child| (child, new.to_owned())).collect();
-    let is_filled = Feed::listed(listed).iter().any(|feed| crate::derived::migration::fills(feed, old));
+    let is_filled =
+        Feed::listed(listed).iter().any(|feed| crate::catalog::derived::migration::fills(feed, old));
     refuse_if(is_filled, "before `ebla schema migrate --finish`, a new name for its target")?;
     if let Some(view) = View::all(listed).find(|view| needs(view, &[old.to_owned()].into())) {
         return Err(unsupported(format!(

@@ -2,15 +2,15 @@
 
 use super::constraints::needed_by;
 use super::{check_name, exists, is_taken, require_finalized};
+use crate::catalog::rules::Rules;
+use crate::catalog::rules::expressions::next_value;
+use crate::catalog::rules::sequence::{KEY, Position, Sequence};
+use crate::catalog::table::no_column;
 use crate::draft::loader::Loader;
 use crate::effects::sequences::{position, settings};
 use crate::error::{Result, bad_query, changed, refuse_if};
 use crate::parse::definitions::{OnCommit, SequenceOption};
-use crate::rules::Rules;
-use crate::rules::expressions::next_value;
-use crate::rules::sequence::{KEY, Position, Sequence};
 use crate::run::Run;
-use crate::table::no_column;
 use ebla_client::v1;
 use ebla_schema::Type;
 

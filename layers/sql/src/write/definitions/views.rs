@@ -2,13 +2,13 @@
 
 use super::{check_distinct, exists, invalid, is_finalized, is_taken};
 use crate::binder::Purpose;
-use crate::derived::materialized::Materialized;
+use crate::catalog::derived::materialized::Materialized;
+use crate::catalog::settings::StoredStyle;
+use crate::catalog::table::{Table, feed_settings};
+use crate::catalog::view::{Inputs, View};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::parse::{folded, table_name};
 use crate::run::{Relation, Run};
-use crate::settings::StoredStyle;
-use crate::table::{Table, feed_settings};
-use crate::view::{Inputs, View};
 use datafusion::sql::sqlparser::ast::{CreateTableOptions, CreateView, SqlOption, ViewColumnDef};
 use ebla_pgtypes::strings::quote_ident;
 use ebla_pgtypes::types::base;

@@ -1,9 +1,9 @@
 //! A materialized view. Its feed keeps the output of the query's aggregate. A reader runs the rest of the query on that,
 //! so averages, `HAVING` and other expressions of totals are those of the plain query.
 
-use crate::settings::StoredStyle;
-use crate::table::feed_settings;
-use crate::view::View;
+use crate::catalog::settings::StoredStyle;
+use crate::catalog::table::feed_settings;
+use crate::catalog::view::View;
 use ebla_client::v1;
 use ebla_feed::{Feed, Kind};
 use ebla_schema::Column;

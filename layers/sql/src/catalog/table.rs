@@ -1,13 +1,13 @@
 //! A table as SQL sees it.
 
-use crate::derived::materialized::Stamp;
-use crate::derived::totals::Total;
+use super::derived::materialized::Stamp;
+use super::derived::totals::Total;
+use super::layout::{Family, HIDDEN, KEY_BYTES, Layout};
+use super::rules::Rules;
 use crate::error::{Failure, Result, bad_query};
 use crate::expr::arrays::Row;
 use crate::expr::typed::lists::has_nested_array;
-use crate::fragment::layout::{Family, HIDDEN, KEY_BYTES, Layout};
 use crate::parse::definitions::OnCommit;
-use crate::rules::Rules;
 use ebla_client::{Shape, v1};
 use ebla_feed::Feed;
 use ebla_kernel::range::KeyRange;

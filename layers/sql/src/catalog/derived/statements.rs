@@ -3,12 +3,12 @@
 use super::index::Index;
 use super::materialized::Materialized;
 use crate::binder::Purpose;
+use crate::catalog::settings::StoredStyle;
+use crate::catalog::table::{Table, no_column};
 use crate::error::{Result, bad_query, failure, refuse_if, unsupported};
 use crate::limits::INDEX_COLUMNS_MAX;
 use crate::parse::{folded, table_name};
 use crate::run::Run;
-use crate::settings::StoredStyle;
-use crate::table::{Table, no_column};
 use crate::write::definitions::{is_finalized, is_taken, rename_columns};
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, CreateIndex, CreateTableOptions, CreateView, Expr, Ident, SqlOption, Value,

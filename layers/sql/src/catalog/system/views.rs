@@ -2,10 +2,10 @@
 
 use super::constraints::CLASSES;
 use super::facts::{Facts, facts};
+use crate::catalog::view::{Inputs, View};
 use crate::error::Result;
 use crate::parse::walk::{Node, edit};
 use crate::parse::{folded, references, rename_type, select, table_factor, unqualified};
-use crate::view::{Inputs, View};
 use datafusion::sql::sqlparser::ast::{
     Expr, Ident, ObjectName, Query, SelectItem, Spanned as _, TableAlias, TableFactor,
 };

@@ -1,6 +1,6 @@
 //! A secondary index. Each row has an entry, whose key begins with the values of some columns.
 
-use crate::table::{Table, feed_settings};
+use crate::catalog::table::{Table, feed_settings};
 use ebla_feed::{Feed, Kind};
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! The stored form of constraints. Expressions are text, so no plan is ever stored.
 
+use crate::catalog::settings::StoredStyle;
 use crate::parse::definitions::{Actions, Index};
-use crate::settings::StoredStyle;
 use ebla_schema::Column;
 use serde::{Deserialize, Serialize};
 

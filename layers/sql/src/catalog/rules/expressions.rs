@@ -1,10 +1,10 @@
 //! The stored text of defaults, checks and keys of indexes. It is close to what PostgreSQL prints.
 
+use crate::catalog::layout::HIDDEN;
+use crate::catalog::table::no_column;
 use crate::error::{Result, bad_query, refuse_if};
-use crate::fragment::layout::HIDDEN;
 use crate::parse::walk::{Node, edit};
 use crate::parse::{bare, folded, references, rename_type, select, string_of, unqualified};
-use crate::table::no_column;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
     SelectItem, UnaryOperator, Value,

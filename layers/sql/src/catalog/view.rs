@@ -1,8 +1,8 @@
 //! Views. A view is stored as text, among the definitions of the first table that it reads. So it is backed up and
 //! dropped with that table, and only tokens that may know the table see it.
 
+use super::settings::StoredStyle;
 use crate::error::{Result, bad_query};
-use crate::settings::StoredStyle;
 use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, SelectItem, SetExpr};
 use ebla_client::v1;
 use ebla_pgtypes::Context;

@@ -2,8 +2,8 @@
 
 use super::facts::{Facts, Objects, facts};
 use super::load::free_oid;
-use crate::rules::expressions::{next_value, qualified, with_qualified_types};
-use crate::rules::{Action, Constraint, Deferral, ForeignKey, Rule, Rules, Target};
+use crate::catalog::rules::expressions::{next_value, qualified, with_qualified_types};
+use crate::catalog::rules::{Action, Constraint, Deferral, ForeignKey, Rule, Rules, Target};
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Attribute, PUBLIC_COMMENT, Relation, Relations};
 use ebla_pgtypes::strings::quote_ident;
@@ -51,7 +51,7 @@ fn text(Constraint { columns, rule, is_valid, .. }: &Constraint, qualifies: bool
             format!("CHECK ({})", with_qualified_types(condition))
         }
         Rule::Check(condition) if is_pretty => {
-            format!("CHECK ({})", crate::rules::expressions::pretty(condition))
+            format!("CHECK ({})", crate::catalog::rules::expressions::pretty(condition))
         }
         Rule::Check(condition) | Rule::Generated(condition) => format!("CHECK ({condition})"),
         Rule::Index(index) => format!(

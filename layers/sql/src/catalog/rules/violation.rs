@@ -1,8 +1,8 @@
 //! The errors of violated constraints. Frameworks parse their message and their detail.
 
 use super::enforcer::CONSTRAINT;
+use crate::catalog::table::Table;
 use crate::error::{Failure, failure};
-use crate::table::Table;
 use crate::write::changes::DUPLICATE;
 use ebla_client::Reason;
 use ebla_pgtypes::strings::quote_ident;

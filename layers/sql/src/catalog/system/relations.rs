@@ -3,8 +3,9 @@
 use super::built_in::{BTREE, GIN, data_type};
 use super::constraints::{self, AllRules};
 use super::facts::{Facts, Objects, facts};
-use super::{columns, enums, views};
-use crate::rules::{Rule, Rules};
+use super::{columns, views};
+use crate::catalog::enums;
+use crate::catalog::rules::{Rule, Rules};
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Index, Kind, Relation, Relations};
 use ebla_pgtypes::objects::{ROLE, types};

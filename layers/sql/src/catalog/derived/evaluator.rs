@@ -1,21 +1,21 @@
 //! Computes expressions of stored rows, as a query would. A row on which one fails does not fail the others.
 
+use super::index::Index;
+use super::totals::contribution;
 use crate::binder::materialized::Parts;
-use crate::catalog::load::context_at;
-use crate::derived::index::Index;
-use crate::derived::totals::contribution;
+use crate::catalog::layout::HIDDEN;
+use crate::catalog::system::load::context_at;
+use crate::catalog::table::Table;
 use crate::error::{Result, bad_query, panicked, refuse_if};
 use crate::expr::arrays::{Row, kind_of, rows};
 use crate::expr::functions::{OPTIONS, physical};
 use crate::expr::trees::{contains, has_subquery};
 use crate::expr::typed::routine::{Action, Routine};
 use crate::fragment::decoder::{Counts, Decoder, Records};
-use crate::fragment::layout::HIDDEN;
 use crate::governor::memory::Account;
 use crate::governor::threads::blocking_if;
 use crate::governor::{Activity, Until};
 use crate::limits::{BATCH_ROWS, FEED_STEPS_MAX};
-use crate::table::Table;
 use datafusion::arrow::array::{AsArray as _, BooleanArray};
 use datafusion::arrow::compute::filter_record_batch;
 use datafusion::common::DFSchema;

@@ -1,14 +1,15 @@
-//! What feeds derive from a table. The sinks are those of `ebla-feed`; this module gives each its function of rows.
+//! The stored forms of what feeds derive from a table.
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `index.rs`, `materialized.rs`, `migration.rs` | the settings of each kind |
+//! | `index.rs`, `materialized.rs`, `totals.rs` | an index; a materialized view; how it stores its aggregates |
 //! | `evaluator.rs`, `conversion.rs` | computes expressions row by row; encodes a migrated row |
 //! | `lossless.rs`, `rekey.rs`, `left_out.rs` | the values and the keys of migrated rows; the fields that they lose |
-//! | `totals.rs`, `portable.rs` | how a materialized view stores its aggregates; which views release 0.3.0 stores alike |
+//! | `portable.rs` | which views release 0.3.0 stores alike |
 //! | `deferred.rs` | reads the other views of that release until they are rebuilt |
 //! | `statements.rs` | `CREATE` of indexes and materialized views |
 //! | `opener.rs` | opens the sinks in a worker |
+//! | `migration.rs` | migrations |
 
 mod conversion;
 pub(crate) mod deferred;

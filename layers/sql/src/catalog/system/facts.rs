@@ -15,7 +15,7 @@ pub(super) type Objects<'a> = Box<dyn Iterator<Item = Facts> + 'a>;
 /// `facts! { column: value, ... }`.
 macro_rules! facts {
     ($($column:ident: $value:expr),* $(,)?) => {
-        $crate::catalog::facts::Facts(vec![$((stringify!($column), serde_json::json!($value))),*])
+        $crate::catalog::system::facts::Facts(vec![$((stringify!($column), serde_json::json!($value))),*])
     };
 }
 pub(crate) use facts;

@@ -4,7 +4,7 @@ use super::evaluator::feed_context;
 use super::index::Index;
 use super::materialized::{Materialized, Stamp};
 use super::migration::Migration;
-use crate::table::{Table, feed_settings};
+use crate::catalog::table::{Table, feed_settings};
 use ebla_client::{Client, Error, Reason};
 use ebla_feed::{Feed, Grouped, Kind, Layout, Opener, Opening, Part, Sink, control};
 use ebla_kernel::range::KeyRange;

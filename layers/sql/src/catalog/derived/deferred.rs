@@ -6,12 +6,12 @@
 use super::evaluator::feed_context;
 use super::materialized::{Materialized, Stamp};
 use crate::binder::materialized::Parts;
+use crate::catalog::table::{Table, feed_settings};
 use crate::error::Result;
 use crate::governor::memory::Charge;
 use crate::governor::{checkpoint, memory};
 use crate::limits::BATCH_ROWS;
 use crate::read::{Reading, wire_row};
-use crate::table::{Table, feed_settings};
 use ebla_client::{Hlc, Reason, Scan};
 use ebla_feed::{Feed, Generation, Group, Kind, Part};
 use ebla_kernel::range::KeyRange;

@@ -21,7 +21,7 @@ mod violation;
 pub(crate) use crate::parse::definitions::{Action, Actions, Deferral, Index};
 pub(crate) use constraint::{Constraint, ForeignKey, Referrer, Rule, Target};
 
-use crate::catalog::record::set_definition;
+use super::record::set_definition;
 use crate::error::{Result, failure};
 use ebla_client::{Reason, v1};
 use ebla_kernel::definition::{CONSTRAINTS, TABLE};

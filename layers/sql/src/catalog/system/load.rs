@@ -3,14 +3,14 @@
 use super::constraints::{self, AllRules};
 use super::types::parse_type;
 use super::views::qualified_text;
-use crate::derived::index;
-use crate::derived::materialized::Materialized;
+use crate::catalog::derived::index;
+use crate::catalog::derived::materialized::Materialized;
+use crate::catalog::rules::expressions::with_qualified_types;
+use crate::catalog::rules::{self, Rules};
+use crate::catalog::table::Table;
+use crate::catalog::view::{Inputs, View};
 use crate::governor::interrupt;
 use crate::parse::{type_of, unqualified};
-use crate::rules::expressions::with_qualified_types;
-use crate::rules::{self, Rules};
-use crate::table::Table;
-use crate::view::{Inputs, View};
 use datafusion::sql::sqlparser::ast::{Expr, Query, TypedString};
 use ebla_client::v1;
 use ebla_pgtypes::Context;
@@ -64,7 +64,7 @@ pub(crate) fn context_at(us: i64) -> Context {
 }
 
 fn relations(tables: &[v1::TableSummary], qualifies: bool) -> Relations {
-    let mut all = Relations::with_enums(super::enums::all(tables));
+    let mut all = Relations::with_enums(crate::catalog::enums::all(tables));
     super::TABLES.iter().for_each(|table| all.insert(table.clone()));
     tables.iter().for_each(|summary| add_table(&mut all, summary, qualifies));
     constraints::add(&mut all, &rules(tables), qualifies);
