@@ -15,6 +15,7 @@
 //! | `parse/` | turns text into statements |
 //! | `expr/` | values, and expressions with PostgreSQL's types |
 //! | `catalog/` | tables, views and settings as plain data; `pg_catalog` |
+//! | `bind/` | turns a statement and its relations into a typed logical plan |
 //! | `run/` | fetches relations, executes plans, and reads and locks rows |
 //! | `write/` | changes rows and definitions, and commits them |
 //! | `session/` | dispatches the statements of one caller; transactions and prepared statements |
@@ -28,13 +29,12 @@
 //! | `fast_path/` | statements on a few rows, without the optimizer |
 //! | `answer.rs` | the rows of a statement |
 //! | `extensions.rs` | plans our operators |
-//! | `binder/` | its logical plan |
 //! | `subqueries/`, `optimizer/` | subqueries as operators; the rules that rewrite a plan |
 //! | `pushdown.rs`, `pages.rs` | moves aggregates and top rows to the leaders; pages |
 //! | `read/`, `fragment/` | scans; what runs at a leader |
 
 mod answer;
-mod binder;
+mod bind;
 mod catalog;
 mod cursor;
 mod draft;

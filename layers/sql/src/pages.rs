@@ -4,8 +4,8 @@
 //! While replication lags, log positions follow, each behind a dot. Older workers refuse such a token.
 
 use crate::answer::Answer;
-use crate::binder::Planned;
-use crate::binder::source::Source;
+use crate::bind::Planned;
+use crate::bind::source::Source;
 use crate::catalog::layout::KEY_BYTES;
 use crate::error::{Result, bad_query, failure};
 use crate::expr::trees::any_node;

@@ -1,7 +1,7 @@
 //! The types of a statement's parameters and columns, before it runs.
 
 use crate::answer::Answer;
-use crate::binder::Purpose;
+use crate::bind::Purpose;
 use crate::catalog::settings::LENIENT;
 use crate::error::{Result, unsupported};
 use crate::expr::parameters::Parameters;

@@ -3,7 +3,7 @@
 use super::expressions::{Compiled, condition, value};
 use super::fetch::Fetch;
 use super::{FastPath, gives_up, require};
-use crate::binder::source::Source;
+use crate::bind::source::Source;
 use crate::catalog::table::{Content, Table};
 use crate::error::Result;
 use crate::expr::arrays::{Row, batch, rows};

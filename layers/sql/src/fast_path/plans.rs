@@ -4,8 +4,8 @@
 //! all values. It is kept if its first instance equals the custom plan, because a value can permit a better one.
 
 use super::{FastPath, gives_up, require};
-use crate::binder::source::Source;
-use crate::binder::{self, Environment, Planned, Purpose};
+use crate::bind::source::Source;
+use crate::bind::{self, Environment, Planned, Purpose};
 use crate::catalog::settings::LENIENT;
 use crate::catalog::table::{Content, Table};
 use crate::error::Result;
@@ -60,12 +60,12 @@ struct Generic {
     target: Option<TableReference>,
 }
 
-/// As [`binder::bind`]. On the fast path, it uses a generic plan if there is one.
+/// As [`crate::bind::bind`]. On the fast path, it uses a generic plan if there is one.
 pub(crate) fn bind(run: &Run, query: &Query, purpose: Purpose<'_>) -> Result<Planned> {
     let Run { engine, reading, .. } = run;
     let Some(FastPath { table, .. }) = reading.fast_path.as_deref().filter(|_| is_reusable(run, query))
     else {
-        return binder::bind(&run.environment(), query, purpose);
+        return bind::bind(&run.environment(), query, purpose);
     };
     let assigned =
         if let Purpose::Insert(columns) | Purpose::Change(columns) = purpose { columns } else { &[] };
@@ -85,9 +85,9 @@ pub(crate) fn bind(run: &Run, query: &Query, purpose: Purpose<'_>) -> Result<Pla
         let generic = entry.generic.as_ref().filter(|_| entry.style == *style);
         // The binder decides what the failure of a constant means.
         let instance = generic.and_then(|generic| generic.instance(run).ok());
-        return instance.map_or_else(|| binder::bind(&run.environment(), query, purpose), Ok);
+        return instance.map_or_else(|| bind::bind(&run.environment(), query, purpose), Ok);
     }
-    let custom = binder::bind(&run.environment(), query, purpose)?;
+    let custom = bind::bind(&run.environment(), query, purpose)?;
     let entry = Entry {
         query: query.clone(),
         table: Arc::clone(table),
@@ -160,7 +160,7 @@ impl Generic {
         }
         let env = Environment { relations: &relations, parameters, ..run.environment() };
         let Planned { plan, columns, volatility, parameters, locking, target } =
-            binder::bind(&env, query, purpose)?;
+            bind::bind(&env, query, purpose)?;
         require(volatility == Volatility::Immutable && locking.is_none())?;
         let generic = Self { plan, columns, parameters, target };
         let first = generic.instance(run)?;

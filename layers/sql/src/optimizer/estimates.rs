@@ -1,6 +1,6 @@
 //! The sizes of plans, roughly. Only the rows of tables and their primary keys are known.
 
-use crate::binder::source::Source;
+use crate::bind::source::Source;
 use crate::catalog::table::Table;
 use crate::expr::subplans::node::Node;
 use crate::read::ranges::key_ranges;

@@ -3,7 +3,7 @@
 use super::bounds::may_replace;
 use super::effects::{has_call, may_fail};
 use super::simplify::{never_holds, simplified};
-use crate::binder::source::Source;
+use crate::bind::source::Source;
 use crate::expr::subplans::node::Node;
 use crate::expr::subplans::parameter::has_parameter;
 use crate::expr::trees::{columns, contains, filter, has_effect, is_on, substitute};

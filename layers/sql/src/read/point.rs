@@ -2,7 +2,7 @@
 
 use super::ranges::key_ranges;
 use super::{Reading, Scan, rows};
-use crate::binder::source::Source;
+use crate::bind::source::Source;
 use crate::catalog::table::Content;
 use crate::fragment::Term;
 use datafusion::arrow::datatypes::Schema;

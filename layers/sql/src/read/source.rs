@@ -3,7 +3,7 @@
 use super::joined::narrowed;
 use super::ranges::key_ranges;
 use super::{AnyOrder, Reading, Scan};
-use crate::binder::source::Source;
+use crate::bind::source::Source;
 use crate::extensions::{Storage, one_partition};
 use crate::fragment::{Fragment, Term};
 use crate::optimizer::estimates::{rows_in_ranges, table_rows};

@@ -3,8 +3,8 @@
 //! As in PostgreSQL, only the locked scans see the new versions. All other scans stay at the snapshot.
 
 use super::Run;
-use crate::binder::locking::{LockingQuery, RowMark, VERSION};
-use crate::binder::source::Source;
+use crate::bind::locking::{LockingQuery, RowMark, VERSION};
+use crate::bind::source::Source;
 use crate::catalog::settings::LOCK_TIMEOUT;
 use crate::catalog::table::{Content, Table};
 use crate::error::{Result, changed, failed, unsupported};

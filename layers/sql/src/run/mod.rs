@@ -21,8 +21,8 @@ mod timestamp;
 pub(crate) use crate::catalog::resolved::{Relation, no_relation};
 pub(crate) use names::references;
 
-use crate::binder::locking::Place;
-use crate::binder::{Environment, Planned, Purpose};
+use crate::bind::locking::Place;
+use crate::bind::{Environment, Planned, Purpose};
 use crate::catalog::resolved::{self, Resolved};
 use crate::catalog::settings::Settings;
 use crate::catalog::system::{self, SessionObjects};

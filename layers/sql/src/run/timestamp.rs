@@ -1,7 +1,7 @@
 //! Chooses the timestamp at which a statement reads.
 
 use super::Run;
-use crate::binder::Purpose;
+use crate::bind::Purpose;
 use crate::catalog::derived::index::Index;
 use crate::catalog::derived::materialized::Materialized;
 use crate::catalog::settings::{BOUNDED, FRESH};

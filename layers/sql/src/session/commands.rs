@@ -2,7 +2,7 @@
 
 use super::Session;
 use crate::answer::Answer;
-use crate::binder::Purpose;
+use crate::bind::Purpose;
 use crate::catalog::derived::materialized::Materialized;
 use crate::catalog::settings::LOCK_TIMEOUT;
 use crate::cursor::{Cursor, Listing};

@@ -2,7 +2,7 @@
 
 use super::Session;
 use crate::answer::Answer;
-use crate::binder::{Planned, Purpose};
+use crate::bind::{Planned, Purpose};
 use crate::error::{CONFLICT, Result};
 use crate::expr::trees::runs_effects;
 use crate::limits::DEFINITION_TRIES;

@@ -5,7 +5,7 @@
 
 use super::apply::encode;
 use super::exec::{Batches, Running, evaluate};
-use crate::binder::source::Source;
+use crate::bind::source::Source;
 use crate::expr::subplans::node::Step;
 use crate::expr::subplans::parameter::with_values;
 use crate::limits::ROWS_PER_RANGE;

@@ -1,7 +1,7 @@
 //! The values of defaults. One that only draws from a sequence fetches the values of a batch at once.
 
 use super::batches;
-use crate::binder::Purpose;
+use crate::bind::Purpose;
 use crate::catalog::rules::expressions::{parse_default, sequence_of};
 use crate::catalog::table::Table;
 use crate::error::{Result, unsupported};

@@ -3,7 +3,7 @@
 use super::arbiters::Arbiters;
 use super::statement::Assignments;
 use super::{batches, defaults};
-use crate::binder::{Planned, Purpose, miscounted};
+use crate::bind::{Planned, Purpose, miscounted};
 use crate::catalog::rules::expressions;
 use crate::catalog::table::Table;
 use crate::error::Result;

@@ -48,7 +48,7 @@ pub(crate) use statement::Write;
 pub(crate) use with::Parts;
 
 use crate::answer::Answer;
-use crate::binder::{Planned, Purpose};
+use crate::bind::{Planned, Purpose};
 use crate::error::{Result, changed, refuse_if};
 use crate::expr::arrays::{Row, rows};
 use crate::governor::sizes;

@@ -4,7 +4,7 @@ use super::arbiters::Arbiters;
 use super::insert::{Insert, OnConflict};
 use super::interleaving::Uses;
 use super::target::Target;
-use crate::binder::Purpose;
+use crate::bind::Purpose;
 use crate::catalog::layout::{KEY_BYTES, STORED};
 use crate::catalog::rules::expressions;
 use crate::catalog::table::{Content, Table};

@@ -3,7 +3,7 @@
 use super::Write;
 use super::changes::Changes;
 use crate::answer::Answer;
-use crate::binder::Purpose;
+use crate::bind::Purpose;
 use crate::catalog::table::{Content, Table};
 use crate::error::{Result, refuse_if, unsupported};
 use crate::expr::arrays::Row;

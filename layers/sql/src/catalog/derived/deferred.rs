@@ -5,7 +5,7 @@
 
 use super::evaluator::feed_context;
 use super::materialized::{Materialized, Stamp};
-use crate::binder::materialized::Parts;
+use crate::bind::materialized::Parts;
 use crate::catalog::table::{Table, feed_settings};
 use crate::error::Result;
 use crate::governor::memory::Charge;

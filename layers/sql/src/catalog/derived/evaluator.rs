@@ -2,7 +2,7 @@
 
 use super::index::Index;
 use super::totals::contribution;
-use crate::binder::materialized::Parts;
+use crate::bind::materialized::Parts;
 use crate::catalog::layout::HIDDEN;
 use crate::catalog::system::load::context_at;
 use crate::catalog::table::Table;

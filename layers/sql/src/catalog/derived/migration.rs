@@ -9,7 +9,7 @@ use super::evaluator::{Evaluator, feed_context};
 use super::left_out::left_out;
 use super::materialized::REVISION;
 use super::rekey::Rekey;
-use crate::binder::{Purpose, bind_stored};
+use crate::bind::{Purpose, bind_stored};
 use crate::catalog::rules::Rules;
 use crate::catalog::table::{Table, feed_settings};
 use crate::catalog::view::View;

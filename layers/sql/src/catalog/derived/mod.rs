@@ -5,7 +5,6 @@
 //! | `index.rs`, `materialized.rs`, `totals.rs` | an index; a materialized view; how it stores its aggregates |
 //! | `evaluator.rs`, `conversion.rs` | computes expressions row by row; encodes a migrated row |
 //! | `lossless.rs`, `rekey.rs`, `left_out.rs` | the values and the keys of migrated rows; the fields that they lose |
-//! | `portable.rs` | which views release 0.3.0 stores alike |
 //! | `deferred.rs` | reads the other views of that release until they are rebuilt |
 //! | `statements.rs` | `CREATE` of indexes and materialized views |
 //! | `opener.rs` | opens the sinks in a worker |
@@ -20,7 +19,6 @@ mod lossless;
 pub(crate) mod materialized;
 pub mod migration;
 pub(crate) mod opener;
-pub(crate) mod portable;
 mod rekey;
 pub(crate) mod statements;
 pub(crate) mod totals;

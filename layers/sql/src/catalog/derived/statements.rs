@@ -2,7 +2,7 @@
 
 use super::index::Index;
 use super::materialized::Materialized;
-use crate::binder::Purpose;
+use crate::bind::Purpose;
 use crate::catalog::settings::StoredStyle;
 use crate::catalog::table::{Table, no_column};
 use crate::error::{Result, bad_query, failure, refuse_if, unsupported};

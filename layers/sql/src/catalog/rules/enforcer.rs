@@ -4,7 +4,7 @@ use super::entries::{encoded, prefix, reference_entry, unique_entry};
 use super::generated::Generator;
 use super::violation::{EXISTS, Key, violated};
 use super::{Constraint, Rule, Rules, Target};
-use crate::binder::{Purpose, bind_stored};
+use crate::bind::{Purpose, bind_stored};
 use crate::catalog::derived::evaluator::Evaluator;
 use crate::catalog::table::{Table, no_column};
 use crate::catalog::view::View;

@@ -5,7 +5,7 @@ use super::alter::{Alteration, Source, misfit};
 use super::columns::reference;
 use super::constraints::link;
 use super::require_finalized;
-use crate::binder::Purpose;
+use crate::bind::Purpose;
 use crate::catalog::layout::KEY_BYTES;
 use crate::catalog::record::set_definition;
 use crate::catalog::rules::Constraint;

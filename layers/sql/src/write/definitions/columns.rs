@@ -5,7 +5,7 @@ use super::drop::{Dependents, needs};
 use super::tables::{column_type, stored_column};
 use super::views::reads_column;
 use super::{check_column_name, check_distinct, free_name, invalid, sequences};
-use crate::binder::Purpose;
+use crate::bind::Purpose;
 use crate::catalog::derived::index::Index;
 use crate::catalog::rules::expressions::{self, Printer, next_value, sequence_of};
 use crate::catalog::rules::{Constraint, Rules};

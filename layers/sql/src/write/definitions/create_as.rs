@@ -3,7 +3,7 @@
 use super::alter::Alteration;
 use super::tables::schema_for;
 use crate::answer::Answer;
-use crate::binder::{Planned, Purpose};
+use crate::bind::{Planned, Purpose};
 use crate::draft::loader::Loader;
 use crate::error::{Result, bad_query};
 use crate::parse::definitions::CreateAs;

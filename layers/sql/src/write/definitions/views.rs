@@ -1,7 +1,7 @@
 //! `CREATE VIEW`, and the columns that a view reads.
 
 use super::{check_distinct, exists, invalid, is_finalized, is_taken};
-use crate::binder::Purpose;
+use crate::bind::Purpose;
 use crate::catalog::derived::materialized::Materialized;
 use crate::catalog::settings::StoredStyle;
 use crate::catalog::table::{Table, feed_settings};

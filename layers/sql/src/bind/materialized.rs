@@ -4,10 +4,10 @@
 //! generation records the [`Stamp`] of its plan. A planner that arrives at another one neither reads nor continues it.
 //! Feeds and readers plan it with the settings of its creation, such as the time zone.
 
+use super::portable::is_portable;
 use super::source::Source;
 use super::{Planned, Purpose, bind_stored};
 use crate::catalog::derived::materialized::{Materialized, PORTABLE, REVISION, Stamp};
-use crate::catalog::derived::portable::is_portable;
 use crate::catalog::derived::totals::Total;
 use crate::catalog::layout::HIDDEN;
 use crate::catalog::table::{Content, Table, feed_settings};

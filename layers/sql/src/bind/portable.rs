@@ -3,7 +3,7 @@
 //! Workers of both releases can continue and read such a view, so it needs no rebuild and survives a rollback. It
 //! groups and aggregates plain columns, and its conditions only compare them with plain constants.
 
-use super::totals::Total;
+use crate::catalog::derived::totals::Total;
 use crate::expr::trees::contains;
 use crate::parse::unqualified;
 use crate::parse::walk::visit_expressions;

@@ -19,6 +19,7 @@
 //! | `extensions.rs`, `pg_proc.txt` | functions that only DataFusion has; the names of PostgreSQL's |
 //! | `released_types.rs`, `released_calls.rs`, `released_clauses.rs` | what release 0.3.0 accepted beyond PostgreSQL |
 //! | `nodes.rs`, `source.rs` | builds and inspects DataFusion's nodes; the table of a scan |
+//! | `portable.rs` | the materialized views that release 0.3.0 stores alike |
 
 mod calls;
 mod changes;
@@ -35,6 +36,7 @@ pub(crate) mod materialized;
 mod names;
 mod nodes;
 mod order;
+mod portable;
 mod predicates;
 mod query;
 mod released_calls;
