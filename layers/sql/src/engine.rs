@@ -140,9 +140,9 @@ impl Engine {
             SessionStateBuilder::new()
                 .with_analyzer_rules(analyzer.rules)
                 .with_config(config.with_target_partitions(partitions.max(1)))
-                .with_optimizer_rules(checkpoints::in_rules(crate::optimizer::logical_rules()))
+                .with_optimizer_rules(checkpoints::in_rules(crate::plan::optimizer::logical_rules()))
                 .with_physical_optimizer_rules(checkpoints::in_physical_rules(
-                    crate::optimizer::physical_rules(),
+                    crate::plan::optimizer::physical_rules(),
                 ))
                 .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())
                 .with_window_functions(SessionStateDefaults::default_window_functions())

@@ -16,6 +16,7 @@
 //! | `expr/` | values, and expressions with PostgreSQL's types |
 //! | `catalog/` | tables, views and settings as plain data; `pg_catalog` |
 //! | `bind/` | turns a statement and its relations into a typed logical plan |
+//! | `plan/` | rewrites that plan; key ranges, and the fragments for leaders |
 //! | `run/` | fetches relations, executes plans, and reads and locks rows |
 //! | `write/` | changes rows and definitions, and commits them |
 //! | `session/` | dispatches the statements of one caller; transactions and prepared statements |
@@ -28,10 +29,8 @@
 //! | `prepared.rs` | types before execution |
 //! | `fast_path/` | statements on a few rows, without the optimizer |
 //! | `answer.rs` | the rows of a statement |
-//! | `extensions.rs` | plans our operators |
-//! | `subqueries/`, `optimizer/` | subqueries as operators; the rules that rewrite a plan |
 //! | `pushdown.rs`, `pages.rs` | moves aggregates and top rows to the leaders; pages |
-//! | `read/`, `fragment/` | scans; what runs at a leader |
+//! | `read/` | scans |
 
 mod answer;
 mod bind;
@@ -42,21 +41,18 @@ mod effects;
 mod engine;
 mod error;
 mod expr;
-mod extensions;
 mod fast_path;
-mod fragment;
 mod governor;
 pub mod limits;
 mod locks;
-mod optimizer;
 mod pages;
 mod parse;
+mod plan;
 mod prepared;
 mod pushdown;
 mod read;
 mod run;
 mod session;
-mod subqueries;
 mod transaction;
 mod traversal;
 mod write;
@@ -73,11 +69,11 @@ pub use engine::Engine;
 pub use error::{SQLSTATE, sqlstate};
 pub use expr::arrays::Row;
 pub use expr::{json_forms, text};
-pub use fragment::FRAGMENTS;
 pub use governor::threads::blocking_if;
 pub use parse::commands::{Declaration, Motion};
 pub use parse::copy::{CopyFormat, CopyHeader, CopyOptions};
 pub use parse::{Command, Statement, parse, split};
+pub use plan::fragment::FRAGMENTS;
 pub use prepared::Prepared;
 pub use read::Confinement;
 pub use run::caller::Status;

@@ -4,10 +4,10 @@
 use crate::expr::aggregates::Partial;
 use crate::expr::subplans::parameter::has_parameter;
 use crate::expr::trees::{columns, substitute};
-use crate::fragment::{Order, Term};
 use crate::limits::PUSHDOWN_NODES_MAX;
-use crate::optimizer::effects::lazy_condition;
-use crate::read::ranges::key_order;
+use crate::plan::access::ranges::key_order;
+use crate::plan::fragment::{Order, Term};
+use crate::plan::optimizer::effects::lazy_condition;
 use crate::read::{Decided, Reading, Scan, Top};
 use crate::traversal::{Tree as _, transform_up_with_subqueries};
 use datafusion::arrow::datatypes::{Field, Schema};

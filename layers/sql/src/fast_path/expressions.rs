@@ -6,7 +6,7 @@ use crate::expr::functions::physical;
 use crate::expr::trees::contains;
 use crate::expr::typed::routine::Routine;
 use crate::governor::checkpoint;
-use crate::optimizer::effects::{lazy_condition, lazy_value};
+use crate::plan::optimizer::effects::{lazy_condition, lazy_value};
 use crate::traversal::Tree as _;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;

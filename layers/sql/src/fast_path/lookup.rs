@@ -7,11 +7,11 @@ use crate::error::Result;
 use crate::expr::arrays::Row;
 use crate::expr::parameters;
 use crate::expr::typed::Typed;
-use crate::fragment::decoder::Decoder;
 use crate::limits::FAST_ROWS_MAX;
 use crate::parse::{bare, folded, is_default, select, table_factor};
-use crate::read::conditions::Comparison;
-use crate::read::ranges::pattern_range;
+use crate::plan::access::conditions::Comparison;
+use crate::plan::access::ranges::pattern_range;
+use crate::plan::fragment::decoder::Decoder;
 use datafusion::logical_expr::Operator;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, LimitClause, OrderBy, OrderByKind, OrderBySort, Query, SelectItem, TableFactor,

@@ -1,8 +1,6 @@
 //! The rows of a materialized view, and those of `search()`.
 
-use super::operands::sorted_column;
 use super::rows::listed;
-use super::seeks::seeks;
 use super::{Scan, Top, scan_of};
 use crate::catalog::derived::deferred;
 use crate::catalog::derived::materialized::Stamp;
@@ -12,6 +10,8 @@ use crate::catalog::table::{SCORE, Table};
 use crate::error::{Failure, Result, failure};
 use crate::expr::arrays::Row;
 use crate::limits::{BATCH_ROWS, GETS_AT_ONCE};
+use crate::plan::access::operands::sorted_column;
+use crate::plan::access::seeks::seeks;
 use ebla_client::{Reason, v1};
 use ebla_feed::limits::LAG_WARNED_MS;
 use ebla_feed::{Feed, Feeds, Generation, Group, Layout};
@@ -80,7 +80,7 @@ pub(super) async fn groups(
         .filter(|(_, total)| **total == Total::Key)
         .map(|(column, _)| column)
         .collect();
-    let ranges = super::ranges::disjoint(
+    let ranges = crate::plan::access::ranges::disjoint(
         seeks(&keys, conditions, true).iter().map(|seek| layout.range(&seek.equal, &seek.next)).collect(),
     );
     let hidden = layout.table.clone();

@@ -6,8 +6,6 @@
 
 use super::ordered::{Walk, open_keys};
 use super::piece::{Job, Outputs};
-use super::ranges::key_ranges;
-use super::seeks::{Seek, seeks};
 use super::{Scan, Top};
 use crate::catalog::derived::index::Index;
 use crate::catalog::settings::INDEX_SCAN;
@@ -17,6 +15,8 @@ use crate::limits::{
     INDEX_CANDIDATES, INDEX_CANDIDATES_OF_PREFIX, INDEX_KEY_RANGES_MAX, INDEX_LAG_MS, INDEX_SHARE,
     INDEX_TIMEOUT, INDEX_WRITTEN_MAX, PIECES_AGGREGATING,
 };
+use crate::plan::access::ranges::key_ranges;
+use crate::plan::access::seeks::{Seek, seeks};
 use bytes::Bytes;
 use ebla_client::{Client, Error, Hlc, ScanStream};
 use ebla_feed::{Feed, Generation, Layout, Part};

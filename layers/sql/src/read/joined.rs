@@ -4,10 +4,10 @@
 //! row, so any part of such a filter may be ignored.
 
 use super::Scan;
-use super::operands::sorted_column;
-use super::ranges::key_ranges;
-use crate::fragment::Term;
 use crate::limits::{JOINED_LIST_VALUES_MAX, JOINED_RANGES_MIN, JOINED_VALUE_BYTES_MAX, ROWS_PER_RANGE};
+use crate::plan::access::operands::sorted_column;
+use crate::plan::access::ranges::key_ranges;
+use crate::plan::fragment::Term;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, Operator, binary_expr, ident, lit};

@@ -3,9 +3,6 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `source.rs` | the operator of a scan |
-//! | `conditions.rs`, `operands.rs` | what conditions say about single columns; through sort keys and casts |
-//! | `ranges.rs` | conditions as ranges of keys, and orders that keys have |
-//! | `seeks.rs` | conditions as ranges of an index |
 //! | `indexed.rs`, `ordered.rs` | the rows that an index names; the first rows in its order |
 //! | `unique.rs` | the rows that a unique constraint names |
 //! | `computed.rs` | materialized views and searches |
@@ -16,17 +13,13 @@
 //! | `read_set.rs` | the ranges that a serializable transaction has read |
 
 mod computed;
-pub(crate) mod conditions;
 mod indexed;
 mod joined;
-mod operands;
 mod ordered;
 mod piece;
 pub(crate) mod point;
-pub(crate) mod ranges;
 pub(crate) mod read_set;
 mod rows;
-mod seeks;
 mod shapes;
 mod source;
 mod unique;
@@ -38,8 +31,8 @@ use crate::catalog::settings::{BOUNDED, PUSHDOWN, READ_ONLY, Settings};
 use crate::catalog::table::Table;
 use crate::error::{CONFLICT, Result, failure, read_only};
 use crate::fast_path::FastPath;
-use crate::fragment::Fragment;
 use crate::limits::{FAST_KEYS_AT_ONCE, GETS_AT_ONCE};
+use crate::plan::fragment::Fragment;
 use crate::write::changes::Changes;
 use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;

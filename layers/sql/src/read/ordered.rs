@@ -5,15 +5,15 @@
 //! An entry counts only if its row has the entry's values at the timestamp of the scan.
 
 use super::indexed::{Entries, TOO_MANY, Unused};
-use super::operands::sorted_column;
 use super::piece::{Job, Output};
-use super::seeks::{Nans, Seek, not_nulls, nulls};
 use super::{Scan, Top};
 use crate::catalog::layout::KEY_BYTES;
 use crate::expr::arrays::{bytes, rows};
-use crate::fragment::decoder::{Counts, Records};
-use crate::fragment::{Fragment, Program, Term};
 use crate::limits::{GETS_AT_ONCE, INDEX_GETS_BYTES};
+use crate::plan::access::operands::sorted_column;
+use crate::plan::access::seeks::{Nans, Seek, not_nulls, nulls};
+use crate::plan::fragment::decoder::{Counts, Records};
+use crate::plan::fragment::{Fragment, Program, Term};
 use bytes::Bytes;
 use datafusion::logical_expr::SortExpr;
 use ebla_kernel::range::KeyRange;

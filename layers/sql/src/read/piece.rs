@@ -3,9 +3,9 @@
 use super::Scan;
 use crate::catalog::layout::Layout;
 use crate::error::{Failure, Result};
-use crate::fragment::decoder::{Counts, Records, points};
-use crate::fragment::{Program, Reducer};
 use crate::limits::{BATCH_BYTES, BATCH_ROWS, GETS_AT_ONCE, INDEX_GETS_BYTES, INDEX_GETS_FIRST};
+use crate::plan::fragment::decoder::{Counts, Records, points};
+use crate::plan::fragment::{Program, Reducer};
 use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::ipc::reader::StreamReader;

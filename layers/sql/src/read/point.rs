@@ -1,10 +1,10 @@
 //! A query of one row needs no optimizer. One fragment filters the row and computes the result.
 
-use super::ranges::key_ranges;
 use super::{Reading, Scan, rows};
 use crate::bind::source::Source;
 use crate::catalog::table::Content;
-use crate::fragment::Term;
+use crate::plan::access::ranges::key_ranges;
+use crate::plan::fragment::Term;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::simplify::SimplifyContext;

@@ -1,7 +1,6 @@
 //! Runs the pieces of a scan side by side, and joins their outputs.
 
 use super::piece::{Job, Output, Outputs, Piece, count};
-use super::ranges::key_ranges;
 use super::{Scan, computed, indexed, shapes, unique};
 use crate::catalog::record::was_empty;
 use crate::catalog::table::Content;
@@ -11,6 +10,7 @@ use crate::expr::builder::array;
 use crate::governor::memory::Charge;
 use crate::governor::{memory, sizes};
 use crate::limits::{BATCH_ROWS, FRAGMENT_HELD_BYTES, PIECES_AGGREGATING, PIECES_AHEAD};
+use crate::plan::access::ranges::key_ranges;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::runtime::SpawnedTask;
 use futures::future::ready;

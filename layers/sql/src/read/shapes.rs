@@ -1,13 +1,13 @@
 //! The pieces of tablets that a scan reads, for each shape. Conditions on keys, topics, names and times narrow them.
 
 use super::Scan;
-use super::conditions::alternatives;
 use super::piece::Piece;
-use super::ranges::key_ranges;
 use crate::catalog::layout::Layout;
 use crate::error::Result;
 use crate::expr::arrays::bytes;
 use crate::limits::RANGES_MAX;
+use crate::plan::access::conditions::alternatives;
+use crate::plan::access::ranges::key_ranges;
 use bytes::Bytes;
 use datafusion::logical_expr::Operator;
 use ebla_client::{Hlc, Offset, SeriesQuery, v1};

@@ -1,12 +1,12 @@
 //! Turns the scans of a logical plan into operators that read for one statement.
 
 use super::joined::narrowed;
-use super::ranges::key_ranges;
 use super::{AnyOrder, Reading, Scan};
 use crate::bind::source::Source;
-use crate::extensions::{Storage, one_partition};
-use crate::fragment::{Fragment, Term};
-use crate::optimizer::estimates::{rows_in_ranges, table_rows};
+use crate::plan::access::ranges::key_ranges;
+use crate::plan::extensions::{Storage, one_partition};
+use crate::plan::fragment::{Fragment, Term};
+use crate::plan::optimizer::estimates::{rows_in_ranges, table_rows};
 use crate::traversal::Tree as _;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::config::ConfigOptions;

@@ -1,12 +1,12 @@
 //! Narrows a scan to the rows that the entries of a unique constraint name. Entries commit with their rows, so they are exact.
 
 use super::Scan;
-use super::ranges::key_ranges;
-use super::seeks::{nulls, seeks};
 use crate::catalog::rules::Constraint;
 use crate::catalog::rules::entries::unique_entry;
 use crate::catalog::settings::INDEX_SCAN;
 use crate::limits::GETS_AT_ONCE;
+use crate::plan::access::ranges::key_ranges;
+use crate::plan::access::seeks::{nulls, seeks};
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 

@@ -5,10 +5,10 @@ use crate::catalog::table::Content;
 use crate::error::Result;
 use crate::expr::arrays::{Row, rows};
 use crate::expr::trees::any_node;
-use crate::extensions::physical_planner;
 use crate::fast_path::pipeline;
 use crate::governor::batching::Batching;
 use crate::governor::guard::guarded;
+use crate::plan::extensions::physical_planner;
 use crate::pushdown::{push_down, sees_order};
 use crate::read::{AnyOrder, Reading, guard_limits, point};
 use crate::traversal::Tree as _;
@@ -44,7 +44,7 @@ impl Run {
     }
 
     pub(crate) fn optimize(&self, plan: &LogicalPlan) -> Result<LogicalPlan> {
-        Ok(self.state(false).optimize(&crate::subqueries::plan(plan.clone())?)?)
+        Ok(self.state(false).optimize(&crate::plan::subqueries::plan(plan.clone())?)?)
     }
 
     fn physical<'a>(
@@ -55,7 +55,7 @@ impl Run {
         Box::pin(async move {
             let plan = self.optimize(plan)?;
             let plan = if self.reading.pushes_down { push_down(plan, &self.reading)? } else { plan };
-            let plan = crate::optimizer::finish(plan)?;
+            let plan = crate::plan::optimizer::finish(plan)?;
             // A serial plan keeps the order of the keys.
             let is_parallel = plan.exists(|node| {
                 Ok(matches!(node, LogicalPlan::Join(_) | LogicalPlan::Aggregate(_) | LogicalPlan::Window(_)))
@@ -67,7 +67,7 @@ impl Run {
                         LogicalPlan::Sort(Sort { fetch: None, .. }) | LogicalPlan::MaterializedCte(_)
                     )
                 });
-            let is_parallel = is_parallel && !crate::optimizer::must_be_serial(&plan);
+            let is_parallel = is_parallel && !crate::plan::optimizer::must_be_serial(&plan);
             let mut state = self.state(is_parallel);
             let batching = batching.map_or_else(|| Batching::of(&plan, self.engine.query_bytes), Ok)?;
             if batching.rows != state.config().batch_size() {

@@ -5,7 +5,6 @@
 //! *guards*, the definitions that make the tables read-only.
 
 use super::conversion::{Computed, Conversion};
-use super::evaluator::{Evaluator, feed_context};
 use super::left_out::left_out;
 use super::materialized::REVISION;
 use super::rekey::Rekey;
@@ -15,6 +14,7 @@ use crate::catalog::table::{Table, feed_settings};
 use crate::catalog::view::View;
 use crate::error::{Result, bad_query, panicked, refuse_if, unsupported};
 use crate::limits::{LEFT_OUT_SAMPLE_ROWS, STACK_BYTES};
+use crate::plan::evaluator::{Evaluator, feed_context};
 use bytes::Bytes;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use ebla_client::{Client, Error, Reason, v1};

@@ -3,7 +3,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `index.rs`, `materialized.rs`, `totals.rs` | an index; a materialized view; how it stores its aggregates |
-//! | `evaluator.rs`, `conversion.rs` | computes expressions row by row; encodes a migrated row |
+//! | `conversion.rs` | encodes a migrated row |
 //! | `lossless.rs`, `rekey.rs`, `left_out.rs` | the values and the keys of migrated rows; the fields that they lose |
 //! | `deferred.rs` | reads the other views of that release until they are rebuilt |
 //! | `statements.rs` | `CREATE` of indexes and materialized views |
@@ -12,7 +12,6 @@
 
 mod conversion;
 pub(crate) mod deferred;
-pub(crate) mod evaluator;
 pub(crate) mod index;
 mod left_out;
 mod lossless;

@@ -1,10 +1,10 @@
 //! Opens the sinks of indexes, materialized views and migrations.
 
-use super::evaluator::feed_context;
 use super::index::Index;
 use super::materialized::{Materialized, Stamp};
 use super::migration::Migration;
 use crate::catalog::table::{Table, feed_settings};
+use crate::plan::evaluator::feed_context;
 use ebla_client::{Client, Error, Reason};
 use ebla_feed::{Feed, Grouped, Kind, Layout, Opener, Opening, Part, Sink, control};
 use ebla_kernel::range::KeyRange;

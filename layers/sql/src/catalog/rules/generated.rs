@@ -2,10 +2,10 @@
 
 use super::enforcer::plan;
 use super::{Constraint, Rules};
-use crate::catalog::derived::evaluator::Evaluator;
 use crate::catalog::table::{Table, no_column};
 use crate::error::{Result, bad_query, failure, refuse_if};
 use crate::expr::text::DEFAULTS;
+use crate::plan::evaluator::Evaluator;
 use ebla_client::{Reason, v1};
 use ebla_pgtypes::types::sql_name;
 use ebla_pgtypes::{Coercion, Value, cast, coercion, modify};

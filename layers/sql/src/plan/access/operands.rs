@@ -27,7 +27,7 @@ const UNITS_US: [(&str, i64); 8] = [
 type Implied<'a> = Option<Vec<Comparison<'a>>>;
 
 /// The name of the column whose keys and index entries have the order of an expression.
-pub(super) fn sorted_column(expr: &Expr) -> Option<&str> {
+pub(crate) fn sorted_column(expr: &Expr) -> Option<&str> {
     let column = match Routine::of(expr) {
         Some((Routine { action: Action::Key, types, .. }, [value]))
             if matches!(

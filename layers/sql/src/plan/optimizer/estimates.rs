@@ -3,7 +3,7 @@
 use crate::bind::source::Source;
 use crate::catalog::table::Table;
 use crate::expr::subplans::node::Node;
-use crate::read::ranges::key_ranges;
+use crate::plan::access::ranges::key_ranges;
 use datafusion::common::JoinType;
 use datafusion::logical_expr::{Expr, LogicalPlan, MaterializedCtePlan, Operator};
 use ebla_kernel::range::KeyRange;

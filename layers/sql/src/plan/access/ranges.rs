@@ -12,7 +12,7 @@ use ebla_schema::{KeyPattern, State};
 
 impl Comparison<'_> {
     /// The keys that meet it, if `equal` are those that have its value. None if there are none.
-    pub(super) fn keys(&self, equal: KeyRange) -> Option<KeyRange> {
+    pub(crate) fn keys(&self, equal: KeyRange) -> Option<KeyRange> {
         let (start, end) = (equal.start().clone(), equal.end().cloned());
         match self.op {
             Operator::Lt => KeyRange::new(Bytes::new(), Some(start)).ok(),
@@ -53,7 +53,7 @@ pub(crate) fn key_ranges(table: &Table, conditions: &[Expr]) -> Vec<KeyRange> {
     ranges.iter().flat_map(|range| allowed.iter().filter_map(|it| it.intersect(range))).collect()
 }
 
-pub(super) fn disjoint(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
+pub(crate) fn disjoint(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
     ranges.sort_by(|a, b| a.start().cmp(b.start()));
     ranges.dedup_by(|next, kept| kept.joined(next).map(|joined| *kept = joined).is_some());
     ranges

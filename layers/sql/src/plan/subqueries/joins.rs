@@ -13,7 +13,7 @@ use crate::expr::trees::{
     any_node, columns, conditions, equality, filter, has_expr, has_subquery, is_on, is_sorted, join,
     localized, project, reads_table, runs_effects, substitute,
 };
-use crate::optimizer::effects::may_fail;
+use crate::plan::optimizer::effects::may_fail;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::cast::as_int64_array;
 use datafusion::common::{DFSchema, JoinType, Result, ScalarValue};

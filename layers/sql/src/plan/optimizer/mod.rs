@@ -14,7 +14,7 @@
 //!
 //! | Rule | Why |
 //! |---|---|
-//! | those for subqueries | see `subqueries/` |
+//! | those for subqueries | see `plan/subqueries/` |
 //! | `PushDownFilter` | It moves conditions below aggregates without groups, and copies volatile and failing ones. |
 //! | `EliminateJoin`, `EliminateDuplicatedExpr`, those for `DISTINCT` | They trust functional dependencies, which are wrong after some aggregates, or know aggregates by name. |
 //! | `EliminateCrossJoin`, `EliminateOuterJoin`, `JoinSelection` | `joins.rs` does their work. |
@@ -34,10 +34,10 @@ pub(crate) mod simplify;
 
 pub(crate) use sequence::must_be_serial;
 
+use super::subqueries::{add_caches, row_by_row};
 use crate::expr::functions::is_abbreviated;
 use crate::expr::subplans::node::Node;
 use crate::expr::trees::{any_node, has_expr, rewrite_exprs};
-use crate::subqueries::{add_caches, row_by_row};
 use crate::traversal::Tree as _;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _};
 use datafusion::common::{DFSchema, Result};

@@ -4,7 +4,7 @@
 //! derives a wrong order for some joins.
 
 use crate::expr::trees::{any_node, reads_table, runs_effects};
-use crate::extensions::one_partition;
+use crate::plan::extensions::one_partition;
 use crate::traversal::Tree as _;
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;

@@ -26,7 +26,7 @@ pub(crate) struct Comparison<'a> {
 pub(super) type Alternatives<'a> = Vec<Vec<Comparison<'a>>>;
 
 /// What the conditions say about these columns.
-pub(super) fn alternatives<'a, 'e>(
+pub(crate) fn alternatives<'a, 'e>(
     conditions: impl IntoIterator<Item = &'e Expr>,
     columns: &[&'a Column],
 ) -> Alternatives<'a> {

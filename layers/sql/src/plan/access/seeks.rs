@@ -8,15 +8,15 @@ use ebla_schema::{Column, Datum, Type};
 
 /// What one alternative of the conditions says of the first columns.
 #[derive(Clone, Default)]
-pub(super) struct Seek {
-    pub(super) equal: Vec<Vec<u8>>,
+pub(crate) struct Seek {
+    pub(crate) equal: Vec<Vec<u8>>,
     /// The values of the column after those.
-    pub(super) next: KeyRange,
+    pub(crate) next: KeyRange,
 }
 
 impl Seek {
     /// How much it narrows, roughly; 0 if hardly at all. NULL and booleans are common values.
-    pub(super) fn merit(&self, columns: &[&Column]) -> usize {
+    pub(crate) fn merit(&self, columns: &[&Column]) -> usize {
         let equal = self.equal.iter().zip(columns).map(|(value, column)| {
             if column.kind == Type::Boolean || nulls().contains(value) { 1 } else { 4 }
         });
@@ -24,23 +24,23 @@ impl Seek {
     }
 }
 
-pub(super) fn nulls() -> KeyRange {
+pub(crate) fn nulls() -> KeyRange {
     KeyRange::prefix(Bytes::from_static(&[0]))
 }
 
-pub(super) fn not_nulls() -> KeyRange {
+pub(crate) fn not_nulls() -> KeyRange {
     KeyRange::prefix(Bytes::from_static(&[1]))
 }
 
 /// In SQL, all NaNs are equal and above all numbers. Their encodings differ, and those with a sign are below all numbers.
-pub(super) struct Nans {
-    pub(super) below: KeyRange,
-    pub(super) above: KeyRange,
+pub(crate) struct Nans {
+    pub(crate) below: KeyRange,
+    pub(crate) above: KeyRange,
 }
 
 impl Nans {
     /// None unless the type is a float.
-    pub(super) fn of(kind: &Type) -> Option<Self> {
+    pub(crate) fn of(kind: &Type) -> Option<Self> {
         matches!(kind, Type::Real | Type::Double).then_some(())?;
         let beyond = |op, bound| Comparison { column: "", op, value: Datum::Double(bound) }.values(kind);
         Some(Self {
@@ -69,7 +69,7 @@ impl Comparison<'_> {
 }
 
 /// Every row that meets the conditions lies in one of these.
-pub(super) fn seeks(columns: &[&Column], conditions: &[Expr], has_order: bool) -> Vec<Seek> {
+pub(crate) fn seeks(columns: &[&Column], conditions: &[Expr], has_order: bool) -> Vec<Seek> {
     let seek = |comparisons: &Vec<Comparison<'_>>| {
         let mut seek = Seek::default();
         for Column { name, kind, .. } in columns {

@@ -9,7 +9,7 @@ use crate::bind::source::Source;
 use crate::expr::subplans::node::Step;
 use crate::expr::subplans::parameter::with_values;
 use crate::limits::ROWS_PER_RANGE;
-use crate::optimizer::simplify::simplified;
+use crate::plan::optimizer::simplify::simplified;
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
 use datafusion::arrow::compute::interleave_record_batch;
 use datafusion::arrow::datatypes::Schema;

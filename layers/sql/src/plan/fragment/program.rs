@@ -4,7 +4,7 @@ use super::decoder::{Counts, Decoder, Records};
 use super::{Fragment, Term};
 use crate::error::{Result, unsupported};
 use crate::expr::arrays::batch;
-use crate::optimizer::effects::{lazy_condition, lazy_value};
+use crate::plan::optimizer::effects::{lazy_condition, lazy_value};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Field, Schema as ArrowSchema, SchemaRef};
 use datafusion::common::DFSchema;

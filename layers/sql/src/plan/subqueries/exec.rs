@@ -7,7 +7,7 @@ use super::lateral::{lateral, slice};
 use super::row_by_row::{rows_of_values, single_rows};
 use crate::expr::subplans::node::{Node, Step};
 use crate::expr::subplans::recursion::Seen;
-use crate::extensions::{Storage, one_partition};
+use crate::plan::extensions::{Storage, one_partition};
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
 use datafusion::arrow::compute::filter_record_batch;
 use datafusion::catalog::Session;

@@ -10,7 +10,7 @@
 //! | `apply.rs`, `lateral.rs` | runs a subplan for a value; for rows |
 //! | `caching.rs`, `cache.rs` | finds the parts of a subplan that never change; keeps their rows |
 //! | `row_by_row.rs` | gives functions with effects one row at a time |
-//! | `exec.rs` | the operators of subqueries in a physical plan |
+//! | `exec.rs` | the operators in a physical plan |
 
 mod apply;
 mod cache;

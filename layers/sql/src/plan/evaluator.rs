@@ -1,8 +1,9 @@
 //! Computes expressions of stored rows, as a query would. A row on which one fails does not fail the others.
 
-use super::index::Index;
-use super::totals::contribution;
+use super::fragment::decoder::{Counts, Decoder, Records};
 use crate::bind::materialized::Parts;
+use crate::catalog::derived::index::Index;
+use crate::catalog::derived::totals::contribution;
 use crate::catalog::layout::HIDDEN;
 use crate::catalog::system::load::context_at;
 use crate::catalog::table::Table;
@@ -11,7 +12,6 @@ use crate::expr::arrays::{Row, kind_of, rows};
 use crate::expr::functions::{OPTIONS, physical};
 use crate::expr::trees::{contains, has_subquery};
 use crate::expr::typed::routine::{Action, Routine};
-use crate::fragment::decoder::{Counts, Decoder, Records};
 use crate::governor::memory::Account;
 use crate::governor::threads::blocking_if;
 use crate::governor::{Activity, Until};
