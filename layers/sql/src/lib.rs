@@ -20,52 +20,32 @@
 //! | `run/` | fetches relations, executes plans, and reads and locks rows |
 //! | `write/` | changes rows and definitions, and commits them |
 //! | `session/` | dispatches the statements of one caller; transactions and prepared statements |
-//! | `engine.rs` | what all statements of a worker share |
 //! | `transaction.rs` | `BEGIN` to `COMMIT` |
-//! | `cursor.rs` | cursors |
 //! | `draft/` | the tables that a transaction has changed |
-//! | `effects/` | `nextval`, advisory locks, notifications and `pg_stat_activity` |
-//! | `locks.rs` | the row locks of a transaction |
 //! | `prepared.rs` | types before execution |
-//! | `fast_path/` | statements on a few rows, without the optimizer |
-//! | `answer.rs` | the rows of a statement |
-//! | `pushdown.rs`, `pages.rs` | moves aggregates and top rows to the leaders; pages |
-//! | `read/` | scans |
 
-mod answer;
 mod bind;
 mod catalog;
-mod cursor;
 mod draft;
-mod effects;
-mod engine;
 mod error;
 mod expr;
-mod fast_path;
 mod governor;
 pub mod limits;
-mod locks;
-mod pages;
 mod parse;
 mod plan;
 mod prepared;
-mod pushdown;
-mod read;
 mod run;
 mod session;
 mod transaction;
 mod traversal;
 mod write;
 
-pub use answer::Answer;
 pub use catalog::derived::migration;
 pub use catalog::derived::opener::Sinks;
 pub use catalog::outline::{ForeignKey, Outline};
 pub use catalog::rules::enforcer::{CONSTRAINT, CONSTRAINTS};
 pub use catalog::settings::check_default_settings;
-pub use cursor::Cursor;
 pub use draft::redo::recover_commits;
-pub use engine::Engine;
 pub use error::{SQLSTATE, sqlstate};
 pub use expr::arrays::Row;
 pub use expr::{json_forms, text};
@@ -75,10 +55,13 @@ pub use parse::copy::{CopyFormat, CopyHeader, CopyOptions};
 pub use parse::{Command, Statement, parse, split};
 pub use plan::fragment::FRAGMENTS;
 pub use prepared::Prepared;
-pub use read::Confinement;
+pub use run::answer::Answer;
 pub use run::caller::Status;
+pub use run::cursor::Cursor;
+pub use run::engine::Engine;
+pub use run::read::Confinement;
+pub use run::transaction::receipt::Receipt;
 pub use session::{Session, TABLE_PARAMETER};
 pub use write::copy::{CopyInput, CopyLine};
 pub use write::definitions::rename_table;
 pub use write::loading::{LoadTarget, RowLinks};
-pub use write::receipt::Receipt;

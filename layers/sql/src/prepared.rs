@@ -1,15 +1,15 @@
 //! The types of a statement's parameters and columns, before it runs.
 
-use crate::answer::Answer;
 use crate::bind::Purpose;
 use crate::catalog::settings::LENIENT;
 use crate::error::{Result, unsupported};
 use crate::expr::parameters::Parameters;
-use crate::fast_path::candidates;
-use crate::fast_path::lookup::Lookup;
 use crate::parse::definitions::Ddl;
 use crate::parse::{Command, Setting, Statement};
 use crate::run::Run;
+use crate::run::answer::Answer;
+use crate::run::fast_path::candidates;
+use crate::run::fast_path::lookup::Lookup;
 use crate::write::{Parts, Write};
 use ebla_client::Error;
 use ebla_pgtypes::Style;

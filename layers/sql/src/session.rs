@@ -23,27 +23,27 @@ mod writes;
 
 pub use generated::TABLE_PARAMETER;
 
-use crate::answer::Answer;
 use crate::catalog::long_names;
 use crate::catalog::settings::{
     AT, BOUNDED, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT, LENIENT, PARTIAL, Settings, TIMEOUT,
 };
 use crate::catalog::table::Table;
-use crate::engine::Engine;
 use crate::error::{Failure, Result, bad_query, unsupported};
 use crate::expr::parameters::{Parameters, are_plainly_valid};
-use crate::fast_path::FastPath;
-use crate::governor::statement::Terms;
 use crate::limits::{IDLE_LOCKS_TIMEOUT, INLINE_TEXT_BYTES};
-use crate::locks::Locks;
-use crate::pages::Page;
 use crate::parse::{Statement, parse_lenient, parse_truncating};
 use crate::prepared::Prepared;
-use crate::read::{Confinement, Reading};
 use crate::run::Run;
+use crate::run::answer::Answer;
 use crate::run::caller::Status;
+use crate::run::engine::Engine;
+use crate::run::fast_path::FastPath;
+use crate::run::pages::Page;
+use crate::run::read::{Confinement, Reading};
+use crate::run::statement::Terms;
+use crate::run::transaction::changes::Progress;
+use crate::run::transaction::locks::Locks;
 use crate::transaction::{Block, State, Transaction};
-use crate::write::changes::Progress;
 use crate::write::copy::CopyInput;
 use bytes::Bytes;
 use datafusion::common::runtime::SpawnedTask;

@@ -6,18 +6,18 @@
 //! Outside of `BEGIN`, the statements of one message or pipeline share `now()` and local settings, and an error undoes
 //! their settings. They have a [`Transaction`] only while they need one.
 
-use crate::answer::Answer;
 use crate::catalog::settings::{Saved, Settings};
-use crate::effects::Mark;
-use crate::effects::channels::Request;
 use crate::error::{Failure, Result, bad_query, failure, refuse_if};
 use crate::limits::{SAVEPOINT_BYTES_MAX, SAVEPOINTS_MAX};
-use crate::locks::Locks;
 use crate::parse::{Command, Control, folded};
-use crate::read::read_set::Reads;
+use crate::run::answer::Answer;
 use crate::run::caller::{Caller, Status};
-use crate::write::changes::Changes;
-use crate::write::memory::WriteMemory;
+use crate::run::effects::Mark;
+use crate::run::effects::channels::Request;
+use crate::run::transaction::changes::Changes;
+use crate::run::transaction::locks::Locks;
+use crate::run::transaction::memory::WriteMemory;
+use crate::run::transaction::read_set::Reads;
 use datafusion::sql::sqlparser::ast::{DiscardObject, Ident};
 use ebla_client::{Hlc, Reason};
 use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;

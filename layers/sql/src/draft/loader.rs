@@ -8,7 +8,7 @@ use crate::error::{Result, panicked, refuse_if};
 use crate::governor::checkpoint;
 use crate::limits::COPY_BATCHES_AT_ONCE;
 use crate::run::Run;
-use crate::write::changes::{Change, Expected, batch, duplicate, failed_operation, operations};
+use crate::run::transaction::changes::{Change, Expected, batch, duplicate, failed_operation, operations};
 use bytes::Bytes;
 use ebla_client::{Action, Client, Condition, Error, Hlc, Outcome, v1};
 use ebla_kernel::constraint::Claim;

@@ -1,14 +1,12 @@
-//! Changes and commits the [draft](crate::run::draft) of a transaction.
+//! Changes and commits the [draft](crate::run::transaction::draft) of a transaction.
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `lease.rs` | keeps writers out of a table, and cleans up after a rollback |
 //! | `loader.rs` | writes rows and entries outside of the commit |
 //! | `publish.rs` | the command for the masters |
 //! | `redo.rs` | the writes that follow that command, and their recovery |
 //! | `temporary.rs` | temporary tables |
 
-pub(crate) mod lease;
 pub(crate) mod loader;
 pub(crate) mod publish;
 pub(crate) mod redo;
@@ -20,13 +18,13 @@ use crate::catalog::settings::LOCK_TIMEOUT;
 use crate::catalog::table::Table;
 use crate::error::Result;
 use crate::parse::definitions::OnCommit;
-use crate::read::Reading;
 use crate::run::Run;
-use crate::write::changes::Changes;
+use crate::run::read::Reading;
+use crate::run::transaction::changes::Changes;
+use crate::run::transaction::lease::Lease;
 use bytes::Bytes;
 use ebla_client::v1;
 use ebla_kernel::definition::{HOLD, LEASE, PENDING, REWRITTEN, TABLE};
-use lease::Lease;
 use std::sync::Arc;
 
 impl Run {

@@ -1,16 +1,16 @@
 //! Commits a draft: one command renames, defines and drops all of its tables.
 
-use super::lease::delete_entries;
 use super::loader::write;
 use super::redo::Redo;
 use crate::catalog::record::set_rewritten;
 use crate::catalog::rules::Rules;
 use crate::error::{CONFLICT, Failure, Result, failure};
 use crate::limits::VIEW_BUILD_PATIENCE;
-use crate::locks::Held;
-use crate::read::Reading;
-use crate::run::draft::{Draft, Drafted};
-use crate::write::changes::Changes;
+use crate::run::read::Reading;
+use crate::run::transaction::changes::Changes;
+use crate::run::transaction::draft::{Draft, Drafted};
+use crate::run::transaction::lease::delete_entries;
+use crate::run::transaction::locks::Held;
 use ebla_client::{Client, Reason, v1};
 use ebla_feed::{Feed, Kind, control};
 use ebla_kernel::definition::{CONSTRAINTS, Definition, FEED, LEASE, PROTECTED, TABLE};

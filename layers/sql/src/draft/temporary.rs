@@ -5,8 +5,8 @@
 
 use crate::error::Result;
 use crate::parse::definitions::OnCommit;
-use crate::run::draft::Draft;
-use crate::write::changes::Changes;
+use crate::run::transaction::changes::Changes;
+use crate::run::transaction::draft::Draft;
 use ebla_client::{Client, v1};
 use std::sync::Arc;
 

@@ -6,7 +6,6 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `slots.rs`, `memory.rs` | the queue of statements; the memory of one |
-//! | `statement.rs` | runs a statement until it ends or is interrupted |
 //! | `threads.rs`, `watchdog.rs` | polls futures outside of the runtime; enforces deadlines and shares the cores |
 //! | `guard.rs`, `checkpoints.rs`, `windows.rs` | checks between operators; within joins and the optimizer; within windows |
 //! | `batching.rs`, `joins.rs` | shorter batches for wide rows; predicts the batches of joins |
@@ -20,7 +19,6 @@ pub(crate) mod memory;
 pub(crate) mod scratch;
 pub(crate) mod sizes;
 pub(crate) mod slots;
-pub(crate) mod statement;
 pub(crate) mod threads;
 mod watchdog;
 pub(crate) mod windows;
@@ -57,19 +55,19 @@ pub(crate) struct Activity {
     /// The statement that runs this batch of a feed, if any. Both pause and stop together.
     parent: Option<Arc<Self>>,
     /// The alerts that it has met. With a deadline, these are the turns in which it really got a core.
-    steps: AtomicU64,
-    turn_began: Mutex<Instant>,
+    pub(crate) steps: AtomicU64,
+    pub(crate) turn_began: Mutex<Instant>,
     memory: Arc<Account>,
     /// The large constants of its plan.
     constants: Mutex<Charge>,
     /// Threads that are working for it, or are paused.
     threads: AtomicUsize,
     /// Whether it has begun, and now waits for a slot.
-    is_queued: AtomicBool,
+    pub(crate) is_queued: AtomicBool,
     is_paused: Mutex<bool>,
     resumed: Condvar,
     /// The runtime whose blocking pool polls it, if that is not the current one.
-    pool: OnceLock<Handle>,
+    pub(crate) pool: OnceLock<Handle>,
 }
 
 impl Activity {
@@ -108,7 +106,7 @@ impl Activity {
         self.interrupt.is_raised()
     }
 
-    fn stop(&self) {
+    pub(crate) fn stop(&self) {
         self.interrupt.raise();
         self.set_paused(false);
     }

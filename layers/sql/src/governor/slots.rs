@@ -25,7 +25,7 @@ impl Slots {
     }
 
     /// Waits for a slot, in order of arrival.
-    pub(super) async fn acquire(&self) -> Result<SemaphorePermit<'_>> {
+    pub(crate) async fn acquire(&self) -> Result<SemaphorePermit<'_>> {
         let full = || {
             let hint = format!(
                 "the worker runs {QUERIES_MAX} statements, and {QUEUED_MAX} are waiting: try again, or add a worker"

@@ -13,7 +13,7 @@ use std::task::{Context, Wake, Waker};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Runs `work` as a part of `activity`. Dropping the result drops `work` after its current poll.
-pub(super) async fn offload<T: Send + 'static>(activity: Arc<Activity>, work: BoxFuture<'static, T>) -> T {
+pub(crate) async fn offload<T: Send + 'static>(activity: Arc<Activity>, work: BoxFuture<'static, T>) -> T {
     let (work, result) = work.remote_handle();
     let (future, wakes) = (Mutex::new(Some(work.boxed())), AtomicUsize::new(0));
     let task = Arc::new(Task { activity, runtime: Handle::current(), future, wakes });

@@ -1,9 +1,9 @@
 //! What a statement knows of its session and its transaction.
 
+use super::cursor::Cursors;
+use super::effects::Backend;
+use super::transaction::locks::Clock;
 use crate::catalog::settings::{Settings, Shared};
-use crate::cursor::Cursors;
-use crate::effects::Backend;
-use crate::locks::Clock;
 use ebla_pgtypes::Context;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

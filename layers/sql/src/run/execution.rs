@@ -1,16 +1,16 @@
 //! Optimizes and executes the plans of a statement. A plan reads with the [`Reading`] that the run has when the plan starts.
 
 use super::Run;
+use super::fast_path::pipeline;
+use super::read::pushdown::{push_down, sees_order};
+use super::read::{AnyOrder, Reading, guard_limits, point};
 use crate::catalog::table::Content;
 use crate::error::Result;
 use crate::expr::arrays::{Row, rows};
 use crate::expr::trees::any_node;
-use crate::fast_path::pipeline;
 use crate::governor::batching::Batching;
 use crate::governor::guard::guarded;
 use crate::plan::extensions::physical_planner;
-use crate::pushdown::{push_down, sees_order};
-use crate::read::{AnyOrder, Reading, guard_limits, point};
 use crate::traversal::Tree as _;
 use chrono::DateTime;
 use datafusion::execution::memory_pool::MemoryConsumer;

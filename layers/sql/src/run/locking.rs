@@ -3,6 +3,8 @@
 //! As in PostgreSQL, only the locked scans see the new versions. All other scans stay at the snapshot.
 
 use super::Run;
+use super::read::{Reading, wire_row};
+use super::transaction::locks::{Granted, Locker, Request, Wait};
 use crate::bind::locking::{LockingQuery, RowMark, VERSION};
 use crate::bind::source::Source;
 use crate::catalog::settings::LOCK_TIMEOUT;
@@ -12,8 +14,6 @@ use crate::expr::arrays::{self, Row, bytes};
 use crate::expr::trees::{one_row, project, runs_effects};
 use crate::expr::typed::Typed;
 use crate::limits::{BATCH_ROWS, CANDIDATES_GROWTH, CANDIDATES_SPARE};
-use crate::locks::{Granted, Locker, Request, Wait};
-use crate::read::{Reading, wire_row};
 use crate::traversal::Tree as _;
 use bytes::Bytes;
 use datafusion::common::TableReference;

@@ -8,15 +8,27 @@
 //! | `locking.rs` | locks the rows that it has found |
 //! | `caller.rs` | what it knows of its session |
 //! | `system_tables.rs` | the tables that a worker writes with its own rights |
-//! | `draft.rs` | the tables that a transaction has created, altered or dropped |
+//! | `engine.rs`, `statement.rs` | what all statements of a worker share; runs one until it ends or is interrupted |
+//! | `read/`, `fast_path/` | scans; statements on a few rows, without the optimizer |
+//! | `transaction/` | the writes, locks and reads of an open transaction |
+//! | `effects/` | `nextval`, advisory locks, notifications and `pg_stat_activity` |
+//! | `answer.rs`, `cursor.rs`, `pages.rs` | the result of a statement; cursors; pages |
 
+pub(crate) mod answer;
 pub(crate) mod caller;
-pub(crate) mod draft;
+pub(crate) mod cursor;
+pub(crate) mod effects;
+pub(crate) mod engine;
 mod execution;
+pub(crate) mod fast_path;
 mod locking;
 mod names;
+pub(crate) mod pages;
+pub(crate) mod read;
+pub(crate) mod statement;
 pub(crate) mod system_tables;
 mod timestamp;
+pub(crate) mod transaction;
 
 pub(crate) use crate::catalog::resolved::{Relation, no_relation};
 pub(crate) use names::references;
@@ -27,24 +39,23 @@ use crate::catalog::resolved::{self, Resolved};
 use crate::catalog::settings::Settings;
 use crate::catalog::system::{self, SessionObjects};
 use crate::catalog::table::Table;
-use crate::effects::Actor;
-use crate::engine::Engine;
 use crate::error::{Result, read_only};
 use crate::expr::arrays::Row;
 use crate::expr::parameters::Parameters;
-use crate::fast_path::plans;
-use crate::governor::statement::Idle;
 use crate::limits::ESTIMATE_TIMEOUT;
-use crate::locks::Locker;
-use crate::read::Reading;
 use caller::Caller;
 use datafusion::sql::sqlparser::ast::Query;
 use ebla_client::{Client, Hlc, v1};
 use ebla_feed::Feed;
 use ebla_pgtypes::{Context, Volatility};
+use effects::Actor;
+use engine::Engine;
 use futures::future::BoxFuture;
+use read::Reading;
+use statement::Idle;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
+use transaction::locks::Locker;
 
 pub(crate) struct Run {
     pub(crate) engine: Arc<Engine>,
@@ -158,7 +169,7 @@ impl Run {
     ) -> BoxFuture<'a, Result<Planned>> {
         Box::pin(async move {
             self.resolve(query).await?;
-            let planned = plans::bind(self, query, purpose)?;
+            let planned = fast_path::plans::bind(self, query, purpose)?;
             self.parameters.types.clone_from(&planned.parameters);
             Ok(planned)
         })
@@ -181,7 +192,7 @@ impl Run {
                 if !defers_time {
                     Box::pin(self.choose_time()).await?;
                 }
-                let planned = plans::bind(self, query, purpose)?;
+                let planned = fast_path::plans::bind(self, query, purpose)?;
                 if defers_time && planned.volatility != Volatility::Immutable {
                     defers_time = false;
                     continue;

@@ -2,7 +2,8 @@
 //!
 //! [`schemas`] decides where a name is searched.
 
-use super::draft::missing;
+use super::read::Reading;
+use super::transaction::draft::missing;
 use super::{Relation, Run, no_relation};
 use crate::catalog::enums;
 use crate::catalog::record::pending;
@@ -14,7 +15,6 @@ use crate::expr::parameters::Parameters;
 use crate::limits::{PENDING_POLL, RELATIONS_MAX};
 use crate::parse::names::{DEFAULT_PATH, outside_path, qualified_temporary, qualifier, schemas};
 use crate::parse::{Command, references, unqualified};
-use crate::read::Reading;
 use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast::{ObjectName, Query};
 use ebla_client::{Reason, v1};

@@ -1,13 +1,13 @@
 //! Chooses the timestamp at which a statement reads.
 
 use super::Run;
+use super::read::Reading;
 use crate::bind::Purpose;
 use crate::catalog::derived::index::Index;
 use crate::catalog::derived::materialized::Materialized;
 use crate::catalog::settings::{BOUNDED, FRESH};
 use crate::error::Result;
 use crate::limits::{BOUNDED_LAG_MS, GETS_AT_ONCE, SNAPSHOT_TIMEOUT};
-use crate::read::Reading;
 use ebla_client::Hlc;
 use ebla_feed::Generation;
 use ebla_proto::clock::wall_ms;

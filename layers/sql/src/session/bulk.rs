@@ -1,17 +1,17 @@
 //! `COPY`, `TRUNCATE` and definitions.
 
 use super::Session;
-use crate::answer::Answer;
 use crate::error::{CONFLICT, Result, changed};
 use crate::expr::parameters::Parameters;
 use crate::limits::DEFINITION_TRIES;
-use crate::locks::Locker;
 use crate::parse::copy::{CopyOptions, scan};
 use crate::parse::definitions::Ddl;
 use crate::parse::{Command, Statement, table_name};
 use crate::prepared::Prepared;
+use crate::run::answer::Answer;
+use crate::run::transaction::changes::Changes;
+use crate::run::transaction::locks::Locker;
 use crate::run::{Relation, Run};
-use crate::write::changes::Changes;
 use crate::write::commit::Scope;
 use crate::write::copy::CopyInput;
 use crate::write::{Write, definitions, truncate};

@@ -1,17 +1,17 @@
 //! Cursors, the arguments of `EXECUTE`, `LOCK` and maintenance.
 
 use super::Session;
-use crate::answer::Answer;
 use crate::bind::Purpose;
 use crate::catalog::derived::materialized::Materialized;
 use crate::catalog::settings::LOCK_TIMEOUT;
-use crate::cursor::{Cursor, Listing};
 use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::expr::text::DEFAULTS;
-use crate::locks::Locker;
 use crate::parse::commands::Declaration;
 use crate::parse::{Command, Maintenance, select, table_name};
 use crate::prepared::Prepared;
+use crate::run::answer::Answer;
+use crate::run::cursor::{Cursor, Listing};
+use crate::run::transaction::locks::Locker;
 use crate::run::{Relation, Run};
 use crate::transaction::{in_transaction, no_transaction};
 use datafusion::sql::sqlparser::ast::{ObjectName, SelectItem};

@@ -1,12 +1,12 @@
 //! The notifications of a connection, and a session's row in `pg_stat_activity`.
 
 use super::Session;
-use crate::answer::Answer;
 use crate::catalog::enums;
-use crate::effects::activity::Activity;
 use crate::error::Failure;
 use crate::parse::ChannelRequest;
+use crate::run::answer::Answer;
 use crate::run::caller::Status;
+use crate::run::effects::activity::Activity;
 use ebla_client::Error;
 use ebla_pgtypes::enums::element_oid;
 use ebla_pgtypes::session::Login;

@@ -1,19 +1,19 @@
 //! Tries statements on the fast path, in the task of their session.
 
 use super::Session;
-use crate::answer::Answer;
 use crate::catalog::settings::{BOUNDED, FAST_PATH, PARTIAL, PUSHDOWN};
 use crate::error::Result;
-use crate::fast_path::fetch::Fetch;
-use crate::fast_path::lookup::{Arguments, Lookup};
-use crate::fast_path::{FastPath, candidates};
-use crate::governor::statement::Idle;
 use crate::limits::{
     FAST_PARAMETER_BYTES, FAST_ROWS_MAX, FAST_STATEMENTS_MAX, RECENT_KEYS_MAX, SCHEMA_PROBE_TIMEOUT,
 };
 use crate::parse::Statement;
 use crate::prepared::Prepared;
 use crate::run::Run;
+use crate::run::answer::Answer;
+use crate::run::fast_path::fetch::Fetch;
+use crate::run::fast_path::lookup::{Arguments, Lookup};
+use crate::run::fast_path::{FastPath, candidates};
+use crate::run::statement::Idle;
 use ebla_client::Hlc;
 use ebla_pgtypes::Context;
 use ebla_schema::Type;

@@ -1,15 +1,15 @@
 //! Statements that a gateway generates.
 
 use super::Session;
-use crate::answer::Answer;
 use crate::catalog::table::{Content, Table};
 use crate::error::{bad_query, sqlstate};
 use crate::expr::arrays::Row;
 use crate::expr::parameters::{from_json_forms, hint, widened};
 use crate::parse::Statement;
 use crate::prepared::Prepared;
-use crate::read::Confinement;
-use crate::write::receipt::Receipt;
+use crate::run::answer::Answer;
+use crate::run::read::Confinement;
+use crate::run::transaction::receipt::Receipt;
 use ebla_client::Error;
 use ebla_schema::Column;
 use futures::future::BoxFuture;

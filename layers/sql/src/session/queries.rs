@@ -1,15 +1,15 @@
 //! Queries.
 
 use super::Session;
-use crate::answer::Answer;
 use crate::bind::{Planned, Purpose};
 use crate::error::{CONFLICT, Result};
 use crate::expr::trees::runs_effects;
 use crate::limits::DEFINITION_TRIES;
-use crate::locks::Locker;
 use crate::parse::Command;
 use crate::prepared::{Prepared, plan_column};
 use crate::run::Run;
+use crate::run::answer::Answer;
+use crate::run::transaction::locks::Locker;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::sql::sqlparser::ast::Query;
 use ebla_pgtypes::Volatility;

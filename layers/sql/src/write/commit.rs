@@ -1,13 +1,13 @@
 //! Writes all changes of a statement or a transaction, or none.
 
-use super::changes::{
-    Changes, Expected, PERMIT_PARTS, Progress, TableChanges, batch, failed_operation, resolve,
-};
 use super::locking::View;
 use crate::error::{CONFLICT, Failure, Result, SQLSTATE, changed, failure, refuse_if};
 use crate::limits::LARGE_COMMIT_TIMEOUT;
-use crate::locks::{Held, Locker, lacks_transactions};
-use crate::read::Reading;
+use crate::run::read::Reading;
+use crate::run::transaction::changes::{
+    Changes, Expected, PERMIT_PARTS, Progress, TableChanges, batch, failed_operation, resolve,
+};
+use crate::run::transaction::locks::{Held, Locker, lacks_transactions};
 use ebla_client::{Error, Outcome, ReadSet, Reason, WriteOptions, v1};
 use ebla_kernel::limits::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
 use ebla_kernel::meta::draft_of;

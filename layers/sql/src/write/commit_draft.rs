@@ -1,13 +1,13 @@
 //! Commits a transaction that has definitions. Its writes to existing tables follow from a [redo record](Redo).
 
-use super::changes::{Changes, Progress, resolve};
 use super::commit::Commit;
 use crate::catalog::rules::Rules;
 use crate::draft::publish::overtaken;
 use crate::draft::redo::Redo;
 use crate::error::{Result, refuse_if};
 use crate::limits::{LARGE_COMMIT_TIMEOUT, REDO_KEYS_BYTES_MAX, REDO_ROWS_MAX};
-use crate::locks::Held;
+use crate::run::transaction::changes::{Changes, Progress, resolve};
+use crate::run::transaction::locks::Held;
 use ebla_client::{Shape, v1};
 use ebla_proto::convert::op_to_wire;
 use ebla_proto::definition::definitions;

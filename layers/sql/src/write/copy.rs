@@ -1,12 +1,10 @@
 //! `COPY FROM`: inserts rows that arrive as text. The gateway reads the formats.
 
-use super::changes::{Changes, Progress};
 use super::definitions::build;
 use super::locking::is_denied;
 use super::path::write_rows;
 use super::statement::{Kind, Write};
 use super::target::Edit;
-use crate::answer::Answer;
 use crate::catalog::system;
 use crate::catalog::table::Table;
 use crate::draft::loader::Loader;
@@ -17,6 +15,8 @@ use crate::expr::constructs::RECTANGULAR;
 use crate::governor::{checkpoint, scratch};
 use crate::limits::{COPY_BATCHES_AT_ONCE, COPY_BUFFERED_BYTES, ENTRY_BYTES};
 use crate::run::Run;
+use crate::run::answer::Answer;
+use crate::run::transaction::changes::{Changes, Progress};
 use ebla_client::Error;
 use ebla_kernel::limits::BATCH_OPS_MAX;
 use ebla_kernel::transaction::limits::size_of_writes;

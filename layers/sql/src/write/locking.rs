@@ -3,12 +3,12 @@
 //! Constraints reach beyond a caller's prefix. So the worker lends its rights to lock entries, to lock rows
 //! `FOR KEY SHARE`, and to read both. Of those the caller learns only that they exist. All else needs its own rights.
 
-use super::changes::{Change, Changes};
 use crate::error::{Failure, Result, changed, failure};
 use crate::limits::GETS_AT_ONCE;
-use crate::locks::{Locker, Request, Wait};
-use crate::read::{Reading, wire_row};
 use crate::run::Run;
+use crate::run::read::{Reading, wire_row};
+use crate::run::transaction::changes::{Change, Changes};
+use crate::run::transaction::locks::{Locker, Request, Wait};
 use bytes::Bytes;
 use ebla_client::v1::{self, LockMode};
 use ebla_client::{Client, Hlc, Reason};

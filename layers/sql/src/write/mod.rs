@@ -15,28 +15,21 @@
 //! | `references.rs` | the parents and children of foreign keys |
 //! | `copy.rs`, `truncate.rs` | `COPY FROM`; `TRUNCATE` |
 //! | `loading.rs` | the rows of `COPY`, for a client that writes them itself |
-//! | `locking.rs`, `memory.rs` | locks and reads the newest rows; the memory of changes |
-//! | `changes.rs` | conditional changes |
-//! | `receipt.rs` | makes a transaction idempotent |
-//! | `deferred.rs` | the checks that wait for the end of a transaction |
+//! | `locking.rs` | locks and reads the newest rows |
 //! | `commit.rs`, `commit_draft.rs` | commits changes; the same with definitions |
 //! | `definitions/` | `CREATE`, `ALTER` and `DROP` |
 
 mod arbiters;
-pub(crate) mod changes;
 pub(crate) mod commit;
 mod commit_draft;
 pub(crate) mod copy;
 mod defaults;
-mod deferred;
 pub(crate) mod definitions;
 mod insert;
 mod interleaving;
 pub(crate) mod loading;
 mod locking;
-pub(crate) mod memory;
 mod path;
-pub(crate) mod receipt;
 mod references;
 mod statement;
 mod target;
@@ -47,16 +40,18 @@ mod with;
 pub(crate) use statement::Write;
 pub(crate) use with::Parts;
 
-use crate::answer::Answer;
 use crate::bind::{Planned, Purpose};
 use crate::error::{Result, changed, refuse_if};
 use crate::expr::arrays::{Row, rows};
 use crate::governor::sizes;
 use crate::limits::{BATCH_ROWS, SCHEMA_PROBE_TIMEOUT};
-use crate::read::Reading;
 use crate::run::Run;
+use crate::run::answer::Answer;
+use crate::run::read::Reading;
+use crate::run::transaction::changes::{
+    Change, Changes, Expected, Progress, batch, check_size, failed_operation, operations,
+};
 use bytes::Bytes;
-use changes::{Change, Changes, Expected, Progress, batch, check_size, failed_operation, operations};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Query;
 use ebla_client::v1::{self, LockMode};

@@ -5,17 +5,17 @@
 //! Tablet servers enforce constraints at the commit. This path makes a violation fail its own statement, and takes the
 //! locks that keep the commit from failing. It locks rows before entries, so the writers of one row cannot deadlock.
 
-use super::changes::{Change, Changes, Expected, duplicate};
 use super::defaults;
-use super::deferred::Reference;
 use super::locking::{View, concealed, forbidden, is_denied};
 use super::target::{Edit, Target};
 use crate::catalog::rules::Action;
 use crate::catalog::table::Table;
 use crate::error::{Result, changed};
-use crate::fast_path::gives_up;
 use crate::governor::checkpoint;
 use crate::run::Run;
+use crate::run::fast_path::gives_up;
+use crate::run::transaction::changes::{Change, Changes, Expected, duplicate};
+use crate::run::transaction::deferred::Reference;
 use bytes::Bytes;
 use ebla_client::v1::{self, LockMode};
 use ebla_kernel::constraint::{Claim, Rewrite};

@@ -2,8 +2,6 @@
 //!
 //! Children are always the newest ones. With one snapshot, a parent must exist both there and now.
 
-use super::changes::check_size;
-use super::deferred::Reference;
 use super::locking::{Locked, Rows, View, by_key};
 use super::target::Edit;
 use crate::catalog::rules::{Action, Deferral};
@@ -11,6 +9,8 @@ use crate::catalog::table::Table;
 use crate::error::{Failure, Result, changed};
 use crate::limits::{BATCH_ROWS, CHILD_READS_AT_ONCE};
 use crate::run::Run;
+use crate::run::transaction::changes::check_size;
+use crate::run::transaction::deferred::Reference;
 use bytes::Bytes;
 use ebla_client::Reason;
 use ebla_client::v1::{self, LockMode};

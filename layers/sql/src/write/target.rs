@@ -1,10 +1,10 @@
 //! The table that a statement writes: the rows of its queries as keys and values.
 
-use super::changes::{Change, Changes, Expected};
 use crate::catalog::layout::STORED;
 use crate::catalog::table::Table;
 use crate::error::{Result, SQLSTATE, bad_query, failed, failure, refuse_if, unsupported};
 use crate::expr::arrays::{Row, bytes};
+use crate::run::transaction::changes::{Change, Changes, Expected};
 use bytes::Bytes;
 use ebla_client::v1::{self, LockMode};
 use ebla_client::{Hlc, Reason};
@@ -52,7 +52,7 @@ impl Edit {
     }
 }
 
-pub(super) struct Target(pub(super) Arc<Table>);
+pub(super) struct Target(pub(crate) Arc<Table>);
 
 /// Takes the [`STORED`] columns from the start of `row`.
 fn take_stored(row: &mut Row) -> v1::Row {

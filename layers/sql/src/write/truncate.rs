@@ -1,12 +1,12 @@
 //! `TRUNCATE` is a range delete of each table, so its cost does not depend on their rows.
 
-use super::changes::Changes;
 use super::definitions::sequences;
 use crate::catalog::settings::LOCK_TIMEOUT;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::locks::Locker;
 use crate::parse::definitions::SequenceOption;
 use crate::parse::table_name;
+use crate::run::transaction::changes::Changes;
+use crate::run::transaction::locks::Locker;
 use crate::run::{Relation, Run};
 use datafusion::sql::sqlparser::ast::{CascadeOption, Truncate, TruncateIdentityOption};
 

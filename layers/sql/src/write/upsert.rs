@@ -4,12 +4,12 @@
 
 use super::arbiters::Arbiters;
 use super::assigned;
-use super::changes::Expected;
 use super::locking::{Locked, Rows, View, by_key, concealed};
 use super::statement::Write;
 use super::target::Edit;
 use crate::error::{Result, failed, refuse_if};
 use crate::run::Run;
+use crate::run::transaction::changes::Expected;
 use bytes::Bytes;
 use ebla_client::v1::{self, LockMode};
 use ebla_kernel::key::is_entry;

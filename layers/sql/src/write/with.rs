@@ -1,8 +1,6 @@
 //! Writes within `WITH`. Each runs as a part of its own, on the snapshot of the statement, and later parts read its result.
 
 use super::Write;
-use super::changes::Changes;
-use crate::answer::Answer;
 use crate::bind::Purpose;
 use crate::catalog::table::{Content, Table};
 use crate::error::{Result, refuse_if, unsupported};
@@ -10,6 +8,8 @@ use crate::expr::arrays::Row;
 use crate::parse::references::table_names;
 use crate::parse::writes::{self, Compound};
 use crate::parse::{Command, folded, own, unqualified};
+use crate::run::answer::Answer;
+use crate::run::transaction::changes::Changes;
 use crate::run::{Relation, Run};
 use datafusion::sql::sqlparser::ast::{Cte, ObjectName, Query, With};
 use datafusion::sql::sqlparser::parser::Parser;

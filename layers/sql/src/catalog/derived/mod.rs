@@ -5,13 +5,11 @@
 //! | `index.rs`, `materialized.rs`, `totals.rs` | an index; a materialized view; how it stores its aggregates |
 //! | `conversion.rs` | encodes a migrated row |
 //! | `lossless.rs`, `rekey.rs`, `left_out.rs` | the values and the keys of migrated rows; the fields that they lose |
-//! | `deferred.rs` | reads the other views of that release until they are rebuilt |
 //! | `statements.rs` | `CREATE` of indexes and materialized views |
 //! | `opener.rs` | opens the sinks in a worker |
 //! | `migration.rs` | migrations |
 
 mod conversion;
-pub(crate) mod deferred;
 pub(crate) mod index;
 mod left_out;
 mod lossless;

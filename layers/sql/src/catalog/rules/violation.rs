@@ -3,7 +3,7 @@
 use super::enforcer::CONSTRAINT;
 use crate::catalog::table::Table;
 use crate::error::{Failure, failure};
-use crate::write::changes::DUPLICATE;
+use crate::run::transaction::changes::DUPLICATE;
 use ebla_client::Reason;
 use ebla_pgtypes::strings::quote_ident;
 use ebla_schema::{Datum, Schema, Type};

@@ -2,9 +2,9 @@
 
 use super::known::known;
 use super::{ISOLATION, READ_ONLY, SEARCH_PATH, Shared};
-use crate::answer::Answer;
 use crate::error::{Failure, Result, bad_query, unsupported};
 use crate::parse::{folded, parts, string_of};
+use crate::run::answer::Answer;
 use datafusion::sql::sqlparser::ast::{
     ContextModifier, DateTimeField, Expr, Ident, Interval, Reset, Set, SetSessionAuthorizationParamKind,
     TransactionAccessMode, TransactionMode, UnaryOperator, Value,

@@ -16,7 +16,7 @@ use crate::error::{CONFLICT, Result, failure, refuse_if};
 use crate::limits::{BATCH_BYTES, BATCH_ROWS, GETS_AT_ONCE, KNOWN_PARENTS_MAX};
 use crate::parse::definitions::OnCommit;
 use crate::parse::{select, table_factor};
-use crate::read::wire_row;
+use crate::run::read::wire_row;
 use crate::run::{Relation, Run};
 use crate::write::target::Target;
 use crate::write::{batches, defaults};

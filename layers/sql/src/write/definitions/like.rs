@@ -5,9 +5,9 @@ use super::check_distinct;
 use crate::catalog::derived::index::Index;
 use crate::catalog::rules::expressions::parse;
 use crate::catalog::rules::{Constraint, Rule};
-use crate::effects::sequences::settings;
 use crate::error::{Result, unsupported};
 use crate::parse::definitions::{ColumnChange, Included, NewConstraint, NewRule, SequenceOption};
+use crate::run::effects::sequences::settings;
 use crate::run::{Relation, Run};
 use ebla_schema::Column;
 

@@ -30,7 +30,6 @@ pub use rename::rename_table;
 pub(crate) use tables::is_finalized;
 pub(crate) use views::rename_columns;
 
-use crate::answer::Answer;
 use crate::catalog::derived::statements;
 use crate::catalog::layout::HIDDEN;
 use crate::catalog::rules::{Deferral, Rules};
@@ -39,6 +38,7 @@ use crate::catalog::view::View;
 use crate::error::{Failure, Result, bad_query, failure, refuse_if, unsupported};
 use crate::parse::definitions::{Ddl, Step, Subject};
 use crate::parse::table_name;
+use crate::run::answer::Answer;
 use crate::run::{Relation, Run, no_relation};
 use datafusion::sql::sqlparser::ast::{DropBehavior, ObjectName, ObjectType};
 use ebla_client::Reason;

@@ -2,10 +2,10 @@
 
 use super::{check_column_name, check_distinct, invalid};
 use crate::catalog::table::no_column;
-use crate::engine::Engine;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::parse::{folded, type_among};
 use crate::run::Run;
+use crate::run::engine::Engine;
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, SqlOption, Value};
 use ebla_client::v1;
 use ebla_kernel::shape::row_groups::RowGroups;

@@ -4,9 +4,9 @@
 
 pub(crate) use crate::parse::locking::Wait;
 
+use super::memory::WriteMemory;
 use crate::error::{Result, unsupported};
-use crate::read::wire_row;
-use crate::write::memory::WriteMemory;
+use crate::run::read::wire_row;
 use bytes::Bytes;
 use ebla_client::v1::span_check::Test;
 use ebla_client::v1::{self, LockMode};

@@ -17,9 +17,9 @@ use tokio::sync::watch;
 /// Dropping it before its commit releases the table, or drops a private one.
 #[derive(Debug)]
 pub(crate) struct Lease {
-    pub(super) definition: v1::Definition,
+    pub(crate) definition: v1::Definition,
     /// The constraints whose entries were written under it; none once it is committed.
-    pub(super) built: watch::Sender<Option<Vec<u64>>>,
+    pub(crate) built: watch::Sender<Option<Vec<u64>>>,
 }
 
 fn new_definition() -> v1::Definition {
@@ -28,7 +28,7 @@ fn new_definition() -> v1::Definition {
 
 impl Lease {
     /// Creates a private table. It has no schema yet, so it takes rows of any version.
-    pub(super) async fn of_new(
+    pub(crate) async fn of_new(
         client: &Client,
         model: &v1::Table,
         split_keys: Vec<Bytes>,
@@ -51,7 +51,7 @@ impl Lease {
     }
 
     /// Returns when no write of the table is left.
-    pub(super) async fn of_existing(client: &Client, name: &str) -> Result<(v1::Table, Arc<Self>)> {
+    pub(crate) async fn of_existing(client: &Client, name: &str) -> Result<(v1::Table, Arc<Self>)> {
         let definition = new_definition();
         let table = loop {
             match client.admin().define(defining(name, &definition)).await {
@@ -98,7 +98,7 @@ async fn keep(
 }
 
 /// Deletes the entries of constraints that are gone. Those that stay take only space.
-pub(super) async fn delete_entries(client: &Client, table: &str, ids: Vec<u64>) {
+pub(crate) async fn delete_entries(client: &Client, table: &str, ids: Vec<u64>) {
     for range in ids.into_iter().map(entries_of) {
         let (from, to) = (range.start().clone(), range.end().cloned().unwrap_or_default());
         _ = client.delete_range(table, from, to, WriteOptions::default()).await;

@@ -3,9 +3,9 @@
 use super::Actor;
 use crate::catalog::settings::LOCK_TIMEOUT;
 use crate::error::{Result, failure, unsupported};
-use crate::locks::{Locks, Request};
 use crate::parse::locking::Wait;
 use crate::run::system_tables::create_system_table;
+use crate::run::transaction::locks::{Locks, Request};
 use bytes::Bytes;
 use ebla_client::Reason;
 use ebla_client::v1::LockMode;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub(super) struct Held {
     locks: Arc<Locks>,
-    /// How often the session has taken each, and the number of the last [`super::Mark`] before the first time.
+    /// How often the session has taken each, and the number of the last [`crate::run::effects::Mark`] before the first time.
     pub(super) counts: BTreeMap<AdvisoryLock, (u64, u64)>,
 }
 

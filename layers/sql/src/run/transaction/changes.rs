@@ -1,10 +1,10 @@
 //! Changes of rows, each on the condition that its row still has the version that was read.
 
 use super::deferred::Deferred;
+use super::draft::Draft;
 use super::receipt::Receipt;
 use crate::error::{Failure, Result, SQLSTATE, changed, failure};
 use crate::limits::{CHANGE_BYTES, FLUSH_BYTES, RETRY_PAUSE_MAX, WRITTEN_ROW_BYTES};
-use crate::run::draft::Draft;
 use bytes::Bytes;
 use ebla_client::{Action, Batch, Cause, Client, Condition, Error, Hlc, Outcome, Reason, v1};
 use ebla_kernel::key::is_entry;
@@ -17,7 +17,7 @@ use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(super) const PERMIT_PARTS: &str =
+pub(crate) const PERMIT_PARTS: &str =
     "or permit several batches with --partial or SET ebla.partial = on, outside of a transaction";
 
 /// The fact of an error that has the key of a duplicate row.
@@ -46,12 +46,12 @@ impl Change {
         (!self.deletes).then_some(&self.row)
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.row.key.len() + if self.deletes { 0 } else { self.row.value.len() }
     }
 
     /// Why its condition has failed.
-    pub(super) fn conflict(&self) -> Failure {
+    pub(crate) fn conflict(&self) -> Failure {
         if self.expected == Expected::Unique { duplicate(&self.row.key) } else { changed() }
     }
 }
@@ -113,9 +113,9 @@ pub(crate) fn failed_operation(error: &Error) -> Option<usize> {
 /// The changes of a statement or a transaction. They fit one commit. A clone shares their rows.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Changes {
-    pub(super) tables: BTreeMap<String, TableChanges>,
+    pub(crate) tables: BTreeMap<String, TableChanges>,
     /// The id that each table had at its first change.
-    pub(super) table_ids: BTreeMap<String, u32>,
+    pub(crate) table_ids: BTreeMap<String, u32>,
     pub(crate) draft: Arc<Draft>,
     pub(crate) receipt: Option<Arc<Receipt>>,
     pub(crate) deferred: Deferred,
@@ -129,13 +129,13 @@ pub(crate) struct Changes {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TableChanges {
     /// Whether all stored rows are deleted first.
-    pub(super) is_truncated: bool,
+    pub(crate) is_truncated: bool,
     rows: RedBlackTreeMapSync<Bytes, Change>,
 }
 
 impl TableChanges {
     /// For a commit, whose coordinator derives the entries itself.
-    pub(super) async fn operations(&self, client: &Client, table: &str) -> Result<Vec<Op>> {
+    pub(crate) async fn operations(&self, client: &Client, table: &str) -> Result<Vec<Op>> {
         let all = operations(client, table, self.by_operation().flatten().collect()).await?;
         Ok(if self.is_truncated { self.without_conditions(all) } else { all })
     }
@@ -155,7 +155,7 @@ impl TableChanges {
     }
 
     /// The change behind each of its operations.
-    pub(super) fn by_operation(&self) -> impl Iterator<Item = Option<&Change>> {
+    pub(crate) fn by_operation(&self) -> impl Iterator<Item = Option<&Change>> {
         let rows = self.rows.values().filter(|change| !is_entry(&change.row.key));
         self.is_truncated.then_some(None).into_iter().chain(rows.map(Some))
     }
@@ -172,7 +172,7 @@ impl Changes {
     }
 
     /// Whether so many more fit their commit.
-    pub(super) fn check_room(&self, rows: usize, bytes: usize) -> Result<()> {
+    pub(crate) fn check_room(&self, rows: usize, bytes: usize) -> Result<()> {
         check_size(self.rows + rows, self.bytes + bytes)
     }
 
@@ -182,7 +182,7 @@ impl Changes {
         (self.rows + rows) * WRITTEN_ROW_BYTES + 2 * (self.bytes + bytes)
     }
 
-    pub(super) fn exceed_batch(&self) -> bool {
+    pub(crate) fn exceed_batch(&self) -> bool {
         self.rows > BATCH_OPS_MAX || self.bytes > BATCH_BYTES_MAX
     }
 
@@ -212,14 +212,14 @@ impl Changes {
     }
 
     /// The same with the entries.
-    pub(super) fn written_in(&self, table: &str, range: &KeyRange) -> impl Iterator<Item = &v1::Row> {
+    pub(crate) fn written_in(&self, table: &str, range: &KeyRange) -> impl Iterator<Item = &v1::Row> {
         let later = self.tables.get(table).into_iter().flat_map(|it| it.rows.range(range.start().clone()..));
         let changes = later.map_while(|(key, change)| range.contains(key).then_some(change));
         changes.filter_map(Change::written)
     }
 
     /// A later change of a row keeps the condition of the first one.
-    pub(super) fn add(&mut self, table: &str, mut change: Change) -> Result<()> {
+    pub(crate) fn add(&mut self, table: &str, mut change: Change) -> Result<()> {
         let rows = &mut self.tables.entry(table.to_owned()).or_default().rows;
         if let Some(earlier) = rows.get(&change.row.key) {
             if change.expected == Expected::Unique && !earlier.deletes {
@@ -279,7 +279,7 @@ impl Changes {
 }
 
 /// Refuses changes that do not fit one commit.
-pub(super) fn check_size(rows: usize, bytes: usize) -> Result<()> {
+pub(crate) fn check_size(rows: usize, bytes: usize) -> Result<()> {
     if size_of_writes(rows, bytes) <= TRANSACTION_BYTES_MAX {
         return Ok(());
     }
@@ -293,15 +293,15 @@ pub(super) fn check_size(rows: usize, bytes: usize) -> Result<()> {
 /// What a statement has done so far. It outlives a statement that is cancelled.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Progress {
-    pub(super) changed: usize,
+    pub(crate) changed: usize,
     /// Rows that were sent, and whose outcome is not known.
-    pub(super) unknown: usize,
+    pub(crate) unknown: usize,
     /// Whether its draft may be committed.
     pub(crate) may_have_defined: bool,
 }
 
 impl Progress {
-    pub(super) fn settle(&mut self, rows: usize, error: Option<&Error>) {
+    pub(crate) fn settle(&mut self, rows: usize, error: Option<&Error>) {
         if error.is_none_or(Error::is_definite) {
             self.unknown -= rows;
         }

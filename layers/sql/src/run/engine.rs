@@ -1,11 +1,11 @@
 //! What all statements of a worker share: DataFusion's settings, memory, temporary files, and the limit of concurrent statements.
 
-use crate::effects::activity::Activities;
-use crate::effects::sequences::Queues;
+use super::effects::activity::Activities;
+use super::effects::sequences::Queues;
+use super::fast_path::plans::Plans;
+use super::fast_path::tables::Tables;
 use crate::error::Result;
 use crate::expr::functions::OPTIONS;
-use crate::fast_path::plans::Plans;
-use crate::fast_path::tables::Tables;
 use crate::governor::memory::{Account, StatementPool};
 use crate::governor::slots::Slots;
 use crate::governor::{self, checkpoints, threads};

@@ -296,7 +296,7 @@ impl Entries<'_> {
     }
 
     /// The keys of all rows of these seeks.
-    pub(super) async fn keys(&mut self, seeks: &[Seek]) -> Result<BTreeSet<Bytes>, Unused> {
+    pub(crate) async fn keys(&mut self, seeks: &[Seek]) -> Result<BTreeSet<Bytes>, Unused> {
         let scans: Vec<_> = seeks.iter().map(|seek| self.scan(seek, false)).collect();
         let (mut entries, mut keys) =
             (stream::iter(scans).try_flatten_unordered(PIECES_AGGREGATING).boxed(), BTreeSet::new());

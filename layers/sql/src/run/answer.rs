@@ -1,14 +1,14 @@
 //! The result of a statement.
 
-use crate::effects::activity::Activity;
+use super::effects::activity::Activity;
+use super::read::Reading;
+use super::statement::{Idle, Running};
 use crate::error::{Failure, Result};
 use crate::expr::arrays::{Row, rows};
 use crate::governor::memory::Charge;
-use crate::governor::statement::{Idle, Running};
 use crate::governor::threads::blocking_if;
 use crate::governor::{memory, sizes};
 use crate::limits::{BATCH_ROWS, INLINE_VALUE_BYTES};
-use crate::read::Reading;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::execution::SendableRecordBatchStream;
 use ebla_client::{Error, v1};

@@ -3,7 +3,10 @@
 //!
 //! While replication lags, log positions follow, each behind a dot. Older workers refuse such a token.
 
-use crate::answer::Answer;
+use super::Run;
+use super::answer::Answer;
+use super::read::Reading;
+use super::read::pushdown::sorted_scan;
 use crate::bind::Planned;
 use crate::bind::source::Source;
 use crate::catalog::layout::KEY_BYTES;
@@ -11,9 +14,6 @@ use crate::error::{Result, bad_query, failure};
 use crate::expr::trees::any_node;
 use crate::limits::{PAGE_POSITIONS_MAX, PAGE_ROWS_MAX};
 use crate::plan::access::ranges::key_order;
-use crate::pushdown::sorted_scan;
-use crate::read::Reading;
-use crate::run::Run;
 use crate::traversal::Tree as _;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;

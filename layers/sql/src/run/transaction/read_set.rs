@@ -18,7 +18,7 @@ pub(crate) struct Reads {
 }
 
 impl Reads {
-    pub(super) async fn note_range(
+    pub(crate) async fn note_range(
         &self,
         client: &Client,
         table: &str,
@@ -28,7 +28,7 @@ impl Reads {
         Ok(self.spans.lock().await.note_range(client, table, range, at).await?)
     }
 
-    pub(super) async fn note_table(&self, name: &str, id: u32) {
+    pub(crate) async fn note_table(&self, name: &str, id: u32) {
         self.table_ids.lock().await.entry(name.to_owned()).or_insert(id);
     }
 
@@ -40,11 +40,11 @@ impl Reads {
         }
     }
 
-    pub(super) fn note_unsupported(&self, relation: &str) {
+    pub(crate) fn note_unsupported(&self, relation: &str) {
         self.unsupported.get_or_init(|| relation.to_owned());
     }
 
-    pub(super) async fn note_row(&self, table: &str, key: Bytes, version: Hlc) {
+    pub(crate) async fn note_row(&self, table: &str, key: Bytes, version: Hlc) {
         self.spans.lock().await.note_row(table, key, version);
     }
 

@@ -2,23 +2,23 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `source.rs` | the operator of a scan |
+//! | `source.rs`, `pushdown.rs` | a table and its scan as DataFusion sees them; moves aggregates and top rows into scans |
+//! | `computed.rs`, `deferred.rs` | materialized views and searches; views of release 0.3.0 until they are rebuilt |
 //! | `indexed.rs`, `ordered.rs` | the rows that an index names; the first rows in its order |
 //! | `unique.rs` | the rows that a unique constraint names |
-//! | `computed.rs` | materialized views and searches |
 //! | `joined.rs` | conditions from the other side of a join |
 //! | `shapes.rs` | the pieces of tablets that a scan reads |
 //! | `piece.rs`, `rows.rs` | runs a fragment over one piece; over all of them |
 //! | `point.rs` | a query of one row, without the optimizer |
-//! | `read_set.rs` | the ranges that a serializable transaction has read |
 
 mod computed;
+mod deferred;
 mod indexed;
 mod joined;
 mod ordered;
 mod piece;
 pub(crate) mod point;
-pub(crate) mod read_set;
+pub(crate) mod pushdown;
 mod rows;
 mod shapes;
 mod source;
@@ -27,13 +27,14 @@ mod unique;
 pub(crate) use piece::wire_row;
 pub(crate) use source::{Decided, guard_limits};
 
+use super::fast_path::FastPath;
+use super::transaction::changes::Changes;
+use super::transaction::read_set::Reads;
 use crate::catalog::settings::{BOUNDED, PUSHDOWN, READ_ONLY, Settings};
 use crate::catalog::table::Table;
 use crate::error::{CONFLICT, Result, failure, read_only};
-use crate::fast_path::FastPath;
 use crate::limits::{FAST_KEYS_AT_ONCE, GETS_AT_ONCE};
 use crate::plan::fragment::Fragment;
-use crate::write::changes::Changes;
 use bytes::Bytes;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
@@ -47,7 +48,6 @@ use ebla_kernel::meta::draft_of;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::definition::definitions;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use read_set::Reads;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

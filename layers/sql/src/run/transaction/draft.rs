@@ -4,8 +4,8 @@
 //! savepoint needs them, so that is only a copy of the draft. The stored rows of all tables always keep the
 //! drafted constraints, and the transaction's buffered writes lie on top of them.
 
+use super::lease::Lease;
 use crate::catalog::resolved::no_relation;
-use crate::draft::lease::Lease;
 use crate::error::{Failure, Result, failure};
 use ebla_client::{Client, Reason, v1};
 use ebla_kernel::meta::draft_of;

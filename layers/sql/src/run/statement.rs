@@ -1,11 +1,11 @@
 //! Runs a statement until it ends, times out, is cancelled or loses its caller.
 
-use super::slots::Slots;
-use super::threads::offload;
-use super::{Activity, Until, lock};
-use crate::engine::Engine;
+use super::engine::Engine;
+use super::fast_path::gives_up;
 use crate::error::{Failure, Result, failure, panicked};
-use crate::fast_path::gives_up;
+use crate::governor::slots::Slots;
+use crate::governor::threads::offload;
+use crate::governor::{Activity, Until, lock};
 use crate::limits::{SLOT_GRACE, TURNS_WITHOUT_SLOT};
 use ebla_client::Reason;
 use futures::FutureExt as _;

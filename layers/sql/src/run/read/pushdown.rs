@@ -1,6 +1,7 @@
 //! Moves partial aggregates and top rows into the fragments of an optimized plan. The engine itself hands filters,
 //! projections and limits to a scan.
 
+use super::{Decided, Reading, Scan, Top};
 use crate::expr::aggregates::Partial;
 use crate::expr::subplans::parameter::has_parameter;
 use crate::expr::trees::{columns, substitute};
@@ -8,7 +9,6 @@ use crate::limits::PUSHDOWN_NODES_MAX;
 use crate::plan::access::ranges::key_order;
 use crate::plan::fragment::{Order, Term};
 use crate::plan::optimizer::effects::lazy_condition;
-use crate::read::{Decided, Reading, Scan, Top};
 use crate::traversal::{Tree as _, transform_up_with_subqueries};
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::common::tree_node::{Transformed, TransformedResult as _};

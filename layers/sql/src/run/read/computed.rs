@@ -1,8 +1,7 @@
 //! The rows of a materialized view, and those of `search()`.
 
 use super::rows::listed;
-use super::{Scan, Top, scan_of};
-use crate::catalog::derived::deferred;
+use super::{Scan, Top, deferred, scan_of};
 use crate::catalog::derived::materialized::Stamp;
 use crate::catalog::derived::totals::{Total, row_of};
 use crate::catalog::settings::FRESH;

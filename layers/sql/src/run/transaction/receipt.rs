@@ -70,7 +70,7 @@ impl Receipt {
     }
 
     /// Gives a commit its token, and stores the receipt.
-    pub(super) async fn store(&self, commit: &mut v1::CommitRequest) -> Result<()> {
+    pub(crate) async fn store(&self, commit: &mut v1::CommitRequest) -> Result<()> {
         let table = create_redo_table(&self.client, self.is_encrypted).await?;
         let writes = commit.parts.iter().any(|part| !part.ops.is_empty());
         let ticket = writes.then(|| self.client.ticket_of(commit)).transpose()?;

@@ -3,8 +3,8 @@
 use super::{FastPath, require};
 use crate::error::Result;
 use crate::limits::{FAST_KEYS_AT_ONCE, FAST_KEYS_MAX, INLINE_VALUE_BYTES};
-use crate::read::{scan_of, wire_row};
 use crate::run::Run;
+use crate::run::read::{scan_of, wire_row};
 use ebla_client::{Hlc, Scan, v1};
 use ebla_kernel::range::KeyRange;
 use futures::TryStreamExt as _;

@@ -1,6 +1,6 @@
 //! A cursor is the answer of a query that is read in steps. It stores no rows, so it moves only forward.
 
-use crate::answer::Answer;
+use super::answer::Answer;
 use crate::catalog::system::facts::{Facts, facts};
 use crate::error::unsupported;
 use crate::expr::arrays::Row;

@@ -135,7 +135,7 @@ impl Job {
     }
 
     /// The stored rows that have these keys, without those that the transaction has changed.
-    pub(super) fn get(self: Arc<Self>, mut keys: Vec<Bytes>) -> BoxStream<'static, Result<Vec<v1::Row>>> {
+    pub(crate) fn get(self: Arc<Self>, mut keys: Vec<Bytes>) -> BoxStream<'static, Result<Vec<v1::Row>>> {
         let Scan { table, reading, .. } = &*self.scan;
         keys.retain(|key| reading.uncommitted.get(&table.name, key).is_none());
         let read = |(job, mut keys, count): (Arc<Self>, std::vec::IntoIter<Bytes>, usize)| async move {

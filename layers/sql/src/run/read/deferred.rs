@@ -3,15 +3,15 @@
 //! Until the upgrade is finalized, such a view has no stamp, and only workers of that release write its groups. This
 //! release derives the groups from the table for each read, until it has built its own generation.
 
-use super::materialized::{Materialized, Stamp};
+use super::{Reading, wire_row};
 use crate::bind::materialized::Parts;
+use crate::catalog::derived::materialized::{Materialized, Stamp};
 use crate::catalog::table::{Table, feed_settings};
 use crate::error::Result;
 use crate::governor::memory::Charge;
 use crate::governor::{checkpoint, memory};
 use crate::limits::BATCH_ROWS;
 use crate::plan::evaluator::feed_context;
-use crate::read::{Reading, wire_row};
 use ebla_client::{Hlc, Reason, Scan};
 use ebla_feed::{Feed, Generation, Group, Kind, Part};
 use ebla_kernel::range::KeyRange;

@@ -1,0 +1,17 @@
+//! What a transaction holds at its worker until it ends. Scans see it, and `write/` commits it.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `changes.rs`, `memory.rs`, `deferred.rs` | its buffered writes; their memory; their deferred checks |
+//! | `locks.rs`, `read_set.rs` | its locks; the ranges that it has read, if it is serializable |
+//! | `draft.rs`, `lease.rs` | the tables that it has created, altered or dropped; keeps other writers out of them |
+//! | `receipt.rs` | makes it idempotent |
+
+pub(crate) mod changes;
+pub(crate) mod deferred;
+pub(crate) mod draft;
+pub(crate) mod lease;
+pub(crate) mod locks;
+pub(crate) mod memory;
+pub(crate) mod read_set;
+pub(crate) mod receipt;
