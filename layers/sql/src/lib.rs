@@ -21,12 +21,10 @@
 //! | `write/` | changes rows and definitions, and commits them |
 //! | `session/` | dispatches the statements of one caller; transactions and prepared statements |
 //! | `transaction.rs` | `BEGIN` to `COMMIT` |
-//! | `draft/` | the tables that a transaction has changed |
 //! | `prepared.rs` | types before execution |
 
 mod bind;
 mod catalog;
-mod draft;
 mod error;
 mod expr;
 mod governor;
@@ -40,12 +38,8 @@ mod transaction;
 mod traversal;
 mod write;
 
-pub use catalog::derived::migration;
-pub use catalog::derived::opener::Sinks;
 pub use catalog::outline::{ForeignKey, Outline};
-pub use catalog::rules::enforcer::{CONSTRAINT, CONSTRAINTS};
 pub use catalog::settings::check_default_settings;
-pub use draft::redo::recover_commits;
 pub use error::{SQLSTATE, sqlstate};
 pub use expr::arrays::Row;
 pub use expr::{json_forms, text};
@@ -64,4 +58,8 @@ pub use run::transaction::receipt::Receipt;
 pub use session::{Session, TABLE_PARAMETER};
 pub use write::copy::{CopyInput, CopyLine};
 pub use write::definitions::rename_table;
+pub use write::draft::redo::recover_commits;
+pub use write::enforcer::{CONSTRAINT, CONSTRAINTS};
 pub use write::loading::{LoadTarget, RowLinks};
+pub use write::migration;
+pub use write::sinks::Sinks;

@@ -1,9 +1,9 @@
 //! Commits a transaction that has definitions. Its writes to existing tables follow from a [redo record](Redo).
 
 use super::commit::Commit;
+use super::draft::publish::overtaken;
+use super::draft::redo::Redo;
 use crate::catalog::rules::Rules;
-use crate::draft::publish::overtaken;
-use crate::draft::redo::Redo;
 use crate::error::{Result, refuse_if};
 use crate::limits::{LARGE_COMMIT_TIMEOUT, REDO_KEYS_BYTES_MAX, REDO_ROWS_MAX};
 use crate::run::transaction::changes::{Changes, Progress, resolve};

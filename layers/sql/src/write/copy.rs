@@ -1,13 +1,13 @@
 //! `COPY FROM`: inserts rows that arrive as text. The gateway reads the formats.
 
 use super::definitions::build;
+use super::draft::loader::Loader;
 use super::locking::is_denied;
 use super::path::write_rows;
 use super::statement::{Kind, Write};
 use super::target::Edit;
 use crate::catalog::system;
 use crate::catalog::table::Table;
-use crate::draft::loader::Loader;
 use crate::error::{Failure, Result, failed};
 use crate::expr::arrays::{Row, data_type};
 use crate::expr::builder::array;

@@ -17,7 +17,9 @@
 //! | `loading.rs` | the rows of `COPY`, for a client that writes them itself |
 //! | `locking.rs` | locks and reads the newest rows |
 //! | `commit.rs`, `commit_draft.rs` | commits changes; the same with definitions |
-//! | `definitions/` | `CREATE`, `ALTER` and `DROP` |
+//! | `enforcer/` | what constraints need for a row; tablet servers run it too |
+//! | `definitions/`, `draft/` | `CREATE`, `ALTER` and `DROP`; changes and commits the draft of a transaction |
+//! | `sinks.rs`, `migration/` | opens the sinks of feeds; fills a new table with converted rows |
 
 mod arbiters;
 pub(crate) mod commit;
@@ -25,12 +27,16 @@ mod commit_draft;
 pub(crate) mod copy;
 mod defaults;
 pub(crate) mod definitions;
+pub(crate) mod draft;
+pub(crate) mod enforcer;
 mod insert;
 mod interleaving;
 pub(crate) mod loading;
 mod locking;
+pub mod migration;
 mod path;
 mod references;
+pub(crate) mod sinks;
 mod statement;
 mod target;
 pub(crate) mod truncate;

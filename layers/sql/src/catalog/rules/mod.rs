@@ -3,20 +3,14 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `constraint.rs` | the stored form of constraints |
-//! | `enforcer.rs` | what they need for a row; tablet servers run it too |
-//! | `violation.rs` | their errors |
 //! | `expressions.rs` | the stored text of expressions |
-//! | `generated.rs` | generated columns |
 //! | `sequence.rs` | the settings of a sequence, which is a table of one row |
 //! | `entries.rs` | the keys of the entries of constraints |
 
 mod constraint;
-pub(crate) mod enforcer;
 pub(crate) mod entries;
 pub(crate) mod expressions;
-mod generated;
 pub(crate) mod sequence;
-mod violation;
 
 pub(crate) use crate::parse::definitions::{Action, Actions, Deferral, Index};
 pub(crate) use constraint::{Constraint, ForeignKey, Referrer, Rule, Target};

@@ -1,10 +1,10 @@
 //! `CREATE TABLE` and `ALTER TABLE`. Their steps change a description of the table, which is then carried out at once.
 
 use super::drop::Dependents;
+use super::feeds::build_index;
 use super::tables::{adapt, key_pattern, row_groups, schema};
 use super::{check_name, exists, is_taken, require_finalized};
 use crate::catalog::derived::index::Index;
-use crate::catalog::derived::statements::build_index;
 use crate::catalog::rules::Rules;
 use crate::catalog::table::Table;
 use crate::error::{Failure, Result, SQLSTATE, bad_query, refuse_if, unsupported};

@@ -3,13 +3,13 @@
 use super::alter::Alteration;
 use super::tables::schema_for;
 use crate::bind::{Planned, Purpose};
-use crate::draft::loader::Loader;
 use crate::error::{Result, bad_query};
 use crate::parse::definitions::CreateAs;
 use crate::parse::{folded, table_name};
 use crate::run::Run;
 use crate::run::answer::Answer;
 use crate::write::batches;
+use crate::write::draft::loader::Loader;
 use crate::write::target::Target;
 use futures::TryStreamExt as _;
 

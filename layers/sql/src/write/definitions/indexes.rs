@@ -1,7 +1,6 @@
 //! `CREATE INDEX`. A unique index is a constraint, and one on plain columns is a feed. Any other has no effect.
 
-use super::{alter, free_name, is_taken};
-use crate::catalog::derived::statements;
+use super::{alter, feeds, free_name, is_taken};
 use crate::catalog::rules::Index;
 use crate::catalog::rules::expressions::Printer;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
@@ -72,7 +71,7 @@ pub(super) async fn create(run: &mut Run, create: CreateIndex) -> Result<()> {
         "`ebla search set` indexes text, but a GIN index on anything other than jsonb and array columns",
     )?;
     if is_plain && !create.unique && !is_gin {
-        return statements::create_index(
+        return feeds::create_index(
             run,
             &table,
             crate::catalog::derived::index::Index { columns: labels, options },

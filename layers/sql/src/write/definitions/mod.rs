@@ -1,6 +1,6 @@
 //! `CREATE`, `ALTER` and `DROP`.
 //!
-//! They change the [draft](crate::draft). Outside of `BEGIN`, what release 0.3.0 could do goes to the masters at once.
+//! They change the [draft](crate::write::draft). Outside of `BEGIN`, what release 0.3.0 could do goes to the masters at once.
 //!
 //! | File | What it holds |
 //! |---|---|
@@ -11,6 +11,7 @@
 //! | `enums.rs` | enumerated types |
 //! | `views.rs` | `CREATE VIEW`, and the columns that a view reads |
 //! | `drop.rs` | `DROP`, with `RESTRICT` or `CASCADE` |
+//! | `feeds.rs` | `CREATE` of indexes and materialized views |
 
 mod alter;
 pub(crate) mod build;
@@ -19,6 +20,7 @@ mod constraints;
 mod create_as;
 mod drop;
 mod enums;
+mod feeds;
 mod indexes;
 mod like;
 mod rename;
@@ -30,7 +32,6 @@ pub use rename::rename_table;
 pub(crate) use tables::is_finalized;
 pub(crate) use views::rename_columns;
 
-use crate::catalog::derived::statements;
 use crate::catalog::layout::HIDDEN;
 use crate::catalog::rules::{Deferral, Rules};
 use crate::catalog::table::{Table, key_name, no_column};
@@ -61,7 +62,7 @@ pub(crate) fn run_ddl(run: &mut Run, statement: Ddl) -> BoxFuture<'_, Result<Ans
             Ddl::CreateAs(table) => return create_as::create(run, table).await,
             Ddl::CreateIndex(create) => indexes::create(run, *create).await.map(|()| "CREATE INDEX"),
             Ddl::CreateView(create) if create.materialized => {
-                statements::create_view(run, *create).await.map(|()| "CREATE MATERIALIZED VIEW")
+                feeds::create_view(run, *create).await.map(|()| "CREATE MATERIALIZED VIEW")
             }
             Ddl::CreateView(create) => views::create(run, *create).await.map(|()| "CREATE VIEW"),
             Ddl::Drop { object_type, names, if_exists, behavior } => {

@@ -72,8 +72,7 @@ async fn table(run: &mut Run, old: &str, new: &str, keeps_key: bool) -> Result<(
     check_no_migration(&stored)?;
     refuse_if(crate::catalog::enums::is_type(&stored), "without ALTER TYPE, a new name for an enum")?;
     let mut links: BTreeSet<_> = Rules::children(listed, new).map(|child| (child, new.to_owned())).collect();
-    let is_filled =
-        Feed::listed(listed).iter().any(|feed| crate::catalog::derived::migration::fills(feed, old));
+    let is_filled = Feed::listed(listed).iter().any(|feed| crate::write::migration::fills(feed, old));
     refuse_if(is_filled, "before `ebla schema migrate --finish`, a new name for its target")?;
     if let Some(view) = View::all(listed).find(|view| needs(view, &[old.to_owned()].into())) {
         return Err(unsupported(format!(

@@ -6,11 +6,11 @@ use crate::catalog::rules::Rules;
 use crate::catalog::rules::expressions::next_value;
 use crate::catalog::rules::sequence::{KEY, Position, Sequence};
 use crate::catalog::table::no_column;
-use crate::draft::loader::Loader;
 use crate::error::{Result, bad_query, changed, refuse_if};
 use crate::parse::definitions::{OnCommit, SequenceOption};
 use crate::run::Run;
 use crate::run::effects::sequences::{position, settings};
+use crate::write::draft::loader::Loader;
 use ebla_client::v1;
 use ebla_schema::Type;
 

@@ -1,15 +1,15 @@
 //! `CREATE` of indexes and materialized views.
 
-use super::index::Index;
-use super::materialized::Materialized;
+use super::{is_finalized, is_taken, rename_columns};
 use crate::bind::Purpose;
+use crate::catalog::derived::index::Index;
+use crate::catalog::derived::materialized::Materialized;
 use crate::catalog::settings::StoredStyle;
 use crate::catalog::table::{Table, no_column};
 use crate::error::{Result, bad_query, failure, refuse_if, unsupported};
 use crate::limits::INDEX_COLUMNS_MAX;
 use crate::parse::{folded, table_name};
 use crate::run::Run;
-use crate::write::definitions::{is_finalized, is_taken, rename_columns};
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, CreateIndex, CreateTableOptions, CreateView, Expr, Ident, SqlOption, Value,
 };

@@ -3,12 +3,19 @@
 //! The new table is read-only until [`finish`]. Its definitions name the source and the conversion, and no other feed may
 //! fill it. Each function can be repeated after an interruption. Those that race are ordered by the versions of the two
 //! *guards*, the definitions that make the tables read-only.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `conversion.rs`, `left_out.rs` | encodes a migrated row; the fields that it loses |
+//! | `lossless.rs`, `rekey.rs` | its values; its key |
 
-use super::conversion::{Computed, Conversion};
-use super::left_out::left_out;
-use super::materialized::REVISION;
-use super::rekey::Rekey;
+mod conversion;
+mod left_out;
+mod lossless;
+mod rekey;
+
 use crate::bind::{Purpose, bind_stored};
+use crate::catalog::derived::materialized::REVISION;
 use crate::catalog::rules::Rules;
 use crate::catalog::table::{Table, feed_settings};
 use crate::catalog::view::View;
@@ -16,6 +23,7 @@ use crate::error::{Result, bad_query, panicked, refuse_if, unsupported};
 use crate::limits::{LEFT_OUT_SAMPLE_ROWS, STACK_BYTES};
 use crate::plan::evaluator::{Evaluator, feed_context};
 use bytes::Bytes;
+use conversion::{Computed, Conversion};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_feed::{Feed, Kind, Layout, Mapped, Spec, control};
@@ -25,6 +33,8 @@ use ebla_kernel::range::KeyRange;
 use ebla_pgtypes::strings::quote_ident;
 use ebla_proto::definition::{definitions, to_wire};
 use ebla_schema::{Schema, Type, has_exact_types};
+use left_out::left_out;
+use rekey::Rekey;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! The errors of violated constraints. Frameworks parse their message and their detail.
 
-use super::enforcer::CONSTRAINT;
+use super::CONSTRAINT;
 use crate::catalog::table::Table;
 use crate::error::{Failure, failure};
 use crate::run::transaction::changes::DUPLICATE;

@@ -1,7 +1,7 @@
 //! Generated columns. Workers compute them, and tablet servers check them like any constraint.
 
-use super::enforcer::plan;
-use super::{Constraint, Rules};
+use super::plan;
+use crate::catalog::rules::{Constraint, Rules};
 use crate::catalog::table::{Table, no_column};
 use crate::error::{Result, bad_query, failure, refuse_if};
 use crate::expr::text::DEFAULTS;

@@ -1,10 +1,16 @@
 //! Computes the claims of rows. Workers use them to report a violation early, and tablet servers to enforce it.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `generated.rs`, `violation.rs` | generated columns; the errors of violated constraints |
 
-use super::entries::{encoded, prefix, reference_entry, unique_entry};
-use super::generated::Generator;
-use super::violation::{EXISTS, Key, violated};
-use super::{Constraint, Rule, Rules, Target};
+mod generated;
+mod violation;
+
+use super::definitions::invalid;
 use crate::bind::{Purpose, bind_stored};
+use crate::catalog::rules::entries::{encoded, prefix, reference_entry, unique_entry};
+use crate::catalog::rules::{Constraint, Rule, Rules, Target};
 use crate::catalog::table::{Table, no_column};
 use crate::catalog::view::View;
 use crate::error::{Failure, Result, bad_query, panicked, refuse_if, too_complex, unsupported};
@@ -13,7 +19,6 @@ use crate::limits::{BATCH_ROWS, CONSTRAINT_DEPTH_MAX, STACK_BYTES};
 use crate::plan::evaluator::Evaluator;
 use crate::plan::optimizer::effects::lazy_value;
 use crate::traversal::Tree as _;
-use crate::write::definitions::invalid;
 use bytes::Bytes;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
@@ -23,7 +28,9 @@ use ebla_pgtypes::Context;
 use ebla_proto::error::ApiError;
 use ebla_proto::hooks::{Constraints, OpenConstraints};
 use ebla_schema::{Datum, Schema, Type};
+use generated::Generator;
 use std::sync::Arc;
+use violation::{EXISTS, Key, violated};
 
 /// What a tablet server needs to enforce constraints.
 pub const CONSTRAINTS: OpenConstraints =

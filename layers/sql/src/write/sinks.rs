@@ -1,8 +1,8 @@
 //! Opens the sinks of indexes, materialized views and migrations.
 
-use super::index::Index;
-use super::materialized::{Materialized, Stamp};
 use super::migration::Migration;
+use crate::catalog::derived::index::Index;
+use crate::catalog::derived::materialized::{Materialized, Stamp};
 use crate::catalog::table::{Table, feed_settings};
 use crate::plan::evaluator::feed_context;
 use ebla_client::{Client, Error, Reason};

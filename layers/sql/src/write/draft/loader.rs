@@ -2,13 +2,13 @@
 
 use crate::catalog::record::{defining, set_rewritten, surviving_failover};
 use crate::catalog::rules::Constraint;
-use crate::catalog::rules::enforcer::Enforcer;
 use crate::catalog::table::Table;
 use crate::error::{Result, panicked, refuse_if};
 use crate::governor::checkpoint;
 use crate::limits::COPY_BATCHES_AT_ONCE;
 use crate::run::Run;
 use crate::run::transaction::changes::{Change, Expected, batch, duplicate, failed_operation, operations};
+use crate::write::enforcer::Enforcer;
 use bytes::Bytes;
 use ebla_client::{Action, Client, Condition, Error, Hlc, Outcome, v1};
 use ebla_kernel::constraint::Claim;
