@@ -1,12 +1,14 @@
 //! SQL on Ebla's tables. DataFusion optimizes and runs queries. This crate gives it tables and PostgreSQL's semantics.
 //!
 //! ```text
-//!   text ─ syntax/ ─▶ binder/ ─▶ optimizer/ ─▶ pushdown.rs ─▶ read/ ══ fragments ══▶ leaders: fragment/
-//!                         └─▶ write/ ══ locks, and one commit ══▶ leaders
+//!   session/ ─▶ parse/ ─▶ bind/ ─▶ plan/ ─▶ run/ ══ fragments, row locks ══▶ leaders
+//!                                            └─▶ write/ ══ one commit ══▶ leaders
 //! ```
 //!
 //! A [`Session`] reads and writes through its caller's client, so the servers alone decide rights. It asks them too
 //! before it reads an index or a view with the worker's. The engine sees only queries, and has no source for files or addresses.
+//!
+//! Each folder is a *stage*. It imports only those before it in this table, and `cluster-tests/tidy` checks that.
 //!
 //! | File | What it holds |
 //! |---|---|
@@ -20,8 +22,6 @@
 //! | `run/` | fetches relations, executes plans, and reads and locks rows |
 //! | `write/` | changes rows and definitions, and commits them |
 //! | `session/` | dispatches the statements of one caller; transactions and prepared statements |
-//! | `transaction.rs` | `BEGIN` to `COMMIT` |
-//! | `prepared.rs` | types before execution |
 
 mod bind;
 mod catalog;
@@ -31,10 +31,8 @@ mod governor;
 pub mod limits;
 mod parse;
 mod plan;
-mod prepared;
 mod run;
 mod session;
-mod transaction;
 mod traversal;
 mod write;
 
@@ -48,13 +46,13 @@ pub use parse::commands::{Declaration, Motion};
 pub use parse::copy::{CopyFormat, CopyHeader, CopyOptions};
 pub use parse::{Command, Statement, parse, split};
 pub use plan::fragment::FRAGMENTS;
-pub use prepared::Prepared;
 pub use run::answer::Answer;
 pub use run::caller::Status;
 pub use run::cursor::Cursor;
 pub use run::engine::Engine;
 pub use run::read::Confinement;
 pub use run::transaction::receipt::Receipt;
+pub use session::prepared::Prepared;
 pub use session::{Session, TABLE_PARAMETER};
 pub use write::copy::{CopyInput, CopyLine};
 pub use write::definitions::rename_table;

@@ -1,13 +1,13 @@
 //! `COPY`, `TRUNCATE` and definitions.
 
 use super::Session;
+use super::prepared::Prepared;
 use crate::error::{CONFLICT, Result, changed};
 use crate::expr::parameters::Parameters;
 use crate::limits::DEFINITION_TRIES;
 use crate::parse::copy::{CopyOptions, scan};
 use crate::parse::definitions::Ddl;
 use crate::parse::{Command, Statement, table_name};
-use crate::prepared::Prepared;
 use crate::run::answer::Answer;
 use crate::run::transaction::changes::Changes;
 use crate::run::transaction::locks::Locker;

@@ -1,6 +1,8 @@
 //! Cursors, the arguments of `EXECUTE`, `LOCK` and maintenance.
 
 use super::Session;
+use super::prepared::Prepared;
+use super::transaction::{in_transaction, no_transaction};
 use crate::bind::Purpose;
 use crate::catalog::derived::materialized::Materialized;
 use crate::catalog::settings::LOCK_TIMEOUT;
@@ -8,12 +10,10 @@ use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::expr::text::DEFAULTS;
 use crate::parse::commands::Declaration;
 use crate::parse::{Command, Maintenance, select, table_name};
-use crate::prepared::Prepared;
 use crate::run::answer::Answer;
 use crate::run::cursor::{Cursor, Listing};
 use crate::run::transaction::locks::Locker;
 use crate::run::{Relation, Run};
-use crate::transaction::{in_transaction, no_transaction};
 use datafusion::sql::sqlparser::ast::{ObjectName, SelectItem};
 use ebla_client::Error;
 use ebla_schema::{Column, Datum, Type};

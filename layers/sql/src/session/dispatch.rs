@@ -4,18 +4,18 @@
 //! in a copy of its session. All of them pass [`Session::dispatch`], except a lookup by key.
 
 use super::Session;
+use super::prepared::Prepared;
+use super::transaction::{Block, in_transaction, no_transaction};
 use crate::catalog::settings::{FOREVER, PARTIAL};
 use crate::error::{DEADLOCK, Result, panicked, unsupported};
 use crate::expr::parameters::Parameters;
 use crate::governor::scratch;
 use crate::parse::{Command, Control, Setting, Statement};
-use crate::prepared::Prepared;
 use crate::run::answer::Answer;
 use crate::run::caller::Status;
 use crate::run::statement::{Idle, Terms};
 use crate::run::transaction::changes::Progress;
 use crate::run::transaction::locks::Locker;
-use crate::transaction::{Block, in_transaction, no_transaction};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 use std::collections::HashMap;

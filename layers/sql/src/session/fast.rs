@@ -1,13 +1,13 @@
 //! Tries statements on the fast path, in the task of their session.
 
 use super::Session;
+use super::prepared::Prepared;
 use crate::catalog::settings::{BOUNDED, FAST_PATH, PARTIAL, PUSHDOWN};
 use crate::error::Result;
 use crate::limits::{
     FAST_PARAMETER_BYTES, FAST_ROWS_MAX, FAST_STATEMENTS_MAX, RECENT_KEYS_MAX, SCHEMA_PROBE_TIMEOUT,
 };
 use crate::parse::Statement;
-use crate::prepared::Prepared;
 use crate::run::Run;
 use crate::run::answer::Answer;
 use crate::run::fast_path::fetch::Fetch;

@@ -1,12 +1,12 @@
 //! Statements that a gateway generates.
 
 use super::Session;
+use super::prepared::Prepared;
 use crate::catalog::table::{Content, Table};
 use crate::error::{bad_query, sqlstate};
 use crate::expr::arrays::Row;
 use crate::expr::parameters::{from_json_forms, hint, widened};
 use crate::parse::Statement;
-use crate::prepared::Prepared;
 use crate::run::answer::Answer;
 use crate::run::read::Confinement;
 use crate::run::transaction::receipt::Receipt;

@@ -4,10 +4,10 @@
 //! nor a row lock, it equals no transaction, and is dropped. So a last write after plain reads commits in one step.
 
 use super::Session;
+use super::transaction::Block;
 use crate::catalog::settings::PARTIAL;
 use crate::limits::SCHEMA_PROBE_TIMEOUT;
 use crate::parse::{Command, Grouping, table_name};
-use crate::transaction::Block;
 use crate::write::definitions::is_finalized;
 use datafusion::sql::sqlparser::ast::ObjectName;
 use ebla_client::{Shape, v1};

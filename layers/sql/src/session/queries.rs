@@ -1,12 +1,12 @@
 //! Queries.
 
 use super::Session;
+use super::prepared::{Prepared, plan_column};
 use crate::bind::{Planned, Purpose};
 use crate::error::{CONFLICT, Result};
 use crate::expr::trees::runs_effects;
 use crate::limits::DEFINITION_TRIES;
 use crate::parse::Command;
-use crate::prepared::{Prepared, plan_column};
 use crate::run::Run;
 use crate::run::answer::Answer;
 use crate::run::transaction::locks::Locker;

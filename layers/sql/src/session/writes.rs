@@ -1,18 +1,18 @@
 //! `INSERT`, `UPDATE` and `DELETE`, with their retries, and `COMMIT`.
 
 use super::Session;
+use super::prepared::Prepared;
+use super::transaction::Block;
 use crate::catalog::settings::PARTIAL;
 use crate::error::{CONFLICT, Result};
 use crate::governor::scratch;
 use crate::limits::{RETRY_PAUSE_MAX, SCHEMA_RECHECK_AFTER};
 use crate::parse::writes::{self, Compound};
-use crate::prepared::Prepared;
 use crate::run::Run;
 use crate::run::answer::Answer;
 use crate::run::fast_path::gives_up;
 use crate::run::transaction::changes::Changes;
 use crate::run::transaction::locks::Locker;
-use crate::transaction::Block;
 use crate::write::commit::{Commit, Scope};
 use crate::write::{Parts, Write};
 use futures::FutureExt as _;

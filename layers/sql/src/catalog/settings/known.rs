@@ -130,7 +130,7 @@ const MESSAGE_LEVELS: [&str; 11] =
 const ENCODINGS: &str =
     "abc alt big5 euc gb iso8859 johab koi8 latin mskanji mule shiftjis sjis tcvn uhc vscii win";
 
-pub(super) fn known(name: &str) -> Option<Setting> {
+pub(crate) fn known(name: &str) -> Option<Setting> {
     KNOWN.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name)).copied()
 }
 

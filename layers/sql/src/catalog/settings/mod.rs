@@ -5,15 +5,13 @@
 //! | `known.rs` | the names, defaults and valid values |
 //! | `numbers.rs` | integers and durations |
 //! | `scopes.rs` | the values at the start, for the session and for the transaction |
-//! | `statements.rs` | `SET`, `RESET` and `SHOW` |
 //! | `search_path.rs` | the schemas in which unqualified names are found |
 //! | `stored.rs` | the settings that a view keeps |
 
-mod known;
+pub(crate) mod known;
 mod numbers;
 mod scopes;
 mod search_path;
-mod statements;
 mod stored;
 
 pub use scopes::check_default_settings;
@@ -41,9 +39,9 @@ pub(crate) const LOCK_TIMEOUT: &str = "lock_timeout";
 pub(crate) const IDLE_TIMEOUT: &str = "idle_session_timeout";
 pub(crate) const IDLE_TRANSACTION_TIMEOUT: &str = "idle_in_transaction_session_timeout";
 pub(crate) const READ_ONLY: &str = "transaction_read_only";
-const ISOLATION: &str = "transaction_isolation";
+pub(crate) const ISOLATION: &str = "transaction_isolation";
 const DEFERRABLE: &str = "transaction_deferrable";
-const SEARCH_PATH: &str = "search_path";
+pub(crate) const SEARCH_PATH: &str = "search_path";
 const FLOAT_DIGITS: &str = "extra_float_digits";
 const BYTEA_OUTPUT: &str = "bytea_output";
 

@@ -1,7 +1,7 @@
 //! `SET`, `RESET` and `SHOW`.
 
-use super::known::known;
-use super::{ISOLATION, READ_ONLY, SEARCH_PATH, Shared};
+use crate::catalog::settings::known::known;
+use crate::catalog::settings::{ISOLATION, READ_ONLY, SEARCH_PATH, Shared};
 use crate::error::{Failure, Result, bad_query, unsupported};
 use crate::parse::{folded, parts, string_of};
 use crate::run::answer::Answer;

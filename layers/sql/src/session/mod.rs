@@ -10,6 +10,8 @@
 //! | `connection.rs` | notifications and `pg_stat_activity` |
 //! | `generated.rs` | statements that a gateway generates |
 //! | `commands.rs` | cursors, the arguments of `EXECUTE`, `LOCK` and maintenance |
+//! | `transaction.rs`, `settings.rs` | `BEGIN` to `COMMIT`; `SET`, `RESET` and `SHOW` |
+//! | `prepared.rs` | the types of parameters and columns, before a statement runs |
 
 mod bulk;
 mod commands;
@@ -18,7 +20,10 @@ mod dispatch;
 mod fast;
 mod generated;
 mod implicit;
+pub(crate) mod prepared;
 mod queries;
+mod settings;
+mod transaction;
 mod writes;
 
 pub use generated::TABLE_PARAMETER;
@@ -32,7 +37,6 @@ use crate::error::{Failure, Result, bad_query, unsupported};
 use crate::expr::parameters::{Parameters, are_plainly_valid};
 use crate::limits::{IDLE_LOCKS_TIMEOUT, INLINE_TEXT_BYTES};
 use crate::parse::{Statement, parse_lenient, parse_truncating};
-use crate::prepared::Prepared;
 use crate::run::Run;
 use crate::run::answer::Answer;
 use crate::run::caller::Status;
@@ -43,7 +47,6 @@ use crate::run::read::{Confinement, Reading};
 use crate::run::statement::Terms;
 use crate::run::transaction::changes::Progress;
 use crate::run::transaction::locks::Locks;
-use crate::transaction::{Block, State, Transaction};
 use crate::write::copy::CopyInput;
 use bytes::Bytes;
 use datafusion::common::runtime::SpawnedTask;
@@ -53,10 +56,12 @@ use ebla_pgtypes::session::Session as _;
 use ebla_schema::Type;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
+use prepared::Prepared;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
+use transaction::{Block, State, Transaction};
 
 /// The settings and the transaction of one caller.
 pub struct Session {
