@@ -4,3 +4,4 @@ mod catalog;
 mod code;
 mod layout;
 mod manual;
+mod stages;
