@@ -12,7 +12,7 @@ pub(crate) mod entries;
 pub(crate) mod expressions;
 pub(crate) mod sequence;
 
-pub(crate) use crate::parse::definitions::{Action, Actions, Deferral, Index};
+pub(crate) use crate::parse::definitions::{Action, Deferral, Index};
 pub(crate) use constraint::{Constraint, ForeignKey, Referrer, Rule, Target};
 
 use super::record::set_definition;

@@ -12,7 +12,7 @@ use ebla_pgtypes::{Error, Result, session};
 
 /// The values that a setting takes.
 #[derive(Clone, Copy)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Switch,
     Integer(i32, i32),
     Duration,
