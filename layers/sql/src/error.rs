@@ -15,16 +15,82 @@ pub const SQLSTATE: &str = "sqlstate";
 /// The SQLSTATE of a transaction whose rows have changed since it read them.
 pub(crate) const CONFLICT: &str = "40001";
 
-pub(crate) const DEADLOCK: &str = "40P01";
-
 /// An error into which those of the client, the parser and the engine convert.
 #[derive(Clone, Debug)]
-pub(crate) struct Failure(pub(crate) Error);
+pub(crate) struct Failure {
+    /// What the caller is told.
+    pub(crate) error: Error,
+    pub(crate) cause: Cause,
+}
+
+/// The failures that this crate handles, where their [`Reason`] does not tell them apart.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Cause {
+    /// The fast path cannot run the statement.
+    NeedsPlanner,
+    /// A write cannot decide its outcome without row locks.
+    NeedsLocks,
+    /// The table of a write has a later schema than the one that was bound.
+    Altered,
+    Conflict,
+    Deadlock,
+    SnapshotTooOld,
+    OutcomeUnknown,
+    OutOfMemory,
+    InvalidValue,
+    UniqueViolation,
+    ForeignKeyViolation,
+    Syntax,
+    UndefinedSchema,
+    UndefinedTable,
+    UndefinedColumn,
+    UndefinedFunction,
+    UndefinedObject,
+    WrongObjectType,
+    MisplacedColumn,
+    InvalidDefinition,
+    InvalidRecursion,
+    InvalidWindow,
+    Other,
+}
+
+impl Cause {
+    /// Leaders and functions report an SQLSTATE. The causes of [`retry`] have none, so no error is taken for one.
+    pub(crate) fn of(state: &str) -> Self {
+        match state {
+            CONFLICT => Self::Conflict,
+            "40P01" => Self::Deadlock,
+            "72000" => Self::SnapshotTooOld,
+            "40003" => Self::OutcomeUnknown,
+            "53200" => Self::OutOfMemory,
+            _ if state.starts_with("22") => Self::InvalidValue,
+            "23505" => Self::UniqueViolation,
+            "23503" => Self::ForeignKeyViolation,
+            "42601" => Self::Syntax,
+            "3F000" => Self::UndefinedSchema,
+            "42P01" => Self::UndefinedTable,
+            "42703" => Self::UndefinedColumn,
+            "42883" => Self::UndefinedFunction,
+            "42704" => Self::UndefinedObject,
+            "42809" => Self::WrongObjectType,
+            "42803" | "42P10" => Self::MisplacedColumn,
+            "42P17" => Self::InvalidDefinition,
+            "42P19" => Self::InvalidRecursion,
+            "42P20" => Self::InvalidWindow,
+            _ => Self::Other,
+        }
+    }
+}
 
 pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 
 pub(crate) fn failure(reason: Reason, state: &str, message: impl Display) -> Failure {
-    Failure(Error::new(reason, message.to_string()).with_fact(SQLSTATE, state))
+    Error::new(reason, message.to_string()).with_fact(SQLSTATE, state).into()
+}
+
+/// Ends an attempt that has had no effect, and asks its session for another.
+pub(crate) fn retry(cause: Cause) -> Failure {
+    Failure { error: Error::new(Reason::Internal, "the statement did not finish: run it again"), cause }
 }
 
 pub(crate) fn bad_query(state: &str, message: impl Display) -> Failure {
@@ -82,7 +148,7 @@ pub fn sqlstate(error: &Error) -> &str {
         Reason::TableExists => "42P07",
         Reason::SchemaMismatch => "23514",
         Reason::ConditionFailed | Reason::Conflict | Reason::Reverted | Reason::WriteLost => CONFLICT,
-        Reason::Deadlock => DEADLOCK,
+        Reason::Deadlock => "40P01",
         Reason::Locked => "55P03",
         Reason::BatchSpansTablets => "0A000",
         Reason::WrongShape => "42809",
@@ -97,18 +163,26 @@ pub fn sqlstate(error: &Error) -> &str {
 }
 
 impl Failure {
-    pub(crate) fn is(&self, state: &str) -> bool {
-        sqlstate(&self.0) == state
+    pub(crate) fn is(&self, cause: Cause) -> bool {
+        self.cause == cause
+    }
+
+    pub(crate) fn context(self, context: impl Display) -> Self {
+        Self { error: self.error.context(context), ..self }
+    }
+
+    pub(crate) fn with_fact(self, name: &str, value: impl Display) -> Self {
+        Self { error: self.error.with_fact(name, value), ..self }
     }
 
     /// Begins the message with PostgreSQL's, because programs look for those words. Its port sends the rest as the hint.
     pub(crate) fn with_primary(self, message: impl Display) -> Self {
-        let hint = self.0.message().to_owned();
-        Self(self.0.context(message).with_fact("hint", hint))
+        let hint = self.error.message().to_owned();
+        self.context(message).with_fact("hint", hint)
     }
 
     pub(crate) fn in_column(self, name: &str) -> Self {
-        Self(self.0.context(format!("column {name:?}")))
+        self.context(format!("column {name:?}"))
     }
 
     /// [`Self::at`] the start of a token.
@@ -119,21 +193,26 @@ impl Failure {
 
     /// Gives a wrong statement's error its place, unless it has one.
     pub(crate) fn at(self, line: u64, column: u64) -> Self {
-        if line == 0 || self.0.reason() != Reason::BadQuery || self.0.fact("line").is_some() {
+        if line == 0 || self.error.reason() != Reason::BadQuery || self.error.fact("line").is_some() {
             return self;
         }
-        Self(
-            self.0
-                .context(format!("line {line}, column {column}"))
-                .with_fact("line", line)
-                .with_fact("column", column),
-        )
+        self.context(format!("line {line}, column {column}"))
+            .with_fact("line", line)
+            .with_fact("column", column)
     }
 }
 
+impl Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.error.message())
+    }
+}
+
+impl std::error::Error for Failure {}
+
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Self(error)
+        Self { cause: Cause::of(sqlstate(&error)), error }
     }
 }
 
@@ -152,19 +231,19 @@ impl From<ebla_pgtypes::Error> for Failure {
 
 impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
-        failure.0
+        failure.error
     }
 }
 
 impl From<Failure> for ApiError {
     fn from(failure: Failure) -> Self {
-        failure.0.into()
+        failure.error.into()
     }
 }
 
 impl From<Failure> for DataFusionError {
     fn from(failure: Failure) -> Self {
-        Self::External(Box::new(failure.0))
+        Self::External(Box::new(failure))
     }
 }
 
@@ -191,7 +270,7 @@ impl From<DataFusionError> for Failure {
     fn from(error: DataFusionError) -> Self {
         let error = error.iter().next().unwrap_or(&error);
         let mut causes = std::iter::successors(Some(error as &dyn std::error::Error), |cause| cause.source());
-        causes.find_map(|cause| cause.downcast_ref().cloned().map(Self)).unwrap_or_else(|| classify(error))
+        causes.find_map(|cause| cause.downcast_ref::<Self>().cloned()).unwrap_or_else(|| classify(error))
     }
 }
 

@@ -3,7 +3,7 @@
 use super::containers::has_field;
 use super::scope::Allows;
 use super::{Binder, nodes};
-use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::error::{Cause, Result, bad_query, refuse_if, unsupported};
 use crate::expr::typed::routine::Action;
 use crate::expr::typed::{Bound, Typed};
 use crate::expr::{aggregates, constructs};
@@ -214,7 +214,9 @@ impl Binder<'_> {
             (_, 1) if matches!(values[0].kind, Type::Record(_)) => {
                 match self.listed(name, values.clone(), names) {
                     // Unless such a function exists, `f(row)` means `row.f`. It is never a cast.
-                    Err(failure) if failure.is("42883") && has_field(&values[0].kind, name) => {
+                    Err(failure)
+                        if failure.is(Cause::UndefinedFunction) && has_field(&values[0].kind, name) =>
+                    {
                         self.field(values.remove(0), name)
                     }
                     called => return called,

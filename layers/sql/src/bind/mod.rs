@@ -482,8 +482,8 @@ mod tests {
             bind(&env, &query, Purpose::Result).map(|planned| planned.parameters)
         };
         assert_eq!(types("SELECT FROM public.t, pg_am WHERE id = $1").unwrap(), [Type::Bigint]);
-        assert!(types("SELECT FROM other.t").unwrap_err().is("42P01"));
+        assert!(types("SELECT FROM other.t").unwrap_err().is(crate::error::Cause::UndefinedTable));
         env.context.interrupt.raise();
-        assert!(types("SELECT FROM other.t").unwrap_err().is("57014"));
+        assert_eq!(types("SELECT FROM other.t").unwrap_err().error.reason(), ebla_client::Reason::TimedOut);
     }
 }

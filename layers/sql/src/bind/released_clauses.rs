@@ -3,7 +3,7 @@
 use super::from::Input;
 use super::scope::{Allows, Scope, find, no_column, seen};
 use super::{Binder, Item, Rows, nodes};
-use crate::error::{Result, refuse_if, unsupported};
+use crate::error::{Cause, Result, refuse_if, unsupported};
 use crate::expr::aggregates::Order;
 use crate::expr::trees::{self, connect};
 use crate::parse::{bare, unqualified};
@@ -33,7 +33,7 @@ impl Binder<'_> {
         let may_sort_result =
             self.is_stored && !order.is_empty() && !matches!(select.distinct, Some(Distinct::On(_)));
         match self.select(select, order, Allows::Sets) {
-            Err(failure) if may_sort_result && (failure.is("42803") || failure.is("42P10")) => {
+            Err(failure) if may_sort_result && failure.is(Cause::MisplacedColumn) => {
                 let rows = self.select(select, &[], Allows::Sets)?;
                 self.order_result(rows, order, true)
             }

@@ -4,7 +4,7 @@ use super::containers::row_syntax;
 use super::grouping::Grouping;
 use super::scope::Scope;
 use super::{Binder, Item, Rows, nodes};
-use crate::error::{Result, bad_query, refuse_if};
+use crate::error::{Cause, Result, bad_query, refuse_if};
 use crate::expr::aggregates::{self, AggregateCall, Order};
 use crate::expr::trees;
 use crate::expr::typed::Typed;
@@ -173,8 +173,11 @@ impl Binder<'_> {
         let fields = self.nested(Scope::default(), |binder| {
             binder.level().is_operand = true;
             binder.row_fields(row).or_else(|failure| {
-                refuse_if(failure.is("42P20"), "a window function in a row that is compared with a subquery")
-                    .and(Err(failure))
+                refuse_if(
+                    failure.is(Cause::InvalidWindow),
+                    "a window function in a row that is compared with a subquery",
+                )
+                .and(Err(failure))
             })
         })?;
         let test = self.compare_rows(fields.unwrap_or_default(), symbol, rows.values())?;

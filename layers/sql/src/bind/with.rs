@@ -5,7 +5,7 @@ use super::from::rename;
 use super::query::{keeps_duplicates, renamed};
 use super::sharing::{SharedTable, depends_on_order, fenced};
 use super::{Binder, Item, Rows, nodes};
-use crate::error::{Failure, Result, bad_query, refuse_if};
+use crate::error::{Cause, Failure, Result, bad_query, refuse_if};
 use crate::expr::arrays::field;
 use crate::expr::subplans::recursion::unique_terms;
 use crate::expr::trees::{self, reads_work_table};
@@ -126,8 +126,8 @@ impl Binder<'_> {
             tables.iter().filter(|table| matches!(table.state, State::Recursing(_))).count()
         };
         let (before, rows) = (unread(&self.common_tables), self.instance(index));
-        let is_indirect =
-            unread(&self.common_tables) != before || rows.as_ref().is_err_and(|failure| failure.is("42P19"));
+        let is_indirect = unread(&self.common_tables) != before
+            || rows.as_ref().is_err_and(|failure| failure.is(Cause::InvalidRecursion));
         refuse_if(is_indirect, "this recursion through another common table expression").and(rows)
     }
 
@@ -170,7 +170,8 @@ impl Binder<'_> {
                     binder.recursive_union(index, first, right, keeps_duplicates(*set_quantifier)?)
                 }),
             SetExpr::SetOperation { op: SetOperator::Union, .. } => self.query(query).or_else(|failure| {
-                refuse_if(failure.is("42P19"), "ORDER BY or LIMIT in a recursive query").and(Err(failure))
+                refuse_if(failure.is(Cause::InvalidRecursion), "ORDER BY or LIMIT in a recursive query")
+                    .and(Err(failure))
             }),
             _ => self.query(query),
         }

@@ -2,7 +2,7 @@
 
 use super::table::{Content, Table};
 use super::view::View;
-use crate::error::{Failure, Result, bad_query, unsupported};
+use crate::error::{Cause, Failure, Result, bad_query, unsupported};
 use crate::parse::names::{DEFAULT_PATH, schemas};
 use datafusion::common::TableReference;
 use ebla_feed::Feed;
@@ -30,7 +30,7 @@ pub(crate) fn find(relations: &Resolved, name: &TableReference) -> Result<Relati
     let is_searched = schemas(name.schema(), DEFAULT_PATH).contains(&Namespace::PUBLIC);
     let found = relations.get(name.table()).filter(|_| is_searched).cloned();
     match found.unwrap_or_else(|| Err(no_relation(name))) {
-        Err(why) if why.is("42P01") && super::system::is_reserved(name) => {
+        Err(why) if why.is(Cause::UndefinedTable) && super::system::is_reserved(name) => {
             Err(unsupported(format!("the catalog table {name}")))
         }
         found => found,

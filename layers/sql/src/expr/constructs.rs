@@ -1,5 +1,6 @@
 //! Computes the constructs that are no listed function. The binder decides their types.
 
+use crate::error::Cause;
 use ebla_pgtypes::containers::dimension_count;
 use ebla_pgtypes::limits::NAME_BYTES_MAX;
 use ebla_pgtypes::types::rectangular_oid;
@@ -176,9 +177,8 @@ fn extreme(call: &Call<'_>, wanted: Ordering) -> Computed {
 }
 
 fn try_cast(call: &Call<'_>) -> Computed {
-    const DATA_EXCEPTION: &str = "22";
     match cast(&call.arguments[0], &call.types[0], call.result, call.context) {
-        Err(error) if error.state.starts_with(DATA_EXCEPTION) => Ok(Datum::Null),
+        Err(error) if Cause::of(error.state) == Cause::InvalidValue => Ok(Datum::Null),
         other => other,
     }
 }

@@ -48,7 +48,7 @@ mod tests {
         let mut running: Vec<_> = (0..QUERIES_MAX).map(|_| slots.acquire().now_or_never()).collect();
         let mut queued: Vec<_> = (0..QUEUED_MAX).map(|_| slots.acquire().boxed()).collect();
         assert!(queued.iter_mut().all(|waiting| waiting.now_or_never().is_none()));
-        assert!(slots.acquire().now_or_never().unwrap().unwrap_err().is("53000"));
+        assert_eq!(slots.acquire().now_or_never().unwrap().unwrap_err().error.reason(), Reason::Overloaded);
         running.pop();
         assert!(queued.remove(1).now_or_never().is_none());
         assert!(queued.remove(0).now_or_never().unwrap().is_ok());

@@ -59,7 +59,7 @@ pub(crate) use statement::{ChannelRequest, Control, Grouping, Maintenance, Setti
 pub use statement::{Command, Statement};
 pub(crate) use types::{is_lacking_type, no_type, rename_type, type_among, type_of, user_type};
 
-use crate::error::{Failure, Result, bad_query, too_complex};
+use crate::error::{Cause, Failure, Result, bad_query, sqlstate, too_complex};
 use crate::governor::memory;
 use crate::governor::memory::Charge;
 use crate::governor::threads::blocking_if;
@@ -183,13 +183,12 @@ pub(crate) fn parse_stored(sql: &str) -> Result<Option<Box<Query>>> {
 
 /// As [`parse`], but it also takes the syntax of release 0.3.0, such as `f(x)[1]` and `x'ff'`.
 pub(crate) fn parse_lenient(sql: &str) -> Result<Vec<Statement>, Error> {
-    // Other refusals are of clauses that sqlparser may misread.
-    let may_be_released =
-        |state: &str| state == "42601" || (state == "0A000" && lexer::tokenize(sql).is_err());
     let parsed = parse(sql);
     let needs_other_grammar = match &parsed {
         Ok(_) => has_released_operator(sql),
-        Err(error) => may_be_released(crate::error::sqlstate(error)),
+        // Other refusals are of clauses that sqlparser may misread.
+        Err(error) if error.reason() == ebla_client::Reason::SqlUnsupported => lexer::tokenize(sql).is_err(),
+        Err(error) => Cause::of(sqlstate(error)) == Cause::Syntax,
     };
     if needs_other_grammar && let Ok(statements) = blocking_if(true, || parse_released(sql)) {
         return Ok(statements);
@@ -369,7 +368,7 @@ mod tests {
             let depth = (LEVELS_MAX - 1) / opening.matches('(').count();
             let worker = std::thread::Builder::new().stack_size(crate::limits::STACK_BYTES);
             let parsed = worker.spawn(move || parse(&format!("SELECT {},", opening.repeat(depth)))).unwrap();
-            assert!(Failure(parsed.join().unwrap().unwrap_err()).is("42601"));
+            assert!(Failure::from(parsed.join().unwrap().unwrap_err()).is(Cause::Syntax));
         }
     }
 

@@ -1,7 +1,7 @@
 //! The names of types, and their modifiers as PostgreSQL's `atttypmod` encodes them.
 
 use super::{parts, table_name};
-use crate::error::{Failure, Result, bad_query, unsupported};
+use crate::error::{Cause, Failure, Result, bad_query, unsupported};
 use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, Expr, Ident, IntervalFields, ObjectName,
     TimezoneInfo, TypedString,
@@ -89,7 +89,8 @@ pub(crate) fn user_type(data_type: &DataType) -> Option<String> {
             ArrayElemTypeDef::SquareBracket(element, _) | ArrayElemTypeDef::Qualified(element, _),
         ) => user_type(element),
         DataType::Custom(name, arguments)
-            if arguments.is_empty() && type_of(data_type).is_err_and(|why| why.is("42704")) =>
+            if arguments.is_empty()
+                && type_of(data_type).is_err_and(|why| why.is(Cause::UndefinedObject)) =>
         {
             table_name(name).ok()
         }

@@ -121,7 +121,7 @@ impl Evaluator {
             Err(_) if stored.len() == 1 && activity.is_stopped() => {
                 vec![Err(format!("a row takes at most {FEED_STEPS_MAX} steps: simplify the expression"))]
             }
-            Err(failure) if stored.len() == 1 => vec![Err(failure.0.message().to_owned())],
+            Err(failure) if stored.len() == 1 => vec![Err(failure.error.message().to_owned())],
             Err(_) => stored.chunks(stored.len().div_ceil(2)).flat_map(|half| self.each(half)).collect(),
         }
     }

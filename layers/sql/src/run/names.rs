@@ -10,7 +10,7 @@ use crate::catalog::record::pending;
 use crate::catalog::system;
 use crate::catalog::table::Table;
 use crate::catalog::view::View;
-use crate::error::{Failure, Result, refuse_if, too_complex, unsupported};
+use crate::error::{Cause, Result, refuse_if, too_complex, unsupported};
 use crate::expr::parameters::Parameters;
 use crate::limits::{PENDING_POLL, RELATIONS_MAX};
 use crate::parse::names::{DEFAULT_PATH, outside_path, qualified_temporary, qualifier, schemas};
@@ -76,17 +76,14 @@ impl Run {
                 Ok(table) if table.rules.is_type => self.listed().await.map(|_| Err(no_relation(name)))?,
                 table => table.map(|table| Relation::Table(self.reading.confined(table))),
             },
-            Err(Failure(error))
+            Err(failure)
                 if matches!(
-                    error.reason(),
+                    failure.error.reason(),
                     Reason::TableNotFound | Reason::BadRequest | Reason::PermissionDenied
                 ) =>
             {
-                let missing = if error.reason() == Reason::PermissionDenied {
-                    Failure(error)
-                } else {
-                    no_relation(name)
-                };
+                let is_denied = failure.error.reason() == Reason::PermissionDenied;
+                let missing = if is_denied { failure } else { no_relation(name) };
                 // A dashboard reads its view without the masters.
                 let is_materialized = self
                     .reading
@@ -96,9 +93,7 @@ impl Run {
                     .any(|feed| feed.spec.sink == Kind::View && feed.name() == name)
                     && self.feed(name).await?.is_some();
                 match if is_materialized { None } else { self.view(name).await? } {
-                    None if missing.0.reason() != Reason::PermissionDenied => {
-                        self.materialized(name).await?.ok_or(missing)
-                    }
+                    None if !is_denied => self.materialized(name).await?.ok_or(missing),
                     view => view.map(Box::new).map(Relation::View).ok_or(missing),
                 }
             }
@@ -117,7 +112,7 @@ impl Run {
         self.table(name)
             .await
             .map(Some)
-            .or_else(|failure| if failure.is("42P01") { Ok(None) } else { Err(failure) })
+            .or_else(|failure| if failure.is(Cause::UndefinedTable) { Ok(None) } else { Err(failure) })
     }
 
     pub(crate) async fn listed(&mut self) -> Result<&[v1::TableSummary]> {
@@ -238,7 +233,7 @@ impl Run {
             }
             match self.relation(reference.table()).await {
                 Ok(_) => return Err(outside_path(reference.table(), "42P01")),
-                Err(failure) if failure.0.is_retryable() => return Err(failure),
+                Err(failure) if failure.error.is_retryable() => return Err(failure),
                 // The statement reports it.
                 Err(_) => {}
             }

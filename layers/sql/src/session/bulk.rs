@@ -2,7 +2,7 @@
 
 use super::Session;
 use super::prepared::Prepared;
-use crate::error::{CONFLICT, Result, changed};
+use crate::error::{Cause, Result, changed};
 use crate::expr::parameters::Parameters;
 use crate::limits::DEFINITION_TRIES;
 use crate::parse::copy::{CopyOptions, scan};
@@ -17,7 +17,7 @@ use crate::write::copy::CopyInput;
 use crate::write::{Write, definitions, truncate};
 use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast;
-use ebla_client::Error;
+use ebla_client::{Error, Reason};
 use ebla_schema::Column;
 use futures::FutureExt as _;
 
@@ -96,7 +96,7 @@ impl Session {
         if scope != Scope::Transaction && !run.drafts && !write.needs_locks() {
             let copied = write.copy(&mut run, &rows, false).await?;
             match self.keep(self.begin(), copied, locker, Scope::OptimisticStatement).await {
-                Err(failure) if failure.is(CONFLICT) => {}
+                Err(failure) if matches!(failure.cause, Cause::NeedsLocks | Cause::Conflict) => {}
                 ended => return ended,
             }
         }
@@ -121,7 +121,9 @@ impl Session {
             };
             let answer = match run_definition(&mut run, ddl).await {
                 Err(failure)
-                    if failure.is(CONFLICT) && self.state.transaction.is_none() && tries.next().is_some() =>
+                    if failure.is(Cause::Conflict)
+                        && self.state.transaction.is_none()
+                        && tries.next().is_some() =>
                 {
                     continue;
                 }
@@ -129,7 +131,7 @@ impl Session {
             };
             match self.keep(run, (Changes::default(), answer), locker, self.scope()).await {
                 Err(failure)
-                    if (failure.is(CONFLICT) || failure.is("42P07"))
+                    if (failure.is(Cause::Conflict) || failure.error.reason() == Reason::TableExists)
                         && !self.progress.may_have_defined
                         && tries.next().is_some() => {}
                 ended => return ended,

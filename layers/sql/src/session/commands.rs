@@ -48,7 +48,9 @@ impl Session {
 
     /// Ends at the timeout or the cancellation of a statement that begins now, such as `FETCH`.
     pub fn interruption(&self) -> impl Future<Output = Error> + use<> {
-        self.terms(true).wait_for(std::future::pending::<Result<Infallible>>()).map(|Err(failure)| failure.0)
+        self.terms(true)
+            .wait_for(std::future::pending::<Result<Infallible>>())
+            .map(|Err(failure)| failure.error)
     }
 
     /// Evaluates the arguments of `EXECUTE`, and gives them as values of parameters with these types.

@@ -7,7 +7,7 @@ use super::Session;
 use super::prepared::Prepared;
 use super::transaction::{Block, in_transaction, no_transaction};
 use crate::catalog::settings::{FOREVER, PARTIAL};
-use crate::error::{DEADLOCK, Result, panicked, unsupported};
+use crate::error::{Cause, Result, panicked, unsupported};
 use crate::expr::parameters::Parameters;
 use crate::governor::scratch;
 use crate::parse::{Command, Control, Setting, Statement};
@@ -151,7 +151,7 @@ impl Session {
             match answer {
                 Err(failure)
                     if retries
-                        && failure.is(DEADLOCK)
+                        && failure.is(Cause::Deadlock)
                         && !self.state.caller.backend.has_advisory_locks().await =>
                 {
                     scratch::remove_constants(usize::MAX)

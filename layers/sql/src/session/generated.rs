@@ -3,7 +3,7 @@
 use super::Session;
 use super::prepared::Prepared;
 use crate::catalog::table::{Content, Table};
-use crate::error::{bad_query, sqlstate};
+use crate::error::{Cause, bad_query, sqlstate};
 use crate::expr::arrays::Row;
 use crate::expr::parameters::{from_json_forms, hint, widened};
 use crate::parse::Statement;
@@ -88,7 +88,7 @@ impl Session {
         };
         match checked {
             // A string does not fit the type of its neighbour, as in `coalesce($1, $2)` with 5 and "none".
-            Err(error) if sqlstate(&error).starts_with("22") => {
+            Err(error) if Cause::of(sqlstate(&error)) == Cause::InvalidValue => {
                 *values = given;
                 self.prepare_for(statement, values).await.or(Err(error))
             }

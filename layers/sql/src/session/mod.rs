@@ -272,7 +272,11 @@ impl Session {
             return parse(sql);
         }
         let sql = sql.to_owned();
-        Ok(self.terms(true).start(|_| async move { parse(&sql).map_err(Failure) }.boxed()).end().await?)
+        Ok(self
+            .terms(true)
+            .start(|_| async move { parse(&sql).map_err(Failure::from) }.boxed())
+            .end()
+            .await?)
     }
 
     /// Finds the types of a statement's columns, and of the parameters that `types` leaves open.

@@ -2,7 +2,7 @@
 
 use crate::bind::Purpose;
 use crate::catalog::settings::LENIENT;
-use crate::error::{Result, unsupported};
+use crate::error::{Result, failed, unsupported};
 use crate::expr::parameters::Parameters;
 use crate::parse::definitions::Ddl;
 use crate::parse::{Command, Setting, Statement};
@@ -68,10 +68,8 @@ impl Prepared {
         if self.columns.is_empty() || self.columns.iter().map(oid).eq(answer.columns.iter().map(oid)) {
             return Ok(answer);
         }
-        Err(crate::error::failed("0A000", "cached plan must not change result type")
-            .0
-            .with_fact("routine", "RevalidateCachedQuery")
-            .into())
+        let changed = failed("0A000", "cached plan must not change result type");
+        Err(changed.with_fact("routine", "RevalidateCachedQuery"))
     }
 
     pub(crate) async fn new(

@@ -3,7 +3,7 @@
 use super::Session;
 use super::prepared::{Prepared, plan_column};
 use crate::bind::{Planned, Purpose};
-use crate::error::{CONFLICT, Result};
+use crate::error::{Cause, Result};
 use crate::expr::trees::runs_effects;
 use crate::limits::DEFINITION_TRIES;
 use crate::parse::Command;
@@ -31,7 +31,11 @@ impl Session {
         let mut retries = if has_time || self.fast_path.is_some() { 0 } else { DEFINITION_TRIES };
         loop {
             match self.try_select(prepared, query, locker, retries > 0).await {
-                Err(failure) if retries > 0 && (failure.is(CONFLICT) || failure.is("72000")) => retries -= 1,
+                Err(failure)
+                    if retries > 0 && (failure.is(Cause::Conflict) || failure.is(Cause::SnapshotTooOld)) =>
+                {
+                    retries -= 1
+                }
                 answer => return answer,
             }
         }

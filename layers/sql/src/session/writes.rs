@@ -4,7 +4,7 @@ use super::Session;
 use super::prepared::Prepared;
 use super::transaction::Block;
 use crate::catalog::settings::PARTIAL;
-use crate::error::{CONFLICT, Result};
+use crate::error::{Cause, Result};
 use crate::governor::scratch;
 use crate::limits::{RETRY_PAUSE_MAX, SCHEMA_RECHECK_AFTER};
 use crate::parse::writes::{self, Compound};
@@ -46,7 +46,7 @@ impl Session {
                     locker.locks.release_after(locker.statement - 1).boxed().await;
                     continue;
                 }
-                Err(failure) if failure.is(CONFLICT) && retries => {}
+                Err(failure) if failure.is(Cause::NeedsLocks) || failure.is(Cause::Conflict) && retries => {}
                 Err(failure) => return Err(write.table().naming_key(failure)),
             }
             if scope == Scope::LockingStatement {
@@ -87,7 +87,9 @@ impl Session {
         let (began, locks) = (Instant::now(), scope != Scope::OptimisticStatement);
         let written = write.at_once(&mut run, locks, Changes::default()).await;
         let may_be_altered = locks && began.elapsed() > SCHEMA_RECHECK_AFTER
-            || written.as_ref().is_err_and(|it| it.is("72000") || locks && it.is(CONFLICT));
+            || written
+                .as_ref()
+                .is_err_and(|it| it.is(Cause::SnapshotTooOld) || locks && it.is(Cause::Conflict));
         if may_be_altered
             && write.is_altered(&run, written.as_ref().ok().map(|(changes, _)| changes)).boxed().await
         {

@@ -1,7 +1,7 @@
 //! Writes all changes of a statement or a transaction, or none.
 
 use super::locking::View;
-use crate::error::{CONFLICT, Failure, Result, SQLSTATE, changed, failure, refuse_if};
+use crate::error::{CONFLICT, Cause, Failure, Result, SQLSTATE, changed, failure, refuse_if, retry};
 use crate::limits::LARGE_COMMIT_TIMEOUT;
 use crate::run::read::Reading;
 use crate::run::transaction::changes::{
@@ -169,7 +169,7 @@ impl<'a> Commit<'a> {
         match failed_operation(&error).and_then(|place| changes.nth(place)?) {
             // Only the run with locks can tell whether a duplicate key is newer than the snapshot.
             Some(_) if self.scope == Scope::OptimisticStatement && self.reading.read_set.is_some() => {
-                changed()
+                retry(Cause::NeedsLocks)
             }
             Some(change) => {
                 // A leader compares the schema version first.
@@ -181,7 +181,7 @@ impl<'a> Commit<'a> {
             None if matches!(error.reason(), Reason::Locked | Reason::ConstraintViolated)
                 && self.scope == Scope::OptimisticStatement =>
             {
-                changed()
+                retry(Cause::NeedsLocks)
             }
             // Another attempt has read its receipt before the commit arrived.
             None if error.reason() == Reason::TokenFenced && self.changes.receipt.is_some() => changed(),

@@ -58,7 +58,7 @@ impl Commit<'_> {
             }
             progress.may_have_defined = true;
             let published = draft.publish(client, redo.as_ref(), &pending).await;
-            published.inspect_err(|failure| progress.may_have_defined = !failure.0.is_definite())
+            published.inspect_err(|failure| progress.may_have_defined = !failure.error.is_definite())
         };
         if let Err(failure) = publish.await {
             if let Some(redo) = redo.filter(|_| !progress.may_have_defined) {
@@ -128,7 +128,7 @@ impl Commit<'_> {
         linked.retain(|name| tables.iter().all(|table| table.name != *name));
         for name in linked {
             match rest.draft.outcome(client, rest.draft.stored_name(&name)).await {
-                Err(failure) if failure.0.reason() == ebla_client::Reason::TableNotFound => {}
+                Err(failure) if failure.error.reason() == ebla_client::Reason::TableNotFound => {}
                 table => tables.push(table?),
             }
         }

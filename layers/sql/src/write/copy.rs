@@ -178,9 +178,9 @@ impl Write {
         Ok(context)
     }
 
-    fn placed(&self, Failure(error): Failure, number: u64, column: Option<&Column>) -> Failure {
+    fn placed(&self, failure: Failure, number: u64, column: Option<&Column>) -> Failure {
         let column = column.map(|column| format!(", column {}", column.name)).unwrap_or_default();
-        Failure(error.context(format!("COPY {}, line {number}{column}", self.target.0.title())))
+        failure.context(format!("COPY {}, line {number}{column}", self.target.0.title()))
     }
 
     async fn edits_of(&self, run: &mut Run, lines: Vec<CopyLine>, context: &Context) -> Result<Vec<Edit>> {

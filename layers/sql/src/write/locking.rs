@@ -39,7 +39,7 @@ pub(super) struct Locked {
 }
 
 pub(super) fn is_denied(failure: &Failure) -> bool {
-    failure.0.reason() == Reason::PermissionDenied
+    failure.error.reason() == Reason::PermissionDenied
 }
 
 pub(super) fn forbidden(table: &str) -> Failure {
@@ -80,7 +80,7 @@ impl<'a> View<'a> {
         mode: LockMode,
     ) -> Result<Option<Locked>> {
         match self.acquire(table, keys, mode, Wait::Fail).await {
-            Err(Failure(error)) if error.reason() == Reason::Locked => Ok(None),
+            Err(why) if why.error.reason() == Reason::Locked => Ok(None),
             locked => locked.map(Some),
         }
     }

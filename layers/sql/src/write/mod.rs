@@ -47,7 +47,7 @@ pub(crate) use statement::Write;
 pub(crate) use with::Parts;
 
 use crate::bind::{Planned, Purpose};
-use crate::error::{Result, changed, refuse_if};
+use crate::error::{Cause, Result, refuse_if, retry};
 use crate::expr::arrays::{Row, rows};
 use crate::governor::sizes;
 use crate::limits::{BATCH_ROWS, SCHEMA_PROBE_TIMEOUT};
@@ -224,7 +224,7 @@ impl Write {
             let (count, edits) = (proposed.len(), self.resolve(run, proposed, &mut written, locks).await);
             // The commit meets only the writers of rows that change. `ON CONFLICT` must wait for the others too.
             if !locks && self.has_on_conflict() && !edits.as_ref().is_ok_and(|edits| edits.len() == count) {
-                return Err(changed());
+                return Err(retry(Cause::NeedsLocks));
             }
             let mut edits = edits?;
             if self.is_interleaved {

@@ -10,7 +10,7 @@ use super::locking::{View, concealed, forbidden, is_denied};
 use super::target::{Edit, Target};
 use crate::catalog::rules::Action;
 use crate::catalog::table::Table;
-use crate::error::{Result, changed};
+use crate::error::{Cause, Result, changed, retry};
 use crate::governor::checkpoint;
 use crate::run::Run;
 use crate::run::fast_path::gives_up;
@@ -66,8 +66,8 @@ async fn write_optimistically(run: &Run, target: &Target, edits: &[Edit]) -> Res
     let changes_unique =
         |it: &&Edit| it.lock == Some(LockMode::Update) && !it.change.deletes && it.leaves.is_none();
     let keys = edits.iter().filter(changes_unique).map(|edit| edit.key().clone()).collect();
-    View::of(run).try_lock(&target.0.name, keys, LockMode::Update).await?.ok_or_else(changed)?;
-    target.changes(edits)
+    let locked = View::of(run).try_lock(&target.0.name, keys, LockMode::Update).await?;
+    if locked.is_some() { target.changes(edits) } else { Err(retry(Cause::NeedsLocks)) }
 }
 
 /// Takes the locks that edits still need on their old rows. Gives the keys of those that have changed since they were

@@ -6,7 +6,7 @@ use super::locking::{Locked, Rows, View, by_key};
 use super::target::Edit;
 use crate::catalog::rules::{Action, Deferral};
 use crate::catalog::table::Table;
-use crate::error::{Failure, Result, changed};
+use crate::error::{Result, changed};
 use crate::limits::{BATCH_ROWS, CHILD_READS_AT_ONCE};
 use crate::run::Run;
 use crate::run::transaction::changes::check_size;
@@ -137,8 +137,8 @@ impl<'a> View<'a> {
         for (table, keys) in parents {
             let found = match Box::pin(self.lock_parents(self.stored_name(table), keys)).await {
                 // It was renamed or dropped outside of SQL. The commit knows which.
-                Err(Failure(error)) if error.reason() == Reason::TableNotFound => None,
-                Err(Failure(error)) if error.reason() == Reason::TimestampOutOfRange => return Err(changed()),
+                Err(why) if why.error.reason() == Reason::TableNotFound => None,
+                Err(why) if why.error.reason() == Reason::TimestampOutOfRange => return Err(changed()),
                 found => Some(found?),
             };
             let exists = |(name, key): &(String, Bytes)| {

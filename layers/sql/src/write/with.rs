@@ -3,7 +3,7 @@
 use super::Write;
 use crate::bind::Purpose;
 use crate::catalog::table::{Content, Table};
-use crate::error::{Result, refuse_if, unsupported};
+use crate::error::{Cause, Result, refuse_if, unsupported};
 use crate::expr::arrays::Row;
 use crate::parse::references::table_names;
 use crate::parse::writes::{self, Compound};
@@ -154,7 +154,8 @@ impl Parts {
         let precedes = self.0[place + 1..].iter().any(|part| matches!(part, Part::Write(_)));
         refuse_if(follows && write.has_on_conflict(), INTERFERENCE)?;
         write.at_once(run, true, earlier).await.map_err(|failure| {
-            let may_pass = follows && failure.is("23505") || precedes && failure.is("23503");
+            let may_pass = follows && failure.is(Cause::UniqueViolation)
+                || precedes && failure.is(Cause::ForeignKeyViolation);
             if may_pass { unsupported(INTERFERENCE) } else { write.table().naming_key(failure) }
         })
     }

@@ -10,8 +10,8 @@ use ebla_schema::Type;
 pub(super) fn parse_type(name: &str, catalog: &Catalog) -> ebla_pgtypes::Result<Type> {
     target_of_cast(name, catalog).map_err(|failure| {
         let known = ["42601", "42704", "3F000", "22023", "22P02"];
-        let state = known.into_iter().find(|state| *state == sqlstate(&failure.0));
-        ebla_pgtypes::Error::new(state.unwrap_or("0A000"), failure.0.message())
+        let state = known.into_iter().find(|state| *state == sqlstate(&failure.error));
+        ebla_pgtypes::Error::new(state.unwrap_or("0A000"), failure.error.message())
     })
 }
 

@@ -26,7 +26,7 @@ pub(crate) use partial::Partial;
 
 use super::typed::routine::Action;
 use super::typed::{Typed, Typer};
-use crate::error::{Result, bad_query, refuse_if};
+use crate::error::{Cause, Result, bad_query, refuse_if};
 use crate::parse::Exclusion;
 use datafusion::functions_aggregate::array_agg::array_agg_udaf;
 use datafusion::logical_expr::{Expr, SortExpr, WindowFrameUnits, lit};
@@ -122,7 +122,9 @@ pub(crate) fn bind(typer: &Typer, mut call: AggregateCall) -> Result<Typed> {
 /// The same in a stored query, which may use an overload of DataFusion that release 0.3.0 accepted.
 pub(crate) fn bind_stored(typer: &Typer, mut call: AggregateCall) -> Result<Typed> {
     match (bind(typer, call.clone()), foreign::named(&call.name)) {
-        (Err(failure), Some(function)) if failure.is("42883") || failure.is("42809") => {
+        (Err(failure), Some(function))
+            if failure.is(Cause::UndefinedFunction) || failure.is(Cause::WrongObjectType) =>
+        {
             let over = call.over.take().map(|window| Over::new(typer, window)).transpose()?;
             foreign::bind(typer, function, call, over.as_ref()).or(Err(failure))
         }

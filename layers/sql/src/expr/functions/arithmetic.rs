@@ -211,7 +211,7 @@ impl Operation {
         } else {
             overflow()
         };
-        ArrowError::ExternalError(Box::new(failure.0))
+        ArrowError::ExternalError(Box::new(failure))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::routine::Action;
 use super::{Typed, Typer};
-use crate::error::{Result, bad_query};
+use crate::error::{Cause, Result, bad_query};
 use crate::expr::json_forms::gives_numbers;
 use ebla_pgtypes::session::CHANGING_SETTING;
 use ebla_pgtypes::{Argument, Body, Coercion, Function, Pattern, SettingUse, input, resolve};
@@ -39,7 +39,7 @@ impl Typer {
         self.hint_call(name, &mut given, names);
         let types: Vec<_> = given.iter().map(|argument| argument.kind.clone()).collect();
         let resolved = match resolve(name, &types, names) {
-            Err(error) if error.state == "42883" => {
+            Err(error) if Cause::of(error.state) == Cause::UndefinedFunction => {
                 let again = self.as_declared(&given)?.and_then(|given| self.bind(name, given, names).ok());
                 return again.ok_or_else(|| error.into());
             }

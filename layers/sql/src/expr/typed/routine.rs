@@ -1,7 +1,7 @@
 //! Runs a function, a cast or a key row by row, as one of DataFusion's scalar functions.
 
 use super::{Typed, Typer, doubles};
-use crate::error::{Result, too_complex};
+use crate::error::{Cause, Result, too_complex};
 use crate::expr::arrays::{borrowed, data_type};
 use crate::expr::builder::Builder;
 use crate::governor::memory::Charge;
@@ -92,7 +92,7 @@ impl Typer {
                     return Typed::constant(value, result);
                 }
                 // The optimizer would fold it again, and not count the constant.
-                Err(error) if error.state == "53200" => return Err(error.into()),
+                Err(error) if Cause::of(error.state) == Cause::OutOfMemory => return Err(error.into()),
                 Err(_) => {}
             }
         }

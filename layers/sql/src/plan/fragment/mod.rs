@@ -21,7 +21,7 @@ pub(crate) use reducer::Reducer;
 pub(crate) use term::Term;
 
 use crate::catalog::layout::Layout;
-use crate::error::{Failure, Result};
+use crate::error::{Cause, Failure, Result};
 use crate::expr::aggregates::Partial;
 use crate::governor::memory::Account;
 use crate::governor::{Activity, Until};
@@ -161,7 +161,8 @@ impl Call {
 
 /// Beyond the budget of time or memory, the worker runs the fragment within the limits of its statement.
 fn at_leader(failure: Failure) -> ApiError {
-    if failure.is("57014") || failure.is("53200") { too_large() } else { failure.into() }
+    let is_beyond = failure.error.reason() == Reason::TimedOut || failure.is(Cause::OutOfMemory);
+    if is_beyond { too_large() } else { failure.into() }
 }
 
 fn too_large() -> ApiError {

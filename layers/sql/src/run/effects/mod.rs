@@ -196,8 +196,8 @@ impl Effects for Actor {
         };
         result.map_err(|failure| {
             let known = "0A000 22003 2200H 22023 25006 40P01 42501 42809 42P01 54000 55000 55P03 XX000";
-            let state = known.split(' ').find(|state| *state == sqlstate(&failure.0));
-            ebla_pgtypes::Error::new(state.unwrap_or("58000"), failure.0.message())
+            let state = known.split(' ').find(|state| *state == sqlstate(&failure.error));
+            ebla_pgtypes::Error::new(state.unwrap_or("58000"), failure.error.message())
         })
     }
 }

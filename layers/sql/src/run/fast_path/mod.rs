@@ -22,7 +22,7 @@ pub(crate) mod plans;
 pub(crate) mod tables;
 
 use crate::catalog::table::Table;
-use crate::error::{Failure, Result, sqlstate, unsupported};
+use crate::error::{Cause, Failure, Result, retry};
 use crate::limits::SCHEMA_PROBE_TIMEOUT;
 use bytes::Bytes;
 use ebla_client::{Client, Reason, v1};
@@ -30,9 +30,9 @@ use ebla_kernel::key::successor;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
-/// The error that leaves the fast path. No caller sees it.
+/// Leaves the fast path.
 pub(crate) fn gives_up() -> Failure {
-    unsupported("this statement on the fast path")
+    retry(Cause::NeedsPlanner)
 }
 
 fn require(holds: bool) -> Result<()> {
@@ -83,10 +83,15 @@ impl FastPath {
 
     /// Whether the usual way might not have this error: it may come from an old schema, or from a row that is not needed.
     pub(crate) fn is_inconclusive(&self, failure: &Failure) -> bool {
-        match sqlstate(&failure.0) {
-            "23505" => self.unconfirmed_version().is_some(),
-            _ if failure.0.reason() == Reason::NotFinalized => true,
-            state => ["0A", "22", "23", "42", "532", "XX"].iter().any(|class| state.starts_with(class)),
+        match (failure.cause, failure.error.reason()) {
+            (Cause::OutcomeUnknown, _) => false,
+            (Cause::UniqueViolation, _) => self.unconfirmed_version().is_some(),
+            (Cause::NeedsPlanner | Cause::OutOfMemory, _)
+            | (_, Reason::BadQuery | Reason::BadRequest | Reason::QueryFailed | Reason::SqlUnsupported)
+            | (_, Reason::SchemaMismatch | Reason::ConstraintViolated | Reason::WrongShape)
+            | (_, Reason::TableNotFound | Reason::PermissionDenied | Reason::BatchSpansTablets)
+            | (_, Reason::NotFinalized | Reason::Internal | Reason::Corrupt) => true,
+            _ => false,
         }
     }
 

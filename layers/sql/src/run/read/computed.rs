@@ -87,7 +87,7 @@ pub(super) async fn groups(
         stream::iter(ranges).map(move |range| client.scan(&hidden, scan_of(&range, at))).try_flatten();
     let groups =
         stored.map(move |row| row.and_then(|row| layout.open::<Group>(&row.key, row.value.into_bytes())));
-    Ok(rows_of(groups.map_err(Failure).boxed(), table, totals))
+    Ok(rows_of(groups.map_err(Failure::from).boxed(), table, totals))
 }
 
 fn rows_of(groups: BoxStream<'static, Result<Group>>, table: &Arc<Table>, totals: &[Total]) -> Rows {

@@ -200,7 +200,7 @@ impl Job {
             Err(error) if matches!(error.reason(), Reason::ConditionFailed | Reason::WrongShape) => {
                 return self.scan.check_identity().await.map(|()| None);
             }
-            Err(error) => return Err(Failure(error)),
+            Err(error) => return Err(Failure::from(error)),
         };
         let mut output: Output = match &response.output[..] {
             [] => Vec::new(),

@@ -3,7 +3,7 @@
 use super::deferred::Deferred;
 use super::draft::Draft;
 use super::receipt::Receipt;
-use crate::error::{Failure, Result, SQLSTATE, changed, failure};
+use crate::error::{Cause, Failure, Result, SQLSTATE, changed, failure};
 use crate::limits::{CHANGE_BYTES, FLUSH_BYTES, RETRY_PAUSE_MAX, WRITTEN_ROW_BYTES};
 use bytes::Bytes;
 use ebla_client::{Action, Batch, Cause, Client, Condition, Error, Hlc, Outcome, Reason, v1};
@@ -59,7 +59,7 @@ impl Change {
 pub(crate) fn duplicate(key: &[u8]) -> Failure {
     let key = String::from_utf8_lossy(key);
     let hint = format!("duplicate key {key:?}: give another key, or use ON CONFLICT");
-    Failure(failure(Reason::ConditionFailed, "23505", hint).0.with_fact(DUPLICATE, key))
+    failure(Reason::ConditionFailed, "23505", hint).with_fact(DUPLICATE, key)
 }
 
 /// Servers count a time to live from the cluster's time, which may differ from the clock of this machine.
@@ -313,22 +313,14 @@ impl Progress {
     /// Adds it to the error of a statement that may have had an effect.
     pub(crate) fn explain(self, failure: Failure) -> Failure {
         let Self { changed, unknown, may_have_defined } = self;
-        if may_have_defined {
-            let error = failure.0.context("the transaction may be committed: look at the tables");
-            return Failure(error.with_fact(SQLSTATE, "40003").indefinite());
-        }
-        if changed + unknown == 0 {
+        let explained = if may_have_defined {
+            failure.context("the transaction may be committed: look at the tables")
+        } else if changed + unknown > 0 {
+            let counts = format!("changed {changed} rows, and the outcome of {unknown} more is unknown");
+            failure.context(counts).with_fact("changed", changed).with_fact("unknown", unknown)
+        } else {
             return failure;
-        }
-        let error = failure
-            .0
-            .context(format!("changed {changed} rows, and the outcome of {unknown} more is unknown"));
-        Failure(
-            error
-                .with_fact("changed", changed)
-                .with_fact("unknown", unknown)
-                .with_fact(SQLSTATE, "40003")
-                .indefinite(),
-        )
+        };
+        explained.error.with_fact(SQLSTATE, "40003").indefinite().into()
     }
 }

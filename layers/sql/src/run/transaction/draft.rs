@@ -31,7 +31,7 @@ pub(crate) struct Drafted {
 }
 
 pub(crate) fn missing(name: &str) -> Failure {
-    failure(Reason::TableNotFound, "42P01", no_relation(name).0.message())
+    failure(Reason::TableNotFound, "42P01", no_relation(name))
 }
 
 impl Draft {

@@ -7,7 +7,7 @@ use super::{check_name, exists, is_taken, require_finalized};
 use crate::catalog::derived::index::Index;
 use crate::catalog::rules::Rules;
 use crate::catalog::table::Table;
-use crate::error::{Failure, Result, SQLSTATE, bad_query, refuse_if, unsupported};
+use crate::error::{Cause, Failure, Result, SQLSTATE, bad_query, refuse_if, unsupported};
 use crate::parse::definitions::{ColumnChange, NewConstraint, NewRule, OnCommit, Step};
 use crate::run::Run;
 use datafusion::sql::sqlparser::ast::{Expr, SqlOption};
@@ -75,7 +75,7 @@ fn is_online(step: &Step) -> bool {
 
 pub(super) fn misfit(table: &str, key: &[u8], misfit: &Misfit) -> Failure {
     let failure =
-        |state| Failure(misfit.refusal(Some(key)).with_fact(SQLSTATE, state).with_fact("table", table));
+        |state| Failure::from(misfit.refusal(Some(key)).with_fact(SQLSTATE, state).with_fact("table", table));
     if !misfit.is_missing() {
         return failure("23514");
     }
@@ -204,7 +204,7 @@ impl Alteration {
                 }
                 Step::Drop { if_exists, name, cascades, .. } => {
                     match self.drop_constraint(run, &name, cascades).await {
-                        Err(failure) if if_exists && failure.is("42704") => {}
+                        Err(failure) if if_exists && failure.is(Cause::UndefinedObject) => {}
                         dropped => dropped?,
                     }
                 }

@@ -11,7 +11,7 @@ use crate::catalog::rules::expressions::{self, Printer, next_value, sequence_of}
 use crate::catalog::rules::{Constraint, Rules};
 use crate::catalog::table::no_column;
 use crate::catalog::view::View;
-use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::error::{Cause, Result, bad_query, refuse_if, unsupported};
 use crate::parse::definitions::{ColumnChange, NewColumn, SequenceOption};
 use crate::parse::{bare, string_of, user_type};
 use crate::run::Run;
@@ -61,7 +61,7 @@ async fn default_text(run: &mut Run, expr: &Expr, column: &Column) -> Result<Opt
         }));
     }
     match run.describe(&defaults::values(&text)?, Purpose::Insert(std::slice::from_ref(column))).await {
-        Err(failure) if failure.is("42703") => Err(unsupported("a column in a default")),
+        Err(failure) if failure.is(Cause::UndefinedColumn) => Err(unsupported("a column in a default")),
         described => described.map(|_| (*bare(expr) != Expr::value(Value::Null)).then_some(text)),
     }
 }

@@ -8,6 +8,7 @@ use crate::catalog::view::View;
 use crate::error::{Result, bad_query};
 use crate::parse::definitions::Step;
 use crate::run::{Run, no_relation, references};
+use crate::write::locking::is_denied;
 use datafusion::sql::sqlparser::ast::DropBehavior;
 use ebla_feed::{Feed, Kind, control};
 use std::collections::BTreeSet;
@@ -83,7 +84,7 @@ pub(super) async fn all(
     for name in names {
         let found = match object(run, &name).await {
             // The rights to a feed are those to its table.
-            Err(failure) if failure.is("42501") && matches!(kind, Object::Index | Object::Materialized) => {
+            Err(failure) if is_denied(&failure) && matches!(kind, Object::Index | Object::Materialized) => {
                 None
             }
             found => found?,

@@ -36,7 +36,7 @@ use crate::catalog::layout::HIDDEN;
 use crate::catalog::rules::{Deferral, Rules};
 use crate::catalog::table::{Table, key_name, no_column};
 use crate::catalog::view::View;
-use crate::error::{Failure, Result, bad_query, failure, refuse_if, unsupported};
+use crate::error::{Cause, Failure, Result, bad_query, failure, refuse_if, unsupported};
 use crate::parse::definitions::{Ddl, Step, Subject};
 use crate::parse::table_name;
 use crate::run::answer::Answer;
@@ -187,7 +187,7 @@ async fn drop_named(
     let names = names
         .iter()
         .map(table_name)
-        .filter(|name| !(if_exists && name.as_ref().is_err_and(|why| why.is("3F000"))))
+        .filter(|name| !(if_exists && name.as_ref().is_err_and(|why| why.is(Cause::UndefinedSchema))))
         .collect::<Result<_>>()?;
     drop::all(run, names, kind, if_exists, behavior).await.map(|()| kind.drop_command())
 }
@@ -233,7 +233,7 @@ async fn object(run: &mut Run, name: &str) -> Result<Option<Object>> {
         Ok(Relation::Table(_)) => Some(Object::Table),
         Ok(Relation::View(_)) => Some(Object::View),
         Ok(Relation::Materialized(_)) => Some(Object::Materialized),
-        Err(failure) if !failure.is("42P01") => return Err(failure),
+        Err(failure) if !failure.is(Cause::UndefinedTable) => return Err(failure),
         Err(_) => index_table(run, name).await?.map(|_| Object::Key),
     })
 }

@@ -9,6 +9,7 @@ use crate::catalog::view::{Inputs, View};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::parse::{folded, table_name};
 use crate::run::{Relation, Run};
+use crate::write::locking::is_denied;
 use datafusion::sql::sqlparser::ast::{CreateTableOptions, CreateView, SqlOption, ViewColumnDef};
 use ebla_pgtypes::strings::quote_ident;
 use ebla_pgtypes::types::base;
@@ -34,7 +35,7 @@ async fn describe(run: &Run, view: &View, table: Option<Table>) -> Result<Option
     own.relations.extend(table.map(|table| (table.title().to_owned(), Ok(Relation::Table(Arc::new(table))))));
     let all = View { sql: format!("SELECT * FROM {}", quote_ident(&view.name)), ..View::default() };
     match own.describe(&*all.query()?, Purpose::Result).await {
-        Err(failure) if failure.0.is_retryable() || failure.is("42501") => Err(failure),
+        Err(failure) if failure.error.is_retryable() || is_denied(&failure) => Err(failure),
         plan => Ok(plan.ok().map(|plan| plan.columns)),
     }
 }
@@ -131,12 +132,16 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
     let client = run.reading.client.clone();
     view.replaces = old.as_ref().map(|old| old.table.clone());
     match run.define(view.request(false)).await {
-        Err(failure) if create.if_not_exists && failure.is("42P07") => return Ok(()),
+        Err(failure)
+            if create.if_not_exists && failure.error.reason() == ebla_client::Reason::TableExists =>
+        {
+            return Ok(());
+        }
         stored => stored?,
     }
     let Some(old) = old.as_ref().filter(|_| kept.is_none()) else { return Ok(()) };
     let removed = run.define(old.request(true)).await;
-    if removed.as_ref().is_err_and(|failure| failure.0.is_definite()) {
+    if removed.as_ref().is_err_and(|failure| failure.error.is_definite()) {
         // The caller may not replace the old view, so the new one goes again.
         let stored = View::all(&client.admin().list_tables().await?)
             .find(|it| it.name == name && it.table == view.table);

@@ -13,7 +13,7 @@ use crate::catalog::rules::entries::{encoded, prefix, reference_entry, unique_en
 use crate::catalog::rules::{Constraint, Rule, Rules, Target};
 use crate::catalog::table::{Table, no_column};
 use crate::catalog::view::View;
-use crate::error::{Failure, Result, bad_query, panicked, refuse_if, too_complex, unsupported};
+use crate::error::{Cause, Failure, Result, bad_query, panicked, refuse_if, too_complex, unsupported};
 use crate::governor::threads::blocking_if;
 use crate::limits::{BATCH_ROWS, CONSTRAINT_DEPTH_MAX, STACK_BYTES};
 use crate::plan::evaluator::Evaluator;
@@ -296,7 +296,7 @@ pub(crate) fn plan(table: &Table, constraint: &Constraint) -> Result<Option<(Eva
         thread.spawn_scoped(scope, || evaluator(table, sql, &context)).ok()?.join().ok()
     });
     match planned.ok_or_else(panicked)? {
-        Err(failure) if failure.is("42P17") && keys.is_empty() => {
+        Err(failure) if failure.is(Cause::InvalidDefinition) && keys.is_empty() => {
             Err(unsupported("a check that depends on more than its row"))
         }
         planned => planned.map(Some),

@@ -2,7 +2,7 @@
 
 use super::CONSTRAINT;
 use crate::catalog::table::Table;
-use crate::error::{Failure, failure};
+use crate::error::{Cause, Failure, failure};
 use crate::run::transaction::changes::DUPLICATE;
 use ebla_client::Reason;
 use ebla_pgtypes::strings::quote_ident;
@@ -29,8 +29,8 @@ pub(super) fn violated(state: &str, (table, name): (&str, &str), parent: Option<
             "delete the children first",
         ),
     };
-    let Failure(error) = failure(Reason::ConstraintViolated, state, hint).with_primary(message);
-    Failure(error.with_fact(CONSTRAINT, name).with_fact("table", table))
+    let named = failure(Reason::ConstraintViolated, state, hint).with_primary(message);
+    named.with_fact(CONSTRAINT, name).with_fact("table", table)
 }
 
 fn not_unique(constraint: &str) -> String {
@@ -65,24 +65,24 @@ impl Key {
     }
 
     pub(super) fn explain(&self, failure: Failure, verdict: &str) -> Failure {
-        Failure(failure.0.with_fact("detail", format!("Key {} {verdict}.", self.0)))
+        failure.with_fact("detail", format!("Key {} {verdict}.", self.0))
     }
 }
 
 impl Table {
     /// Adds its primary key to the error of a duplicate.
     pub(crate) fn naming_key(&self, mut failure: Failure) -> Failure {
-        if failure.0.fact(CONSTRAINT).is_some() || !failure.is("23505") {
+        if failure.error.fact(CONSTRAINT).is_some() || !failure.is(Cause::UniqueViolation) {
             return failure;
         }
         if let (Some(schema), Some(_), Some(key)) =
-            (&self.schema, self.key_pattern(), failure.0.fact(DUPLICATE))
+            (&self.schema, self.key_pattern(), failure.error.fact(DUPLICATE))
         {
             failure =
                 Key::of_columns(schema, &self.key_columns(), (key.as_bytes(), &[])).explain(failure, EXISTS);
         }
-        let Failure(error) = failure.with_primary(not_unique(&self.key_name()));
-        Failure(error.with_fact(CONSTRAINT, self.key_name()).with_fact("table", self.title()))
+        let named = failure.with_primary(not_unique(&self.key_name()));
+        named.with_fact(CONSTRAINT, self.key_name()).with_fact("table", self.title())
     }
 
     /// Adds the column to the error of a missing value.
@@ -90,6 +90,6 @@ impl Table {
         let table = self.title();
         let message =
             format!("null value in column \"{column}\" of relation \"{table}\" violates not-null constraint");
-        Failure(failure.with_primary(message).0.with_fact("table", table).with_fact("field", column))
+        failure.with_primary(message).with_fact("table", table).with_fact("field", column)
     }
 }
