@@ -8,6 +8,27 @@
 //! | `functions/`, `aggregates/`, `sets/` | scalar functions on arrays; aggregate and window functions; set-returning functions |
 //! | `subplans/`, `trees.rs` | the nodes and parameters of subqueries; searches, rewrites and builds plans |
 
+/// Implements `Eq` by some parts of a value, and `Hash` by the first of them. DataFusion needs both for all that a plan holds.
+macro_rules! identified_by {
+    ($kind:ty, |$it:ident| $first:expr $(, $other:expr)*) => {
+        impl PartialEq for $kind {
+            fn eq(&self, other: &Self) -> bool {
+                let [left, right] = [self, other].map(|$it| ($first, $($other),*));
+                left == right
+            }
+        }
+
+        impl Eq for $kind {}
+
+        impl std::hash::Hash for $kind {
+            fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+                let $it = self;
+                std::hash::Hash::hash(&$first, state);
+            }
+        }
+    };
+}
+
 pub(crate) mod aggregates;
 pub(crate) mod arrays;
 pub(crate) mod builder;

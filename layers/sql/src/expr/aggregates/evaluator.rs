@@ -15,7 +15,6 @@ use datafusion::logical_expr::{PartitionEvaluator, Signature, Volatility, Window
 use ebla_pgtypes::Context;
 use ebla_pgtypes::aggregates::{Aggregate, Moving};
 use ebla_schema::{ColumnSink as _, Type};
-use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// What is computed, and from which arguments.
@@ -169,19 +168,7 @@ fn select(
     Ok(interleave(&arrays, &sources)?)
 }
 
-impl PartialEq for Evaluator {
-    fn eq(&self, other: &Self) -> bool {
-        (&self.work, self.arguments, &self.frame) == (&other.work, other.arguments, &other.frame)
-    }
-}
-
-impl Eq for Evaluator {}
-
-impl Hash for Evaluator {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.name.hash(state);
-    }
-}
+identified_by!(Evaluator, |it| &it.name, &it.work, it.arguments, &it.frame);
 
 impl WindowUDFImpl for Evaluator {
     fn name(&self) -> &str {

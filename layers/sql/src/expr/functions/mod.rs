@@ -36,7 +36,6 @@ use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use datafusion::prelude::SessionConfig;
 use ebla_schema::{Datum, Type};
 use std::collections::HashMap;
-use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock};
 
 /// They expose the engine's types, or allocate as much as an argument says.
@@ -143,19 +142,7 @@ fn argument_kind(data_type: &DataType) -> Type {
     if data_type.is_null() { Type::Integer } else { kind_of(data_type) }
 }
 
-impl PartialEq for Function {
-    fn eq(&self, other: &Self) -> bool {
-        self.name == other.name
-    }
-}
-
-impl Eq for Function {}
-
-impl Hash for Function {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.name.hash(state);
-    }
-}
+identified_by!(Function, |it| it.name);
 
 impl ScalarUDFImpl for Function {
     fn name(&self) -> &str {

@@ -8,7 +8,6 @@ use datafusion::common::cast::as_binary_array;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use std::collections::HashSet;
-use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex};
 
 /// Filters the two terms of a recursive query, so that each `bytea` key occurs once in all their runs.
@@ -55,16 +54,4 @@ impl Seen {
     }
 }
 
-impl PartialEq for Seen {
-    fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
-    }
-}
-
-impl Eq for Seen {}
-
-impl Hash for Seen {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        Arc::as_ptr(&self.0).hash(state);
-    }
-}
+identified_by!(Seen, |it| Arc::as_ptr(&it.0));

@@ -15,7 +15,6 @@ use datafusion::logical_expr::{
 };
 use ebla_pgtypes::{Call, Context, Function, Rows, Value, Volatility};
 use ebla_schema::{ColumnSink as _, Datum, Type};
-use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// What a routine does with each row.
@@ -203,19 +202,7 @@ impl Routine {
     }
 }
 
-impl PartialEq for Routine {
-    fn eq(&self, other: &Self) -> bool {
-        (&self.name, &self.types, &self.result) == (&other.name, &other.types, &other.result)
-    }
-}
-
-impl Eq for Routine {}
-
-impl Hash for Routine {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.name.hash(state);
-    }
-}
+identified_by!(Routine, |it| &it.name, &it.types, &it.result);
 
 impl ScalarUDFImpl for Routine {
     fn name(&self) -> &str {
