@@ -5,18 +5,18 @@ use super::order::direction;
 use super::scope::Allows;
 use super::{Binder, nodes};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::expr::aggregates::{self, AggregateCall, FrameBound, Order, Window};
+use crate::expr::aggregates::{self, AggregateCall, Edge, Frame, Order, Window};
 use crate::expr::trees;
 use crate::expr::typed::Typed;
 use crate::parse::{Exclusion, folded};
 use crate::traversal::Tree as _;
 use datafusion::common::tree_node::Transformed;
 use datafusion::functions_aggregate::grouping::grouping_udaf;
-use datafusion::logical_expr::{self, Expr, LogicalPlan, WindowFrameUnits, ident};
+use datafusion::logical_expr::{self, Expr, LogicalPlan, ident};
 use datafusion::sql::sqlparser::ast::{
-    self, DuplicateTreatment, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
-    FunctionArgumentList, Ident, NamedWindowDefinition, NamedWindowExpr, NullTreatment, OrderByExpr,
-    WindowFrameBound, WindowSpec, WindowType,
+    DuplicateTreatment, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList,
+    Ident, NamedWindowDefinition, NamedWindowExpr, NullTreatment, OrderByExpr, WindowFrameBound, WindowSpec,
+    WindowType,
 };
 use ebla_schema::Type;
 use std::sync::Arc;
@@ -148,10 +148,9 @@ impl Binder<'_> {
         syntax: &Function,
         list: &FunctionArgumentList,
     ) -> Result<AggregateCall> {
+        let is_distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
         let (arguments, names) = match &list.args[..] {
-            [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]
-                if list.duplicate_treatment == Some(DuplicateTreatment::Distinct) =>
-            {
+            [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)] if is_distinct => {
                 return Err(bad_query(
                     "42601",
                     "DISTINCT does not apply to *: name a column, or the table for its whole row",
@@ -167,7 +166,7 @@ impl Binder<'_> {
         let mut call = AggregateCall {
             name,
             arguments,
-            is_distinct: list.duplicate_treatment == Some(DuplicateTreatment::Distinct),
+            is_distinct,
             ignores_nulls: syntax.null_treatment == Some(NullTreatment::IgnoreNulls),
             filter: self.clause(syntax.filter.as_deref(), Allows::Scalars)?,
             order: Vec::new(),
@@ -246,18 +245,12 @@ impl Binder<'_> {
             partition = base.partition;
             order.extend(base.order);
         }
-        let Some(frame) = window_frame else { return Ok(Window { partition, order, frame: None }) };
-        let units = match frame.units {
-            ast::WindowFrameUnits::Rows => WindowFrameUnits::Rows,
-            ast::WindowFrameUnits::Range => WindowFrameUnits::Range,
-            ast::WindowFrameUnits::Groups => WindowFrameUnits::Groups,
-        };
-        let end = frame.end_bound.as_ref().unwrap_or(&WindowFrameBound::CurrentRow);
-        Ok(Window {
-            partition,
-            order,
-            frame: Some((units, self.frame_bound(&frame.start_bound)?, self.frame_bound(end)?, exclusion)),
-        })
+        let Some(frame) = window_frame else { return Ok(Window { partition, order, ..Window::default() }) };
+        let (start, start_offset) = self.edge(&frame.start_bound)?;
+        let (end, end_offset) =
+            self.edge(frame.end_bound.as_ref().unwrap_or(&WindowFrameBound::CurrentRow))?;
+        let frame = Frame { units: frame.units.into(), start, end, exclusion, range: None };
+        Ok(Window { partition, order, frame: Some(frame), offsets: [start_offset, end_offset] })
     }
 
     /// Replaces a volatile key by a column, so that the sort and the window see the same values.
@@ -270,18 +263,15 @@ impl Binder<'_> {
         }
     }
 
-    fn frame_bound(&mut self, bound: &WindowFrameBound) -> Result<FrameBound> {
-        self.restricted(Allows::Scalars, |binder| {
-            Ok(match bound {
-                WindowFrameBound::CurrentRow => FrameBound::CurrentRow,
-                WindowFrameBound::Preceding(offset) => {
-                    FrameBound::Preceding(binder.exprs(offset.as_deref())?.pop())
-                }
-                WindowFrameBound::Following(offset) => {
-                    FrameBound::Following(binder.exprs(offset.as_deref())?.pop())
-                }
-            })
-        })
+    fn edge(&mut self, bound: &WindowFrameBound) -> Result<(Edge, Option<Typed>)> {
+        let (edge, offset) = match bound {
+            WindowFrameBound::Preceding(None) => (Edge::First, None),
+            WindowFrameBound::Preceding(offset) => (Edge::Preceding, offset.as_deref()),
+            WindowFrameBound::CurrentRow => (Edge::Current, None),
+            WindowFrameBound::Following(None) => (Edge::Last, None),
+            WindowFrameBound::Following(offset) => (Edge::Following, offset.as_deref()),
+        };
+        Ok((edge, self.restricted(Allows::Scalars, |binder| binder.exprs(offset))?.pop()))
     }
 
     /// Computes the window calls in `exprs`, and rewrites those to read the results.
@@ -321,11 +311,9 @@ impl Binder<'_> {
         partition: Vec<Typed>,
         order: Vec<Order>,
     ) -> Result<(LogicalPlan, Typed)> {
-        let over = Some(Window { partition, order, frame: None });
-        let mut rank = aggregates::bind(
-            self.typer,
-            AggregateCall { name: function.to_owned(), over, ..AggregateCall::default() },
-        )?;
+        let over = Some(Window { partition, order, ..Window::default() });
+        let call = AggregateCall { name: function.to_owned(), over, ..AggregateCall::default() };
+        let mut rank = aggregates::bind(self.typer, call)?;
         Ok((self.compute_windows(plan, vec![&mut rank.expr])?, rank))
     }
 }

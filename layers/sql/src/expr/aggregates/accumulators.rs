@@ -17,9 +17,17 @@ pub(super) fn passes(filter: Option<&BooleanArray>, row: usize) -> bool {
     filter.is_none_or(|filter| filter.is_valid(row) && filter.value(row))
 }
 
+/// An accumulator that has no groups yet.
+pub(super) fn grouped(aggregate: &Arc<Aggregate>) -> Box<dyn Running> {
+    match aggregate.float_fold() {
+        Some(fold) => Box::new(Floats { fold, totals: Vec::new() }),
+        None => Box::new(States { aggregate: Arc::clone(aggregate), states: Vec::new(), bytes: 0 }),
+    }
+}
+
 /// Any aggregate, row by row.
 #[derive(Debug)]
-pub(super) struct States {
+struct States {
     aggregate: Arc<Aggregate>,
     states: Vec<Box<dyn State>>,
     /// The memory of all states.
@@ -27,10 +35,6 @@ pub(super) struct States {
 }
 
 impl States {
-    pub(super) fn new(aggregate: &Arc<Aggregate>) -> Self {
-        Self { aggregate: Arc::clone(aggregate), states: Vec::new(), bytes: 0 }
-    }
-
     fn advance(
         &mut self,
         columns: &[ArrayRef],
@@ -100,7 +104,7 @@ impl GroupsAccumulator for States {
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        row_states(Self::new(&self.aggregate), values, filter)
+        grouped(&self.aggregate).row_states(values, filter)
     }
 
     fn size(&self) -> usize {
@@ -110,15 +114,9 @@ impl GroupsAccumulator for States {
 
 /// Sums and extremes of floats, vectorized. DataFusion's add out of order, miss overflows, and misplace NaN.
 #[derive(Debug)]
-pub(super) struct Floats {
+struct Floats {
     fold: FloatFold,
     totals: Vec<Option<f64>>,
-}
-
-impl Floats {
-    pub(super) fn of(aggregate: &Aggregate) -> Option<Self> {
-        Some(Self { fold: aggregate.float_fold()?, totals: Vec::new() })
-    }
 }
 
 impl GroupsAccumulator for Floats {
@@ -157,7 +155,7 @@ impl GroupsAccumulator for Floats {
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        row_states(Self { fold: self.fold, totals: Vec::new() }, values, filter)
+        Self { fold: self.fold, totals: Vec::new() }.row_states(values, filter)
     }
 
     fn size(&self) -> usize {
@@ -165,20 +163,16 @@ impl GroupsAccumulator for Floats {
     }
 }
 
-/// The state of each row as a group of its own.
-fn row_states(
-    mut empty: impl GroupsAccumulator,
-    values: &[ArrayRef],
-    filter: Option<&BooleanArray>,
-) -> Result<Vec<ArrayRef>> {
-    let groups = Vec::from_iter(0..values[0].len());
-    empty.update_batch(values, &groups, filter, groups.len())?;
-    empty.state(EmitTo::All)
-}
-
 /// States whose first result can be read while they go on, as for a running total.
-trait Running: GroupsAccumulator + Sync + Debug {
+pub(super) trait Running: GroupsAccumulator + Sync + Debug {
     fn first_result(&self) -> Result<ScalarValue, Failure>;
+
+    /// The state of each row as a group of its own. There must be no groups yet.
+    fn row_states(&mut self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
+        let groups = Vec::from_iter(0..values[0].len());
+        self.update_batch(values, &groups, filter, groups.len())?;
+        self.state(EmitTo::All)
+    }
 }
 
 impl Running for States {
@@ -196,9 +190,9 @@ impl Running for Floats {
 
 /// All rows as one group, which exists even without rows.
 #[derive(Debug)]
-pub(super) struct Ungrouped<G>(pub(super) G);
+pub(super) struct Ungrouped(pub(super) Box<dyn Running>);
 
-impl<G: Running> Accumulator for Ungrouped<G> {
+impl Accumulator for Ungrouped {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
         self.0.update_batch(values, &vec![0; values[0].len()], None, 1)
     }

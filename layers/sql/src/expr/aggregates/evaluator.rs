@@ -5,13 +5,14 @@ use super::frames::{Frame, Parts, contiguous};
 use crate::error::{Result, failed};
 use crate::expr::arrays::{borrowed, data_type};
 use crate::expr::builder::Builder;
+use crate::expr::functions::ANY_ARGUMENTS;
 use crate::governor::{scratch, sizes};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray as _, Int32Array, new_null_array};
 use datafusion::arrow::compute::interleave;
 use datafusion::arrow::datatypes::{Field, FieldRef, Int32Type};
 use datafusion::common::DataFusionError;
 use datafusion::logical_expr::function::{PartitionEvaluatorArgs, WindowUDFFieldArgs};
-use datafusion::logical_expr::{PartitionEvaluator, Signature, Volatility, WindowUDFImpl};
+use datafusion::logical_expr::{PartitionEvaluator, Signature, WindowUDFImpl};
 use ebla_pgtypes::Context;
 use ebla_pgtypes::aggregates::{Aggregate, Moving};
 use ebla_schema::{ColumnSink as _, Type};
@@ -30,42 +31,28 @@ pub(super) enum Work {
     Nth { is_backward: bool, ignores_nulls: bool },
 }
 
+impl Work {
+    /// DataFusion tells calls apart by this name.
+    pub(super) fn name_over(&self, frame: &Frame) -> String {
+        let name =
+            if let Self::Aggregate(aggregate) = self { aggregate.to_string() } else { format!("{self:?}") };
+        let exclusion = frame.exclusion.map(|rows| format!(" without {rows:?}")).unwrap_or_default();
+        format!("{name} {} {:?} to {:?}{exclusion}", frame.units, frame.start, frame.end)
+    }
+}
+
 /// A window function. The columns of [`Frame::parts`] follow its own arguments.
 #[derive(Clone, Debug)]
 pub(super) struct Evaluator {
-    work: Work,
-    arguments: usize,
-    frame: Frame,
-    result: Type,
-    context: Arc<Context>,
-    /// DataFusion tells calls apart by it.
-    name: String,
-    signature: Signature,
+    pub(super) work: Work,
+    pub(super) arguments: usize,
+    pub(super) frame: Frame,
+    pub(super) result: Type,
+    pub(super) context: Arc<Context>,
+    pub(super) name: String,
 }
 
 impl Evaluator {
-    pub(super) fn new(
-        work: Work,
-        arguments: usize,
-        frame: Frame,
-        result: Type,
-        context: Arc<Context>,
-    ) -> Self {
-        let name =
-            if let Work::Aggregate(aggregate) = &work { aggregate.to_string() } else { format!("{work:?}") };
-        let exclusion = frame.exclusion.map(|rows| format!(" without {rows:?}")).unwrap_or_default();
-        let name = format!("{name} {} {:?} to {:?}{exclusion}", frame.units, frame.start, frame.end);
-        Self {
-            work,
-            arguments,
-            frame,
-            result,
-            context,
-            name,
-            signature: Signature::variadic_any(Volatility::Immutable),
-        }
-    }
-
     fn partition(&self, columns: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
         self.context.interrupt.check()?;
         let (arguments, frame) = columns.split_at(self.arguments);
@@ -75,15 +62,11 @@ impl Evaluator {
             Work::Buckets => buckets(arguments[0].as_primitive()),
             Work::Shift { is_backward, ignores_nulls } => {
                 select(arguments, ignores_nulls, |row, distance| {
-                    let (is_backward, count) =
-                        (is_backward != (distance < 0), distance.unsigned_abs() as usize);
-                    Ok(match count {
+                    let is_backward = is_backward != (distance < 0);
+                    Ok(match distance.unsigned_abs() as usize {
                         0 => (contiguous(row..row + 1), 0, false),
-                        _ => (
-                            contiguous(if is_backward { 0..row } else { row + 1..rows }),
-                            count - 1,
-                            is_backward,
-                        ),
+                        count if is_backward => (contiguous(0..row), count - 1, true),
+                        count => (contiguous(row + 1..rows), count - 1, false),
                     })
                 })
             }
@@ -176,7 +159,7 @@ impl WindowUDFImpl for Evaluator {
     }
 
     fn signature(&self) -> &Signature {
-        &self.signature
+        &ANY_ARGUMENTS
     }
 
     fn partition_evaluator(

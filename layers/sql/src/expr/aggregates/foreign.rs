@@ -1,7 +1,7 @@
 //! The aggregates that only DataFusion has, such as `median` and `approx_distinct`.
 
-use super::AggregateCall;
 use super::over::Over;
+use super::{AggregateCall, applied};
 use crate::error::{Result, bad_query, refuse_if};
 use crate::expr::arrays::{data_type, kind_of};
 use crate::expr::json_forms::is_number;
@@ -9,9 +9,9 @@ use crate::expr::trees::cast_if_needed;
 use crate::expr::typed::{Typed, Typer};
 use datafusion::arrow::datatypes::Field;
 use datafusion::functions_aggregate::all_default_aggregate_functions;
+use datafusion::logical_expr::AggregateUDF;
 use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment};
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
-use datafusion::logical_expr::{AggregateUDF, Expr};
 use ebla_pgtypes::Coercion;
 use ebla_pgtypes::types::array_of;
 use ebla_schema::Type;
@@ -57,23 +57,10 @@ pub(super) fn bind(
         .map(|(value, to)| cast_if_needed(value.expr, &data_type(&value.kind), to.data_type()))
         .collect();
     let (filter, nulls) = (filter.map(Box::new), ignores_nulls.then_some(NullTreatment::IgnoreNulls));
-    let expr = if let Some(over) = over {
-        refuse_if(over.native_frame().is_none(), &format!("{name} over this frame"))?;
-        let mut call = over.native(function, arguments);
-        (call.params.distinct, call.params.filter, call.params.null_treatment) = (is_distinct, filter, nulls);
-        call.into()
-    } else {
-        let order = order.iter().chain(&within_group).map(|item| item.sort(typer)).collect::<Result<_>>()?;
-        Expr::AggregateFunction(AggregateFunction::new_udf(
-            function,
-            arguments,
-            is_distinct,
-            filter,
-            order,
-            nulls,
-        ))
-    };
-    Ok(Typed::new(cast_if_needed(expr, returned.data_type(), &data_type(&kind)), kind))
+    refuse_if(over.is_some_and(|over| over.native_frame().is_none()), &format!("{name} over this frame"))?;
+    let order = order.iter().chain(&within_group).map(|item| item.sort(typer)).collect::<Result<_>>()?;
+    let call = AggregateFunction::new_udf(function, arguments, is_distinct, filter, order, nulls);
+    Ok(Typed::new(cast_if_needed(applied(call, over), returned.data_type(), &data_type(&kind)), kind))
 }
 
 /// To DataFusion, a `Numeric` is text.

@@ -13,7 +13,7 @@ use std::ops::Range;
 
 /// Where a frame starts or ends.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Edge {
+pub(crate) enum Edge {
     First,
     Preceding,
     Current,
@@ -23,13 +23,13 @@ pub(super) enum Edge {
 
 /// A frame without its offsets.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Frame {
-    pub(super) units: WindowFrameUnits,
-    pub(super) start: Edge,
-    pub(super) end: Edge,
-    pub(super) exclusion: Option<Exclusion>,
+pub(crate) struct Frame {
+    pub(crate) units: WindowFrameUnits,
+    pub(crate) start: Edge,
+    pub(crate) end: Edge,
+    pub(crate) exclusion: Option<Exclusion>,
     /// For `RANGE` with an offset: the type of the sorted values, and whether they descend.
-    pub(super) range: Option<(Type, bool)>,
+    pub(crate) range: Option<(Type, bool)>,
 }
 
 /// The rows of one frame, in order. Without an exclusion, the first part has them all.

@@ -1,14 +1,13 @@
 //! One of our aggregates as one of DataFusion's.
 
-use super::accumulators::{Floats, States, Ungrouped};
+use super::accumulators::{Ungrouped, grouped};
 use crate::expr::arrays::data_type;
+use crate::expr::functions::ANY_ARGUMENTS;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::Result;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::format_state_name;
-use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility,
-};
+use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature};
 use ebla_pgtypes::Context;
 use ebla_pgtypes::aggregates::{Aggregate, Input};
 use ebla_schema::Type;
@@ -19,13 +18,11 @@ pub(super) struct Function {
     aggregate: Arc<Aggregate>,
     /// It includes the types, so the optimizer does not take the function for DataFusion's.
     name: String,
-    signature: Signature,
 }
 
 impl Function {
     pub(super) fn udf(aggregate: Aggregate) -> Arc<AggregateUDF> {
-        let (name, signature) = (aggregate.to_string(), Signature::variadic_any(Volatility::Immutable));
-        Arc::new(Self { aggregate: Arc::new(aggregate), name, signature }.into())
+        Arc::new(Self { name: aggregate.to_string(), aggregate: Arc::new(aggregate) }.into())
     }
 
     /// An aggregate whose result has the type of its argument.
@@ -50,7 +47,7 @@ impl AggregateUDFImpl for Function {
     }
 
     fn signature(&self) -> &Signature {
-        &self.signature
+        &ANY_ARGUMENTS
     }
 
     fn return_type(&self, _: &[DataType]) -> Result<DataType> {
@@ -63,10 +60,7 @@ impl AggregateUDFImpl for Function {
     }
 
     fn accumulator(&self, _: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
-        Ok(match Floats::of(&self.aggregate) {
-            Some(floats) => Box::new(Ungrouped(floats)),
-            None => Box::new(Ungrouped(States::new(&self.aggregate))),
-        })
+        Ok(Box::new(Ungrouped(grouped(&self.aggregate))))
     }
 
     fn groups_accumulator_supported(&self, _: AccumulatorArgs<'_>) -> bool {
@@ -74,9 +68,6 @@ impl AggregateUDFImpl for Function {
     }
 
     fn create_groups_accumulator(&self, _: AccumulatorArgs<'_>) -> Result<Box<dyn GroupsAccumulator>> {
-        Ok(match Floats::of(&self.aggregate) {
-            Some(floats) => Box::new(floats),
-            None => Box::new(States::new(&self.aggregate)),
-        })
+        Ok(grouped(&self.aggregate) as Box<dyn GroupsAccumulator>)
     }
 }

@@ -21,15 +21,16 @@ mod over;
 mod partial;
 mod plain;
 
+pub(crate) use frames::{Edge, Frame};
 pub(crate) use function::own_aggregate;
 pub(crate) use partial::Partial;
 
 use super::typed::routine::Action;
 use super::typed::{Typed, Typer};
 use crate::error::{Cause, Result, bad_query, refuse_if};
-use crate::parse::Exclusion;
 use datafusion::functions_aggregate::array_agg::array_agg_udaf;
-use datafusion::logical_expr::{Expr, SortExpr, WindowFrameUnits, lit};
+use datafusion::logical_expr::expr::AggregateFunction;
+use datafusion::logical_expr::{Expr, SortExpr, lit};
 use ebla_pgtypes::aggregates::{ANY_VALUE, ROW_KEY};
 use ebla_pgtypes::{Body, overloads};
 use ebla_schema::Type;
@@ -44,20 +45,14 @@ pub(crate) struct Order {
     pub(crate) nulls_first: bool,
 }
 
-/// An end of a window frame. No offset means unbounded.
-#[derive(Clone, Debug)]
-pub(crate) enum FrameBound {
-    Preceding(Option<Typed>),
-    CurrentRow,
-    Following(Option<Typed>),
-}
-
 /// An `OVER` clause, with the named window that it refers to.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Window {
     pub(crate) partition: Vec<Typed>,
     pub(crate) order: Vec<Order>,
-    pub(crate) frame: Option<(WindowFrameUnits, FrameBound, FrameBound, Option<Exclusion>)>,
+    pub(crate) frame: Option<Frame>,
+    /// Those of the frame's start and end.
+    pub(crate) offsets: [Option<Typed>; 2],
 }
 
 /// A call as it is written. Nothing in it is resolved, cast or checked yet.
@@ -112,7 +107,7 @@ pub(crate) fn bind(typer: &Typer, mut call: AggregateCall) -> Result<Typed> {
     match (matches!(bound.function.body, Body::Window), over) {
         (true, Some(over)) => over.window_function(call, bound.result),
         (true, None) => Err(bad_query("42809", format!("{name} is a window function: add OVER"))),
-        (false, _) if ordered_set::exists(name) => {
+        (false, _) if ebla_pgtypes::aggregates::ordered_set(name).is_some() => {
             Err(bad_query("42809", format!("{name} is an ordered-set aggregate: add WITHIN GROUP")))
         }
         (false, over) => plain::bind(typer, bound.result, call, over.as_ref()),
@@ -141,6 +136,16 @@ pub(crate) fn bind_ragged(typer: &Typer, call: AggregateCall) -> Result<Typed> {
 pub(crate) fn representative(typer: &Typer, value: Typed) -> Result<Typed> {
     let function = Function::closed(ANY_VALUE, &value.kind, &typer.context)?;
     Ok(Typed { expr: function.call(vec![value.expr]), ..value })
+}
+
+/// A call on groups, or else over [`Over::native_frame`].
+fn applied(call: AggregateFunction, over: Option<&Over>) -> Expr {
+    let Some(over) = over else { return Expr::AggregateFunction(call) };
+    let mut window = over.native(call.func, call.params.args);
+    window.params.distinct = call.params.distinct;
+    window.params.filter = call.params.filter;
+    window.params.null_treatment = call.params.null_treatment;
+    window.into()
 }
 
 impl Order {

@@ -11,10 +11,6 @@ use ebla_pgtypes::aggregates::ordered_set;
 use ebla_pgtypes::types::array_of;
 use ebla_schema::Type;
 
-pub(super) fn exists(name: &str) -> bool {
-    ordered_set(name).is_some()
-}
-
 pub(super) fn bind(typer: &Typer, call: AggregateCall) -> Result<Typed> {
     let AggregateCall { name, arguments: mut direct, within_group: order, filter, .. } = call;
     // Only its hint tells a list of fractions from one fraction.

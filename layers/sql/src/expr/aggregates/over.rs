@@ -5,23 +5,26 @@
 use super::evaluator::{Evaluator, Work};
 use super::frames::{Edge, Frame, count_of};
 use super::function::Function;
-use super::{AggregateCall, FrameBound, Window};
+use super::{AggregateCall, Window};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::expr::typed::{Typed, Typer};
 use crate::governor::windows::metered;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::functions_window::all_default_window_functions;
+use datafusion::logical_expr::WindowFrameUnits::{Groups, Range, Rows};
 use datafusion::logical_expr::expr::WindowFunction;
 use datafusion::logical_expr::{
-    Expr, SortExpr, WindowFrame, WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition, WindowUDF,
-    cast, lit,
+    Expr, SortExpr, WindowFrame, WindowFrameBound, WindowFunctionDefinition, WindowUDF, cast, lit,
 };
 use ebla_pgtypes::aggregates::{Aggregate, range_types};
 use ebla_pgtypes::types::sql_name;
 use ebla_pgtypes::{Coercion, Context, coercion};
 use ebla_schema::{Datum, Type};
 use std::sync::Arc;
+
+const DEFAULT_FRAME: Frame =
+    Frame { units: Range, start: Edge::First, end: Edge::Current, exclusion: None, range: None };
 
 /// A valid `OVER` clause.
 pub(super) struct Over {
@@ -36,23 +39,18 @@ pub(super) struct Over {
 }
 
 impl Over {
-    pub(super) fn new(typer: &Typer, Window { partition, order, frame }: Window) -> Result<Self> {
-        let (units, start, end, exclusion) = frame.unwrap_or((
-            WindowFrameUnits::Range,
-            FrameBound::Preceding(None),
-            FrameBound::CurrentRow,
-            None,
-        ));
-        let ((start, start_offset), (end, end_offset)) = (split(start), split(end));
+    pub(super) fn new(typer: &Typer, Window { partition, order, frame, offsets }: Window) -> Result<Self> {
+        let mut frame = frame.unwrap_or(DEFAULT_FRAME);
+        let Frame { units, start, end, .. } = frame;
         if start == Edge::Last || end == Edge::First || start > end {
             return Err(bad_query("42P20", "the frame starts after its end: change its bounds"));
         }
-        if units == WindowFrameUnits::Groups && order.is_empty() {
+        if units == Groups && order.is_empty() {
             return Err(bad_query("42P20", "GROUPS needs an order: add ORDER BY"));
         }
-        let (mut frame, mut base) = (Frame { units, start, end, exclusion, range: None }, None);
-        let mut offset_type = None;
-        if units == WindowFrameUnits::Range && (start_offset.is_some() || end_offset.is_some()) {
+        let [start_offset, end_offset] = offsets;
+        let (mut base, mut offset_type) = (None, None);
+        if units == Range && (start_offset.is_some() || end_offset.is_some()) {
             let [item] = &order[..] else {
                 return Err(bad_query("42P20", "RANGE with an offset needs one sort key: change ORDER BY"));
             };
@@ -86,20 +84,20 @@ impl Over {
     /// Whether DataFusion's aggregates are right on the frame: it is never empty, and needs no arithmetic on values.
     pub(super) fn has_plain_frame(&self, is_distinct: bool) -> bool {
         let Frame { units, start, end, .. } = self.frame;
-        let is_sliding = units == WindowFrameUnits::Rows && (start..=end).contains(&Edge::Current);
+        let is_sliding = units == Rows && (start..=end).contains(&Edge::Current);
         self.is_running() || (is_sliding && !is_distinct && self.native_frame().is_some())
     }
 
     /// The frame as DataFusion's, if it excludes no rows, and its offsets are constant and cannot overflow a position.
     pub(super) fn native_frame(&self) -> Option<WindowFrame> {
         let Frame { units, start, end, exclusion: None, .. } = self.frame else { return None };
-        if units == WindowFrameUnits::Range && self.order.is_empty() {
+        if units == Range && self.order.is_empty() {
             return Some(WindowFrame::new(None));
         }
         let bound = |edge, offset: &Option<Typed>| {
             let offset = match offset {
                 None => ScalarValue::UInt64(None),
-                Some(offset) if units == WindowFrameUnits::Range => offset.expr.as_literal()?.clone(),
+                Some(offset) if units == Range => offset.expr.as_literal()?.clone(),
                 Some(offset) => u64::from(u32::try_from(count_of(&offset.value()?).ok()?).ok()?).into(),
             };
             Some(match edge {
@@ -125,11 +123,7 @@ impl Over {
         call
     }
 
-    fn frameless(
-        &self,
-        function: impl Into<WindowFunctionDefinition>,
-        arguments: Vec<Expr>,
-    ) -> WindowFunction {
+    fn frameless(&self, function: WindowFunctionDefinition, arguments: Vec<Expr>) -> WindowFunction {
         let mut call = WindowFunction::new(function, arguments);
         (call.params.partition_by, call.params.order_by) = (self.partition.clone(), self.order.clone());
         call
@@ -173,7 +167,7 @@ impl Over {
             _ => {
                 // Ranks are unsigned in DataFusion.
                 let is_rank = arguments.is_empty() && result == Type::Bigint;
-                let call = Expr::from(self.frameless(streaming(&name)?, arguments));
+                let call = Expr::from(self.frameless(streaming(&name)?.into(), arguments));
                 return Ok(Typed::new(if is_rank { cast(call, DataType::Int64) } else { call }, result));
             }
         };
@@ -184,13 +178,14 @@ impl Over {
     }
 
     fn evaluated(&self, result: Type, work: Work, mut arguments: Vec<Expr>) -> Expr {
-        let evaluator =
-            Evaluator::new(work, arguments.len(), self.frame.clone(), result, Arc::clone(&self.context));
+        let (frame, context) = (self.frame.clone(), Arc::clone(&self.context));
+        let name = work.name_over(&frame);
+        let evaluator = Evaluator { work, arguments: arguments.len(), frame, result, context, name };
         arguments.extend(
             self.offsets.iter().map(|offset| offset.as_ref().map_or(lit(0_i64), |it| it.expr.clone())),
         );
         arguments.extend(self.base.iter().chain(self.order.iter().map(|key| &key.expr)).cloned());
-        self.frameless(Arc::new(WindowUDF::from(evaluator)), arguments).into()
+        self.frameless(Arc::new(WindowUDF::from(evaluator)).into(), arguments).into()
     }
 }
 
@@ -200,16 +195,6 @@ fn streaming(name: &str) -> Result<Arc<WindowUDF>> {
         .into_iter()
         .find(|function| function.name() == name)
         .ok_or_else(|| unsupported(name))
-}
-
-fn split(bound: FrameBound) -> (Edge, Option<Typed>) {
-    match bound {
-        FrameBound::Preceding(None) => (Edge::First, None),
-        FrameBound::Preceding(offset) => (Edge::Preceding, offset),
-        FrameBound::CurrentRow => (Edge::Current, None),
-        FrameBound::Following(None) => (Edge::Last, None),
-        FrameBound::Following(offset) => (Edge::Following, offset),
-    }
 }
 
 /// Converts an offset to the type that `RANGE` needs, or else to a count.

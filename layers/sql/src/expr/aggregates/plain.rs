@@ -2,7 +2,7 @@
 
 use super::function::Function;
 use super::over::Over;
-use super::{AggregateCall, Order, row_key};
+use super::{AggregateCall, Order, applied, foreign, row_key};
 use crate::error::{Result, bad_query};
 use crate::expr::arrays::{data_type, kind_of};
 use crate::expr::functions::FUNCTIONS;
@@ -127,7 +127,7 @@ impl Plain<'_> {
         }
         let expr = match self.over {
             Some(over) => over.aggregate(aggregate, arguments, filter.clone()),
-            None => self.grouped(Function::udf(aggregate), arguments, false),
+            None => self.native(Function::udf(aggregate), arguments, false),
         };
         Ok(Typed::new(expr, result))
     }
@@ -136,7 +136,6 @@ impl Plain<'_> {
     fn vectorized(&self, name: &str, value: &Typed, result: &Type) -> Result<Option<Typed>> {
         let (is_distinct, is_grouped, key) =
             (self.call.is_distinct, self.over.is_none(), || self.typer.key(value.clone()));
-        let is_float = matches!(value.kind, Type::Real | Type::Double);
         let (argument, is_distinct) = match (name, &value.kind) {
             ("sum", Type::Smallint | Type::Integer | Type::Bigint | Type::Decimal(..))
                 if is_grouped || !is_distinct =>
@@ -144,12 +143,12 @@ impl Plain<'_> {
                 return self.exact_sum(value).map(Some);
             }
             ("sum", Type::Numeric) if !is_distinct && let Some(product) = wide_product(&value.expr) => {
-                let sum = self.native(sum_udaf(), product, false);
+                let sum = self.native(sum_udaf(), vec![product], false);
                 return Ok(Some(Typed::new(cast(sum, DataType::Utf8), Type::Numeric)));
             }
             ("count", _) if is_distinct => (key()?, true),
             ("count", _) => (wide_product(&value.expr).unwrap_or_else(|| value.expr.clone()), false),
-            ("min" | "max", _) if !is_float && key()? == value.expr => (value.expr.clone(), false),
+            ("min" | "max", _) if !value.is_float() && key()? == value.expr => (value.expr.clone(), false),
             ("bool_and" | "bool_or", _) if is_grouped => (value.expr.clone(), false),
             ("array_agg", Type::Array(_)) => return Ok(None),
             ("array_agg", _) if is_grouped && !is_distinct && self.call.order.is_empty() => {
@@ -157,40 +156,24 @@ impl Plain<'_> {
             }
             _ => return Ok(None),
         };
-        let function = super::foreign::named(name);
-        Ok(function.map(|function| Typed::new(self.native(function, argument, is_distinct), result.clone())))
+        let call = foreign::named(name).map(|function| self.native(function, vec![argument], is_distinct));
+        Ok(call.map(|call| Typed::new(call, result.clone())))
     }
 
     /// `summand` widens the values, so that their sum cannot overflow.
     fn exact_sum(&self, value: &Typed) -> Result<Typed> {
         let summand = &FUNCTIONS["summand"];
-        let sum = self.native(sum_udaf(), summand.call(vec![value.expr.clone()]), self.call.is_distinct);
+        let sum =
+            self.native(sum_udaf(), vec![summand.call(vec![value.expr.clone()])], self.call.is_distinct);
         Ok(match sum_udaf().return_type(&[summand.return_type(&[data_type(&value.kind)])?])? {
             DataType::Decimal256(..) => Typed::new(cast(sum, DataType::Utf8), Type::Numeric),
             other => Typed::new(sum, kind_of(&other)),
         })
     }
 
-    fn native(&self, function: Arc<AggregateUDF>, argument: Expr, is_distinct: bool) -> Expr {
-        match self.over {
-            Some(over) => {
-                let mut call = over.native(function, vec![argument]);
-                call.params.distinct = is_distinct;
-                call.into()
-            }
-            None => self.grouped(function, vec![argument], is_distinct),
-        }
-    }
-
-    fn grouped(&self, function: Arc<AggregateUDF>, arguments: Vec<Expr>, is_distinct: bool) -> Expr {
+    fn native(&self, function: Arc<AggregateUDF>, arguments: Vec<Expr>, is_distinct: bool) -> Expr {
         let filter = self.call.filter.clone().map(Box::new);
-        Expr::AggregateFunction(AggregateFunction::new_udf(
-            function,
-            arguments,
-            is_distinct,
-            filter,
-            Vec::new(),
-            None,
-        ))
+        let call = AggregateFunction::new_udf(function, arguments, is_distinct, filter, Vec::new(), None);
+        applied(call, self.over)
     }
 }

@@ -1,6 +1,6 @@
 //! Turns a long chain of calls, such as `a + b + c + ...`, into one call. DataFusion plans nested calls in cubic time.
 
-use super::Function;
+use super::{ANY_ARGUMENTS, Function};
 use crate::expr::trees::{any_node, contains, has_expr, rewrite_exprs};
 use crate::expr::typed::routine::Routine;
 use crate::limits::NESTED_CALLS;
@@ -11,7 +11,7 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, LogicalPlan, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Expr, LogicalPlan, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
 };
 use datafusion::optimizer::AnalyzerRule;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -59,9 +59,8 @@ fn flatten(expr: Expr) -> Transformed<Expr> {
     let steps = calls.iter().map(|call| (Arc::clone(&call.func), call.args.len() - 1)).collect();
     let mut hasher = DefaultHasher::new();
     expr.schema_name().to_string().hash(&mut hasher);
-    let (name, signature) =
-        (format!("chain_{:x}", hasher.finish()), Signature::variadic_any(Volatility::Immutable));
-    Transformed::yes(ScalarUDF::from(Chain { steps, name, signature }).call(arguments))
+    let name = format!("chain_{:x}", hasher.finish());
+    Transformed::yes(ScalarUDF::from(Chain { steps, name }).call(arguments))
 }
 
 #[derive(PartialEq, Eq, Hash, Debug)]
@@ -70,7 +69,6 @@ struct Chain {
     steps: Vec<(Arc<ScalarUDF>, usize)>,
     /// DataFusion tells columns apart by it.
     name: String,
-    signature: Signature,
 }
 
 impl Chain {
@@ -88,7 +86,7 @@ impl ScalarUDFImpl for Chain {
     }
 
     fn signature(&self) -> &Signature {
-        &self.signature
+        &ANY_ARGUMENTS
     }
 
     fn return_type(&self, arguments: &[DataType]) -> Result<DataType> {

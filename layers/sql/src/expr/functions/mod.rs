@@ -61,6 +61,10 @@ pub(crate) static OPTIONS: LazyLock<Arc<ConfigOptions>> = LazyLock::new(|| {
     Arc::clone(SessionConfig::new().set_str("datafusion.execution.time_zone", UTC).options())
 });
 
+/// The signature of a call whose arguments the binder has checked.
+pub(super) static ANY_ARGUMENTS: LazyLock<Signature> =
+    LazyLock::new(|| Signature::variadic_any(Volatility::Immutable));
+
 /// Compiles an expression outside of a plan.
 pub(crate) fn physical(expr: &Expr, input: &DFSchema) -> Result<Arc<dyn PhysicalExpr>> {
     // Without options, each call would build its own.
