@@ -81,32 +81,28 @@ fn product(sets: &[Set], others: &[Set]) -> Result<Vec<Set>> {
 }
 
 impl Binder<'_> {
-    pub(super) fn grouping(
-        &mut self,
-        clause: &GroupByExpr,
-        targets: &mut Targets<'_>,
-    ) -> Result<Option<Grouping>> {
-        let mut grouping = Grouping::default();
+    /// Returns whether the query has such a clause.
+    pub(super) fn grouping(&mut self, clause: &GroupByExpr, targets: &mut Targets<'_>) -> Result<bool> {
         match clause {
             GroupByExpr::All(modifiers) if modifiers.is_empty() => {
                 for value in targets.items[..targets.width].iter().map(|item| &item.value) {
                     if !nodes::has_aggregate(&value.expr) && !nodes::has_window(&value.expr) {
-                        grouping.add(value.clone());
+                        targets.grouping.add(value.clone());
                     }
                 }
             }
-            GroupByExpr::Expressions(exprs, _) if exprs.is_empty() => return Ok(None),
+            GroupByExpr::Expressions(exprs, _) if exprs.is_empty() => return Ok(false),
             GroupByExpr::Expressions(exprs, modifiers) if modifiers.is_empty() => {
                 let sets = match &exprs[..] {
                     [ast::Expr::Prefixed { prefix, value }, rest @ ..] if prefix.value == DISTINCT => {
-                        let first = self.grouping_sets(value, &mut grouping, targets)?;
-                        let sets = product(&first, &self.grouping_list(rest, &mut grouping, targets)?)?;
+                        let first = self.grouping_sets(value, targets)?;
+                        let sets = product(&first, &self.grouping_list(rest, targets)?)?;
                         BTreeSet::from_iter(sets).into_iter().collect()
                     }
-                    _ => self.grouping_list(exprs, &mut grouping, targets)?,
+                    _ => self.grouping_list(exprs, targets)?,
                 };
-                grouping.sets = if sets.len() > 1 { sets } else { Vec::new() };
-                if !grouping.sets.is_empty() && grouping.has_relabeled_value() {
+                targets.grouping.sets = if sets.len() > 1 { sets } else { Vec::new() };
+                if !targets.grouping.sets.is_empty() && targets.grouping.has_relabeled_value() {
                     return Err(unsupported("a grouping set with both a value and its cast"));
                 }
             }
@@ -114,34 +110,24 @@ impl Binder<'_> {
                 return Err(unsupported("this form of GROUP BY"));
             }
         }
-        Ok(Some(grouping))
+        Ok(true)
     }
 
-    fn grouping_list(
-        &mut self,
-        exprs: &[ast::Expr],
-        grouping: &mut Grouping,
-        targets: &mut Targets<'_>,
-    ) -> Result<Vec<Set>> {
-        exprs.iter().try_fold(vec![Set::new()], |sets, expr| {
-            product(&sets, &self.grouping_sets(expr, grouping, targets)?)
-        })
+    fn grouping_list(&mut self, exprs: &[ast::Expr], targets: &mut Targets<'_>) -> Result<Vec<Set>> {
+        exprs
+            .iter()
+            .try_fold(vec![Set::new()], |sets, expr| product(&sets, &self.grouping_sets(expr, targets)?))
     }
 
-    fn grouping_sets(
-        &mut self,
-        expr: &ast::Expr,
-        grouping: &mut Grouping,
-        targets: &mut Targets<'_>,
-    ) -> Result<Vec<Set>> {
+    fn grouping_sets(&mut self, expr: &ast::Expr, targets: &mut Targets<'_>) -> Result<Vec<Set>> {
         let lists = match bare(expr) {
             ast::Expr::GroupingSets(lists) | ast::Expr::Rollup(lists) | ast::Expr::Cube(lists) => lists,
-            ast::Expr::Tuple(exprs) => return self.grouping_list(exprs, grouping, targets),
-            expr => return Ok(vec![[self.grouped_value(expr, grouping, targets)?].into()]),
+            ast::Expr::Tuple(exprs) => return self.grouping_list(exprs, targets),
+            expr => return Ok(vec![[self.grouped_value(expr, targets)?].into()]),
         };
         let mut parts = Vec::new();
         for list in lists {
-            parts.extend(self.grouping_list(list, grouping, targets)?);
+            parts.extend(self.grouping_list(list, targets)?);
         }
         match expr {
             ast::Expr::Rollup(_) => parts.into_iter().try_rfold(vec![Set::new()], |sets, part| {
@@ -155,12 +141,7 @@ impl Binder<'_> {
     }
 
     /// Unlike `ORDER BY`, it prefers an input column to a result column of that name.
-    fn grouped_value(
-        &mut self,
-        expr: &ast::Expr,
-        grouping: &mut Grouping,
-        targets: &mut Targets<'_>,
-    ) -> Result<usize> {
+    fn grouped_value(&mut self, expr: &ast::Expr, targets: &mut Targets<'_>) -> Result<usize> {
         let is_input = matches!(expr, ast::Expr::Identifier(name) if find(&self.level().scope.items, &folded(name))?.is_some());
         let output = if is_input { None } else { targets.find(expr, self.clauses)? };
         let value = match output {
@@ -174,7 +155,7 @@ impl Binder<'_> {
         if nodes::has_window(&value.expr) {
             return Err(bad_query("42P20", "GROUP BY cannot contain a window function: use a subquery"));
         }
-        let value = value.clone();
+        let (value, grouping) = (value.clone(), &mut targets.grouping);
         let Some(output) = output.or_else(|| targets.items.iter().position(|item| item.value == value))
         else {
             return Ok(grouping.add(value));
@@ -224,10 +205,6 @@ impl Binder<'_> {
             groups.call(count(lit(1)))?;
         }
         let calls = groups.calls.into_iter().map(|(call, name)| call.alias(name)).collect();
-        let restored = groups
-            .restored
-            .into_iter()
-            .map(|(column, expr)| expr.alias_qualified(column.relation, column.name));
         plan = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(plan), definitions, calls)?);
         if !groups.grouping.sets.is_empty() {
             // DataFusion removes this column when it resolves `grouping()`, so no operator may pass it on.
@@ -235,7 +212,7 @@ impl Binder<'_> {
             columns.retain(|column| *column != ident(Aggregate::INTERNAL_GROUPING_ID));
             plan = nodes::project(plan, columns)?;
         }
-        nodes::extend(plan, restored.collect())
+        nodes::extend(plan, groups.restored.into_values().collect())
     }
 }
 
@@ -251,7 +228,7 @@ struct Groups<'a, 'b> {
     is_own_key: Vec<bool>,
     /// The aggregates, with the names of their columns.
     calls: Vec<(Expr, String)>,
-    /// The input columns that subqueries read and that the output lacks.
+    /// The definitions of the input columns that subqueries read and that the output lacks.
     restored: BTreeMap<Column, Expr>,
 }
 
@@ -314,16 +291,12 @@ impl Groups<'_, '_> {
         }
         let is_grouped =
             |expr| self.grouping.place(expr).is_some_and(|place| self.grouping.is_in_all_sets(place));
-        let ranges = self
+        let found = self
             .scope
             .ranges
             .iter()
-            .filter(|range| !range.key.is_empty() && range.key.iter().all(is_grouped));
-        let found = ranges
-            .flat_map(|range| {
-                let items = range.items.iter().chain(&range.hidden).map(|item| item.value.clone());
-                items.chain(range.presence.clone().map(nodes::boolean))
-            })
+            .filter(|range| !range.key.is_empty() && range.key.iter().all(is_grouped))
+            .flat_map(|range| range.values().cloned().chain(range.presence.clone().map(nodes::boolean)))
             .find(|value| value.expr.try_as_col() == Some(column));
         let Some(value) = found else {
             let item = self.scope.items.iter().find(|item| item.value.expr.try_as_col() == Some(column));
@@ -343,7 +316,8 @@ impl Groups<'_, '_> {
         for column in references.filter_map(nodes::outer_column) {
             let value = self.rewrite(Expr::Column(column.clone()))?;
             if value.try_as_col() != Some(column) {
-                self.restored.insert(column.clone(), value);
+                let definition = value.alias_qualified(column.relation.clone(), &column.name);
+                self.restored.insert(column.clone(), definition);
             }
         }
         Ok(())

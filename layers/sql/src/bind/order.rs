@@ -11,7 +11,7 @@ use crate::expr::trees;
 use crate::expr::typed::{Bound, Typed};
 use crate::parse::{Clauses, bare, folded, unqualified};
 use datafusion::logical_expr::{Expr, LogicalPlan, Sort, ident, lit};
-use datafusion::sql::sqlparser::ast::{self, Distinct, OrderByExpr, OrderBySort, Value};
+use datafusion::sql::sqlparser::ast::{self, Distinct, OrderByExpr, OrderBySort, Select, Value};
 use ebla_schema::Type;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -93,48 +93,39 @@ impl Binder<'_> {
         Ok(place)
     }
 
-    pub(super) fn sort_keys<'q>(
-        &mut self,
-        order: &'q [OrderByExpr],
-        targets: &mut Targets<'q>,
-    ) -> Result<Vec<SortKey>> {
-        let mut keys = Vec::<SortKey>::new();
-        for key in order {
+    pub(super) fn sort_keys<'q>(&mut self, keys: &'q [OrderByExpr], targets: &mut Targets<'q>) -> Result<()> {
+        for key in keys {
             let (place, (is_descending, nulls_first)) = (self.target(&key.expr, targets)?, direction(key)?);
-            if keys.iter().all(|earlier| earlier.place != place) {
-                keys.push(SortKey { place, is_descending, nulls_first });
+            if targets.keys.iter().all(|earlier| earlier.place != place) {
+                targets.keys.push(SortKey { place, is_descending, nulls_first });
             }
         }
-        Ok(keys)
+        Ok(())
     }
 
-    pub(super) fn uniqueness<'q>(
-        &mut self,
-        clause: Option<&'q Distinct>,
-        keys: &[SortKey],
-        targets: &mut Targets<'q>,
-    ) -> Result<Option<Uniqueness>> {
-        match clause {
-            None | Some(Distinct::All) => Ok(None),
-            Some(Distinct::Distinct) if targets.items.len() > targets.width => Err(bad_query(
-                "42P10",
-                "SELECT DISTINCT sorts only by its result: add the key to the select list",
-            )),
-            Some(Distinct::Distinct) => Ok(Some(Uniqueness::Rows)),
+    pub(super) fn uniqueness<'q>(&mut self, select: &'q Select, targets: &mut Targets<'q>) -> Result<()> {
+        match &select.distinct {
+            None | Some(Distinct::All) => {}
+            Some(Distinct::Distinct) if targets.items.len() > targets.width => {
+                let hint = "SELECT DISTINCT sorts only by its result: add the key to the select list";
+                return Err(bad_query("42P10", hint));
+            }
+            Some(Distinct::Distinct) => targets.unique = Some(Uniqueness::Rows),
             Some(Distinct::On(exprs)) => {
                 let mut places: Vec<_> =
                     exprs.iter().map(|expr| self.target(expr, targets)).collect::<Result<_>>()?;
                 places.sort_unstable();
                 places.dedup();
-                if keys.iter().take(places.len()).any(|key| !places.contains(&key.place)) {
+                if targets.keys.iter().take(places.len()).any(|key| !places.contains(&key.place)) {
                     return Err(bad_query(
                         "42P10",
                         "DISTINCT ON does not match ORDER BY: sort by its expressions first",
                     ));
                 }
-                Ok(Some(Uniqueness::On(places)))
+                targets.unique = Some(Uniqueness::On(places));
             }
         }
+        Ok(())
     }
 
     /// Sorts the result of a set operation or of `VALUES`.
@@ -148,41 +139,27 @@ impl Binder<'_> {
             return Ok(rows);
         }
         let Rows { plan, items, .. } = self.project(rows)?;
-        let mut targets = Targets { width: items.len(), items: items.clone(), sources: Vec::new() };
-        let keys =
-            self.nested(Scope { items, ..Scope::default() }, |binder| binder.sort_keys(order, &mut targets))?;
+        let mut targets = Targets { width: items.len(), items: items.clone(), ..Targets::default() };
+        self.nested(Scope { items, ..Scope::default() }, |binder| binder.sort_keys(order, &mut targets))?;
         let is_valid = takes_expressions || self.is_stored || targets.items.len() == targets.width;
         refuse_if(!is_valid, "an expression in the ORDER BY of a set operation")?;
-        self.arrange(plan, targets, &keys, None)
+        self.arrange(plan, targets)
     }
 
     /// Computes the targets, removes duplicates and sorts.
-    fn arrange(
-        &mut self,
-        plan: LogicalPlan,
-        targets: Targets<'_>,
-        keys: &[SortKey],
-        unique: Option<Uniqueness>,
-    ) -> Result<Rows> {
+    fn arrange(&mut self, plan: LogicalPlan, targets: Targets<'_>) -> Result<Rows> {
         let mut rows = Rows::new(plan, targets.items);
-        if keys.is_empty() && unique.is_none() {
+        if targets.keys.is_empty() && targets.unique.is_none() {
             return Ok(rows);
         }
-        if let Some(Uniqueness::Rows) = unique {
+        if let Some(Uniqueness::Rows) = targets.unique {
             rows = self.distinct(rows, None)?;
         }
         // An untyped literal waits for its use.
-        let is_typed = |item: &Item| item.value.kind != Type::Unknown;
-        let typed = self.project(Rows::new(
-            rows.plan,
-            rows.items.iter().filter(|item| is_typed(item)).cloned().collect(),
-        ))?;
-        rows.items
-            .iter_mut()
-            .filter(|item| is_typed(item))
-            .zip(typed.items)
-            .for_each(|(item, column)| *item = column);
-        self.sorted(Rows::new(typed.plan, rows.items), targets.width, keys, unique)
+        let typed: Vec<_> = rows.items.iter_mut().filter(|item| item.value.kind != Type::Unknown).collect();
+        let computed = self.project(Rows::new(rows.plan, typed.iter().map(|it| (**it).clone()).collect()))?;
+        typed.into_iter().zip(computed.items).for_each(|(item, column)| *item = column);
+        self.sorted(computed.plan, Targets { items: rows.items, ..targets })
     }
 
     /// As in PostgreSQL, set-returning calls and effects run after the sort unless a key needs them.
@@ -191,11 +168,9 @@ impl Binder<'_> {
         plan: LogicalPlan,
         sets: Vec<(String, Bound)>,
         mut targets: Targets<'_>,
-        keys: &[SortKey],
-        unique: Option<Uniqueness>,
     ) -> Result<Rows> {
-        let mut places: BTreeSet<_> = keys.iter().map(|key| key.place).collect();
-        match &unique {
+        let mut places: BTreeSet<_> = targets.keys.iter().map(|key| key.place).collect();
+        match &targets.unique {
             None => {}
             Some(Uniqueness::Rows) => places.extend(0..targets.width),
             Some(Uniqueness::On(compared)) => places.extend(compared),
@@ -207,41 +182,30 @@ impl Binder<'_> {
             || (0_usize..)
                 .zip(&targets.items)
                 .any(|(place, it)| !places.contains(&place) && trees::has_effect(&it.value.expr));
-        if !postpones || keys.is_empty() || places.iter().any(needs_results) {
+        if !postpones || targets.keys.is_empty() || places.iter().any(needs_results) {
             let plan = self.expand_sets(plan, sets)?;
-            return self.arrange(plan, targets, keys, unique);
+            return self.arrange(plan, targets);
         }
         let computed = places
             .into_iter()
             .map(|place| self.define("key", &mut targets.items[place].value.expr))
             .collect();
-        let rows = self.sorted(
-            Rows::new(nodes::extend(plan, computed)?, targets.items),
-            targets.width,
-            keys,
-            unique,
-        )?;
+        let rows = self.sorted(nodes::extend(plan, computed)?, targets)?;
         Ok(Rows { plan: self.expand_sets(rows.plan, sets)?, ..rows })
     }
 
-    /// Applies `DISTINCT ON` and `ORDER BY`, whose keys are computed, and keeps `width` items.
-    fn sorted(
-        &mut self,
-        mut rows: Rows,
-        width: usize,
-        keys: &[SortKey],
-        unique: Option<Uniqueness>,
-    ) -> Result<Rows> {
-        let value = |place: usize| rows.items[place].value.clone();
-        for &SortKey { place, is_descending, nulls_first } in keys {
-            rows.order.push(Order { value: value(place), is_descending, nulls_first });
+    /// Applies `DISTINCT ON` and `ORDER BY`, whose keys are computed, and keeps the result columns.
+    fn sorted(&mut self, mut plan: LogicalPlan, targets: Targets<'_>) -> Result<Rows> {
+        let (mut items, mut order) = (targets.items, Vec::new());
+        let value = |place: usize| items[place].value.clone();
+        for SortKey { place, is_descending, nulls_first } in targets.keys {
+            order.push(Order { value: value(place), is_descending, nulls_first });
         }
-        if let Some(Uniqueness::On(places)) = unique {
-            rows.plan =
-                self.first_of_each(rows.plan, places.into_iter().map(value).collect(), rows.order.clone())?;
+        if let Some(Uniqueness::On(places)) = targets.unique {
+            plan = self.first_of_each(plan, places.into_iter().map(value).collect(), order.clone())?;
         }
-        rows.items.truncate(width);
-        Ok(Rows { plan: self.sort(rows.plan, &rows.order)?, ..rows })
+        items.truncate(targets.width);
+        Ok(Rows { plan: self.sort(plan, &order)?, items, order, scope: Scope::default() })
     }
 
     pub(super) fn first_of_each(

@@ -34,6 +34,13 @@ pub(super) struct Range {
     pub(super) lockable: Lockable,
 }
 
+impl Range {
+    /// Those of all its columns.
+    pub(super) fn values(&self) -> impl Iterator<Item = &Typed> {
+        self.items.iter().chain(&self.hidden).map(|item| &item.value)
+    }
+}
+
 /// What a locking clause does with an item of `FROM`.
 #[derive(Clone, Default)]
 pub(super) enum Lockable {

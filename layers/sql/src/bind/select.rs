@@ -1,7 +1,9 @@
 //! `SELECT`: its list, and the order in which its clauses are computed.
 
+use super::grouping::Grouping;
 use super::locking::versions;
 use super::names::column_name;
+use super::order::{SortKey, Uniqueness};
 use super::scope::{Allows, Level, Scope};
 use super::subqueries::as_filter;
 use super::windows::compute_keys;
@@ -26,6 +28,10 @@ pub(super) struct Targets<'q> {
     pub(super) width: usize,
     /// The syntax of items, with their places.
     pub(super) sources: Vec<(&'q ast::Expr, usize)>,
+    /// The clauses that refer to items by their places.
+    pub(super) grouping: Grouping,
+    pub(super) unique: Option<Uniqueness>,
+    pub(super) keys: Vec<SortKey>,
 }
 
 impl Binder<'_> {
@@ -62,17 +68,18 @@ impl Binder<'_> {
             let mut qualify = binder.clause(select.qualify.as_ref(), Allows::Windows)?;
             targets.items.extend(versions(&binder.level().scope, locks)?);
             let width = targets.items.len();
-            let keys = binder.sort_keys(order, &mut targets)?;
-            let grouping = binder.grouping(&select.group_by, &mut targets)?;
-            let unique = binder.uniqueness(select.distinct.as_ref(), &keys, &mut targets)?;
+            binder.sort_keys(order, &mut targets)?;
+            let has_group_by = binder.grouping(&select.group_by, &mut targets)?;
+            binder.uniqueness(select, &mut targets)?;
 
             let Level {
                 scope, mut sets, mut lifted, mut window_keys, aggregate_keys, has_aggregates, ..
             } = std::mem::take(binder.level());
             let mut plan = trees::filter(input.plan, condition)?;
-            let is_grouped = grouping.is_some() || has_aggregates || having.is_some();
+            let is_grouped = has_group_by || has_aggregates || having.is_some();
             if !locks.is_empty() {
-                let has_windows = qualify.is_some() || targets.items.iter().any(has_window);
+                let has_windows =
+                    qualify.is_some() || targets.items.iter().any(|item| nodes::has_window(&item.value.expr));
                 refuse_if(
                     is_grouped || has_windows || !sets.is_empty(),
                     "a FOR clause with groups, windows or sets",
@@ -80,7 +87,7 @@ impl Binder<'_> {
                 targets.width = width;
             }
             if is_grouped {
-                let grouping = grouping.unwrap_or_default();
+                let grouping = std::mem::take(&mut targets.grouping);
                 plan = binder.expand_sets(plan, grouping.take_sets(&mut sets))?;
                 plan = nodes::extend(plan, aggregate_keys)?;
                 let exprs = computed(&mut targets, &mut sets).chain(&mut having).chain(&mut qualify);
@@ -92,7 +99,7 @@ impl Binder<'_> {
             plan = binder
                 .compute_windows(plan, computed(&mut targets, &mut sets).chain(&mut qualify).collect())?;
             plan = trees::filter(plan, qualify)?;
-            Ok(Rows { scope, ..binder.expand_and_arrange(plan, sets, targets, &keys, unique)? })
+            Ok(Rows { scope, ..binder.expand_and_arrange(plan, sets, targets)? })
         })
     }
 
@@ -161,10 +168,6 @@ fn computed<'a>(
 ) -> impl Iterator<Item = &'a mut Expr> {
     let arguments = sets.iter_mut().flat_map(|(_, call)| &mut call.arguments);
     targets.items.iter_mut().map(|item| &mut item.value).chain(arguments).map(|value| &mut value.expr)
-}
-
-fn has_window(item: &Item) -> bool {
-    trees::contains(&item.value.expr, |node| matches!(node, Expr::WindowFunction(_)))
 }
 
 /// Whether it has no clause of another dialect. Optimizer hints are comments.

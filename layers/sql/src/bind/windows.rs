@@ -2,7 +2,7 @@
 
 use super::calls::has_aggregate_clauses;
 use super::order::direction;
-use super::scope::Allows;
+use super::scope::{Allows, Range};
 use super::{Binder, nodes};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::expr::aggregates::{self, AggregateCall, Edge, Frame, Order, Window};
@@ -127,8 +127,8 @@ impl Binder<'_> {
         let is_own = |reference: &Expr| {
             ranges
                 .iter()
-                .flat_map(|range| range.items.iter().chain(&range.hidden))
-                .any(|item| item.value.expr.try_as_col() == nodes::outer_column(reference))
+                .flat_map(Range::values)
+                .any(|it| it.expr.try_as_col() == nodes::outer_column(reference))
         };
         let passes = |test: &dyn Fn(&Expr) -> bool| {
             aggregated().any(|expr| {
