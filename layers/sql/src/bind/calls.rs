@@ -60,22 +60,21 @@ impl Binder<'_> {
             FunctionArguments::List(list) => &list.args[..],
             FunctionArguments::None => &[],
         };
-        let (values, names) = match (name.as_str(), arguments) {
-            ("coalesce", _) => self.restricted(Allows::Windows, |binder| binder.arguments(arguments))?,
-            (
-                _,
-                [
-                    others @ ..,
-                    FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Prefixed { prefix, value })),
-                ],
-            ) if prefix.value == VARIADIC && !has_aggregate_clauses(call) => {
+        let last = match arguments {
+            [.., FunctionArg::Unnamed(FunctionArgExpr::Expr(last))] => Some(last),
+            _ => None,
+        };
+        let (values, names) = match (name.as_str(), arguments, last) {
+            ("coalesce", ..) => self.restricted(Allows::Windows, |binder| binder.arguments(arguments))?,
+            (_, [others @ .., _], Some(ast::Expr::Prefixed { prefix, value }))
+                if prefix.value == VARIADIC && !has_aggregate_clauses(call) =>
+            {
                 return self.variadic_call(&name, others, value);
             }
             // The form is a keyword, unless the name has quotes or a schema.
-            (
-                "normalize",
-                [text, FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Identifier(form)))],
-            ) if call.name.to_string().eq_ignore_ascii_case("normalize") => {
+            ("normalize", [text, _], Some(ast::Expr::Identifier(form)))
+                if call.name.to_string().eq_ignore_ascii_case("normalize") =>
+            {
                 (vec![self.argument(text)?.0, nodes::text(&form.value.to_uppercase())], Vec::new())
             }
             _ => self.arguments(arguments)?,

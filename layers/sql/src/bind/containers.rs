@@ -138,10 +138,7 @@ impl Binder<'_> {
 
     pub(super) fn array_of(&self, values: Vec<Typed>, element: Option<&Type>) -> Result<Typed> {
         let values = match element {
-            Some(kind) => values
-                .into_iter()
-                .map(|value| self.typer.cast(value, kind, Coercion::Explicit))
-                .collect::<Result<_>>()?,
+            Some(kind) => self.typer.cast_all(values, kind, Coercion::Explicit)?,
             None => self.unify(values, "ARRAY")?,
         };
         let kind = element
@@ -171,16 +168,10 @@ impl Binder<'_> {
     }
 
     fn field_at(&self, value: Typed, place: i32, field: &Column) -> Result<Typed> {
-        match value.kind {
-            Type::Struct(_) => {
-                Ok(Item::of(field, FUNCTIONS["get_field"].call(vec![value.expr, lit(&field.name)])).value)
-            }
-            _ => self.construct(
-                &constructs::SUBSCRIPT,
-                vec![value, nodes::integer(place + 1)],
-                field.kind.clone(),
-            ),
+        if let Type::Struct(_) = value.kind {
+            return Ok(Item::of(field, FUNCTIONS["get_field"].call(vec![value.expr, lit(&field.name)])).value);
         }
+        self.construct(&constructs::SUBSCRIPT, vec![value, nodes::integer(place + 1)], field.kind.clone())
     }
 
     pub(super) fn all_fields(&mut self, row: &Typed) -> Result<Vec<Item>> {
@@ -315,28 +306,22 @@ impl Binder<'_> {
 
     fn element(&mut self, array: Typed, index: Typed, kind: Type) -> Result<Typed> {
         let (index, modifier) = (self.index(&array, index)?, array.modifier);
-        match index.value() {
+        let element = match index.value() {
             // Leaders can compute this form. It would count a negative index from the end.
-            Some(Datum::Integer(number @ 1..)) if array.expr.try_as_col().is_some() => Ok(Typed {
-                expr: FUNCTIONS["array_element"].call(vec![array.expr, lit(number)]),
-                kind,
-                modifier,
-            }),
-            _ => Ok(Typed { modifier, ..self.construct(&constructs::SUBSCRIPT, vec![array, index], kind)? }),
-        }
+            Some(Datum::Integer(number @ 1..)) if array.expr.try_as_col().is_some() => {
+                Typed::new(FUNCTIONS["array_element"].call(vec![array.expr, lit(number)]), kind)
+            }
+            _ => self.construct(&constructs::SUBSCRIPT, vec![array, index], kind)?,
+        };
+        Ok(Typed { modifier, ..element })
     }
 
     fn json_element(&self, json: Typed, key: Typed) -> Result<Typed> {
         let is_integer = matches!(key.kind, Type::Smallint | Type::Integer);
-        let key = self.typer.cast(
-            key,
-            &Type::Text,
-            if is_integer { Coercion::Explicit } else { Coercion::Implicit },
-        )?;
-        self.typer.call(
-            "#>",
-            vec![self.typer.cast(json, &Type::Jsonb, Coercion::Explicit)?, self.array_of(vec![key], None)?],
-        )
+        let permitted = if is_integer { Coercion::Explicit } else { Coercion::Implicit };
+        let key = self.typer.cast(key, &Type::Text, permitted)?;
+        let json = self.typer.cast(json, &Type::Jsonb, Coercion::Explicit)?;
+        self.typer.call("#>", vec![json, self.array_of(vec![key], None)?])
     }
 
     fn entry(&self, map: Typed, key: Typed) -> Result<Typed> {

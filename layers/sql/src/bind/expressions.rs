@@ -142,14 +142,10 @@ impl Binder<'_> {
                 self.like(expr, if *negated { "!~~*" } else { "~~*" }, pattern, escape_char.as_deref(), *any)?
             }
             Syntax::SimilarTo { negated, expr, pattern, escape_char } => {
-                let (text, pattern) =
-                    (self.expr(expr)?, self.exprs([&**pattern].into_iter().chain(escape_char.as_deref()))?);
-                self.operator(
-                    text,
-                    if *negated { "!~" } else { "~" },
-                    self.typer.call("similar_to_escape", pattern)?,
-                )?
-                .expr
+                let text = self.expr(expr)?;
+                let pattern = self.exprs([&**pattern].into_iter().chain(escape_char.as_deref()))?;
+                let regex = self.typer.call("similar_to_escape", pattern)?;
+                self.operator(text, if *negated { "!~" } else { "~" }, regex)?.expr
             }
             _ => return Err(unsupported("this kind of expression")),
         })
@@ -222,11 +218,9 @@ impl Binder<'_> {
                 format!("type {} has no collation: remove COLLATE", sql_name(kind)),
             ));
         }
-        refuse_if(
-            !matches!(&*unqualified(collation), "default" | "C" | "POSIX"),
-            "a collation other than \"C\"",
-        )?;
-        if !self.level().reads_letters || unqualified(collation) == "default" {
+        let collation = unqualified(collation);
+        refuse_if(!matches!(&*collation, "default" | "C" | "POSIX"), "a collation other than \"C\"")?;
+        if !self.level().reads_letters || collation == "default" {
             return Ok(value);
         }
         let value = self.typer.known(value)?;

@@ -56,10 +56,8 @@ fn is_nested(kind: &Type) -> bool {
 impl Binder<'_> {
     pub(super) fn number(&self, digits: &str) -> Result<Typed> {
         match digits.parse::<i64>() {
-            Ok(number) => {
-                Ok(i32::try_from(number)
-                    .map_or_else(|_| Typed::new(lit(number), Type::Bigint), nodes::integer))
-            }
+            Ok(number) if let Ok(small) = i32::try_from(number) => Ok(nodes::integer(small)),
+            Ok(number) => Ok(Typed::new(lit(number), Type::Bigint)),
             Err(_) => self.typer.exact(untyped(digits)),
         }
     }
@@ -124,11 +122,7 @@ impl Binder<'_> {
             (Some(Hour), Some(Second)) => Some(IntervalFields::HourToSecond),
             (Some(Minute), Some(Second)) => Some(IntervalFields::MinuteToSecond),
             (Some(unit), None) if self.is_stored => {
-                return self.typer.cast(
-                    untyped(&format!("{text} {unit}")),
-                    &Type::Interval,
-                    Coercion::Explicit,
-                );
+                return self.as_stored(untyped(&format!("{text} {unit}")), &Type::Interval);
             }
             _ => return Err(unsupported("this unit outside the quotes of an interval")),
         };

@@ -44,25 +44,19 @@ impl Materialized {
         creator: &Arc<Context>,
         check: impl FnOnce(&Parts) -> Result<()>,
     ) -> Result<Vec<String>> {
-        self.check_session(table, creator)?;
+        // The plans differ if the query calls functions such as `current_setting`.
+        let in_session = self.parts_on(table, creator)?;
+        let with_time = self.parts_on(table, &self.context(creator)?)?;
+        refuse_if(in_session.plan != with_time.plan, "a materialized view that depends on the session")?;
         let parts = self.parts_on(table, &self.context(&Context::default())?)?;
         check(&parts)?;
         // A cast of a text such as `today` is folded only where the time is known.
-        let with_time = self.parts_on(table, &self.context(creator)?)?;
         refuse_if(with_time.stamp() != parts.stamp(), "the current time in a materialized view")?;
         let exprs = parts.filter.iter().chain(&parts.aggregate.group_expr).chain(&parts.aggregate.aggr_expr);
         let used: Vec<_> = exprs.flat_map(Expr::column_refs).map(|column| column.name.clone()).collect();
         self.sources = Some(in_order(table, &used));
         self.stamp = Some(self.parts(table, &used, creator)?.stamp());
         Ok(in_order(table, &used))
-    }
-
-    /// Refuses a query that calls functions such as `current_setting`.
-    fn check_session(&self, table: &Arc<Table>, creator: &Arc<Context>) -> Result<()> {
-        refuse_if(
-            self.parts_on(table, creator)?.plan != self.parts_on(table, &self.context(creator)?)?.plan,
-            "a materialized view that depends on the session",
-        )
     }
 
     /// The context of its query. The time stays, for the part that a reader runs.

@@ -82,7 +82,7 @@ impl Binder<'_> {
     }
 
     pub(super) fn compare_rows(&mut self, left: Vec<Typed>, symbol: &str, right: Vec<Typed>) -> Result<Expr> {
-        let pairs = pairs(left, right)?;
+        let mut pairs = pairs(left, right)?;
         refuse_if(pairs.is_empty(), "a comparison of rows without columns")?;
         if let "=" | "<>" = symbol {
             let tests = pairs.into_iter().map(|(left, right)| Ok(self.operator(left, symbol, right)?.expr));
@@ -92,34 +92,20 @@ impl Binder<'_> {
         if pairs.len() > ORDERED_FIELDS_MAX {
             return Err(too_complex(format!("{ORDERED_FIELDS_MAX} fields in a comparison of rows")));
         }
-        let mut rest = None;
-        for (left, right) in pairs.into_iter().rev() {
-            rest = Some(match rest {
-                None => self.operator(left, symbol, right)?.expr,
-                Some(rest) => {
-                    let decides =
-                        self.typer.call(&symbol[..1], vec![self.copy(&left)?, self.copy(&right)?])?;
-                    decides.expr.or(self.operator(left, "=", right)?.expr.and(rest))
-                }
-            });
-        }
-        Ok(rest.unwrap_or_default())
+        let (left, right) = pairs.remove(pairs.len() - 1);
+        pairs.into_iter().try_rfold(self.operator(left, symbol, right)?.expr, |rest, (left, right)| {
+            let decides = self.typer.call(&symbol[..1], vec![self.copy(&left)?, self.copy(&right)?])?;
+            Ok(decides.expr.or(self.operator(left, "=", right)?.expr.and(rest)))
+        })
     }
 
     pub(super) fn null_test(&mut self, expr: &ast::Expr, is_null: bool) -> Result<Expr> {
         let value = self.expr(expr)?;
-        Ok(match value.kind {
-            Type::Record(_) => {
-                self.construct(
-                    &constructs::FIELDS_ARE_NULL,
-                    vec![value, boolean(lit(is_null))],
-                    Type::Boolean,
-                )?
-                .expr
-            }
-            _ if is_null => value.expr.is_null(),
-            _ => value.expr.is_not_null(),
-        })
+        if let Type::Record(_) = value.kind {
+            let arguments = vec![value, boolean(lit(is_null))];
+            return Ok(self.construct(&constructs::FIELDS_ARE_NULL, arguments, Type::Boolean)?.expr);
+        }
+        Ok(if is_null { value.expr.is_null() } else { value.expr.is_not_null() })
     }
 
     pub(super) fn distinct_test(
@@ -160,10 +146,9 @@ impl Binder<'_> {
             items.into_iter().partition(|item| item.expr.any_column_refs());
         let types: Vec<_> = [&value].into_iter().chain(&constants).map(|item| base(&item.kind)).collect();
         let constants = match common_type(&types, "IN") {
-            Ok(common) if constants.len() > 1 => constants
-                .into_iter()
-                .map(|item| self.typer.cast(item, &common, Coercion::Implicit))
-                .collect::<Result<_>>()?,
+            Ok(common) if constants.len() > 1 => {
+                self.typer.cast_all(constants, &common, Coercion::Implicit)?
+            }
             Err(_) if self.is_stored => {
                 others.extend(constants);
                 Vec::new()

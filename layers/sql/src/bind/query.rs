@@ -12,6 +12,7 @@ use datafusion::arrow::datatypes::Schema;
 use datafusion::common::DFSchema;
 use datafusion::functions_aggregate::expr_fn::{max, min};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Union, Values, ident, lit};
+use datafusion::sql::sqlparser::ast::SetQuantifier::{AllByName, ByName, DistinctByName};
 use datafusion::sql::sqlparser::ast::{
     self, LimitClause, OrderBy, OrderByKind, Query, SetExpr, SetOperator, SetQuantifier,
 };
@@ -103,18 +104,12 @@ impl Binder<'_> {
             SetExpr::Query(query) if !query.locks.is_empty() => Err(unsupported("a FOR clause here")),
             SetExpr::Query(query) => self.query(query),
             SetExpr::Values(values) => self.values(values, None),
-            SetExpr::SetOperation { left, op: SetOperator::Union, set_quantifier, right }
-                if matches!(
-                    set_quantifier,
-                    SetQuantifier::ByName | SetQuantifier::AllByName | SetQuantifier::DistinctByName
-                ) =>
-            {
-                let mut sides = [self.body(left)?, self.body(right)?];
-                match_names(&mut sides)?;
-                self.set_operation(sides, SetOperator::Union, *set_quantifier == SetQuantifier::AllByName)
-            }
             SetExpr::SetOperation { left, op, set_quantifier, right } => {
-                let sides = [self.body(left)?, self.body(right)?];
+                let mut sides = [self.body(left)?, self.body(right)?];
+                if let (SetOperator::Union, ByName | AllByName | DistinctByName) = (op, set_quantifier) {
+                    match_names(&mut sides)?;
+                    return self.set_operation(sides, *op, *set_quantifier == AllByName);
+                }
                 self.set_operation(sides, *op, keeps_duplicates(*set_quantifier)?)
             }
             SetExpr::Table(_) => Err(unsupported("TABLE as a query")),
@@ -331,8 +326,6 @@ pub(super) fn keeps_duplicates(quantifier: SetQuantifier) -> Result<bool> {
     match quantifier {
         SetQuantifier::All => Ok(true),
         SetQuantifier::Distinct | SetQuantifier::None => Ok(false),
-        SetQuantifier::ByName | SetQuantifier::AllByName | SetQuantifier::DistinctByName => {
-            Err(unsupported("BY NAME outside of a plain UNION"))
-        }
+        ByName | AllByName | DistinctByName => Err(unsupported("BY NAME outside of a plain UNION")),
     }
 }

@@ -148,21 +148,14 @@ fn nested_array(values: Vec<Datum<'_>>, to: &DataType) -> Result<ArrayRef> {
             });
             Arc::new(StructArray::try_new(fields.clone(), columns.collect::<Result<_>>()?, nulls)?)
         }
-        DataType::List(item) => Arc::new(ListArray::try_new(
-            Arc::clone(item),
-            offsets,
-            array(lists.into_iter().flatten().collect(), item.data_type())?,
-            nulls,
-        )?),
-        DataType::Map(entry, is_sorted) => {
-            let entries = array(lists.into_iter().flatten().collect(), entry.data_type())?;
-            Arc::new(MapArray::try_new(
-                Arc::clone(entry),
-                offsets,
-                entries.as_struct().clone(),
-                nulls,
-                *is_sorted,
-            )?)
+        DataType::List(item) | DataType::Map(item, _) => {
+            let items = array(lists.into_iter().flatten().collect(), item.data_type())?;
+            let item = Arc::clone(item);
+            if let DataType::Map(_, is_sorted) = to {
+                Arc::new(MapArray::try_new(item, offsets, items.as_struct().clone(), nulls, *is_sorted)?)
+            } else {
+                Arc::new(ListArray::try_new(item, offsets, items, nulls)?)
+            }
         }
         other => return Err(unsupported(format!("a column of type {other}"))),
     })

@@ -13,8 +13,6 @@ use ebla_pgtypes::numbers::division_by_zero;
 use ebla_schema::Type;
 use std::sync::Arc;
 
-const DOUBLE: super::Returns = |_| Ok(Type::Double);
-
 /// Digits after the point of a quotient, and at most of a product, unless an operand has more.
 const SCALE: u8 = 16;
 
@@ -47,27 +45,23 @@ pub(super) fn functions() -> [Function; 10] {
             |args| Ok(args[0].clone()),
             |args, to| Ok(numeric::neg(&cast(&args[0], to)?)?),
         ),
-        Function::new("round_to_even", 1, DOUBLE, |args, to| {
-            Ok(Arc::new(
-                cast(&args[0], to)?
-                    .as_primitive::<Float64Type>()
-                    .unary::<_, Float64Type>(f64::round_ties_even),
-            ))
-        }),
+        Function::new("round_to_even", 1, |_| Ok(Type::Double), round_to_even),
         Function::new("summand", 1, summand, widen),
         Function::new("wide_product", 2, wide_product_type, wide_product),
-        Function::new(
-            "to_bigint",
-            1,
-            |_| Ok(Type::Bigint),
-            |args, to| match argument_kind(args[0].data_type()) {
-                Type::Integer | Type::Bigint | Type::Boolean => cast(&args[0], to),
-                _ => by_row(args, to, |row, kind| {
-                    Ok(ebla_pgtypes::cast(&row[0], kind, &Type::Bigint, &DEFAULTS)?)
-                }),
-            },
-        ),
+        Function::new("to_bigint", 1, |_| Ok(Type::Bigint), to_bigint),
     ]
+}
+
+fn round_to_even(args: &[ArrayRef], to: &DataType) -> Result<ArrayRef> {
+    let numbers = cast(&args[0], to)?;
+    Ok(Arc::new(numbers.as_primitive::<Float64Type>().unary::<_, Float64Type>(f64::round_ties_even)))
+}
+
+fn to_bigint(args: &[ArrayRef], to: &DataType) -> Result<ArrayRef> {
+    match argument_kind(args[0].data_type()) {
+        Type::Integer | Type::Bigint | Type::Boolean => cast(&args[0], to),
+        _ => by_row(args, to, |row, kind| Ok(ebla_pgtypes::cast(&row[0], kind, &Type::Bigint, &DEFAULTS)?)),
+    }
 }
 
 fn summand(args: &[Type]) -> Result<Type> {
@@ -124,12 +118,9 @@ fn units(array: &ArrayRef) -> Result<(Decimal128Array, u8)> {
 impl Operation {
     fn returns(self, args: &[Type]) -> Result<Type> {
         // Digits before and after the point.
-        let digits = |kind: &Type| {
-            if let Type::Decimal(digits, scale) = kind {
-                (digits.saturating_sub(*scale), *scale)
-            } else {
-                (19, 0)
-            }
+        let digits = |kind: &Type| match kind {
+            Type::Decimal(digits, scale) => (digits.saturating_sub(*scale), *scale),
+            _ => (19, 0),
         };
         Ok(match (&args[0], &args[1]) {
             (a, b) if !a.is_number() || !b.is_number() => {

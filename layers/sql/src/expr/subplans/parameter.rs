@@ -1,6 +1,7 @@
 //! Outer references, and the parameters that replace them in a subplan.
 
 use crate::expr::trees::{any_node, contains, has_expr, localized, replace, rewrite_exprs};
+use crate::governor::lock;
 use crate::traversal::Tree as _;
 use datafusion::arrow::array::new_null_array;
 use datafusion::arrow::datatypes::DataType;
@@ -10,7 +11,7 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, LogicalPlan, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
     lit,
 };
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// A function without arguments, whose result is set before each run of its subplan.
 #[derive(Clone, Debug)]
@@ -28,11 +29,11 @@ impl Parameter {
     }
 
     pub(crate) fn set(&self, value: ScalarValue) {
-        *self.value.lock().unwrap_or_else(PoisonError::into_inner) = Some(value);
+        *lock(&self.value) = Some(value);
     }
 
     fn get(&self) -> Option<ScalarValue> {
-        self.value.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.value).clone()
     }
 }
 

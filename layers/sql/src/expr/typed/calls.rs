@@ -30,8 +30,8 @@ impl Typer {
         if !operands.iter().any(Typed::is_float) {
             return self.call("%", operands.into());
         }
-        let [left, right] = operands.map(|value| self.cast(value, &Type::Numeric, Coercion::Explicit));
-        Ok(self.call("%", vec![left?, right?])?.number_if(true))
+        let exact = self.cast_all(operands.into(), &Type::Numeric, Coercion::Explicit)?;
+        Ok(self.call("%", exact)?.number_if(true))
     }
 
     /// Chooses an overload of any kind of function. `names` belong to the last arguments.

@@ -4,7 +4,8 @@ use super::routine::Action;
 use super::{Typed, Typer};
 use crate::error::{Result, bad_query};
 use crate::expr::arrays::{DIGITS_MAX, data_type};
-use datafusion::logical_expr::{Expr, cast};
+use crate::expr::trees::cast_if_needed;
+use datafusion::logical_expr::Expr;
 use ebla_pgtypes::containers::{dimension_count, with_dimensions};
 use ebla_pgtypes::types::{array_of, sql_name};
 use ebla_pgtypes::{Coercion, coercion, common_type};
@@ -43,19 +44,22 @@ impl Typer {
             }
         }
         if is_exact(&value.kind, to) && value.expr.as_literal().is_none() {
-            let is_same = data_type(&value.kind) == data_type(to);
-            return Ok(Typed::new(
-                if is_same { value.expr } else { cast(value.expr, data_type(to)) },
-                to.clone(),
-            ));
+            let expr = cast_if_needed(value.expr, &data_type(&value.kind), &data_type(to));
+            return Ok(Typed::new(expr, to.clone()));
         }
         self.settings.note_types([&value.kind, to].into_iter());
         self.apply(Action::Cast, vec![value], to.clone())
     }
 
+    pub(crate) fn cast_all(&self, values: Vec<Typed>, to: &Type, permitted: Coercion) -> Result<Vec<Typed>> {
+        values.into_iter().map(|value| self.cast(value, to, permitted)).collect()
+    }
+
     /// A literal or parameter is text if nothing decides its type.
     pub(crate) fn known(&self, mut value: Typed) -> Result<Typed> {
-        self.hint_alone(&mut value);
+        if let Some((_, kind)) = self.hint_of(&value) {
+            self.adopt(&mut value, kind);
+        }
         if value.kind == Type::Unknown {
             self.cast(value, &Type::Text, Coercion::Implicit)
         } else {
@@ -66,17 +70,14 @@ impl Typer {
     /// Gives a parameter its type.
     fn decide(&self, name: &str, to: &Type) -> Result<Typed> {
         let index = name[1..].parse().unwrap_or(1) - 1;
-        if let Some(kind) = self.parameters.borrow_mut().get_mut(index) {
-            let to = ebla_pgtypes::types::base(to);
-            if *kind != Type::Unknown && *kind != to {
-                return Err(bad_query(
-                    "42P08",
-                    format!("parameter {name} is used with two types: add a cast"),
-                ));
+        let to = ebla_pgtypes::types::base(to);
+        match self.parameters.borrow_mut().get_mut(index) {
+            Some(kind) if *kind == Type::Unknown || *kind == to => *kind = to,
+            Some(_) => {
+                let hint = format!("parameter {name} is used with two types: add a cast");
+                return Err(bad_query("42P08", hint));
             }
-            *kind = to;
-        } else {
-            return Err(bad_query("42P02", format!("there is no parameter {name}: write its value")));
+            None => return Err(bad_query("42P02", format!("there is no parameter {name}: write its value"))),
         }
         Ok(self.placeholder(index))
     }
@@ -99,9 +100,7 @@ impl Typer {
             values.iter().filter(|value| !is_null(value)).map(|value| value.kind.clone()).collect()
         };
         match common_type(&types(&values), construct) {
-            Ok(common) => {
-                values.into_iter().map(|value| self.cast(value, &common, Coercion::Implicit)).collect()
-            }
+            Ok(common) => self.cast_all(values, &common, Coercion::Implicit),
             Err(error) => match self.as_declared(&values)? {
                 Some(values) => self.unify(values, construct).map_err(|_| error.into()),
                 None => Err(error.into()),

@@ -12,13 +12,6 @@ use ebla_pgtypes::{Coercion, coercion, common_type, resolve};
 use ebla_schema::Type;
 
 impl Typer {
-    /// Applies the hint of a value whose use accepts any type.
-    pub(super) fn hint_alone(&self, value: &mut Typed) {
-        if let Some((_, kind)) = self.hint_of(value) {
-            self.adopt(value, kind);
-        }
-    }
-
     /// Applies the hints of a call's arguments, if an overload takes them.
     pub(super) fn hint_call(&self, name: &str, values: &mut [Typed], names: &[String]) {
         if name == "||" && self.joins_texts(values) {
@@ -96,7 +89,7 @@ impl Typer {
     }
 
     /// The index and the hint of an `Unknown` parameter. If another use has decided its type, that replaces the hint.
-    fn hint_of(&self, value: &Typed) -> Option<(usize, Type)> {
+    pub(super) fn hint_of(&self, value: &Typed) -> Option<(usize, Type)> {
         let (Expr::Placeholder(placeholder), Type::Unknown) = (&value.expr, &value.kind) else { return None };
         let index = index_of(&placeholder.id)?;
         let hint = self.hints.get(index).filter(|hint| **hint != Type::Unknown)?;
@@ -114,7 +107,7 @@ impl Typer {
         values.iter().any(|value| self.hint_of(value).is_some()).then(|| values.iter().map(kind).collect())
     }
 
-    fn adopt(&self, value: &mut Typed, kind: Type) {
+    pub(super) fn adopt(&self, value: &mut Typed, kind: Type) {
         if let Some((index, _)) = self.hint_of(value) {
             self.parameters.borrow_mut()[index] = kind;
             *value = self.placeholder(index);

@@ -4,7 +4,7 @@
 //! it as `json`.
 
 use super::Typed;
-use crate::traversal::Tree as _;
+use crate::expr::trees::contains;
 use datafusion::logical_expr::Expr;
 use ebla_pgtypes::containers::dimension_count;
 use ebla_schema::Type;
@@ -28,8 +28,7 @@ impl Lists {
 
     /// Whether a nested array is computed from one of them.
     pub(crate) fn are_source_of(&self, value: &Typed) -> bool {
-        has_nested_array(&value.kind)
-            && matches!(value.expr.exists(|node| Ok(self.0.borrow().contains(node))), Ok(true))
+        has_nested_array(&value.kind) && contains(&value.expr, |node| self.0.borrow().contains(node))
     }
 
     /// Binds a part of the statement that cannot see the lists so far.

@@ -15,7 +15,7 @@ use datafusion::logical_expr::{
 };
 use ebla_pgtypes::{Call, Context, Function, Rows, Value, Volatility};
 use ebla_schema::{ColumnSink as _, Datum, Type};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// What a routine does with each row.
 #[derive(Clone, Copy, Debug)]
@@ -173,12 +173,8 @@ impl Routine {
                     value.set(next);
                 }
             }
-            let mut result = self.action.run(&Call {
-                arguments: &row,
-                types: &self.types,
-                result: &self.result,
-                context,
-            })?;
+            let call = Call { arguments: &row, types: &self.types, result: &self.result, context };
+            let mut result = self.action.run(&call)?;
             bytes += sizes::of_value(&result);
             if bytes > counted + UNCOUNTED_BYTES {
                 scratch::grow(bytes, done)?;
@@ -194,7 +190,7 @@ impl Routine {
         // The operator may repeat it for each row.
         batching::check(bytes * rows, rows)?;
         if bytes > UNCOUNTED_BYTES {
-            let mut constant = self.constant.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut constant = governor::lock(&self.constant);
             drop(constant.take());
             *constant = Some(Charge::of(bytes, &governor::memory())?);
         }
