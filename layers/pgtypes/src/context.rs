@@ -4,7 +4,9 @@ use crate::limits::VALUE_BYTES_MAX;
 use crate::objects::Catalog;
 use crate::session::{Login, Session};
 use crate::time::TimeStyle;
+use crate::types::category;
 use crate::{Error, Result};
+use ebla_schema::Type;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
@@ -17,6 +19,26 @@ pub struct Style {
     pub float_digits: Option<i8>,
     /// Whether `bytea_output` is `escape`.
     pub escapes_bytea: bool,
+}
+
+/// Whether a call or a cast with these types may read the [`Style`].
+/// The time zone matters for `timestamptz`. The other settings matter where a value meets its text.
+#[must_use]
+pub fn depends_on_style<'a>(types: impl Iterator<Item = &'a Type> + Clone) -> bool {
+    fn has(kind: &Type, is_wanted: fn(&Type) -> bool) -> bool {
+        match kind {
+            Type::Array(element) => has(element, is_wanted),
+            Type::Struct(fields) | Type::Record(fields) => {
+                fields.iter().any(|field| has(&field.kind, is_wanted))
+            }
+            _ => is_wanted(kind),
+        }
+    }
+    let any = |is_wanted| types.clone().any(|kind| has(kind, is_wanted));
+    any(|kind| *kind == Type::Timestamptz)
+        || any(|kind| {
+            matches!(category(kind), 'D' | 'T') || matches!(kind, Type::Real | Type::Double | Type::Bytea)
+        }) && any(|kind| category(kind) == 'S' || matches!(kind, Type::Json | Type::Jsonb))
 }
 
 /// Decides about the CPU and the memory of functions. It is called on their thread.

@@ -23,6 +23,7 @@
 //! | `call.rs`, `context.rs` | the arguments of a call; what it knows of its session |
 //! | `comparisons.rs`, `aggregates/` | the comparison operators; aggregate and window functions |
 //! | `numbers/`, `time/`, `strings/`, `json/`, `containers/`, `objects/` | one family of types each, with its functions |
+//! | `constructs.rs` | subscripts, `ANY`, `GREATEST` and other syntax that is no listed function |
 //! | `enums.rs` | enumerated types |
 //! | `session.rs` | the functions that read or change the session |
 //! | `effects.rs` | sequences, advisory locks and other functions that act outside of their statement |
@@ -32,6 +33,7 @@ pub mod aggregates;
 mod call;
 mod casts;
 mod comparisons;
+pub mod constructs;
 pub mod containers;
 mod context;
 pub mod effects;
@@ -52,7 +54,7 @@ mod values;
 
 pub use call::Call;
 pub use casts::{Coercion, cast, coercion, common_type, declared_coercion, modify};
-pub use context::{Context, Interrupt, Style, Supervisor};
+pub use context::{Context, Interrupt, Style, Supervisor, depends_on_style};
 use ebla_schema::Datum;
 pub use error::{Error, Result};
 pub use list::{Body, Function, Rows, SettingUse, Volatility, functions, overloads};

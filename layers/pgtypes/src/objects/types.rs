@@ -17,6 +17,16 @@ pub const C_COLLATION: u32 = 950;
 /// The modifiers of strings and numbers count a header of this many bytes.
 pub const MODIFIER_HEADER: i32 = 4;
 
+/// The digits of a decimal, as `atttypmod` has them.
+#[must_use]
+pub fn decimal_modifier(kind: &Type) -> i64 {
+    if let Type::Decimal(digits, scale) = kind.element() {
+        (i64::from(*digits) << 16) + i64::from(*scale) + i64::from(MODIFIER_HEADER)
+    } else {
+        -1
+    }
+}
+
 /// How PostgreSQL stores and reads the values of a type. Drivers derive their codecs from this.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]

@@ -4,16 +4,16 @@ use super::containers::has_field;
 use super::scope::Allows;
 use super::{Binder, nodes};
 use crate::error::{Cause, Result, bad_query, refuse_if, unsupported};
+use crate::expr::aggregates;
 use crate::expr::typed::routine::Action;
 use crate::expr::typed::{Bound, Typed};
-use crate::expr::{aggregates, constructs};
 use crate::parse::{VARIADIC, folded, is_lacking_type, parts};
 use datafusion::sql::sqlparser::ast::{
     self, BinaryOperator, Function, FunctionArg, FunctionArgExpr, FunctionArgOperator, FunctionArguments,
     ObjectName,
 };
 use ebla_pgtypes::types::{array_of, named};
-use ebla_pgtypes::{Body, Coercion, Pattern, coercion, overloads};
+use ebla_pgtypes::{Body, Coercion, Pattern, coercion, constructs, overloads};
 use ebla_schema::{Datum, Type};
 
 /// The digits of a second that times have.

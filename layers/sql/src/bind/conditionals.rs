@@ -3,11 +3,11 @@
 use super::scope::Allows;
 use super::{Binder, nodes};
 use crate::error::{Result, refuse_if};
-use crate::expr::constructs;
 use crate::expr::functions::FUNCTIONS;
 use crate::expr::typed::Typed;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, CaseWhen};
+use ebla_pgtypes::constructs;
 use ebla_schema::Datum;
 
 impl Binder<'_> {

@@ -3,7 +3,6 @@
 use super::scope::{ambiguous, no_column, refuse_call_as_field};
 use super::{Binder, Item, nodes};
 use crate::error::{Failure, Result, bad_query, refuse_if, too_complex, unsupported};
-use crate::expr::constructs;
 use crate::expr::functions::FUNCTIONS;
 use crate::expr::typed::Typed;
 use crate::limits::COLUMNS_MAX;
@@ -13,10 +12,10 @@ use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
     self, AccessExpr, FunctionArg, FunctionArgExpr, FunctionArguments, Subscript,
 };
-use ebla_pgtypes::Coercion;
 use ebla_pgtypes::containers::{dimension_count, with_dimensions};
 use ebla_pgtypes::objects::vectors;
 use ebla_pgtypes::types::{array_of, sql_name};
+use ebla_pgtypes::{Coercion, constructs};
 use ebla_schema::{Column, Datum, Type};
 use std::borrow::Cow;
 

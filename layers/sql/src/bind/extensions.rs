@@ -3,7 +3,6 @@
 use super::{Binder, nodes};
 use crate::error::{Result, bad_query, refuse_if};
 use crate::expr::arrays::{data_type, kind_of};
-use crate::expr::constructs;
 use crate::expr::functions::{FUNCTIONS, OPTIONS};
 use crate::expr::trees::cast_if_needed;
 use crate::expr::typed::Typed;
@@ -11,7 +10,7 @@ use datafusion::arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
 use datafusion::logical_expr::{self, Expr, ReturnFieldArgs, ScalarUDF, lit};
-use ebla_pgtypes::{Coercion, Volatility, overloads};
+use ebla_pgtypes::{Coercion, Volatility, constructs, overloads};
 use ebla_schema::{Column, Datum, Type};
 use std::collections::HashSet;
 use std::sync::{Arc, LazyLock};

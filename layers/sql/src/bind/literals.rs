@@ -6,7 +6,7 @@ use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::expr::arrays::{batch, datums};
 use crate::expr::functions::physical;
 use crate::expr::typed::Typed;
-use crate::expr::{constructs, parameters, trees};
+use crate::expr::{parameters, trees};
 use crate::parse::{bare, string_of, type_among, type_of, unqualified, user_type};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::simplify::SimplifyContext;
@@ -18,7 +18,7 @@ use datafusion::sql::sqlparser::ast::{
 use ebla_pgtypes::containers::with_dimensions;
 use ebla_pgtypes::objects::vectors;
 use ebla_pgtypes::time::interval_input;
-use ebla_pgtypes::{Coercion, Error, Function, coercion};
+use ebla_pgtypes::{Coercion, Error, Function, coercion, constructs};
 use ebla_schema::{Column, Datum, Type};
 use std::sync::LazyLock;
 

@@ -3,7 +3,6 @@
 use super::Binder;
 use super::nodes::{self, boolean};
 use crate::error::{Result, bad_query, refuse_if, too_complex};
-use crate::expr::constructs;
 use crate::expr::trees::connect;
 use crate::expr::typed::Typed;
 use crate::governor::scratch;
@@ -13,7 +12,7 @@ use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
 use datafusion::sql::sqlparser::ast;
 use ebla_pgtypes::containers::with_dimensions;
 use ebla_pgtypes::types::base;
-use ebla_pgtypes::{Coercion, common_type, resolve};
+use ebla_pgtypes::{Coercion, common_type, constructs, resolve};
 use ebla_schema::{Datum, Type};
 
 /// A side of a comparison. Two row constructors are compared field by field, and a NULL field is unknown.

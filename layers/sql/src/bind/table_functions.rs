@@ -6,16 +6,16 @@ use super::scope::{Allows, Range, Scope};
 use super::{Binder, Item, nodes};
 use crate::catalog::resolved::Relation;
 use crate::error::{Result, bad_query, refuse_if};
+use crate::expr::sets;
 use crate::expr::trees::{self, localized};
 use crate::expr::typed::{Bound, Typed};
-use crate::expr::{constructs, sets};
 use crate::parse::references::SEARCH;
 use crate::parse::{bare, folded, type_of};
 use datafusion::logical_expr::{Expr, LogicalPlan, ident};
 use datafusion::sql::sqlparser::ast::{
     self, DataType, FunctionArg, FunctionArgExpr, Ident, ObjectName, TableAlias,
 };
-use ebla_pgtypes::{Coercion, Pattern, overloads};
+use ebla_pgtypes::{Coercion, Pattern, constructs, overloads};
 use ebla_schema::{Column, Datum, Type};
 use std::collections::HashSet;
 use std::sync::Arc;

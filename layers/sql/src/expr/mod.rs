@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `arrays.rs`, `builder.rs` | reads Arrow arrays; builds them |
 //! | `text.rs`, `json_forms.rs`, `parameters.rs` | values as PostgreSQL's text; in JSON results; as parameters |
-//! | `typed/`, `constructs.rs` | expressions with PostgreSQL's types; the constructs that are no listed function |
+//! | `typed/` | expressions with PostgreSQL's types |
 //! | `functions/`, `aggregates/`, `sets/` | scalar functions on arrays; aggregate and window functions; set-returning functions |
 //! | `subplans/`, `trees.rs` | the nodes and parameters of subqueries; searches, rewrites and builds plans |
 
@@ -32,7 +32,6 @@ macro_rules! identified_by {
 pub(crate) mod aggregates;
 pub(crate) mod arrays;
 pub(crate) mod builder;
-pub(crate) mod constructs;
 pub(crate) mod functions;
 pub mod json_forms;
 pub(crate) mod parameters;

@@ -29,7 +29,7 @@ pub(super) fn typed<'a>(
 }
 
 fn modifier(column: &Column) -> i64 {
-    column.modifier.map_or(crate::expr::typed::decimal_modifier(&column.kind), i64::from)
+    column.modifier.map_or(types::decimal_modifier(&column.kind), i64::from)
 }
 
 fn is_table(relation: &Relation) -> bool {

@@ -34,7 +34,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{Expr, lit};
 use ebla_pgtypes::containers::{dimension_count, literal_dimensions};
-use ebla_pgtypes::objects::types::MODIFIER_HEADER;
+use ebla_pgtypes::objects::types::decimal_modifier;
 use ebla_pgtypes::{Context, Value, Volatility};
 use ebla_schema::{Datum, Type};
 use lists::Lists;
@@ -142,14 +142,5 @@ impl Typer {
         let field = super::arrays::field(&ebla_schema::Column::new("", kind.clone()));
         let placeholder = Placeholder::new_with_field(format!("${}", index + 1), Some(field.into()));
         Typed::new(Expr::Placeholder(placeholder), kind)
-    }
-}
-
-/// The digits of a decimal, as `atttypmod` has them.
-pub(crate) fn decimal_modifier(kind: &Type) -> i64 {
-    if let Type::Decimal(digits, scale) = kind.element() {
-        (i64::from(*digits) << 16) + i64::from(*scale) + i64::from(MODIFIER_HEADER)
-    } else {
-        -1
     }
 }

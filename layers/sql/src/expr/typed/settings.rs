@@ -4,8 +4,7 @@ use super::Typed;
 use crate::error::{Result, refuse_if};
 use crate::expr::trees::contains;
 use datafusion::logical_expr::Expr;
-use ebla_pgtypes::SettingUse;
-use ebla_pgtypes::types::category;
+use ebla_pgtypes::{SettingUse, depends_on_style};
 use ebla_schema::{Column, Datum, Type};
 use std::cell::Cell;
 
@@ -59,22 +58,4 @@ impl SettingUses {
             "set_config of the time zone, a style or the search path in a statement that depends on one",
         )
     }
-}
-
-/// The time zone matters for `timestamptz`. The other settings matter where a value meets its text.
-pub(crate) fn depends_on_style<'a>(types: impl Iterator<Item = &'a Type> + Clone) -> bool {
-    fn has(kind: &Type, is_wanted: fn(&Type) -> bool) -> bool {
-        match kind {
-            Type::Array(element) => has(element, is_wanted),
-            Type::Struct(fields) | Type::Record(fields) => {
-                fields.iter().any(|field| has(&field.kind, is_wanted))
-            }
-            _ => is_wanted(kind),
-        }
-    }
-    let any = |is_wanted| types.clone().any(|kind| has(kind, is_wanted));
-    any(|kind| *kind == Type::Timestamptz)
-        || any(|kind| {
-            matches!(category(kind), 'D' | 'T') || matches!(kind, Type::Real | Type::Double | Type::Bytea)
-        }) && any(|kind| category(kind) == 'S' || matches!(kind, Type::Json | Type::Jsonb))
 }

@@ -2,13 +2,12 @@
 
 use super::Term;
 use crate::expr::arrays::DIGITS_MAX;
-use crate::expr::constructs;
 use crate::expr::typed::routine::{Action, Routine};
-use crate::expr::typed::settings::depends_on_style;
-use ebla_pgtypes::{Body, Context, Style, Volatility, coercion, resolve};
+use ebla_pgtypes::constructs::{ALL, ANY, GREATEST, LEAST, SUBSCRIPT};
+use ebla_pgtypes::{Body, Context, Function, Style, Volatility, coercion, depends_on_style, resolve};
 use ebla_schema::Type;
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// Costly operators that filter rows, or shrink them. They check the interrupt, and their recursion is bounded.
 const COSTLY_AT_LEADERS: [&str; 8] = ["~", "~*", "!~", "!~*", "@>", "<@", "#>", "#>>"];
@@ -54,9 +53,7 @@ impl WireRoutine {
             return None;
         }
         let (action, transaction_us) = match (&self.action, &self.types[..]) {
-            (WireAction::Call(name), types)
-                if let Some(function) = constructs::at_leader(name, types, &self.result) =>
-            {
+            (WireAction::Call(name), types) if let Some(function) = construct(name, types, &self.result) => {
                 (Action::Call(function), None)
             }
             (WireAction::Call(name), types) => {
@@ -92,6 +89,17 @@ impl WireRoutine {
     pub(super) fn is_like(&self) -> bool {
         matches!(&self.action, WireAction::Call(name) if name.contains("~~") || name.ends_with("like"))
     }
+}
+
+/// The construct with this name and these types, if a leader may run it.
+fn construct(name: &str, types: &[Type], result: &Type) -> Option<&'static Function> {
+    let fitting: &[&'static LazyLock<Function>] = match (types, result) {
+        ([_, Type::Array(_), Type::Text], Type::Boolean) => &[&ANY, &ALL],
+        ([Type::Array(element), Type::Integer], _) if **element == *result => &[&SUBSCRIPT],
+        _ if types.iter().all(|kind| kind == result) => &[&GREATEST, &LEAST],
+        _ => &[],
+    };
+    fitting.iter().copied().map(LazyLock::force).find(|function| function.signature.name == name)
 }
 
 /// Whether a type is valid, and needs no catalog.

@@ -1,52 +1,49 @@
-//! Computes the constructs that are no listed function. The binder decides their types.
+//! Computes the constructs that are no listed function. The caller decides their types.
 
+use crate::containers::dimension_count;
 use crate::error::Cause;
-use ebla_pgtypes::containers::dimension_count;
-use ebla_pgtypes::limits::NAME_BYTES_MAX;
-use ebla_pgtypes::types::rectangular_oid;
-use ebla_pgtypes::{Call, Error, Function, Value, cast, compare, overloads};
+use crate::limits::NAME_BYTES_MAX;
+use crate::types::rectangular_oid;
+use crate::{Call, Error, Function, Value, cast, compare, overloads};
 use ebla_schema::{Datum, Type};
 use std::cmp::Ordering;
 use std::sync::LazyLock;
 
 type Construct = LazyLock<Function>;
-type Computed = ebla_pgtypes::Result<Value>;
+type Computed = crate::Result<Value>;
 
 /// An array or a record of its arguments.
-pub(crate) static LIST: Construct = LazyLock::new(|| lax("list_of", |call| Ok(list(call.arguments))));
+pub static LIST: Construct = LazyLock::new(|| lax("list_of", |call| Ok(list(call.arguments))));
 /// Checks that a list of lists is an array of several dimensions.
-pub(crate) static RECTANGULAR: Construct = LazyLock::new(|| strict("rectangular", rectangular));
+pub static RECTANGULAR: Construct = LazyLock::new(|| strict("rectangular", rectangular));
 /// An element or a field, counted from 1.
-pub(crate) static SUBSCRIPT: Construct = LazyLock::new(|| strict("subscript", subscript));
-pub(crate) static SLICE: Construct = LazyLock::new(|| strict("slice", slice));
+pub static SUBSCRIPT: Construct = LazyLock::new(|| strict("subscript", subscript));
+/// The part of an array within pairs of bounds.
+pub static SLICE: Construct = LazyLock::new(|| strict("slice", slice));
 /// A `name` is an array of bytes, counted from 0 and padded with zeros.
-pub(crate) static NAME_BYTE: Construct = LazyLock::new(|| strict("name_byte", name_byte));
+pub static NAME_BYTE: Construct = LazyLock::new(|| strict("name_byte", name_byte));
 /// Whether all fields of a record are NULL or, if the second argument is false, none is.
-pub(crate) static FIELDS_ARE_NULL: Construct = LazyLock::new(|| lax("fields_are_null", fields_are_null));
-/// These three take two operands and the signature of an operator.
-pub(crate) static ANY: Construct = LazyLock::new(|| lax("any_of", |call| quantified(call, false)));
-pub(crate) static ALL: Construct = LazyLock::new(|| lax("all_of", |call| quantified(call, true)));
-pub(crate) static NULL_IF: Construct = LazyLock::new(|| lax("null_if", null_if));
+pub static FIELDS_ARE_NULL: Construct = LazyLock::new(|| lax("fields_are_null", fields_are_null));
+/// `ANY` on an array. It takes two operands and the signature of an operator.
+pub static ANY: Construct = LazyLock::new(|| lax("any_of", |call| quantified(call, false)));
+/// `ALL`, with the arguments of [`ANY`].
+pub static ALL: Construct = LazyLock::new(|| lax("all_of", |call| quantified(call, true)));
+/// `NULLIF`. It takes two operands and the signature of their `=`.
+pub static NULL_IF: Construct = LazyLock::new(|| lax("null_if", null_if));
 /// A call with `VARIADIC`. It takes the other arguments, the array and the signature of the function.
-pub(crate) static SPREAD: Construct = LazyLock::new(|| lax("spread", spread).costly());
-pub(crate) static GREATEST: Construct =
+pub static SPREAD: Construct = LazyLock::new(|| lax("spread", spread).costly());
+/// `GREATEST` of values that have the type of the result.
+pub static GREATEST: Construct =
     LazyLock::new(|| lax("greatest_of", |call| extreme(call, Ordering::Greater)));
-pub(crate) static LEAST: Construct = LazyLock::new(|| lax("least_of", |call| extreme(call, Ordering::Less)));
-pub(crate) static IDENTITY: Construct = LazyLock::new(|| lax("identity", |call| Ok(first(call))));
-pub(crate) static TYPE_OF: Construct =
+/// The same for `LEAST`.
+pub static LEAST: Construct = LazyLock::new(|| lax("least_of", |call| extreme(call, Ordering::Less)));
+/// Its argument.
+pub static IDENTITY: Construct = LazyLock::new(|| lax("identity", |call| Ok(first(call))));
+/// `pg_typeof`.
+pub static TYPE_OF: Construct =
     LazyLock::new(|| lax("type_of", |call| Ok(Datum::Integer(rectangular_oid(&call.types[0]).into()))));
-pub(crate) static TRY_CAST: Construct = LazyLock::new(|| strict("try_cast", try_cast));
-
-/// The construct with this name and these types, if a leader may run it.
-pub(crate) fn at_leader(name: &str, types: &[Type], result: &Type) -> Option<&'static Function> {
-    let fitting: &[&'static Construct] = match (types, result) {
-        ([_, Type::Array(_), Type::Text], Type::Boolean) => &[&ANY, &ALL],
-        ([Type::Array(element), Type::Integer], _) if **element == *result => &[&SUBSCRIPT],
-        _ if types.iter().all(|kind| kind == result) => &[&GREATEST, &LEAST],
-        _ => &[],
-    };
-    fitting.iter().copied().map(LazyLock::force).find(|function| function.signature.name == name)
-}
+/// A cast that gives NULL instead of a data exception.
+pub static TRY_CAST: Construct = LazyLock::new(|| strict("try_cast", try_cast));
 
 fn strict(name: &str, body: fn(&Call<'_>) -> Computed) -> Function {
     Function::scalar(&format!("{name}(variadic any) any"), body)
@@ -120,7 +117,7 @@ fn fields_are_null(call: &Call<'_>) -> Computed {
 }
 
 /// The function or operator whose signature is the last argument.
-fn callee(call: &Call<'_>) -> ebla_pgtypes::Result<&'static Function> {
+fn callee(call: &Call<'_>) -> crate::Result<&'static Function> {
     let signature = call.text(call.arguments.len() - 1)?;
     let (name, _) = signature.split_once('(').unwrap_or_default();
     overloads(name).iter().find(|function| function.signature.text == signature).ok_or_else(Error::mistyped)
