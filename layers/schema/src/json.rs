@@ -40,6 +40,11 @@ pub fn members<'a>(json: &'a [u8], each: impl FnMut(Cow<'a, str>, &'a str)) -> O
     parser.deserialize_map(Members(each)).and_then(|()| parser.end()).ok()
 }
 
+/// The elements of a JSON array; none of anything else.
+pub fn elements(json: &str) -> impl Iterator<Item = &str> {
+    serde_json::from_str::<Vec<&RawValue>>(json).unwrap_or_default().into_iter().map(RawValue::get)
+}
+
 /// The content of a valid JSON text, if that is a string.
 #[inline]
 pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {

@@ -27,7 +27,7 @@
 //! | `columnar.rs` | decodes many protobuf values column by column |
 //! | `evolve.rs`, `client.rs` | compatible changes; sets a schema, and checks existing rows |
 //! | `ordered.rs`, `used.rs` | values as keys of indexes; the columns that feeds use |
-//! | `copy.rs` | what a migration keeps of keys and protobuf fields |
+//! | `copy.rs`, `left_out.rs` | what a migration keeps of keys and protobuf fields; the fields that it loses |
 //! | `infer.rs`, `cell.rs` | columns from a sample; values from the cells of a spreadsheet |
 //! | `limits.rs`, `bug.rs` | every bound with its reason; seeded bugs |
 
@@ -46,6 +46,7 @@ mod inet;
 mod infer;
 mod json;
 mod key;
+mod left_out;
 mod limits;
 mod message;
 mod misfit;
@@ -72,8 +73,9 @@ pub use decimal::Decimal;
 pub use enums::Enum;
 pub use inet::Inet;
 pub use infer::infer;
-pub use json::members;
+pub use json::{elements, members};
 pub use key::{KeyColumn, KeyPattern};
+pub use left_out::{left_out, place_in, takes_any};
 pub use misfit::Misfit;
 pub use schema::{CHECK, Schema, State};
 pub use upgrade::has_exact_types;

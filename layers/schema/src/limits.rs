@@ -47,3 +47,6 @@ pub(crate) const COLUMNAR_ROWS: usize = if cfg!(test) { 2 } else { 32 };
 
 /// Fields with higher numbers are decoded row by row.
 pub(crate) const COLUMNAR_FIELD_NUMBERS: usize = 2_048;
+
+/// Fields that a migration names as left out: twice those of a schema. The names of JSON members can be data.
+pub(crate) const LEFT_OUT_NAMES_MAX: usize = 2_000;

@@ -332,9 +332,6 @@ pub(crate) const INDEX_TIMEOUT: Duration = Duration::from_secs(1);
 /// Rows in which the start of a migration looks for undeclared fields. Its end looks at all.
 pub(crate) const LEFT_OUT_SAMPLE_ROWS: u64 = 100_000;
 
-/// Fields that a migration names as left out: twice those of a schema. The names of JSON members can be data.
-pub(crate) const LEFT_OUT_NAMES_MAX: usize = 2_000;
-
 /// Constraints and indexes without a feed, in one table. Each write evaluates them all.
 pub(crate) const CONSTRAINTS_MAX: usize = 200;
 

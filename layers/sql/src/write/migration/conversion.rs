@@ -1,6 +1,6 @@
 //! One row of a migration. It arrives whole, or it is skipped with a reason.
 
-use super::lossless::{Lossless, ROUNDED, is_nested, is_timestamp, takes_any};
+use super::lossless::{Lossless, ROUNDED, is_nested, is_timestamp};
 use super::rekey::Rekey;
 use crate::expr::arrays::Row;
 use crate::expr::text::DEFAULTS;
@@ -8,7 +8,7 @@ use ebla_client::v1;
 use ebla_feed::Entry;
 use ebla_kernel::limits::VALUE_BYTES_MAX;
 use ebla_pgtypes::{cast, coercion, modify};
-use ebla_schema::{Column, Datum, Misfit, Schema, Type, members, object};
+use ebla_schema::{Column, Datum, Misfit, Schema, Type, members, object, place_in, takes_any};
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -59,7 +59,7 @@ impl Conversion {
     ) -> Self {
         let (mut kept, mut times) = (Vec::new(), Vec::new());
         for (from, column) in old.iter().flat_map(|old| old.fields().iter().enumerate()) {
-            let to = super::left_out::place_in(old.as_deref(), &new, &column.name);
+            let to = place_in(old.as_deref(), &new, &column.name);
             let Some(to) = to.filter(|to| computed.iter().all(|it| it.place != *to)) else { continue };
             let protobuf = old.as_ref().filter(|old| old.message().is_some());
             let copied = protobuf

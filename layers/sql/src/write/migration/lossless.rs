@@ -4,8 +4,7 @@
 use crate::expr::text::DEFAULTS;
 use ebla_pgtypes::types::array_of;
 use ebla_pgtypes::{cast, input};
-use ebla_schema::{Datum, Fields, Schema, Type, members, object};
-use serde_json::value::RawValue;
+use ebla_schema::{Datum, Fields, Schema, Type, elements, members, object, takes_any};
 
 pub(super) const ROUNDED: &str = "the new type cannot hold the value: round it with --select";
 
@@ -15,16 +14,6 @@ pub(super) fn is_nested(kind: &Type) -> bool {
 
 pub(super) fn is_timestamp(kind: &Type) -> bool {
     matches!(kind, Type::Timestamp | Type::Timestamptz)
-}
-
-/// Whether a schema stores members that it does not declare.
-pub(super) fn takes_any(schema: &Schema) -> bool {
-    schema.is_open && schema.message().is_none()
-}
-
-/// The elements of a JSON array; none of anything else.
-pub(super) fn elements(json: &str) -> impl Iterator<Item = &str> {
-    serde_json::from_str::<Vec<&RawValue>>(json).unwrap_or_default().into_iter().map(RawValue::get)
 }
 
 /// Converts the values of one table for another one.

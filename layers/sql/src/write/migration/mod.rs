@@ -6,11 +6,10 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `conversion.rs`, `left_out.rs` | encodes a migrated row; the fields that it loses |
+//! | `conversion.rs` | encodes a migrated row |
 //! | `lossless.rs`, `rekey.rs` | its values; its key |
 
 mod conversion;
-mod left_out;
 mod lossless;
 mod rekey;
 
@@ -33,7 +32,6 @@ use ebla_kernel::range::KeyRange;
 use ebla_pgtypes::strings::quote_ident;
 use ebla_proto::definition::{definitions, to_wire};
 use ebla_schema::{Schema, Type, has_exact_types};
-use left_out::left_out;
 use rekey::Rekey;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -111,7 +109,7 @@ pub async fn start(
     }
     client.check_read(source, &KeyRange::all(), false).await?;
     control::check_worker(client, Kind::Migration).await?;
-    let left_out = left_out(client, source, &schema, LEFT_OUT_SAMPLE_ROWS).await?;
+    let left_out = ebla_schema::left_out(client, source, &schema, LEFT_OUT_SAMPLE_ROWS).await?;
     let split_keys = client
         .tablet_ranges(source, &KeyRange::all())
         .await?
@@ -225,7 +223,7 @@ pub async fn finish(
         return Err(not_the_target(&target));
     }
     let schema = Schema::of(&*client.current_table(&target).await?)?.unwrap_or_default();
-    let left_out = left_out(client, source, &schema, u64::MAX).await?;
+    let left_out = ebla_schema::left_out(client, source, &schema, u64::MAX).await?;
     control::remove(client, &feed).await?;
     Ok(Report { feed, target, left_out, notes: Vec::new() })
 }

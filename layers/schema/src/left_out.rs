@@ -1,22 +1,33 @@
 //! Names the fields that a migration leaves out, as paths such as `home.city`.
 
-use super::lossless::{elements, takes_any};
+use crate::column::{Fields, Type};
+use crate::json::{elements, members};
 use crate::limits::LEFT_OUT_NAMES_MAX;
+use crate::schema::Schema;
 use ebla_client::{Client, Error, Scan};
 use ebla_kernel::range::KeyRange;
-use ebla_schema::{Fields, Schema, Type, members};
 use futures::TryStreamExt as _;
 use std::collections::BTreeSet;
 
+/// Whether a schema stores members that it does not declare.
+#[must_use]
+pub fn takes_any(schema: &Schema) -> bool {
+    schema.is_open && schema.message().is_none()
+}
+
 /// The column of `new` that takes a field. Its JSON name counts too, unless `old` has both.
-pub(super) fn place_in(old: Option<&Schema>, new: &Schema, name: &str) -> Option<usize> {
+#[must_use]
+pub fn place_in(old: Option<&Schema>, new: &Schema, name: &str) -> Option<usize> {
     let is_free =
         |place: &usize| old.is_none_or(|old| old.fields().place(&new.fields()[*place].name).is_none());
     new.fields().place(name).or_else(|| new.place_of_member(name).filter(is_free))
 }
 
 /// The fields of `table` that `new` lacks. It looks for undeclared ones in up to so many `rows`.
-pub(super) async fn left_out(
+///
+/// # Errors
+/// If the table or its schema cannot be read.
+pub async fn left_out(
     client: &Client,
     table: &str,
     new: &Schema,
