@@ -2,8 +2,7 @@
 
 use super::{Function, Returns, TEXT, by_row};
 use crate::expr::text::unquoted;
-use ebla_schema::{Datum, Type, members};
-use serde_json::value::RawValue;
+use ebla_schema::{Datum, Type, elements, members};
 
 const JSON: Returns = |_| Ok(Type::Json);
 
@@ -22,17 +21,13 @@ fn text(text: Option<String>) -> Datum<'static> {
     text.map_or(Datum::Null, |text| Datum::Text(text.into()))
 }
 
-fn items(json: &str) -> Option<Vec<&RawValue>> {
-    serde_json::from_str(json).ok()
-}
-
 /// A negative index counts from the end. Of equal names the last one counts.
 fn member<'a>(json: &'a str, key: &Datum<'_>) -> Option<&'a str> {
     match key {
         Datum::Integer(index) => {
-            let items = items(json)?;
+            let items: Vec<_> = elements(json).collect();
             let index = if *index < 0 { index + items.len() as i64 } else { *index };
-            items.get(usize::try_from(index).ok()?).map(|item| item.get())
+            items.get(usize::try_from(index).ok()?).copied()
         }
         Datum::Text(wanted) => {
             let mut found = None;
