@@ -231,6 +231,20 @@ def test_a_statement_in_autocommit_survives_a_deadlock(ebla, db, pool, sql):
     assert victim.result().rowcount == 3
 
 
+def test_copy_keeps_its_rows_over_a_conflict_and_a_deadlock(ebla, db, pool):
+    def load(cursor):
+        with cursor.copy("COPY pot (id) FROM STDIN") as copy:
+            copy.write("3\n8\n")
+        return cursor.rowcount
+
+    db.execute("BEGIN; INSERT INTO pot VALUES (8)")
+    victim = pool.submit(load, owned(ebla.connect()).cursor())
+    wait_for_waiters(ebla, 1)
+    db.execute("INSERT INTO pot VALUES (3); ROLLBACK")
+    assert victim.result() == 2
+    assert db.execute("SELECT FROM pot WHERE id IN (3, 8)").rowcount == 2
+
+
 def test_a_serializable_statement_runs_again_if_its_key_was_taken(ebla, db, pool):
     def append(_):
         with ebla.connect() as own:

@@ -244,7 +244,8 @@ pub(crate) const CANDIDATES_SPARE: usize = 64;
 /// If those do not suffice, it reads so many times more. Each round runs the whole query.
 pub(crate) const CANDIDATES_GROWTH: usize = 16;
 
-/// Longest pause before a write runs again, because another one changed its rows.
+/// The pause before a write runs again, because another one changed its rows. It doubles each time.
+pub(crate) const RETRY_PAUSE_MIN: Duration = Duration::from_millis(4);
 pub(crate) const RETRY_PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// How long planning waits for the size of a table, which only masters know.
@@ -353,8 +354,8 @@ pub(crate) const VIEW_BUILD_PATIENCE: Duration = Duration::from_secs(10);
 /// A write that has taken so long may have waited for `ALTER TABLE`, so it asks a leader for the schema.
 pub(crate) const SCHEMA_RECHECK_AFTER: Duration = Duration::from_millis(10);
 
-/// Runs of a definition outside of `BEGIN`, if concurrent ones make its commit fail.
-pub(crate) const DEFINITION_TRIES: usize = 5;
+/// Further runs of a query or a definition that concurrent definitions make fail.
+pub(crate) const DEFINITION_RETRIES: usize = 5;
 
 /// `LISTEN` and `NOTIFY` statements of one transaction. They wait in memory for its commit.
 pub(crate) const NOTIFICATIONS_MAX: usize = 10_000;

@@ -2,9 +2,8 @@
 
 use super::Session;
 use super::prepared::Prepared;
-use crate::error::{Cause, Result, changed};
+use crate::error::{Cause, Failure, Result, changed};
 use crate::expr::parameters::Parameters;
-use crate::limits::DEFINITION_TRIES;
 use crate::parse::copy::{CopyOptions, scan};
 use crate::parse::definitions::Ddl;
 use crate::parse::{Command, Statement, table_name};
@@ -12,7 +11,6 @@ use crate::run::answer::Answer;
 use crate::run::transaction::changes::Changes;
 use crate::run::transaction::locks::Locker;
 use crate::run::{Relation, Run};
-use crate::write::commit::Scope;
 use crate::write::copy::CopyInput;
 use crate::write::{Write, definitions, truncate};
 use datafusion::common::TableReference;
@@ -63,14 +61,10 @@ impl Session {
     /// # Errors
     /// Those of its input, or as for `INSERT`.
     pub async fn copy_from(&mut self, prepared: &Prepared, input: CopyInput) -> Result<Answer, Error> {
-        self.input = Some(input);
+        self.current.input = Some(input);
         let answer = self.execute(prepared, &[]).await;
-        self.input = None;
+        self.current.input = None;
         answer
-    }
-
-    pub(super) fn scope(&self) -> Scope {
-        if self.state.transaction.is_some() { Scope::Transaction } else { Scope::LockingStatement }
     }
 
     pub(super) async fn copy(
@@ -79,81 +73,60 @@ impl Session {
         columns: &[String],
         locker: &Locker,
     ) -> Result<Answer> {
-        let mut run = Run { locker: Some(locker.clone()), ..self.begin() };
+        let mut run = self.begin_with(locker);
         let write = Write::of_copy(&mut run, table, columns).await?;
         self.copy_rows(run, &write, locker).await.map_err(|failure| write.table().naming_key(failure))
     }
 
-    /// As any write outside of `BEGIN`, it tries without locks first.
+    /// Its data arrives only once, so it keeps the rows for the next attempt. Those of a draft are lost with it.
     async fn copy_rows(&mut self, mut run: Run, write: &Write, locker: &Locker) -> Result<Answer> {
-        let scope = self.scope();
-        let input =
-            self.input.take().filter(|input| input.columns == write.inserted()).ok_or_else(changed)?;
-        if scope != Scope::Transaction && write.is_partial(&run) {
-            return write.copy_in_parts(&mut run, input, &mut self.progress).await;
-        }
-        let rows = write.read_all(&mut run, input).await?;
-        if scope != Scope::Transaction && !run.drafts && !write.needs_locks() {
-            let copied = write.copy(&mut run, &rows, false).await?;
-            match self.keep(self.begin(), copied, locker, Scope::OptimisticStatement).await {
-                Err(failure) if matches!(failure.cause, Cause::NeedsLocks | Cause::Conflict) => {}
-                ended => return ended,
+        let (current, table) =
+            (&mut self.current, (write.table().record().id, write.table().schema_version()));
+        let rows = match (current.input.take(), current.copied.take()) {
+            (Some(input), _) if input.columns == write.inserted() => {
+                if self.state.transaction.is_none() && write.is_partial(&run) {
+                    return write.copy_in_parts(&mut run, input, &mut current.progress).await;
+                }
+                write.read_all(&mut run, input).await?
             }
-        }
-        let copied = write.copy(&mut run, &rows, true).await?;
-        self.keep(run, copied, locker, scope).await
+            (_, Some((rows, encoded_for))) if encoded_for == table => rows,
+            _ => return Err(changed()),
+        };
+        current.attempt.locks |= run.drafts || write.needs_locks();
+        let written = write.copy(&mut run, &rows, current.attempt.locks).await;
+        current.copied = (!run.drafts).then_some((rows, table));
+        self.keep(run, written?, locker).await
     }
 
     pub(super) async fn truncate(&mut self, statement: &ast::Truncate, locker: &Locker) -> Result<Answer> {
-        let mut run = Run { locker: Some(locker.clone()), ..self.begin() };
+        let mut run = self.begin_with(locker);
         let changes = truncate::changes(&mut run, statement, locker).await?;
-        self.keep(run, (changes, Answer::done("TRUNCATE TABLE")), locker, self.scope()).await
+        self.keep(run, (changes, Answer::done("TRUNCATE TABLE")), locker).await
     }
 
-    /// Outside of `BEGIN`, a definition runs again if another one has come first.
     pub(super) async fn define(&mut self, ddl: &Ddl, locker: &Locker) -> Result<Answer> {
-        let mut tries = 1..DEFINITION_TRIES;
-        loop {
-            let mut run = Run {
-                locker: Some(locker.clone()),
-                drafts: self.state.transaction.is_some() || self.state.temporary.draft.has_temporary(),
-                ..self.begin()
-            };
-            let answer = match run_definition(&mut run, ddl).await {
-                Err(failure)
-                    if failure.is(Cause::Conflict)
-                        && self.state.transaction.is_none()
-                        && tries.next().is_some() =>
-                {
-                    continue;
-                }
-                answer => answer?,
-            };
-            match self.keep(run, (Changes::default(), answer), locker, self.scope()).await {
-                Err(failure)
-                    if (failure.is(Cause::Conflict) || failure.error.reason() == Reason::TableExists)
-                        && !self.progress.may_have_defined
-                        && tries.next().is_some() => {}
-                ended => return ended,
+        let drafts = self.state.transaction.is_some() || self.state.temporary.draft.has_temporary();
+        let mut run = Run { drafts, ..self.begin_with(locker) };
+        if !matches!(ddl, Ddl::SetConstraints { .. }) {
+            run.check_writable()?;
+            if run.drafts {
+                definitions::require_finalized(&run).await?;
             }
         }
-    }
-}
-
-async fn run_definition(run: &mut Run, ddl: &Ddl) -> Result<Answer> {
-    if !matches!(ddl, Ddl::SetConstraints { .. }) {
-        run.check_writable()?;
-        if run.drafts {
-            definitions::require_finalized(run).await?;
+        // Deferred checks name tables and constraints, which these may change.
+        if matches!(ddl, Ddl::Alter { .. } | Ddl::AlterEnum { .. } | Ddl::Drop { .. }) {
+            run.check_deferred(&[]).await?;
         }
+        // Any other definition stores its text, so it can have no parameters.
+        if !matches!(ddl, Ddl::CreateAs(_)) {
+            run.parameters = Parameters { clauses: run.parameters.clauses.clone(), ..Parameters::default() };
+        }
+        let answer = definitions::run_ddl(&mut run, ddl.clone()).await?;
+        let kept = self.keep(run, (Changes::default(), answer), locker).await;
+        kept.map_err(|failure| match failure.error.reason() {
+            // The name was free a moment ago.
+            Reason::TableExists => Failure { cause: Cause::Conflict, ..failure },
+            _ => failure,
+        })
     }
-    // Deferred checks name tables and constraints, which these may change.
-    if matches!(ddl, Ddl::Alter { .. } | Ddl::AlterEnum { .. } | Ddl::Drop { .. }) {
-        run.check_deferred(&[]).await?;
-    }
-    // Any other definition stores its text, so it can have no parameters.
-    if !matches!(ddl, Ddl::CreateAs(_)) {
-        run.parameters = Parameters { clauses: run.parameters.clauses.clone(), ..Parameters::default() };
-    }
-    definitions::run_ddl(run, ddl.clone()).await
 }

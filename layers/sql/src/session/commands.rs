@@ -96,7 +96,7 @@ impl Session {
             };
             row.iter().zip(&columns).map(text).collect()
         };
-        Ok(self.terms(true).start(|_| work.boxed()).end().await?)
+        Ok(self.govern(work.boxed()).await?)
     }
 
     /// It takes no snapshot, so the next statement sees what the last holder wrote.

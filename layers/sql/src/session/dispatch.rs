@@ -3,22 +3,19 @@
 //! One that accesses no data runs in the caller's task, as those of the fast path do. Any other runs under the governor,
 //! in a copy of its session. All of them pass [`Session::dispatch`], except a lookup by key.
 
-use super::Session;
 use super::prepared::Prepared;
 use super::transaction::{Block, in_transaction, no_transaction};
-use crate::catalog::settings::{FOREVER, PARTIAL};
-use crate::error::{Cause, Result, panicked, unsupported};
+use super::{Execution, Session};
+use crate::catalog::settings::FOREVER;
+use crate::error::{Result, panicked, unsupported};
 use crate::expr::parameters::Parameters;
-use crate::governor::scratch;
 use crate::parse::{Command, Control, Setting, Statement};
 use crate::run::answer::Answer;
 use crate::run::caller::Status;
 use crate::run::statement::{Idle, Terms};
-use crate::run::transaction::changes::Progress;
 use crate::run::transaction::locks::Locker;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::{Mutex, Notify, oneshot};
@@ -67,22 +64,9 @@ impl Session {
             (open.changes, open.has_failed) = (Arc::default(), true);
         }
         Self {
-            state,
-            cancel: self.canceller(),
-            page: self.page.take(),
-            input: self.input.take(),
-            ago_ms: self.ago_ms,
-            parameters,
-            table_parameter: self.table_parameter.take(),
+            current: Execution { parameters, ..std::mem::take(&mut self.current) },
             confinement: self.confinement.clone(),
-            engine: Arc::clone(&self.engine),
-            client: self.client.clone(),
-            reported: None,
-            progress: Progress::default(),
-            lock_expiry: None,
-            fast_path: None,
-            reports_timestamp: self.reports_timestamp,
-            recent_keys: HashMap::new(),
+            ..Self::with_state(Arc::clone(&self.engine), self.client.clone(), state, self.canceller())
         }
     }
 
@@ -102,7 +86,7 @@ impl Session {
                 (Arc::clone(&fork).lock_owned().await, oneshot::channel());
             let mut running = terms.start(|idle| {
                 Box::pin(async move {
-                    let answer = session.run_with_locks(&copy, idle.clone()).await?;
+                    let answer = session.run_attempts(&copy, idle.clone()).await?;
                     drop((session, copy));
                     answer.deliver(sender, idle).await
                 })
@@ -125,54 +109,27 @@ impl Session {
             if ended.is_err() && command.is_commit() {
                 self.state.end(false);
             }
-            ended.map_err(|failure| fork.progress.explain(failure.at(start.line, start.column)))
+            ended.map_err(|failure| fork.current.progress.explain(failure.at(start.line, start.column)))
         })
     }
 
-    fn locker(&self, idle: Idle) -> Locker {
+    pub(super) fn locker(&self, idle: Idle) -> Locker {
         let (open, clock) = (self.state.transaction.as_ref(), self.state.caller.clock.clone());
         let (locks, statement) = (self.locks().unwrap_or_default(), open.map_or(1, |open| open.statements));
         let memory = open.map(|open| open.memory.clone()).unwrap_or_default();
         Locker { owner: self.state.caller.backend.owner.clone(), locks, memory, statement, idle, clock }
     }
 
-    /// Outside of `BEGIN`, the locks end with the statement, and the victim of a deadlock runs again.
-    pub(super) async fn run_with_locks(&mut self, prepared: &Prepared, idle: Idle) -> Result<Answer> {
-        let locker = self.locker(idle);
-        let retries = self.state.transaction.is_none() && !self.state.settings().is_on(PARTIAL);
-        if self.state.changes().draft.has_temporary() || !self.state.settings().searches_public() {
-            self.begin().check_names(prepared.statement.command()).boxed().await?;
-        }
-        loop {
-            let answer = self.dispatch(prepared, &locker).await;
-            if self.state.transaction.is_none() {
-                locker.locks.release_after(0).await;
-            }
-            match answer {
-                Err(failure)
-                    if retries
-                        && failure.is(Cause::Deadlock)
-                        && !self.state.caller.backend.has_advisory_locks().await =>
-                {
-                    scratch::remove_constants(usize::MAX)
-                }
-                // The transaction may go on after `ROLLBACK TO`.
-                Err(_) if self.savepoint_count() > 0 => {
-                    return self.begin().ensure_snapshot().await.and(answer);
-                }
-                answer => return answer,
-            }
-        }
-    }
-
-    fn dispatch<'a>(
+    /// Runs one attempt.
+    pub(super) fn dispatch<'a>(
         &'a mut self,
         prepared: &'a Prepared,
         locker: &'a Locker,
     ) -> BoxFuture<'a, Result<Answer>> {
         match prepared.statement.command() {
-            Command::Query(query) => self.select(prepared, query, locker).boxed(),
-            Command::Declare(_, query) => self.try_select(prepared, query, locker, false).boxed(),
+            Command::Query(query) | Command::Declare(_, query) => {
+                self.select(prepared, query, locker).boxed()
+            }
             Command::Explain { query, analyzes } => self.explain(query, *analyzes, locker).boxed(),
             Command::Write(write) => self.write(prepared, write, locker).boxed(),
             Command::Compound(compound) => self.write_parts(prepared, compound, locker).boxed(),

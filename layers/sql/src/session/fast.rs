@@ -25,13 +25,13 @@ use tokio::time::timeout;
 impl Session {
     fn allows_fast_path(&self) -> bool {
         let settings = self.state.settings();
-        let reads_present = settings.at() == 0 && self.ago_ms == 0 && !settings.is_on(BOUNDED);
+        let reads_present = settings.at() == 0 && self.current.ago_ms == 0 && !settings.is_on(BOUNDED);
         settings.is_on(FAST_PATH)
             && self.state.changes().draft.is_empty()
             && self.confinement.is_none()
-            && self.table_parameter.is_none()
+            && self.current.table_parameter.is_none()
             && reads_present
-            && self.page.is_none()
+            && self.current.page.is_none()
             && settings.searches_public()
     }
 
@@ -43,7 +43,7 @@ impl Session {
         if self.client.known_table(&name).is_none() && self.engine.tables.has(&name) {
             timeout(SCHEMA_PROBE_TIMEOUT, self.client.cached_table(&name)).boxed().await.ok()?.ok()?;
         }
-        Some(FastPath::new(self.engine.tables.get(&self.client, &name)?, self.reports_timestamp))
+        Some(FastPath::new(self.engine.tables.get(&self.client, &name)?, self.current.reports_timestamp))
     }
 
     /// Describes a statement from its cached table. None after any error.
@@ -100,30 +100,30 @@ impl Session {
         {
             return Ok(Some(answer));
         }
-        self.fast_path = Some(Arc::clone(&path));
+        self.current.fast_path = Some(Arc::clone(&path));
         match self.run_inline(prepared, values).await {
             Err(failure) if path.is_inconclusive(&failure) => {
                 if let Some(open) = &self.state.transaction {
                     open.locks.release_after(open.statements - 1).boxed().await;
                 }
+                self.state.caller.backend.rewind().boxed().await;
                 Ok(None)
             }
             answer => answer.inspect(|_| self.remember_key(&path)).map(Some),
         }
     }
 
-    /// The error of a statement that may have written is 40003, which is conclusive.
+    /// The error of a statement that may have written says so, and is conclusive.
     fn run_inline<'a>(
         &'a mut self,
         prepared: &'a Prepared,
         values: &[Option<String>],
     ) -> BoxFuture<'a, Result<Answer>> {
-        self.parameters = prepared.with_values(values);
+        self.current.parameters = prepared.with_values(values);
         Box::pin(async move {
-            let answer =
-                self.terms(true).inline(self.run_with_locks(prepared, Idle::new(false)).boxed()).await;
-            (self.fast_path, self.parameters) = Default::default();
-            let progress = std::mem::take(&mut self.progress);
+            let answer = self.terms(true).inline(self.run_attempts(prepared, Idle::new(false)).boxed()).await;
+            (self.current.fast_path, self.current.parameters) = Default::default();
+            let progress = std::mem::take(&mut self.current.progress);
             answer.map(Answer::detached).map_err(|failure| progress.explain(failure))
         })
     }
@@ -135,7 +135,7 @@ impl Session {
         types: &[Type],
         values: &[Option<String>],
     ) -> Result<Option<Answer>> {
-        if self.reports_timestamp || self.state.snapshot().is_some() {
+        if self.current.reports_timestamp || self.state.snapshot().is_some() {
             return Ok(None);
         }
         let context = &Context { style: self.state.settings().style().clone(), ..Context::default() };

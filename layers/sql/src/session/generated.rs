@@ -35,7 +35,7 @@ impl Session {
         table: Option<(Vec<Column>, Vec<Row>)>,
     ) -> BoxFuture<'a, Result<Answer, Error>> {
         Box::pin(async move {
-            self.table_parameter = table.map(|(columns, rows)| {
+            self.current.table_parameter = table.map(|(columns, rows)| {
                 Arc::new(Table {
                     rows_estimate: Some(rows.len()),
                     ..Table::computed(TABLE_PARAMETER.to_owned(), columns, Content::Listed(rows))
@@ -77,11 +77,11 @@ impl Session {
             );
         }
         for (name, value) in types.iter().zip(values.iter()) {
-            self.parameters.hints.push(hint(name, value.as_deref())?);
+            self.current.parameters.hints.push(hint(name, value.as_deref())?);
         }
         let given = values.clone();
         let prepared = self.prepare_for(statement.clone(), values).await;
-        self.parameters.hints.clear();
+        self.current.parameters.hints.clear();
         let checked = match prepared {
             Ok(prepared) => self.bind(&prepared, values).await.map(|()| prepared),
             Err(error) => Err(error),

@@ -3,9 +3,10 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `dispatch.rs` | where each kind of statement runs, and what it does |
+//! | `retry.rs` | the loop over the attempts of a statement |
 //! | `implicit.rs` | the transaction of a message or pipeline |
 //! | `fast.rs` | tries them on the fast path first |
-//! | `queries.rs`, `writes.rs` | queries; writes, with their retries |
+//! | `queries.rs`, `writes.rs` | one attempt of a query; of a write |
 //! | `bulk.rs` | `COPY FROM`, `TRUNCATE` and definitions |
 //! | `connection.rs` | notifications and `pg_stat_activity` |
 //! | `generated.rs` | statements that a gateway generates |
@@ -22,6 +23,7 @@ mod generated;
 mod implicit;
 pub(crate) mod prepared;
 mod queries;
+mod retry;
 mod settings;
 mod transaction;
 mod writes;
@@ -46,8 +48,8 @@ use crate::run::pages::Page;
 use crate::run::read::{Confinement, Reading};
 use crate::run::statement::Terms;
 use crate::run::transaction::changes::Progress;
-use crate::run::transaction::locks::Locks;
-use crate::write::copy::CopyInput;
+use crate::run::transaction::locks::{Locker, Locks};
+use crate::write::copy::{Copied, CopyInput};
 use bytes::Bytes;
 use datafusion::common::runtime::SpawnedTask;
 use ebla_client::{Client, Error, v1};
@@ -57,6 +59,7 @@ use ebla_schema::Type;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
 use prepared::Prepared;
+use retry::Attempt;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,48 +74,40 @@ pub struct Session {
     /// The settings that the caller was last told.
     reported: Option<Settings>,
     cancel: Arc<Notify>,
-    /// What the current statement has written.
-    progress: Progress,
-    page: Option<Page>,
-    /// That of the current statement, if it is `COPY FROM`.
-    input: Option<CopyInput>,
-    ago_ms: u64,
-    /// Those of the current statement.
-    parameters: Parameters,
-    table_parameter: Option<Arc<Table>>,
+    current: Execution,
     confinement: Option<Confinement>,
     /// Releases the row locks unless another statement comes in time.
     lock_expiry: Option<SpawnedTask<()>>,
-    /// While the current statement is on it.
-    fast_path: Option<Arc<FastPath>>,
-    reports_timestamp: bool,
     /// A key that it has used in each table. The leader of that key confirms a cached schema.
     recent_keys: HashMap<String, Bytes>,
+}
+
+/// What lasts for one statement, over all its attempts.
+#[derive(Default)]
+struct Execution {
+    parameters: Parameters,
+    table_parameter: Option<Arc<Table>>,
+    page: Option<Page>,
+    ago_ms: u64,
+    reports_timestamp: bool,
+    /// The data of `COPY FROM`. Then its rows, with the id and the schema version of their table.
+    input: Option<CopyInput>,
+    copied: Option<(Copied, (u32, u64))>,
+    fast_path: Option<Arc<FastPath>>,
+    attempt: Attempt,
+    progress: Progress,
 }
 
 impl Session {
     /// A session with the rights of `client`.
     #[must_use]
     pub fn new(engine: Arc<Engine>, client: Client) -> Self {
-        let (state, cancel, progress) = Default::default();
-        Self {
-            engine,
-            client: client.outwaiting_commits(),
-            state,
-            cancel,
-            progress,
-            reported: None,
-            page: None,
-            input: None,
-            ago_ms: 0,
-            parameters: Parameters::default(),
-            table_parameter: None,
-            confinement: None,
-            lock_expiry: None,
-            fast_path: None,
-            reports_timestamp: false,
-            recent_keys: HashMap::new(),
-        }
+        Self::with_state(engine, client.outwaiting_commits(), State::default(), Arc::default())
+    }
+
+    fn with_state(engine: Arc<Engine>, client: Client, state: State, cancel: Arc<Notify>) -> Self {
+        let (reported, current, confinement, lock_expiry, recent_keys) = Default::default();
+        Self { engine, client, state, reported, cancel, current, confinement, lock_expiry, recent_keys }
     }
 
     /// Runs the one statement of a request. A query fails if `token_end` comes before its first rows.
@@ -132,8 +127,9 @@ impl Session {
         if let Some(kind) = statement.command.needs_connection() {
             return Err(unsupported(format!("{kind} outside of the Postgres port")).into());
         }
-        (self.page, self.ago_ms, self.reports_timestamp) = (Page::of(&request)?, request.ago_ms, true);
-        let at = self.page.as_ref().map(|page| page.ts).filter(|ts| *ts > 0).unwrap_or(request.at_ts);
+        let (page, ago_ms) = (Page::of(&request)?, request.ago_ms);
+        let at = page.as_ref().map(|page| page.ts).filter(|ts| *ts > 0).unwrap_or(request.at_ts);
+        self.current = Execution { page, ago_ms, reports_timestamp: true, ..Execution::default() };
         for (name, value) in [
             (AT, at),
             (TIMEOUT, request.timeout_ms.min(i32::MAX as u64)),
@@ -272,11 +268,7 @@ impl Session {
             return parse(sql);
         }
         let sql = sql.to_owned();
-        Ok(self
-            .terms(true)
-            .start(|_| async move { parse(&sql).map_err(Failure::from) }.boxed())
-            .end()
-            .await?)
+        Ok(self.govern(async move { parse(&sql).map_err(Failure::from) }.boxed()).await?)
     }
 
     /// Finds the types of a statement's columns, and of the parameters that `types` leaves open.
@@ -297,12 +289,7 @@ impl Session {
                 return Ok(prepared);
             }
             let work = Prepared::new(Run { caller, ..self.begin() }, statement, types).boxed();
-            Ok(self
-                .terms(true)
-                .start(|_| work)
-                .end()
-                .await
-                .map_err(|failure| failure.at(start.line, start.column))?)
+            Ok(self.govern(work).await.map_err(|failure| failure.at(start.line, start.column))?)
         })
     }
 
@@ -317,7 +304,7 @@ impl Session {
         }
         let (parameters, caller) = (prepared.with_values(values), Some(self.state.caller.describing()));
         let work = Run { parameters, caller, ..self.begin() }.check_parameters().boxed();
-        Ok(self.terms(true).start(|_| work).end().await?)
+        Ok(self.govern(work).await?)
     }
 
     /// Runs a statement. The `values` of its parameters are text.
@@ -333,7 +320,7 @@ impl Session {
             );
             return Err(bad_query("42P02", hint).into());
         }
-        (self.lock_expiry, self.fast_path) = (None, None);
+        (self.lock_expiry, self.current.fast_path) = (None, None);
         let locks = self.locks();
         let answer = self.schedule(prepared, values).await;
         self.settle(locks).await;
@@ -346,8 +333,17 @@ impl Session {
         Terms { engine: Arc::clone(&self.engine), timeout, spent: Duration::ZERO, cancelled, skips_queue }
     }
 
+    /// Runs the work that precedes a statement under the governor.
+    async fn govern<T: Send + 'static>(&self, work: BoxFuture<'static, Result<T>>) -> Result<T> {
+        self.terms(true).start(|_| work).end().await
+    }
+
     fn begin(&self) -> Run {
-        self.begin_on(self.fast_path.as_ref())
+        self.begin_on(self.current.fast_path.as_ref())
+    }
+
+    fn begin_with(&self, locker: &Locker) -> Run {
+        Run { locker: Some(locker.clone()), ..self.begin() }
     }
 
     fn begin_on(&self, fast_path: Option<&Arc<FastPath>>) -> Run {
@@ -364,14 +360,14 @@ impl Session {
             uncommitted,
             fast_path: fast_path.cloned(),
             summary,
-            table_parameter: self.table_parameter.clone(),
+            table_parameter: self.current.table_parameter.clone(),
             confinement: self.confinement.clone(),
             ..Reading::new(self.client.clone(), &self.engine.feeds, settings)
         };
         Run {
-            ago_ms: self.ago_ms,
+            ago_ms: self.current.ago_ms,
             caller: Some(self.state.caller.clone()),
-            parameters: self.parameters.clone(),
+            parameters: self.current.parameters.clone(),
             snapshot: self.state.snapshot().cloned(),
             ..Run::of(&self.engine, Arc::new(reading))
         }

@@ -3,9 +3,8 @@
 use super::Session;
 use super::prepared::{Prepared, plan_column};
 use crate::bind::{Planned, Purpose};
-use crate::error::{Cause, Result};
+use crate::error::Result;
 use crate::expr::trees::runs_effects;
-use crate::limits::DEFINITION_TRIES;
 use crate::parse::Command;
 use crate::run::Run;
 use crate::run::answer::Answer;
@@ -19,41 +18,20 @@ use std::sync::Arc;
 
 impl Session {
     /// A query that chooses its own timestamp starts again if a table is rewritten before its first row.
-    pub(super) async fn select(
-        &mut self,
-        prepared: &Prepared,
-        query: &Query,
-        locker: &Locker,
-    ) -> Result<Answer> {
-        let has_time = self.state.snapshot().is_some()
-            || self.state.settings().at().max(self.ago_ms) > 0
-            || self.page.is_some();
-        let mut retries = if has_time || self.fast_path.is_some() { 0 } else { DEFINITION_TRIES };
-        loop {
-            match self.try_select(prepared, query, locker, retries > 0).await {
-                Err(failure)
-                    if retries > 0 && (failure.is(Cause::Conflict) || failure.is(Cause::SnapshotTooOld)) =>
-                {
-                    retries -= 1
-                }
-                answer => return answer,
-            }
-        }
+    pub(super) fn may_restart(&self, command: &Command) -> bool {
+        let has_time =
+            self.state.snapshot().is_some() || self.state.settings().at().max(self.current.ago_ms) > 0;
+        command.query().is_some() && !has_time && self.current.page.is_none()
     }
 
-    pub(super) async fn try_select(
-        &mut self,
-        prepared: &Prepared,
-        query: &Query,
-        locker: &Locker,
-        may_retry: bool,
-    ) -> Result<Answer> {
-        let mut run = Run { locker: Some(locker.clone()), ..self.begin() };
+    pub(super) async fn select(&self, prepared: &Prepared, query: &Query, locker: &Locker) -> Result<Answer> {
+        let command = prepared.statement.command();
+        let mut run = self.begin_with(locker);
         let planned = run.plan(query, Purpose::Result).await?;
         run.ensure_snapshot().await?;
-        let answer = match self.page.take() {
+        let answer = match self.current.page.clone() {
             Some(page) => return page.read(&run, planned).await,
-            None if let Some(path) = &self.fast_path => {
+            None if let Some(path) = &self.current.fast_path => {
                 let rows = run.collect(planned.plan).await?;
                 path.confirm(&self.client).await?;
                 Answer::of("SELECT", planned.columns, rows)
@@ -61,13 +39,12 @@ impl Session {
             // Constants need no optimizer.
             None if let Some(rows) = planned.constant_rows() => Answer::of("SELECT", planned.columns, rows),
             None if planned.volatility == Volatility::Volatile && runs_effects(&planned.plan) => {
-                return prepared.check_columns(
-                    Box::pin(with_effects(run, planned, prepared.statement.command())).await?,
-                );
+                return prepared.check_columns(Box::pin(with_effects(run, planned, command)).await?);
             }
             None => {
                 let mut batches = run.stream(planned.plan).await?;
-                if may_retry && planned.volatility != Volatility::Volatile && run.tables().next().is_some() {
+                let is_repeatable = planned.volatility != Volatility::Volatile && self.may_restart(command);
+                if is_repeatable && run.tables().next().is_some() {
                     let (schema, mut rest) = (batches.schema(), batches.fuse());
                     let first = stream::iter(rest.try_next().await?.map(Ok));
                     batches = Box::pin(RecordBatchStreamAdapter::new(schema, first.chain(rest)));

@@ -30,6 +30,23 @@ use ebla_kernel::key::successor;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
+/// These errors may come from an old schema, or from a row that is not needed.
+const INCONCLUSIVE: &[Reason] = &[
+    Reason::BadQuery,
+    Reason::BadRequest,
+    Reason::BatchSpansTablets,
+    Reason::ConstraintViolated,
+    Reason::Corrupt,
+    Reason::Internal,
+    Reason::NotFinalized,
+    Reason::PermissionDenied,
+    Reason::QueryFailed,
+    Reason::SchemaMismatch,
+    Reason::SqlUnsupported,
+    Reason::TableNotFound,
+    Reason::WrongShape,
+];
+
 /// Leaves the fast path.
 pub(crate) fn gives_up() -> Failure {
     retry(Cause::NeedsPlanner)
@@ -81,17 +98,13 @@ impl FastPath {
         self.is_confirmed.store(true, Relaxed);
     }
 
-    /// Whether the usual way might not have this error: it may come from an old schema, or from a row that is not needed.
+    /// Whether the usual way might not have this error.
     pub(crate) fn is_inconclusive(&self, failure: &Failure) -> bool {
-        match (failure.cause, failure.error.reason()) {
-            (Cause::OutcomeUnknown, _) => false,
-            (Cause::UniqueViolation, _) => self.unconfirmed_version().is_some(),
-            (Cause::NeedsPlanner | Cause::OutOfMemory, _)
-            | (_, Reason::BadQuery | Reason::BadRequest | Reason::QueryFailed | Reason::SqlUnsupported)
-            | (_, Reason::SchemaMismatch | Reason::ConstraintViolated | Reason::WrongShape)
-            | (_, Reason::TableNotFound | Reason::PermissionDenied | Reason::BatchSpansTablets)
-            | (_, Reason::NotFinalized | Reason::Internal | Reason::Corrupt) => true,
-            _ => false,
+        match failure.cause {
+            Cause::NeedsPlanner | Cause::OutOfMemory => true,
+            Cause::OutcomeUnknown => false,
+            Cause::UniqueViolation => self.unconfirmed_version().is_some(),
+            _ => INCONCLUSIVE.contains(&failure.error.reason()),
         }
     }
 
