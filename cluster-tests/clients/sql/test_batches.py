@@ -100,6 +100,15 @@ def test_a_cursor_lasts_for_its_message(db):
         db.execute("FETCH c")
 
 
+def test_the_last_statement_of_a_message_is_in_its_block(db, other):
+    for sql in "LOCK room", "LOCK room IN ACCESS SHARE MODE", f"DECLARE c CURSOR FOR {READ}":
+        for first in "SELECT 1", "SET a.b = 1", "COMMIT":
+            message(db, first, sql)
+            other.execute(f"{LOCK} NOWAIT")
+        with pytest.raises(errors.NoActiveSqlTransaction):
+            db.execute(sql)
+
+
 def test_an_unsupported_statement_fails_in_its_turn(db, send):
     forms = "SHOW TABLES", "DELETE FROM room LIMIT 1", "INSERT OR IGNORE INTO room VALUES (2)"
     for beds, sql in enumerate(forms, 1):

@@ -5,14 +5,14 @@ mod commands;
 use crate::binary::{Room, text_of};
 use crate::limits::{BUFFER_BYTES, MESSAGE_BYTES_MAX, NAMED_MAX, TREE_BYTES_PER_BYTE};
 use crate::results::{Formats, describe_rows, send_rows};
-use crate::wire::{Body, Wire, malformed, put_text, refusal, utf8};
+use crate::wire::{Body, FATAL, Wire, malformed, put_text, refusal, utf8};
 use bytes::{BufMut as _, Bytes};
 use ebla_client::Error;
 use ebla_gateway::{Reservation, StopSignal};
 use ebla_pgtypes::enums::element_oid;
 use ebla_pgtypes::types::{oid_of, type_of_oid};
 use ebla_schema::Column;
-use ebla_sql::{Answer, Command, Cursor, Prepared, Session, Status, blocking_if, sqlstate};
+use ebla_sql::{Answer, Command, Cursor, Prepared, Session, Status, blocking_if};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -219,6 +219,9 @@ impl Connection<'_> {
             self.wire.send(b'I', |_| {});
         }
         for (statement, left) in statements.iter().cloned().zip((0..statements.len()).rev()) {
+            // These need a transaction block, and a message of several statements is one.
+            let needs_block = matches!(statement.command(), Command::Lock { .. } | Command::Declare(..));
+            let is_last = left == 0 && (statements.len() == 1 || !needs_block);
             let call = Call {
                 prepared: &Prepared::direct(statement)?,
                 values: &[],
@@ -227,7 +230,7 @@ impl Connection<'_> {
                 columns: None,
                 rows_max: 0,
             };
-            self.respond(call, left == 0).await.map_err(|error| placed(error, sql))?;
+            self.respond(call, is_last).await.map_err(|error| placed(error, sql))?;
         }
         Ok(())
     }
@@ -268,7 +271,7 @@ impl Connection<'_> {
 
     /// Reports an error, or returns it if the connection is lost.
     async fn fail(&mut self, error: Error) -> Result<(), Error> {
-        if sqlstate(&error) == "08006" {
+        if error.fact(FATAL).is_some() {
             return Err(error);
         }
         self.wire.report("ERROR", &with_committed(error, self.committed));

@@ -8,6 +8,9 @@ use ebla_sql::{CONSTRAINT, SQLSTATE, sqlstate};
 use std::io;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
+/// The fact of an error after which the connection cannot go on.
+pub(crate) const FATAL: &str = "fatal";
+
 pub(crate) fn refusal(state: &str, message: impl Into<String>) -> Error {
     Error::new(Reason::BadRequest, message).with_fact(SQLSTATE, state)
 }
@@ -17,7 +20,7 @@ pub(crate) fn malformed() -> Error {
 }
 
 pub(crate) fn lost(error: io::Error) -> Error {
-    refusal("08006", error.to_string())
+    refusal("08006", error.to_string()).with_fact(FATAL, true)
 }
 
 pub(crate) fn invalid_binary() -> Error {

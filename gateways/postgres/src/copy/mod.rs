@@ -15,7 +15,7 @@ pub(crate) use writer::Writer;
 
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::results::send_warnings;
-use crate::wire::{Body, Wire, malformed, refusal};
+use crate::wire::{Body, FATAL, Wire, malformed, refusal};
 use bytes::BufMut as _;
 use ebla_client::Error;
 use ebla_schema::Column;
@@ -91,7 +91,7 @@ pub(crate) async fn receive(
         session.copy_from(prepared, CopyInput { columns, chunks })
     );
     // The next message cannot be found after such an error.
-    forwarded.map_err(|error| error.with_fact(SQLSTATE, "08006")).and(answer)
+    forwarded.map_err(|error| error.with_fact(SQLSTATE, "08006").with_fact(FATAL, true)).and(answer)
 }
 
 /// Hands rows to the statement until the data or the statement ends. An error in the data is its last row.
