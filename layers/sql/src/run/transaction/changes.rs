@@ -3,7 +3,7 @@
 use super::deferred::Deferred;
 use super::draft::Draft;
 use super::receipt::Receipt;
-use crate::error::{Cause, Failure, Result, SQLSTATE, changed, failure};
+use crate::error::{Failure, Result, SQLSTATE, changed, failure};
 use crate::limits::{CHANGE_BYTES, FLUSH_BYTES, RETRY_PAUSE_MAX, WRITTEN_ROW_BYTES};
 use bytes::Bytes;
 use ebla_client::{Action, Batch, Cause, Client, Condition, Error, Hlc, Outcome, Reason, v1};
