@@ -53,5 +53,6 @@ fn owner(tokens: &[TokenWithSpan]) -> Option<&TokenWithSpan> {
         head = &head[..open_parenthesis(&head[..close])?];
         is_within_call = ends_with(head, "filter|group");
     }
-    head.last()
+    // sqlparser takes a string for a name too, but gives it no location.
+    head.last().filter(|name| matches!(name.token, Token::Word(_)))
 }

@@ -72,6 +72,7 @@ use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer, Word};
+use definitions::Ddl;
 use ebla_client::Error;
 use ebla_pgtypes::limits::NAME_BYTES_MAX;
 use ebla_pgtypes::objects::names::truncated;
@@ -168,6 +169,12 @@ fn parse_command(tokens: &[TokenWithSpan], clauses: &mut Clauses) -> Result<Comm
         .with_tokens_with_locations(clauses.extract(&spellings::respell(tokens)?)?);
     let command = commands::parse(&mut parser, &grammar)?;
     parser.expect_token(&Token::EOF)?;
+    // A view of either kind stores its printed tree, which lacks the clause.
+    if clauses.has_exclusion()
+        && matches!(&command, Command::Define(it) if matches!(it.ddl, Ddl::CreateView(_)))
+    {
+        return Ok(Command::Unsupported("a view whose text does not read back the same".into()));
+    }
     Ok(command)
 }
 

@@ -2,7 +2,6 @@
 
 use super::classify::classify;
 use super::commands::{eat, enclosed, expect, expected, is_next, list};
-use super::keywords::is_name;
 use super::{Command, folded, parts, references, unqualified};
 use crate::error::{Result, refuse_if};
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
@@ -195,14 +194,18 @@ fn insert(parser: &mut Parser<'_>) -> Result<Command> {
     eat(parser, "table");
     let table = parser.parse_object_name(false)?;
     let has_alias = eat(parser, "as")
-        || !is_next(parser, 0, "values|overriding") && is_name(&parser.peek_token_ref().token);
+        || matches!(parser.peek_token_ref().token, Token::Word(_) | Token::SingleQuotedString(_))
+            && !is_next(parser, 0, "default|overriding|select|values|with");
     let alias = has_alias.then(|| parser.parse_identifier()).transpose()?;
-    let mut insert = Insert { columns: Vec::new(), overrides: false, source: None, on_conflict: None };
+    // Release 0.4.0 also took this clause before the columns.
+    let overrides = eat(parser, "overriding system value");
+    let mut insert = Insert { columns: Vec::new(), overrides, source: None, on_conflict: None };
     if !eat(parser, "default values") {
-        if !is_next(parser, 1, "select|with") && parser.peek_nth_token_ref(1).token != Token::LParen {
+        // The first name of a list can be any word. Otherwise a parenthesis begins the query.
+        if matches!(parser.peek_nth_token_ref(2).token, Token::Comma | Token::RParen | Token::Period) {
             insert.columns = enclosed(parser, |parser| Ok(unqualified(&parser.parse_object_name(false)?)))?;
         }
-        insert.overrides = eat(parser, "overriding system value");
+        insert.overrides |= eat(parser, "overriding system value");
         insert.source = Some(parser.parse_query()?);
     }
     if eat(parser, "on conflict") {

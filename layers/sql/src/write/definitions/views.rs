@@ -93,7 +93,7 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
     let (name, sql) = (table_name(&create.name)?, create.query.to_string());
     let (mut view, old) = (View { name: name.clone(), sql, ..View::default() }, run.view(&name).await?);
     refuse_if(
-        run.parameters.clauses.has_exclusion() || view.query().ok().as_ref() != Some(&create.query),
+        view.query().ok().as_ref() != Some(&create.query),
         "a view whose text does not read back the same",
     )?;
     let is_table =
