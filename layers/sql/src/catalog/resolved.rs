@@ -3,7 +3,7 @@
 use super::table::{Content, Table};
 use super::view::View;
 use crate::error::{Cause, Failure, Result, bad_query, unsupported};
-use crate::parse::names::{DEFAULT_PATH, schemas};
+use crate::parse::names::schemas;
 use datafusion::common::TableReference;
 use ebla_feed::Feed;
 use ebla_pgtypes::objects::names::Namespace;
@@ -27,7 +27,7 @@ pub(crate) fn no_relation(name: impl std::fmt::Display) -> Failure {
 
 /// What a name means that is no table of the catalog.
 pub(crate) fn find(relations: &Resolved, name: &TableReference) -> Result<Relation> {
-    let is_searched = schemas(name.schema(), DEFAULT_PATH).contains(&Namespace::PUBLIC);
+    let is_searched = schemas(name.schema()).contains(&Namespace::PUBLIC);
     let found = relations.get(name.table()).filter(|_| is_searched).cloned();
     match found.unwrap_or_else(|| Err(no_relation(name))) {
         Err(why) if why.is(Cause::UndefinedTable) && super::system::is_reserved(name) => {

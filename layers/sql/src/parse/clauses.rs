@@ -33,7 +33,7 @@ impl Clauses {
         self.exclusions.is_empty() && self.key_modes.is_empty()
     }
 
-    pub(crate) fn has_exclusion(&self) -> bool {
+    pub(super) fn has_exclusion(&self) -> bool {
         !self.exclusions.is_empty()
     }
 
@@ -64,11 +64,7 @@ impl Clauses {
                     exclusions.extend(select.named_window.iter().map(|it| self.exclusion_of_window(&it.0)));
                 }
                 Step::Query(query) => locks.extend(self.locks(query)),
-                Step::Expr(_)
-                | Step::ExprEnd(_)
-                | Step::QueryEnd(_)
-                | Step::Factor(_)
-                | Step::Relation(_) => {}
+                Step::Expr(_) | Step::ExprEnd(_) | Step::QueryEnd(_) | Step::Factor(_) => {}
             }
             ControlFlow::<Infallible>::Continue(())
         });

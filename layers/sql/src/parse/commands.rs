@@ -4,7 +4,7 @@ use super::classify::classify;
 use super::copy;
 use super::definitions::{CreateAs, Ddl, Definition, OnCommit};
 use super::dialect::Grammar;
-use super::keywords::{is_among, is_name};
+use super::keywords::{is_among, is_name, unquoted};
 use super::writes::query_or_write;
 use super::{Command, Maintenance, folded, type_of};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
@@ -44,28 +44,24 @@ pub(super) fn parse(parser: &mut Parser<'_>, grammar: &Grammar) -> Result<Comman
     if let Some(definition) = Definition::take(parser, grammar)? {
         return Ok(Command::Define(Box::new(definition)));
     }
-    let own = "analyse|analyze|close|copy|create|declare|execute|fetch|lock|move|prepare|refresh|vacuum";
-    if !is_next(parser, 0, own) {
-        return select_into(parse_common(parser)?);
-    }
-    match parser.next_token().to_string().to_ascii_lowercase().as_str() {
+    let word = unquoted(&parser.next_token().token).to_ascii_lowercase();
+    match &*word {
         "analyse" | "analyze" => maintenance(parser, Maintenance::Analyze, &["verbose"]),
         "vacuum" => {
             maintenance(parser, Maintenance::Vacuum, &["full", "freeze", "verbose", "analyse|analyze"])
         }
         "close" if !is_next(parser, 0, "all") => Ok(Command::Close(Some(name(parser)?))),
         "copy" => copy::parse(parser),
-        "create" if is_create_as(parser, 0) => create_as(parser),
         "create" if eat(parser, "schema") => create_schema(parser),
         "declare" => declare(parser),
         "execute" => Ok(Command::Execute(name(parser)?, enclosed(parser, |it| Ok(it.parse_expr()?))?)),
-        word @ ("fetch" | "move") => fetch(parser, word == "fetch"),
+        "fetch" | "move" => fetch(parser, word == "fetch"),
         "lock" => lock(parser),
         "refresh" => refresh(parser),
         "prepare" => prepare(parser),
         _ => {
             parser.prev_token();
-            parse_common(parser)
+            select_into(parse_common(parser)?)
         }
     }
 }
@@ -129,12 +125,18 @@ pub(super) fn enclosed<T>(
     parser: &mut Parser<'_>,
     item: impl Fn(&mut Parser<'_>) -> Result<T>,
 ) -> Result<Vec<T>> {
-    if !parser.consume_token(&Token::LParen) {
-        return Ok(Vec::new());
-    }
-    let items = list(parser, item)?;
+    let follows = parser.peek_token_ref().token == Token::LParen;
+    if follows { in_parentheses(parser, |parser| list(parser, item)) } else { Ok(Vec::new()) }
+}
+
+pub(super) fn in_parentheses<T>(
+    parser: &mut Parser<'_>,
+    read: impl FnOnce(&mut Parser<'_>) -> Result<T>,
+) -> Result<T> {
+    parser.expect_token(&Token::LParen)?;
+    let content = read(parser)?;
     parser.expect_token(&Token::RParen)?;
-    Ok(items)
+    Ok(content)
 }
 
 fn declare(parser: &mut Parser<'_>) -> Result<Command> {
@@ -200,41 +202,6 @@ fn prepare(parser: &mut Parser<'_>) -> Result<Command> {
     Ok(Command::Prepare { name, types, body: Arc::new(query_or_write(parser)?) })
 }
 
-/// Whether `AS` follows `TABLE`, outside of parentheses and without options before it.
-pub(super) fn is_create_as(parser: &Parser<'_>, ahead: usize) -> bool {
-    let (mut tokens, mut depth) = ((parser.index()..).map(|place| &parser.token_at(place).token), 0);
-    let ends = |token: &&Token| {
-        depth += i32::from(**token == Token::LParen) - i32::from(**token == Token::RParen);
-        **token == Token::EOF || depth == 0 && is_among(token, "as|using|with")
-    };
-    is_table(parser, ahead) && tokens.find(ends).is_some_and(|end| is_among(end, "as"))
-}
-
-/// Whether `TABLE` follows, after the words of [`persistence`].
-pub(super) fn is_table(parser: &Parser<'_>, ahead: usize) -> bool {
-    let words = (ahead..).take_while(|place| is_next(parser, *place, "global|local|temp|temporary|unlogged"));
-    is_next(parser, ahead + words.count(), "table")
-}
-
-/// Whether the table is temporary. `UNLOGGED` only permits a loss.
-pub(super) fn persistence(parser: &mut Parser<'_>) -> bool {
-    !eat(parser, "unlogged") && (eat(parser, "global|local temp|temporary") || eat(parser, "temp|temporary"))
-}
-
-pub(super) fn on_commit(parser: &mut Parser<'_>, is_temporary: bool) -> Result<Option<OnCommit>> {
-    if !eat(parser, "on commit") {
-        Ok(is_temporary.then_some(OnCommit::PreserveRows))
-    } else if !is_temporary {
-        Err(bad_query("42P16", "only a temporary table has ON COMMIT: add TEMPORARY"))
-    } else if eat(parser, "drop") {
-        Ok(Some(OnCommit::Drop))
-    } else if eat(parser, "delete rows") {
-        Ok(Some(OnCommit::DeleteRows))
-    } else {
-        expect(parser, "preserve rows").map(|()| Some(OnCommit::PreserveRows))
-    }
-}
-
 /// Turns `SELECT INTO` into `CREATE TABLE AS`.
 fn select_into(command: Command) -> Result<Command> {
     let Command::Query(mut query) = command else { return Ok(command) };
@@ -253,18 +220,6 @@ fn select_into(command: Command) -> Result<Command> {
     let (name, columns) = (ObjectName::from(name), Vec::new());
     Ok(Ddl::CreateAs(CreateAs { name, columns, query, if_not_exists: false, with_data: true, temporary })
         .into())
-}
-
-fn create_as(parser: &mut Parser<'_>) -> Result<Command> {
-    let is_temporary = persistence(parser);
-    expect(parser, "table")?;
-    let (if_not_exists, name) = (eat(parser, "if not exists"), parser.parse_object_name(false)?);
-    let (columns, temporary) = (enclosed(parser, identifier)?, on_commit(parser, is_temporary)?);
-    expect(parser, "as")?;
-    refuse_if(eat(parser, "execute"), "CREATE TABLE AS EXECUTE")?;
-    let query = parser.parse_query()?;
-    let with_data = eat(parser, "with data") || !eat(parser, "with no data");
-    Ok(Ddl::CreateAs(CreateAs { name, columns, query, if_not_exists, with_data, temporary }).into())
 }
 
 fn create_schema(parser: &mut Parser<'_>) -> Result<Command> {

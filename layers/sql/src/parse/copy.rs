@@ -1,6 +1,6 @@
 //! `COPY` and its options, in both of PostgreSQL's syntaxes. It reaches no file and no program.
 
-use super::commands::{eat, enclosed, expect, expected, identifier, list, name};
+use super::commands::{eat, enclosed, expect, expected, identifier, in_parentheses, list, name};
 use super::writes::query_or_write;
 use super::{Command, folded, select, table_factor};
 use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
@@ -70,10 +70,8 @@ pub(super) enum Argument {
 
 pub(super) fn parse(parser: &mut Parser<'_>) -> Result<Command> {
     let given = Vec::from_iter(eat(parser, "binary").then(|| format_option("binary")));
-    let (whole_table, body) = if parser.consume_token(&Token::LParen) {
-        let body = query_or_write(parser)?;
-        parser.expect_token(&Token::RParen)?;
-        (None, body)
+    let (whole_table, body) = if parser.peek_token_ref().token == Token::LParen {
+        (None, in_parentheses(parser, query_or_write)?)
     } else {
         let (table, columns) = (parser.parse_object_name(false)?, enclosed(parser, identifier)?);
         if eat(parser, "from") {
@@ -84,10 +82,8 @@ pub(super) fn parse(parser: &mut Parser<'_>) -> Result<Command> {
         (columns.is_empty().then(|| table.clone()), scan(table, columns)?)
     };
     expect(parser, "to")?;
-    Ok(Command::CopyTo(
-        Arc::new(body),
-        CopyOptions { whole_table, ..clauses(parser, given)?.options(false)? },
-    ))
+    let options = clauses(parser, given)?.options(false)?;
+    Ok(Command::CopyTo(Arc::new(body), CopyOptions { whole_table, ..options }))
 }
 
 /// What follows `FROM` or `TO`.
@@ -113,10 +109,7 @@ pub(crate) fn scan(table: ObjectName, columns: Vec<Ident>) -> Result<Command> {
 fn text(parser: &mut Parser<'_>) -> Result<String> {
     let text = match &parser.peek_token_ref().token {
         Token::Word(_) => return Ok(folded(&parser.parse_identifier()?)),
-        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) | Token::Number(text, _) => {
-            text.clone()
-        }
-        Token::DollarQuotedString(text) => text.value.clone(),
+        Token::SingleQuotedString(text) | Token::Number(text, _) => text.clone(),
         _ => return expected(parser, "an option"),
     };
     parser.advance_token();
@@ -248,26 +241,20 @@ impl Given {
 
     fn check_uses(&self, format: CopyFormat, header: CopyHeader, is_from: bool) -> Result<()> {
         let (has_lines, is_csv) = (format != CopyFormat::Binary, format == CopyFormat::Csv);
+        let takes_header = has_lines && (is_from || header != CopyHeader::Match);
         let uses = [
             ("delimiter", has_lines, "42601"),
             ("null", has_lines, "42601"),
-            (
-                "header",
-                header == CopyHeader::Absent || has_lines && (is_from || header != CopyHeader::Match),
-                "0A000",
-            ),
+            ("header", header == CopyHeader::Absent || takes_header, "0A000"),
             ("quote", is_csv, "0A000"),
             ("escape", is_csv, "0A000"),
             ("force_quote", is_csv && !is_from, "0A000"),
             ("force_not_null", is_csv && is_from, "0A000"),
             ("force_null", is_csv && is_from, "0A000"),
         ];
-        match uses.into_iter().find(|(key, applies, _)| !applies && self.0.contains_key(*key)) {
-            Some((key, _, state)) => {
-                Err(wrong(state, key, "does not fit its format or direction: remove it"))
-            }
-            None => Ok(()),
-        }
+        let misused = uses.into_iter().find(|(key, applies, _)| !applies && self.0.contains_key(*key));
+        let Some((key, _, state)) = misused else { return Ok(()) };
+        Err(wrong(state, key, "does not fit its format or direction: remove it"))
     }
 }
 

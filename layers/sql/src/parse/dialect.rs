@@ -63,11 +63,7 @@ impl<'p> Reader<'_, 'p> {
 
     /// Consumes one of the `words`.
     pub(super) fn eat(&mut self, words: &str) -> bool {
-        let is_next = is_among(self.peek(0), words);
-        if is_next {
-            self.parser.advance_token();
-        }
-        is_next
+        super::commands::eat(self.parser, words)
     }
 
     /// Consumes `count` tokens.

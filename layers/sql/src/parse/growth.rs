@@ -3,15 +3,16 @@
 use super::references::common_tables;
 use super::unqualified;
 use super::walk::{Step, walk};
-use crate::error::{Failure, Result, too_complex};
+use crate::error::{Result, too_complex};
 use crate::limits::{DOUBLINGS_MAX, RELATIONS_MAX};
-use datafusion::sql::sqlparser::ast::{Expr, Query};
+use datafusion::sql::sqlparser::ast::{Expr, Query, TableFactor};
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 
 pub(crate) fn check(query: &Query) -> Result<()> {
     let mut growth = Growth::default();
-    walk(query, |step| growth.take(step)).break_value().map_or(Ok(()), Err)
+    let end = walk(query, |step| growth.take(step).map_or_else(ControlFlow::Break, ControlFlow::Continue));
+    end.break_value().map_or(Ok(()), Err)
 }
 
 #[derive(Default)]
@@ -26,14 +27,16 @@ struct Growth {
 }
 
 impl Growth {
-    fn take(&mut self, step: Step<'_>) -> ControlFlow<Failure> {
+    fn take(&mut self, step: Step<'_>) -> Result<()> {
         match step {
             Step::Query(query) => {
                 self.names.extend(common_tables(query.with.as_ref()));
                 self.open.push(0);
             }
             Step::QueryEnd(query) => self.leave(query)?,
-            Step::Relation(name) => self.add(self.sizes.get(&unqualified(name)).copied().unwrap_or(1))?,
+            Step::Factor(TableFactor::Table { name, .. }) => {
+                self.add(self.sizes.get(&unqualified(name)).copied().unwrap_or(1))?
+            }
             Step::Expr(expr) => self.doublings += usize::from(doubles(expr)),
             Step::ExprEnd(expr) => self.doublings -= usize::from(doubles(expr)),
             Step::Select(_) | Step::Factor(_) => {}
@@ -41,7 +44,7 @@ impl Growth {
         at_most(self.doublings, DOUBLINGS_MAX, "levels of coalesce, BETWEEN and IN")
     }
 
-    fn leave(&mut self, query: &Query) -> ControlFlow<Failure> {
+    fn leave(&mut self, query: &Query) -> Result<()> {
         let tables = self.open.pop().unwrap_or(0).max(1);
         let Some(name) = self.names.remove(&std::ptr::from_ref(query)) else { return self.add(tables) };
         // Of equal names in several scopes, the largest counts.
@@ -49,8 +52,8 @@ impl Growth {
         self.add(1)
     }
 
-    fn add(&mut self, tables: usize) -> ControlFlow<Failure> {
-        let Some(count) = self.open.last_mut() else { return ControlFlow::Continue(()) };
+    fn add(&mut self, tables: usize) -> Result<()> {
+        let Some(count) = self.open.last_mut() else { return Ok(()) };
         *count += tables;
         at_most(*count, RELATIONS_MAX, "tables")
     }
@@ -59,20 +62,12 @@ impl Growth {
 /// Whether the engine copies an operand of it.
 fn doubles(expr: &Expr) -> bool {
     match expr {
-        Expr::Function(function) => {
-            matches!(unqualified(&function.name).as_str(), "coalesce" | "nvl" | "ifnull")
-        }
-        _ => matches!(
-            expr,
-            Expr::Between { .. } | Expr::InList { .. } | Expr::AnyOp { .. } | Expr::AllOp { .. }
-        ),
+        Expr::Function(call) => matches!(&*unqualified(&call.name), "coalesce" | "nvl" | "ifnull"),
+        Expr::Between { .. } | Expr::InList { .. } | Expr::AnyOp { .. } | Expr::AllOp { .. } => true,
+        _ => false,
     }
 }
 
-fn at_most(count: usize, most: usize, what: &str) -> ControlFlow<Failure> {
-    if count > most {
-        ControlFlow::Break(too_complex(format!("{most} {what}")))
-    } else {
-        ControlFlow::Continue(())
-    }
+pub(crate) fn at_most(count: usize, most: usize, what: &str) -> Result<()> {
+    if count > most { Err(too_complex(format!("{most} {what}"))) } else { Ok(()) }
 }

@@ -57,9 +57,9 @@ pub(crate) use nodes::{
 pub(crate) use operators::{DISTINCT, SYMMETRIC, VARIADIC};
 pub(crate) use statement::{ChannelRequest, Control, Grouping, Maintenance, Setting};
 pub use statement::{Command, Statement};
-pub(crate) use types::{is_lacking_type, no_type, rename_type, type_among, type_of, user_type};
+pub(crate) use types::{cast_type, is_lacking_type, no_type, rename_type, type_among, type_of, user_type};
 
-use crate::error::{Cause, Failure, Result, bad_query, sqlstate, too_complex};
+use crate::error::{Cause, Result, bad_query, sqlstate};
 use crate::governor::memory;
 use crate::governor::memory::Charge;
 use crate::governor::threads::blocking_if;
@@ -76,6 +76,7 @@ use definitions::Ddl;
 use ebla_client::Error;
 use ebla_pgtypes::limits::NAME_BYTES_MAX;
 use ebla_pgtypes::objects::names::truncated;
+use growth::at_most;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -92,13 +93,11 @@ pub fn parse(sql: &str) -> Result<Vec<Statement>, Error> {
 
 /// As [`parse`], with these long identifiers truncated.
 pub(crate) fn parse_truncating(sql: &str, names: &HashSet<String>) -> Result<Vec<Statement>, Error> {
-    blocking_if(sql.len() > INLINE_TEXT_BYTES, || parse_all(sql, names))
+    Ok(blocking_if(sql.len() > INLINE_TEXT_BYTES, || parse_all(sql, names))?)
 }
 
-fn parse_all(sql: &str, names: &HashSet<String>) -> Result<Vec<Statement>, Error> {
-    if sql.len() > STATEMENT_BYTES_MAX {
-        return Err(too_complex(format!("{STATEMENT_BYTES_MAX} bytes")).into());
-    }
+fn parse_all(sql: &str, names: &HashSet<String>) -> Result<Vec<Statement>> {
+    at_most(sql.len(), STATEMENT_BYTES_MAX, "bytes")?;
     let mut tokens = lexer::tokenize(sql)?;
     for token in tokens.iter_mut().filter(|token| long_name(token).is_some_and(|name| names.contains(&name)))
     {
@@ -106,16 +105,14 @@ fn parse_all(sql: &str, names: &HashSet<String>) -> Result<Vec<Statement>, Error
             word.value.truncate(truncated(&word.value).len());
         }
     }
-    let memory = Arc::new(
-        Charge::of(tokens.iter().map(tree_bytes).sum(), &memory().of_worker()).map_err(Failure::from)?,
-    );
-    Ok(statements(sql, &tokens, Some(&memory), |tokens, clauses| {
+    let memory = Arc::new(Charge::of(tokens.iter().map(tree_bytes).sum(), &memory().of_worker())?);
+    statements(sql, &tokens, Some(&memory), |tokens, clauses| {
         check_depth(tokens)?;
         spellings::check_offered(tokens)?;
         let end = tokens[tokens.len() - 1].span.end;
         parse_command(tokens, clauses)
             .map_err(|failure| spellings::refusal(tokens).unwrap_or_else(|| failure.at(end.line, end.column)))
-    })?)
+    })
 }
 
 /// Parses what lies between the semicolons.
@@ -266,7 +263,7 @@ fn check_depth(tokens: &[TokenWithSpan]) -> Result<()> {
     // For each open parenthesis: the tokens since the last comma, and the deepest chain that has ended within.
     let (mut outer, mut chain, mut deepest, mut inner, mut relations) = (Vec::new(), 0, 0, 0, 0);
     let (mut cases, mut is_label) = (Vec::<(usize, usize, usize)>::new(), false);
-    for token in tokens.iter().filter(|token| !is_blank(token)) {
+    for token in tokens {
         let follows_period = std::mem::replace(&mut is_label, token.token == Token::Period);
         match &token.token {
             Token::Word(_) if follows_period => chain += 1,
@@ -293,25 +290,17 @@ fn check_depth(tokens: &[TokenWithSpan]) -> Result<()> {
                     cases.pop();
                 }
             }
-            Token::Word(word)
-                if matches!(
-                    word.keyword,
-                    Keyword::JOIN | Keyword::UNION | Keyword::EXCEPT | Keyword::INTERSECT | Keyword::MINUS
-                ) =>
-            {
-                relations += 1;
-            }
+            Token::Word(Word {
+                keyword:
+                    Keyword::JOIN | Keyword::UNION | Keyword::EXCEPT | Keyword::INTERSECT | Keyword::MINUS,
+                ..
+            }) => relations += 1,
             _ => chain += 1,
         }
         deepest = deepest.max(chain + inner);
-        let bounds = [
-            (outer.len(), LEVELS_MAX, "levels"),
-            (deepest, CHAIN_TOKENS_MAX, "tokens in one expression"),
-            (relations, RELATIONS_MAX, "joins and set operations"),
-        ];
-        if let Some((_, most, what)) = bounds.into_iter().find(|(count, most, _)| count > most) {
-            return Err(too_complex(format!("{most} {what}")));
-        }
+        at_most(outer.len(), LEVELS_MAX, "levels")?;
+        at_most(deepest, CHAIN_TOKENS_MAX, "tokens in one expression")?;
+        at_most(relations, RELATIONS_MAX, "joins and set operations")?;
     }
     Ok(())
 }
@@ -375,7 +364,7 @@ mod tests {
             let depth = (LEVELS_MAX - 1) / opening.matches('(').count();
             let worker = std::thread::Builder::new().stack_size(crate::limits::STACK_BYTES);
             let parsed = worker.spawn(move || parse(&format!("SELECT {},", opening.repeat(depth)))).unwrap();
-            assert!(Failure::from(parsed.join().unwrap().unwrap_err()).is(Cause::Syntax));
+            assert_eq!(sqlstate(&parsed.join().unwrap().unwrap_err()), "42601");
         }
     }
 

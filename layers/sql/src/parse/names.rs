@@ -5,16 +5,11 @@ use crate::error::{Failure, Result, bad_query, unsupported};
 use datafusion::sql::sqlparser::ast::ObjectName;
 use ebla_pgtypes::objects::names::Namespace;
 
-/// Schemas in the order in which they are searched.
-pub(crate) type Path = &'static [Namespace];
-
-/// Queries are bound with it, so a view means the same in every session.
-pub(crate) const DEFAULT_PATH: Path = &[Namespace::CATALOG, Namespace::TEMPORARY, Namespace::PUBLIC];
-
-/// Where a name with this qualifier is searched. Empty if there is no such schema.
-pub(crate) fn schemas(qualifier: Option<&str>, path: Path) -> Path {
+/// Where a name with this qualifier is searched, in order. Empty if there is no such schema.
+/// Queries are bound without `search_path`, so a view means the same in every session.
+pub(crate) fn schemas(qualifier: Option<&str>) -> &'static [Namespace] {
     match qualifier {
-        None => path,
+        None => &[Namespace::CATALOG, Namespace::TEMPORARY, Namespace::PUBLIC],
         Some("public") => &[Namespace::PUBLIC],
         Some("pg_catalog") => &[Namespace::CATALOG],
         Some("information_schema") => &[Namespace::INFORMATION],
@@ -30,18 +25,11 @@ pub(crate) fn qualifier(name: &ObjectName) -> Option<String> {
 
 /// The name of a user's table or view.
 pub(crate) fn table_name(name: &ObjectName) -> Result<String> {
-    table_name_in(name, DEFAULT_PATH, "42P01")
-}
-
-/// `state` is that of a name outside of the path.
-pub(crate) fn table_name_in(name: &ObjectName, path: Path, state: &str) -> Result<String> {
-    let qualifier = qualifier(name);
-    let searched = schemas(qualifier.as_deref(), path);
-    match qualifier {
-        _ if searched.contains(&Namespace::PUBLIC) => Ok(unqualified(name)),
-        None => Err(outside_path(name, state)),
-        Some(_) if searched == [Namespace::TEMPORARY] => Err(qualified_temporary()),
-        Some(schema) => Err(bad_query(
+    let Some(schema) = qualifier(name) else { return Ok(unqualified(name)) };
+    match schemas(Some(schema.as_str())) {
+        [Namespace::PUBLIC] => Ok(unqualified(name)),
+        [Namespace::TEMPORARY] => Err(qualified_temporary()),
+        _ => Err(bad_query(
             "3F000",
             format!("tables are in the schema public, not {schema:?}: quote a name that has a dot"),
         )),

@@ -1,13 +1,13 @@
 //! The names that a query uses, before it is bound.
 
 use super::walk::{Step, visit_expressions, walk};
-use super::{folded, string_of, unqualified, user_type};
+use super::{cast_type, folded, string_of, unqualified, user_type};
 use crate::error::Result;
 use datafusion::common::TableReference;
 use datafusion::sql::planner::object_name_to_table_reference;
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Query, TableFactor,
-    TableFunctionArgs, TypedString, Visit, With,
+    TableFunctionArgs, Visit, With,
 };
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::convert::Infallible;
@@ -81,9 +81,9 @@ impl Factors {
             match step {
                 Step::Query(query) => found.enter(query.with.as_ref()),
                 Step::QueryEnd(query) => found.leave(query),
-                Step::Expr(expr) => found.add_type(expr),
+                Step::Expr(expr) => found.others.extend(cast_type(expr).and_then(user_type)),
                 Step::Factor(factor) => found.add(factor),
-                Step::Select(_) | Step::ExprEnd(_) | Step::Relation(_) => {}
+                Step::Select(_) | Step::ExprEnd(_) => {}
             }
             ControlFlow::Continue(())
         });
@@ -104,12 +104,6 @@ impl Factors {
         self.scopes.pop();
         if let Some(scope) = self.scopes.last_mut() {
             scope.extend(self.pending.remove(&std::ptr::from_ref(query)));
-        }
-    }
-
-    fn add_type(&mut self, expr: &Expr) {
-        if let Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) = expr {
-            self.others.extend(user_type(data_type));
         }
     }
 

@@ -82,12 +82,11 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("EDGE create schema", "a prefix of their names groups tables, but CREATE SCHEMA"),
     ("EDGE checkpoint|cluster|import|load|merge|reassign|reindex|security", "this statement"),
     (
-        "EDGE create|alter|drop access|aggregate|cast|collation|constraint|conversion|database|default|domain|event|\
-      extension|foreign|function|group|language|large|operator|owned|policy|procedure|publication|recursive|role|\
-      routine|rule|schema|server|statistics|subscription|system|tablespace|text|transform|trigger|user",
+        "EDGE create|alter|drop access|cast|collation|conversion|database|default|foreign|language|large|operator|\
+      owned|publication|recursive|schema|server|statistics|subscription|system|tablespace|text|transform",
         "this statement",
     ),
-    ("EDGE create or replace aggregate|function|procedure|recursive|rule|trigger", "this statement"),
+    ("EDGE create or replace recursive", "this statement"),
     ("EDGE create global|local|temp|temporary ... view|sequence NAME", "a temporary view or sequence"),
     ("EDGE set ... xml|from option|current", "this form of SET"),
     ("EDGE prepare|commit|rollback transaction|prepared STRING", "two-phase commit"),

@@ -2,9 +2,10 @@
 
 use super::{parts, table_name};
 use crate::error::{Cause, Failure, Result, bad_query, unsupported};
+use datafusion::sql::sqlparser::ast::ArrayElemTypeDef::{Qualified, SquareBracket};
 use datafusion::sql::sqlparser::ast::{
-    ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, Expr, Ident, IntervalFields, ObjectName,
-    TimezoneInfo, TypedString,
+    CharacterLength, DataType, ExactNumberInfo, Expr, Ident, IntervalFields, ObjectName, TimezoneInfo,
+    TypedString,
 };
 use ebla_pgtypes::types::{array_of, named, sql_name};
 use ebla_schema::{Enum, Type};
@@ -59,9 +60,7 @@ pub(crate) fn type_of(data_type: &DataType) -> Result<Modified> {
         Name::Timestamp(digits, _) => (Type::Timestamp, precision(digits)),
         Name::Interval { fields: None, precision: digits } => (Type::Interval, precision(digits)),
         Name::Interval { fields: Some(fields), precision } => return interval(fields, *precision),
-        Name::Array(
-            ArrayElemTypeDef::SquareBracket(element, _) | ArrayElemTypeDef::Qualified(element, _),
-        ) => {
+        Name::Array(SquareBracket(element, _) | Qualified(element, _)) => {
             // Dimensions are no part of an array's type.
             let (kind, modifier) = type_of(element)?;
             return Ok((if let Type::Array(_) = kind { kind } else { array_of(kind) }, modifier));
@@ -85,15 +84,21 @@ pub(crate) fn type_among(data_type: &DataType, find: impl Fn(&str) -> Option<Enu
 /// The enum or the table that a name may stand for, also as the element of an array.
 pub(crate) fn user_type(data_type: &DataType) -> Option<String> {
     match data_type {
-        DataType::Array(
-            ArrayElemTypeDef::SquareBracket(element, _) | ArrayElemTypeDef::Qualified(element, _),
-        ) => user_type(element),
+        DataType::Array(SquareBracket(element, _) | Qualified(element, _)) => user_type(element),
         DataType::Custom(name, arguments)
             if arguments.is_empty()
                 && type_of(data_type).is_err_and(|why| why.is(Cause::UndefinedObject)) =>
         {
             table_name(name).ok()
         }
+        _ => None,
+    }
+}
+
+/// The type of a cast, or of a literal such as `date '2003-02-01'`.
+pub(crate) fn cast_type(expr: &Expr) -> Option<&DataType> {
+    match expr {
+        Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) => Some(data_type),
         _ => None,
     }
 }
@@ -146,21 +151,8 @@ fn float(bits: u64) -> Result<Type> {
 }
 
 fn interval(fields: &IntervalFields, precision: Option<u64>) -> Result<Modified> {
-    let (first, last) = match fields {
-        IntervalFields::Year => ("year", "year"),
-        IntervalFields::Month => ("month", "month"),
-        IntervalFields::Day => ("day", "day"),
-        IntervalFields::Hour => ("hour", "hour"),
-        IntervalFields::Minute => ("minute", "minute"),
-        IntervalFields::Second => ("second", "second"),
-        IntervalFields::YearToMonth => ("year", "month"),
-        IntervalFields::DayToHour => ("day", "hour"),
-        IntervalFields::DayToMinute => ("day", "minute"),
-        IntervalFields::DayToSecond => ("day", "second"),
-        IntervalFields::HourToMinute => ("hour", "minute"),
-        IntervalFields::HourToSecond => ("hour", "second"),
-        IntervalFields::MinuteToSecond => ("minute", "second"),
-    };
+    let words = fields.to_string().to_ascii_lowercase();
+    let (first, last) = words.split_once(" to ").unwrap_or((words.as_str(), words.as_str()));
     let modifier = Type::interval_modifier(first, last, precision.map(signed));
     Ok((Type::Interval, Some(modifier.map_err(|why| bad_query("42601", why))?)))
 }
@@ -183,9 +175,7 @@ fn custom(path: &ObjectName, arguments: &[String]) -> Result<Modified> {
     let element = name.strip_prefix('_').unwrap_or(name);
     let kind = match named(element) {
         Some(kind) if !matches!(kind, Type::Array(_)) => kind,
-        _ if is_lacking_type(element) => {
-            return Err(unsupported(format!("the type {name}")));
-        }
+        _ if is_lacking_type(element) => return Err(unsupported(format!("the type {name}"))),
         _ => return Err(no_type(name)),
     };
     let numbers = arguments.iter().map(|text| text.parse()).collect::<Result<Vec<_>, _>>();

@@ -3,7 +3,7 @@
 //! The parser compiles a walk of the whole grammar for each type of visitor, about 400 kB of code. These share two.
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, ObjectName, Query, Select, TableFactor, Visit, VisitMut, Visitor, VisitorMut,
+    Expr, Query, Select, TableFactor, Visit, VisitMut, Visitor, VisitorMut,
 };
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -17,7 +17,6 @@ pub(crate) enum Step<'a> {
     Expr(&'a Expr),
     ExprEnd(&'a Expr),
     Factor(&'a TableFactor),
-    Relation(&'a ObjectName),
 }
 
 /// A node that [`edit`] can change.
@@ -76,10 +75,6 @@ impl Visitor for Walker<'_> {
 
     fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
         self.0(Step::Factor(factor))
-    }
-
-    fn pre_visit_relation(&mut self, name: &ObjectName) -> ControlFlow<()> {
-        self.0(Step::Relation(name))
     }
 }
 

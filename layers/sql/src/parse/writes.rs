@@ -1,7 +1,7 @@
 //! Parsed writes. sqlparser lacks clauses of `INSERT`, so its grammar is here, with that of a `WITH` around it.
 
 use super::classify::classify;
-use super::commands::{eat, enclosed, expect, expected, is_next, list};
+use super::commands::{eat, enclosed, expect, expected, in_parentheses, is_next, list};
 use super::{Command, folded, parts, references, unqualified};
 use crate::error::{Result, refuse_if};
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
@@ -180,9 +180,7 @@ fn common_table(parser: &mut Parser<'_>) -> Result<(Heading, Command)> {
     let materialized = eat(parser, "materialized")
         .then_some(CteAsMaterialized::Materialized)
         .or_else(|| eat(parser, "not materialized").then_some(CteAsMaterialized::NotMaterialized));
-    parser.expect_token(&Token::LParen)?;
-    let body = query_or_write(parser)?;
-    parser.expect_token(&Token::RParen)?;
+    let body = in_parentheses(parser, query_or_write)?;
     Ok((Heading { alias: TableAlias { explicit: false, name, columns, at: None }, materialized }, body))
 }
 
@@ -241,11 +239,9 @@ fn conflict_target(parser: &mut Parser<'_>) -> Result<ConflictTarget> {
     }
     let only_columns = parser.maybe_parse(|parser| {
         let columns = parser.parse_parenthesized_column_list(IsOptional::Mandatory, false)?;
-        if parser.peek_keyword(Keyword::DO) {
-            Ok(columns)
-        } else {
-            parser.expected("DO", parser.peek_token())
-        }
+        parser.expect_keyword_is(Keyword::DO)?;
+        parser.prev_token();
+        Ok(columns)
     })?;
     if let Some(columns) = only_columns {
         return Ok(ConflictTarget::Columns(columns));

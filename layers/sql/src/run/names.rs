@@ -10,10 +10,11 @@ use crate::catalog::record::pending;
 use crate::catalog::system;
 use crate::catalog::table::Table;
 use crate::catalog::view::View;
-use crate::error::{Cause, Result, refuse_if, too_complex, unsupported};
+use crate::error::{Cause, Result, refuse_if, unsupported};
 use crate::expr::parameters::Parameters;
 use crate::limits::{PENDING_POLL, RELATIONS_MAX};
-use crate::parse::names::{DEFAULT_PATH, outside_path, qualified_temporary, qualifier, schemas};
+use crate::parse::growth::at_most;
+use crate::parse::names::{outside_path, qualified_temporary, qualifier, schemas};
 use crate::parse::{Command, references, unqualified};
 use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast::{ObjectName, Query};
@@ -32,9 +33,7 @@ impl Run {
         let mut needs_relations = self.parameters.types.iter().any(system::load::names_relations);
         while let Some(reference) = open.pop() {
             names += 1;
-            if names > RELATIONS_MAX {
-                return Err(too_complex(format!("{RELATIONS_MAX} tables")));
-            }
+            at_most(names, RELATIONS_MAX, "tables")?;
             let name = reference.table();
             if system::has(&reference) {
                 needs_relations |= system::lists_relations(&reference);
@@ -76,28 +75,14 @@ impl Run {
                 Ok(table) if table.rules.is_type => self.listed().await.map(|_| Err(no_relation(name)))?,
                 table => table.map(|table| Relation::Table(self.reading.confined(table))),
             },
-            Err(failure)
-                if matches!(
-                    failure.error.reason(),
-                    Reason::TableNotFound | Reason::BadRequest | Reason::PermissionDenied
-                ) =>
-            {
-                let is_denied = failure.error.reason() == Reason::PermissionDenied;
-                let missing = if is_denied { failure } else { no_relation(name) };
-                // A dashboard reads its view without the masters.
-                let is_materialized = self
-                    .reading
-                    .feeds
-                    .known()
-                    .iter()
-                    .any(|feed| feed.spec.sink == Kind::View && feed.name() == name)
-                    && self.feed(name).await?.is_some();
-                match if is_materialized { None } else { self.view(name).await? } {
-                    None if !is_denied => self.materialized(name).await?.ok_or(missing),
-                    view => view.map(Box::new).map(Relation::View).ok_or(missing),
-                }
-            }
-            Err(failure) => return Err(failure),
+            Err(failure) => match failure.error.reason() {
+                Reason::PermissionDenied => self.plain_view(name).await?.ok_or(failure),
+                Reason::TableNotFound | Reason::BadRequest => match self.plain_view(name).await? {
+                    Some(view) => Ok(view),
+                    None => self.materialized(name).await?.ok_or_else(|| no_relation(name)),
+                },
+                _ => return Err(failure),
+            },
         };
         self.relations.insert(name.to_owned(), found.clone());
         found
@@ -125,6 +110,16 @@ impl Run {
 
     pub(crate) async fn view(&mut self, name: &str) -> Result<Option<View>> {
         Ok(View::all(self.listed().await?).find(|view| view.name == name))
+    }
+
+    /// A dashboard reads its materialized view without the masters.
+    async fn plain_view(&mut self, name: &str) -> Result<Option<Relation>> {
+        let is_known =
+            self.reading.feeds.known().iter().any(|it| it.spec.sink == Kind::View && it.name() == name);
+        if is_known && self.feed(name).await?.is_some() {
+            return Ok(None);
+        }
+        Ok(self.view(name).await?.map(Box::new).map(Relation::View))
     }
 
     /// The feed of this name, also if the caller may not know its table.
@@ -209,22 +204,22 @@ impl Run {
 
     /// Refuses the names that the binder would find, although their qualifier or `search_path` hides them.
     pub(crate) async fn check_names(mut self, command: &Command) -> Result<()> {
-        let (draft, path) = (&self.reading.uncommitted.draft, self.reading.settings.path());
+        let draft = &self.reading.uncommitted.draft;
         let hides_temporary = |name: &ObjectName| {
-            schemas(qualifier(name).as_deref(), path) == [Namespace::PUBLIC]
+            schemas(qualifier(name).as_deref()) == [Namespace::PUBLIC]
                 && draft.is_temporary(&unqualified(name))
         };
         let names = command.relations();
         if names.iter().any(hides_temporary) {
             return Err(qualified_temporary());
         }
-        if path == DEFAULT_PATH {
+        if self.reading.settings.searches_public() {
             return Ok(());
         }
         if let Command::Define(definition) = command
-            && let Some(failure) = &definition.outside_path
+            && let Some(failure) = definition.outside_path()
         {
-            return Err(failure.clone());
+            return Err(failure);
         }
         for name in names {
             let reference = TableReference::bare(unqualified(&name));

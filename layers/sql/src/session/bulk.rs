@@ -119,7 +119,7 @@ impl Session {
         }
         // Any other definition stores its text, so it can have no parameters.
         if !matches!(ddl, Ddl::CreateAs(_)) {
-            run.parameters = Parameters { clauses: run.parameters.clauses.clone(), ..Parameters::default() };
+            run.parameters = Parameters::default();
         }
         let answer = definitions::run_ddl(&mut run, ddl.clone()).await?;
         let kept = self.keep(run, (Changes::default(), answer), locker).await;

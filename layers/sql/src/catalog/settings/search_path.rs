@@ -1,8 +1,6 @@
 //! `search_path`. All tables are in `public`, so a path only decides whether their names need that prefix.
 
 use super::{SEARCH_PATH, Settings};
-use crate::parse::names::{DEFAULT_PATH, Path};
-use ebla_pgtypes::objects::names::Namespace;
 
 const PUBLIC: &str = "public";
 
@@ -35,10 +33,6 @@ impl Settings {
     }
 
     /// Temporary tables share their names with `public`, so they are hidden with it.
-    pub(crate) fn path(&self) -> Path {
-        if self.searches_public() { DEFAULT_PATH } else { &[Namespace::CATALOG] }
-    }
-
     pub(crate) fn searches_public(&self) -> bool {
         !self.0.assigned.contains_key(SEARCH_PATH) || self.schemas().contains(&PUBLIC)
     }

@@ -23,7 +23,7 @@ mod views;
 
 use super::settings::Settings;
 use super::table::{Content, Table};
-use crate::parse::names::{DEFAULT_PATH, schemas};
+use crate::parse::names::schemas;
 use datafusion::common::TableReference;
 use ebla_client::v1;
 use ebla_pgtypes::Context;
@@ -89,7 +89,7 @@ fn defaults(table: &str) -> Facts {
 }
 
 fn declaration(reference: &TableReference) -> Option<&'static Relation> {
-    let searched = schemas(reference.schema(), DEFAULT_PATH);
+    let searched = schemas(reference.schema());
     TABLES.iter().find(|table| table.name == reference.table() && searched.contains(&table.schema))
 }
 
@@ -99,7 +99,7 @@ pub(crate) fn has(reference: &TableReference) -> bool {
 
 /// Whether PostgreSQL may have a catalog table of this name.
 pub(crate) fn is_reserved(reference: &TableReference) -> bool {
-    match schemas(reference.schema(), DEFAULT_PATH) {
+    match schemas(reference.schema()) {
         [Namespace::INFORMATION | Namespace::TEMPORARY] => true,
         searched => searched.contains(&Namespace::CATALOG) && reference.table().starts_with("pg_"),
     }

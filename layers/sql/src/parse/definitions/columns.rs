@@ -2,7 +2,7 @@
 
 use super::{ColumnChange, NewColumn, NewConstraint, NewRule, Syntax, name};
 use crate::error::{Result, bad_query, refuse_if};
-use crate::parse::commands::{eat, expect, expected, is_next};
+use crate::parse::commands::{eat, expect, expected, in_parentheses, is_next};
 use crate::parse::{type_of, unqualified};
 use datafusion::sql::sqlparser::ast::DataType;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -35,13 +35,13 @@ fn is_always(parser: &mut Parser<'_>) -> Result<bool> {
 }
 
 fn check_agreement(NewColumn { name, changes, .. }: &NewColumn) -> Result<()> {
-    let count = |is: fn(&&ColumnChange) -> bool| changes.iter().filter(is).count();
-    let why = if count(|it| matches!(it, ColumnChange::Default(_) | ColumnChange::Generate(..))) > 1 {
+    let defaults =
+        changes.iter().filter(|it| matches!(it, ColumnChange::Default(_) | ColumnChange::Generate(..)));
+    let says =
+        |value: bool| changes.iter().any(|it| matches!(it, ColumnChange::NotNull(own) if *own == value));
+    let why = if defaults.count() > 1 {
         "has several defaults"
-    } else if count(|it| matches!(it, ColumnChange::NotNull(true)))
-        .min(count(|it| matches!(it, ColumnChange::NotNull(false))))
-        > 0
-    {
+    } else if says(true) && says(false) {
         "is both NULL and NOT NULL"
     } else {
         return Ok(());
@@ -72,10 +72,8 @@ impl Syntax<'_> {
                 self.grammar.restrict_next();
                 column.changes.push(ColumnChange::Default(Some(Box::new(parser.parse_expr()?))));
             } else if !is_next(parser, 3, "identity") && eat(parser, "generated always as") {
-                parser.expect_token(&Token::LParen)?;
-                let (rule, columns) =
-                    (NewRule::Generated(Box::new(parser.parse_expr()?)), vec![column.name.clone()]);
-                parser.expect_token(&Token::RParen)?;
+                let rule = NewRule::Generated(Box::new(in_parentheses(parser, |it| Ok(it.parse_expr()?))?));
+                let columns = vec![column.name.clone()];
                 expect(parser, "stored")?;
                 column.constraints.push(NewConstraint { name: None, columns, rule, is_valid: true });
             } else if eat(parser, "generated") {
@@ -110,10 +108,8 @@ impl Syntax<'_> {
         } else if eat(parser, "type") || eat(parser, "set data type") {
             let data_type = parser.parse_data_type()?;
             collation(parser, &data_type)?;
-            ColumnChange::Type(
-                data_type,
-                eat(parser, "using").then(|| parser.parse_expr().map(Box::new)).transpose()?,
-            )
+            let using = eat(parser, "using").then(|| parser.parse_expr()).transpose()?;
+            ColumnChange::Type(data_type, using.map(Box::new))
         } else if eat(parser, "add generated") {
             self.identity(parser)?
         } else if eat(parser, "drop identity") {

@@ -2,7 +2,7 @@
 
 use super::{Action, Actions, Deferral, Index, NewConstraint, NewRule, Syntax, name};
 use crate::error::{Result, bad_query, refuse_if};
-use crate::parse::commands::{eat, enclosed, expect, expected, is_next};
+use crate::parse::commands::{eat, enclosed, expect, expected, in_parentheses, is_next};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 
@@ -19,7 +19,7 @@ pub(super) fn deferral(parser: &mut Parser<'_>) -> Result<Deferral> {
 }
 
 fn action(parser: &mut Parser<'_>) -> Result<Action> {
-    let action = Action::ALL.into_iter().find(|action| eat(parser, &action.text().to_ascii_lowercase()));
+    let action = Action::ALL.into_iter().find(|action| eat(parser, action.text()));
     refuse_if(parser.consume_token(&Token::LParen), "an action on only some columns")?;
     action.map_or_else(|| expected(parser, "CASCADE, SET, RESTRICT or NO ACTION"), Ok)
 }
@@ -52,9 +52,7 @@ impl Syntax<'_> {
             let index = Index { is_unique: true, is_constraint: true, nulls_are_equal, ..Index::default() };
             (columns(parser)?, NewRule::Index(index))
         } else if eat(parser, "check") {
-            parser.expect_token(&Token::LParen)?;
-            let condition = Box::new(parser.parse_expr()?);
-            parser.expect_token(&Token::RParen)?;
+            let condition = Box::new(in_parentheses(parser, |it| Ok(it.parse_expr()?))?);
             eat(parser, "no inherit");
             (Vec::new(), NewRule::Check(condition))
         } else if column.is_none() && eat(parser, "foreign key")
@@ -66,10 +64,8 @@ impl Syntax<'_> {
         };
         refuse_if(deferral(parser)? != Deferral::Never, "DEFERRABLE for anything but a foreign key")?;
         let is_valid = column.is_some() || !eat(parser, "not valid");
-        refuse_if(
-            !is_valid && matches!(rule, NewRule::PrimaryKey | NewRule::Index(_)),
-            "NOT VALID for a key",
-        )?;
+        let is_key = matches!(rule, NewRule::PrimaryKey | NewRule::Index(_));
+        refuse_if(is_key && !is_valid, "NOT VALID for a key")?;
         Ok(Some(NewConstraint { name: label, columns, rule, is_valid }))
     }
 

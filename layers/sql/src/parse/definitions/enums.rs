@@ -22,15 +22,11 @@ impl Syntax<'_> {
     pub(super) fn create_type(self, parser: &mut Parser<'_>) -> Result<Ddl> {
         let name = self.resolve(&parser.parse_object_name(false)?, "3F000")?;
         refuse_if(!eat(parser, "as enum"), "jsonb holds several fields, but a type other than an enum")?;
-        if parser.consume_tokens(&[Token::LParen, Token::RParen]) {
-            return Ok(Ddl::CreateEnum { name, labels: Vec::new() });
+        if parser.peek_token_ref().token != Token::LParen {
+            return expected(parser, "a list of labels");
         }
-        let labels = enclosed(parser, label)?;
-        if labels.is_empty() {
-            expected(parser, "a list of labels")
-        } else {
-            Ok(Ddl::CreateEnum { name, labels })
-        }
+        let is_empty = parser.consume_tokens(&[Token::LParen, Token::RParen]);
+        Ok(Ddl::CreateEnum { name, labels: if is_empty { Vec::new() } else { enclosed(parser, label)? } })
     }
 
     pub(super) fn alter_type(self, parser: &mut Parser<'_>) -> Result<Ddl> {

@@ -18,13 +18,12 @@ pub(crate) use tree::{
     SequenceOption, Step, Subject,
 };
 
-use super::commands::{
-    eat, enclosed, expect, expected, is_create_as, is_next, is_table, list, on_commit, persistence,
-};
+use super::commands::{eat, enclosed, expect, expected, identifier, is_next, list};
 use super::dialect::Grammar;
+use super::keywords::is_among;
 use super::names::{outside_path, table_name};
 use super::{Command, folded};
-use crate::error::{Failure, Result, refuse_if, unsupported};
+use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use datafusion::sql::sqlparser::ast::ObjectName;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
@@ -33,21 +32,13 @@ use std::cell::Cell;
 #[derive(Debug)]
 pub struct Definition {
     pub(crate) ddl: Ddl,
-    /// Its error in a session whose `search_path` lacks `public`.
-    pub(crate) outside_path: Option<Failure>,
+    /// The error for the first unqualified name that `ddl` has as a string.
+    outside_path: Option<Failure>,
 }
 
 impl From<Ddl> for Command {
     fn from(ddl: Ddl) -> Self {
-        let outside_path = match &ddl {
-            Ddl::CreateAs(table) => if_unqualified(&table.name, "3F000"),
-            Ddl::CreateView(view) => if_unqualified(&view.name, "3F000"),
-            Ddl::Drop { names, .. } if names.iter().any(|name| name.0.len() == 1) => {
-                Some(unsupported("DROP of a name outside of search_path"))
-            }
-            _ => None,
-        };
-        Self::Define(Box::new(Definition { ddl, outside_path }))
+        Self::Define(Box::new(Definition { ddl, outside_path: None }))
     }
 }
 
@@ -58,20 +49,21 @@ fn if_unqualified(name: &ObjectName, state: &str) -> Option<Failure> {
 impl Definition {
     /// The statement of a parser that has read nothing yet, if it has this grammar.
     pub(super) fn take(parser: &mut Parser<'_>, grammar: &Grammar) -> Result<Option<Self>> {
-        let begins = |first, second| is_next(parser, 0, first) && is_next(parser, 1, second);
-        let creates =
-            begins("create", "unlogged|sequence") || is_next(parser, 0, "create") && is_table(parser, 1);
-        let is_ours = creates && !is_create_as(parser, 1)
-            || begins("alter", "table|index|sequence|view|materialized|schema")
-            || begins("create|alter", "type")
-            || begins("comment", "on")
-            || begins("set", "constraints");
-        if !is_ours {
-            return Ok(None);
-        }
         let outside_path = Cell::new(None);
         let ddl = Syntax { grammar, outside_path: &outside_path }.statement(parser)?;
-        Ok(Some(Self { ddl, outside_path: outside_path.into_inner() }))
+        Ok(ddl.map(|ddl| Self { ddl, outside_path: outside_path.into_inner() }))
+    }
+
+    /// Its error in a session whose `search_path` lacks `public`.
+    pub(crate) fn outside_path(&self) -> Option<Failure> {
+        match &self.ddl {
+            Ddl::CreateAs(table) => if_unqualified(&table.name, "3F000"),
+            Ddl::CreateView(view) => if_unqualified(&view.name, "3F000"),
+            Ddl::Drop { names, .. } if names.iter().any(|name| name.0.len() == 1) => {
+                Some(unsupported("DROP of a name outside of search_path"))
+            }
+            _ => self.outside_path.clone(),
+        }
     }
 }
 
@@ -86,8 +78,35 @@ fn name(parser: &mut Parser<'_>) -> Result<String> {
     Ok(folded(&parser.parse_identifier()?))
 }
 
-fn cascades(parser: &mut Parser<'_>) -> bool {
-    !eat(parser, "restrict") && eat(parser, "cascade")
+/// Whether `CREATE` of a table or of a permanent sequence follows.
+fn creates_relation(parser: &Parser<'_>) -> bool {
+    let words = (1..).take_while(|place| is_next(parser, *place, "global|local|temp|temporary|unlogged"));
+    is_next(parser, 0, "create")
+        && (is_next(parser, 1, "unlogged|sequence") || is_next(parser, 1 + words.count(), "table"))
+}
+
+/// Whether `AS` follows, outside of parentheses and without options before it.
+fn has_query(parser: &Parser<'_>) -> bool {
+    let (mut tokens, mut depth) = ((parser.index()..).map(|place| &parser.token_at(place).token), 0);
+    let ends = |token: &&Token| {
+        depth += i32::from(**token == Token::LParen) - i32::from(**token == Token::RParen);
+        **token == Token::EOF || depth == 0 && is_among(token, "as|using|with")
+    };
+    tokens.find(ends).is_some_and(|end| is_among(end, "as"))
+}
+
+fn on_commit(parser: &mut Parser<'_>, is_temporary: bool) -> Result<Option<OnCommit>> {
+    if !eat(parser, "on commit") {
+        Ok(is_temporary.then_some(OnCommit::PreserveRows))
+    } else if !is_temporary {
+        Err(bad_query("42P16", "only a temporary table has ON COMMIT: add TEMPORARY"))
+    } else if eat(parser, "drop") {
+        Ok(Some(OnCommit::Drop))
+    } else if eat(parser, "delete rows") {
+        Ok(Some(OnCommit::DeleteRows))
+    } else {
+        expect(parser, "preserve rows").map(|()| Some(OnCommit::PreserveRows))
+    }
 }
 
 impl Syntax<'_> {
@@ -110,47 +129,51 @@ impl Syntax<'_> {
         }
     }
 
-    fn statement(self, parser: &mut Parser<'_>) -> Result<Ddl> {
-        if eat(parser, "create type") {
-            self.create_type(parser)
+    fn statement(self, parser: &mut Parser<'_>) -> Result<Option<Ddl>> {
+        Ok(Some(if eat(parser, "create type") {
+            self.create_type(parser)?
         } else if eat(parser, "alter type") {
-            self.alter_type(parser)
-        } else if eat(parser, "create") {
-            self.create(parser)
+            self.alter_type(parser)?
+        } else if creates_relation(parser) && eat(parser, "create") {
+            self.create(parser)?
         } else if eat(parser, "alter schema public owner to") {
-            name(parser).map(|_| Ddl::SchemaOwner)
-        } else if eat(parser, "alter") {
-            self.alter(parser)
+            name(parser).map(|_| Ddl::SchemaOwner)?
+        } else if is_next(parser, 1, "table|index|sequence|view|materialized|schema") && eat(parser, "alter")
+        {
+            self.alter(parser)?
         } else if eat(parser, "comment on") {
-            self.comment(parser)
-        } else {
-            expect(parser, "set constraints")?;
-            let names =
-                if eat(parser, "all") { Vec::new() } else { list(parser, |parser| self.relation(parser))? };
+            self.comment(parser)?
+        } else if eat(parser, "set constraints") {
+            let names = if eat(parser, "all") { Vec::new() } else { list(parser, |it| self.relation(it))? };
             let is_deferred = eat(parser, "deferred") || expect(parser, "immediate").map(|()| false)?;
-            Ok(Ddl::SetConstraints { names, is_deferred })
-        }
+            Ddl::SetConstraints { names, is_deferred }
+        } else {
+            return Ok(None);
+        }))
     }
 
     fn create(self, parser: &mut Parser<'_>) -> Result<Ddl> {
-        let is_temporary = persistence(parser);
+        // `UNLOGGED` only permits a loss.
+        let is_temporary = !eat(parser, "unlogged")
+            && (eat(parser, "global|local temp|temporary") || eat(parser, "temp|temporary"));
         let is_sequence = eat(parser, "sequence") || expect(parser, "table").map(|()| false)?;
-        let if_not_exists = eat(parser, "if not exists");
-        let name = self.resolve(&parser.parse_object_name(false)?, "3F000")?;
+        let (if_not_exists, name) = (eat(parser, "if not exists"), parser.parse_object_name(false)?);
+        if !is_sequence && has_query(parser) {
+            let (columns, temporary) = (enclosed(parser, identifier)?, on_commit(parser, is_temporary)?);
+            expect(parser, "as")?;
+            refuse_if(eat(parser, "execute"), "CREATE TABLE AS EXECUTE")?;
+            let query = parser.parse_query()?;
+            let with_data = eat(parser, "with data") || !eat(parser, "with no data");
+            return Ok(Ddl::CreateAs(CreateAs { name, columns, query, if_not_exists, with_data, temporary }));
+        }
+        let name = self.resolve(&name, "3F000")?;
         if is_sequence {
             return Ok(Ddl::CreateSequence { name, if_not_exists, options: self.sequence_options(parser)? });
         }
         refuse_if(parser.consume_tokens(&[Token::LParen, Token::RParen]), "a table without columns")?;
-        let steps =
-            enclosed(
-                parser,
-                |parser| if eat(parser, "like") { self.like(parser) } else { self.element(parser) },
-            )?;
-        let options = if eat(parser, "with") {
-            enclosed(parser, |parser| Ok(parser.parse_sql_option()?))?
-        } else {
-            Vec::new()
-        };
+        let steps = enclosed(parser, |it| if eat(it, "like") { self.like(it) } else { self.element(it) })?;
+        let options =
+            if eat(parser, "with") { enclosed(parser, |it| Ok(it.parse_sql_option()?))? } else { Vec::new() };
         let temporary = on_commit(parser, is_temporary)?;
         refuse_if(
             is_next(parser, 0, "as|inherits|like|of|partition|tablespace|using"),
@@ -167,9 +190,8 @@ impl Syntax<'_> {
         while let includes = eat(parser, "including")
             && (includes || eat(parser, "excluding"))
         {
-            for (_, part) in
-                Included::ALL.into_iter().filter(|(word, _)| is_next(parser, 0, &format!("all|{word}")))
-            {
+            let is_named = |(word, _): &(&str, Included)| is_next(parser, 0, &format!("all|{word}"));
+            for (_, part) in Included::ALL.into_iter().filter(is_named) {
                 included.retain(|other| *other != part);
                 included.extend(includes.then_some(part));
             }
@@ -190,8 +212,7 @@ impl Syntax<'_> {
 
     fn alter(self, parser: &mut Parser<'_>) -> Result<Ddl> {
         let tags = ["ALTER TABLE", "ALTER INDEX", "ALTER SEQUENCE", "ALTER VIEW", "ALTER MATERIALIZED VIEW"];
-        let Some(tag) = tags.into_iter().find(|tag| eat(parser, &tag["ALTER ".len()..].to_ascii_lowercase()))
-        else {
+        let Some(tag) = tags.into_iter().find(|tag| eat(parser, &tag["ALTER ".len()..])) else {
             return expected(parser, "VIEW");
         };
         let (if_exists, _) = (eat(parser, "if exists"), eat(parser, "only"));
@@ -226,12 +247,9 @@ impl Syntax<'_> {
             self.element(parser)?
         } else if eat(parser, "drop") {
             let is_constraint = !eat(parser, "column") && eat(parser, "constraint");
-            Step::Drop {
-                is_constraint,
-                if_exists: eat(parser, "if exists"),
-                name: name(parser)?,
-                cascades: cascades(parser),
-            }
+            let (if_exists, name) = (eat(parser, "if exists"), name(parser)?);
+            let cascades = !eat(parser, "restrict") && eat(parser, "cascade");
+            Step::Drop { is_constraint, if_exists, name, cascades }
         } else if eat(parser, "validate constraint") {
             Step::Validate(name(parser)?)
         } else if eat(parser, "alter constraint") {
