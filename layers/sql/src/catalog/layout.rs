@@ -60,8 +60,8 @@ impl Layout {
     /// All columns, including the hidden ones.
     pub(crate) fn columns(&self, schema: Option<&Schema>) -> Columns {
         let (key, key_bytes) = (("key", Type::Text, Origin::Key), (KEY_BYTES, Type::Bytea, Origin::KeyBytes));
-        let (value, value_bytes) =
-            (("value", Type::Text, Origin::Value), ("_value", Type::Bytea, Origin::ValueBytes));
+        let value = ("value", Type::Text, Origin::Value);
+        let bytes = ("_value", Type::Bytea, Origin::ValueBytes);
         let time = ("time", Type::Timestamp, Origin::Time);
         let fields = schema.map(|schema| numbered(schema.fields().iter().cloned()));
         match self {
@@ -71,20 +71,13 @@ impl Layout {
                 columns.retain(|(column, _)| !HIDDEN.contains(&column.name.as_str()));
                 let (ts, expires) =
                     (("_ts", Type::Bigint, Origin::Ts), ("_expires", Type::Timestamp, Origin::Expires));
-                columns.extend(named([
-                    ("_key", Type::Text, Origin::Key),
-                    key_bytes,
-                    value_bytes,
-                    ts,
-                    expires,
-                ]));
+                columns.extend(named([("_key", Type::Text, Origin::Key), key_bytes, bytes, ts, expires]));
                 columns
             }
             Self::Log { .. } => {
                 let (topic, lane) =
                     (("topic", Type::Text, Origin::Topic), ("lane", Type::Integer, Origin::Lane));
-                let own =
-                    named([topic, lane, ("offset", Type::Text, Origin::Offset), time, key, value_bytes]);
+                let own = named([topic, lane, ("offset", Type::Text, Origin::Offset), time, key, bytes]);
                 beside(own, fields.unwrap_or_else(|| named([value])))
             }
             Self::Series => named([

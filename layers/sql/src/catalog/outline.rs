@@ -69,13 +69,8 @@ impl Outline {
             read.retain(|name| !inputs.contains_key(name) && !enums.contains_key(name));
             let (materialized, tables) =
                 read.into_iter().partition(|name| stored.iter().any(|view| view.name == *name));
-            all.push(Self {
-                name: name.clone(),
-                columns: columns.clone(),
-                tables,
-                materialized,
-                ..Self::default()
-            });
+            let (name, columns) = (name.clone(), columns.clone());
+            all.push(Self { name, columns, tables, materialized, ..Self::default() });
         }
         all
     }
@@ -84,6 +79,7 @@ impl Outline {
         let table = Table::of(Arc::new(stored.clone()))
             .ok()
             .filter(|it| it.has_rows() && it.rules.sequence.is_none() && !it.rules.is_type)?;
+        let fields = table.schema.as_ref()?.fields();
         let rules = Rules::clone(&table.rules).for_name(&table.name);
         let foreign_keys = rules.foreign_keys().map(|(constraint, key)| ForeignKey {
             columns: constraint.columns.clone(),
@@ -93,14 +89,7 @@ impl Outline {
         });
         Some(Self {
             name: table.name.clone(),
-            columns: table
-                .schema
-                .as_ref()?
-                .fields()
-                .iter()
-                .filter_map(|it| table.column(&it.name))
-                .cloned()
-                .collect(),
+            columns: fields.iter().filter_map(|it| table.column(&it.name)).cloned().collect(),
             schema: table.schema.clone(),
             foreign_keys: foreign_keys.collect(),
             tables: [table.name.clone()].into(),

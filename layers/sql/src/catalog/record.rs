@@ -11,17 +11,9 @@ const TEMPORARY: &str = "temporary";
 
 /// Sets or removes the definition of a kind and a name.
 pub(crate) fn set_definition(table: &mut v1::Table, (kind, name): (&str, &str), content: Option<Bytes>) {
-    let version = table
-        .definitions
-        .extract_if(.., |it| it.kind == kind && it.name == name)
-        .last()
-        .map_or(0, |it| it.version);
-    table.definitions.extend(content.map(|content| v1::Definition {
-        kind: kind.to_owned(),
-        name: name.to_owned(),
-        version,
-        content,
-    }));
+    let old = table.definitions.extract_if(.., |it| it.kind == kind && it.name == name).last();
+    let (kind, name, version) = (kind.to_owned(), name.to_owned(), old.map_or(0, |it| it.version));
+    table.definitions.extend(content.map(|content| v1::Definition { kind, name, version, content }));
 }
 
 /// The request that sets a definition at once.

@@ -4,7 +4,7 @@ use super::derived::materialized::Stamp;
 use super::derived::totals::Total;
 use super::layout::{Family, HIDDEN, KEY_BYTES, Layout};
 use super::rules::Rules;
-use crate::error::{Failure, Result, bad_query};
+use crate::error::{Failure, Result, bad_query, unsupported};
 use crate::expr::arrays::Row;
 use crate::expr::typed::lists::has_nested_array;
 use crate::parse::definitions::OnCommit;
@@ -20,8 +20,9 @@ use std::sync::{Arc, OnceLock};
 pub(crate) const SCORE: &str = "_score";
 
 /// Where the rows of a table come from.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) enum Content {
+    #[default]
     Tablets,
     /// Rows that a statement is writing.
     Given(Arc<[v1::Row]>),
@@ -33,7 +34,7 @@ pub(crate) enum Content {
     Hits(Box<v1::SearchRequest>),
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Table {
     /// The name under which it is stored. In a transaction, that may differ from its [title](Self::title).
     pub(crate) name: String,
@@ -63,13 +64,10 @@ impl Table {
             Shape::Rows | Shape::Crdt { .. } => Layout::Rows,
             Shape::Series { .. } => Layout::Series,
             Shape::Log { lanes, .. } => Layout::Log { lanes },
-            Shape::Dialect => Layout::Wide(
-                Families::of(&stored)
-                    .map_err(|_| crate::error::unsupported("a query of a bucket of files or a Redis table"))?
-                    .iter()
-                    .map(family)
-                    .collect(),
-            ),
+            Shape::Dialect => match Families::of(&stored) {
+                Ok(families) => Layout::Wide(families.iter().map(family).collect()),
+                Err(_) => return Err(unsupported("a query of a bucket of files or a Redis table")),
+            },
         };
         let columns = layout.columns(schema.as_deref()).into_iter().map(|(column, _)| column).collect();
         let plain = Self::computed(stored.name.clone(), columns, Content::Tablets);
@@ -78,19 +76,7 @@ impl Table {
 
     /// A table whose rows no fragment decodes.
     pub(crate) fn computed(name: String, columns: Vec<Column>, content: Content) -> Self {
-        let (rules, compiled) = Default::default();
-        Self {
-            name,
-            rules,
-            compiled,
-            content,
-            layout: Layout::Rows,
-            columns,
-            schema: None,
-            stored: None,
-            rows_estimate: None,
-            confined_to: None,
-        }
+        Self { name, content, columns, ..Self::default() }
     }
 
     /// The hits of a search in this table.
@@ -98,16 +84,10 @@ impl Table {
         let own = [("_key", Type::Text), ("_ts", Type::Bigint), (SCORE, Type::Double)]
             .map(|(name, kind)| Column::new(name, kind));
         let columns = self.visible().filter(|column| column.name != SCORE).cloned().chain(own).collect();
-        let search = v1::SearchRequest {
-            table: self.name.clone(),
-            query,
-            prefix: prefix.into(),
-            ..Default::default()
-        };
-        Self {
-            schema: self.schema.clone(),
-            ..Self::computed(self.name.clone(), columns, Content::Hits(Box::new(search)))
-        }
+        let table = self.name.clone();
+        let search = v1::SearchRequest { table, query, prefix: prefix.into(), ..Default::default() };
+        let content = Content::Hits(Box::new(search));
+        Self { schema: self.schema.clone(), ..Self::computed(self.name.clone(), columns, content) }
     }
 
     pub(crate) fn column(&self, name: &str) -> Option<&Column> {
@@ -222,5 +202,5 @@ pub(crate) fn no_column(name: &str) -> Failure {
 }
 
 pub(crate) fn feed_settings<T: serde::de::DeserializeOwned>(json: &str) -> Result<T> {
-    serde_json::from_str(json).map_err(|_| crate::error::unsupported("a feed with these settings"))
+    serde_json::from_str(json).map_err(|_| unsupported("a feed with these settings"))
 }

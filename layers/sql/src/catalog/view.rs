@@ -127,12 +127,8 @@ impl View {
     /// What sets or removes its definition.
     pub(crate) fn request(&self, remove: bool) -> v1::DefineRequest {
         let content = serde_json::json!(self).to_string().into();
-        let definition = Some(v1::Definition {
-            kind: VIEW.to_owned(),
-            name: self.name.clone(),
-            version: self.version,
-            content,
-        });
+        let (kind, name) = (VIEW.to_owned(), self.name.clone());
+        let definition = Some(v1::Definition { kind, name, version: self.version, content });
         v1::DefineRequest { table: self.table.clone(), definition, remove }
     }
 }

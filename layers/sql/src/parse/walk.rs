@@ -43,6 +43,11 @@ pub(crate) fn visit_expressions<B>(
     walk(tree, |step| if let Step::Expr(expr) = step { visit(expr) } else { ControlFlow::Continue(()) })
 }
 
+pub(crate) fn has_expression(tree: &impl Visit, is_wanted: impl Fn(&Expr) -> bool) -> bool {
+    let find = |expr: &Expr| if is_wanted(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
+    visit_expressions(tree, find).is_break()
+}
+
 /// Calls `change` on each node, children first.
 pub(crate) fn edit(tree: &mut impl VisitMut, mut change: impl FnMut(Node<'_>)) {
     let ControlFlow::Continue(()) = tree.visit(&mut Editor(&mut change));

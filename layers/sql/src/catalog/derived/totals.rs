@@ -166,10 +166,8 @@ fn numeric_sum(counts: [i128; 3], limbs: &[i128], scale: u16) -> Result<Value, E
         sum = sum.add(&Numeric::new(*limb, 0))?.divide_at(&base, scale.into())?;
     }
     let mut left = limbs.iter().step_by(2).rev();
-    sum =
-        sum.add(&left.try_fold(Numeric::default(), |whole, limb| {
-            whole.multiply(&base)?.add(&Numeric::new(*limb, 0))
-        })?)?;
+    let append = |whole: Numeric, limb: &i128| whole.multiply(&base)?.add(&Numeric::new(*limb, 0));
+    sum = sum.add(&left.try_fold(Numeric::default(), append)?)?;
     for (special, _) in SPECIAL.into_iter().zip(counts).filter(|(_, count)| *count > 0) {
         sum = sum.add(&Numeric::parse(special)?)?;
     }
@@ -215,10 +213,8 @@ pub(crate) fn row_of(group: Group, totals: &[Total], columns: &[Column]) -> Resu
             [_, months, days, us] => interval(months, days, us).ok_or_else(overflow),
         },
         Total::NumericSum => {
-            let (counts, limbs) = (
-                [sum(), sum(), sum()],
-                Vec::from_iter(group.sums.iter().copied().skip(first_limb).step_by(stride)),
-            );
+            let counts = [sum(), sum(), sum()];
+            let limbs = Vec::from_iter(group.sums.iter().copied().skip(first_limb).step_by(stride));
             first_limb += 1;
             let Ok(scale) = minimum().try_into() else { return Ok(Datum::Null) };
             Ok(numeric_sum(counts, &limbs, !u16::from_be_bytes(scale))?)

@@ -3,8 +3,8 @@
 use crate::catalog::layout::HIDDEN;
 use crate::catalog::table::no_column;
 use crate::error::{Result, bad_query, refuse_if};
-use crate::parse::walk::{Node, edit};
-use crate::parse::{bare, folded, references, rename_type, select, string_of, unqualified};
+use crate::parse::walk::{Node, edit, has_expression};
+use crate::parse::{bare, cast_type, folded, rename_type, string_of, unqualified, user_type};
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
     SelectItem, UnaryOperator, Value,
@@ -44,14 +44,9 @@ pub(crate) fn pretty(condition: &str) -> String {
             other => other.to_string(),
         }
     }
-    let spelled = |mut expr| {
-        _ = visit(&mut expr, &mut |node| {
-            lower_type(node);
-            Ok(())
-        });
-        strip(&expr, &BinaryOperator::Or)
-    };
-    parse(condition).map_or_else(|_| condition.to_owned(), spelled)
+    let Ok(mut expr) = parse(condition) else { return condition.to_owned() };
+    visit(&mut expr, lower_type);
+    strip(&expr, &BinaryOperator::Or)
 }
 
 /// The default that draws from a sequence.
@@ -67,12 +62,7 @@ pub(crate) fn sequence_of(default: &str) -> Option<&str> {
 
 /// A default that reads a column in place of each sequence.
 pub(crate) fn numbered(default: &str, column: &str) -> String {
-    let mut parts = default.split(NEXT_VALUE);
-    let first = parts.next().unwrap_or_default().to_owned();
-    parts.fold(first, |text, part| match part.split_once("'::regclass)") {
-        Some((_, rest)) => format!("{text}{column}{rest}"),
-        None => format!("{text}{NEXT_VALUE}{part}"),
-    })
+    with_sequences(default, |_| column.to_owned())
 }
 
 /// Whether a default may be volatile: it calls another function than `now`.
@@ -81,35 +71,37 @@ pub(crate) fn varies_by_row(default: &str) -> bool {
     default.replace("now()", "").as_bytes().windows(2).any(is_call)
 }
 
-/// A default that means the same with any `search_path`. Within a string, a quote is doubled.
+/// A default that means the same with any `search_path`.
 pub(crate) fn qualified(default: &str) -> String {
+    with_sequences(default, |name| format!("{NEXT_VALUE}public.{name}'::regclass)"))
+}
+
+/// Replaces each [`next_value`] by a text for its sequence. Within a string, a quote is doubled.
+fn with_sequences(default: &str, replace: impl Fn(&str) -> String) -> String {
     let mut parts = default.split(NEXT_VALUE);
     let first = parts.next().unwrap_or_default().to_owned();
-    let is_name = |part: &str| {
-        part.split_once('\'').is_some_and(|(name, rest)| !name.is_empty() && rest.starts_with("::regclass)"))
-    };
-    parts.fold(first, |text, part| {
-        format!("{text}{NEXT_VALUE}{}{part}", if is_name(part) { "public." } else { "" })
+    parts.fold(first, |text, part| match part.split_once("'::regclass)") {
+        Some((name, rest)) if !name.is_empty() && !name.contains('\'') => {
+            format!("{text}{}{rest}", replace(name))
+        }
+        _ => format!("{text}{NEXT_VALUE}{part}"),
     })
 }
 
 /// An expression in which `rename` gives the text for each enum.
 pub(crate) fn with_type_names(text: &str, rename: impl Fn(&str) -> String) -> String {
     let (Ok(mut expr), mut has_enum) = (parse(text), false) else { return text.to_owned() };
-    _ = visit(&mut expr, &mut |node| {
+    visit(&mut expr, |node| {
         has_enum |= rename_type(node, &rename);
         lower_type(node);
-        Ok(())
     });
     if has_enum { expr.to_string() } else { text.to_owned() }
 }
 
 /// Whether an expression names this enum.
 pub(crate) fn names_type(text: &str, name: &str) -> bool {
-    let query = parse(text).map(|expr| select(vec![SelectItem::UnnamedExpr(expr)], Vec::new(), None));
-    query
-        .and_then(|query| references::tables(&query))
-        .is_ok_and(|all| all.iter().any(|it| it.table() == name))
+    let is_named = |node: &Expr| cast_type(node).and_then(user_type).is_some_and(|own| own == name);
+    parse(text).is_ok_and(|expr| has_expression(&expr, is_named))
 }
 
 /// An expression whose types mean the same with any `search_path`.
@@ -133,8 +125,9 @@ impl<'a> Printer<'a> {
     }
 
     pub(crate) fn print(&mut self, expr: &Expr) -> Result<String> {
-        let mut expr = bare(expr).clone();
-        visit(&mut expr, &mut |node| self.normalize(node)).map(|()| expr.to_string())
+        let (mut expr, mut result) = (bare(expr).clone(), Result::<()>::Ok(()));
+        visit(&mut expr, |node| result = result.clone().and_then(|()| self.normalize(node)));
+        result.map(|()| expr.to_string())
     }
 
     /// Without the casts of strings to `text` that a dump adds.
@@ -143,15 +136,14 @@ impl<'a> Printer<'a> {
             self.columns.iter().any(|it| it.name == name && matches!(it.kind, Type::Text | Type::Varchar))
         };
         let mut expr = parse(text)?;
-        visit(&mut expr, &mut |node| {
+        visit(&mut expr, |node| {
             if let Expr::Cast { expr, data_type: DataType::Text, .. } = node
                 && (string_of(expr).is_some()
                     || matches!(bare(expr), Expr::Identifier(name) if is_text(folded(name))))
             {
                 *node = bare(expr).clone();
             }
-            Ok(())
-        })?;
+        });
         self.print(&expr)
     }
 
@@ -207,14 +199,11 @@ impl<'a> Printer<'a> {
 }
 
 /// Visits the operands of each node, and then the node.
-fn visit(expr: &mut Expr, each: &mut dyn FnMut(&mut Expr) -> Result<()>) -> Result<()> {
-    let mut result = Ok(());
-    edit(expr, |node| {
-        if let (Node::Expr(node), Ok(())) = (node, &result) {
-            result = each(node);
-        }
+fn visit(expr: &mut Expr, mut each: impl FnMut(&mut Expr)) {
+    edit(expr, |node| match node {
+        Node::Expr(node) => each(node),
+        Node::Factor(_) => {}
     });
-    result
 }
 
 fn lower_type(node: &mut Expr) {
@@ -251,11 +240,8 @@ fn drawn(call: &Function) -> Option<String> {
 
 pub(crate) fn first_argument(call: &Function) -> Option<&Expr> {
     let FunctionArguments::List(list) = &call.args else { return None };
-    if let FunctionArg::Unnamed(FunctionArgExpr::Expr(first)) = list.args.first()? {
-        Some(first)
-    } else {
-        None
-    }
+    let FunctionArg::Unnamed(FunctionArgExpr::Expr(first)) = list.args.first()? else { return None };
+    Some(first)
 }
 
 /// The relation that the first argument names, if that is a constant.

@@ -85,17 +85,11 @@ impl Rules {
 
     /// Puts them among the definitions of a table.
     pub(crate) fn store(&self, table: &mut v1::Table) {
-        set_definition(
-            table,
-            (RULES, RULES),
-            (!self.is_empty()).then(|| serde_json::json!(self).to_string().into()),
-        );
+        let json = (!self.is_empty()).then(|| serde_json::json!(self).to_string().into());
+        set_definition(table, (RULES, RULES), json);
         if self.are_enforced() || definitions(table).get(TABLE, CONSTRAINTS).is_some() {
-            set_definition(
-                table,
-                (TABLE, CONSTRAINTS),
-                Some(self.enforced().flat_map(u64::to_be_bytes).collect()),
-            );
+            let ids = self.enforced().flat_map(u64::to_be_bytes).collect();
+            set_definition(table, (TABLE, CONSTRAINTS), Some(ids));
         }
     }
 

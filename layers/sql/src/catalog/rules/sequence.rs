@@ -33,11 +33,8 @@ pub(crate) struct Position {
 
 impl Position {
     pub(crate) fn schema() -> Schema {
-        Schema::json(
-            "last_value bigint not null, is_called boolean not null"
-                .parse()
-                .expect("our own columns are valid"),
-        )
+        let columns = "last_value bigint not null, is_called boolean not null";
+        Schema::json(columns.parse().expect("our own columns are valid"))
     }
 
     pub(crate) fn encode(self) -> Bytes {
@@ -94,22 +91,15 @@ impl Sequence {
         (self.min, self.max) =
             (min.unwrap_or(if rises { 1 } else { least }), max.unwrap_or(if rises { most } else { -1 }));
         self.start = start.unwrap_or(if rises { self.min } else { self.max });
-        if self.increment == 0
-            || self.cache < 1
-            || self.min < least
-            || self.max > most
-            || self.min >= self.max
-        {
+        let has_range = least <= self.min && self.min < self.max && self.max <= most;
+        if self.increment == 0 || self.cache < 1 || !has_range {
             let hint = "the options of the sequence are invalid: give a nonzero INCREMENT, a positive CACHE, and a MINVALUE below \
                         the MAXVALUE, both within its type";
             return Err(bad_query("22023", hint));
         }
         let restart = restart.map(|value| value.unwrap_or(self.start));
-        restart
-            .into_iter()
-            .chain([self.start])
-            .try_for_each(|value| self.check_bounds(value, "22023"))
-            .map(|()| restart)
+        self.check_bounds(restart.unwrap_or(self.start), "22023")?;
+        self.check_bounds(self.start, "22023").map(|()| restart)
     }
 
     pub(crate) fn check_bounds(&self, value: i64, state: &str) -> Result<()> {

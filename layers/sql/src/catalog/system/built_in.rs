@@ -85,11 +85,9 @@ fn collations() -> impl Iterator<Item = Facts> {
         facts! { oid: DEFAULT_COLLATION, collname: "default", collprovider: 'd' },
         facts! { oid: C_COLLATION, collname: "C", collprovider: 'c', collcollate: "C", collctype: "C" },
     ];
-    all.into_iter().map(|own| {
-        own.and(
-            facts! { collnamespace: CATALOG, collowner: ROLE, collisdeterministic: true, collencoding: -1 },
-        )
-    })
+    let common =
+        facts! { collnamespace: CATALOG, collowner: ROLE, collisdeterministic: true, collencoding: -1 };
+    all.into_iter().map(move |own| own.and(common.clone()))
 }
 
 pub(super) fn data_type(row @ TypeRow { physical, .. }: &TypeRow) -> Facts {

@@ -2,7 +2,7 @@
 
 use super::facts::{Facts, Objects, facts};
 use super::load::free_oid;
-use crate::catalog::rules::expressions::{next_value, qualified, with_qualified_types};
+use crate::catalog::rules::expressions::{next_value, pretty, qualified, with_qualified_types};
 use crate::catalog::rules::{Action, Constraint, Deferral, ForeignKey, Rule, Rules, Target};
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Attribute, PUBLIC_COMMENT, Relation, Relations};
@@ -19,8 +19,8 @@ const NAMESPACES: u32 = 2_615;
 /// The rules of each table, by its OID.
 pub(super) type AllRules = BTreeMap<u32, Rules>;
 
-fn list(names: &[String]) -> String {
-    names.iter().map(|name| quote_ident(name)).collect::<Vec<_>>().join(", ")
+pub(super) fn list<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+    names.into_iter().map(|name| quote_ident(name)).collect::<Vec<_>>().join(", ")
 }
 
 fn number(table: &Relation, column: &str) -> Option<usize> {
@@ -47,18 +47,13 @@ fn foreign_text(columns: &[String], key: &ForeignKey, schema: &str) -> String {
 /// As `pg_get_constraintdef` gives it.
 fn text(Constraint { columns, rule, is_valid, .. }: &Constraint, qualifies: bool, is_pretty: bool) -> String {
     let text = match rule {
-        Rule::Check(condition) if qualifies && !is_pretty => {
-            format!("CHECK ({})", with_qualified_types(condition))
-        }
-        Rule::Check(condition) if is_pretty => {
-            format!("CHECK ({})", crate::catalog::rules::expressions::pretty(condition))
-        }
+        Rule::Check(condition) if is_pretty => format!("CHECK ({})", pretty(condition)),
+        Rule::Check(condition) if qualifies => format!("CHECK ({})", with_qualified_types(condition)),
         Rule::Check(condition) | Rule::Generated(condition) => format!("CHECK ({condition})"),
-        Rule::Index(index) => format!(
-            "UNIQUE {}({})",
-            if index.nulls_are_equal { "NULLS NOT DISTINCT " } else { "" },
-            list(columns)
-        ),
+        Rule::Index(index) if index.nulls_are_equal => {
+            format!("UNIQUE NULLS NOT DISTINCT ({})", list(columns))
+        }
+        Rule::Index(_) => format!("UNIQUE ({})", list(columns)),
         Rule::Foreign(key) => foreign_text(columns, key, if qualifies { "public." } else { "" }),
     };
     text + if *is_valid { "" } else { " NOT VALID" }
@@ -73,22 +68,14 @@ pub(super) fn add(all: &mut Relations, rules: &AllRules, qualifies: bool) {
     for (oid, rules) in rules {
         let Some(table) = all.get(*oid).cloned() else { continue };
         let key = key_of(*oid, all).map(|key| {
-            let text = format!(
-                "PRIMARY KEY ({})",
-                list(&key.columns.iter().map(|it| it.name.clone()).collect::<Vec<_>>())
-            );
-            (key.name.clone(), [text.clone(), text])
+            let text = format!("PRIMARY KEY ({})", list(key.columns.iter().map(|it| &it.name)));
+            (key.name.clone(), [text.clone(), text], &rules.key_comment)
         });
+        let texts = |it: &Constraint| [false, true].map(|is_pretty| text(it, qualifies, is_pretty));
         let declared = rules.constraints.iter().filter(|it| it.is_declared());
-        for (name, texts) in key.into_iter().chain(
-            declared.map(|it| (it.name.clone(), [false, true].map(|pretty| text(it, qualifies, pretty)))),
-        ) {
+        let declared = declared.map(|it| (it.name.clone(), texts(it), &it.comment));
+        for (name, texts, comment) in key.into_iter().chain(declared) {
             let own = free_oid(&format!("{} {name}", table.name), |oid| all.constraints.contains_key(&oid));
-            let comment = rules
-                .constraints
-                .iter()
-                .find(|it| it.name == name)
-                .map_or(&rules.key_comment, |it| &it.comment);
             all.constraint_comments.extend((!comment.is_empty()).then(|| (own, comment.clone())));
             all.constraints.insert(own, (*oid, name, texts));
         }
@@ -213,11 +200,8 @@ pub(super) fn dependencies(all: &Relations, rules: &AllRules) -> Vec<Facts> {
         let (sequence, kind) = ((*sequence)?, if is_always.is_some() { 'i' } else { 'a' });
         Some(facts! { classid: CLASSES, objid: sequence, refobjid: table, refobjsubid: number, deptype: kind })
     });
-    let calls: Vec<_> = rules
-        .iter()
-        .filter(|(_, it)| it.sequence.is_some())
-        .map(|(oid, it)| (oid, next_value(&it.table)))
-        .collect();
+    let sequences = rules.iter().filter(|(_, it)| it.sequence.is_some());
+    let calls: Vec<_> = sequences.map(|(oid, it)| (oid, next_value(&it.table))).collect();
     let drawing = defaults(all).flat_map(|(oid, (table, number), text)| {
         let used = calls.iter().filter(move |(_, call)| text.contains(call) || text.contains(&qualified(call)));
         let needs = used.map(|(sequence, _)| (**sequence, 0, 'n')).chain([(table, number, 'a')]);
@@ -228,9 +212,11 @@ pub(super) fn dependencies(all: &Relations, rules: &AllRules) -> Vec<Facts> {
 
 fn comments(all: &Relations) -> impl Iterator<Item = Facts> {
     let own = all.attributes.iter().filter_map(|(key, it)| Some((CLASSES, *key, it.comment.as_deref()?)));
-    own.chain(all.constraint_comments.iter().map(|(oid, text)| (CONSTRAINTS, (*oid, 0), &**text)))
-.chain([(NAMESPACES, (Namespace::PUBLIC.oid, 0), PUBLIC_COMMENT)])
-.map(|(class, key, text)| facts! { objoid: key.0, classoid: class, objsubid: key.1, description: text })
+    let constraints = all.constraint_comments.iter().map(|(oid, text)| (CONSTRAINTS, (*oid, 0), &**text));
+    let comments = own.chain(constraints).chain([(NAMESPACES, (Namespace::PUBLIC.oid, 0), PUBLIC_COMMENT)]);
+    comments.map(
+        |(class, key, text)| facts! { objoid: key.0, classoid: class, objsubid: key.1, description: text },
+    )
 }
 
 fn sequence((oid, rules): (&u32, &Rules)) -> Option<Facts> {
@@ -247,21 +233,15 @@ fn sequence((oid, rules): (&u32, &Rules)) -> Option<Facts> {
 
 /// None for a table about other objects.
 pub(super) fn rows<'a>(table: &str, all: &'a Relations, rules: &'a AllRules) -> Option<Objects<'a>> {
-    let constraints = described(all, rules);
+    let those = move |is_shown: fn(&Described<'a>) -> bool| described(all, rules).filter(is_shown);
     let is_identity =
         |oid: u32| all.attributes.values().any(|it| it.sequence == Some(oid) && it.is_always.is_some());
     Some(match table {
-        "pg_constraint" | "table_constraints" => Box::new(constraints.map(|it| it.facts())),
-        "referential_constraints" => {
-            Box::new(constraints.filter(|it| it.parent.is_some()).map(|it| it.facts()))
-        }
-        "check_constraints" => {
-            Box::new(constraints.filter(|it| it.condition().is_some()).map(|it| it.facts()))
-        }
-        "key_column_usage" => {
-            Box::new(constraints.filter(|it| it.condition().is_none()).flat_map(|it| it.usage(false)))
-        }
-        "constraint_column_usage" => Box::new(constraints.flat_map(|it| it.usage(true))),
+        "pg_constraint" | "table_constraints" => Box::new(described(all, rules).map(|it| it.facts())),
+        "referential_constraints" => Box::new(those(|it| it.parent.is_some()).map(|it| it.facts())),
+        "check_constraints" => Box::new(those(|it| it.condition().is_some()).map(|it| it.facts())),
+        "key_column_usage" => Box::new(those(|it| it.condition().is_none()).flat_map(|it| it.usage(false))),
+        "constraint_column_usage" => Box::new(described(all, rules).flat_map(|it| it.usage(true))),
         "pg_attrdef" => Box::new(
             defaults(all)
                 .map(|(oid, key, text)| facts! { oid: oid, adrelid: key.0, adnum: key.1, adbin: text }),

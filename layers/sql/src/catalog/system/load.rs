@@ -10,8 +10,9 @@ use crate::catalog::rules::{self, Rules};
 use crate::catalog::table::Table;
 use crate::catalog::view::{Inputs, View};
 use crate::governor::interrupt;
-use crate::parse::{type_of, unqualified};
-use datafusion::sql::sqlparser::ast::{Expr, Query, TypedString};
+use crate::parse::walk::has_expression;
+use crate::parse::{cast_type, type_of, unqualified};
+use datafusion::sql::sqlparser::ast::{Expr, Query};
 use ebla_client::v1;
 use ebla_pgtypes::Context;
 use ebla_pgtypes::objects::names::Namespace;
@@ -19,11 +20,11 @@ use ebla_pgtypes::objects::relations::{Index, Kind, Relation, Relations, are_rea
 use ebla_pgtypes::objects::{Catalog, FIRST_USER_OID};
 use ebla_pgtypes::strings::quote_ident;
 use ebla_schema::{Column, Type};
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// OIDs come in groups: a table, the index of its primary key, a spare one, and an object that has only a name.
 const GROUP: u32 = 4;
+const NO_OID: u32 = 0;
 /// Bits of a name's hash. Drivers read OIDs as signed integers.
 const HASH_BITS: u32 = 28;
 
@@ -34,17 +35,10 @@ pub(crate) fn names_relations(kind: &Type) -> bool {
 
 /// Whether a function or a cast of the query needs the relations.
 pub(crate) fn is_implied(query: &Query) -> bool {
-    let found = crate::parse::walk::visit_expressions(query, |expr| {
-        let reads = match expr {
-            Expr::Function(function) => are_read_by(&unqualified(&function.name)),
-            Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) => {
-                type_of(data_type).is_ok_and(|(kind, _)| names_relations(&kind))
-            }
-            _ => false,
-        };
-        if reads { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    });
-    found.is_break()
+    has_expression(query, |expr| match expr {
+        Expr::Function(function) => are_read_by(&unqualified(&function.name)),
+        _ => cast_type(expr).is_some_and(|name| type_of(name).is_ok_and(|(kind, _)| names_relations(&kind))),
+    })
 }
 
 /// The catalog of a statement. Without a list of tables it has no relations.
@@ -80,13 +74,8 @@ fn relations(tables: &[v1::TableSummary], qualifies: bool) -> Relations {
     for (views, kind) in [(plain, Kind::View as fn(_) -> _), (materialized, Kind::Materialized)] {
         for view in views {
             let qualified = qualifies.then(|| qualified_text(&view, &current).ok()).flatten();
-            add(
-                &mut all,
-                None,
-                (Namespace::PUBLIC, view.name),
-                view.columns,
-                kind(qualified.unwrap_or(view.sql)),
-            );
+            let (name, columns, kind) = (view.name, view.columns, kind(qualified.unwrap_or(view.sql)));
+            add(&mut all, Relation { oid: NO_OID, schema: Namespace::PUBLIC, name, columns, kind });
         }
     }
     all
@@ -111,17 +100,11 @@ pub(super) fn free_oid(name: &str, is_taken: impl Fn(u32) -> bool) -> u32 {
     oid
 }
 
-fn add(
-    all: &mut Relations,
-    oid: Option<u32>,
-    (schema, name): (Namespace, String),
-    columns: Vec<Column>,
-    kind: Kind,
-) {
-    let oid = oid
-        .filter(|oid| all.get(*oid).is_none())
-        .unwrap_or_else(|| free_oid(&name, |oid| all.get(oid).is_some()));
-    all.insert(Relation { oid, schema, name, columns, kind });
+fn add(all: &mut Relations, mut relation: Relation) {
+    if relation.oid == NO_OID || all.get(relation.oid).is_some() {
+        relation.oid = free_oid(&relation.name, |oid| all.get(oid).is_some());
+    }
+    all.insert(relation);
 }
 
 /// Adds a table and its indexes, unless SQL cannot read it.
@@ -132,17 +115,16 @@ fn add_table(all: &mut Relations, summary: &v1::TableSummary, qualifies: bool) {
         return;
     }
     let key: Vec<_> = table.key_columns().into_iter().map(str::to_owned).collect();
-    let primary = (!key.is_empty()).then(|| {
-        (Some(oid + 1), table.key_name(), key, rules::Index { is_unique: true, ..Default::default() })
-    });
+    let unique = rules::Index { is_unique: true, ..Default::default() };
+    let primary = (!key.is_empty()).then(|| (oid + 1, table.key_name(), key, unique));
     let feeds = index::Index::all(&table).map(|(feed, it)| {
-        (None, feed.name(), it.columns, rules::Index { options: it.options, ..Default::default() })
+        (NO_OID, feed.name(), it.columns, rules::Index { options: it.options, ..Default::default() })
     });
     let others = table
         .rules
         .constraints
         .iter()
-        .filter_map(|it| Some((None, it.name.clone(), it.columns.clone(), it.index()?.clone())));
+        .filter_map(|it| Some((NO_OID, it.name.clone(), it.columns.clone(), it.index()?.clone())));
     let indexes: Vec<_> = primary.into_iter().chain(feeds).chain(others).collect();
     let kind = match table.rules.sequence {
         Some(_) => Kind::Sequence,
@@ -153,19 +135,15 @@ fn add_table(all: &mut Relations, summary: &v1::TableSummary, qualifies: bool) {
         },
     };
     let schema = if table.is_temporary() { Namespace::TEMPORARY } else { Namespace::PUBLIC };
-    add(all, Some(oid), (schema, table.name.clone()), table.visible().cloned().collect(), kind);
+    let columns = table.visible().cloned().collect();
+    add(all, Relation { oid, schema, name: table.name.clone(), columns, kind });
     for (key_oid, name, names, mut index) in indexes {
         for text in index.expressions.iter_mut().chain(&mut index.predicate).filter(|_| qualifies) {
             *text = with_qualified_types(text);
         }
         let (columns, index) = described(&table, &names, index);
-        add(
-            all,
-            key_oid,
-            (schema, name),
-            columns,
-            Kind::Index(Index { table: oid, is_primary: key_oid.is_some(), ..index }),
-        );
+        let kind = Kind::Index(Index { table: oid, is_primary: key_oid != NO_OID, ..index });
+        add(all, Relation { oid: key_oid, schema, name, columns, kind });
     }
 }
 

@@ -58,11 +58,8 @@ fn has_triggers(rules: Option<&Rules>) -> bool {
 }
 
 fn class(relation: &Relation, rules: Option<&Rules>) -> Facts {
-    let checks = rules
-        .iter()
-        .flat_map(|rules| &rules.constraints)
-        .filter(|it| matches!(it.rule, Rule::Check(_)))
-        .count();
+    let constraints = rules.iter().flat_map(|rules| &rules.constraints);
+    let checks = constraints.filter(|it| matches!(it.rule, Rule::Check(_))).count();
     let own = match relation.kind {
         Kind::Table { rows, has_index, .. } => {
             facts! { reltuples: rows, relhasindex: has_index, relreplident: 'd' }
@@ -106,13 +103,8 @@ fn index((relation, index): (&Relation, &Index), all: &Relations) -> Facts {
     };
     let orders: Vec<_> =
         index.items.iter().map(|(_, options)| order(options).map_or(0, |place| place + 1)).collect();
-    let expressions: Vec<_> = index
-        .items
-        .iter()
-        .zip(&index.key)
-        .filter(|(_, number)| **number == 0)
-        .map(|((key, _), _)| &**key)
-        .collect();
+    let computed = index.items.iter().zip(&index.key).filter(|(_, number)| **number == 0);
+    let expressions: Vec<_> = computed.map(|((key, _), _)| &**key).collect();
     facts! {
         indexrelid: relation.oid, indrelid: index.table, indnatts: width, indnkeyatts: width,
         indisunique: index.is_unique, indisprimary: index.is_primary, indimmediate: true, indisvalid: true,

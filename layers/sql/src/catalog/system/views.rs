@@ -1,14 +1,13 @@
 //! What `pg_dump` needs of views: the relations that they read, and a text that depends on no `search_path`.
 
-use super::constraints::CLASSES;
+use super::constraints::{CLASSES, list};
 use super::facts::{Facts, facts};
 use crate::catalog::view::{Inputs, View};
 use crate::error::Result;
 use crate::parse::walk::{Node, edit};
 use crate::parse::{folded, references, rename_type, select, table_factor, unqualified};
-use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, ObjectName, Query, SelectItem, Spanned as _, TableAlias, TableFactor,
-};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, SelectItem, Spanned, TableAlias, TableFactor};
+use datafusion::sql::sqlparser::tokenizer::Span;
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Relation, Relations};
 use ebla_pgtypes::strings::quote_ident;
@@ -34,17 +33,18 @@ pub(super) fn dependencies(view: &Relation, all: &Relations) -> Vec<Facts> {
 /// A query with the columns of the view. It names the schema of each relation, and hides columns that came later.
 pub(super) fn qualified_text(view: &View, current: &Inputs) -> Result<String> {
     let mut query = view.query()?;
-    let qualifier = Qualifier { names: references::table_names(&query), created: &view.inputs, current };
+    // The places of the names that are no common table.
+    let places: Vec<_> = references::table_names(&query).iter().map(Spanned::span).collect();
     edit(&mut query, |node| match node {
         Node::Expr(expr) => _ = rename_type(expr, |name| format!("public.{}", quote_ident(name))),
-        Node::Factor(factor) => qualifier.qualify(factor),
+        Node::Factor(factor) => qualify(factor, &places, view, current),
     });
     let names: Vec<_> = view.columns.iter().map(|column| column.name.clone()).collect();
     let has_sources = !view.inputs.is_empty() && names == view.sources;
     if has_sources || plain_names(&query).is_some_and(|own| own == names) {
         return Ok(query.to_string());
     }
-    let list = names.iter().map(|name| quote_ident(name)).collect::<Vec<_>>().join(", ");
+    let list = list(&names);
     Ok(format!("SELECT {list} FROM ({query}) AS renamed ({list})"))
 }
 
@@ -60,38 +60,20 @@ fn plain_names(query: &Query) -> Option<Vec<String>> {
     query.body.as_select()?.projection.iter().map(name).collect()
 }
 
-struct Qualifier<'a> {
-    /// Those that are no common table, with their places in the text.
-    names: Vec<ObjectName>,
-    created: &'a Inputs,
-    current: &'a Inputs,
-}
-
-impl Qualifier<'_> {
-    fn qualify(&self, factor: &mut TableFactor) {
-        if let TableFactor::Table { name, alias, args: None, .. } = factor
-            && self.names.iter().any(|own| own.span() == name.span())
-            && let Some((table, columns)) = self.current.get_key_value(&unqualified(name))
-        {
-            let quoted = |name: &String| Ident::new(quote_ident(name));
-            if name.0.len() == 1 {
-                *name = vec![Ident::new("public"), quoted(table)].into();
-            }
-            if let Some(earlier) =
-                self.created.get(table).filter(|it| columns.iter().any(|name| !it.contains(name)))
-            {
-                let kept = earlier.iter().filter(|name| columns.contains(name));
-                let items =
-                    kept.map(|name| SelectItem::UnnamedExpr(Expr::Identifier(quoted(name)))).collect();
-                let own = TableAlias { explicit: true, name: quoted(table), columns: Vec::new(), at: None };
-                let subquery = select(items, vec![table_factor(name.clone(), None)], None);
-                *factor = TableFactor::Derived {
-                    lateral: false,
-                    subquery,
-                    alias: alias.take().or(Some(own)),
-                    sample: None,
-                };
-            }
-        }
+fn qualify(factor: &mut TableFactor, places: &[Span], view: &View, current: &Inputs) {
+    let TableFactor::Table { name, alias, args: None, .. } = factor else { return };
+    let found = current.get_key_value(&unqualified(name)).filter(|_| places.contains(&name.span()));
+    let Some((table, columns)) = found else { return };
+    let quoted = |name: &String| Ident::new(quote_ident(name));
+    if name.0.len() == 1 {
+        *name = vec![Ident::new("public"), quoted(table)].into();
+    }
+    if let Some(earlier) = view.inputs.get(table).filter(|it| columns.iter().any(|name| !it.contains(name))) {
+        let kept = earlier.iter().filter(|name| columns.contains(name));
+        let items = kept.map(|name| SelectItem::UnnamedExpr(Expr::Identifier(quoted(name)))).collect();
+        let own = TableAlias { explicit: true, name: quoted(table), columns: Vec::new(), at: None };
+        let subquery = select(items, vec![table_factor(name.clone(), None)], None);
+        let alias = alias.take().or(Some(own));
+        *factor = TableFactor::Derived { lateral: false, subquery, alias, sample: None };
     }
 }
