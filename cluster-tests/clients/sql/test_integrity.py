@@ -114,6 +114,10 @@ def test_a_right_to_a_prefix():
         got = outcome(ann, f"BEGIN; {sql}")
         assert (got.state if isinstance(got, Failure) else got.tag) == expected and "bob" not in repr(got), sql
         ann.execute("ROLLBACK")
+    # A wait would reveal that the name exists.
+    admin.execute("BEGIN; DELETE FROM tags WHERE owner = 'bob'")
+    assert outcome(ann, upsert("'bob', 3, 'hidden'", "NOTHING")) == Failure("42501")
+    admin.execute("ROLLBACK")
     ann.execute("BEGIN; DELETE FROM tags WHERE owner = 'ann' AND id = 1; INSERT INTO tags VALUES ('ann', 1, 'own', 1)")
     assert outcome(admin, "TABLE kinds FOR UPDATE NOWAIT") == Failure("55P03")
     ann.execute("COMMIT")

@@ -104,6 +104,23 @@ def test_a_schedule_runs_as_in_postgresql(ebla, pool, level, steps):
             wait_for_waiters(ebla, len(running))
 
 
+@pytest.mark.parametrize(("column", "key"), [("bill", 11), ("code", 12), ("late", 13)])
+def test_a_parent_beyond_the_snapshot_is_a_conflict(ebla, db, column, key):
+    db.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE bill")
+    owned(ebla.connect()).execute(f"INSERT INTO bill VALUES ({key}, {key})")
+    assert outcome(db, f"INSERT INTO item ({column}) VALUES ({key}); COMMIT") == Failure("40001")
+
+
+def test_a_partial_upsert_skips_no_action(db):
+    db.execute("""CREATE TABLE shelf (id int PRIMARY KEY, code int UNIQUE); INSERT INTO shelf VALUES (1, 1), (2, 2);
+        CREATE TABLE book (code int REFERENCES shelf (code) ON UPDATE CASCADE); INSERT INTO book VALUES (1)""")
+    db.execute("SET ebla.partial = on")
+    upsert = "INSERT INTO shelf VALUES {} ON CONFLICT (id) DO UPDATE SET code = excluded.code".format
+    db.execute(upsert("(1, 1), (2, 3)"))
+    assert outcome(db, upsert("(1, 4)")) == Failure("23503")
+    assert outcome(db, upsert("(1, 4), (2, 1)")) == Failure("0A000")
+
+
 def test_copy_waits_for_a_locked_parent(ebla, db, pool):
     def load(connection):
         with connection.cursor().copy("COPY item (bill) FROM STDIN") as copy:

@@ -2,13 +2,14 @@
 
 use super::locking::View;
 use crate::error::{CONFLICT, Cause, Failure, Result, SQLSTATE, changed, failure, refuse_if, retry};
-use crate::limits::LARGE_COMMIT_TIMEOUT;
+use crate::limits::{CHILD_READS_AT_ONCE, LARGE_COMMIT_TIMEOUT};
 use crate::run::read::Reading;
 use crate::run::transaction::changes::{
     Changes, Expected, PERMIT_PARTS, Progress, TableChanges, batch, failed_operation, resolve,
 };
 use crate::run::transaction::locks::{Held, Locker, lacks_transactions};
 use ebla_client::{Error, Outcome, ReadSet, Reason, WriteOptions, v1};
+use ebla_kernel::constraint::Claim;
 use ebla_kernel::limits::{BATCH_BYTES_MAX, BATCH_OPS_MAX};
 use ebla_kernel::meta::draft_of;
 use ebla_proto::convert::op_to_wire;
@@ -36,10 +37,8 @@ impl<'a> Commit<'a> {
     /// It runs the deferred checks, commits, and releases the locks. Without writes and locks it validates nothing.
     pub(super) fn run(self, progress: &'a mut Progress) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            // The servers check them too, but know neither the snapshot nor `FOR KEY SHARE`.
             if !self.changes.deferred.is_empty() {
-                let view = View { reading: self.reading, locker: Some(self.locker), own: self.changes };
-                Box::pin(view.check(self.changes.deferred.checks.values().collect())).await?;
+                Box::pin(self.check_deferred()).await?;
             }
             let mut held = self.locker.locks.take().await;
             if !self.changes.draft.is_empty() {
@@ -57,6 +56,18 @@ impl<'a> Commit<'a> {
             }
             self.write(request, held, progress).await
         })
+    }
+
+    /// The servers check them too, but after the definitions, and they know neither the snapshot nor `FOR KEY SHARE`.
+    async fn check_deferred(&self) -> Result<()> {
+        let &Self { changes, reading, locker, .. } = self;
+        let (of_parents, mut due): (Vec<_>, Vec<_>) =
+            changes.deferred.checks.values().partition(|it| matches!(it.claim, Claim::Referred { .. }));
+        // A removed parent needs neither of those, and costs a call. The servers check a large number faster.
+        if of_parents.len() <= CHILD_READS_AT_ONCE || !changes.draft.is_empty() {
+            due.extend(of_parents);
+        }
+        View { reading, locker: Some(locker), own: changes, may_delegate: true }.check(due).await
     }
 
     async fn write(&self, request: v1::CommitRequest, held: Held, progress: &mut Progress) -> Result<()> {

@@ -14,6 +14,7 @@ use ebla_client::v1::{self, LockMode};
 use ebla_client::{Client, Hlc, Reason};
 use ebla_kernel::key::is_entry;
 use ebla_kernel::meta::draft_of;
+use ebla_kernel::transaction::limits::LOCKED_SPANS_MAX;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::HashMap;
 
@@ -26,6 +27,8 @@ pub(super) struct View<'a> {
     pub(super) reading: &'a Reading,
     pub(super) locker: Option<&'a Locker>,
     pub(super) own: &'a Changes,
+    /// Whether the worker lends its rights. The caller must first show its right to write the row that needs them.
+    pub(super) may_delegate: bool,
 }
 
 #[derive(Default)]
@@ -34,8 +37,6 @@ pub(super) struct Locked {
     pub(super) rows: HashMap<Bytes, Option<v1::Row>>,
     /// The keys that the transaction did not hold before.
     pub(super) fresh: Vec<Bytes>,
-    /// Whether it took the worker's rights.
-    pub(super) is_delegated: bool,
 }
 
 pub(super) fn is_denied(failure: &Failure) -> bool {
@@ -57,15 +58,18 @@ pub(super) fn concealed(failure: Failure, table: &str) -> Failure {
 impl<'a> View<'a> {
     /// For a statement that has no changes yet.
     pub(super) fn of(run: &'a Run) -> Self {
-        Self { reading: &run.reading, locker: run.locker.as_ref(), own: &run.reading.uncommitted }
+        let Run { reading, locker, .. } = run;
+        Self { reading, locker: locker.as_ref(), own: &reading.uncommitted, may_delegate: true }
     }
 
     pub(super) fn change(self, table: &str, key: &[u8]) -> Option<&'a Change> {
         self.own.get(table, key).or_else(|| self.reading.uncommitted.get(table, key))
     }
 
-    pub(super) async fn worker(self) -> Result<Client> {
-        Ok(Box::pin(self.reading.feeds.client()).await?.clone().outwaiting_commits())
+    pub(super) async fn client(self) -> Result<Client> {
+        let Reading { client, feeds, .. } = self.reading;
+        let client = if self.may_delegate { Box::pin(feeds.client()).await? } else { client };
+        Ok(client.clone().outwaiting_commits())
     }
 
     pub(super) async fn lock(self, table: &str, keys: Vec<Bytes>, mode: LockMode) -> Result<Locked> {
@@ -87,8 +91,8 @@ impl<'a> View<'a> {
 
     /// Fails unless the caller may write these keys.
     pub(super) async fn authorize(self, table: &str, keys: Vec<Bytes>) -> Result<()> {
-        let locked = self.acquire(table, keys, LockMode::Share, Wait::Skip).await?;
-        self.unlock(table, locked.fresh, LockMode::Share).await;
+        let locked = self.acquire(table, keys, LockMode::NoKeyUpdate, Wait::Skip).await?;
+        self.unlock(table, locked.fresh, LockMode::NoKeyUpdate).await;
         Ok(())
     }
 
@@ -101,18 +105,23 @@ impl<'a> View<'a> {
         if keys.is_empty() {
             return Ok(locked);
         }
-        let may_delegate = mode == LockMode::KeyShare || keys.iter().all(|key| is_entry(key));
+        let is_for_constraint = mode == LockMode::KeyShare || keys.iter().all(|key| is_entry(key));
         let request =
             Request { table, limit: keys.len(), keys: &keys, mode, wait, is_explicit: false, delegate: None };
         let mut granted = Box::pin(self.reading.lock(self.locker, request)).await;
-        if may_delegate
+        if let Some(locker) = self.locker.filter(|_| self.may_delegate && is_for_constraint)
             && granted.as_ref().map_or_else(is_denied, |it| it.as_ref().is_some_and(Vec::is_empty))
         {
-            let worker = self.worker().await?;
-            granted =
-                Box::pin(self.reading.lock(self.locker, Request { delegate: Some(&worker), ..request }))
-                    .await;
-            locked.is_delegated = true;
+            // No range may replace these locks, so their number needs a bound. The commit checks the rest.
+            let held = locker.locks.held().await.count(table, mode);
+            if held + keys.len() > LOCKED_SPANS_MAX {
+                let rows = Box::pin(self.peek(table, keys.clone(), None)).await?;
+                locked.rows.extend(keys.iter().map(|key| (key.clone(), rows.get(key).cloned())));
+                return Ok(locked);
+            }
+            let worker = self.client().await?;
+            let request = Request { delegate: Some(&worker), ..request };
+            granted = Box::pin(self.reading.lock(self.locker, request)).await;
         }
         for lock in granted?.into_iter().flatten() {
             locked.fresh.extend(lock.is_new.then(|| lock.key.clone()));
@@ -144,8 +153,8 @@ impl<'a> View<'a> {
             let cell = match (self.change(table, &key), at) {
                 (Some(change), _) => return Ok(change.written().cloned()),
                 _ if self.reading.uncommitted.is_truncated(table) => None,
-                (None, Some(at)) => self.worker().await?.get_at(table, key.clone(), at).await?,
-                (None, None) => self.worker().await?.get(table, key.clone()).await?,
+                (None, Some(at)) => self.client().await?.get_at(table, key.clone(), at).await?,
+                (None, None) => self.client().await?.get(table, key.clone()).await?,
             };
             Ok::<_, Failure>(cell.map(|cell| wire_row(key, cell.value, cell.ts, None)))
         };

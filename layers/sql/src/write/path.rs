@@ -10,7 +10,7 @@ use super::locking::{View, concealed, forbidden, is_denied};
 use super::target::{Edit, Target};
 use crate::catalog::rules::Action;
 use crate::catalog::table::Table;
-use crate::error::{Cause, Result, changed, retry};
+use crate::error::{Cause, Result, changed, refuse_if, retry};
 use crate::governor::checkpoint;
 use crate::run::Run;
 use crate::run::fast_path::gives_up;
@@ -73,7 +73,7 @@ async fn write_optimistically(run: &Run, target: &Target, edits: &[Edit]) -> Res
 /// Takes the locks that edits still need on their old rows. Gives the keys of those that have changed since they were
 /// read. A statement calls it first, to evaluate those again.
 pub(super) async fn lock_rows(view: View<'_>, table: &str, edits: &mut [Edit]) -> Result<BTreeSet<Bytes>> {
-    let mut outdated = BTreeSet::new();
+    let (view, mut outdated) = (View { may_delegate: false, ..view }, BTreeSet::new());
     for mode in [LockMode::Update, LockMode::NoKeyUpdate] {
         let due: Vec<_> = edits.iter_mut().filter(|edit| edit.lock == Some(mode)).collect();
         let locked = view.lock(table, due.iter().map(|edit| edit.key().clone()).collect(), mode).await?;
@@ -258,6 +258,16 @@ fn check_rows(table: &Table, edits: &[Edit]) -> Result<Vec<Rewrite>> {
         after: if edit.change.deletes { None } else { after.next() },
     };
     Ok(edits.iter().map(rewrite).collect())
+}
+
+/// A partial write runs no action. The servers refuse one that leaves orphans, but not one whose rows exchange a key.
+pub(super) fn check_no_exchange(table: &Table, edits: &[Edit]) -> Result<()> {
+    let referrers = table.rules.referrers.iter().filter(|it| it.actions.of(false) != Action::Nothing);
+    let (ids, claims): (Vec<_>, _) = (referrers.map(|it| it.id).collect(), check_rows(table, edits)?);
+    let begun: BTreeSet<_> = claims.iter().flat_map(Rewrite::begun).collect();
+    let exchanges =
+        claims.iter().flat_map(Rewrite::ended).any(|it| ids.contains(&it.id()) && begun.contains(it));
+    refuse_if(exchanges, "a partial write that changes references")
 }
 
 fn entry(key: &Bytes, edit: &Edit, deletes: bool) -> Change {

@@ -1,6 +1,7 @@
 //! Finds and locks the parents and children of foreign keys, as PostgreSQL's `ri_triggers.c` does.
 //!
 //! Children are always the newest ones. With one snapshot, a parent must exist both there and now.
+//! A parent that is only newer is a conflict, because it may have been acknowledged before the snapshot was chosen.
 
 use super::locking::{Locked, Rows, View, by_key};
 use super::target::Edit;
@@ -178,14 +179,12 @@ impl<'a> View<'a> {
         let newer: Vec<_> =
             keys.into_iter().filter(|key| found.get(key).is_none_or(|it| it.ts > at.0)).collect();
         let earlier = self.peek(table, newer.clone(), Some(at)).await?;
-        for key in newer {
-            if !earlier.contains_key(&key) {
-                found.remove(&key);
-            } else if is_entry(&key) || !found.contains_key(&key) {
-                return Err(changed());
-            }
-        }
-        Ok(found)
+        // A new version of an entry means another row.
+        let has_changed = |key: &Bytes| match (earlier.contains_key(key), found.contains_key(key)) {
+            (true, true) => is_entry(key),
+            (existed, exists) => existed != exists,
+        };
+        if newer.iter().any(has_changed) { Err(changed()) } else { Ok(found) }
     }
 
     /// Locks children in one table, and updates `families` with what has happened to them before that.
@@ -234,7 +233,7 @@ impl<'a> View<'a> {
             to: range.end().cloned().unwrap_or_default(),
         };
         while keys.len() < limit && !request.from.is_empty() && !earlier.is_truncated(table) {
-            let page = match self.worker().await?.read_entries(&request).await {
+            let page = match self.client().await?.read_entries(&request).await {
                 // It was dropped outside of SQL.
                 Err(error) if error.reason() == Reason::TableNotFound => break,
                 page => page?,

@@ -4,7 +4,8 @@
 
 use super::arbiters::Arbiters;
 use super::assigned;
-use super::locking::{Locked, Rows, View, by_key, concealed};
+use super::locking::{Locked, Rows, View, by_key, concealed, is_denied};
+use super::path::check_no_exchange;
 use super::statement::Write;
 use super::target::Edit;
 use crate::error::{Result, failed, refuse_if};
@@ -64,10 +65,18 @@ impl Write {
         let keys = arbiters.keys(table, &edits)?;
         let mut proposals: Vec<_> =
             edits.into_iter().zip(keys).map(|(edit, keys)| Proposal { edit, keys, conflict: None }).collect();
-        let view = View { locker: run.locker.as_ref().filter(|_| locks), ..View::of(run) };
+        let view =
+            View { locker: run.locker.as_ref().filter(|_| locks), may_delegate: false, ..View::of(run) };
         let arbitration = Arbitration { view, table: &table.name, arbiters, mode, updates };
         match arbitration.find_conflicts(&mut proposals).await {
-            Err(failure) if !arbiters.uniques.is_empty() => return Err(concealed(failure, table.title())),
+            Err(failure) if is_denied(&failure) && !arbiters.uniques.is_empty() => {
+                // Otherwise a wait could reveal the values of rows that the caller may not write.
+                let keys = proposals.iter().map(|it| it.edit.key().clone()).collect();
+                let conceal = |failure| concealed(failure, table.title());
+                view.authorize(&table.name, keys).await.map_err(conceal)?;
+                let delegated = Arbitration { view: View { may_delegate: true, ..view }, ..arbitration };
+                delegated.find_conflicts(&mut proposals).await.map_err(conceal)?;
+            }
             found => found?,
         }
         let (mut proposals, mut resolved) = (proposals.into_iter().peekable(), Vec::new());
@@ -101,6 +110,9 @@ impl Write {
                 written.keys.extend(keys);
                 resolved.push(if locks { edit.holding(mode) } else { edit });
             }
+        }
+        if !locks && mode == LockMode::Update {
+            check_no_exchange(table, &resolved)?;
         }
         Ok(resolved)
     }
@@ -145,8 +157,7 @@ impl Arbitration<'_> {
         };
         let keys = proposals.iter().flat_map(candidates).collect();
         // `DO NOTHING` can skip for a row that the caller may not read, unless its commit must validate that row.
-        let rows = if locked.is_delegated && !updates && !view.reading.settings.is_serializable() {
-            view.authorize(table, proposals.iter().map(|it| it.edit.key().clone()).collect()).await?;
+        let rows = if view.may_delegate && !updates && !view.reading.settings.is_serializable() {
             view.peek(table, keys, None).await?
         } else {
             view.read(table, keys, &locked).await?
@@ -196,21 +207,26 @@ impl Arbitration<'_> {
             }
             let mut locked = view.lock(table, rows, mode).await?;
             let entries = if has_waited || locked.fresh.is_empty() {
-                view.lock(table, wanted, mode).await?
-            } else if let Some(entries) = view.try_lock(table, wanted.clone(), mode).await? {
-                entries
+                view.lock(table, wanted.clone(), mode).await.map(Some)
             } else {
-                view.unlock(table, locked.fresh, mode).await;
-                view.unlock(table, view.lock(table, wanted, mode).await?.fresh, mode).await;
-                has_waited = true;
-                continue;
+                view.try_lock(table, wanted.clone(), mode).await
+            };
+            let entries = match entries {
+                Ok(Some(entries)) => entries,
+                refused => {
+                    view.unlock(table, locked.fresh, mode).await;
+                    refused?;
+                    view.unlock(table, view.lock(table, wanted, mode).await?.fresh, mode).await;
+                    has_waited = true;
+                    continue;
+                }
             };
             let unlocked = all.into_iter().filter(|key| !entries.rows.contains_key(key)).collect();
             let mut now = view.peek(table, unlocked, None).await?;
             now.extend(by_key(entries.rows.into_values().collect()));
             locked.fresh.extend(entries.fresh);
             if now == before {
-                return Ok((Locked { is_delegated: entries.is_delegated, ..locked }, now));
+                return Ok((locked, now));
             }
             view.unlock(table, locked.fresh, mode).await;
         }

@@ -143,6 +143,10 @@ impl Held {
         self.rows.iter().filter(|(_, locks)| !locks.is_empty()).map(|((table, _), _)| table).collect()
     }
 
+    pub(crate) fn count(&self, table: &str, mode: LockMode) -> usize {
+        self.rows.get(&(table.to_owned(), mode)).map_or(0, BTreeMap::len)
+    }
+
     pub(crate) async fn unlock_table(&mut self, name: &str) {
         self.rows.retain(|(table, _), _| table != name);
         self.whole_tables.remove(name);
