@@ -2,7 +2,7 @@
 
 use crate::parse::definitions::OnCommit;
 use bytes::Bytes;
-use ebla_client::{Hlc, WriteOptions, v1};
+use ebla_client::{Hlc, Shape, WriteOptions, v1};
 use ebla_kernel::definition::{PENDING, REWRITTEN, TABLE};
 use ebla_kernel::op::AckLevel;
 
@@ -19,6 +19,17 @@ pub(crate) fn set_definition(table: &mut v1::Table, (kind, name): (&str, &str), 
 /// The request that sets a definition at once.
 pub(crate) fn defining(table: &str, definition: &v1::Definition) -> v1::DefineRequest {
     v1::DefineRequest { table: table.to_owned(), definition: Some(definition.clone()), remove: false }
+}
+
+/// An edit that changes nothing yet.
+pub(crate) fn editing(v1::Table { name, id, .. }: &v1::Table) -> v1::TableEdit {
+    v1::TableEdit { name: name.clone(), table_id: *id, new_name: name.clone(), ..Default::default() }
+}
+
+/// Only such a table has transactions across tablets.
+pub(crate) fn has_rows_on_disk(table: &v1::Table) -> bool {
+    let spec = table.spec.unwrap_or_default();
+    ebla_proto::shape::shape(&spec) == Shape::Rows && spec.kind() != v1::TableKind::Memory
 }
 
 fn mark<'a>(table: &'a v1::Table, name: &str) -> Option<&'a Bytes> {

@@ -3,12 +3,13 @@
 use super::commit::Commit;
 use super::draft::publish::overtaken;
 use super::draft::redo::Redo;
+use crate::catalog::record::has_rows_on_disk;
 use crate::catalog::rules::Rules;
 use crate::error::{Result, refuse_if};
 use crate::limits::{LARGE_COMMIT_TIMEOUT, REDO_KEYS_BYTES_MAX, REDO_ROWS_MAX};
 use crate::run::transaction::changes::{Changes, Progress, resolve};
 use crate::run::transaction::locks::Held;
-use ebla_client::{Shape, v1};
+use ebla_client::v1;
 use ebla_proto::convert::op_to_wire;
 use ebla_proto::definition::definitions;
 use std::collections::BTreeSet;
@@ -106,11 +107,8 @@ impl Commit<'_> {
             if rest.table_ids.get(name) != Some(&table.id) {
                 return Err(overtaken());
             }
-            let spec = table.spec.unwrap_or_default();
-            let is_ordinary =
-                ebla_proto::shape::shape(&spec) == Shape::Rows && spec.kind() != v1::TableKind::Memory;
             refuse_if(
-                !is_ordinary || definitions(&table).read_only().is_some(),
+                !has_rows_on_disk(&table) || definitions(&table).read_only().is_some(),
                 "together with definitions, a write to anything but a writable table of rows on disk",
             )?;
             let ops = rows.operations(client, name).await?.into_iter().map(op_to_wire).collect();

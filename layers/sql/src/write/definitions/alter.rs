@@ -7,7 +7,7 @@ use super::{check_name, exists, is_taken, require_finalized};
 use crate::catalog::derived::index::Index;
 use crate::catalog::rules::Rules;
 use crate::catalog::table::Table;
-use crate::error::{Cause, Failure, Result, SQLSTATE, bad_query, refuse_if, unsupported};
+use crate::error::{Failure, Result, SQLSTATE, bad_query, refuse_if, unsupported};
 use crate::parse::definitions::{ColumnChange, NewConstraint, NewRule, OnCommit, Step};
 use crate::run::Run;
 use datafusion::sql::sqlparser::ast::{Expr, SqlOption};
@@ -99,7 +99,7 @@ pub(super) async fn create(
         let indexes = std::mem::take(&mut table.indexes);
         let created = table.create(run, schema, groups).await?;
         for index in indexes {
-            build_index(run, &*run.table(created.title()).await?, index, None, false).await?;
+            build_index(run, &*run.table(created.title()).await?, index, None).await?;
         }
         return Ok(());
     }
@@ -202,12 +202,8 @@ impl Alteration {
                 Step::Drop { is_constraint: false, name, cascades, .. } => {
                     self.drop_column(run, &name, cascades).await?
                 }
-                Step::Drop { if_exists, name, cascades, .. } => {
-                    match self.drop_constraint(run, &name, cascades).await {
-                        Err(failure) if if_exists && failure.is(Cause::UndefinedObject) => {}
-                        dropped => dropped?,
-                    }
-                }
+                Step::Drop { if_exists: true, name, .. } if !self.constraint_names().contains(&name) => {}
+                Step::Drop { name, cascades, .. } => self.drop_constraint(run, &name, cascades).await?,
                 Step::Validate(name) => self.validate(&name)?,
                 Step::Defer(name, deferral) => self.defer(&name, deferral)?,
                 Step::RenameConstraint(old, new) => self.rename_constraint(run, &old, new).await?,
@@ -262,10 +258,7 @@ impl Alteration {
         (new.is_open, options.replaces, options.is_dry_run) =
             (old.is_some_and(|old| old.is_open), old.map(Schema::revision), is_dry_run);
         let report = set_schema(&run.reading.client, &self.name, new, options).await?;
-        report
-            .examples
-            .first()
-            .filter(|_| !report.is_set)
-            .map_or(Ok(()), |(key, first)| Err(misfit(&self.name, key, first)))
+        let Some((key, first)) = report.examples.first().filter(|_| !report.is_set) else { return Ok(()) };
+        Err(misfit(&self.name, key, first))
     }
 }

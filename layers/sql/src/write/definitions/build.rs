@@ -7,7 +7,7 @@ use super::constraints::link;
 use super::require_finalized;
 use crate::bind::Purpose;
 use crate::catalog::layout::KEY_BYTES;
-use crate::catalog::record::set_definition;
+use crate::catalog::record::{has_rows_on_disk, set_definition};
 use crate::catalog::rules::Constraint;
 use crate::catalog::table::Table;
 use crate::error::{CONFLICT, Result, failure, refuse_if};
@@ -18,13 +18,13 @@ use crate::run::read::wire_row;
 use crate::run::{Relation, Run};
 use crate::write::draft::loader::Loader;
 use crate::write::enforcer::{Enforcer, plan};
+use crate::write::migration::{is_source, split_keys};
 use crate::write::target::Target;
 use crate::write::{batches, defaults};
 use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, Value};
-use ebla_client::{Reason, Scan, ScanStream, Shape, v1};
-use ebla_feed::{Feed, Kind};
+use ebla_client::{Reason, Scan, ScanStream, v1};
+use ebla_feed::Feed;
 use ebla_kernel::constraint::Claim;
-use ebla_kernel::limits::PRE_SPLIT_TABLETS_MAX;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::definition::definitions;
 use ebla_proto::hooks::SCHEMA;
@@ -38,15 +38,13 @@ type Links = BTreeSet<(String, String)>;
 
 /// Refuses a table that has no transactions across tablets. Entries would show the values of an encrypted one.
 pub(super) fn check_kind(table: &Table, has_entries: bool) -> Result<()> {
-    let spec = table.record().spec.unwrap_or_default();
-    let is_ordinary = ebla_proto::shape::shape(&spec) == Shape::Rows && spec.kind() != v1::TableKind::Memory;
-    refuse_if(!is_ordinary, "this change of anything but a table of rows on disk")?;
-    refuse_if(has_entries && spec.encrypted, "a unique constraint or a foreign key with an encrypted table")
+    let shows_values = has_entries && table.is_encrypted();
+    refuse_if(!has_rows_on_disk(table.record()), "this change of anything but a table of rows on disk")?;
+    refuse_if(shows_values, "a unique constraint or a foreign key with an encrypted table")
 }
 
 pub(super) fn check_no_migration(table: &Arc<v1::Table>) -> Result<()> {
-    let is_source = Feed::all(table).any(|feed| feed.spec.sink == Kind::Migration && feed.is_original());
-    refuse_if(is_source, "before `ebla schema migrate --finish`, this change of the table")
+    refuse_if(is_source(table), "before `ebla schema migrate --finish`, this change of the table")
 }
 
 /// The next rows of a scan; none at its end.
@@ -106,9 +104,7 @@ impl Alteration {
         links.extend(
             self.old.iter().filter(|old| old.rules.table == self.name).flat_map(|old| old.rules.links()),
         );
-        for pair in &links {
-            link(run, pair).await?;
-        }
+        link(run, &links).await?;
         let table = run.table(&self.name).await?;
         for constraint in
             table.rules.constraints.iter().filter(|it| it.index().is_some_and(|index| !index.is_unique))
@@ -185,12 +181,9 @@ impl Alteration {
         }
         check_no_migration(table.record())?;
         refuse_if(definitions(table.record()).read_only().is_some(), "a change of a read-only table")?;
-        let mut read = Feed::all(table.record()).flat_map(|feed| feed.spec.fields);
-        refuse_if(
-            read.any(|name| self.dropped.iter().any(|(it, _)| it.name == name)),
-            "before `ebla search drop`, a drop of a searched column",
-        )?;
-        drop(read);
+        let is_dropped = |name: String| self.dropped.iter().any(|(it, _)| it.name == name);
+        let is_searched = Feed::all(table.record()).flat_map(|feed| feed.spec.fields).any(is_dropped);
+        refuse_if(is_searched, "before `ebla search drop`, a drop of a searched column")?;
         Ok(table)
     }
 
@@ -267,16 +260,9 @@ impl Alteration {
         let mut model = v1::Table::clone(old.record());
         self.describe(schema, &mut model);
         let keeps_keys = old.key_pattern().map(|key| &key.text) == schema.key().map(|key| &key.text);
-        let tablets = run.reading.client.tablet_ranges(&old.name, &KeyRange::all()).await?;
-        let split_keys = tablets
-            .iter()
-            .filter_map(KeyRange::end)
-            .filter(|_| keeps_keys)
-            .take(PRE_SPLIT_TABLETS_MAX - 1)
-            .cloned()
-            .collect();
+        let splits = if keeps_keys { split_keys(&run.reading.client, &old.name).await? } else { Vec::new() };
         run.discard(old.record(), true);
-        run.stage(model, split_keys).await?;
+        run.stage(model, splits).await?;
         self.linked(run).await
     }
 }

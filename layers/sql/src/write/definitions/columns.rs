@@ -1,10 +1,10 @@
 //! The steps that add, change and drop columns.
 
 use super::alter::{Alteration, Source};
-use super::drop::{Dependents, needs};
+use super::drop::{Dependents, readers};
 use super::tables::{column_type, stored_column};
 use super::views::reads_column;
-use super::{check_column_name, check_distinct, free_name, invalid, sequences};
+use super::{check_column_name, check_distinct, free_name, invalid, joined_name, read_by, sequences};
 use crate::bind::Purpose;
 use crate::catalog::derived::index::Index;
 use crate::catalog::rules::expressions::{self, Printer, next_value, sequence_of};
@@ -170,18 +170,10 @@ impl Alteration {
                 format!("column {name:?} cannot become an identity: make it NOT NULL, without a default"),
             ));
         }
+        let column = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         let sequence = match options.iter().find(|option| matches!(option, SequenceOption::Name(_))) {
             Some(SequenceOption::Name(given)) => given.clone(),
-            _ => {
-                free_name(
-                    run,
-                    &self.name,
-                    &name.replace(|c: char| !c.is_ascii_alphanumeric(), "_"),
-                    "seq",
-                    |_| false,
-                )
-                .await?
-            }
+            _ => free_name(run, &[], |n| joined_name(&self.name, &column, &format!("seq{n}"))).await?,
         };
         options.push(SequenceOption::Owner(Some((self.name.clone(), name.clone()))));
         sequences::create(run, &sequence, kind.clone(), &options, self.temporary).await?;
@@ -232,22 +224,17 @@ impl Alteration {
             .find(|feed| feed.spec.sink != Kind::Index && feed.spec.fields.contains(name))
             .map(|feed| feed.name());
         let user = feed.or(self.views_of(run, name).await?.pop().map(|view| view.name));
-        user.map_or(Ok(()), |user| {
-            Err(unsupported(format!("unless {user:?} is dropped first, a change of a column that it reads")))
-        })
+        user.map_or(Ok(()), |user| Err(read_by(&user, "a change of a column")))
     }
 
     async fn views_of(&self, run: &mut Run, column: &str) -> Result<Vec<View>> {
-        let (own, mut readers) = (BTreeSet::from([self.name.clone()]), Vec::new());
-        let views: Vec<_> = View::all(run.listed().await?).filter(|view| needs(view, &own)).collect();
-        for view in views {
-            if let Some(table) = &self.old
-                && reads_column(run, &view, table, column).await?
-            {
-                readers.push(view);
+        let (Some(table), mut views) = (&self.old, Vec::new()) else { return Ok(Vec::new()) };
+        for view in readers(run, &self.name).await? {
+            if reads_column(run, &view, table, column).await? {
+                views.push(view);
             }
         }
-        Ok(readers)
+        Ok(views)
     }
 
     async fn rename_column(&mut self, run: &mut Run, place: usize, new: &str) -> Result<()> {
@@ -270,10 +257,14 @@ impl Alteration {
         rename_key(&mut self.rules.defaults, old, new);
         rename_key(&mut self.rules.identities, old, new);
         rename_key(&mut self.rules.comments, old, new);
-        self.edit_children(run, |rules| {
-            rules.references(&table).for_each(|key| rename(&mut key.parent_columns))
-        })
-        .await?;
+        let follow =
+            |rules: &mut Rules| rules.references(&table).for_each(|key| rename(&mut key.parent_columns));
+        follow(&mut self.rules);
+        for (child, _) in self.rules.links() {
+            if child != table {
+                run.edit_rules(&child, follow).await?;
+            }
+        }
         for sequence in sequences::owned(run, &table, Some(old)).await? {
             let owner = Some((table.clone(), new.to_owned()));
             run.edit_rules(&sequence, |rules| {
@@ -290,17 +281,6 @@ impl Alteration {
         }
         self.sources.insert(new.to_owned(), Source::Computed(reference(old)));
         (self.columns[place].name, self.rewrites) = (new.to_owned(), true);
-        Ok(())
-    }
-
-    /// Changes its own rules, and those of the tables that refer to it.
-    pub(super) async fn edit_children(&mut self, run: &mut Run, edit: impl Fn(&mut Rules)) -> Result<()> {
-        for (child, _) in self.rules.links() {
-            if child != self.name {
-                run.edit_rules(&child, &edit).await?;
-            }
-        }
-        edit(&mut self.rules);
         Ok(())
     }
 
@@ -328,12 +308,7 @@ impl Alteration {
         let mut all = Dependents::default();
         let mut feeds: Vec<_> = self.old.iter().flat_map(|table| &table.stored).flat_map(Feed::all).collect();
         for (Column { name, .. }, cascade) in &self.dropped {
-            let known: BTreeSet<_> = all
-                .views
-                .iter()
-                .map(|view| view.name.clone())
-                .chain(all.feeds.iter().map(Feed::name))
-                .collect();
+            let known: BTreeSet<_> = all.names().collect();
             all.views.extend(
                 self.views_of(run, name).await?.into_iter().filter(|view| !known.contains(&view.name)),
             );

@@ -12,6 +12,7 @@ use crate::parse::definitions::{NewConstraint, NewRule, OnCommit};
 use crate::run::{Run, no_relation};
 use ebla_pgtypes::types::{category, sql_name};
 use ebla_schema::{Column, Type};
+use std::collections::BTreeSet;
 
 pub(super) fn no_constraint(name: &str) -> Failure {
     bad_query("42704", format!("there is no constraint {name:?}: see pg_constraint"))
@@ -29,8 +30,10 @@ impl Alteration {
         !self.key.is_empty() && key_name(&self.name, &self.rules) == name
     }
 
-    fn has_constraint(&self, name: &str) -> bool {
-        self.is_key(name) || self.rules.constraints.iter().any(|constraint| constraint.name == name)
+    /// Those of its constraints and its primary key.
+    pub(super) fn constraint_names(&self) -> Vec<String> {
+        let key = self.key.first().map(|_| key_name(&self.name, &self.rules));
+        self.rules.constraints.iter().map(|it| it.name.clone()).chain(key).collect()
     }
 
     fn constraint(&mut self, name: &str) -> Result<&mut Constraint> {
@@ -43,17 +46,13 @@ impl Alteration {
 
     /// An index shares the namespace of tables. The statement may have dropped an earlier one of that name.
     async fn check_free(&self, run: &mut Run, name: &str, is_index: bool) -> Result<()> {
-        if !is_index {
-            let taken =
-                || bad_query("42710", format!("the table has a constraint {name:?}: choose another name"));
-            return if self.has_constraint(name) { Err(taken()) } else { Ok(()) };
-        }
+        let is_used = self.constraint_names().iter().any(|used| used == name);
         let is_own = self.old.as_ref().is_some_and(|old| old.has_index(name));
-        if self.has_constraint(name) || name == self.name || !is_own && super::is_taken(run, name).await? {
-            Err(exists(name))
-        } else {
-            Ok(())
+        if is_index && (is_used || name == self.name || !is_own && super::is_taken(run, name).await?) {
+            return Err(exists(name));
         }
+        let hint = format!("the table has a constraint {name:?}: choose another name");
+        if is_used { Err(bad_query("42710", hint)) } else { Ok(()) }
     }
 
     async fn name_for(
@@ -64,13 +63,11 @@ impl Alteration {
         label: &str,
     ) -> Result<String> {
         let is_index = matches!(label, "pkey" | "key" | "idx");
-        let usual = super::joined_name(&self.name, &columns.join("_"), label);
+        let named = |n: &str| super::joined_name(&self.name, &columns.join("_"), &format!("{label}{n}"));
         match given {
             Some(name) => self.check_free(run, &name, is_index).await.map(|()| name),
-            None if self.check_free(run, &usual, is_index).await.is_ok() => Ok(usual),
-            None => {
-                free_name(run, &self.name, &columns.join("_"), label, |name| self.has_constraint(name)).await
-            }
+            None if self.check_free(run, &named(""), is_index).await.is_ok() => Ok(named("")),
+            None => free_name(run, &self.constraint_names(), named).await,
         }
     }
 
@@ -84,6 +81,8 @@ impl Alteration {
         if !matches!(rule, NewRule::Foreign { .. }) {
             check_distinct(&places.iter().map(|place| self.columns[*place].clone()).collect::<Vec<_>>())?;
         }
+        // As in PostgreSQL, a new table gets one index for equal keys.
+        let is_redundant = self.old.is_none() && name.is_none() && self.is_unique(&columns);
         let (rule, label) = match rule {
             NewRule::PrimaryKey if !self.key.is_empty() => {
                 return Err(invalid("a table has one primary key: write PRIMARY KEY (a, b)"));
@@ -95,15 +94,7 @@ impl Alteration {
                 self.name_key(name);
                 return Ok(());
             }
-            // As in PostgreSQL, a new table gets one index for equal keys.
-            NewRule::Index(index)
-                if index.is_constraint
-                    && self.old.is_none()
-                    && name.is_none()
-                    && self.is_unique(&columns) =>
-            {
-                return Ok(());
-            }
+            NewRule::Index(index) if index.is_constraint && is_redundant => return Ok(()),
             NewRule::Index(index) => {
                 (Rule::Index(index.clone()), if index.is_constraint { "key" } else { "idx" })
             }
@@ -238,8 +229,15 @@ impl Alteration {
     }
 }
 
+pub(super) async fn link(run: &mut Run, links: &BTreeSet<(String, String)>) -> Result<()> {
+    for pair in links {
+        link_pair(run, pair).await?;
+    }
+    Ok(())
+}
+
 /// Lets a child know the present keys of its parent, and the parent the child's foreign keys.
-pub(super) async fn link(run: &mut Run, (child, parent): &(String, String)) -> Result<()> {
+async fn link_pair(run: &mut Run, (child, parent): &(String, String)) -> Result<()> {
     let (Some(referred), mut referrers) = (run.table_if_any(parent).await?, Vec::new()) else {
         return Ok(());
     };

@@ -22,16 +22,22 @@ pub(super) struct Dependents {
 }
 
 /// Whether a view reads one of these relations, or is stored with it.
-pub(super) fn needs(view: &View, names: &BTreeSet<String>) -> bool {
+fn needs(view: &View, names: &BTreeSet<String>) -> bool {
     // A view that does not parse reads nothing.
     let read = view.query().and_then(|query| references(&query)).unwrap_or_default();
     names.contains(&view.table)
         || read.iter().any(|it| names.contains(it.table()) && !crate::catalog::system::has(it))
 }
 
+/// The views that need a relation.
+pub(super) async fn readers(run: &mut Run, name: &str) -> Result<Vec<View>> {
+    let names = BTreeSet::from([name.to_owned()]);
+    Ok(View::all(run.listed().await?).filter(|view| needs(view, &names)).collect())
+}
+
 impl Dependents {
     /// Those that need `CASCADE`. An index does not.
-    fn names(&self) -> impl Iterator<Item = String> {
+    pub(super) fn names(&self) -> impl Iterator<Item = String> {
         let materialized = self.feeds.iter().filter(|feed| feed.spec.sink == Kind::View).map(Feed::name);
         self.views.iter().map(|view| view.name.clone()).chain(materialized)
     }
@@ -163,9 +169,7 @@ async fn tables(run: &mut Run, names: &BTreeSet<String>, cascades: bool) -> Resu
     for table in tables {
         let mut table = Alteration::of(table)?;
         table.drop_references(run, |referrer| !names.contains(&referrer.child), cascades).await?;
-        for pair in &table.rules.links() {
-            link(run, pair).await?;
-        }
+        link(run, &table.rules.links()).await?;
     }
     for sequence in owned {
         sequences::remove(run, &sequence, None, cascades).await?;

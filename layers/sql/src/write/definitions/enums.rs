@@ -2,13 +2,12 @@
 
 use super::alter::{self, Alteration, Source};
 use super::constraints::{link, needed_by};
-use super::drop::{Dependents, needs};
-use super::{check_name, is_taken, require_finalized};
+use super::drop::{Dependents, readers};
+use super::{check_name, is_taken, read_by, require_finalized};
 use crate::catalog::enums::{all, is_type, uses};
 use crate::catalog::rules::Rules;
 use crate::catalog::rules::expressions::{names_type, parse, with_type_names};
-use crate::catalog::view::View;
-use crate::error::{Failure, Result, bad_query, failure, refuse_if, unsupported};
+use crate::error::{Result, bad_query, failure, refuse_if};
 use crate::parse::definitions::{EnumChange, Step};
 use crate::parse::{is_lacking_type, no_type};
 use crate::run::Run;
@@ -70,11 +69,10 @@ fn has(column: &Column, name: &str) -> bool {
 /// The tables whose columns or expressions use an enum, including its own. The worker looks for those that the caller may not know.
 async fn users(run: &mut Run, name: &str) -> Result<BTreeSet<String>> {
     let among = |listed: &[v1::TableSummary]| -> BTreeSet<_> {
-        let mut names: BTreeSet<_> = uses(listed)
-            .iter()
-            .filter(|(_, kind)| kind.name() == name)
-            .map(|(table, _)| table.name.clone())
-            .collect();
+        let mut names = BTreeSet::new();
+        for (table, kind) in uses(listed) {
+            names.extend((kind.name() == name).then(|| table.name.clone()));
+        }
         for (table, mut rules) in Rules::mentioning(listed, name) {
             names.extend(rules.texts().any(|text| names_type(text, name)).then_some(table.name));
         }
@@ -117,10 +115,6 @@ fn changed(old: &Enum, change: &EnumChange) -> Result<Enum> {
     checked(name.to_owned(), labels)
 }
 
-fn read_by(view: &str) -> Failure {
-    unsupported(format!("unless {view:?} is dropped first, this change of a type that it reads"))
-}
-
 pub(super) async fn alter(run: &mut Run, name: &str, change: &EnumChange) -> Result<()> {
     let old = locked(run, name).await?.ok_or_else(|| no_type(name))?;
     let new = changed(&old, change)?;
@@ -130,9 +124,9 @@ pub(super) async fn alter(run: &mut Run, name: &str, change: &EnumChange) -> Res
         return Ok(());
     }
     if !matches!(change, EnumChange::Add { .. })
-        && let Some(view) = View::all(run.listed().await?).find(|view| needs(view, &[name.to_owned()].into()))
+        && let Some(view) = readers(run, name).await?.first()
     {
-        return Err(read_by(&view.name));
+        return Err(read_by(&view.name, "this change of a type"));
     }
     let mut links = BTreeSet::new();
     for user in users(run, name).await? {
@@ -144,10 +138,7 @@ pub(super) async fn alter(run: &mut Run, name: &str, change: &EnumChange) -> Res
         table.store_enum(run, &new).await?;
     }
     // Both sides of a foreign key have the new type by now.
-    for pair in &links {
-        link(run, pair).await?;
-    }
-    Ok(())
+    link(run, &links).await
 }
 
 impl Alteration {
@@ -187,7 +178,7 @@ impl Alteration {
             // Its groups store the positions of labels.
             let reads = |feed: &Feed| feed.spec.sink == Kind::View && feed.spec.fields.contains(&column);
             if let Some(feed) = self.old.iter().flat_map(|old| Feed::all(old.record())).find(reads) {
-                return Err(read_by(&feed.name()));
+                return Err(read_by(&feed.name(), "this change of a type"));
             }
             if !matches!(change, EnumChange::Add { .. }) {
                 self.check_unused(run, &column).await?;

@@ -1,6 +1,7 @@
 //! `CREATE` of indexes and materialized views.
 
-use super::{is_finalized, is_taken, rename_columns};
+use super::views::rename_columns;
+use super::{free_name, is_finalized, is_taken};
 use crate::bind::Purpose;
 use crate::catalog::derived::index::Index;
 use crate::catalog::derived::materialized::Materialized;
@@ -18,12 +19,7 @@ use ebla_feed::{Kind, Spec, control};
 use ebla_kernel::meta::check_table_name;
 use std::sync::Arc;
 
-pub(crate) async fn create_index(
-    run: &mut Run,
-    table: &Table,
-    index: Index,
-    create: CreateIndex,
-) -> Result<()> {
+fn check_index(table: &Table, index: &Index, create: &CreateIndex) -> Result<()> {
     refuse_if(
         create.columns.len() > INDEX_COLUMNS_MAX,
         &format!("an index with more than {INDEX_COLUMNS_MAX} columns"),
@@ -46,35 +42,25 @@ pub(crate) async fn create_index(
             &format!("an index on a column of type {}", column.kind.name()),
         )?;
     }
-    build_index(run, table, index, create.name.as_ref().map(table_name).transpose()?, create.if_not_exists)
-        .await
+    Ok(())
 }
 
-/// For an index that is known to be valid.
-pub(crate) async fn build_index(
+/// An index without a statement is a copy of a valid one.
+pub(super) async fn build_index(
     run: &mut Run,
     table: &Table,
     index: Index,
-    name: Option<String>,
-    if_not_exists: bool,
+    create: Option<&CreateIndex>,
 ) -> Result<()> {
-    let name = match name {
-        Some(name) => name,
-        None => free_name(run, &format!("{}_{}_idx", table.title(), index.columns.join("_"))).await?,
+    create.map_or(Ok(()), |create| check_index(table, &index, create))?;
+    let stem = format!("{}_{}_idx", table.title(), index.columns.join("_"))
+        .replace(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '.'), "_");
+    let name = match create.and_then(|create| create.name.as_ref()) {
+        Some(name) => table_name(name)?,
+        None => free_name(run, &[], |number| format!("{stem}{number}")).await?,
     };
     let spec = Spec::new(Kind::Index, &index, index.evaluator(table)?.fields);
-    build(run, table, &name, spec, if_not_exists).await
-}
-
-/// `stem` in the characters of table names, with a number if that is taken.
-async fn free_name(run: &mut Run, stem: &str) -> Result<String> {
-    let stem = stem.replace(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '.'), "_");
-    let (mut name, mut number) = (stem.clone(), 0);
-    while is_taken(run, &name).await? {
-        number += 1;
-        name = format!("{stem}{number}");
-    }
-    Ok(name)
+    build(run, table, &name, spec, create.is_some_and(|create| create.if_not_exists)).await
 }
 
 pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()> {

@@ -1,6 +1,6 @@
 //! `CREATE INDEX`. A unique index is a constraint, and one on plain columns is a feed. Any other has no effect.
 
-use super::{alter, feeds, free_name, is_taken};
+use super::{alter, feeds, free_name, is_taken, joined_name};
 use crate::catalog::rules::Index;
 use crate::catalog::rules::expressions::Printer;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
@@ -71,18 +71,14 @@ pub(super) async fn create(run: &mut Run, create: CreateIndex) -> Result<()> {
         "`ebla search set` indexes text, but a GIN index on anything other than jsonb and array columns",
     )?;
     if is_plain && !create.unique && !is_gin {
-        return feeds::create_index(
-            run,
-            &table,
-            crate::catalog::derived::index::Index { columns: labels, options },
-            create,
-        )
-        .await;
+        let index = crate::catalog::derived::index::Index { columns: labels, options };
+        return feeds::build_index(run, &table, index, Some(&create)).await;
     }
+    let named = |number: &str| joined_name(table.title(), &labels.join("_"), &format!("idx{number}"));
     let name = match &create.name {
         Some(name) if create.if_not_exists && is_taken(run, &table_name(name)?).await? => return Ok(()),
         Some(name) => table_name(name)?,
-        None => free_name(run, table.title(), &labels.join("_"), "idx", |_| false).await?,
+        None => free_name(run, &[], named).await?,
     };
     let visible: Vec<_> = table.visible().cloned().collect();
     let mut printer = Printer::new(table.title(), &visible);

@@ -30,7 +30,6 @@ mod views;
 
 pub use rename::rename_table;
 pub(crate) use tables::is_finalized;
-pub(crate) use views::rename_columns;
 
 use crate::catalog::layout::HIDDEN;
 use crate::catalog::rules::{Deferral, Rules};
@@ -217,13 +216,13 @@ impl Object {
     }
 }
 
+async fn feed(run: &mut Run, name: &str) -> Result<Option<Feed>> {
+    Ok(Feed::listed(run.listed().await?).into_iter().find(|feed| feed.is_called(name)))
+}
+
 /// What has this name.
 async fn object(run: &mut Run, name: &str) -> Result<Option<Object>> {
-    match Feed::listed(run.listed().await?)
-        .iter()
-        .find(|feed| feed.is_called(name))
-        .map(|feed| feed.spec.sink)
-    {
+    match feed(run, name).await?.map(|feed| feed.spec.sink) {
         Some(Kind::Index) => return Ok(Some(Object::Index)),
         Some(Kind::View) => return Ok(Some(Object::Materialized)),
         _ => {}
@@ -241,20 +240,15 @@ async fn object(run: &mut Run, name: &str) -> Result<Option<Object>> {
 /// The table of an [`Object::Key`].
 async fn index_table(run: &mut Run, name: &str) -> Result<Option<String>> {
     let listed = run.listed().await?;
-    let usual = listed
-        .iter()
-        .flat_map(|summary| &summary.table)
-        .filter(|table| key_name(&table.name, &Rules::default()) == name);
-    let named = Rules::mentioning(listed, name)
-        .into_iter()
-        .filter(|(table, rules)| table.name == rules.table)
-        .map(|(table, _)| table);
-    let mut tables = usual.cloned().chain(named).filter_map(|table| Table::of(table.into()).ok());
+    let tables = listed.iter().flat_map(|summary| &summary.table);
+    let usual = tables.filter(|table| key_name(&table.name, &Rules::default()) == name).cloned();
+    let named = Rules::mentioning(listed, name).into_iter().filter(|(it, rules)| it.name == rules.table);
+    let mut tables = usual.chain(named.map(|(it, _)| it)).filter_map(|it| Table::of(it.into()).ok());
     Ok(tables.find(|table| table.has_index(name)).map(|table| table.name))
 }
 
 /// Whether a relation that the caller may know has this name. The masters check all others.
-pub(crate) async fn is_taken(run: &mut Run, name: &str) -> Result<bool> {
+async fn is_taken(run: &mut Run, name: &str) -> Result<bool> {
     let listed = run.listed().await?;
     Ok(listed.iter().flat_map(|summary| &summary.table).any(|table| table.name == name)
         || View::all(listed).any(|view| view.name == name)
@@ -274,18 +268,12 @@ fn joined_name(table: &str, columns: &str, label: &str) -> String {
     }
 }
 
-/// The same, with a number if it is taken.
-async fn free_name(
-    run: &mut Run,
-    table: &str,
-    columns: &str,
-    label: &str,
-    is_used: impl Fn(&str) -> bool,
-) -> Result<String> {
-    let (mut name, mut number) = (joined_name(table, columns, label), 0);
-    while is_used(&name) || is_taken(run, &name).await? {
+/// The first name that is neither taken nor `used`. `named` gets an empty suffix, and then the numbers from 1.
+async fn free_name(run: &mut Run, used: &[String], named: impl Fn(&str) -> String) -> Result<String> {
+    let (mut name, mut number) = (named(""), 0);
+    while used.contains(&name) || is_taken(run, &name).await? {
         number += 1;
-        name = joined_name(table, columns, &format!("{label}{number}"));
+        name = named(&number.to_string());
     }
     Ok(name)
 }
@@ -298,6 +286,11 @@ fn check_name(name: &str) -> Result<()> {
 pub(crate) async fn require_finalized(run: &Run) -> Result<()> {
     let hint = "this definition, or any within BEGIN, needs cluster version 4: run `ebla upgrade finalize`";
     if is_finalized(run).await? { Ok(()) } else { Err(failure(Reason::NotFinalized, "0A000", hint)) }
+}
+
+/// The refusal of a change that would break a view or a feed.
+fn read_by(reader: &str, change: &str) -> Failure {
+    unsupported(format!("unless {reader:?} is dropped first, {change} that it reads"))
 }
 
 fn exists(name: &str) -> Failure {

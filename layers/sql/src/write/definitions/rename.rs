@@ -2,12 +2,11 @@
 
 use super::build::{check_no_migration, validate};
 use super::constraints::link;
-use super::drop::needs;
-use super::{Object, alter, check_name, exists, index_table, is_taken};
+use super::drop::readers;
+use super::{Object, alter, check_name, exists, feed, index_table, is_taken, read_by};
 use crate::catalog::rules::Rules;
 use crate::catalog::rules::expressions::next_value;
 use crate::catalog::table::Table;
-use crate::catalog::view::View;
 use crate::error::{Result, refuse_if, unsupported};
 use crate::parse::definitions::Step;
 use crate::run::Run;
@@ -50,8 +49,7 @@ pub(super) async fn relation(run: &mut Run, kind: Object, old: String, new: Stri
         }
         Object::Index => {
             check_name(&new)?;
-            let Some(feed) = Feed::listed(run.listed().await?).into_iter().find(|feed| feed.is_called(&old))
-            else {
+            let Some(feed) = feed(run, &old).await? else {
                 return Ok(());
             };
             run.define(feed.request(true)).await?;
@@ -74,13 +72,10 @@ async fn table(run: &mut Run, old: &str, new: &str, keeps_key: bool) -> Result<(
     let mut links: BTreeSet<_> = Rules::children(listed, new).map(|child| (child, new.to_owned())).collect();
     let is_filled = Feed::listed(listed).iter().any(|feed| crate::write::migration::fills(feed, old));
     refuse_if(is_filled, "before `ebla schema migrate --finish`, a new name for its target")?;
-    if let Some(view) = View::all(listed).find(|view| needs(view, &[old.to_owned()].into())) {
-        return Err(unsupported(format!(
-            "unless {:?} is dropped first, a new name for a table that it reads",
-            view.name
-        )));
+    if let Some(view) = readers(run, old).await?.first() {
+        return Err(read_by(&view.name, "a new name for a table"));
     }
-    for (other, mut rules) in Rules::mentioning(listed, old) {
+    for (other, mut rules) in Rules::mentioning(run.listed().await?, old) {
         let before = rules.clone();
         // A restored copy waits for the name that it had.
         if rules.table == other.name {
@@ -108,9 +103,7 @@ async fn table(run: &mut Run, old: &str, new: &str, keeps_key: bool) -> Result<(
     if returns {
         links.extend(rules.links());
     }
-    for pair in &links {
-        link(run, pair).await?;
-    }
+    link(run, &links).await?;
     validate(run, links).await
 }
 

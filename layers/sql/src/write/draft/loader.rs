@@ -116,16 +116,14 @@ impl Loader {
             ops.iter_mut().for_each(|op| op.condition = None);
         }
         let first_entry = ops.len();
-        for (place, claim) in
-            claims.into_iter().enumerate().flat_map(|(place, all)| all.into_iter().map(move |it| (place, it)))
-        {
-            let Some(key) = claim.entry().cloned() else { continue };
-            let action = Action::Set { key, value: changes[place].row.key.clone(), ttl_ms: None };
-            ops.push(Op {
-                condition: matches!(claim, Claim::Unique(_)).then_some(Condition::Absent),
-                action,
-            });
-            sources.push((place, claim));
+        for (place, claims) in claims.into_iter().enumerate() {
+            for claim in claims {
+                let Some(key) = claim.entry().cloned() else { continue };
+                let action = Action::Set { key, value: changes[place].row.key.clone(), ttl_ms: None };
+                let condition = matches!(claim, Claim::Unique(_)).then_some(Condition::Absent);
+                ops.push(Op { condition, action });
+                sources.push((place, claim));
+            }
         }
         self.wait(COPY_BATCHES_AT_ONCE - 1).await?;
         let (client, table, enforcer) =

@@ -2,7 +2,7 @@
 
 use super::loader::write;
 use super::redo::Redo;
-use crate::catalog::record::set_rewritten;
+use crate::catalog::record::{editing, set_rewritten};
 use crate::catalog::rules::Rules;
 use crate::error::{CONFLICT, Failure, Result, failure};
 use crate::limits::VIEW_BUILD_PATIENCE;
@@ -25,14 +25,11 @@ impl Changes {
     /// table needs the checks of a commit, so its rows stay.
     pub(crate) async fn flush(&mut self, client: &Client, held: &mut Held) -> Result<()> {
         let (draft, mut private) = (Arc::clone(&self.draft), Vec::new());
-        let new =
-            draft.0.values().filter(|it| !it.is_committed).map(|it| (&*it.stored.name, it.wanted.as_ref()));
-        for (name, wanted) in new.filter(|(name, _)| draft_of(name).is_some() && self.has_rows_of(name)) {
-            private.extend(
-                wanted
-                    .map(|wanted| Rules::of(wanted).map(|rules| (name, wanted, rules.links())))
-                    .transpose()?,
-            );
+        for Drafted { stored, wanted, is_committed, .. } in draft.0.values() {
+            let (name, Some(wanted)) = (&*stored.name, wanted) else { continue };
+            if !is_committed && draft_of(name).is_some() && self.has_rows_of(name) {
+                private.push((name, wanted, Rules::of(wanted)?.links()));
+            }
         }
         let mut links = private.iter().flat_map(|(.., links)| links);
         let are_closed = links.all(|(child, parent)| draft.is_private(child) && draft.is_private(parent));
@@ -82,12 +79,7 @@ impl Draft {
         for table in pending {
             let edit = match edits.iter_mut().find(|edit| edit.table_id == table.id) {
                 Some(edit) => edit,
-                None => edits.push_mut(v1::TableEdit {
-                    name: table.name.clone(),
-                    table_id: table.id,
-                    new_name: table.name.clone(),
-                    ..Default::default()
-                }),
+                None => edits.push_mut(editing(table)),
             };
             edit.set.extend(redo.map(Redo::mark));
         }
@@ -103,21 +95,16 @@ impl Draft {
         for Drafted { stored, wanted, lease, .. } in self.0.values() {
             let mut ids = lease.as_ref().and_then(|lease| lease.built.send_replace(None)).unwrap_or_default();
             let is_feed = |it: &&v1::Definition| it.kind == FEED;
-            have_feeds_changed |= stored
-                .definitions
-                .iter()
-                .filter(is_feed)
-                .ne(wanted.iter().flat_map(|it| &it.definitions).filter(is_feed));
+            let after = wanted.iter().flat_map(|it| &it.definitions).filter(is_feed);
+            have_feeds_changed |= stored.definitions.iter().filter(is_feed).ne(after);
             let Some(wanted) = wanted else { continue };
             ids.extend(definitions(stored).constraints());
             ids.retain(|id| definitions(wanted).constraints().all(|kept| kept != *id));
             delete_entries(client, &wanted.name, ids).await;
-            let is_new = |feed: &Feed| Feed::all(stored).all(|old| old.spec.id != feed.spec.id);
-            views.extend(
-                Feed::all(wanted)
-                    .filter(|feed| feed.spec.sink == Kind::View && is_new(feed))
-                    .map(|feed| feed.name()),
-            );
+            let is_new = |feed: &Feed| {
+                feed.spec.sink == Kind::View && Feed::all(stored).all(|old| old.spec.id != feed.spec.id)
+            };
+            views.extend(Feed::all(wanted).filter(is_new).map(|feed| feed.name()));
         }
         if have_feeds_changed {
             control::tell_workers(client).await;

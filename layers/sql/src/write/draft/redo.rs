@@ -6,7 +6,7 @@
 //!
 //! All calls here use the worker's own client. The masters check the caller's right to each table that they mark.
 
-use crate::catalog::record::pending;
+use crate::catalog::record::{editing, pending};
 use crate::error::Result;
 use crate::limits::{
     LARGE_COMMIT_TIMEOUT, REDO_CHUNK_BYTES, REDO_CHUNK_PATIENCE_MS, REDO_KEPT, REDO_PATIENCE,
@@ -91,13 +91,7 @@ impl<'a> Redo<'a> {
     }
 
     pub(crate) async fn unmark(&self, tables: &[Arc<v1::Table>]) -> Result<(), Error> {
-        let edit = |table: &Arc<v1::Table>| v1::TableEdit {
-            name: table.name.clone(),
-            table_id: table.id,
-            new_name: table.name.clone(),
-            set: Vec::new(),
-            remove: vec![self.mark()],
-        };
+        let edit = |table: &Arc<v1::Table>| v1::TableEdit { remove: vec![self.mark()], ..editing(table) };
         self.client.admin().edit_tables(tables.iter().map(edit).collect()).await
     }
 

@@ -27,7 +27,7 @@ use ebla_kernel::constraint::Claim;
 use ebla_pgtypes::Context;
 use ebla_proto::error::ApiError;
 use ebla_proto::hooks::{Constraints, OpenConstraints};
-use ebla_schema::{Datum, Schema, Type};
+use ebla_schema::{Column, Datum, Schema, Type};
 use generated::Generator;
 use std::sync::Arc;
 use violation::{EXISTS, Key, violated};
@@ -303,22 +303,28 @@ pub(crate) fn plan(table: &Table, constraint: &Constraint) -> Result<Option<(Eva
     }
 }
 
+/// The expressions of a select list, and their columns.
+type Items = (Vec<Expr>, Vec<Column>);
+
+/// None if the query does more than compute them from each row.
+pub(super) fn bind_items(table: &Arc<Table>, sql: String, context: &Arc<Context>) -> Result<Option<Items>> {
+    let planned = bind_stored(table, &*View { sql, ..View::default() }.query()?, Purpose::Stored, context)?;
+    planned.check_immutable()?;
+    let LogicalPlan::Projection(projection) = planned.plan else { return Ok(None) };
+    let exprs = projection.expr.into_iter().map(Expr::unalias).collect();
+    Ok(matches!(*projection.input, LogicalPlan::TableScan(_)).then_some((exprs, planned.columns)))
+}
+
 /// The first item of the query is the condition for the others.
 fn evaluator(table: &Table, sql: String, context: &Arc<Context>) -> Result<(Evaluator, Vec<Type>)> {
-    let query = View { sql, ..View::default() }.query()?;
-    let planned = bind_stored(&Arc::new(table.clone()), &query, Purpose::Stored, context)?;
-    planned.check_immutable()?;
-    let (LogicalPlan::Projection(projection), [LogicalPlan::TableScan(_)]) =
-        (&planned.plan, &planned.plan.inputs()[..])
-    else {
-        return Err(unsupported("an aggregate, a window or a set in a constraint or an index"));
-    };
-    let mut exprs = projection.expr.iter().map(|expr| match lazy_value(expr.clone().unalias())? {
+    let (exprs, columns) = bind_items(&Arc::new(table.clone()), sql, context)?
+        .ok_or_else(|| unsupported("an aggregate, a window or a set in a constraint or an index"))?;
+    let mut exprs = exprs.into_iter().map(|expr| match lazy_value(expr)? {
         expr if depth(&expr) <= CONSTRAINT_DEPTH_MAX => Ok(expr),
         _ => Err(too_complex(format!("{CONSTRAINT_DEPTH_MAX} levels in a constraint"))),
     });
     let evaluator = Evaluator::new(table, exprs.next().transpose()?, exprs.collect::<Result<_>>()?)?;
-    Ok((evaluator, planned.columns.into_iter().skip(1).map(|column| column.kind).collect()))
+    Ok((evaluator, columns.into_iter().skip(1).map(|column| column.kind).collect()))
 }
 
 fn depth(expr: &Expr) -> usize {

@@ -13,25 +13,24 @@ mod conversion;
 mod lossless;
 mod rekey;
 
-use crate::bind::{Purpose, bind_stored};
+use super::enforcer::bind_items;
 use crate::catalog::derived::materialized::REVISION;
 use crate::catalog::rules::Rules;
 use crate::catalog::table::{Table, feed_settings};
-use crate::catalog::view::View;
 use crate::error::{Result, bad_query, panicked, refuse_if, unsupported};
 use crate::limits::{LEFT_OUT_SAMPLE_ROWS, STACK_BYTES};
 use crate::plan::evaluator::{Evaluator, feed_context};
 use bytes::Bytes;
 use conversion::{Computed, Conversion};
-use datafusion::logical_expr::{Expr, LogicalPlan};
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_feed::{Feed, Kind, Layout, Mapped, Spec, control};
 use ebla_kernel::definition::{Definition, GROUPS, READ_ONLY, TABLE};
+use ebla_kernel::limits::PRE_SPLIT_TABLETS_MAX;
 use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::range::KeyRange;
 use ebla_pgtypes::strings::quote_ident;
 use ebla_proto::definition::{definitions, to_wire};
-use ebla_schema::{Schema, Type, has_exact_types};
+use ebla_schema::{Column, Schema, Type, has_exact_types};
 use rekey::Rekey;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -101,7 +100,7 @@ pub async fn start(
     let mut first = vec![schema.definition(), to_wire(&Definition::new(TABLE, READ_ONLY, filled_by(source)))];
     first.push(to_wire(&migration.consent()));
     first.extend(definitions(&stored).get(TABLE, GROUPS).map(to_wire));
-    if Feed::all(&stored).any(|feed| feed.spec.sink == Kind::Migration && feed.is_original()) {
+    if is_source(&stored) {
         return Err(Error::new(
             Reason::TableExists,
             format!("table {source:?} is being migrated: end that with --finish or --cancel"),
@@ -110,14 +109,7 @@ pub async fn start(
     client.check_read(source, &KeyRange::all(), false).await?;
     control::check_worker(client, Kind::Migration).await?;
     let left_out = ebla_schema::left_out(client, source, &schema, LEFT_OUT_SAMPLE_ROWS).await?;
-    let split_keys = client
-        .tablet_ranges(source, &KeyRange::all())
-        .await?
-        .iter()
-        .filter_map(KeyRange::end)
-        .filter(|_| !migration.rekeys)
-        .cloned()
-        .collect();
+    let split_keys = if migration.rekeys { Vec::new() } else { split_keys(client, source).await? };
     let table = Some(v1::CreateTableRequest { name: target.to_owned(), spec: stored.spec, split_keys });
     let request =
         v1::CreateDefinedTableRequest { table, leader_zone: stored.leader_zone.clone(), definitions: first };
@@ -132,6 +124,16 @@ pub async fn start(
     spec.undivided = migration.rekeys;
     let feed = control::create(client, &stored, SUFFIX, spec).await?.name();
     Ok(Report { feed, target: migration.target, left_out, notes })
+}
+
+pub(super) fn is_source(table: &Arc<v1::Table>) -> bool {
+    Feed::all(table).any(|feed| feed.spec.sink == Kind::Migration && feed.is_original())
+}
+
+/// Those that give a new table the tablets of this one.
+pub(super) async fn split_keys(client: &Client, table: &str) -> Result<Vec<Bytes>, Error> {
+    let tablets = client.tablet_ranges(table, &KeyRange::all()).await?;
+    Ok(tablets.iter().filter_map(KeyRange::end).take(PRE_SPLIT_TABLETS_MAX - 1).cloned().collect())
 }
 
 /// The new schema as the cluster can store it, and notes on the types that differ.
@@ -344,15 +346,10 @@ impl<'a> Guard<'a> {
     /// Replaces or removes it, unless it has changed since it was read.
     async fn set(self, hint: Option<Bytes>) -> Result<Self, Error> {
         let (Self { client, table, version, .. }, remove) = (self, hint.is_none());
-        let definition = Some(to_wire(&Definition {
-            version,
-            ..Definition::new(TABLE, READ_ONLY, hint.unwrap_or_default())
-        }));
-        client
-            .admin()
-            .define(v1::DefineRequest { table, definition, remove })
-            .await
-            .map(|table| Self::found(client, table))
+        let definition =
+            Definition { version, ..Definition::new(TABLE, READ_ONLY, hint.unwrap_or_default()) };
+        let request = v1::DefineRequest { table, definition: Some(to_wire(&definition)), remove };
+        Ok(Self::found(client, client.admin().define(request).await?))
     }
 }
 
@@ -379,41 +376,22 @@ impl Migration {
 
     /// The evaluator, and the column of `schema` that each of its values fills.
     fn evaluator(&self, source: &Arc<Table>, schema: &Schema) -> Result<(Evaluator, Vec<Computed>)> {
-        let mut exprs = BTreeMap::new();
+        let mut items = BTreeMap::new();
         if !self.select.trim().is_empty() {
-            let query = View {
-                sql: format!("SELECT {}\nFROM {}", self.select, quote_ident(&source.name)),
-                ..View::default()
-            }
-            .query()?;
-            let planned = bind_stored(source, &query, Purpose::Stored, &feed_context())?;
-            planned.check_immutable()?;
-            let (LogicalPlan::Projection(projection), [LogicalPlan::TableScan(_)]) =
-                (&planned.plan, &planned.plan.inputs()[..])
-            else {
-                return Err(unsupported("a migration that does more than compute columns from each row"));
-            };
-            for (column, expr) in planned.columns.iter().zip(&projection.expr) {
-                let unknown = || {
-                    bad_query(
-                        "42703",
-                        format!("the new schema has no column {:?}: name each item with AS", column.name),
-                    )
-                };
-                exprs.insert(
-                    schema.fields().place(&column.name).ok_or_else(unknown)?,
-                    (expr.clone().unalias(), column.kind.clone()),
-                );
+            let sql = format!("SELECT {}\nFROM {}", self.select, quote_ident(&source.name));
+            let (exprs, columns) = bind_items(source, sql, &feed_context())?.ok_or_else(|| {
+                unsupported("a migration that does more than compute columns from each row")
+            })?;
+            for (expr, Column { name, kind, .. }) in exprs.into_iter().zip(columns) {
+                let hint = format!("the new schema has no column {name:?}: name each item with AS");
+                let place = schema.fields().place(&name).ok_or_else(|| bad_query("42703", hint))?;
+                let reads = expr.column_refs().iter().map(|column| column.name.clone()).collect();
+                let renames = expr.try_as_col().map(|column| column.name.clone());
+                items.insert(place, (expr, Computed { place, kind, reads, renames }));
             }
         }
-        let computed = |(place, (expr, kind)): (&usize, &(Expr, Type))| Computed {
-            kind: kind.clone(),
-            place: *place,
-            reads: expr.column_refs().iter().map(|column| column.name.clone()).collect(),
-            renames: expr.try_as_col().map(|column| column.name.clone()),
-        };
-        let computed = exprs.iter().map(computed).collect();
-        Ok((Evaluator::new(source, None, exprs.into_values().map(|(expr, _)| expr).collect())?, computed))
+        let (exprs, computed): (Vec<_>, _) = items.into_values().unzip();
+        Ok((Evaluator::new(source, None, exprs)?, computed))
     }
 
     /// A rebuild empties the target. This makes a [`finish`] fail that has waited for the old generation.
