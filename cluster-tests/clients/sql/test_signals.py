@@ -106,6 +106,23 @@ def test_a_consumer_locks_only_the_job_that_it_gets(pair, chores):
         pair[0].execute("ROLLBACK")
 
 
+def test_a_write_that_runs_again_counts_its_advisory_locks_once(pair, chores):
+    first, second = pair
+    first.execute("SELECT pg_advisory_lock(11), pg_advisory_lock(11), pg_advisory_lock(12)")
+    # The conflict makes Ebla run it again, with row locks.
+    first.execute("INSERT INTO chores VALUES (11, pg_advisory_unlock(11)::int + pg_try_advisory_lock(12)::int) ON CONFLICT DO NOTHING")
+    assert value(first, "pg_advisory_unlock(12)") and held(second, chores) == [11, 12]
+    assert value(first, "pg_advisory_unlock(11) AND pg_advisory_unlock(12)") and held(second, chores) == []
+
+
+def test_a_session_and_its_transaction_hold_a_key_separately(pair, chores):
+    first, second = pair
+    first.execute("SELECT pg_advisory_lock(11); BEGIN; SELECT 1 FROM (SELECT pg_advisory_xact_lock(11)) it")
+    assert value(first, "pg_advisory_unlock(11)") and held(second, chores) == [11]
+    first.execute("COMMIT")
+    assert held(second, chores) == []
+
+
 def test_a_cursor_has_effects_only_for_fetched_rows(pair, chores):
     first, second = pair
     first.execute("BEGIN; DECLARE c CURSOR FOR SELECT pg_advisory_xact_lock(id) FROM chores ORDER BY id")

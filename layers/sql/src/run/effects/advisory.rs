@@ -20,6 +20,15 @@ pub(super) struct Held {
     locks: Arc<Locks>,
     /// How often the session has taken each, and the number of the last [`crate::run::effects::Mark`] before the first time.
     pub(super) counts: BTreeMap<AdvisoryLock, (u64, u64)>,
+    /// Those that the current statement has taken or released.
+    pub(super) of_statement: BTreeMap<AdvisoryLock, Replay>,
+}
+
+#[derive(Debug)]
+pub(super) struct Replay {
+    count_before: u64,
+    /// Those of earlier runs of the statement. They cannot be taken back, so the next run skips as many.
+    unlocks: u64,
 }
 
 fn row_lock(lock: &AdvisoryLock) -> (Vec<Bytes>, LockMode) {
@@ -27,8 +36,32 @@ fn row_lock(lock: &AdvisoryLock) -> (Vec<Bytes>, LockMode) {
 }
 
 impl Held {
+    fn note_use(&mut self, lock: AdvisoryLock) {
+        let count_before = self.counts.get(&lock).map_or(0, |(count, _)| *count);
+        self.of_statement.entry(lock).or_insert(Replay { count_before, unlocks: 0 });
+    }
+
+    /// Prepares another run of the statement that began at this mark.
+    pub(super) async fn rewind(&mut self, start: u64) {
+        self.release(|_, mark| mark >= start).await;
+        for (lock, Replay { count_before, unlocks }) in &mut self.of_statement {
+            *unlocks = *count_before;
+            if let Some((count, _)) = self.counts.get_mut(lock) {
+                *count = u64::min(*count, *count_before);
+                *unlocks -= *count;
+            }
+        }
+    }
+
     /// False if it is not held.
     pub(super) async fn unlock(&mut self, lock: &AdvisoryLock) -> bool {
+        if let Some(replay) = self.of_statement.get_mut(lock).filter(|it| it.unlocks > 0) {
+            replay.unlocks -= 1;
+            return true;
+        }
+        if self.counts.contains_key(lock) {
+            self.note_use(*lock);
+        }
         match self.counts.get_mut(lock) {
             None => return false,
             Some((1, _)) => self.release(|held, _| held == *lock).await,
@@ -77,6 +110,7 @@ impl Actor {
         let granted =
             granted.ok_or_else(|| unsupported("an advisory lock before `ebla upgrade finalize`"))?;
         if !granted.is_empty() {
+            held.note_use(lock);
             held.counts.entry(lock).or_insert((0, self.backend.marks().last)).0 += 1;
         }
         Ok(!granted.is_empty())

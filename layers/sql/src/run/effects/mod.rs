@@ -98,14 +98,15 @@ impl Backend {
     pub(crate) async fn begin_statement(&self) {
         let mark = self.mark();
         self.marks().of_statement = mark;
+        self.advisory.lock().await.of_statement.clear();
         self.drawn.lock().await.begin_statement();
     }
 
-    /// Takes back the notifications, new advisory locks and drawn values of a statement that runs again.
+    /// Takes back the notifications, advisory locks and drawn values of a statement that runs again.
     pub(crate) async fn rewind(&self) {
         let start = self.marks().of_statement;
         lock(&self.channels.pending).truncate(start.notifications);
-        self.advisory.lock().await.release(|_, mark| mark >= start.number).await;
+        self.advisory.lock().await.rewind(start.number).await;
         self.drawn.lock().await.rewind();
     }
 
