@@ -96,8 +96,9 @@ def test_a_right_to_a_prefix():
         CREATE TABLE tags (owner text, id int, name text UNIQUE, kind int REFERENCES kinds, PRIMARY KEY (owner, id));
         CREATE TABLE uses (owner text, tag text REFERENCES tags (name) ON DELETE CASCADE, PRIMARY KEY (owner, tag));
         INSERT INTO tags VALUES ('ann', 1, 'own'), ('ann', 2, 'shared'), ('bob', 1, 'hidden');
-        INSERT INTO uses VALUES ('ann', 'own'), ('bob', 'shared')""")
-    rights = "--allow", "read,write tags/ann/", "--allow", "read,write uses/ann/"
+        INSERT INTO uses VALUES ('ann', 'own'), ('bob', 'shared');
+        CREATE TABLE notes (id serial PRIMARY KEY, root int CHECK (root = id))""")
+    rights = "--allow", "read,write tags/ann/", "--allow", "read,write uses/ann/", "--allow", "read,write notes"
     ann = owned(ebla.connect(password=ebla.ebla("token", "create", "ann", *rights)["secret"]))
     upsert = "INSERT INTO tags VALUES ({}) ON CONFLICT (name) DO {}".format
     for sql, expected in [
@@ -110,6 +111,9 @@ def test_a_right_to_a_prefix():
         ("INSERT INTO tags VALUES ('ann', 3, 'new', 2)", "23503"),
         ("UPDATE tags SET name = 'new' WHERE owner = 'ann' AND id = 2", "23503"),
         ("DELETE FROM tags WHERE owner = 'ann' AND id = 2", "42501"),
+        ("INSERT INTO notes (root) VALUES (lastval())", "INSERT 0 1"),
+        ("INSERT INTO notes VALUES (DEFAULT, currval('notes_id_seq')), (90, 90)", "INSERT 0 2"),
+        ("INSERT INTO notes VALUES (setval('notes_id_seq', 50))", "42501"),
     ]:
         got = outcome(ann, f"BEGIN; {sql}")
         assert (got.state if isinstance(got, Failure) else got.tag) == expected and "bob" not in repr(got), sql

@@ -10,13 +10,14 @@ use crate::catalog::table::Table;
 use crate::error::Result;
 use crate::parse::unqualified;
 use crate::parse::walk::visit_expressions;
+use crate::run::Run;
 use datafusion::sql::sqlparser::ast::{Expr, Value, Visit};
 use std::collections::{BTreeSet, HashMap};
 use std::ops::ControlFlow;
 
-/// The sequences that some expressions use. None stands for any, as with `lastval`.
+/// The sequences that some expressions use. None stands for any, as with `lastval`. The flag tells whether they draw.
 #[derive(Default)]
-pub(super) struct Uses(BTreeSet<Option<String>>);
+pub(super) struct Uses(BTreeSet<Option<String>>, bool);
 
 impl Uses {
     pub(super) fn of(tree: &impl Visit, target: &Table) -> Self {
@@ -28,6 +29,7 @@ impl Uses {
             if let Expr::Function(call) = expr
                 && matches!(&*unqualified(&call.name), "nextval" | "currval" | "setval" | "lastval")
             {
+                self.1 |= unqualified(&call.name) == "nextval";
                 self.0.insert(match first_argument(call) {
                     // Another table stands for its sequences.
                     Some(Expr::Function(inner)) if unqualified(&inner.name) == "pg_get_serial_sequence" => {
@@ -52,7 +54,7 @@ impl Uses {
 
 impl Write {
     /// Tells whether it is interleaved.
-    pub(super) fn order_calls(&mut self) -> Result<bool> {
+    pub(super) async fn order_calls(&mut self, run: &mut Run) -> Result<bool> {
         let table = &*self.target.0;
         let (returning, mut changing) = (Uses::of(&self.items, table), Uses::of(&self.condition, table));
         if let Some(set) = self.set() {
@@ -65,7 +67,8 @@ impl Write {
         let mut source = Uses::of(&insert.source, table);
         if !source.is_empty() {
             insert.sort_cells(table);
-            insert.inline_defaults(table, &returning)?;
+            insert.inline_defaults(table)?;
+            Box::pin(run.lend_sequences(&self.target.0)).await?;
             source = source.and(&insert.source, table);
         } else if changing.is_empty() && returning.is_empty() {
             return Ok(false);
@@ -105,8 +108,8 @@ impl Insert {
         }
     }
 
-    /// Moves a default into its cells of `VALUES` if it must precede a later cell. There it needs a right to its sequence.
-    fn inline_defaults(&mut self, table: &Table, returning: &Uses) -> Result<()> {
+    /// Moves a default into its cells of `VALUES` if it must precede a later cell. `lastval` shows the order of any two draws.
+    fn inline_defaults(&mut self, table: &Table) -> Result<()> {
         let Some(values) = values_of(&mut self.source) else { return Ok(()) };
         let mut later = Uses::default();
         for (place, column) in self.columns.iter().enumerate().rev() {
@@ -114,7 +117,7 @@ impl Insert {
                 table.rules.defaults.get(&column.name).filter(|_| self.defaulted.contains(&column.name));
             let default = default.map(|text| parse_default(text)).transpose()?.filter(|default| {
                 let own = Uses::of(default, table);
-                own.overlaps(&later) || own.overlaps(returning) && later.overlaps(returning)
+                own.overlaps(&later) || own.1 && later.1
             });
             self.inlined.extend(default.is_some().then(|| column.name.clone()));
             for cell in values.rows.iter_mut().filter_map(|row| row.content.get_mut(place)) {

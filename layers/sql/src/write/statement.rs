@@ -78,7 +78,7 @@ impl Write {
             *name = vec![Ident::new("public"), Ident::with_quote('"', write.target.0.title())].into();
         }
         write.joined_columns = write.describe_joined(run).await?;
-        write.is_interleaved = write.order_calls()?;
+        write.is_interleaved = write.order_calls(run).await?;
         write.check_common_tables().map(|()| write)
     }
 

@@ -4,12 +4,15 @@
 
 use super::Actor;
 use crate::catalog::record::surviving_failover;
+use crate::catalog::rules::expressions::sequence_of;
 use crate::catalog::rules::sequence::{KEY, Position, Sequence};
+use crate::catalog::system::load::catalog;
 use crate::catalog::table::Table;
 use crate::error::{Result, bad_query, failed};
 use crate::governor::lock;
 use crate::limits::{FAST_TABLES_MAX, SEQUENCE_BLOCK};
-use ebla_client::{Action, Batch, Client, Condition, Hlc, Outcome, Reason};
+use crate::run::Run;
+use ebla_client::{Action, Batch, Client, Condition, Hlc, Outcome, Reason, v1};
 use ebla_kernel::transaction::limits::TRANSACTION_OPS_MAX;
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -159,6 +162,30 @@ pub(crate) async fn draw_as(client: &Client, name: &str, count: usize) -> Result
     Ok(values)
 }
 
+fn owns(table: &Table, sequence: &Table) -> bool {
+    sequence.rules.sequence.iter().flat_map(|it| &it.owner).any(|(owner, _)| owner == table.title())
+}
+
+impl Run {
+    /// Lets its queries name the sequences that a table owns, and draw from them, as the defaults of an insert do.
+    pub(crate) async fn lend_sequences(&mut self, inserted: &Arc<Table>) -> Result<()> {
+        for default in inserted.rules.defaults.values() {
+            let Some(name) = sequence_of(default) else { continue };
+            lock(&self.reading.lent_sequences).insert(name.to_owned(), Arc::clone(inserted));
+            let is_listed = self.listed().await?.iter().flat_map(|it| &it.table).any(|it| it.name == name);
+            if !is_listed
+                && let Ok(stored) = self.engine.feeds.client().await?.cached_table(name).await
+                && owns(inserted, &Table::of(Arc::clone(&stored))?)
+            {
+                let table = Some(Arc::unwrap_or_clone(stored));
+                self.listed.get_or_insert_default().push(v1::TableSummary { table, ..Default::default() });
+                self.catalog = catalog(None);
+            }
+        }
+        Ok(())
+    }
+}
+
 impl Actor {
     /// From the routes of `client` if possible, so without a master.
     async fn sequence(&self, client: &Client, name: &str) -> Result<Arc<Table>> {
@@ -175,10 +202,11 @@ impl Actor {
     /// Some of `count` values. The default of the table that owns the sequence needs no right to it.
     async fn fetch(&self, name: &str, count: usize, inserted: Option<&Table>) -> Result<Vec<i64>> {
         let (mut client, mut queue) = (&self.reading.client, Arc::default());
-        if let Some(inserted) = inserted {
+        let lent = lock(&self.reading.lent_sequences).get(name).cloned();
+        if let Some(inserted) = inserted.or(lent.as_deref()) {
             let own = self.engine.feeds.client().await?;
             let table = self.sequence(own, name).await?;
-            if settings(&table)?.owner.as_ref().is_some_and(|(owner, _)| owner == inserted.title()) {
+            if owns(inserted, &table) {
                 let mut queues = lock(&self.engine.sequences.0);
                 if queues.len() >= FAST_TABLES_MAX {
                     queues.clear();

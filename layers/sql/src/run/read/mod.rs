@@ -75,6 +75,8 @@ pub(crate) struct Reading {
     pub(crate) progress: ReadProgress,
     /// What its scans depend on.
     pub(crate) positions: ReadPositions,
+    /// The sequences of the defaults that an `INSERT` computes in its source, each with the table of that.
+    pub(crate) lent_sequences: Mutex<HashMap<String, Arc<Table>>>,
 }
 
 impl Reading {
@@ -94,6 +96,7 @@ impl Reading {
             summary,
             progress: ReadProgress::default(),
             positions: ReadPositions::default(),
+            lent_sequences: Mutex::default(),
         }
     }
 
