@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::limits::{GROUPED_ROWS_MAX, PLAN_BATCH_BYTES, PLAN_BATCH_ROWS};
 use crate::traversal::{Tree as _, apply_expressions};
 use datafusion::arrow::array::RecordBatch;
-use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::tree_node::TreeNodeRecursion::{Continue, Jump};
 use datafusion::logical_expr::{Expr, GroupingSet, LogicalPlan};
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -113,14 +113,10 @@ fn constant_bytes(plan: &LogicalPlan) -> Result<usize> {
     let mut bytes = 0;
     let mut add = |expr: &Expr| {
         bytes += expr.as_literal().map_or(0, sizes::of_scalar);
-        Ok(if matches!(expr, Expr::InList(_)) {
-            TreeNodeRecursion::Jump
-        } else {
-            TreeNodeRecursion::Continue
-        })
+        Ok(if matches!(expr, Expr::InList(_)) { Jump } else { Continue })
     };
     plan.apply(|node| match node {
-        LogicalPlan::Values(_) => Ok(TreeNodeRecursion::Continue),
+        LogicalPlan::Values(_) => Ok(Continue),
         _ => apply_expressions(node, |expr| expr.apply(&mut add)),
     })?;
     Ok(bytes)

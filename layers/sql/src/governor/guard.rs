@@ -4,8 +4,8 @@ use super::batching::{BATCHING, Batching};
 use super::joins::{BUILD, Forecast};
 use super::memory::Charge;
 use super::{checkpoint, checkpoints, lock, memory, scratch, sizes};
-use datafusion::arrow::array::{RecordBatch, RecordBatchOptions, UInt64Array};
-use datafusion::arrow::compute::take_arrays;
+use datafusion::arrow::array::{RecordBatch, UInt64Array};
+use datafusion::arrow::compute::take_record_batch;
 use datafusion::common::Result;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -209,9 +209,7 @@ impl Output {
     fn split(&mut self, long: &RecordBatch) -> Result<RecordBatch> {
         let count = long.num_rows().min(self.guard.batching.rows);
         self.rest = (count < long.num_rows()).then(|| long.slice(count, long.num_rows() - count));
-        let columns = take_arrays(long.columns(), &UInt64Array::from_iter_values(0..count as u64), None)?;
-        let options = RecordBatchOptions::new().with_row_count(Some(count));
-        Ok(RecordBatch::try_new_with_options(long.schema(), columns, &options)?)
+        Ok(take_record_batch(long, &UInt64Array::from_iter_values(0..count as u64))?)
     }
 
     fn measure(&mut self, batch: &RecordBatch) -> crate::error::Result<()> {

@@ -7,7 +7,7 @@ use crate::catalog::derived::totals::contribution;
 use crate::catalog::layout::HIDDEN;
 use crate::catalog::system::load::context_at;
 use crate::catalog::table::Table;
-use crate::error::{Result, bad_query, panicked, refuse_if};
+use crate::error::{Result, bad_query, panicked, refuse_if, unsupported};
 use crate::expr::arrays::{Row, kind_of, rows};
 use crate::expr::functions::{OPTIONS, physical};
 use crate::expr::trees::{contains, has_subquery};
@@ -16,7 +16,7 @@ use crate::governor::memory::Account;
 use crate::governor::threads::blocking_if;
 use crate::governor::{Activity, Until};
 use crate::limits::{BATCH_ROWS, FEED_STEPS_MAX};
-use datafusion::arrow::array::{AsArray as _, BooleanArray};
+use datafusion::arrow::array::AsArray as _;
 use datafusion::arrow::compute::filter_record_batch;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
@@ -25,6 +25,7 @@ use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{Expr, Volatility, ident};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr_common::utils::evaluate_expressions_to_arrays;
 use ebla_client::v1;
 use ebla_feed::{Contribution, Derive, Layout, Mapped};
 use ebla_pgtypes::Context;
@@ -34,6 +35,7 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+#[derive(Debug)]
 pub(crate) struct Evaluator {
     decoder: Decoder,
     /// Each sees only the rows that have passed those before it.
@@ -44,48 +46,25 @@ pub(crate) struct Evaluator {
     pub fields: Vec<String>,
 }
 
-impl std::fmt::Debug for Evaluator {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.computed.fmt(f)
-    }
-}
-
 impl Evaluator {
     pub(crate) fn new(table: &Table, filter: Option<Expr>, computed: Vec<Expr>) -> Result<Self> {
-        let names: BTreeSet<_> = filter
-            .iter()
-            .chain(&computed)
-            .flat_map(Expr::column_refs)
-            .map(|column| column.name.clone())
-            .collect();
+        let read = filter.iter().chain(&computed).flat_map(Expr::column_refs);
+        let names: BTreeSet<_> = read.map(|column| column.name.clone()).collect();
         let decoder = Decoder::new(table.layout.clone(), table.schema.clone(), |name| names.contains(name));
         let input = Arc::new(DFSchema::try_from(Arc::clone(&decoder.output))?);
-        let simplifier = ExprSimplifier::new(
-            SimplifyContext::builder()
-                .with_schema(Arc::clone(&input))
-                .with_config_options(Arc::clone(&OPTIONS))
-                .build(),
-        );
+        let context = SimplifyContext::builder().with_config_options(Arc::clone(&OPTIONS));
+        let simplifier = ExprSimplifier::new(context.with_schema(Arc::clone(&input)).build());
         let compile = |expr: Expr| {
             check_repeatable(&expr)?;
             physical(&simplifier.simplify(unnormalize_col(expr))?, &input)
         };
         let computed: Vec<_> = computed.into_iter().map(compile).collect::<Result<_>>()?;
-        Ok(Self {
-            filters: filter
-                .into_iter()
-                .flat_map(split_conjunction_owned)
-                .map(Expr::is_true)
-                .map(compile)
-                .collect::<Result<_>>()?,
-            kinds: computed
-                .iter()
-                .map(|expr| Ok(kind_of(&expr.data_type(&decoder.output)?)))
-                .collect::<Result<_>>()?,
-            fields: names.into_iter().filter(|name| !HIDDEN.contains(&name.as_str())).collect(),
-            decoder,
-            computed,
-        })
+        let conditions = filter.into_iter().flat_map(split_conjunction_owned);
+        let filters = conditions.map(Expr::is_true).map(compile).collect::<Result<_>>()?;
+        let kinds = computed.iter().map(|expr| Ok(kind_of(&expr.data_type(&decoder.output)?)));
+        let kinds = kinds.collect::<Result<_>>()?;
+        let fields = names.into_iter().filter(|name| !HIDDEN.contains(&name.as_str())).collect();
+        Ok(Self { decoder, filters, computed, kinds, fields })
     }
 
     /// The function of a sink. `finish` takes a row that passes the filter, with its values and their types.
@@ -128,30 +107,19 @@ impl Evaluator {
 
     fn all(&self, stored: &[&v1::Row]) -> Result<Vec<Option<Row>>> {
         let plain: Vec<_> = stored.iter().map(|row| (*row).into()).collect();
-        let (mut batch, mut places) = (
-            self.decoder.batch(Records::Stored(&plain), &mut Counts::default())?,
-            Vec::from_iter(0..stored.len()),
-        );
+        let mut batch = self.decoder.batch(Records::Stored(&plain), &mut Counts::default())?;
+        let mut places = Vec::from_iter(0..stored.len());
         for filter in &self.filters {
-            let passes: BooleanArray =
-                filter.evaluate(&batch)?.into_array(batch.num_rows())?.as_boolean().clone();
-            places = places
-                .into_iter()
-                .zip(&passes)
-                .filter_map(|(place, passes)| passes?.then_some(place))
-                .collect();
-            batch = filter_record_batch(&batch, &passes)?;
+            let passes = filter.evaluate(&batch)?.into_array(batch.num_rows())?;
+            let mut flags = passes.as_boolean().iter();
+            places.retain(|_| flags.next() == Some(Some(true)));
+            batch = filter_record_batch(&batch, passes.as_boolean())?;
         }
-        let columns: Vec<_> = self
-            .computed
-            .iter()
-            .map(|expr| expr.evaluate(&batch)?.into_array(places.len()))
-            .collect::<Result<_, _>>()?;
+        let columns = evaluate_expressions_to_arrays(&self.computed, &batch)?;
         let mut values = vec![None; stored.len()];
-        rows(&columns, places.len())?
-            .into_iter()
-            .zip(places)
-            .for_each(|(row, place)| values[place] = Some(row));
+        for (row, place) in rows(&columns, places.len())?.into_iter().zip(places) {
+            values[place] = Some(row);
+        }
         Ok(values)
     }
 }
@@ -183,13 +151,8 @@ impl Parts {
 
     pub(crate) fn evaluator(&self, table: &Table) -> Result<Evaluator> {
         let evaluator = Evaluator::new(table, self.filter.clone(), self.inputs.clone())?;
-        for kind in &evaluator.kinds {
-            refuse_if(
-                !kind.is_ordered(),
-                &format!("a group or total of type {} in a materialized view", kind.name()),
-            )?;
-        }
-        Ok(evaluator)
+        let Some(kind) = evaluator.kinds.iter().find(|kind| !kind.is_ordered()) else { return Ok(evaluator) };
+        Err(unsupported(format!("a group or total of type {} in a materialized view", kind.name())))
     }
 }
 
@@ -209,10 +172,8 @@ fn check_repeatable(expr: &Expr) -> Result<()> {
         _ => false,
     };
     if contains(expr, varies) {
-        return Err(bad_query(
-            "42P17",
-            "the result must depend on the row alone: leave out functions such as now() and random()",
-        ));
+        let hint = "the result must depend on the row alone: leave out functions such as now() and random()";
+        return Err(bad_query("42P17", hint));
     }
     Ok(())
 }

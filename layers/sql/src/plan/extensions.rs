@@ -14,7 +14,7 @@ use futures::future::BoxFuture;
 use std::future::ready;
 use std::sync::Arc;
 
-type Plan = Arc<dyn ExecutionPlan>;
+pub(crate) type Plan = Arc<dyn ExecutionPlan>;
 
 /// The tables as the statement that runs a plan sees them.
 pub(crate) trait Storage: std::fmt::Debug + Send + Sync {

@@ -4,7 +4,7 @@ use super::operands::{compared, converted};
 use crate::expr::arrays::datums;
 use crate::expr::typed::routine::{Action, Routine};
 use crate::limits::{COMPARED_BYTES_MAX, COMPARISONS_MAX, RANGES_MAX};
-use datafusion::logical_expr::{BinaryExpr, Expr, Like, Operator};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use ebla_pgtypes::Value;
 use ebla_schema::{Column, Datum};
 
@@ -30,18 +30,15 @@ pub(crate) fn alternatives<'a, 'e>(
     conditions: impl IntoIterator<Item = &'e Expr>,
     columns: &[&'a Column],
 ) -> Alternatives<'a> {
-    conditions.into_iter().filter_map(|condition| of(condition, columns)).fold(
-        vec![Vec::new()],
-        |all, more| {
-            let size = |some: &Alternatives<'_>| some.iter().map(Vec::len).sum::<usize>();
-            if all.len() * more.len() > RANGES_MAX
-                || size(&all) * more.len() + size(&more) * all.len() > COMPARISONS_MAX
-            {
-                return all;
-            }
-            all.iter().flat_map(|a| more.iter().map(move |b| [&a[..], b].concat())).collect()
-        },
-    )
+    let size = |some: &Alternatives<'_>| some.iter().map(Vec::len).sum::<usize>();
+    let mut all: Alternatives<'a> = vec![Vec::new()];
+    for more in conditions.into_iter().filter_map(|condition| of(condition, columns)) {
+        let comparisons = size(&all) * more.len() + size(&more) * all.len();
+        if all.len() * more.len() <= RANGES_MAX && comparisons <= COMPARISONS_MAX {
+            all = all.iter().flat_map(|a| more.iter().map(move |b| [&a[..], b].concat())).collect();
+        }
+    }
+    all
 }
 
 fn of<'a>(condition: &Expr, columns: &[&'a Column]) -> Option<Alternatives<'a>> {
@@ -75,13 +72,11 @@ fn of<'a>(condition: &Expr, columns: &[&'a Column]) -> Option<Alternatives<'a>> 
                 list.list.iter().filter(|item| item.as_literal().is_none_or(|value| !value.is_null()));
             items.map(|item| compared(&list.expr, Operator::Eq, constant(item)?, columns)).collect()
         }
-        Expr::Like(Like {
-            negated: false,
-            expr,
-            pattern,
-            escape_char: None | Some('\\'),
-            case_insensitive: false,
-        }) => test(expr, Operator::LikeMatch, prefix(pattern)?),
+        Expr::Like(it)
+            if !it.negated && !it.case_insensitive && matches!(it.escape_char, None | Some('\\')) =>
+        {
+            test(&it.expr, Operator::LikeMatch, prefix(&it.pattern)?)
+        }
         _ => Some(vec![of_call(condition, columns)?]),
     }
 }
@@ -123,11 +118,10 @@ fn constant(expr: &Expr) -> Option<Value> {
 /// What all matches of a `LIKE` pattern begin with.
 fn prefix(pattern: &Expr) -> Option<Value> {
     let mut chars = pattern.as_literal()?.try_as_str()??.chars();
-    let literal = || {
-        chars
-            .next()
-            .filter(|c| !"%_".contains(*c))
-            .and_then(|c| if c == '\\' { chars.next() } else { Some(c) })
+    let literal = || match chars.next()? {
+        '%' | '_' => None,
+        '\\' => chars.next(),
+        other => Some(other),
     };
     let prefix: String = std::iter::from_fn(literal).collect();
     (1..=COMPARED_BYTES_MAX).contains(&prefix.len()).then(|| Datum::Text(prefix.into()))

@@ -28,15 +28,10 @@ type Implied<'a> = Option<Vec<Comparison<'a>>>;
 
 /// The name of the column whose keys and index entries have the order of an expression.
 pub(crate) fn sorted_column(expr: &Expr) -> Option<&str> {
+    use Type::{Char, Double, Inet, Interval, Numeric, Real};
+    let keeps_order = |types: &[Type]| matches!(types, [Real | Double | Numeric | Char | Interval | Inet]);
     let column = match Routine::of(expr) {
-        Some((Routine { action: Action::Key, types, .. }, [value]))
-            if matches!(
-                types[..],
-                [Type::Real | Type::Double | Type::Numeric | Type::Char | Type::Interval | Type::Inet]
-            ) =>
-        {
-            value
-        }
+        Some((Routine { action: Action::Key, types, .. }, [value])) if keeps_order(types) => value,
         _ => expr,
     };
     Some(&column.try_as_col()?.name)
@@ -137,15 +132,12 @@ pub(super) fn converted<'a>(
 
 /// Brings an integer into the range of a narrower type.
 fn clamped(value: &Value, kind: &Type) -> Value {
-    match (value, kind) {
-        (&Datum::Integer(number), Type::Smallint) => {
-            Datum::Integer(number.clamp(i16::MIN.into(), i16::MAX.into()))
-        }
-        (&Datum::Integer(number), Type::Integer) => {
-            Datum::Integer(number.clamp(i32::MIN.into(), i32::MAX.into()))
-        }
-        _ => value.clone(),
-    }
+    let (number, most) = match (value, kind) {
+        (&Datum::Integer(number), Type::Smallint) => (number, i64::from(i16::MAX)),
+        (&Datum::Integer(number), Type::Integer) => (number, i64::from(i32::MAX)),
+        _ => return value.clone(),
+    };
+    Datum::Integer(number.clamp(-most - 1, most))
 }
 
 /// The digits after the point, if all values of a type have the same.

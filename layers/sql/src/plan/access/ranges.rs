@@ -6,7 +6,6 @@ use crate::catalog::table::Table;
 use crate::expr::arrays::bytes;
 use bytes::Bytes;
 use datafusion::logical_expr::{Expr, Operator, SortExpr};
-use ebla_kernel::key::successor;
 use ebla_kernel::range::KeyRange;
 use ebla_schema::{KeyPattern, State};
 
@@ -25,10 +24,6 @@ impl Comparison<'_> {
     }
 }
 
-fn only(key: Bytes) -> Option<KeyRange> {
-    KeyRange::new(key.clone(), Some(successor(&key))).ok()
-}
-
 /// The ranges to read, in order and disjoint.
 pub(crate) fn key_ranges(table: &Table, conditions: &[Expr]) -> Vec<KeyRange> {
     let parts = table.key_columns();
@@ -39,15 +34,12 @@ pub(crate) fn key_ranges(table: &Table, conditions: &[Expr]) -> Vec<KeyRange> {
             .key_pattern()
             .map_or(Some(KeyRange::all()), |pattern| pattern_range(pattern, &comparisons))?;
         for comparison in comparisons.iter().filter(|comparison| table.is_key(comparison.column)) {
-            range = range.intersect(&comparison.keys(only(bytes(&comparison.value)?)?)?)?;
+            range = range.intersect(&comparison.keys(KeyRange::only(&bytes(&comparison.value)?))?)?;
         }
         Some(range)
     };
-    let columns: Vec<_> = table
-        .columns
-        .iter()
-        .filter(|it| table.is_key(&it.name) || parts.contains(&it.name.as_str()))
-        .collect();
+    let is_part = |name: &str| table.is_key(name) || parts.contains(&name);
+    let columns: Vec<_> = table.columns.iter().filter(|it| is_part(&it.name)).collect();
     let ranges = disjoint(alternatives(conditions, &columns).into_iter().filter_map(range).collect());
     let Some(allowed) = &table.confined_to else { return ranges };
     ranges.iter().flat_map(|range| allowed.iter().filter_map(|it| it.intersect(range))).collect()
@@ -64,21 +56,16 @@ pub(crate) fn pattern_range(pattern: &KeyPattern, comparisons: &[Comparison<'_>]
     let (mut prefix, mut range) = (pattern.prefix.clone(), KeyRange::all());
     for (place, part) in pattern.columns.iter().enumerate() {
         let with = |text: &str| Bytes::from(format!("{prefix}{text}"));
-        let equal = |text: &str| {
-            if place + 1 == pattern.columns.len() {
-                only(with(text))
-            } else {
-                Some(KeyRange::prefix(with(text)))
-            }
-        };
+        let is_last = place + 1 == pattern.columns.len();
+        let equal = |key: Bytes| if is_last { KeyRange::only(&key) } else { KeyRange::prefix(key) };
         let mut fixed = None;
         for comparison in comparisons.iter().filter(|comparison| comparison.column == part.column.name) {
             let keys = match (comparison.op, part.format(&comparison.value)) {
                 (Operator::LikeMatch, _) => {
                     KeyRange::prefix(with(&part.format_start(&comparison.value.text(&part.column.kind))))
                 }
-                (Operator::Eq, text) => equal(fixed.insert(text?).as_str())?,
-                (_, Some(text)) if part.is_ordered() => comparison.keys(equal(&text)?)?,
+                (Operator::Eq, text) => equal(with(fixed.insert(text?).as_str())),
+                (_, Some(text)) if part.is_ordered() => comparison.keys(equal(with(&text)))?,
                 _ => KeyRange::all(),
             };
             range = range.intersect(&keys)?.intersect(&KeyRange::prefix(with("")))?;

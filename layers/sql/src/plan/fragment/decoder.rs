@@ -38,11 +38,9 @@ impl Records<'_> {
             Self::Points(points) => {
                 points.iter().map(|point| point.series.len() + size_of_val(point.values)).sum()
             }
-            Self::Wide(rows) => rows
-                .iter()
-                .flat_map(|row| &row.cells)
-                .map(|cell| cell.qualifier.len() + cell.value.len())
-                .sum(),
+            Self::Wide(rows) => {
+                rows.iter().flat_map(|row| &row.cells).map(|it| it.qualifier.len() + it.value.len()).sum()
+            }
         }
     }
 }

@@ -4,13 +4,14 @@ use super::decoder::{Counts, Decoder, Records};
 use super::{Fragment, Term};
 use crate::error::{Result, unsupported};
 use crate::expr::arrays::batch;
+use crate::expr::functions::physical;
 use crate::plan::optimizer::effects::{lazy_condition, lazy_value};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Field, Schema as ArrowSchema, SchemaRef};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
-use datafusion::logical_expr::execution_props::ExecutionProps;
-use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr_common::utils::evaluate_expressions_to_arrays;
 use datafusion::physical_plan::filter::batch_filter;
 use ebla_schema::Schema;
 use std::collections::HashSet;
@@ -27,26 +28,16 @@ pub(crate) struct Program {
 
 impl Program {
     pub(crate) fn new(fragment: &Fragment, schema: Option<Arc<Schema>>) -> Result<Self> {
-        let exprs: Vec<_> = fragment
-            .terms()
-            .map(Term::expr)
-            .collect::<Option<_>>()
-            .ok_or_else(|| unsupported("this fragment"))?;
+        let exprs: Option<Vec<_>> = fragment.terms().map(Term::expr).collect();
+        let mut exprs = exprs.ok_or_else(|| unsupported("this fragment"))?;
         let names: HashSet<_> =
             exprs.iter().flat_map(Expr::column_refs).map(|column| column.name.as_str()).collect();
         let decoder = Decoder::new(fragment.layout.clone(), schema, |name| names.contains(name));
-        let (input, props) = (DFSchema::try_from(Arc::clone(&decoder.output))?, ExecutionProps::new());
-        let mut filters = exprs
-            .into_iter()
-            .enumerate()
-            .map(
-                |(place, expr)| {
-                    if place < fragment.filters.len() { lazy_condition(expr) } else { lazy_value(expr) }
-                },
-            )
-            .map(|expr| create_physical_expr(&expr?, &input, &props, &Default::default()))
-            .collect::<Result<Vec<_>, _>>()?;
-        let computed = filters.split_off(fragment.filters.len());
+        let input = DFSchema::try_from(Arc::clone(&decoder.output))?;
+        let filters = exprs.drain(..fragment.filters.len()).map(|it| physical(&lazy_condition(it)?, &input));
+        let filters = filters.collect::<Result<_>>()?;
+        let computed = exprs.into_iter().map(|it| physical(&lazy_value(it)?, &input));
+        let computed: Vec<_> = computed.collect::<Result<_>>()?;
         let fields = computed
             .iter()
             .enumerate()
@@ -56,11 +47,8 @@ impl Program {
     }
 
     pub(crate) fn compute(&self, records: Records<'_>, counts: &mut Counts) -> Result<RecordBatch> {
-        let kept = self
-            .filters
-            .iter()
-            .try_fold(self.decoder.batch(records, counts)?, |rows, filter| batch_filter(&rows, filter))?;
-        let columns = self.computed.iter().map(|expr| expr.evaluate(&kept)?.into_array(kept.num_rows()));
-        batch(&self.schema, columns.collect::<Result<_, _>>()?, kept.num_rows())
+        let decoded = self.decoder.batch(records, counts)?;
+        let kept = self.filters.iter().try_fold(decoded, |rows, filter| batch_filter(&rows, filter))?;
+        batch(&self.schema, evaluate_expressions_to_arrays(&self.computed, &kept)?, kept.num_rows())
     }
 }

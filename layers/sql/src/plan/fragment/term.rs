@@ -87,14 +87,10 @@ impl Term {
             Expr::InList(list) => {
                 not_if(list.negated, call("in", [&*list.expr].into_iter().chain(&list.list).collect())?)
             }
-            Expr::Case(Case { expr: None, when_then_expr, else_expr }) => call(
-                "case",
-                when_then_expr
-                    .iter()
-                    .flat_map(|(when, then)| [&**when, &**then])
-                    .chain(else_expr.as_deref())
-                    .collect(),
-            ),
+            Expr::Case(Case { expr: None, when_then_expr, else_expr }) => {
+                let branches = when_then_expr.iter().flat_map(|(when, then)| [&**when, &**then]);
+                call("case", branches.chain(else_expr.as_deref()).collect())
+            }
             Expr::ScalarFunction(function) if is_callable(function.name()) => {
                 call(function.name(), function.args.iter().collect())
             }
@@ -104,15 +100,12 @@ impl Term {
 
     /// None for what this release does not know.
     pub(crate) fn expr(&self) -> Option<Expr> {
+        let exprs = |terms: &[Self]| terms.iter().map(Self::expr).collect::<Option<Vec<_>>>();
         let (name, args) = match self {
             Self::Column(name) => return Some(ident(name)),
             Self::Cast(to, inner) => return Some(cast(inner.expr()?, flat_type(to)?)),
             Self::Routine(wire, args) if !wire.accepts(args) => return None,
-            Self::Routine(wire, args) => {
-                return Some(
-                    wire.routine(args.len())?.call(args.iter().map(Self::expr).collect::<Option<_>>()?),
-                );
-            }
+            Self::Routine(wire, args) => return Some(wire.routine(args.len())?.call(exprs(args)?)),
             Self::Literal(kind, text) => {
                 return Some(lit(match (flat_type(kind)?, text) {
                     (kind, None) => ScalarValue::try_from(kind).ok()?,
@@ -120,9 +113,7 @@ impl Term {
                     (kind, Some(text)) => ScalarValue::try_from_string(text.clone(), &kind).ok()?,
                 }));
             }
-            Self::Call(name, args) => {
-                (name.as_str(), args.iter().map(Self::expr).collect::<Option<Vec<_>>>()?)
-            }
+            Self::Call(name, args) => (name.as_str(), exprs(args)?),
         };
         let mut args = args.into_iter();
         Some(match name {
@@ -149,26 +140,18 @@ impl Term {
 
     /// What it counts against the limit of a leader.
     pub(super) fn operations(&self) -> usize {
-        match self {
-            Self::Literal(_, Some(text)) if text.len() > FRAGMENT_LITERAL_BYTES_MAX => {
-                FRAGMENT_OPERATIONS_MAX + 1
-            }
-            Self::Column(_) => 1,
-            Self::Literal(..) => 0,
-            // The time of a match is the product of both lengths.
-            Self::Call(name, args)
-                if name.ends_with("like") && !matches!(args[..], [_, Self::Literal(..)]) =>
-            {
-                FRAGMENT_OPERATIONS_MAX + 1
-            }
-            Self::Cast(_, inner) => 1 + inner.operations(),
-            Self::Routine(wire, args) if wire.is_like() && !matches!(args[..], [_, Self::Literal(..)]) => {
-                FRAGMENT_OPERATIONS_MAX + 1
-            }
-            Self::Call(_, args) | Self::Routine(_, args) => {
-                1 + args.iter().map(Self::operations).sum::<usize>()
-            }
-        }
+        const TOO_MANY: usize = FRAGMENT_OPERATIONS_MAX + 1;
+        let (is_like, args) = match self {
+            Self::Literal(_, Some(text)) if text.len() > FRAGMENT_LITERAL_BYTES_MAX => return TOO_MANY,
+            Self::Literal(..) => return 0,
+            Self::Column(_) => return 1,
+            Self::Cast(_, inner) => return 1 + inner.operations(),
+            Self::Call(name, args) => (name.ends_with("like"), args),
+            Self::Routine(wire, args) => (wire.is_like(), args),
+        };
+        // The time of a match is the product of both lengths.
+        let is_costly = is_like && !matches!(args[..], [_, Self::Literal(..)]);
+        if is_costly { TOO_MANY } else { 1 + args.iter().map(Self::operations).sum::<usize>() }
     }
 }
 

@@ -64,7 +64,7 @@ fn on_inputs(node: &LogicalPlan, condition: &Expr) -> Option<Vec<Option<Expr>>> 
             _ => None,
         },
         LogicalPlan::Distinct(Distinct::All(_)) => same_if(true),
-LogicalPlan::Sort(node) => same_if(node.fetch.is_none()),
+        LogicalPlan::Sort(node) => same_if(node.fetch.is_none()),
         LogicalPlan::Window(node) => same_if(node.window_expr.iter().all(|call| {
             matches!(call.clone().unalias(), Expr::WindowFunction(call) if reads_only(&call.params.partition_by))
         })),

@@ -71,7 +71,7 @@ pub(crate) fn logical_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
 pub(crate) fn physical_rules() -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
     vec![
         Arc::new(sequence::KeepOrder::Before),
-        Arc::new(sequence::HideBuildOrder),
+        Arc::new(sequence::KeepOrder::OfProbeSide),
         Arc::new(physical::output_requirements::OutputRequirements::new_add_mode()),
         Arc::new(physical::limited_distinct_aggregation::LimitedDistinctAggregation::new()),
         Arc::new(physical::ensure_requirements::EnsureRequirements::new()),

@@ -4,7 +4,7 @@
 //! derives a wrong order for some joins.
 
 use crate::expr::trees::{any_node, reads_table, runs_effects};
-use crate::plan::extensions::one_partition;
+use crate::plan::extensions::{Plan, one_partition};
 use crate::traversal::Tree as _;
 use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
@@ -28,8 +28,6 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::fmt;
 use std::sync::Arc;
 
-type Plan = Arc<dyn ExecutionPlan>;
-
 /// Whether a plan has parameters or effects, or an operator that sees the order of a subquery or of a function's rows.
 pub(crate) fn must_be_serial(plan: &LogicalPlan) -> bool {
     let sorts = |plan: &LogicalPlan| any_node(plan, |node| matches!(node, LogicalPlan::Sort(_)));
@@ -40,65 +38,50 @@ pub(crate) fn must_be_serial(plan: &LogicalPlan) -> bool {
     super::repeats(plan) || top.inputs().into_iter().any(sorts) || !reads_table(plan) || runs_effects(plan)
 }
 
-/// The steps before and after DataFusion places the sorts of a serial plan.
+/// The steps around the rule with which DataFusion places sorts.
 #[derive(Debug)]
 pub(super) enum KeepOrder {
     Before,
+    /// Hides the order of a hash join's build side. DataFusion appends it to that of the probe side, which is wrong
+    /// where probe rows tie.
+    OfProbeSide,
     After,
 }
 
 impl PhysicalOptimizerRule for KeepOrder {
     fn optimize(&self, plan: Plan, config: &ConfigOptions) -> Result<Plan> {
-        if config.execution.target_partitions > 1 {
-            return Ok(plan);
-        }
-        let replacement = |node: &Plan| match self {
-            Self::Before if node.is::<UnionExec>() => Some(Sequence::of(Arc::clone(node), Needs::Nothing)),
-            Self::Before => Some(Sequence::of(
-                Arc::clone(node),
-                Needs::Order(node.downcast_ref::<SortExec>()?.expr().clone()),
-            )),
-            Self::After => node
-                .downcast_ref::<Sequence>()
-                .filter(|it| matches!(it.needs, Needs::Order(_)))
-                .map(|it| Arc::clone(&it.input)),
+        let has_order = |node: &Plan| {
+            Ok(node.output_ordering().is_some() || node.required_input_ordering().iter().any(Option::is_some))
         };
-        plan.transform_up(|node| Ok(replacement(&node).map_or(Transformed::no(node), Transformed::yes)))
-            .data()
+        let rewrite = |node: Plan| {
+            let replacement = match self {
+                Self::Before if config.execution.target_partitions > 1 => None,
+                Self::Before if node.is::<UnionExec>() => {
+                    Some(Sequence::of(Arc::clone(&node), Needs::Nothing))
+                }
+                Self::Before => node
+                    .downcast_ref::<SortExec>()
+                    .map(|sort| Sequence::of(Arc::clone(&node), Needs::Order(sort.expr().clone()))),
+                Self::OfProbeSide => match node.downcast_ref::<HashJoinExec>() {
+                    Some(join) if join.left().exists(has_order)? => {
+                        let build = Sequence::of(Arc::clone(join.left()), Needs::OnePartition);
+                        let inputs = vec![build, Arc::clone(join.right())];
+                        Some(replace_children_if_necessary(Arc::clone(&node), inputs)?)
+                    }
+                    _ => None,
+                },
+                Self::After => node
+                    .downcast_ref::<Sequence>()
+                    .filter(|it| matches!(it.needs, Needs::Order(_)))
+                    .map(|it| Arc::clone(&it.input)),
+            };
+            Ok(replacement.map_or(Transformed::no(node), Transformed::yes))
+        };
+        plan.transform_up(rewrite).data()
     }
 
     fn name(&self) -> &str {
         "KeepOrder"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
-}
-
-/// Hides the order of a hash join's build side. DataFusion appends it to that of the probe side, which is wrong
-/// where probe rows tie.
-#[derive(Debug)]
-pub(super) struct HideBuildOrder;
-
-impl PhysicalOptimizerRule for HideBuildOrder {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let has_order = |node: &Plan| {
-            Ok(node.output_ordering().is_some() || node.required_input_ordering().iter().any(Option::is_some))
-        };
-        let hide = |node: Plan| match node.downcast_ref::<HashJoinExec>() {
-            Some(join) if join.left().exists(has_order)? => {
-                let build = Sequence::of(Arc::clone(join.left()), Needs::OnePartition);
-                let inputs = vec![build, Arc::clone(join.right())];
-                replace_children_if_necessary(node, inputs).map(Transformed::yes)
-            }
-            _ => Ok(Transformed::no(node)),
-        };
-        plan.transform_up(hide).data()
-    }
-
-    fn name(&self) -> &str {
-        "HideBuildOrder"
     }
 
     fn schema_check(&self) -> bool {

@@ -107,7 +107,7 @@ impl Running {
         test: Test,
     ) -> Result<&'m Outcome> {
         // As in PostgreSQL, an uncorrelated subquery runs once even if it is volatile.
-        let is_volatile = self.exec.dependencies.is_volatile && !arguments.is_empty();
+        let is_volatile = self.exec.is_volatile && !arguments.is_empty();
         if !is_volatile && memo.outcomes.contains_key(&arguments) {
             return Ok(&memo.outcomes[&arguments]);
         }

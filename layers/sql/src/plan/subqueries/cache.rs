@@ -19,7 +19,6 @@ use datafusion::logical_expr::{Expr, TableScan};
 use datafusion::physical_plan::execute_stream;
 use datafusion::physical_plan::execution_plan::reset_plan_states;
 use datafusion::physical_plan::spill::get_record_batch_memory_size;
-use futures::future::ready;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
@@ -50,12 +49,10 @@ pub(super) struct Stored {
 
 pub(super) fn cached(running: Arc<Running>) -> Batches {
     let start = async move {
-        let batches = match running.stored().await {
-            Some(stored) => running.look_up(stored),
-            None => running.read()?,
-        };
-        let output = move |rows: RecordBatch| ready(running.output(rows.columns().to_vec(), rows.num_rows()));
-        Result::<_>::Ok(batches.and_then(output).boxed())
+        match running.stored().await {
+            Some(stored) => Ok(running.look_up(stored)),
+            None => running.read(),
+        }
     };
     stream::once(start).try_flatten().boxed()
 }

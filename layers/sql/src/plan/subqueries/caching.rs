@@ -9,18 +9,8 @@ use datafusion::common::tree_node::{Transformed, TransformedResult as _};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
-/// Why the rows of a plan can change while its parameters do not.
-#[derive(Clone, Copy, Default, Debug)]
-pub(super) struct Dependencies {
-    pub(super) is_volatile: bool,
-    pub(super) reads_work_table: bool,
-}
-
-impl Dependencies {
-    pub(super) fn of(plan: &LogicalPlan) -> Self {
-        let is_volatile = any_node(plan, |node| has_expr(node, Expr::is_volatile));
-        Self { is_volatile, reads_work_table: reads_work_table(plan) }
-    }
+pub(super) fn is_volatile(plan: &LogicalPlan) -> bool {
+    any_node(plan, |node| has_expr(node, Expr::is_volatile))
 }
 
 /// Puts a cache above each largest part of a subplan that never changes. It runs after the optimizer.
@@ -61,8 +51,7 @@ fn cache(mut plan: LogicalPlan, keys: Vec<Expr>) -> Result<LogicalPlan> {
 }
 
 fn is_fixed(plan: &LogicalPlan) -> bool {
-    !uses_parameters(plan)
-        && matches!(Dependencies::of(plan), Dependencies { is_volatile: false, reads_work_table: false })
+    !uses_parameters(plan) && !is_volatile(plan) && !reads_work_table(plan)
 }
 
 /// A nested subplan has its own parameters. A scan leaves conditions on parameters to the filter above it.

@@ -2,12 +2,14 @@
 
 use super::apply::{Memo, apply};
 use super::cache::{Cache, cached};
-use super::caching::Dependencies;
+use super::caching::is_volatile;
 use super::lateral::{lateral, slice};
 use super::row_by_row::{rows_of_values, single_rows};
+use crate::expr::arrays::batch;
 use crate::expr::subplans::node::{Node, Step};
 use crate::expr::subplans::recursion::Seen;
-use crate::plan::extensions::{Storage, one_partition};
+use crate::expr::trees::reads_work_table;
+use crate::plan::extensions::{Plan, Storage, one_partition};
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
 use datafusion::arrow::compute::filter_record_batch;
 use datafusion::catalog::Session;
@@ -16,6 +18,7 @@ use datafusion::common::{Result, ScalarValue, Statistics};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::UserDefinedLogicalNodeCore as _;
 use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
+pub(super) use datafusion::physical_expr_common::utils::evaluate_expressions_to_arrays as evaluate;
 use datafusion::physical_plan::coop::make_cooperative;
 use datafusion::physical_plan::execution_plan::reset_plan_states;
 use datafusion::physical_plan::statistics::ChildStats;
@@ -36,9 +39,10 @@ pub(super) type Batches = BoxStream<'static, Result<RecordBatch>>;
 pub(super) struct NodeExec {
     pub(super) node: Arc<Node>,
     pub(super) exprs: Vec<Arc<dyn PhysicalExpr>>,
-    pub(super) inputs: Vec<Arc<dyn ExecutionPlan>>,
-    /// Those of the subplan.
-    pub(super) dependencies: Dependencies,
+    pub(super) inputs: Vec<Plan>,
+    /// Why the rows of the subplan can change while its parameters do not.
+    pub(super) is_volatile: bool,
+    reads_work_table: bool,
     /// Both outlast a run of an enclosing subplan.
     pub(super) memo: Arc<Mutex<Memo>>,
     pub(super) cache: Arc<Mutex<Cache>>,
@@ -49,10 +53,10 @@ pub(super) struct NodeExec {
 impl Node {
     pub(crate) fn physical(
         &self,
-        inputs: &[Arc<dyn ExecutionPlan>],
+        inputs: &[Plan],
         session: &dyn Session,
         storage: Arc<dyn Storage>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
+    ) -> Result<Plan> {
         let (schema, props) = (self.inputs[0].schema(), session.execution_props());
         let exprs =
             self.exprs.iter().map(|expr| create_physical_expr(expr, schema, props, &Default::default()));
@@ -60,7 +64,8 @@ impl Node {
             node: Arc::new(self.clone()),
             exprs: exprs.collect::<Result<_>>()?,
             inputs: inputs.to_vec(),
-            dependencies: self.inputs.get(1).map(|subplan| Dependencies::of(subplan)).unwrap_or_default(),
+            is_volatile: self.inputs.get(1).is_some_and(|subplan| is_volatile(subplan)),
+            reads_work_table: self.inputs.get(1).is_some_and(|subplan| reads_work_table(subplan)),
             memo: Arc::default(),
             cache: Arc::default(),
             storage,
@@ -95,15 +100,8 @@ impl Running {
     }
 
     pub(super) fn output(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
-        Ok(crate::expr::arrays::batch(&self.exec.schema(), columns, rows)?)
+        Ok(batch(&self.exec.schema(), columns, rows)?)
     }
-}
-
-pub(super) fn evaluate<'a>(
-    exprs: impl Iterator<Item = &'a Arc<dyn PhysicalExpr>>,
-    rows: &RecordBatch,
-) -> Result<Vec<ArrayRef>> {
-    exprs.map(|expr| expr.evaluate(rows)?.into_array(rows.num_rows())).collect()
 }
 
 /// A copy of one row, which holds on to no other.
@@ -126,7 +124,7 @@ impl ExecutionPlan for NodeExec {
         &self.properties
     }
 
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+    fn children(&self) -> Vec<&Plan> {
         self.inputs.iter().collect()
     }
 
@@ -141,11 +139,8 @@ impl ExecutionPlan for NodeExec {
         apply_expression_roots(&self.exprs, visit)
     }
 
-    fn with_new_children(
-        self: Arc<Self>,
-        inputs: Vec<Arc<dyn ExecutionPlan>>,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        let memo = if self.dependencies.reads_work_table { Arc::default() } else { Arc::clone(&self.memo) };
+    fn with_new_children(self: Arc<Self>, inputs: Vec<Plan>) -> Result<Plan> {
+        let memo = if self.reads_work_table { Arc::default() } else { Arc::clone(&self.memo) };
         Ok(Arc::new(Self { inputs, memo, ..Arc::unwrap_or_clone(self) }))
     }
 
@@ -155,7 +150,7 @@ impl ExecutionPlan for NodeExec {
             Step::Apply { test, .. } => apply(running, test)?,
             Step::Lateral { is_outer } => lateral(running, is_outer)?,
             Step::Slice => slice(running),
-            Step::RowByRow => single_rows(running)?,
+            Step::RowByRow => single_rows(&running)?,
             Step::Values(ref schema) => rows_of_values(running, schema.fields().len())?,
             Step::Cache { .. } => cached(running),
             Step::Unique { ref seen, is_first } => {
@@ -165,6 +160,10 @@ impl ExecutionPlan for NodeExec {
                 unique(seen.clone(), running)?
             }
         };
+        // The columns of an input may not be nullable.
+        let schema = self.schema();
+        let batches = batches
+            .map(move |rows| rows.and_then(|it| Ok(batch(&schema, it.columns().to_vec(), it.num_rows())?)));
         Ok(make_cooperative(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches))))
     }
 
@@ -184,11 +183,10 @@ impl ExecutionPlan for NodeExec {
 
 /// The rows of a recursive query's term that have new keys.
 fn unique(seen: Seen, running: Arc<Running>) -> Result<Batches> {
-    let batches = running.input()?.map(move |rows| {
+    let batches = running.input()?.map(move |rows| -> Result<RecordBatch> {
         let rows = rows?;
         let keys = running.exec.exprs[0].evaluate(&rows)?.into_array(rows.num_rows())?;
-        let rows = filter_record_batch(&rows, &seen.insert(&keys, running.task.memory_pool())?)?;
-        running.output(rows.columns().to_vec(), rows.num_rows())
+        Ok(filter_record_batch(&rows, &seen.insert(&keys, running.task.memory_pool())?)?)
     });
     Ok(batches.boxed())
 }

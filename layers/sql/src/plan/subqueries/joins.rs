@@ -6,7 +6,9 @@
 //! | `LATERAL` | inner or left join |
 //! | aggregates without `GROUP BY`, any other value, any other `EXISTS` | left join to the rows, grouped by the keys |
 
+use super::caching::is_volatile;
 use super::lowering::Lowering;
+use crate::expr::functions::physical;
 use crate::expr::subplans::node::{Node, Test};
 use crate::expr::subplans::parameter::is_correlated;
 use crate::expr::trees::{
@@ -18,14 +20,12 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::cast::as_int64_array;
 use datafusion::common::{DFSchema, JoinType, Result, ScalarValue};
 use datafusion::functions_aggregate::expr_fn::{count, first_value};
-use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{
     Aggregate, ColumnarValue, Expr, LogicalPlan, Sort, SortExpr, Volatility, create_udf, ident, lit,
     not_exists, when,
 };
 use datafusion::physical_expr::aggregate::AggregateExprBuilder;
-use datafusion::physical_expr::create_physical_expr;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -43,9 +43,7 @@ impl Split {
 
     fn in_any_order(plan: &LogicalPlan, outer: &LogicalPlan) -> Option<Self> {
         // A join loses the order of both sides. It gains nothing without `FROM`.
-        if outer.schema().fields().is_empty()
-            || (is_sorted(plan) && is_correlated(plan))
-            || any_node(plan, |node| has_expr(node, Expr::is_volatile))
+        if outer.schema().fields().is_empty() || (is_sorted(plan) && is_correlated(plan)) || is_volatile(plan)
         {
             return None;
         }
@@ -321,9 +319,7 @@ fn is_one_row(rows: Expr) -> Expr {
 /// The result of an aggregate for no rows.
 fn for_no_rows(total: &Expr, input: &DFSchema) -> Option<ScalarValue> {
     let Expr::AggregateFunction(call) = total.clone().unalias() else { return None };
-    let physical =
-        |argument| create_physical_expr(argument, input, &ExecutionProps::new(), &Default::default()).ok();
-    let arguments = call.params.args.iter().map(physical).collect::<Option<_>>()?;
+    let arguments = call.params.args.iter().map(|it| physical(it, input).ok()).collect::<Option<_>>()?;
     let builder =
         AggregateExprBuilder::new(call.func, arguments).schema(Arc::clone(input.inner())).alias("total");
     builder.build().ok()?.create_accumulator().ok()?.evaluate().ok()

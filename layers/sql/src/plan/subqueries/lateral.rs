@@ -58,10 +58,7 @@ pub(super) fn slice(running: Arc<Running>) -> Batches {
         let bounds = values(bounds.columns(), 0)?;
         let (skip, fetch) = (bound(&bounds[0], "OFFSET", "2201X")?, bound(&bounds[1], "LIMIT", "2201W")?);
         let limit = GlobalLimitExec::new(Arc::clone(&running.exec.inputs[0]), skip.unwrap_or(0), fetch);
-        let batches = limit.execute(0, Arc::clone(&running.task))?;
-        Ok(batches
-            .and_then(move |rows| ready(running.output(rows.columns().to_vec(), rows.num_rows())))
-            .boxed())
+        limit.execute(0, Arc::clone(&running.task))
     };
     stream::once(start).try_flatten().boxed()
 }

@@ -39,11 +39,8 @@ impl Lifting<'_> {
             Expr::BinaryExpr(both) if matches!(both.op, Operator::And | Operator::Or) => {
                 self.visit(&mut both.left)?;
                 let left = Expr::clone(&both.left);
-                self.guard.push(if both.op == Operator::And {
-                    left.is_not_false()
-                } else {
-                    left.is_not_true()
-                });
+                let is_open = if both.op == Operator::And { left.is_not_false() } else { left.is_not_true() };
+                self.guard.push(is_open);
                 self.visit(&mut both.right)?;
             }
             Expr::ScalarFunction(call) if call.name() == "coalesce" => {

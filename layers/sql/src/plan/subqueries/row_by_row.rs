@@ -8,7 +8,7 @@ use crate::expr::subplans::node::{Node, Step};
 use crate::expr::trees::{has_effect, has_expr, one_row, runs_effects};
 use crate::traversal::Tree as _;
 use datafusion::arrow::array::UInt64Array;
-use datafusion::arrow::compute::take_arrays;
+use datafusion::arrow::compute::take_record_batch;
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, LogicalPlan};
@@ -40,12 +40,10 @@ pub(crate) fn row_by_row(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> 
 }
 
 /// Copies each row. Operators would count a slice at the size of the whole batch.
-pub(super) fn single_rows(running: Arc<Running>) -> Result<Batches> {
-    let batches = running.input()?.map_ok(move |rows| {
-        let running = Arc::clone(&running);
-        stream::iter(0..rows.num_rows() as u64).map(move |row| {
-            running.output(take_arrays(rows.columns(), &UInt64Array::from(vec![row]), None)?, 1)
-        })
+pub(super) fn single_rows(running: &Running) -> Result<Batches> {
+    let batches = running.input()?.map_ok(|rows| {
+        stream::iter(0..rows.num_rows() as u64)
+            .map(move |row| -> Result<_> { Ok(take_record_batch(&rows, &UInt64Array::from(vec![row]))?) })
     });
     Ok(batches.try_flatten().boxed())
 }
