@@ -10,6 +10,7 @@ use crate::governor::memory::{Account, StatementPool};
 use crate::governor::slots::Slots;
 use crate::governor::{self, checkpoints, threads};
 use crate::limits::{FAST_MEMORY_BYTES, JOINED_VALUES_MAX, SPILL_BYTES_MAX};
+use crate::plan::optimizer::{logical_rules, physical_rules};
 use datafusion::common::config::ConfigOptions;
 use datafusion::execution::disk_manager::{DiskManager, DiskManagerMode};
 use datafusion::execution::memory_pool::{FairSpillPool, GreedyMemoryPool};
@@ -130,20 +131,14 @@ impl Engine {
             options.optimizer.enable_topk_dynamic_filter_pushdown = false;
             options.optimizer.enable_aggregate_dynamic_filter_pushdown = false;
             options.optimizer.hash_join_inlist_pushdown_max_distinct_values = JOINED_VALUES_MAX;
-            let partitions = if is_parallel {
-                config.target_partitions().min(self.query_bytes / PARTITION_BYTES)
-            } else {
-                1
-            };
+            let partitions = config.target_partitions().min(self.query_bytes / PARTITION_BYTES).max(1);
             let mut analyzer = Analyzer::new();
             analyzer.rules.insert(0, Arc::new(crate::expr::functions::FlattenChains));
             SessionStateBuilder::new()
                 .with_analyzer_rules(analyzer.rules)
-                .with_config(config.with_target_partitions(partitions.max(1)))
-                .with_optimizer_rules(checkpoints::in_rules(crate::plan::optimizer::logical_rules()))
-                .with_physical_optimizer_rules(checkpoints::in_physical_rules(
-                    crate::plan::optimizer::physical_rules(),
-                ))
+                .with_config(config.with_target_partitions(if is_parallel { partitions } else { 1 }))
+                .with_optimizer_rules(checkpoints::in_rules(logical_rules()))
+                .with_physical_optimizer_rules(checkpoints::in_physical_rules(physical_rules()))
                 .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())
                 .with_window_functions(SessionStateDefaults::default_window_functions())
                 .build()
@@ -167,15 +162,7 @@ impl Engine {
             Arc::new(RuntimeEnv { memory_pool, disk_manager, ..RuntimeEnv::clone(state.runtime_env()) });
         // A plan holds its functions, so the task needs no copy of the registry.
         let (id, scalars, higher_order, aggregates, windows) = Default::default();
-        Ok(Arc::new(TaskContext::new(
-            None,
-            id,
-            state.config().clone(),
-            scalars,
-            higher_order,
-            aggregates,
-            windows,
-            runtime,
-        )))
+        let config = state.config().clone();
+        Ok(Arc::new(TaskContext::new(None, id, config, scalars, higher_order, aggregates, windows, runtime)))
     }
 }

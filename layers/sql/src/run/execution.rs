@@ -11,7 +11,6 @@ use crate::expr::trees::any_node;
 use crate::governor::batching::Batching;
 use crate::governor::guard::guarded;
 use crate::plan::extensions::physical_planner;
-use crate::traversal::Tree as _;
 use chrono::DateTime;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
@@ -52,20 +51,16 @@ impl Run {
         plan: &'a LogicalPlan,
         batching: Option<Arc<Batching>>,
     ) -> BoxFuture<'a, Result<Executable>> {
+        use LogicalPlan::{Aggregate, Join, MaterializedCte, Window};
         Box::pin(async move {
             let plan = self.optimize(plan)?;
             let plan = if self.reading.pushes_down { push_down(plan, &self.reading)? } else { plan };
             let plan = crate::plan::optimizer::finish(plan)?;
             // A serial plan keeps the order of the keys.
-            let is_parallel = plan.exists(|node| {
-                Ok(matches!(node, LogicalPlan::Join(_) | LogicalPlan::Aggregate(_) | LogicalPlan::Window(_)))
-            })?;
+            let is_parallel = any_node(&plan, |node| matches!(node, Join(_) | Aggregate(_) | Window(_)));
             let holds_rows = is_parallel
                 || any_node(&plan, |node| {
-                    matches!(
-                        node,
-                        LogicalPlan::Sort(Sort { fetch: None, .. }) | LogicalPlan::MaterializedCte(_)
-                    )
+                    matches!(node, LogicalPlan::Sort(Sort { fetch: None, .. }) | MaterializedCte(_))
                 });
             let is_parallel = is_parallel && !crate::plan::optimizer::must_be_serial(&plan);
             let mut state = self.state(is_parallel);
@@ -73,7 +68,7 @@ impl Run {
             if batching.rows != state.config().batch_size() {
                 *state.config_mut() = state.config().clone().with_batch_size(batching.rows);
             }
-            if is_parallel && !plan.exists(|node| Ok(sees_order(node)))? {
+            if is_parallel && !any_node(&plan, sees_order) {
                 state.config_mut().set_extension(Arc::new(AnyOrder));
             }
             let is_encrypted = self.tables().any(|table| table.is_encrypted())
@@ -99,10 +94,8 @@ impl Run {
         loop {
             let attempt = self.physical(&plan, batching).await?;
             let batches = execute_stream(Arc::clone(&attempt.plan), Arc::clone(&attempt.task))?;
-            let (schema, mut batches) = (
-                batches.schema(),
-                batches.try_filter(|batch| std::future::ready(batch.num_rows() > 0)).fuse(),
-            );
+            let schema = batches.schema();
+            let mut batches = batches.try_filter(|batch| std::future::ready(batch.num_rows() > 0)).fuse();
             let first = batches.next().await;
             batching = attempt.batching.retry();
             if batching.is_none() {

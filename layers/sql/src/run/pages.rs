@@ -6,21 +6,20 @@
 use super::Run;
 use super::answer::Answer;
 use super::read::Reading;
-use super::read::pushdown::sorted_scan;
+use super::read::pushdown::key_direction;
 use crate::bind::Planned;
 use crate::bind::source::Source;
 use crate::catalog::layout::KEY_BYTES;
 use crate::error::{Result, bad_query, failure};
 use crate::expr::trees::any_node;
 use crate::limits::{PAGE_POSITIONS_MAX, PAGE_ROWS_MAX};
-use crate::plan::access::ranges::key_order;
 use crate::traversal::Tree as _;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use bytes::Buf as _;
+use bytes::{Buf as _, BufMut as _};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, ident, lit};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Sort, ident, lit};
 use ebla_client::{Reason, v1};
 use ebla_schema::{Datum, is_seeded};
 use prost::Message as _;
@@ -50,25 +49,18 @@ impl Page {
     pub(crate) fn of(request: &v1::SqlRequest) -> Result<Option<Self>> {
         let params: Vec<_> = request.params.iter().map(|param| &param.text).collect();
         let statement_hash = xxh3_64(serde_json::json!([request.sql.trim(), params]).to_string().as_bytes());
-        let foreign = || {
-            bad_query(
-                "22023",
-                "the page token is not from this statement with these parameters: begin with the first page",
-            )
-        };
+        let foreign =
+            "the page token is not from this statement with these parameters: begin with the first page";
         let mut page = match request.page.as_str() {
             "" => Self { statement_hash, ..Self::default() },
-            token => Self::decode(token, statement_hash).ok_or_else(foreign)?,
+            token => Self::decode(token, statement_hash).ok_or_else(|| bad_query("22023", foreign))?,
         };
         if request.page_size > 0 {
             page.size = request.page_size;
         }
         if page.size as usize > PAGE_ROWS_MAX {
-            return Err(failure(
-                Reason::LimitReached,
-                "54000",
-                format!("a page has at most {PAGE_ROWS_MAX} rows: ask for fewer"),
-            ));
+            let hint = format!("a page has at most {PAGE_ROWS_MAX} rows: ask for fewer");
+            return Err(failure(Reason::LimitReached, "54000", hint));
         }
         Ok((page.size > 0).then_some(page))
     }
@@ -86,13 +78,10 @@ impl Page {
     }
 
     fn encode(&self) -> String {
-        let mut bytes = [
-            &self.ts.to_be_bytes()[..],
-            &self.size.to_be_bytes(),
-            &self.skipped.to_be_bytes(),
-            &self.last_key,
-        ]
-        .concat();
+        let mut bytes = self.ts.to_be_bytes().to_vec();
+        bytes.put_u32(self.size);
+        bytes.put_u32(self.skipped);
+        bytes.put_slice(&self.last_key);
         bytes.extend(xxh3_64_with_seed(&bytes, self.statement_hash).to_be_bytes());
         let mut token = BASE64_URL_SAFE_NO_PAD.encode(bytes);
         for position in self.unreplicated.iter().take(PAGE_POSITIONS_MAX) {
@@ -113,11 +102,8 @@ impl Page {
                 let mut plan = break_ties(plan)?;
                 // `GET /v1/views` cannot name an order.
                 if !plan.transformed && !run.views().is_empty() {
-                    plan = break_ties(LogicalPlan::Sort(datafusion::logical_expr::Sort {
-                        expr: Vec::new(),
-                        input: Arc::new(plan.data),
-                        fetch: None,
-                    }))?;
+                    let sort = Sort { expr: Vec::new(), input: Arc::new(plan.data), fetch: None };
+                    plan = break_ties(LogicalPlan::Sort(sort))?;
                 }
                 (plan.transformed, self.skipped as usize, plan.data)
             }
@@ -151,11 +137,8 @@ impl Page {
         if any_node(plan, |node| matches!(node, LogicalPlan::Sort(_))) {
             let optimized = run.optimize(plan).ok()?;
             let mut nodes = std::iter::successors(Some(&optimized), |node| node.inputs().first().copied());
-            let (scan, order) = sorted_scan(
-                nodes.find_map(|node| if let LogicalPlan::Sort(sort) = node { Some(sort) } else { None })?,
-                &run.reading,
-            )?;
-            is_reverse = key_order(&scan.table, &scan.conditions, &order)?;
+            let sort = nodes.find_map(|node| if let LogicalPlan::Sort(it) = node { Some(it) } else { None });
+            is_reverse = key_direction(sort?, &run.reading)?;
         }
         if !self.last_key.is_empty() {
             let last = lit(self.last_key.clone());

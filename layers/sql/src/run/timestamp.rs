@@ -93,15 +93,9 @@ impl Run {
                 continue;
             }
             let (_, read_at) = if settings.is_on(FRESH) {
+                let now = feeds.client().await?.now(&view.table.name).await?;
                 // It ends before the statement does, and says why.
-                feeds
-                    .reach(
-                        client,
-                        view,
-                        feeds.client().await?.now(&view.table.name).await?,
-                        settings.timeout().mul_f64(0.8),
-                    )
-                    .await?
+                feeds.reach(client, view, now, settings.timeout().mul_f64(0.8)).await?
             } else {
                 feeds.parts_or_last(view, None).await?
             };

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 #[derive(Debug, Default)]
 pub(crate) struct Activities(Mutex<Vec<Weak<Activity>>>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Activity {
     token_hash: [u8; 32],
     pub(crate) settings: Arc<Shared>,
@@ -43,17 +43,9 @@ fn now_us() -> i64 {
 
 impl Activities {
     pub(crate) fn add(&self, token: &str, settings: Arc<Shared>, cancel: Arc<Notify>) -> Arc<Activity> {
-        let (token_hash, (report, terminate, is_request)) =
-            (Sha256::digest(token).into(), Default::default());
-        let activity = Arc::new(Activity {
-            token_hash,
-            settings,
-            connected_us: now_us(),
-            report,
-            cancel,
-            terminate,
-            is_request,
-        });
+        let (token_hash, connected_us) = (Sha256::digest(token).into(), now_us());
+        let activity =
+            Arc::new(Activity { token_hash, settings, connected_us, cancel, ..Activity::default() });
         let mut all = lock(&self.0);
         all.retain(|activity| activity.strong_count() > 0);
         all.push(Arc::downgrade(&activity));
@@ -70,15 +62,12 @@ impl Activities {
     /// False if there is no such session.
     pub(super) fn signal(&self, sender: &Backend, id: i64, terminates: bool) -> bool {
         let found = self.seen_by(sender).into_iter().find(|activity| i64::from(activity.settings.id()) == id);
-        found
-            .inspect(|it| {
-                if terminates && it.has_connection() {
-                    it.terminate.notify_one()
-                } else {
-                    it.cancel.notify_waiters()
-                }
-            })
-            .is_some()
+        match found {
+            Some(it) if terminates && it.has_connection() => it.terminate.notify_one(),
+            Some(it) => it.cancel.notify_waiters(),
+            None => return false,
+        }
+        true
     }
 }
 

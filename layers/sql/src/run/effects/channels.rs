@@ -136,10 +136,7 @@ impl Channels {
                 return Ok(texts);
             }
         }
-        Err(failure(
-            Reason::Unavailable,
-            "57P01",
-            "notifications may have been lost with their server: connect and listen again",
-        ))
+        let hint = "notifications may have been lost with their server: connect and listen again";
+        Err(failure(Reason::Unavailable, "57P01", hint))
     }
 }

@@ -29,7 +29,7 @@ pub(crate) struct Drawn {
 }
 
 /// The values of one sequence for a statement. A run that is repeated gets the same.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Supply {
     values: Vec<i64>,
     used: usize,
@@ -81,11 +81,8 @@ impl Drop for Waiting<'_> {
 }
 
 pub(crate) fn settings(table: &Table) -> Result<&Sequence> {
-    table
-        .rules
-        .sequence
-        .as_ref()
-        .ok_or_else(|| bad_query("42809", format!("{:?} is not a sequence: name one", table.title())))
+    let wrong = || bad_query("42809", format!("{:?} is not a sequence: name one", table.title()));
+    table.rules.sequence.as_ref().ok_or_else(wrong)
 }
 
 /// The row of a sequence and its version. None if the table has changed.
@@ -109,7 +106,7 @@ async fn store(
 }
 
 impl Queue {
-    /// At least one value, and at most `count`. No value if the table has changed.
+    /// At least one value, and at most `count`. If the table has changed, it only updates the routes of `client`.
     async fn draw(&self, client: &Client, table: &Table, count: usize) -> Result<Vec<i64>> {
         let (is_alone, waiting) = (self.wanted.fetch_add(count, Relaxed) == 0, Waiting(&self.wanted, count));
         let state = &mut *self.state.lock().await;
@@ -118,9 +115,9 @@ impl Queue {
         state.values.retain(|_| !is_alone);
         while state.values.is_empty() {
             let known = state.row.take();
-            let Some((position, ts)) =
-                (if known.is_some() { known } else { position(client, table).await? })
-            else {
+            let row = if known.is_some() { known } else { position(client, table).await? };
+            let Some((position, ts)) = row else {
+                client.current_table(&table.name).await?;
                 break;
             };
             let values: VecDeque<_> =
@@ -129,10 +126,9 @@ impl Queue {
                 Some(last) => Position { last_value: *last, is_called: true },
                 None if known.is_some() => continue,
                 None => {
-                    return Err(failed(
-                        "2200H",
-                        format!("sequence {:?} has reached its end: widen or restart it", table.title()),
-                    ));
+                    let hint =
+                        format!("sequence {:?} has reached its end: widen or restart it", table.title());
+                    return Err(failed("2200H", hint));
                 }
             };
             match store(client, table, position, Some(Condition::TsIs(ts))).await {
@@ -154,9 +150,6 @@ pub(crate) async fn draw_as(client: &Client, name: &str, count: usize) -> Result
     while values.len() < count {
         let table = Table::of(client.cached_table(name).await?)?;
         let drawn = Queue::default().draw(client, &table, count - values.len()).await?;
-        if drawn.is_empty() {
-            client.current_table(name).await?;
-        }
         values.extend(drawn);
     }
     Ok(values)
@@ -217,11 +210,7 @@ impl Actor {
         }
         let table = self.sequence(client, name).await?;
         settings(&table)?;
-        let values = Queue::draw(&queue, client, &table, count).await?;
-        if values.is_empty() {
-            client.current_table(&table.name).await?;
-        }
-        Ok(values)
+        Queue::draw(&queue, client, &table, count).await
     }
 
     /// The next value, for a default of the table that is `inserted` into, or else for a call.
@@ -229,12 +218,7 @@ impl Actor {
     pub(crate) async fn draw(&self, name: &str, rows: usize, inserted: Option<&Table>) -> Result<i64> {
         self.reading.check_writable()?;
         let drawn = &mut *self.backend.drawn.lock().await;
-        let new = || Supply {
-            values: Vec::new(),
-            used: 0,
-            single_writes: 0,
-            before: drawn.current.get(name).copied(),
-        };
+        let new = || Supply { before: drawn.current.get(name).copied(), ..Supply::default() };
         let Supply { values, used, single_writes, .. } =
             drawn.of_statement.entry(name.to_owned()).or_insert_with(new);
         let count = if rows == 1 && *single_writes >= SEQUENCE_BLOCK { SEQUENCE_BLOCK } else { rows };

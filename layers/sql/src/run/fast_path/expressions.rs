@@ -38,11 +38,8 @@ fn lowered(expr: &Expr) -> Result<Expr> {
         Expr::ScalarFunction(call) if call.name() == "coalesce" => {
             checkpoint()?;
             let branch = |value: Expr| (Box::new(value.clone().is_not_null()), Box::new(value));
-            Ok(Transformed::yes(Expr::Case(Case::new(
-                None,
-                call.args.into_iter().map(branch).collect(),
-                None,
-            ))))
+            let branches = call.args.into_iter().map(branch).collect();
+            Ok(Transformed::yes(Expr::Case(Case::new(None, branches, None))))
         }
         node => Ok(Transformed::no(node)),
     });

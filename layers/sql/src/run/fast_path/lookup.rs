@@ -18,7 +18,6 @@ use datafusion::sql::sqlparser::ast::{
     Value,
 };
 use ebla_client::v1;
-use ebla_kernel::key::successor;
 use ebla_kernel::range::KeyRange;
 use ebla_pgtypes::containers::dimension_count;
 use ebla_pgtypes::types::base;
@@ -113,10 +112,8 @@ impl Lookup {
     /// None if a value is no part of a key, or if the range is empty.
     pub(crate) fn range(&self, arguments: &Arguments<'_>) -> Option<KeyRange> {
         let Some(pattern) = self.table.key_pattern() else {
-            let key =
-                self.conditions[0].operand.value(&Type::Text, arguments)?.text(&Type::Text).into_owned();
-            let end = successor(key.as_bytes());
-            return KeyRange::new(bytes::Bytes::from(key), Some(end)).ok();
+            let key = self.conditions[0].operand.value(&Type::Text, arguments)?;
+            return Some(KeyRange::only(key.text(&Type::Text).as_bytes()));
         };
         let comparison = |Condition { part, op, operand }: &Condition| {
             let part = &pattern.columns[*part];

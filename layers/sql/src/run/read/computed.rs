@@ -42,11 +42,9 @@ pub(super) async fn groups(
     let part = match Generation::serving(feed, &parts) {
         Some(serving) => serving.first(),
         None if parts.is_empty() => {
-            return Err(failure(
-                Reason::FeedBehind,
-                "55000",
-                format!("the view {name:?} was not built at this timestamp: see `ebla feed describe {name}`"),
-            ));
+            let hint =
+                format!("the view {name:?} was not built at this timestamp: see `ebla feed describe {name}`");
+            return Err(failure(Reason::FeedBehind, "55000", hint));
         }
         None => return Err(Feeds::behind(feed, &parts, at).into()),
     };
@@ -59,26 +57,19 @@ pub(super) async fn groups(
     let is_stalled = feeds.is_stalled() && at == feeds.recent_parts().1;
     let now = if is_stalled { feeds.now().await? } else { at };
     let lag_ms = now.ms().saturating_sub(part.progress.checkpoint.ms());
-    let notes = [
-        (part.skipped.count > 0, format!("lacks {} rows on which its query fails", part.skipped.count)),
-        (
-            lag_ms > LAG_WARNED_MS || feed.spec.paused || part.is_broken || is_stalled,
-            format!("is {} s behind", lag_ms / 1_000),
-        ),
-    ];
-    notes.iter().filter(|(holds, _)| *holds).for_each(|(_, what)| {
-        reading.note(format!("the view {name} {what}: see `ebla feed describe {name}`"))
-    });
+    let note =
+        |what: String| reading.note(format!("the view {name} {what}: see `ebla feed describe {name}`"));
+    if part.skipped.count > 0 {
+        note(format!("lacks {} rows on which its query fails", part.skipped.count));
+    }
+    if lag_ms > LAG_WARNED_MS || feed.spec.paused || part.is_broken || is_stalled {
+        note(format!("is {} s behind", lag_ms / 1_000));
+    }
     reading.note_view(part.progress.checkpoint);
 
     let (layout, client, at) = (Layout::new(part.id, key)?, feeds.client().await?.clone(), part.exact_at(at));
-    let keys: Vec<_> = table
-        .columns
-        .iter()
-        .zip(totals)
-        .filter(|(_, total)| **total == Total::Key)
-        .map(|(column, _)| column)
-        .collect();
+    let columns = table.columns.iter().zip(totals);
+    let keys: Vec<_> = columns.filter_map(|(it, total)| (*total == Total::Key).then_some(it)).collect();
     let ranges = crate::plan::access::ranges::disjoint(
         seeks(&keys, conditions, true).iter().map(|seek| layout.range(&seek.equal, &seek.next)).collect(),
     );
@@ -112,10 +103,7 @@ pub(super) fn hits(scan: &Arc<Scan>, search: &v1::SearchRequest) -> Rows {
     let best = scan.top.clone().filter(is_by_score).map(|top| Best { top, found: 0, score: None });
     let page_size = best.as_ref().map(|best| best.top.rows).or(scan.fragment.limit);
     let page_size = page_size.unwrap_or(BATCH_ROWS).clamp(1, BATCH_ROWS) as u32;
-    let (first, scan) = (
-        v1::SearchRequest { page_size, fresh: scan.reading.settings.is_on(FRESH), ..search.clone() },
-        Arc::clone(scan),
-    );
+    let first = v1::SearchRequest { page_size, fresh: scan.reading.settings.is_on(FRESH), ..search.clone() };
     let next = |(request, scan, mut best): (Option<v1::SearchRequest>, Arc<Scan>, Option<Best>)| async move {
         let Some(request) = request else { return Ok::<_, Failure>(None) };
         let page = scan.reading.client.search(request.clone()).await?;
@@ -131,7 +119,7 @@ pub(super) fn hits(scan: &Arc<Scan>, search: &v1::SearchRequest) -> Rows {
         let next = (!is_done).then(|| v1::SearchRequest { page: page.next, page_size, ..request });
         Ok(Some((rows, (next, scan, best))))
     };
-    stream::try_unfold((Some(first), scan, best), next).boxed()
+    stream::try_unfold((Some(first), Arc::clone(scan), best), next).boxed()
 }
 
 /// Counts the hits for a sort that begins with the highest score.

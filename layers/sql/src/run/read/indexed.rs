@@ -47,6 +47,7 @@ pub(super) struct Choice<'a> {
 pub(super) struct Unused(&'static str);
 
 pub(super) const TOO_MANY: Unused = Unused("so many rows match that a scan is faster");
+const BEHIND: Unused = Unused("its feed is paused or behind");
 
 impl From<Failure> for Unused {
     fn from(_: Failure) -> Self {
@@ -122,16 +123,8 @@ impl Choice<'_> {
         let (mut is_short, few) = (self.ranges != [KeyRange::all()], *INDEX_CANDIDATES.start() as u64);
         for range in &self.ranges {
             reading.client.check_read(&table.name, range, false).await?;
-            is_short = is_short
-                && reading
-                    .client
-                    .count(
-                        &table.name,
-                        ebla_client::Scan { limit: Some(few), ..super::scan_of(range, reading.at()) },
-                    )
-                    .await?
-                    .count
-                    < few;
+            let first = ebla_client::Scan { limit: Some(few), ..super::scan_of(range, reading.at()) };
+            is_short = is_short && reading.client.count(&table.name, first).await?.count < few;
         }
         Ok(is_short)
     }
@@ -146,7 +139,7 @@ impl Choice<'_> {
             || serving.is_broken()
             || serving.checkpoint().ms() + INDEX_LAG_MS < at.max(read_at).ms()
         {
-            return Err(Unused("its feed is paused or behind"));
+            return Err(BEHIND);
         }
         let mut behind = serving.copies();
         if let [only] = behind
@@ -167,7 +160,7 @@ impl Choice<'_> {
         };
         let written = written.await?;
         if self.merit == 0 && written.len() > entries.most {
-            return Err(Unused("its feed is paused or behind"));
+            return Err(BEHIND);
         }
         let mut walk = Walk::new(scan, job, top, &self.columns, entries)?;
         for seek in &self.seeks {
@@ -198,10 +191,8 @@ impl Choice<'_> {
         at: Hlc,
     ) -> Result<Entries<'_>, Unused> {
         let layout = Layout::new(serving.first().id, reading.feeds.key(&self.feed).await?)?;
-        let (client, rows) = (
-            reading.feeds.client().await?.with_timeout(INDEX_TIMEOUT),
-            serving.copies().iter().map(|part| part.progress.rows as usize).sum::<usize>(),
-        );
+        let client = reading.feeds.client().await?.with_timeout(INDEX_TIMEOUT);
+        let rows: usize = serving.copies().iter().map(|part| part.progress.rows as usize).sum();
         // With so many matches, a scan finds its first rows sooner.
         let worth = fragment
             .first_rows()
@@ -219,23 +210,18 @@ impl Choice<'_> {
     }
 
     /// The keys that were written after the checkpoints of these parts.
-    async fn written(
-        &self,
-        scan @ Scan { reading, .. }: &Scan,
-        parts: &[Part],
-    ) -> Result<Vec<Bytes>, Unused> {
-        let mut keys = Vec::new();
+    async fn written(&self, scan: &Scan, parts: &[Part]) -> Result<Vec<Bytes>, Unused> {
+        let (reading, mut keys) = (&scan.reading, Vec::new());
         for part in parts {
-            for range in
-                self.ranges.iter().filter_map(|range| range.intersect(&part.range)).collect::<Vec<_>>()
-            {
+            for range in &self.ranges {
+                let Some(range) = range.intersect(&part.range) else { continue };
                 let mut pages = reading.feeds.written_since(&self.feed, part, range, reading.at()).await?;
                 while let Some((page, seen)) = pages.try_next().await? {
                     note_epoch(scan, seen.as_ref()).await?;
                     keys.extend(page);
                     reading.feeds.note_backlog(&reading.client, part, keys.len()).await?;
                     if keys.len() > INDEX_WRITTEN_MAX {
-                        return Err(Unused("its feed is paused or behind"));
+                        return Err(BEHIND);
                     }
                 }
             }

@@ -20,10 +20,8 @@ use std::sync::Arc;
 
 /// Values of a key become ranges, if reading those is cheaper than a scan. Other short lists go to the leaders.
 pub(super) fn narrowed(mut scan: Arc<Scan>, filters: &[Arc<dyn PhysicalExpr>]) -> Arc<Scan> {
-    let filled = filters
-        .iter()
-        .filter_map(|filter| filter.downcast_ref::<DynamicFilterPhysicalExpr>()?.current().ok());
-    let filled: Vec<_> = filled.collect();
+    let dynamic = filters.iter().filter_map(|filter| filter.downcast_ref::<DynamicFilterPhysicalExpr>());
+    let filled: Vec<_> = dynamic.filter_map(|filter| filter.current().ok()).collect();
     let found: Vec<_> =
         filled.iter().flat_map(split_conjunction).flat_map(|part| conditions(&scan, part)).collect();
     let ranges_max = JOINED_RANGES_MIN.max(scan.table.rows_estimate.unwrap_or(0) / ROWS_PER_RANGE);
@@ -63,11 +61,8 @@ fn conditions(scan: &Scan, part: &Arc<dyn PhysicalExpr>) -> Vec<Expr> {
             values.iter().filter(|value| !value.is_null()).map(|value| value.cast_to(kind).ok().map(lit));
         Some(column.in_list(values.collect::<Option<Vec<_>>>().filter(|values| !values.is_empty())?, false))
     };
-    row.map_or(std::slice::from_ref(list.expr()), |row| row.args())
-        .iter()
-        .enumerate()
-        .filter_map(members)
-        .collect()
+    let keys = row.map_or(std::slice::from_ref(list.expr()), |row| row.args());
+    keys.iter().enumerate().filter_map(members).collect()
 }
 
 fn bound(scan: &Scan, part: &Arc<dyn PhysicalExpr>) -> Option<Expr> {

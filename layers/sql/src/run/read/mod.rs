@@ -33,6 +33,7 @@ use super::transaction::read_set::Reads;
 use crate::catalog::settings::{BOUNDED, PUSHDOWN, READ_ONLY, Settings};
 use crate::catalog::table::Table;
 use crate::error::{CONFLICT, Result, failure, read_only};
+use crate::governor::lock;
 use crate::limits::{FAST_KEYS_AT_ONCE, GETS_AT_ONCE};
 use crate::plan::fragment::Fragment;
 use bytes::Bytes;
@@ -49,7 +50,7 @@ use ebla_kernel::range::KeyRange;
 use ebla_proto::definition::definitions;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Sorted and disjoint ranges, by table.
 pub type Confinement = Arc<HashMap<String, Vec<KeyRange>>>;
@@ -110,11 +111,8 @@ impl Reading {
 
     pub(crate) fn check_writable(&self) -> Result<()> {
         let settings = &self.settings;
-        if settings.is_on(READ_ONLY) || settings.is_on(BOUNDED) || settings.at() > 0 {
-            Err(read_only())
-        } else {
-            Ok(())
-        }
+        let only_reads = settings.is_on(READ_ONLY) || settings.is_on(BOUNDED) || settings.at() > 0;
+        if only_reads { Err(read_only()) } else { Ok(()) }
     }
 
     pub(crate) fn note(&self, note: String) {
@@ -128,7 +126,7 @@ impl Reading {
     }
 
     pub(crate) fn summary(&self) -> MutexGuard<'_, v1::QuerySummary> {
-        self.summary.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.summary)
     }
 
     pub(crate) fn at(&self) -> Hlc {
@@ -164,11 +162,7 @@ impl Reading {
     /// Adds ranges to the read set of a serializable transaction, before they are read.
     pub(crate) async fn note_scan(&self, table: &Table, ranges: &[KeyRange]) -> Result<()> {
         let (Some(reads), Some(stored)) = (&self.read_set, &table.stored) else { return Ok(()) };
-        reads.note_table(&table.name, stored.id).await;
-        for range in ranges {
-            Box::pin(reads.note_range(&self.client, &table.name, range.clone(), self.at())).await?;
-        }
-        Ok(())
+        Box::pin(reads.note_scan(&self.client, (&table.name, stored.id), ranges, self.at())).await
     }
 
     pub(crate) fn count(&self, read: u64, sent: u64, misfits: u64) {
@@ -216,11 +210,8 @@ impl Scan {
         if self.reading.client.current_table(name).await?.id == self.table.record().id {
             return Ok(());
         }
-        Err(failure(
-            Reason::Conflict,
-            CONFLICT,
-            format!("table {name:?} was replaced during the statement: run it again"),
-        ))
+        let hint = format!("table {name:?} was replaced during the statement: run it again");
+        Err(failure(Reason::Conflict, CONFLICT, hint))
     }
 }
 

@@ -108,11 +108,9 @@ impl<'a> Walk<'a> {
                 has_more = entries.len() == count;
                 self.fetch(entries.iter().map(|(_, row)| row.clone()).collect()).await?;
                 for (entry, row) in entries {
-                    let Some(values) = self
-                        .passed
-                        .get(&row)
-                        .filter(|values| self.entries.layout.entry(values, &row) == entry)
-                    else {
+                    let is_current =
+                        |values: &&Vec<Vec<u8>>| self.entries.layout.entry(values, &row) == entry;
+                    let Some(values) = self.passed.get(&row).filter(is_current) else {
                         missed += 1;
                         continue;
                     };
@@ -142,14 +140,10 @@ impl<'a> Walk<'a> {
             let records: Vec<_> = stored.iter().map(Into::into).collect();
             let passed =
                 self.top.kept(self.probe.compute(Records::Stored(&records), &mut Counts::default())?)?;
-            for row in
-                rows(&passed.columns()[passed.num_columns() - self.columns.len() - 1..], passed.num_rows())?
-            {
-                let values: Vec<_> = row[1..]
-                    .iter()
-                    .zip(self.columns)
-                    .map(|(value, column)| value.ordered(&column.kind))
-                    .collect();
+            let appended = &passed.columns()[passed.num_columns() - self.columns.len() - 1..];
+            for row in rows(appended, passed.num_rows())? {
+                let pairs = row[1..].iter().zip(self.columns);
+                let values: Vec<_> = pairs.map(|(value, column)| value.ordered(&column.kind)).collect();
                 self.held_bytes += values.iter().map(Vec::len).sum::<usize>();
                 self.passed.extend(bytes(&row[0]).zip(Some(values)));
             }

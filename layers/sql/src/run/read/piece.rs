@@ -1,7 +1,8 @@
 //! Runs a fragment over one piece of a table: at its leader, or here on rows that were fetched.
 
-use super::Scan;
+use super::{Scan, scan_of};
 use crate::catalog::layout::Layout;
+use crate::catalog::table::Content;
 use crate::error::{Failure, Result};
 use crate::limits::{BATCH_BYTES, BATCH_ROWS, GETS_AT_ONCE, INDEX_GETS_BYTES, INDEX_GETS_FIRST};
 use crate::plan::fragment::decoder::{Counts, Records, points};
@@ -59,23 +60,13 @@ impl Piece {
         cuts.dedup();
         let parts = KeyRange::cut_at(&cuts).unwrap_or_else(|_| vec![KeyRange::all()]);
         let position = Some(ReadPosition::new(self.key_in(response, is_reverse), response.position));
-        let part = |part| {
-            Some(Self {
-                range: rest.as_ref()?.intersect(&part)?,
-                series: self.series.clone(),
-                position: position.clone(),
-            })
-        };
-        parts.into_iter().filter_map(part).collect()
+        let ranges = parts.iter().filter_map(|part| rest.as_ref()?.intersect(part));
+        ranges.map(|range| Self { range, series: self.series.clone(), position: position.clone() }).collect()
     }
 
     /// A key in the tablet that has answered. A reverse call may have begun in another one than the range.
     fn key_in<'a>(&'a self, response: &'a v1::RunResponse, is_reverse: bool) -> &'a Bytes {
         if is_reverse && !response.next.is_empty() { &response.next } else { self.range.start() }
-    }
-
-    fn bounds(&self) -> (Bytes, Bytes) {
-        (self.range.start().clone(), self.range.end().cloned().unwrap_or_default())
     }
 }
 
@@ -234,7 +225,7 @@ impl Job {
     }
 
     fn input(&self, piece: &Piece) -> Option<Input> {
-        let (Scan { table, reading, is_reverse, .. }, (from, to)) = (&*self.scan, piece.bounds());
+        let (Scan { table, reading, is_reverse, .. }, from) = (&*self.scan, piece.range.start().clone());
         Some(match &table.layout {
             Layout::Series => Input::Series(v1::SeriesRange { from_key: from, ..piece.series.clone()? }),
             Layout::Wide(_) => {
@@ -242,14 +233,8 @@ impl Job {
             }
             Layout::Rows | Layout::Log { .. } => {
                 let (table, at_ts) = (table.name.clone(), reading.at().0);
-                Input::Scan(v1::ScanRequest {
-                    table,
-                    from,
-                    to,
-                    reverse: *is_reverse,
-                    at_ts,
-                    ..Default::default()
-                })
+                let (to, reverse) = (piece.range.end().cloned().unwrap_or_default(), *is_reverse);
+                Input::Scan(v1::ScanRequest { table, from, to, reverse, at_ts, ..Default::default() })
             }
         })
     }
@@ -274,8 +259,8 @@ impl Job {
         let (Scan { table, is_reverse, .. }, client) = (&*self.scan, &self.scan.reading.client);
         match &table.layout {
             Layout::Rows => {
-                let ((from, to), at) = (piece.bounds(), Some(self.scan.at()));
-                let scan = ebla_client::Scan { from, to, reverse: *is_reverse, at, ..Default::default() };
+                let scan =
+                    ebla_client::Scan { reverse: *is_reverse, ..scan_of(&piece.range, self.scan.at()) };
                 let rows = client.scan_after(&table.name, scan, 0, piece.position.clone())?;
                 self.next_rows(rows, Some(piece.range.start())).await
             }
@@ -357,15 +342,10 @@ impl Job {
     async fn run_here(&self, records: Records<'_>) -> Result<Output> {
         let (Scan { table, reading, fragment, .. }, mut counts, mut reducer) =
             (&*self.scan, Counts::default(), Reducer::default());
-
         if records.len() > 0 {
             reducer.push(fragment, self.program.compute(records, &mut counts)?)?;
         }
-        let fetched = if matches!(table.content, crate::catalog::table::Content::Tablets) {
-            counts.rows as u64
-        } else {
-            0
-        };
+        let fetched = if matches!(table.content, Content::Tablets) { counts.rows as u64 } else { 0 };
         reading.count(fetched, fetched, counts.misfits);
         reducer.finish(fragment).await
     }

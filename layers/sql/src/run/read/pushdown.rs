@@ -3,6 +3,7 @@
 
 use super::{Decided, Reading, Scan, Top};
 use crate::expr::aggregates::Partial;
+use crate::expr::functions::physical;
 use crate::expr::subplans::parameter::has_parameter;
 use crate::expr::trees::{columns, substitute};
 use crate::limits::PUSHDOWN_NODES_MAX;
@@ -14,11 +15,9 @@ use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::common::tree_node::{Transformed, TransformedResult as _};
 use datafusion::common::{Column, Result};
 use datafusion::functions_aggregate::sum::sum_udaf;
-use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::{
     Aggregate, Expr, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr, TableScan, cast, ident, lit, when,
 };
-use datafusion::physical_expr::create_physical_expr;
 use std::sync::Arc;
 
 pub(crate) fn push_down(plan: LogicalPlan, reading: &Arc<Reading>) -> Result<LogicalPlan> {
@@ -31,12 +30,6 @@ pub(crate) fn push_down(plan: LogicalPlan, reading: &Arc<Reading>) -> Result<Log
         Ok(pushed.map_or(Transformed::no(node), Transformed::yes))
     };
     transform_up_with_subqueries(plan, rewrite).data()
-}
-
-/// The scan whose rows `plan` only renames and computes on, and `exprs` in terms of its columns.
-fn over_scan(plan: &LogicalPlan, exprs: Vec<Expr>, reading: &Arc<Reading>) -> Option<(Scan, Vec<Expr>)> {
-    let (input, exprs) = below_projections(plan, exprs)?;
-    Some((scan_of(input, reading).filter(|scan| scan.table.runs_fragments())?, exprs))
 }
 
 fn scan_of(plan: &LogicalPlan, reading: &Arc<Reading>) -> Option<Scan> {
@@ -59,30 +52,29 @@ fn below_projections(mut plan: &LogicalPlan, mut exprs: Vec<Expr>) -> Option<(&L
     None
 }
 
-/// The scan below a sort, and the order in terms of its columns.
-pub(crate) fn sorted_scan(sort: &Sort, reading: &Arc<Reading>) -> Option<(Scan, Vec<SortExpr>)> {
-    let (scan, exprs) =
-        over_scan(&sort.input, sort.expr.iter().map(|key| key.expr.clone()).collect(), reading)?;
-    Some((scan, sort.expr.iter().zip(exprs).map(|(key, expr)| key.with_expr(expr)).collect()))
+/// The same below a sort, with its order.
+fn below_sort(sort: &Sort) -> Option<(&LogicalPlan, Vec<SortExpr>)> {
+    let (input, exprs) =
+        below_projections(&sort.input, sort.expr.iter().map(|key| key.expr.clone()).collect())?;
+    Some((input, sort.expr.iter().zip(exprs).map(|(key, expr)| key.with_expr(expr)).collect()))
+}
+
+/// If a sort has the order of the keys of its scan: whether they must be read in reverse.
+pub(crate) fn key_direction(sort: &Sort, reading: &Arc<Reading>) -> Option<bool> {
+    let (input, order) = below_sort(sort)?;
+    let scan = scan_of(input, reading)?;
+    key_order(&scan.table, &scan.conditions, &order)
 }
 
 /// The leaders send only candidates. The sort stays, and chooses among them.
 fn top(sort: &Sort, reading: &Arc<Reading>) -> Option<LogicalPlan> {
     let rows = sort.fetch.filter(|rows| *rows > 0)?;
-    let (input, exprs) =
-        below_projections(&sort.input, sort.expr.iter().map(|key| key.expr.clone()).collect())?;
-    let order = sort.expr.iter().zip(exprs).map(|(key, expr)| key.with_expr(expr)).collect();
+    let (input, order) = below_sort(sort)?;
     let scan = match input {
         LogicalPlan::Filter(node) if !node.predicate.is_volatile() && !has_parameter(&node.predicate) => {
-            let (scan, filter) =
-                (scan_of(&node.input, reading)?, lazy_condition(node.predicate.clone()).ok()?);
-            let filter = create_physical_expr(
-                &filter,
-                node.input.schema(),
-                &ExecutionProps::new(),
-                &Default::default(),
-            );
-            Scan { top: Some(Top { order, rows, filter: Some(filter.ok()?) }), ..scan }
+            let scan = scan_of(&node.input, reading)?;
+            let filter = physical(&lazy_condition(node.predicate.clone()).ok()?, node.input.schema()).ok()?;
+            Scan { top: Some(Top { order, rows, filter: Some(filter) }), ..scan }
         }
         _ => limited(scan_of(input, reading)?, Top { order, rows, filter: None }),
     };
@@ -119,32 +111,26 @@ fn limited(mut scan: Scan, top: Top) -> Scan {
 /// The leaders aggregate their rows, and the worker aggregates their results.
 fn partial(node: &Aggregate, reading: &Arc<Reading>) -> Option<LogicalPlan> {
     let (functions, arguments): (Vec<_>, Vec<_>) = node.aggr_expr.iter().map(call).collect::<Option<_>>()?;
-    let (keys, (mut scan, exprs)) = (
-        node.group_expr.len(),
-        over_scan(&node.input, [&node.group_expr[..], &arguments].concat(), reading)?,
-    );
+    let (input, exprs) = below_projections(&node.input, [&node.group_expr[..], &arguments].concat())?;
+    let mut scan = scan_of(input, reading).filter(|scan| scan.table.runs_fragments())?;
+    let keys = node.group_expr.len();
     scan.fragment.columns = exprs.iter().map(Term::of).collect::<Option<_>>()?;
     scan.fragment.aggregates =
         Some(functions.iter().cloned().zip(scan.fragment.columns.split_off(keys)).collect());
     let name = |place: usize| format!("{}{place}", if place < keys { "group" } else { "partial" });
-    let fields = node
-        .schema
-        .fields()
-        .iter()
-        .enumerate()
-        .map(|(place, field)| Field::new(name(place), field.data_type().clone(), true));
+    let kind = |place: usize| node.schema.field(place).data_type().clone();
+    let fields = (0..node.schema.fields().len()).map(|place| Field::new(name(place), kind(place), true));
     scan.output = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
 
     let groups: Vec<_> = (0..keys).map(name).map(ident).collect();
     let (mut merges, mut results) = (Vec::new(), groups.clone());
     for (function, place) in functions.iter().zip(keys..) {
         let (is_count, merged) = (function.name() == "count", format!("merged{place}"));
-        let merge =
-            if is_count { sum_udaf() } else { function.function(node.schema.field(place).data_type())? };
+        let merge = if is_count { sum_udaf() } else { function.function(&kind(place))? };
         merges.push(merge.call(vec![ident(name(place))]).alias(&merged));
         results.push(match is_count {
             true => when(ident(&merged).is_not_null(), ident(&merged)).otherwise(lit(0_i64)).ok()?,
-            false => cast(ident(merged), node.schema.field(place).data_type().clone()),
+            false => cast(ident(merged), kind(place)),
         });
     }
     let results = results
@@ -168,10 +154,9 @@ pub(crate) fn sees_order(node: &LogicalPlan) -> bool {
 fn call(expr: &Expr) -> Option<(Partial, Expr)> {
     let Expr::AggregateFunction(call) = expr.clone().unalias_nested().data else { return None };
     let ([argument], false) = (&call.params.args[..], call.params.distinct) else { return None };
-    let argument = call
-        .params
-        .filter
-        .map_or(Ok(argument.clone()), |filter| when(*filter, argument.clone()).end())
-        .ok()?;
+    let argument = match call.params.filter {
+        Some(filter) => when(*filter, argument.clone()).end().ok()?,
+        None => argument.clone(),
+    };
     Some((Partial::of(&call.func)?, argument))
 }

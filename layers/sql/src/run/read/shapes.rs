@@ -64,14 +64,8 @@ async fn few_topics(scan: &Scan, topics_max: usize) -> Result<Option<Vec<Bytes>>
     let (mut from, at_ts) = (all.start().clone(), reading.at().0);
     while topics.len() <= topics_max {
         let (table, to) = (table.name.clone(), all.end().cloned().unwrap_or_default());
-        let input = Some(v1::run_request::Input::Scan(v1::ScanRequest {
-            table,
-            from,
-            to,
-            at_ts,
-            limit: 1,
-            ..Default::default()
-        }));
+        let first = v1::ScanRequest { table, from, to, at_ts, limit: 1, ..Default::default() };
+        let input = Some(v1::run_request::Input::Scan(first));
         let read = reading.client.run_fragment(&v1::RunRequest { input, ..Default::default() }).await?;
         from = read.next;
         if let Some(row) = read.rows.first() {

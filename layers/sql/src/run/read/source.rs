@@ -129,19 +129,12 @@ impl DisplayAs for ScanExec {
         let text = |term: &Term| term.expr().map(|expr| expr.human_display().to_string()).unwrap_or_default();
         let ranges = if table.has_keys() { key_ranges(table, conditions) } else { Vec::new() };
         let more = (ranges.len() > RANGES_SHOWN).then(|| "...".to_owned());
+        let aggregates = fragment.aggregates.iter().flatten();
         let parts: [(_, Vec<_>); 6] = [
             ("ranges", ranges.iter().take(RANGES_SHOWN).map(ToString::to_string).chain(more).collect()),
             ("filters", fragment.filters.iter().map(text).collect()),
             ("columns", fragment.columns.iter().map(text).collect()),
-            (
-                "partial",
-                fragment
-                    .aggregates
-                    .iter()
-                    .flatten()
-                    .map(|(name, term)| format!("{name}({})", text(term)))
-                    .collect(),
-            ),
+            ("partial", aggregates.map(|(name, term)| format!("{name}({})", text(term))).collect()),
             ("top", fragment.order.iter().map(|order| text(&order.by)).collect()),
             ("limit", fragment.limit.iter().map(ToString::to_string).collect()),
         ];

@@ -103,11 +103,8 @@ pub(crate) async fn resolve(client: &Client, mut outcome: Outcome) -> Outcome {
 
 /// The operation whose condition has failed.
 pub(crate) fn failed_operation(error: &Error) -> Option<usize> {
-    error
-        .fact("op")
-        .filter(|_| error.reason() == Reason::ConditionFailed && error.is_definite())?
-        .parse()
-        .ok()
+    let has_failed = error.reason() == Reason::ConditionFailed && error.is_definite();
+    error.fact("op").filter(|_| has_failed)?.parse().ok()
 }
 
 /// The changes of a statement or a transaction. They fit one commit. A clone shares their rows.
@@ -147,11 +144,8 @@ impl TableChanges {
 
     fn without_conditions(&self, ops: Vec<Op>) -> Vec<Op> {
         let truncation = self.is_truncated.then_some(Action::DeleteRange { from: Bytes::new(), to: None });
-        truncation
-            .into_iter()
-            .chain(ops.into_iter().map(|op| op.action))
-            .map(|action| Op { condition: None, action })
-            .collect()
+        let actions = truncation.into_iter().chain(ops.into_iter().map(|op| op.action));
+        actions.map(|action| Op { condition: None, action }).collect()
     }
 
     /// The change behind each of its operations.

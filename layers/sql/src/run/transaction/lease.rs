@@ -34,17 +34,12 @@ impl Lease {
         split_keys: Vec<Bytes>,
     ) -> Result<(v1::Table, Arc<Self>)> {
         let (definition, groups) = (new_definition(), definitions(model).get(TABLE, GROUPS).map(to_wire));
+        let name = draft_name(&model.name, rand::random());
+        let own = [definition.clone(), to_wire(&Definition::new(TABLE, CONSTRAINTS, ""))];
         let request = v1::CreateDefinedTableRequest {
-            table: Some(v1::CreateTableRequest {
-                name: draft_name(&model.name, rand::random()),
-                spec: model.spec,
-                split_keys,
-            }),
+            table: Some(v1::CreateTableRequest { name, spec: model.spec, split_keys }),
             leader_zone: model.leader_zone.clone(),
-            definitions: [definition.clone(), to_wire(&Definition::new(TABLE, CONSTRAINTS, ""))]
-                .into_iter()
-                .chain(groups)
-                .collect(),
+            definitions: own.into_iter().chain(groups).collect(),
         };
         let table = client.admin().create_defined_table(request).await?;
         Ok((table.clone(), Self::hold(client, table, definition)))

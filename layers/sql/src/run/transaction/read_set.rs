@@ -18,18 +18,18 @@ pub(crate) struct Reads {
 }
 
 impl Reads {
-    pub(crate) async fn note_range(
+    pub(crate) async fn note_scan(
         &self,
         client: &Client,
-        table: &str,
-        range: KeyRange,
+        (table, id): (&str, u32),
+        ranges: &[KeyRange],
         at: Hlc,
     ) -> Result<()> {
-        Ok(self.spans.lock().await.note_range(client, table, range, at).await?)
-    }
-
-    pub(crate) async fn note_table(&self, name: &str, id: u32) {
-        self.table_ids.lock().await.entry(name.to_owned()).or_insert(id);
+        self.table_ids.lock().await.entry(table.to_owned()).or_insert(id);
+        for range in ranges {
+            self.spans.lock().await.note_range(client, table, range.clone(), at).await?;
+        }
+        Ok(())
     }
 
     /// Makes the commit conflict if a scanned table was dropped and created again.

@@ -78,11 +78,8 @@ impl Receipt {
         let ticket = ticket.map(|ticket| ticket.to_string()).unwrap_or_default();
         let value = format!("{ticket}\n{}", self.response.as_deref().unwrap_or_default()).into();
         let action = Action::Set { key: self.key.clone(), value, ttl_ms: Some(whole_ms(RECEIPT_KEPT)) };
-        match self
-            .client
-            .commit(request(table, [Op { condition: Some(self.unchanged.clone()), action }]))
-            .await
-        {
+        let write = request(table, [Op { condition: Some(self.unchanged.clone()), action }]);
+        match self.client.commit(write).await {
             Err(error) if error.reason() == Reason::ConditionFailed => Err(changed()),
             stored => Ok(stored?.committed().map(drop)?),
         }
