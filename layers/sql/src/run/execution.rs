@@ -3,7 +3,7 @@
 use super::Run;
 use super::fast_path::pipeline;
 use super::read::pushdown::{push_down, sees_order};
-use super::read::{AnyOrder, Reading, guard_limits, point};
+use super::read::{AnyOrder, Reading, point};
 use crate::catalog::table::Content;
 use crate::error::Result;
 use crate::expr::arrays::{Row, rows};
@@ -75,7 +75,7 @@ impl Run {
                 || self.views().iter().any(|view| view.table.spec.is_some_and(|spec| spec.encrypted));
             let task = self.engine.task(&state, holds_rows && !is_encrypted)?;
             let planner = physical_planner(Arc::<Reading>::clone(&self.reading));
-            let plan = guard_limits(planner.create_physical_plan(&plan, &state).await?)?;
+            let plan = planner.create_physical_plan(&plan, &state).await?;
             Ok(Executable { plan: guarded(plan, &batching)?, task, batching })
         })
     }

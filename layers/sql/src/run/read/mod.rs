@@ -25,7 +25,7 @@ mod source;
 mod unique;
 
 pub(crate) use piece::wire_row;
-pub(crate) use source::{Decided, guard_limits};
+pub(crate) use source::Decided;
 
 use super::fast_path::FastPath;
 use super::transaction::changes::Changes;

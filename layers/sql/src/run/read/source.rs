@@ -7,11 +7,10 @@ use crate::plan::access::ranges::key_ranges;
 use crate::plan::extensions::{Storage, one_partition};
 use crate::plan::fragment::{Fragment, Term};
 use crate::plan::optimizer::estimates::{rows_in_ranges, table_rows};
-use crate::traversal::Tree as _;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::stats::Precision;
-use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Result, Statistics, internal_err};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::expr_rewriter::unnormalize_cols;
@@ -93,23 +92,6 @@ struct ScanExec {
     rows_estimate: usize,
     /// The dynamic filters of joins above it.
     joined: Vec<Arc<dyn PhysicalExpr>>,
-}
-
-/// The engine hands a join's filter past a limit that it has merged into another operator, which would then keep other
-/// rows. This takes the filters from the scans below such a limit.
-pub(crate) fn guard_limits(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-    type Node = Arc<dyn ExecutionPlan>;
-    fn visit(node: Node, is_joined: bool, is_limited: bool) -> Result<Transformed<Node>> {
-        if let Some(scan) =
-            node.downcast_ref::<ScanExec>().filter(|scan| is_limited && !scan.joined.is_empty())
-        {
-            return Ok(Transformed::yes(Arc::new(ScanExec { joined: Vec::new(), ..scan.clone() })));
-        }
-        let is_limited = is_limited || (is_joined && node.fetch().is_some());
-        let is_joined = is_joined || node.children().len() > 1;
-        node.map_children(|child| visit(child, is_joined, is_limited))
-    }
-    visit(plan, false, false).data()
 }
 
 /// The rows of a scan, roughly.
