@@ -3,7 +3,7 @@
 use super::Run;
 use super::fast_path::pipeline;
 use super::read::pushdown::{push_down, sees_order};
-use super::read::{AnyOrder, Reading, point};
+use super::read::{AnyOrder, Reading};
 use crate::catalog::table::Content;
 use crate::error::Result;
 use crate::expr::arrays::{Row, rows};
@@ -111,10 +111,7 @@ impl Run {
     }
 
     pub(crate) async fn stream(&self, plan: LogicalPlan) -> Result<SendableRecordBatchStream> {
-        match point::result(&plan, &self.reading) {
-            Some(batches) => Ok(batches),
-            None => Ok(self.start(plan).await?.1),
-        }
+        Ok(self.start(plan).await?.1)
     }
 
     /// All rows of a plan. They count against the statement's memory.
@@ -122,10 +119,7 @@ impl Run {
         if let Some(path) = &self.reading.fast_path {
             return pipeline::collect(self, path, &plan).await;
         }
-        let (task, mut batches) = match point::result(&plan, &self.reading) {
-            Some(batches) => (self.engine.task(self.engine.state(false), false)?, batches),
-            None => self.start(plan).await.map(|(started, batches)| (started.task, batches))?,
-        };
+        let (Executable { task, .. }, mut batches) = self.start(plan).await?;
         let (memory, mut all) = (MemoryConsumer::new("result").register(task.memory_pool()), Vec::new());
         while let Some(batch) = batches.try_next().await? {
             for column in batch.columns() {

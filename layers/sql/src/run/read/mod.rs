@@ -9,7 +9,6 @@
 //! | `joined.rs` | conditions from the other side of a join |
 //! | `shapes.rs` | the pieces of tablets that a scan reads |
 //! | `piece.rs`, `rows.rs` | runs a fragment over one piece; over all of them |
-//! | `point.rs` | a query of one row, without the optimizer |
 
 mod computed;
 mod deferred;
@@ -17,7 +16,6 @@ mod indexed;
 mod joined;
 mod ordered;
 mod piece;
-pub(crate) mod point;
 pub(crate) mod pushdown;
 mod rows;
 mod shapes;
