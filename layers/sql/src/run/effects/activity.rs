@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 #[derive(Debug, Default)]
 pub(crate) struct Activities(Mutex<Vec<Weak<Activity>>>);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Activity {
     token_hash: [u8; 32],
     pub(crate) settings: Arc<Shared>,
@@ -44,8 +44,9 @@ fn now_us() -> i64 {
 impl Activities {
     pub(crate) fn add(&self, token: &str, settings: Arc<Shared>, cancel: Arc<Notify>) -> Arc<Activity> {
         let (token_hash, connected_us) = (Sha256::digest(token).into(), now_us());
+        let (report, terminate, is_request) = Default::default();
         let activity =
-            Arc::new(Activity { token_hash, settings, connected_us, cancel, ..Activity::default() });
+            Arc::new(Activity { token_hash, settings, connected_us, report, cancel, terminate, is_request });
         let mut all = lock(&self.0);
         all.retain(|activity| activity.strong_count() > 0);
         all.push(Arc::downgrade(&activity));
