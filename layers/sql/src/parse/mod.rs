@@ -83,6 +83,8 @@ use std::sync::Arc;
 /// The parser recurses several times for each level of parentheses.
 const RECURSION_MAX: usize = 4 * LEVELS_MAX;
 
+const START: Location = Location { line: 1, column: 1 };
+
 /// Parses statements that are separated by semicolons.
 ///
 /// # Errors
@@ -93,12 +95,12 @@ pub fn parse(sql: &str) -> Result<Vec<Statement>, Error> {
 
 /// As [`parse`], with these long identifiers truncated.
 pub(crate) fn parse_truncating(sql: &str, names: &HashSet<String>) -> Result<Vec<Statement>, Error> {
-    Ok(blocking_if(sql.len() > INLINE_TEXT_BYTES, || parse_all(sql, names))?)
+    Ok(blocking_if(sql.len() > INLINE_TEXT_BYTES, || parse_all(sql, START, names))?)
 }
 
-fn parse_all(sql: &str, names: &HashSet<String>) -> Result<Vec<Statement>> {
+fn parse_all(sql: &str, origin: Location, names: &HashSet<String>) -> Result<Vec<Statement>> {
     at_most(sql.len(), STATEMENT_BYTES_MAX, "bytes")?;
-    let mut tokens = lexer::tokenize(sql)?;
+    let mut tokens = placed(lexer::tokenize(sql)?, origin);
     for token in tokens.iter_mut().filter(|token| long_name(token).is_some_and(|name| names.contains(&name)))
     {
         if let Token::Word(word) = &mut token.token {
@@ -179,7 +181,7 @@ fn parse_command(tokens: &[TokenWithSpan], clauses: &mut Clauses) -> Result<Comm
 pub(crate) fn parse_stored(sql: &str) -> Result<Option<Box<Query>>> {
     let mut statements = match parse(sql) {
         Ok(statements) if !has_released_operator(sql) => statements,
-        _ => parse_released(sql)?,
+        _ => parse_released(sql, START)?,
     };
     let command = statements.pop().and_then(|statement| Arc::into_inner(statement.command));
     Ok(if let Some(Command::Query(query)) = command { Some(query) } else { None })
@@ -188,16 +190,44 @@ pub(crate) fn parse_stored(sql: &str) -> Result<Option<Box<Query>>> {
 /// As [`parse`], but it also takes the syntax of release 0.3.0, such as `f(x)[1]` and `x'ff'`.
 pub(crate) fn parse_lenient(sql: &str) -> Result<Vec<Statement>, Error> {
     let parsed = parse(sql);
-    let needs_other_grammar = match &parsed {
-        Ok(_) => has_released_operator(sql),
-        // Other refusals are of clauses that sqlparser may misread.
-        Err(error) if error.reason() == ebla_client::Reason::SqlUnsupported => lexer::tokenize(sql).is_err(),
-        Err(error) => Cause::of(sqlstate(error)) == Cause::Syntax,
-    };
-    if needs_other_grammar && let Ok(statements) = blocking_if(true, || parse_released(sql)) {
-        return Ok(statements);
+    if needs_released_grammar(sql, parsed.as_ref().err()) {
+        return blocking_if(true, || parse_each(sql)).or(parsed);
     }
     parsed
+}
+
+/// Chooses the grammar for each statement.
+fn parse_each(sql: &str) -> Result<Vec<Statement>> {
+    let ((ended, last), mut all) = (split(sql), Vec::new());
+    let (mut origin, mut passed) = (START, 0);
+    for text in ended.into_iter().chain(last) {
+        let offset = text.as_ptr().addr() - sql.as_ptr().addr();
+        (origin, passed) = (sql[passed..offset].chars().fold(origin, lexer::advanced), offset);
+        let mut parsed = parse_all(text, origin, &HashSet::new());
+        if needs_released_grammar(text, parsed.as_ref().err().map(|failure| &failure.error)) {
+            parsed = parse_released(text, origin).or(parsed);
+        }
+        all.extend(parsed?);
+    }
+    Ok(all)
+}
+
+fn needs_released_grammar(sql: &str, refusal: Option<&Error>) -> bool {
+    match refusal {
+        None => has_released_operator(sql),
+        // Other refusals are of clauses that sqlparser may misread.
+        Some(error) if error.reason() == ebla_client::Reason::SqlUnsupported => lexer::tokenize(sql).is_err(),
+        Some(error) => Cause::of(sqlstate(error)) == Cause::Syntax,
+    }
+}
+
+/// Gives the tokens of a text that begins at `origin` their places in the message.
+fn placed(mut tokens: Vec<TokenWithSpan>, origin: Location) -> Vec<TokenWithSpan> {
+    for place in tokens.iter_mut().flat_map(|token| [&mut token.span.start, &mut token.span.end]) {
+        place.column += if place.line == 1 { origin.column - 1 } else { 0 };
+        place.line += origin.line - 1;
+    }
+    tokens
 }
 
 /// PostgreSQL has none of these operators. Release 0.3.0 gave them another precedence, or split off their sign.
@@ -208,12 +238,12 @@ fn has_released_operator(sql: &str) -> bool {
         && lexer::tokenize(sql).is_ok_and(|tokens| tokens.iter().any(is_released))
 }
 
-fn parse_released(sql: &str) -> Result<Vec<Statement>> {
+fn parse_released(sql: &str, origin: Location) -> Result<Vec<Statement>> {
     let tokens =
         Tokenizer::new(&PostgreSqlDialect {}, sql).tokenize_with_location().map_err(ParserError::from)?;
     let tokens: Vec<_> = tokens.into_iter().filter(|token| !is_blank(token)).flat_map(split_sign).collect();
     check_depth(&tokens)?;
-    statements(sql, &tokens, None, |tokens, _| {
+    statements(sql, &placed(tokens, origin), None, |tokens, _| {
         let parser = Parser::new(&PostgreSqlDialect {}).with_recursion_limit(RECURSION_MAX);
         let mut parser = parser.with_tokens_with_locations(tokens.to_vec());
         let command = commands::parse_common(&mut parser)?;
@@ -242,7 +272,7 @@ pub fn split(script: &str) -> (Vec<&str>, Option<&str>) {
     let mut tokens = Vec::new();
     let is_open =
         Tokenizer::new(&PostgreSqlDialect {}, script).tokenize_with_location_into_buf(&mut tokens).is_err();
-    let mut places = script.char_indices().scan(Location::new(1, 1), |next, (offset, c)| {
+    let mut places = script.char_indices().scan(START, |next, (offset, c)| {
         let after = lexer::advanced(*next, c);
         Some((offset, std::mem::replace(next, after)))
     });
