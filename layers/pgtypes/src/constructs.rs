@@ -12,6 +12,15 @@ use std::sync::LazyLock;
 type Construct = LazyLock<Function>;
 type Computed = crate::Result<Value>;
 
+/// The `json_array_length` of release 0.3.0, which is NULL for all but an array.
+pub static LENGTH_IF_ARRAY: LazyLock<Function> = LazyLock::new(|| {
+    Function::scalar("length_if_array(text) int4", |call| {
+        let json = call.text(0)?.trim_start();
+        let count = json.starts_with('[').then(|| ebla_schema::elements(json).count());
+        Ok(count.and_then(|count| count.try_into().ok()).map_or(Datum::Null, Datum::Integer))
+    })
+});
+
 /// An array or a record of its arguments.
 pub static LIST: Construct = LazyLock::new(|| lax("list_of", |call| Ok(list(call.arguments))));
 /// Checks that a list of lists is an array of several dimensions.

@@ -45,6 +45,9 @@ pub const REGEX_CACHE_ENTRIES: usize = 32;
 /// Bytes of each automaton that `regex-automata` builds for a cached expression. A larger one runs on our own NFA.
 pub const REGEX_PREFILTER_BYTES: usize = 128 << 10;
 
+/// To compile a state takes about as long as to match it against so many bytes.
+pub const REGEX_COMPILE_STEPS: usize = 1_000;
+
 /// Bytes of text times states, up to which `regex-automata` searches. It cannot be interrupted.
 pub const REGEX_PREFILTER_STEPS: usize = 4_000_000;
 

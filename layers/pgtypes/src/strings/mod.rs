@@ -35,6 +35,7 @@ use crate::{Call, Context, Error, Function, Result, Rows, Value};
 use ebla_schema::{Datum, Type};
 pub(crate) use identifiers::identifier;
 pub use identifiers::{FUNCTION_WORDS, RESERVED_WORDS, is_letter, quote_ident, quote_literal};
+pub use regex::perl_regex_steps;
 pub(crate) use regex::regex_matches;
 use std::borrow::Cow;
 pub use values::parse_boolean;

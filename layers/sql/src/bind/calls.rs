@@ -191,6 +191,7 @@ impl Binder<'_> {
     pub(super) fn call(&mut self, name: &str, mut values: Vec<Typed>, names: &[String]) -> Result<Called> {
         let value = match (name, values.len()) {
             _ if !names.is_empty() => return self.listed(name, values, names),
+            _ if let Some(value) = self.tolerant_call(name, &values) => Ok(value),
             ("coalesce", 1..) => self.coalesce(values),
             ("greatest" | "least", 1..) => self.extreme(values, name == "greatest"),
             ("nullif", 2) => self.nullif(values),

@@ -123,12 +123,12 @@ impl Binder<'_> {
         let list =
             self.array_of(values, element.map(|kind| with_dimensions(kind.clone(), dimensions)).as_ref())?;
         // Without the keyword it is DataFusion's list, whose lists may differ in length.
-        if dimensions == 0 || !has_keyword || self.is_inherited {
+        if dimensions == 0 || !has_keyword || self.is_inherited || self.is_fallback {
             self.typer.lists.note(&list);
             return Ok(list);
         }
         // Release 0.3.0 took such a constant for a list of lists.
-        if (self.is_stored || self.is_lenient()) && list.expr.as_literal().is_some() {
+        if self.is_tolerant() && list.expr.as_literal().is_some() {
             return Ok(list);
         }
         let kind = list.kind.clone();

@@ -184,6 +184,7 @@ impl Binder<'_> {
             ("||", _) if let Some(operands) = self.as_merged([&left, &right])? => {
                 self.typer.call(symbol, operands)
             }
+            _ if let Some(value) = self.tolerant_operator(&left, symbol, &right) => Ok(value),
             _ if self.is_stored => self.stored_operator(left, symbol, right),
             ("%", _) if self.is_lenient() => self.typer.lenient_remainder([left, right]),
             _ => self.typer.call(symbol, vec![left, right]),

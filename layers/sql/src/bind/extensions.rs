@@ -103,7 +103,7 @@ impl Binder<'_> {
         }
     }
 
-    fn foreign_call(&self, function: &ScalarUDF, values: &[Typed]) -> Result<Typed> {
+    pub(super) fn foreign_call(&self, function: &ScalarUDF, values: &[Typed]) -> Result<Typed> {
         let configured = function.inner().with_updated_config(&OPTIONS);
         let function = configured.as_ref().unwrap_or(function);
         let mismatch = |_| {
@@ -140,7 +140,7 @@ impl Binder<'_> {
     }
 
     /// DataFusion would take a `numeric` for text, and an untyped NULL or parameter too.
-    fn foreign_argument(&self, value: Typed) -> Result<(Expr, FieldRef)> {
+    pub(super) fn foreign_argument(&self, value: Typed) -> Result<(Expr, FieldRef)> {
         let field = |kind| Arc::new(Field::new("", kind, true));
         let value = match &value.kind {
             Type::Unknown if value == nodes::null() || value.expr.as_literal().is_none() => {

@@ -269,6 +269,7 @@ impl Binder<'_> {
             let value = match column.kind.element() {
                 // A whole row follows the columns of its table, and an enum its labels.
                 Type::Record(_) | Type::Enum(_) => item.value.clone(),
+                Type::Integer if self.is_fallback => item.value.clone(),
                 _ => self.as_stored(item.value.clone(), &column.kind)?,
             };
             if view.inputs.is_empty() {

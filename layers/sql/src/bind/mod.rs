@@ -17,7 +17,7 @@
 //! | `conditionals.rs`, `containers.rs` | `CASE` and its relatives; arrays, rows, fields and subscripts |
 //! | `calls.rs`, `windows.rs` | calls of functions; aggregate and window calls |
 //! | `extensions.rs`, `pg_proc.txt` | functions that only DataFusion has; the names of PostgreSQL's |
-//! | `released_types.rs`, `released_calls.rs`, `released_clauses.rs` | what release 0.3.0 accepted beyond PostgreSQL |
+//! | `released_types.rs`, `released_calls.rs`, `released_clauses.rs`, `released_engine.rs` | what release 0.3.0 accepted beyond PostgreSQL |
 //! | `nodes.rs`, `source.rs` | builds and inspects DataFusion's nodes; the table of a scan |
 //! | `portable.rs` | the materialized views that release 0.3.0 stores alike |
 
@@ -41,6 +41,7 @@ mod predicates;
 mod query;
 mod released_calls;
 mod released_clauses;
+mod released_engine;
 mod released_types;
 mod scope;
 mod select;
@@ -147,7 +148,7 @@ pub(crate) enum Purpose<'a> {
 
 pub(crate) fn bind(env: &Environment<'_>, query: &Query, purpose: Purpose<'_>) -> Result<Planned> {
     growth::check(query)?;
-    let is_stored = matches!(purpose, Purpose::Stored | Purpose::Inherited);
+    let is_stored = env.parameters.is_fallback || matches!(purpose, Purpose::Stored | Purpose::Inherited);
     let planned = match bind_hinted(env, query, purpose, is_stored) {
         Err(failure) if !is_stored && env.settings.is_on(LENIENT) => {
             bind_hinted(env, query, purpose, true).or(Err(failure))
@@ -212,6 +213,7 @@ fn bind_as(
         qualifiers: HashSet::new(),
         is_stored,
         is_inherited: matches!(purpose, Purpose::Inherited),
+        is_fallback: env.parameters.is_fallback,
         inputs: Inputs::new(),
         counts: Counts::default(),
         locking: Vec::new(),
@@ -366,6 +368,8 @@ struct Binder<'a> {
     is_stored: bool,
     /// Whether that release created the view.
     is_inherited: bool,
+    /// That of [`Parameters`].
+    is_fallback: bool,
     /// Those of the view whose query is being bound.
     inputs: Inputs,
     counts: Counts,

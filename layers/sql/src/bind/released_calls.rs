@@ -43,10 +43,15 @@ impl Binder<'_> {
         self.is_inherited || self.env.settings.is_on(LENIENT)
     }
 
+    /// Whether a constant that fails in PostgreSQL may have the meaning that it had in that release.
+    pub(super) fn is_tolerant(&self) -> bool {
+        self.is_stored || self.is_lenient()
+    }
+
     /// Whether a call has arguments that only DataFusion's function of that name understands.
     pub(super) fn means_datafusion(&self, name: &str, values: &[Typed]) -> bool {
         match (name, values) {
-            _ if !self.is_stored && !self.is_lenient() => false,
+            _ if !self.is_tolerant() => false,
             ("mod", [left, right]) => left.is_float() || right.is_float(),
             // As a template of PostgreSQL, `%Y-%m-%d` would give the first of January.
             ("to_date" | "to_timestamp", [_, format]) => {

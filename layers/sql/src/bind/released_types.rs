@@ -67,6 +67,11 @@ impl Binder<'_> {
                 Type::Json | Type::Jsonb if !from.is_string() && *from != Type::Unknown => {
                     self.typer.call("to_json", vec![value])?
                 }
+                _ if *from == Type::Unknown
+                    && let Some(read) = self.engine_cast(&value, to) =>
+                {
+                    read
+                }
                 _ if is_textual(from) => value,
                 Type::Boolean if is_explicit => self.typer.call("<>", vec![value, nodes::integer(0)])?,
                 Type::Boolean | Type::Bytea => self.as_stored(value, &Type::Text)?,
@@ -76,7 +81,7 @@ impl Binder<'_> {
                 _ if is_explicit && *from == Type::Boolean && to.is_number() => {
                     self.as_stored(value, &Type::Integer)?
                 }
-                _ => return Err(failure),
+                _ => self.engine_cast(&value, to).filter(|_| is_explicit).ok_or(failure)?,
             };
             self.as_stored(converted, to)
         })
@@ -161,9 +166,15 @@ impl Binder<'_> {
         {
             *factor = self.as_stored(factor.clone(), &Type::Bigint)?;
         }
+        if self.is_fallback && left.kind == Type::Smallint {
+            left.kind = Type::Integer;
+        }
         let symbol = if symbol == "XOR" { "#" } else { symbol };
         let has_float = [&left, &right].iter().any(|value| matches!(value.kind, Type::Real | Type::Double));
         let call = |left, right| self.typer.call(symbol, vec![left, right]);
-        Ok(self.with_operands(left, symbol, right, call)?.number_if(has_float))
+        match self.with_operands(left.clone(), symbol, right.clone(), call) {
+            Ok(value) => Ok(value.number_if(has_float)),
+            Err(failure) => self.engine_operator(&left, symbol, &right).ok_or(failure),
+        }
     }
 }

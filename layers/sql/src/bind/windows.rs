@@ -62,10 +62,11 @@ impl Binder<'_> {
         list: &FunctionArgumentList,
     ) -> Result<Typed> {
         // Within a sum, literals had the type `integer` in release 0.3.0 too.
-        let was_inherited = self.is_inherited;
+        let outer = (self.is_inherited, self.is_fallback);
         self.is_inherited &= name != "sum";
+        self.is_fallback &= name != "sum";
         let call = self.restricted(Allows::Windows, |binder| binder.call_parts(name, syntax, list));
-        self.is_inherited = was_inherited;
+        (self.is_inherited, self.is_fallback) = outer;
         let mut call = call?;
         let (is_window, allows) = (call.over.is_some(), self.level().allows);
         let is_nested =

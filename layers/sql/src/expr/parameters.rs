@@ -26,6 +26,8 @@ pub(crate) struct Parameters {
     /// The settings when the statement was prepared. Its literals are read with them, and the values are not.
     pub(crate) literal_style: Option<Style>,
     pub(crate) clauses: Clauses,
+    /// Whether a lenient statement has failed on a value, and now has the literals and functions of release 0.3.0.
+    pub(crate) is_fallback: bool,
 }
 
 impl Parameters {

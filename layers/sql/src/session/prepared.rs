@@ -1,5 +1,6 @@
 //! The types of a statement's parameters and columns, before it runs.
 
+use super::Session;
 use crate::bind::Purpose;
 use crate::catalog::settings::LENIENT;
 use crate::error::{Result, failed, unsupported};
@@ -59,11 +60,26 @@ impl Prepared {
             values: values.into(),
             literal_style: self.style.clone(),
             clauses: self.statement.clauses.clone(),
+            is_fallback: false,
         }
     }
 
     /// A driver decodes rows by the types that it was told. Drivers know this message or routine, and prepare again.
-    pub(crate) fn check_columns(&self, answer: Answer) -> Result<Answer> {
+    pub(crate) fn check_columns(&self, mut answer: Answer, session: &Session) -> Result<Answer> {
+        // An `integer` that a lenient statement has widened keeps its described type. Its text has all digits.
+        let is_widened = |told: &Column, found: &Column| {
+            matches!(
+                (told.kind.element(), found.kind.element()),
+                (Type::Smallint | Type::Integer, Type::Integer | Type::Bigint)
+            )
+        };
+        if session.current.parameters.is_fallback {
+            for (told, found) in self.columns.iter().zip(Arc::make_mut(&mut answer.columns)) {
+                if is_widened(told, found) {
+                    found.clone_from(told);
+                }
+            }
+        }
         let oid = ebla_pgtypes::types::column_oid;
         if self.columns.is_empty() || self.columns.iter().map(oid).eq(answer.columns.iter().map(oid)) {
             return Ok(answer);

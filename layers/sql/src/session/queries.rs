@@ -4,11 +4,15 @@ use super::Session;
 use super::prepared::{Prepared, plan_column};
 use crate::bind::{Planned, Purpose};
 use crate::error::Result;
-use crate::expr::trees::runs_effects;
+use crate::expr::trees::{any_node, contains, has_expr, runs_effects};
+use crate::limits::HELD_BACK_BYTES;
 use crate::parse::Command;
 use crate::run::Run;
 use crate::run::answer::Answer;
 use crate::run::transaction::locks::Locker;
+use datafusion::common::ScalarValue;
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::logical_expr::Expr;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::sql::sqlparser::ast::Query;
 use ebla_pgtypes::Volatility;
@@ -39,20 +43,21 @@ impl Session {
             // Constants need no optimizer.
             None if let Some(rows) = planned.constant_rows() => Answer::of("SELECT", planned.columns, rows),
             None if planned.volatility == Volatility::Volatile && runs_effects(&planned.plan) => {
-                return prepared.check_columns(Box::pin(with_effects(run, planned, command)).await?);
+                return prepared.check_columns(Box::pin(with_effects(run, planned, command)).await?, self);
             }
             None => {
+                let may_fall_back = self.may_fall_back() && matches!(command, Command::Query(_));
+                let may_overflow =
+                    may_fall_back && any_node(&planned.plan, |node| has_expr(node, scales_integer));
                 let mut batches = run.stream(planned.plan).await?;
                 let is_repeatable = planned.volatility != Volatility::Volatile && self.may_restart(command);
-                if is_repeatable && run.tables().next().is_some() {
-                    let (schema, mut rest) = (batches.schema(), batches.fuse());
-                    let first = stream::iter(rest.try_next().await?.map(Ok));
-                    batches = Box::pin(RecordBatchStreamAdapter::new(schema, first.chain(rest)));
+                if may_fall_back || is_repeatable && run.tables().next().is_some() {
+                    batches = held_back(batches, if may_overflow { HELD_BACK_BYTES } else { 0 }).await?;
                 }
                 Answer::streaming(planned.columns, batches)
             }
         };
-        prepared.check_columns(answer.with_context(run.context()).with_statistics(&run.reading))
+        prepared.check_columns(answer.with_context(run.context()).with_statistics(&run.reading), self)
     }
 
     pub(super) async fn explain(&self, query: &Query, analyzes: bool, locker: &Locker) -> Result<Answer> {
@@ -67,6 +72,28 @@ impl Session {
             .collect();
         Ok(Answer::of("EXPLAIN", [plan_column()], lines).with_statistics(&run.reading))
     }
+}
+
+/// Whether it has a sum or a product with a literal that was a `bigint` in release 0.3.0.
+fn scales_integer(expr: &Expr) -> bool {
+    contains(expr, |part| {
+        let Expr::ScalarFunction(call) = part else { return false };
+        matches!(call.name(), "add" | "multiply")
+            && call.args.iter().any(|it| matches!(it, Expr::Literal(ScalarValue::Int32(_), _)))
+    })
+}
+
+/// Reads batches until they exceed `bytes`. After an error among them, the query can still run again.
+async fn held_back(batches: SendableRecordBatchStream, bytes: usize) -> Result<SendableRecordBatchStream> {
+    let (schema, mut rest) = (batches.schema(), batches.fuse());
+    let (mut first, mut held) = (Vec::new(), 0);
+    while held <= bytes
+        && let Some(batch) = rest.try_next().await?
+    {
+        held += size_of_val(&batch) + batch.get_array_memory_size();
+        first.push(Ok(batch));
+    }
+    Ok(Box::pin(RecordBatchStreamAdapter::new(schema, stream::iter(first).chain(rest))))
 }
 
 /// A query with effects computes a row when its caller asks for it. A cursor `WITH HOLD` has all of them within its transaction.

@@ -12,6 +12,7 @@ use crate::parse::Command;
 use crate::run::answer::Answer;
 use crate::run::fast_path::gives_up;
 use crate::run::statement::Idle;
+use ebla_client::Reason;
 use futures::FutureExt as _;
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ enum Retry {
     Altered,
     /// A definition has overtaken a query or another definition.
     Overtaken,
+    /// A lenient statement has failed on a value that release 0.3.0 may have taken.
+    Fallback,
 }
 
 #[derive(PartialEq, Debug)]
@@ -62,7 +65,8 @@ impl Attempt {
                 self.pause = (2 * self.pause).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
                 Next::Pause(self.pause)
             }
-            Retry::Deadlock | Retry::Altered => Next::Restart,
+            Retry::Fallback if self.is_fast => Next::Plan,
+            Retry::Deadlock | Retry::Altered | Retry::Fallback => Next::Restart,
             Retry::Overtaken => {
                 self.overtaken += 1;
                 if self.overtaken > DEFINITION_RETRIES { Next::GiveUp } else { Next::Repeat }
@@ -81,12 +85,21 @@ impl Session {
             || !matches!(command, Command::Write(_) | Command::CopyFrom { .. });
         self.current.attempt =
             Attempt { locks, is_fast: self.current.fast_path.is_some(), ..Attempt::default() };
+        let mut refusal = None;
         let answer = loop {
             let failure = match self.dispatch(prepared, &locker).await {
                 Ok(answer) => break Ok(answer),
                 Err(failure) => failure,
             };
-            let Some(reason) = self.reason_to_retry(command, failure.cause).await else { break Err(failure) };
+            let Some(reason) = self.reason_to_retry(command, failure.cause).await else {
+                // What both releases refuse has PostgreSQL's error.
+                let is_refused = failure.is(Cause::InvalidValue)
+                    || matches!(failure.error.reason(), Reason::BadQuery | Reason::SqlUnsupported);
+                break Err(refusal.filter(|_| is_refused).unwrap_or(failure));
+            };
+            if let Retry::Fallback = reason {
+                (self.current.parameters.is_fallback, refusal) = (true, Some(failure.clone()));
+            }
             match self.current.attempt.advance(reason) {
                 Next::Repeat => {}
                 Next::Pause(pause) => tokio::time::sleep(pause.mul_f64(rand::random())).await,
@@ -109,6 +122,11 @@ impl Session {
         answer
     }
 
+    pub(super) fn may_fall_back(&self) -> bool {
+        let progress = self.current.progress;
+        self.is_lenient() && !self.current.parameters.is_fallback && progress.changed + progress.unknown == 0
+    }
+
     async fn reason_to_retry(&self, command: &Command, cause: Cause) -> Option<Retry> {
         let is_alone = self.state.transaction.is_none();
         let is_atomic = is_alone && !self.state.settings().is_on(PARTIAL);
@@ -122,6 +140,9 @@ impl Session {
             (Command::Define(_), Cause::Conflict) => is_alone.then_some(Retry::Overtaken),
             (_, Cause::Conflict | Cause::SnapshotTooOld) => {
                 self.may_restart(command).then_some(Retry::Overtaken)
+            }
+            (Command::Query(_) | Command::Write(_), Cause::InvalidValue) => {
+                self.may_fall_back().then_some(Retry::Fallback)
             }
             (_, Cause::NeedsLocks) => Some(Retry::Conflict),
             (_, Cause::Altered) => Some(Retry::Altered),

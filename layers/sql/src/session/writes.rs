@@ -38,7 +38,7 @@ impl Session {
     ) -> Result<Answer> {
         let mut run = self.begin_with(locker);
         let (changes, answer) = Parts::of(compound)?.run(&mut run).await?;
-        let answer = prepared.check_columns(answer)?.with_context(run.context());
+        let answer = prepared.check_columns(answer, self)?.with_context(run.context());
         self.keep(run, (changes, answer), locker).await
     }
 
@@ -63,7 +63,7 @@ impl Session {
             return Err(retry(Cause::Altered));
         }
         let (changes, answer) = written?;
-        let answer = prepared.check_columns(answer)?.with_context(run.context());
+        let answer = prepared.check_columns(answer, self)?.with_context(run.context());
         self.keep(run, (changes, answer), locker).await
     }
 

@@ -24,13 +24,14 @@ mod prefilter;
 mod search;
 mod tree;
 
-use crate::limits::{REGEX_CACHE_ENTRIES, REGEX_SIZE_MAX};
+use crate::limits::{REGEX_CACHE_ENTRIES, REGEX_COMPILE_STEPS, REGEX_SIZE_MAX};
 use crate::{Context, Error, Result};
 use automaton::{Automaton, Compiler};
 pub(super) use functions::functions;
 use options::Options;
 use plan::Plan;
 use prefilter::Prefilter;
+use regex_syntax::hir::{Hir, HirKind};
 use search::Search;
 use std::cell::RefCell;
 use std::ops::Range;
@@ -44,6 +45,21 @@ thread_local! {
 /// As `regexp_like`.
 pub(crate) fn regex_matches(text: &str, pattern: &str, flags: &str, context: &Context) -> Result<bool> {
     Regex::cached(pattern, Options::from_flags(flags)?, context)?.is_match(text, context)
+}
+
+/// About the most steps of one search by the `regex` crate, whose syntax release 0.3.0 had. It cannot be interrupted.
+#[must_use]
+pub fn perl_regex_steps(pattern: &str, text: &str) -> usize {
+    fn states(node: &Hir) -> usize {
+        let times =
+            if let HirKind::Repetition(it) = node.kind() { it.max.unwrap_or(it.min).max(1) } else { 1 };
+        let own = if let HirKind::Literal(it) = node.kind() { it.0.len() } else { 1 };
+        node.kind().subs().iter().map(states).fold(own, usize::saturating_add).saturating_mul(times as usize)
+    }
+    // Only a counted repetition has more states than characters.
+    let tree =
+        (pattern.len() <= REGEX_SIZE_MAX && pattern.contains('{')).then(|| regex_syntax::parse(pattern).ok());
+    tree.flatten().as_ref().map_or(pattern.len(), states).saturating_mul(text.len() + REGEX_COMPILE_STEPS)
 }
 
 /// A range of bytes in the text.

@@ -134,6 +134,19 @@ pub(crate) fn known(name: &str) -> Option<Setting> {
     KNOWN.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name)).copied()
 }
 
+/// Whether release 0.3.0 accepted this assignment, and gave it no effect.
+pub(super) fn was_ignored(name: &str, value: &str) -> bool {
+    match known(name) {
+        Some((
+            "client_min_messages" | "jit" | FLOAT_DIGITS | IDLE_TRANSACTION_TIMEOUT | LOCK_TIMEOUT,
+            ..,
+        )) => true,
+        Some(("DateStyle", ..)) => value.to_ascii_lowercase().starts_with("iso"),
+        Some((_, default, Kind::ReadOnly)) => value.eq_ignore_ascii_case(default),
+        _ => false,
+    }
+}
+
 fn is_among(names: &str, name: &str) -> bool {
     !name.contains('.') && names.split_ascii_whitespace().any(|other| other.eq_ignore_ascii_case(name))
 }

@@ -18,7 +18,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 const GROWING: &str = "array_concat array_has_all array_has_any array_replace_all array_replace_n array_to_string \
-    levenshtein lpad make_array regexp_replace repeat replace rpad string_to_array";
+    levenshtein lpad make_array regexp_count regexp_instr regexp_like regexp_match regexp_replace \
+    repeat replace rpad string_to_array";
 
 pub(super) fn bounded(function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
     if GROWING.split(' ').any(|name| name == function.name()) {
@@ -57,12 +58,17 @@ impl Bounded {
 
     /// The comparisons for one row. They cannot be interrupted.
     fn steps(&self, args: &[&Datum<'_>]) -> error::Result<usize> {
-        let ("array_has_all" | "array_has_any", [Datum::List(a), Datum::List(b)]) = (self.name(), args)
-        else {
-            return Ok(0);
+        let (steps, instead) = match (self.name(), args) {
+            ("array_has_all" | "array_has_any", [Datum::List(a), Datum::List(b)]) => {
+                (a.len() * b.len(), "@> or &&")
+            }
+            (name, [Datum::Text(text), Datum::Text(pattern), ..]) if name.starts_with("regexp_") => {
+                (ebla_pgtypes::strings::perl_regex_steps(pattern, text), "PostgreSQL's syntax")
+            }
+            _ => return Ok(0),
         };
-        Some(a.len() * b.len()).filter(|steps| *steps <= FUNCTION_STEPS_MAX).ok_or_else(|| {
-            let hint = format!("{} compares at most {FUNCTION_STEPS_MAX} pairs: use @> or &&", self.name());
+        Some(steps).filter(|steps| *steps <= FUNCTION_STEPS_MAX).ok_or_else(|| {
+            let hint = format!("{} compares at most {FUNCTION_STEPS_MAX} pairs: use {instead}", self.name());
             failure(Reason::LimitReached, "54000", hint)
         })
     }
