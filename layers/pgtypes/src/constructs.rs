@@ -13,7 +13,7 @@ type Construct = LazyLock<Function>;
 type Computed = crate::Result<Value>;
 
 /// The `json_array_length` of release 0.3.0, which is NULL for all but an array.
-pub static LENGTH_IF_ARRAY: LazyLock<Function> = LazyLock::new(|| {
+pub static LENGTH_IF_ARRAY: Construct = LazyLock::new(|| {
     Function::scalar("length_if_array(text) int4", |call| {
         let json = call.text(0)?.trim_start();
         let count = json.starts_with('[').then(|| ebla_schema::elements(json).count());

@@ -66,7 +66,7 @@ impl Binder<'_> {
     /// An operator that PostgreSQL has, on values that it refuses.
     pub(super) fn tolerant_operator(&self, left: &Typed, symbol: &str, right: &Typed) -> Option<Typed> {
         match symbol {
-            "~" | "~*" | "!~" | "!~*" => {
+            "~" | "~*" | "!~" | "!~*" if self.is_tolerant() => {
                 let mut values = vec![left.clone(), right.clone()];
                 values.extend(symbol.ends_with('*').then(|| nodes::text("i")));
                 let matched = self.tolerant_call("regexp_like", &values)?;
@@ -74,10 +74,9 @@ impl Binder<'_> {
             }
             // Constants overflow before the statement is described, so its driver learns the wider type.
             "+" | "-" | "*" if left.kind == Type::Integer && right.kind == Type::Integer => {
-                left.expr.as_literal().and(right.expr.as_literal())?;
+                left.expr.as_literal().and(right.expr.as_literal()).filter(|_| self.tolerates_constants())?;
                 let fold = |left| self.typer.call(symbol, vec![left, right.clone()]).ok();
-                fold(left.clone())
-                    .filter(|narrow| narrow.expr.as_literal().is_none() && self.is_tolerant())?;
+                fold(left.clone()).filter(|narrow| narrow.expr.as_literal().is_none())?;
                 fold(self.as_stored(left.clone(), &Type::Bigint).ok()?)
             }
             _ => None,
@@ -96,7 +95,9 @@ impl Binder<'_> {
                 let text = self.as_stored(json.clone(), &Type::Text).ok()?;
                 self.construct(&constructs::LENGTH_IF_ARRAY, vec![text], Type::Integer).ok()
             }
-            (_, [_, pattern, ..]) if name.starts_with("regexp_") => {
+            (_, [_, pattern, ..])
+                if name.starts_with("regexp_") && (self.is_fallback || self.tolerates_constants()) =>
+            {
                 let function = FUNCTIONS.get(name)?;
                 // Flags can make a pattern valid, as `q` does.
                 let mut sample = values.to_vec();
@@ -111,6 +112,11 @@ impl Binder<'_> {
             }
             _ => None,
         }
+    }
+
+    /// A parameter becomes a constant too, but its value must not change a type that was described.
+    fn tolerates_constants(&self) -> bool {
+        self.env.parameters.types.is_empty() && self.is_tolerant()
     }
 
     /// Whether PostgreSQL fails on these constants, and the statement need not.
