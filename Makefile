@@ -252,10 +252,11 @@ partitions: build ## disconnect real hosts from each other and check the clients
 	cargo build --locked --profile test --workspace --bin ebla-partitions
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" "$(TARGET_DIR)/debug/ebla-partitions" --seed $(or $(SEED),1) --seeds $(ROUNDS)
 
-released: deps ## keep what this release leaves on disk, for the tests of later ones; VERSION=0.2.0
+released: deps ## keep what this release leaves on disk and answers in SQL, for the tests of later ones; VERSION=0.2.0
 	$(if $(VERSION),,$(error give the release, such as VERSION=0.2.0))
 	cargo build --locked --release --bin ebla
 	python3 cluster-tests/released/make.py "$(TARGET_DIR)/release/ebla" "cluster-tests/released/$(VERSION)" $(ARGS)
+	python3 cluster-tests/released/statements.py record "$(TARGET_DIR)/release/ebla" "cluster-tests/released/$(VERSION)"
 
 doc: ## build the documentation of all crates
 	cargo doc --workspace --no-deps

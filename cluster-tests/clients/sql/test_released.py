@@ -1,13 +1,42 @@
 """The JSON forms, columns and rights that programs for release 0.3.0 rely on. `released.slt` has its dialect."""
 
+import subprocess
+import sys
+from pathlib import Path
+
 import pytest
+from psycopg import errors
 
 from harness import Dev, shared
+
+RELEASED = Path(__file__).parents[2] / "released"
 
 
 @pytest.fixture
 def dev():
     return shared(Dev)
+
+
+@pytest.mark.parametrize("release", sorted({it.name for it in RELEASED.glob("*.*.*")} - {"0.1.0", "0.2.0"}))
+def test_the_statements_of_a_release_keep_their_answers(release):
+    ebla = Dev("--postgres-setting=ebla.lenient=on") if release == "0.3.0" else Dev()
+    replay = [sys.executable, RELEASED / "statements.py", "replay"]
+    subprocess.run([*replay, ebla.postgres, RELEASED / release], check=True)
+
+
+def test_a_lenient_statement_outgrows_an_integer(dev):
+    with dev.connect(options="-c ebla.lenient=on") as db:
+        late = db.execute("SELECT n * 200000 FROM generate_series(1, 11000) n").fetchall()
+        assert (len(late), late[-1]) == (11000, (2_200_000_000,))
+        sql = "SELECT %s::int * 1000000000"
+        assert db.execute(sql, [3]).fetchone() == (3_000_000_000,)
+        assert db.execute(sql, [2], binary=True).fetchone() == (2_000_000_000,)
+        with pytest.raises(errors.NumericValueOutOfRange):
+            db.execute(sql, [3], binary=True)
+        db.execute("CREATE TABLE narrow (n smallint)")
+        for sql in "INSERT INTO narrow VALUES (%s::int * 1000000000)", "SELECT %s::int + 9223372036854775807":
+            with pytest.raises(errors.NumericValueOutOfRange):
+                db.execute(sql, [3])
 
 
 def test_json_forms(dev):

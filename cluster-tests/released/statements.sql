@@ -1,0 +1,58 @@
+-- Each line is one message, with an answer that depends on no clock and no plan. A release keeps those that it answers.
+CREATE TABLE t (id bigint PRIMARY KEY, i int, f float8, n decimal(12,2), b boolean, s text, y bytea, d date, ts timestamp, tz timestamptz, j json, a int[], w text, sa text[])
+INSERT INTO t VALUES (2, 3, 2.5, 1.25, true, '4', 'ab', '2020-03-04', '2020-03-04 05:06:07.5', '2020-03-04 05:06:07+00', '5', '{1,2}', 'héllo World', '{a,b}')
+CREATE TABLE people (id int PRIMARY KEY, name varchar(20) NOT NULL, boss int)
+INSERT INTO people VALUES (1,'a',NULL),(2,'b',1)
+
+-- Since 0.3.0.
+SELECT * FROM t
+SELECT id + 1, f * 2, n + n, -i, id / 2, id % 2 FROM t
+SELECT upper(w), length(w), md5(s), substr(w, 2, 3), w || s, w LIKE 'h%', w ~ 'l+' FROM t
+SELECT d + interval '36 hours', date_trunc('day', ts), to_char(ts, 'YYYY-MM-DD'), ts::date FROM t
+SELECT a[1], cardinality(a), 2 = ANY (a), j ->> 'a', to_json(w) FROM t
+SELECT count(*), sum(i), sum(n), min(d), string_agg(s, ','), array_agg(i) FROM t
+SELECT i + 1 FROM t
+SELECT n / 3 FROM t
+SELECT extract(year FROM d) FROM t
+SELECT w ~ '\bWorld' FROM t
+SELECT p.name, count(q.id) FROM people p LEFT JOIN people q ON q.boss = p.id GROUP BY 1 ORDER BY 1
+SELECT id, rank() OVER w, lag(name) OVER w FROM people WINDOW w AS (ORDER BY id) ORDER BY id
+SELECT id FROM people WHERE id NOT IN (SELECT boss FROM people)
+INSERT INTO people VALUES (2, 'c', 1) ON CONFLICT (id) DO UPDATE SET name = excluded.name RETURNING *
+BEGIN; DELETE FROM people WHERE id = 2; ROLLBACK; SELECT count(*) FROM people
+SELECT column_name::text FROM information_schema.columns WHERE table_name = 'people' ORDER BY ordinal_position
+
+-- Only with `ebla.lenient` after 0.3.0.
+SELECT 86400 * 1000 * 365 FROM t
+SELECT i * 1000000000, i + 2147483647 FROM t
+SELECT abs(-2147483648) FROM t
+SELECT count(*) * (i * 1000000000) FROM t GROUP BY i
+SELECT i::smallint * 20000::smallint FROM t
+SELECT w ~ '\p{L}', w !~* '(?P<x>L)' FROM t
+SELECT w ~ (s || '|\pL') FROM t
+SELECT regexp_replace(w, '(\p{Lu})', '<${1}>', 'g'), regexp_match(w, '(?<a>l|ll)'), regexp_count(w, '\pL') FROM t
+SELECT ts::float8, tz::float8 FROM t
+SELECT y::text, s = 4, round(f, 1) FROM t
+SELECT extract(hour FROM d) FROM t
+SELECT decode('YQ', 'base64') FROM t
+SELECT left(w, 5000000000) FROM t
+SELECT acosh(0) FROM t
+SELECT json_array_length(j) FROM t
+SELECT i FROM t WHERE i * 1000000000 > 0 AND w ~ '\pL'
+SELECT x * x FROM (VALUES (100000)) v (x)
+CREATE TABLE wide (id bigint PRIMARY KEY, ms bigint); SELECT x'ff'
+INSERT INTO wide VALUES (1, 86400 * 1000 * 365) RETURNING ms
+INSERT INTO wide SELECT id, i * 1000000000 FROM t RETURNING ms
+CREATE VIEW scaled AS SELECT i * 1000000000 AS ns, w ~ '\pL' AS has_letter, ts::float8 AS us FROM t
+SELECT * FROM scaled
+SET extra_float_digits = 9; SET server_encoding = utf8; SET statement_timeout = 'default'
+
+-- Since 0.4.0.
+CREATE TYPE mood AS ENUM ('sad', 'glad')
+CREATE TABLE pets (id serial PRIMARY KEY, owner int REFERENCES people ON DELETE CASCADE, mood mood DEFAULT 'glad', legs smallint CHECK (legs >= 0))
+INSERT INTO pets (owner, legs) VALUES (1, 4), (2, 2) RETURNING *
+WITH gone AS (DELETE FROM people WHERE id = 2 RETURNING name) SELECT * FROM gone
+SELECT id, mood > 'sad' FROM pets FOR UPDATE
+SELECT jsonb_set('{"a": 1}', '{b}', j::jsonb), jsonb_path_query_first('[1, 2]', '$[last]') FROM t
+SELECT tz AT TIME ZONE 'Asia/Tokyo', age(ts, '2000-01-01'), to_char(n, '990.0') FROM t
+SELECT w ~ '\yWorld', regexp_split_to_array(w, '\s'), format('%I', w) FROM t
