@@ -1,7 +1,7 @@
 //! The items of `FROM`: tables, views and subqueries.
 
 use super::scope::{Lockable, Range, Scope};
-use super::source::Source;
+use super::source::{Slot, Source};
 use super::table_functions::Expansion;
 use super::{Binder, Environment, Item, Rows};
 use crate::catalog::derived::materialized::Materialized;
@@ -9,7 +9,7 @@ use crate::catalog::layout::HIDDEN;
 use crate::catalog::resolved::{Relation, find};
 use crate::catalog::settings::PUSHDOWN;
 use crate::catalog::system;
-use crate::catalog::table::Table;
+use crate::catalog::table::{Content, Table};
 use crate::catalog::view::View;
 use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
 use crate::expr::arrays::data_type;
@@ -19,7 +19,7 @@ use crate::parse::{NO_CLAUSES, folded, parts, references};
 use datafusion::common::TableReference;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use datafusion::sql::sqlparser::ast::{ObjectName, TableAlias, TableFactor, TableFunctionArgs};
-use ebla_schema::Type;
+use ebla_schema::{Column, Type};
 use std::sync::Arc;
 
 /// Some items of `FROM`.
@@ -166,14 +166,14 @@ impl Binder<'_> {
         if let Some(table) = system::table(&reference, system::Sources { listed, session, settings, context })
         {
             range.schema = Some(reference.schema().unwrap_or("pg_catalog").to_owned());
-            return self.scan(Arc::new(table), range, alias);
+            return self.scan(Arc::new(table), None, range, alias);
         }
         range.schema = Some("public".to_owned());
         let rows = match find(self.env.relations, &reference)? {
             Relation::Table(table) if table.is_temporary() && !self.inputs.is_empty() => {
                 return Err(unsupported("a temporary table with a name that a view reads"));
             }
-            Relation::Table(table) => return self.scan(table, range, alias),
+            Relation::Table(table) => return self.scan(table, None, range, alias),
             Relation::View(view) => self.view(&view)?,
             Relation::Materialized(feed) => {
                 let (plan, columns) = Materialized::plan(*feed, context)?;
@@ -200,12 +200,13 @@ impl Binder<'_> {
     pub(super) fn scan(
         &mut self,
         table: Arc<Table>,
+        slot: Option<Slot>,
         mut range: Range,
         alias: Option<&TableAlias>,
     ) -> Result<Input> {
         let shows_hidden = HIDDEN.iter().any(|name| self.mentioned.contains(*name));
         let source = Source {
-            name: range.name.clone(),
+            slot,
             table: Arc::clone(&table),
             schema: Source::schema_of(&table, shows_hidden),
             takes_filters: table.runs_fragments() && self.env.settings.is_on(PUSHDOWN),
@@ -237,6 +238,17 @@ impl Binder<'_> {
             }
         }
         Input::named(plan, self.as_created(range), alias)
+    }
+
+    /// Reads a slot that has these columns. Their names may repeat.
+    pub(super) fn scan_slot(&mut self, slot: Slot, columns: &[Column]) -> Result<Rows> {
+        let mut unique = columns.to_vec();
+        unique.iter_mut().for_each(|column| column.name = self.fresh(&column.name));
+        let range = Range { name: self.fresh("rows"), ..Range::default() };
+        let table = Table::computed(range.name.clone(), unique, Content::Listed(Vec::new()));
+        let Input { plan, mut scope, .. } = self.scan(Arc::new(table), Some(slot), range, None)?;
+        scope.items.iter_mut().zip(columns).for_each(|(item, column)| item.name.clone_from(&column.name));
+        Ok(Rows::new(plan, scope.items))
     }
 
     /// A view sees no names of the statement. Its columns keep the types that it was stored with.

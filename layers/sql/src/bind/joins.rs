@@ -44,7 +44,12 @@ impl Binder<'_> {
         let Some((first, rest)) = list.split_first() else {
             return Ok(Input::new(trees::one_row(), Scope::default()));
         };
-        rest.iter().try_fold(self.joined(first, &Scope::default())?, |left, next| {
+        let first = self.joined(first, &Scope::default())?;
+        self.cross_join(first, rest)
+    }
+
+    pub(super) fn cross_join(&mut self, first: Input, rest: &[TableWithJoins]) -> Result<Input> {
+        rest.iter().try_fold(first, |left, next| {
             let right = self.joined(next, &left.scope)?;
             self.join(left, right, JoinType::Inner, &JoinConstraint::None)
         })
@@ -70,7 +75,7 @@ impl Binder<'_> {
         })
     }
 
-    fn join(
+    pub(super) fn join(
         &mut self,
         mut left: Input,
         mut right: Input,

@@ -1,39 +1,28 @@
-//! Queries with `FOR UPDATE` or a weaker form. Each runs before its statement, which is then bound to its rows.
+//! Queries with `FOR UPDATE` or a weaker form. Each runs before its statement, which reads its rows from a slot.
 //!
 //! So does a volatile subquery of a write that locks. It must give the same rows when a changed row is evaluated again.
 
 use super::scope::{Allows, Lockable, Range, Scope};
-use super::sharing::count_nodes;
+use super::source::Slot;
 use super::{Binder, Item, Rows, nodes};
 use crate::catalog::layout::KEY_BYTES;
-use crate::catalog::table::{Content, Table};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::expr::trees::reads_work_table;
 use crate::parse::locking::{Lock, Wait};
 use datafusion::common::TableReference;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::sql::sqlparser::ast::{Distinct, OrderByExpr, Query, Select};
-use datafusion::sql::sqlparser::tokenizer::Location;
 use ebla_client::v1::LockMode;
 use ebla_pgtypes::Volatility;
 use ebla_schema::Type;
-use std::sync::Arc;
 
 /// The columns that identify a version of a row.
 pub(crate) const VERSION: [&str; 2] = [KEY_BYTES, "_ts"];
 
-/// Identifies a query each time that its statement is bound.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Place {
-    /// Where its text begins.
-    Text(Location),
-    /// Its number among the outermost subqueries of a write.
-    Subquery(usize),
-}
-
 /// A query whose rows are not locked yet. A volatile subquery has no marks.
+#[derive(Clone)]
 pub(crate) struct LockingQuery {
-    pub(crate) place: Place,
+    pub(crate) slot: Slot,
     /// Without its limit. The result columns are followed by the [`VERSION`] of each mark.
     pub(crate) plan: LogicalPlan,
     pub(crate) marks: Vec<RowMark>,
@@ -42,19 +31,8 @@ pub(crate) struct LockingQuery {
     pub(crate) limit: Option<Expr>,
 }
 
-impl LockingQuery {
-    /// A common table that nothing refers to locks nothing.
-    pub(super) fn is_needed_by(&self, statement: &LogicalPlan) -> bool {
-        self.marks.iter().all(|RowMark { scan, .. }| {
-            count_nodes(
-                statement,
-                |node| matches!(node, LogicalPlan::TableScan(it) if it.table_name == *scan),
-            ) > 0
-        })
-    }
-}
-
 /// A scan whose rows are locked.
+#[derive(Clone)]
 pub(crate) struct RowMark {
     pub(crate) table: String,
     pub(crate) scan: TableReference,
@@ -110,13 +88,10 @@ impl Binder<'_> {
         self.mentioned.insert(KEY_BYTES.to_owned());
         let locks = self.clauses.locks(query);
         let candidates = self.select_locking(select, order, Allows::Sets, &locks)?;
-        let (marks, place) =
-            (row_marks(&candidates.scope, &locks)?, Place::Text(select.select_token.0.span.start));
+        let (marks, slot) =
+            (row_marks(&candidates.scope, &locks)?, Slot::Locked(select.select_token.0.span.start));
         let mut rows = self.limit(candidates.clone(), query)?;
         rows.items.truncate(rows.items.len() - VERSION.len() * marks.len());
-        if let Some(locked) = self.env.locked.get(&place) {
-            return self.scan_locked(rows.items, Content::Listed(locked.clone()));
-        }
         if !marks.is_empty() {
             let (offset, limit) = match &rows.plan {
                 LogicalPlan::Limit(node) => (node.skip.as_deref().cloned(), node.fetch.as_deref().cloned()),
@@ -126,24 +101,24 @@ impl Binder<'_> {
             refuse_if(!is_closed, "a column or a subquery in this LIMIT or OFFSET")?;
             let plan = self.standalone(candidates, true)?;
             let plan = plan.ok_or_else(|| unsupported("a FOR clause in a correlated or recursive query"))?;
-            self.locking.push(LockingQuery { place, plan, marks, offset, limit });
+            rows = self.run_before(LockingQuery { slot, plan, marks, offset, limit }, rows)?;
         }
         Ok(rows)
     }
 
     /// Binds a subquery. In a write that locks, a volatile one runs before the statement unless it is correlated.
     pub(super) fn once(&mut self, bind: impl FnOnce(&mut Self) -> Result<Rows>) -> Result<Rows> {
-        let Some(number) = self.next_subquery.take() else { return bind(self) };
-        let (place, before) = (Place::Subquery(number), self.typer.volatility.take());
+        if !std::mem::take(&mut self.rechecks) {
+            return bind(self);
+        }
+        let before = self.typer.volatility.take();
         let (rows, is_volatile) = (bind(self), self.typer.volatility.get() == Volatility::Volatile);
         self.typer.volatility.update(|own| own.max(before));
-        self.next_subquery = Some(number + 1);
-        let rows = rows?;
-        if let Some(kept) = self.env.locked.get(&place) {
-            return self.scan_locked(rows.items, Content::Listed(kept.clone()));
-        }
+        self.rechecks = true;
+        let (rows, slot) = (rows?, Slot::Subquery(self.locking.len()));
         if is_volatile && let Some(plan) = self.standalone(rows.clone(), false)? {
-            self.locking.push(LockingQuery { place, plan, marks: Vec::new(), offset: None, limit: None });
+            let query = LockingQuery { slot, plan, marks: Vec::new(), offset: None, limit: None };
+            return self.run_before(query, rows);
         }
         Ok(rows)
     }
@@ -168,21 +143,22 @@ impl Binder<'_> {
         Ok(Some(plan))
     }
 
-    /// Reads the values of `items` from the rows that were locked. An untyped literal still waits for its use.
-    fn scan_locked(&mut self, mut items: Vec<Item>, content: Content) -> Result<Rows> {
-        let mut columns: Vec<_> = items.iter().map(Item::column).collect();
-        for (column, item) in columns.iter_mut().zip(&items) {
-            column.name = self.fresh(&item.name);
+    /// Replaces the rows of a query by a scan of its slot. An untyped literal still waits for its use.
+    fn run_before(&mut self, query: LockingQuery, mut rows: Rows) -> Result<Rows> {
+        if !self.env.takes_locks {
+            return Ok(rows);
+        }
+        let mut columns: Vec<_> = rows.items.iter().map(Item::column).collect();
+        for (column, item) in columns.iter_mut().zip(&rows.items) {
             column.is_rectangular = !self.typer.lists.are_source_of(&item.value);
         }
-        let range = Range { name: "locked rows".to_owned(), ..Range::default() };
-        let input =
-            self.scan(Arc::new(Table::computed(range.name.clone(), columns, content)), range, None)?;
-        for (item, read) in items.iter_mut().zip(input.scope.items) {
+        let scan = self.scan_slot(query.slot, &columns)?;
+        self.locking.push(query);
+        for (item, read) in rows.items.iter_mut().zip(scan.items) {
             if item.value.kind != Type::Unknown {
                 item.value.expr = read.value.expr;
             }
         }
-        Ok(Rows::new(input.plan, items))
+        Ok(Rows::new(scan.plan, rows.items))
     }
 }

@@ -125,8 +125,8 @@ impl Materialized {
             .map(|(total, field)| total.stored_type(field.data_type()));
         let columns = kinds.enumerate().map(|(place, kind)| Column::new(format!("c{place}"), kind)).collect();
         let table = Table::computed(feed.name(), columns, Content::Groups(Box::new(feed), totals, stamp));
-        let (name, schema) = (table.name.clone(), Source::schema_of(&table, false));
-        let source = Source { name, table: Arc::new(table), schema, takes_filters: false };
+        let schema = Source::schema_of(&table, false);
+        let source = Source { slot: None, table: Arc::new(table), schema, takes_filters: false };
         let scan = LogicalPlanBuilder::scan("groups", Arc::new(source), None)?;
         let mut outputs = Vec::new();
         for (stored, (qualifier, field)) in scan.schema().fields().iter().zip(aggregate.schema.iter()) {

@@ -1,4 +1,4 @@
-//! Parse analysis: turns the syntax tree of a query into a logical plan, by PostgreSQL's rules for names and types.
+//! Parse analysis: turns the syntax tree of a query or a write into logical plans, by PostgreSQL's rules for names and types.
 //! [`bind`] knows only its [`Environment`]. It asks no server, takes no lock and runs no effect.
 //!
 //! A table keeps the names of its columns, under a qualifier that is unique in the statement. Every computed column
@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `query.rs`, `with.rs`, `sharing.rs` | set operations, `VALUES` and `LIMIT`; common table expressions; those that run once |
 //! | `select.rs`, `order.rs`, `grouping.rs` | the select list; `ORDER BY` and `DISTINCT`; `GROUP BY` |
-//! | `changes.rs`, `locking.rs` | the query of an `UPDATE` or `DELETE`; `FOR UPDATE` |
+//! | `write/`, `locking.rs` | `INSERT`, `UPDATE` and `DELETE`; `FOR UPDATE` |
 //! | `from.rs`, `joins.rs`, `table_functions.rs` | tables and views; joins; set-returning functions |
 //! | `materialized.rs` | the query of a materialized view |
 //! | `scope.rs`, `names.rs` | what a name refers to; the names of result columns |
@@ -18,11 +18,10 @@
 //! | `calls.rs`, `windows.rs` | calls of functions; aggregate and window calls |
 //! | `extensions.rs`, `pg_proc.txt` | functions that only DataFusion has; the names of PostgreSQL's |
 //! | `released_types.rs`, `released_calls.rs`, `released_clauses.rs`, `released_engine.rs` | what release 0.3.0 accepted beyond PostgreSQL |
-//! | `nodes.rs`, `source.rs` | builds and inspects DataFusion's nodes; the table of a scan |
+//! | `nodes.rs`, `source.rs` | builds and inspects DataFusion's nodes; the table or the slot of a scan |
 //! | `portable.rs` | the materialized views that release 0.3.0 stores alike |
 
 mod calls;
-mod changes;
 mod conditionals;
 mod containers;
 mod expressions;
@@ -51,6 +50,7 @@ mod subqueries;
 mod table_functions;
 mod windows;
 mod with;
+pub(crate) mod write;
 
 use crate::catalog::resolved::{Relation, Resolved};
 use crate::catalog::settings::{LENIENT, Settings};
@@ -65,18 +65,20 @@ use crate::expr::trees;
 use crate::expr::typed::{Typed, Typer};
 use crate::governor::{scratch, sizes};
 use crate::limits::{COPIES_MAX, PLAN_NODES_MAX};
-use crate::parse::{Clauses, growth, references};
+use crate::parse::growth::Growth;
+use crate::parse::{Clauses, references};
 use crate::traversal::apply_with_subqueries;
 use datafusion::common::TableReference;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan, ident};
-use datafusion::sql::sqlparser::ast::{Query, SetExpr};
+use datafusion::sql::sqlparser::ast::{self, Query, Visit, With};
 use ebla_client::v1;
 use ebla_pgtypes::{Context, Volatility};
 use ebla_schema::{Column, Type};
-use locking::{LockingQuery, Place};
-use scope::{Allows, Level, Scope};
-use std::collections::{BTreeMap, HashSet};
+use locking::LockingQuery;
+use scope::{Level, Scope};
+use source::Slot;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, LazyLock};
 
 /// All that the meaning of a query depends on.
@@ -90,44 +92,39 @@ pub(crate) struct Environment<'a> {
     pub(crate) settings: &'a Settings,
     /// Constants are folded with it. Other calls keep it until they run.
     pub(crate) context: Arc<Context>,
-    /// The results of the locking queries that have run.
-    pub(crate) locked: &'a BTreeMap<Place, Vec<Row>>,
-    /// Whether an `UPDATE` or `DELETE` evaluates changed rows again.
-    pub(crate) rechecks: bool,
+    /// Otherwise the statement does not run, and its plan reads the rows of a locking query without locks.
+    pub(crate) takes_locks: bool,
 }
 
 impl<'a> Environment<'a> {
     /// Without parameters or a session.
     fn new(relations: &'a Resolved, context: Arc<Context>) -> Self {
         static DEFAULTS: LazyLock<(SessionObjects, Parameters, Settings)> = LazyLock::new(Default::default);
-        static NO_ROWS: BTreeMap<Place, Vec<Row>> = BTreeMap::new();
         let (session, parameters, settings) = &*DEFAULTS;
-        Self {
-            relations,
-            listed: &[],
-            session,
-            parameters,
-            settings,
-            context,
-            locked: &NO_ROWS,
-            rechecks: false,
-        }
+        Self { relations, listed: &[], session, parameters, settings, context, takes_locks: true }
     }
 }
 
-/// A bound query. It has not been through DataFusion's analyzer.
+/// What is bound, and what binding has found out about it.
+#[derive(Clone)]
+pub(crate) struct Analysis<T> {
+    pub(crate) bound: T,
+    /// The types of the parameters, including those that it has decided.
+    pub(crate) parameters: Vec<Type>,
+    /// The highest of all its calls and inputs.
+    pub(crate) volatility: Volatility,
+}
+
+/// A bound query, or a step of a write. It has not been through DataFusion's analyzer.
+#[derive(Clone)]
 pub(crate) struct Planned {
     pub(crate) plan: LogicalPlan,
     /// The columns of the result. Their names may repeat.
     pub(crate) columns: Vec<Column>,
     /// The highest of all its calls and inputs.
     pub(crate) volatility: Volatility,
-    /// The types of the parameters, including those that the query has decided.
-    pub(crate) parameters: Vec<Type>,
-    /// Its first locking query that has not run. The plan reads those rows without locks.
-    pub(crate) locking: Option<Box<LockingQuery>>,
-    /// The scan whose rows an `UPDATE` or `DELETE` changes.
-    pub(crate) target: Option<TableReference>,
+    /// Those whose rows it needs. Each comes after the ones that it reads.
+    pub(crate) locking: Vec<LockingQuery>,
 }
 
 /// What the rows of a query are for.
@@ -140,24 +137,19 @@ pub(crate) enum Purpose<'a> {
     Inherited,
     /// They fill the first of these columns.
     Insert(&'a [Column]),
-    /// Each stands for one changed row, and has new values for these columns.
-    Change(&'a [Column]),
-    /// Each is what `RETURNING` gives for one written row.
-    Returning,
 }
 
-pub(crate) fn bind(env: &Environment<'_>, query: &Query, purpose: Purpose<'_>) -> Result<Planned> {
-    growth::check(query)?;
-    let is_stored = env.parameters.is_fallback || matches!(purpose, Purpose::Stored | Purpose::Inherited);
-    let planned = match bind_hinted(env, query, purpose, is_stored) {
-        Err(failure) if !is_stored && env.settings.is_on(LENIENT) => {
-            bind_hinted(env, query, purpose, true).or(Err(failure))
-        }
-        planned => planned,
-    };
-    // An interrupt may have failed an overload or a whole attempt. It must not decide a type.
-    env.context.interrupt.check()?;
-    planned
+pub(crate) fn bind(env: &Environment<'_>, query: &Query, purpose: Purpose<'_>) -> Result<Analysis<Planned>> {
+    analyze(env, &|binder| {
+        binder.admit(None, query)?;
+        binder.is_stored |= matches!(purpose, Purpose::Stored | Purpose::Inherited);
+        binder.is_inherited = matches!(purpose, Purpose::Inherited);
+        let into = if let Purpose::Insert(columns) = purpose { Some(columns) } else { None };
+        let rows = binder.query_into(query, into)?;
+        let mut planned = binder.finish(rows)?;
+        planned.columns.iter_mut().for_each(|it| it.is_rectangular &= matches!(purpose, Purpose::Result));
+        Ok(planned)
+    })
 }
 
 /// Binds the query of a feed or a constraint. Its table may have been restored under another name.
@@ -169,35 +161,45 @@ pub(crate) fn bind_stored(
 ) -> Result<Planned> {
     let entry = |name: &TableReference| (name.table().to_owned(), Ok(Relation::Table(Arc::clone(table))));
     let relations: Resolved = references::tables(query)?.iter().map(entry).collect();
-    bind(&Environment::new(&relations, Arc::clone(context)), query, purpose)
+    Ok(bind(&Environment::new(&relations, Arc::clone(context)), query, purpose)?.bound)
+}
+
+type Bind<'a, T> = &'a dyn Fn(&mut Binder<'_>) -> Result<T>;
+
+/// Binds a whole statement with one binder.
+fn analyze<T>(env: &Environment<'_>, bind: Bind<'_, T>) -> Result<Analysis<T>> {
+    let is_stored = env.parameters.is_fallback;
+    let analysis = match bind_hinted(env, bind, is_stored) {
+        Err(failure) if !is_stored && env.settings.is_on(LENIENT) => {
+            bind_hinted(env, bind, true).or(Err(failure))
+        }
+        analysis => analysis,
+    };
+    // An interrupt may have failed an overload or a whole attempt. It must not decide a type.
+    env.context.interrupt.check()?;
+    analysis
 }
 
 /// A hint can suit the first use of its parameter and fail further out, as a float does in `round(n * $1, 2)`.
 /// Then floats count as `numeric`, and at last all hints are dropped.
-fn bind_hinted(
-    env: &Environment<'_>,
-    query: &Query,
-    purpose: Purpose<'_>,
-    is_stored: bool,
-) -> Result<Planned> {
-    let (hints, attempt) = (&env.parameters.hints, |hints| bind_as(env, query, purpose, is_stored, hints));
+fn bind_hinted<T>(env: &Environment<'_>, bind: Bind<'_, T>, is_stored: bool) -> Result<Analysis<T>> {
+    let (hints, attempt) = (&env.parameters.hints, |hints| bind_as(env, bind, is_stored, hints));
     match attempt(hints.clone()) {
         Err(failure) if !hints.is_empty() => {
             let exact = |kind: &Type| if *kind == Type::Double { Type::Numeric } else { kind.clone() };
             let second = hints.contains(&Type::Double).then(|| hints.iter().map(exact).collect::<Vec<_>>());
             second.into_iter().chain([Vec::new()]).find_map(|hints| attempt(hints).ok()).ok_or(failure)
         }
-        planned => planned,
+        analysis => analysis,
     }
 }
 
-fn bind_as(
+fn bind_as<T>(
     env: &Environment<'_>,
-    query: &Query,
-    purpose: Purpose<'_>,
+    bind: Bind<'_, T>,
     is_stored: bool,
     hints: Vec<Type>,
-) -> Result<Planned> {
+) -> Result<Analysis<T>> {
     let typer = Typer { hints, ..Typer::new(Arc::clone(&env.context), env.parameters.types.clone()) };
     if let Some(style) = &env.parameters.literal_style {
         typer.literal_context.borrow_mut().style.clone_from(style);
@@ -209,41 +211,20 @@ fn bind_as(
         levels: Vec::new(),
         common_tables: Vec::new(),
         shared_tables: Vec::new(),
-        mentioned: references::identifiers(query),
+        mentioned: HashSet::new(),
         qualifiers: HashSet::new(),
         is_stored,
-        is_inherited: matches!(purpose, Purpose::Inherited),
+        is_inherited: false,
         is_fallback: env.parameters.is_fallback,
         inputs: Inputs::new(),
         counts: Counts::default(),
+        growth: Growth::default(),
         locking: Vec::new(),
-        target: None,
-        next_subquery: (env.rechecks && matches!(purpose, Purpose::Change(_))).then_some(0),
+        rechecks: false,
+        defaults: HashMap::new(),
     };
-    let rows = binder.statement(query, purpose)?;
-    let Rows { plan, items, .. } = binder.project(rows)?;
-    let plan = binder.shared_tables.iter().try_rfold(plan, |plan, table| {
-        typer.context.interrupt.check()?;
-        table.provide(plan)
-    })?;
-    check_size(&plan)?;
-    let Binder { locking, target, .. } = binder;
-    let locking = locking.into_iter().find(|query| query.is_needed_by(&plan)).map(Box::new);
-    let mut columns: Vec<_> = items.iter().map(Item::column).collect();
-    let is_one_row = matches!(&plan, LogicalPlan::Projection(node) if *node.input == trees::one_row());
-    typer.settings.check(&columns, is_one_row)?;
-    for column in &mut columns {
-        column.is_rectangular =
-            matches!(purpose, Purpose::Result | Purpose::Returning) && typer.is_rectangular(&column.kind);
-    }
-    Ok(Planned {
-        plan,
-        columns,
-        volatility: typer.highest_volatility(),
-        parameters: typer.parameters.take(),
-        locking,
-        target,
-    })
+    let bound = bind(&mut binder)?;
+    Ok(Analysis { bound, volatility: typer.highest_volatility(), parameters: typer.parameters.take() })
 }
 
 fn check_size(plan: &LogicalPlan) -> Result<()> {
@@ -259,9 +240,15 @@ fn check_size(plan: &LogicalPlan) -> Result<()> {
 }
 
 impl Planned {
+    /// Whether a node of it or of its locking queries passes a test.
+    fn has_node(&self, test: impl Fn(&LogicalPlan) -> bool) -> bool {
+        let mut plans = self.locking.iter().map(|query| &query.plan).chain([&self.plan]);
+        plans.any(|plan| sharing::count_nodes(plan, &test) > 0)
+    }
+
     /// A feed must compute the same at any time and in any session.
     pub(crate) fn check_immutable(&self) -> Result<()> {
-        refuse_if(self.locking.is_some(), "a FOR clause in a stored query")?;
+        refuse_if(!self.locking.is_empty(), "a FOR clause in a stored query")?;
         if self.volatility == Volatility::Immutable {
             return Ok(());
         }
@@ -373,12 +360,13 @@ struct Binder<'a> {
     /// Those of the view whose query is being bound.
     inputs: Inputs,
     counts: Counts,
-    /// Those that have not run. Each comes after the ones that it reads.
+    growth: Growth,
+    /// Those of the whole statement. Each comes after the ones that it reads.
     locking: Vec<LockingQuery>,
-    /// That of [`Planned`].
-    target: Option<TableReference>,
-    /// Numbers the subqueries of a write that locks. None within them, and in other statements.
-    next_subquery: Option<usize>,
+    /// Whether it binds an `UPDATE` or `DELETE` that evaluates changed rows again, outside of its subqueries.
+    rechecks: bool,
+    /// What `DEFAULT` stands for in the current `VALUES` or `SET`, by column.
+    defaults: HashMap<String, ast::Expr>,
 }
 
 /// What the statement has used so far.
@@ -392,17 +380,35 @@ struct Counts {
 }
 
 impl Binder<'_> {
-    fn statement(&mut self, query: &Query, purpose: Purpose<'_>) -> Result<Rows> {
-        match (purpose, &*query.body) {
-            (Purpose::Change(columns), SetExpr::Select(select)) => {
-                self.within(query, |binder| binder.change(select, columns))
+    /// Prepares for the next tree of the statement. One that is no query begins with this `WITH`.
+    fn admit(&mut self, with: Option<&With>, tree: &impl Visit) -> Result<()> {
+        self.counts.relations = 0;
+        self.mentioned.extend(references::identifiers(tree));
+        self.growth.check(with, tree)
+    }
+
+    /// Completes a plan with the shared tables and the locking queries that it reads.
+    fn finish(&mut self, rows: Rows) -> Result<Planned> {
+        let (Rows { plan, items, .. }, typer) = (self.project(rows)?, self.typer);
+        let plan = self.shared_tables.iter().try_rfold(plan, |plan, table| {
+            typer.context.interrupt.check()?;
+            table.provide(plan)
+        })?;
+        check_size(&plan)?;
+        let mut columns: Vec<_> = items.iter().map(Item::column).collect();
+        let is_one_row = matches!(&plan, LogicalPlan::Projection(node) if *node.input == trees::one_row());
+        typer.settings.check(&columns, is_one_row)?;
+        columns.iter_mut().for_each(|it| it.is_rectangular = typer.is_rectangular(&it.kind));
+        let mut planned =
+            Planned { plan, columns, volatility: typer.highest_volatility(), locking: Vec::new() };
+        // A common table that nothing refers to locks nothing.
+        for query in self.locking.iter().rev() {
+            if planned.has_node(|node| Slot::of(node) == Some(query.slot)) {
+                check_size(&query.plan)?;
+                planned.locking.insert(0, query.clone());
             }
-            (Purpose::Returning, SetExpr::Select(select)) => {
-                self.within(query, |binder| binder.select(select, &[], Allows::Scalars))
-            }
-            (Purpose::Insert(columns), _) => self.query_into(query, Some(columns)),
-            _ => self.query(query),
         }
+        Ok(planned)
     }
 
     /// A name that nothing else in the statement has.
@@ -465,7 +471,7 @@ fn filled(columns: &[Column], values: usize) -> Result<&[Column]> {
 }
 
 /// The error of an `INSERT` with too many or too few values.
-pub(crate) fn miscounted(columns: &[Column], values: usize) -> crate::error::Failure {
+fn miscounted(columns: &[Column], values: usize) -> crate::error::Failure {
     bad_query("42601", format!("INSERT has {values} values for {} columns: give one for each", columns.len()))
 }
 

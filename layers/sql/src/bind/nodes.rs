@@ -1,7 +1,8 @@
 //! Builds and inspects DataFusion's nodes. Its own builder would resolve names and coerce types again.
 
+use super::source::Slot;
 use crate::error::Result;
-use crate::expr::trees::{columns, contains, depth, subquery_of};
+use crate::expr::trees::{any_node, columns, contains, depth, subquery_of};
 use crate::expr::typed::Typed;
 use crate::limits::MERGED_DEPTH_MAX;
 use crate::traversal::{Tree as _, apply_expressions};
@@ -109,7 +110,10 @@ pub(super) fn reaches(expr: &Expr, test: &mut dyn FnMut(&Expr) -> bool) -> bool 
 }
 
 pub(super) fn is_volatile(expr: &Expr) -> bool {
-    reaches(expr, &mut Expr::is_volatile_node)
+    let has_run_before = |plan: &LogicalPlan| matches!(Slot::of(plan), Some(Slot::Subquery(_)));
+    reaches(expr, &mut |node| {
+        node.is_volatile_node() || subquery_of(node).is_some_and(|it| any_node(&it.subquery, has_run_before))
+    })
 }
 
 pub(super) fn has_aggregate(expr: &Expr) -> bool {

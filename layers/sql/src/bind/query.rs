@@ -198,10 +198,13 @@ impl Binder<'_> {
         self.nested(Scope::default(), |binder| {
             for (place, cell) in values.rows.iter().flat_map(|row| row.content.iter().enumerate()) {
                 refuse_if(binder.starred(cell)?.is_some(), "* in VALUES")?;
-                let value =
-                    if into.is_some() && is_default(cell) { nodes::null() } else { binder.expr(cell)? };
-                columns[place].push(match into {
-                    Some(into) => binder.assign(value, &into[place])?,
+                let column = into.map(|into| &into[place]);
+                let value = match column {
+                    Some(column) if is_default(cell) => binder.default_cell(column)?,
+                    _ => binder.expr(cell)?,
+                };
+                columns[place].push(match column {
+                    Some(column) => binder.assign(value, column)?,
                     None => value,
                 });
             }
@@ -216,6 +219,11 @@ impl Binder<'_> {
             (items, 1) => Ok(Rows::new(trees::one_row(), items)),
             (items, height) => self.table_of(items, columns, height),
         }
+    }
+
+    /// The keyword `DEFAULT`. It is NULL if the column has none, or gets its value later.
+    pub(super) fn default_cell(&mut self, column: &Column) -> Result<Typed> {
+        self.defaults.get(&column.name).cloned().map_or_else(|| Ok(nodes::null()), |expr| self.expr(&expr))
     }
 
     fn table_of(&mut self, mut items: Vec<Item>, columns: Vec<Vec<Typed>>, height: usize) -> Result<Rows> {

@@ -59,7 +59,7 @@ impl SharedTable {
         LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(scan))
     }
 
-    fn is_scan(&self, node: &LogicalPlan) -> bool {
+    pub(super) fn is_scan(&self, node: &LogicalPlan) -> bool {
         matches!(node, LogicalPlan::MaterializedCte(MaterializedCtePlan::Scan(scan)) if scan.id == self.id)
     }
 

@@ -238,6 +238,6 @@ impl Binder<'_> {
             return Err(usage());
         };
         let range = Range { name: SEARCH.to_owned(), ..Range::default() };
-        self.scan(Arc::new(table.searched(query.to_owned(), prefix.to_owned())), range, alias)
+        self.scan(Arc::new(table.searched(query.to_owned(), prefix.to_owned())), None, range, alias)
     }
 }

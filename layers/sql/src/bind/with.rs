@@ -4,6 +4,7 @@
 use super::from::rename;
 use super::query::{keeps_duplicates, renamed};
 use super::sharing::{SharedTable, depends_on_order, fenced};
+use super::source::Slot;
 use super::{Binder, Item, Rows, nodes};
 use crate::error::{Cause, Failure, Result, bad_query, refuse_if};
 use crate::expr::arrays::field;
@@ -15,7 +16,9 @@ use datafusion::common::TableReference;
 use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{JoinType, LogicalPlan, LogicalPlanBuilder, RecursiveQuery};
-use datafusion::sql::sqlparser::ast::{Cte, CteAsMaterialized, Query, SetExpr, SetOperator, With};
+use datafusion::sql::sqlparser::ast::{
+    Cte, CteAsMaterialized, Query, SetExpr, SetOperator, TableAlias, With,
+};
 use ebla_pgtypes::types::base;
 use ebla_pgtypes::{Coercion, Volatility};
 use ebla_schema::{Column, Type};
@@ -24,12 +27,19 @@ use std::sync::Arc;
 
 pub(super) struct CommonTable {
     name: String,
-    definition: Rc<Cte>,
+    /// None for a part of its statement.
+    pub(super) definition: Option<Rc<Cte>>,
     /// How many levels and common tables its query sees. A recursive one sees itself.
     levels: usize,
     tables: usize,
     is_volatile: bool,
     state: State,
+}
+
+impl CommonTable {
+    fn syntax(&self) -> Rc<Cte> {
+        self.definition.clone().expect("a part is never bound again")
+    }
 }
 
 enum State {
@@ -39,6 +49,8 @@ enum State {
     Ready(Box<Rows>),
     /// All uses read these rows.
     Shared(Box<Rows>),
+    /// It has run as a part of its statement, with these columns.
+    Part(Slot, Arc<[Column]>, Rc<TableAlias>),
     /// It is being bound, and may not refer to itself here.
     Open,
     /// Its recursive term is being bound, and may read this work table once.
@@ -56,13 +68,9 @@ impl Binder<'_> {
         let (first, end) = (self.common_tables.len(), self.common_tables.len() + with.cte_tables.len());
         for (index, definition) in (first..).zip(&with.cte_tables) {
             refuse_if(definition.from.is_some(), "FROM after a common table expression")?;
-            let name = folded(&definition.alias.name);
-            if self.common_tables[first..].iter().any(|table| table.name == name) {
-                return Err(bad_query("42712", format!("WITH defines {name:?} twice: rename one")));
-            }
             self.common_tables.push(CommonTable {
-                name,
-                definition: Rc::new(definition.clone()),
+                name: self.new_name(first, &definition.alias)?,
+                definition: Some(Rc::new(definition.clone())),
                 levels: self.levels.len(),
                 tables: if with.recursive { end } else { index },
                 is_volatile: false,
@@ -77,10 +85,27 @@ impl Binder<'_> {
         Ok(())
     }
 
+    /// Brings the result of a part into scope.
+    pub(super) fn declare_part(&mut self, slot: Slot, columns: Arc<[Column]>, alias: &TableAlias) {
+        let (name, state) = (folded(&alias.name), State::Part(slot, columns, Rc::new(alias.clone())));
+        let table = CommonTable { name, definition: None, levels: 0, tables: 0, is_volatile: false, state };
+        self.common_tables.push(table);
+    }
+
+    /// It must differ from those of the common tables from `first` on.
+    pub(super) fn new_name(&self, first: usize, alias: &TableAlias) -> Result<String> {
+        let name = folded(&alias.name);
+        if self.common_tables[first..].iter().any(|table| table.name == name) {
+            return Err(bad_query("42712", format!("WITH defines {name:?} twice: rename one")));
+        }
+        Ok(name)
+    }
+
     /// Decides whether the uses of a common table share its rows.
     fn first_state(&mut self, index: usize, rows: Rows) -> Result<State> {
-        let CommonTable { name, definition, is_volatile, .. } = &self.common_tables[index];
-        let may_share = definition.materialized != Some(CteAsMaterialized::NotMaterialized);
+        let CommonTable { name, is_volatile, .. } = &self.common_tables[index];
+        let may_share =
+            self.common_tables[index].syntax().materialized != Some(CteAsMaterialized::NotMaterialized);
         let is_shared = (*is_volatile || (may_share && depends_on_order(&rows.plan)))
             && nodes::subquery(rows.plan.clone())?.outer_ref_columns.is_empty()
             && !reads_work_table(&rows.plan);
@@ -116,6 +141,12 @@ impl Binder<'_> {
                 }
                 Ok(Some(Rows::new(renamed(*scan, &items)?, items)))
             }
+            State::Part(slot, columns, alias) => {
+                table.state = State::Part(slot, Arc::clone(&columns), Rc::clone(&alias));
+                refuse_if(columns.is_empty(), "a read of a write without RETURNING")?;
+                let mut rows = self.scan_slot(slot, &columns)?;
+                rename(&mut rows.items, &alias).map(|()| Some(rows))
+            }
             State::Open => Err(invalid_recursion(name)),
         }
     }
@@ -139,7 +170,7 @@ impl Binder<'_> {
             "a second use of a correlated common table expression that calls a volatile function",
         )?;
         table.state = State::Open;
-        let (definition, visible) = (Rc::clone(&table.definition), table.tables);
+        let (definition, visible) = (table.syntax(), table.tables);
         let (levels, tables) = (self.levels.split_off(table.levels), self.common_tables.split_off(visible));
         let before = self.typer.volatility.take();
         let rows = if index < visible {
@@ -178,7 +209,7 @@ impl Binder<'_> {
     }
 
     fn recursive_union(&mut self, index: usize, first: Rows, term: &SetExpr, is_all: bool) -> Result<Rows> {
-        let definition = Rc::clone(&self.common_tables[index].definition);
+        let definition = self.common_tables[index].syntax();
         let (shown, mut start) = (folded(&definition.alias.name), first.clone());
         rename(&mut start.items, &definition.alias)?;
         for Item { value, .. } in &mut start.items {

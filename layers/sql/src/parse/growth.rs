@@ -5,18 +5,12 @@ use super::unqualified;
 use super::walk::{Step, walk};
 use crate::error::{Result, too_complex};
 use crate::limits::{DOUBLINGS_MAX, RELATIONS_MAX};
-use datafusion::sql::sqlparser::ast::{Expr, Query, TableFactor};
+use datafusion::sql::sqlparser::ast::{Expr, Query, TableFactor, Visit, With};
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 
-pub(crate) fn check(query: &Query) -> Result<()> {
-    let mut growth = Growth::default();
-    let end = walk(query, |step| growth.take(step).map_or_else(ControlFlow::Break, ControlFlow::Continue));
-    end.break_value().map_or(Ok(()), Err)
-}
-
 #[derive(Default)]
-struct Growth {
+pub(crate) struct Growth {
     /// The name of each common table expression, by the address of its query.
     names: HashMap<*const Query, String>,
     /// The tables that each of them stands for.
@@ -27,6 +21,14 @@ struct Growth {
 }
 
 impl Growth {
+    /// Checks the next tree of a statement. One that is no query begins with this `WITH`.
+    pub(crate) fn check(&mut self, with: Option<&With>, tree: &impl Visit) -> Result<()> {
+        self.names.extend(common_tables(with));
+        self.open = vec![0];
+        let end = walk(tree, |step| self.take(step).map_or_else(ControlFlow::Break, ControlFlow::Continue));
+        end.break_value().map_or(Ok(()), Err)
+    }
+
     fn take(&mut self, step: Step<'_>) -> Result<()> {
         match step {
             Step::Query(query) => {

@@ -17,9 +17,9 @@ use std::ops::ControlFlow;
 pub(crate) const SEARCH: &str = "search";
 
 /// The names that stand for a column or a whole row in its expressions.
-pub(crate) fn identifiers(query: &Query) -> HashSet<String> {
+pub(crate) fn identifiers(tree: &impl Visit) -> HashSet<String> {
     let mut names = HashSet::new();
-    let ControlFlow::Continue(()) = visit_expressions::<Infallible>(query, |expr| {
+    let ControlFlow::Continue(()) = visit_expressions::<Infallible>(tree, |expr| {
         match expr {
             Expr::Identifier(name) => names.extend([folded(name)]),
             Expr::CompoundIdentifier(parts) => names.extend(parts.last().map(folded)),
@@ -39,7 +39,17 @@ pub(crate) fn identifiers(query: &Query) -> HashSet<String> {
 
 /// The tables and views that it reads, searches or uses as types, and the enums that it names.
 pub(crate) fn tables(query: &Query) -> Result<Vec<TableReference>> {
-    let found = Factors::of(None, query);
+    tables_after(&[], None, query)
+}
+
+/// The same for a tree that sees the `outer` common tables, and begins with this `WITH`.
+pub(crate) fn tables_after(
+    outer: &[String],
+    with: Option<&With>,
+    tree: &impl Visit,
+) -> Result<Vec<TableReference>> {
+    let mut found = Factors::of(with, tree);
+    found.named.retain(|name| name.0.len() > 1 || !outer.contains(&unqualified(name)));
     let named = found.named.into_iter().map(|name| object_name_to_table_reference(name, true));
     let named: BTreeSet<_> = named.collect::<Result<_, _>>()?;
     Ok(named.into_iter().chain(found.others.into_iter().map(TableReference::bare)).collect())

@@ -15,7 +15,7 @@ use datafusion::sql::sqlparser::tokenizer::Token;
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Hash, Debug)]
 pub struct Write {
     /// It has only queries.
     pub(crate) with: Option<With>,
@@ -29,14 +29,14 @@ pub struct Write {
     pub(crate) returning: Option<Vec<SelectItem>>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Hash, Debug)]
 pub(crate) enum Action {
     Insert(Insert),
     Update(Vec<Assignment>),
     Delete,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Hash, Debug)]
 pub(crate) struct Insert {
     pub(crate) columns: Vec<String>,
     /// `OVERRIDING SYSTEM VALUE`.
@@ -46,14 +46,14 @@ pub(crate) struct Insert {
     pub(crate) on_conflict: Option<OnConflict>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Hash, Debug)]
 pub(crate) struct OnConflict {
     pub(crate) target: Option<ConflictTarget>,
     /// None for `DO NOTHING`.
     pub(crate) update: Option<Box<DoUpdate>>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Hash, Debug)]
 pub(crate) enum ConflictTarget {
     Constraint(String),
     Columns(Vec<Ident>),
@@ -91,6 +91,21 @@ impl Write {
         };
         let (table, alias) = (name.clone(), alias.as_ref().map(|alias| alias.name.clone()));
         Command::Write(Box::new(Self { with: None, table, alias, action, from, condition, returning }))
+    }
+
+    pub(crate) fn as_insert(&self) -> Option<&Insert> {
+        if let Action::Insert(insert) = &self.action { Some(insert) } else { None }
+    }
+
+    /// `SET` and `WHERE`. In an `INSERT`, they are those of `DO UPDATE`.
+    pub(crate) fn changes(&self) -> (&[Assignment], Option<&Expr>) {
+        match &self.action {
+            Action::Insert(Insert { on_conflict: Some(OnConflict { update: Some(it), .. }), .. }) => {
+                (&it.assignments[..], it.selection.as_ref())
+            }
+            Action::Update(assignments) => (&assignments[..], self.condition.as_ref()),
+            Action::Insert(_) | Action::Delete => (&[][..], self.condition.as_ref()),
+        }
     }
 
     /// Each name in a `FROM` that is no common table.

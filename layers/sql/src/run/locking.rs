@@ -6,25 +6,22 @@ use super::Run;
 use super::read::{Reading, wire_row};
 use super::transaction::locks::{Granted, Locker, Request, Wait};
 use crate::bind::locking::{LockingQuery, RowMark, VERSION};
-use crate::bind::source::Source;
+use crate::bind::source::fill;
 use crate::catalog::settings::LOCK_TIMEOUT;
-use crate::catalog::table::{Content, Table};
+use crate::catalog::table::Content;
 use crate::error::{Result, changed, failed, unsupported};
 use crate::expr::arrays::{self, Row, bytes};
 use crate::expr::trees::{one_row, project, runs_effects};
 use crate::expr::typed::Typed;
 use crate::limits::{BATCH_ROWS, CANDIDATES_GROWTH, CANDIDATES_SPARE};
-use crate::traversal::Tree as _;
 use bytes::Bytes;
 use datafusion::common::TableReference;
-use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use ebla_client::Hlc;
 use ebla_client::v1::{self, LockMode};
 use ebla_schema::{Datum, Type};
 use futures::TryStreamExt as _;
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
-use std::sync::Arc;
 
 /// A row of a locking query.
 struct Candidate {
@@ -104,18 +101,7 @@ impl Run {
     ) -> Result<LogicalPlan> {
         let rows = self.reading.newest(table, keys.iter().cloned().collect()).await?;
         let content = Content::Given(rows.into_iter().flatten().collect());
-        let replaced = plan.transform_up(|mut node| {
-            if let LogicalPlan::TableScan(found) = &mut node
-                && let Some(source) = Source::undecided(found).filter(|_| found.table_name == *scan)
-            {
-                let (content, rows_estimate) = (content.clone(), Some(keys.len()));
-                let table = Arc::new(Table { content, rows_estimate, ..(*source.table).clone() });
-                found.source = Arc::new(Source { table, ..source.clone() });
-                return Ok(Transformed::yes(node));
-            }
-            Ok(Transformed::no(node))
-        });
-        Ok(replaced?.data)
+        fill(plan, |name, _| (name == scan).then(|| content.clone()))
     }
 
     /// Locks rows in the order of the query until its limit is met. Those of `OFFSET` are locked too.

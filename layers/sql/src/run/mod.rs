@@ -1,8 +1,8 @@
-//! One run of a statement: finds its tables, and binds its queries.
+//! One run of a statement: finds its tables, and binds and executes it.
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `names.rs` | fetches what it names |
+//! | `names.rs`, `binding.rs` | fetches what it names; calls the binder, and fills the slots of its plans |
 //! | `timestamp.rs` | chooses the timestamp at which it reads |
 //! | `execution.rs` | optimizes and executes its plans |
 //! | `locking.rs` | locks the rows that it has found |
@@ -15,6 +15,7 @@
 //! | `answer.rs`, `cursor.rs`, `pages.rs` | the result of a statement; cursors; pages |
 
 pub(crate) mod answer;
+mod binding;
 pub(crate) mod caller;
 pub(crate) mod cursor;
 pub(crate) mod effects;
@@ -33,24 +34,21 @@ pub(crate) mod transaction;
 pub(crate) use crate::catalog::resolved::{Relation, no_relation};
 pub(crate) use names::references;
 
-use crate::bind::locking::Place;
-use crate::bind::{Environment, Planned, Purpose};
+use crate::bind::Environment;
+use crate::bind::source::Slot;
 use crate::catalog::resolved::{self, Resolved};
 use crate::catalog::settings::Settings;
 use crate::catalog::system::{self, SessionObjects};
-use crate::catalog::table::Table;
+use crate::catalog::table::{Content, Table};
 use crate::error::{Result, read_only};
-use crate::expr::arrays::Row;
 use crate::expr::parameters::Parameters;
 use crate::limits::ESTIMATE_TIMEOUT;
 use caller::Caller;
-use datafusion::sql::sqlparser::ast::Query;
 use ebla_client::{Client, Hlc, v1};
 use ebla_feed::Feed;
-use ebla_pgtypes::{Context, Volatility};
+use ebla_pgtypes::Context;
 use effects::Actor;
 use engine::Engine;
-use futures::future::BoxFuture;
 use read::Reading;
 use statement::Idle;
 use std::collections::BTreeMap;
@@ -74,10 +72,8 @@ pub(crate) struct Run {
     pub(crate) caller: Option<Caller>,
     /// None for a statement that does not run.
     pub(crate) locker: Option<Locker>,
-    /// The results of its locking queries.
-    pub(crate) locked: BTreeMap<Place, Vec<Row>>,
-    /// Whether it is an `UPDATE` or `DELETE` that evaluates changed rows again.
-    pub(crate) rechecks: bool,
+    /// The rows that it has produced for its own plans.
+    pub(crate) slots: BTreeMap<Slot, Content>,
     /// Whether its definitions go into a draft, and not to the masters at once.
     pub(crate) drafts: bool,
     /// That of its transaction, if all reads of that have one timestamp.
@@ -107,8 +103,7 @@ impl Run {
             parameters: Parameters::default(),
             caller: None,
             locker: None,
-            locked: BTreeMap::new(),
-            rechecks: false,
+            slots: BTreeMap::new(),
             drafts: false,
             snapshot: None,
         }
@@ -123,8 +118,7 @@ impl Run {
             parameters: &self.parameters,
             settings: &self.reading.settings,
             context: self.context(),
-            locked: &self.locked,
-            rechecks: self.rechecks,
+            takes_locks: self.locker.is_some(),
         }
     }
 
@@ -159,50 +153,6 @@ impl Run {
                 .and_then(|summary| table.rules.rows_among(summary.rows_estimate).try_into().ok());
         });
         futures::future::join_all(estimates.collect::<Vec<_>>()).await;
-    }
-
-    /// The plan of a query that is only described.
-    pub(crate) fn describe<'a>(
-        &'a mut self,
-        query: &'a Query,
-        purpose: Purpose<'a>,
-    ) -> BoxFuture<'a, Result<Planned>> {
-        Box::pin(async move {
-            self.resolve(query).await?;
-            let planned = fast_path::plans::bind(self, query, purpose)?;
-            self.parameters.types.clone_from(&planned.parameters);
-            Ok(planned)
-        })
-    }
-
-    /// The plan of a query that will run. Its locking queries run now.
-    pub(crate) fn plan<'a>(
-        &'a mut self,
-        query: &'a Query,
-        purpose: Purpose<'a>,
-    ) -> BoxFuture<'a, Result<Planned>> {
-        Box::pin(async move {
-            self.resolve(query).await?;
-            let may_join = self.tables().chain(&self.reading.table_parameter).count() > 1;
-            if may_join && self.tables().all(|table| table.rows_estimate.is_none()) {
-                self.estimate_sizes().await;
-            }
-            let mut defers_time = self.may_defer_time(purpose);
-            loop {
-                if !defers_time {
-                    Box::pin(self.choose_time()).await?;
-                }
-                let planned = fast_path::plans::bind(self, query, purpose)?;
-                if defers_time && planned.volatility != Volatility::Immutable {
-                    defers_time = false;
-                    continue;
-                }
-                let (Some(locking), Some(_)) = (&planned.locking, &self.locker) else { return Ok(planned) };
-                self.check_writable()?;
-                let rows = self.locked_rows(locking).await?;
-                self.locked.insert(locking.place, rows);
-            }
-        })
     }
 
     pub(crate) fn check_writable(&self) -> Result<()> {

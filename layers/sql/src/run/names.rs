@@ -17,7 +17,7 @@ use crate::parse::growth::at_most;
 use crate::parse::names::{outside_path, qualified_temporary, qualifier, schemas};
 use crate::parse::{Command, references, unqualified};
 use datafusion::common::TableReference;
-use datafusion::sql::sqlparser::ast::{ObjectName, Query};
+use datafusion::sql::sqlparser::ast::{ObjectName, Query, Visit, With};
 use ebla_client::{Reason, v1};
 use ebla_feed::{Feed, Kind};
 use ebla_kernel::meta::draft_of;
@@ -27,9 +27,9 @@ use ebla_schema::Type;
 use std::sync::Arc;
 
 impl Run {
-    /// Finds everything that a query reads, also through views.
-    pub(super) async fn resolve(&mut self, query: &Query) -> Result<()> {
-        let (mut open, mut names) = (references(query)?, 0);
+    /// Finds everything that these names stand for, also through views.
+    pub(super) async fn resolve(&mut self, mut open: Vec<TableReference>) -> Result<()> {
+        let mut names = 0;
         let mut needs_relations = self.parameters.types.iter().any(system::load::names_relations);
         while let Some(reference) = open.pop() {
             names += 1;
@@ -275,7 +275,16 @@ impl Reading {
 }
 
 pub(crate) fn references(query: &Query) -> Result<Vec<TableReference>> {
-    let mut references = references::tables(query)?;
-    references.extend(system::load::is_implied(query).then(|| TableReference::bare("pg_class")));
+    references_after(&[], None, query)
+}
+
+/// As [`references::tables_after`], with the catalog if a function or a cast needs that.
+pub(super) fn references_after(
+    outer: &[String],
+    with: Option<&With>,
+    tree: &impl Visit,
+) -> Result<Vec<TableReference>> {
+    let mut references = references::tables_after(outer, with, tree)?;
+    references.extend(system::load::is_implied(tree).then(|| TableReference::bare("pg_class")));
     Ok(references)
 }

@@ -2,7 +2,6 @@
 
 use super::Run;
 use super::read::Reading;
-use crate::bind::Purpose;
 use crate::catalog::derived::index::Index;
 use crate::catalog::derived::materialized::Materialized;
 use crate::catalog::settings::{BOUNDED, FRESH};
@@ -33,11 +32,9 @@ impl Run {
     }
 
     /// Whether a query can leave the choice to its read, unless it depends on the time.
-    pub(super) fn may_defer_time(&self, purpose: Purpose<'_>) -> bool {
-        let Reading { fast_path: Some(path), settings, .. } = &*self.reading else { return false };
-        let is_needed =
-            settings.is_repeatable() || path.reports_timestamp && matches!(purpose, Purpose::Returning);
-        self.reading.at() == Hlc::MIN && !is_needed
+    pub(super) fn may_defer_time(&self) -> bool {
+        let reading = &self.reading;
+        reading.fast_path.is_some() && reading.at() == Hlc::MIN && !reading.settings.is_repeatable()
     }
 
     fn offer_snapshot(&self, ts: Hlc) {

@@ -2,6 +2,7 @@
 
 use super::Session;
 use super::prepared::Prepared;
+use crate::bind::write::Target;
 use crate::error::{Cause, Failure, Result, changed};
 use crate::expr::parameters::Parameters;
 use crate::parse::copy::{CopyOptions, scan};
@@ -11,8 +12,8 @@ use crate::run::answer::Answer;
 use crate::run::transaction::changes::Changes;
 use crate::run::transaction::locks::Locker;
 use crate::run::{Relation, Run};
-use crate::write::copy::CopyInput;
-use crate::write::{Write, definitions, truncate};
+use crate::write::copy::{CopyFrom, CopyInput};
+use crate::write::{definitions, truncate};
 use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast;
 use ebla_client::{Error, Reason};
@@ -30,8 +31,8 @@ impl Session {
         };
         let mut run = self.begin();
         run.check_writable()?;
-        let write = Write::of_copy(&mut run, table, columns).boxed();
-        Ok(self.terms(true).wait_for(write).await?.inserted().to_vec())
+        let write = copy_target(&mut run, table, columns).boxed();
+        Ok(self.terms(true).wait_for(write).await?.columns)
     }
 
     /// Prepares the query of a `COPY TO`. That of a whole table leaves out its generated columns.
@@ -74,17 +75,17 @@ impl Session {
         locker: &Locker,
     ) -> Result<Answer> {
         let mut run = self.begin_with(locker);
-        let write = Write::of_copy(&mut run, table, columns).await?;
-        self.copy_rows(run, &write, locker).await.map_err(|failure| write.table().naming_key(failure))
+        let write = copy_target(&mut run, table, columns).await?;
+        self.copy_rows(run, &write, locker).await.map_err(|failure| write.target.0.naming_key(failure))
     }
 
     /// Its data arrives only once, so it keeps the rows for the next attempt. Those of a draft are lost with it.
-    async fn copy_rows(&mut self, mut run: Run, write: &Write, locker: &Locker) -> Result<Answer> {
+    async fn copy_rows(&mut self, mut run: Run, write: &CopyFrom, locker: &Locker) -> Result<Answer> {
         let (current, table) =
-            (&mut self.current, (write.table().record().id, write.table().schema_version()));
+            (&mut self.current, (write.target.0.record().id, write.target.0.schema_version()));
         let rows = match (current.input.take(), current.copied.take()) {
-            (Some(input), _) if input.columns == write.inserted() => {
-                if self.state.transaction.is_none() && write.is_partial(&run) {
+            (Some(input), _) if input.columns == write.columns => {
+                if self.state.transaction.is_none() && write.target.is_partial(&run) {
                     return write.copy_in_parts(&mut run, input, &mut current.progress).await;
                 }
                 write.read_all(&mut run, input).await?
@@ -92,7 +93,7 @@ impl Session {
             (_, Some((rows, encoded_for))) if encoded_for == table => rows,
             _ => return Err(changed()),
         };
-        current.attempt.locks |= run.drafts || write.needs_locks();
+        current.attempt.locks |= run.drafts || write.target.insert_needs_locks();
         let written = write.copy(&mut run, &rows, current.attempt.locks).await;
         current.copied = (!run.drafts).then_some((rows, table));
         self.keep(run, written?, locker).await
@@ -129,4 +130,8 @@ impl Session {
             _ => failure,
         })
     }
+}
+
+async fn copy_target(run: &mut Run, table: &ast::ObjectName, columns: &[String]) -> Result<CopyFrom> {
+    CopyFrom::new(Target::of(run.relation(&table_name(table)?).await?, table)?, columns)
 }

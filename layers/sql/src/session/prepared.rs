@@ -11,7 +11,6 @@ use crate::run::Run;
 use crate::run::answer::Answer;
 use crate::run::fast_path::candidates;
 use crate::run::fast_path::lookup::Lookup;
-use crate::write::{Parts, Write};
 use ebla_client::Error;
 use ebla_pgtypes::Style;
 use ebla_pgtypes::types::{array_of, base};
@@ -105,8 +104,10 @@ impl Prepared {
             Command::Define(it) if let Ddl::CreateAs(table) = &it.ddl => {
                 run.describe(&table.query, Purpose::Result).await?.columns
             }
-            Command::Write(write) => Write::new(&mut run, write).await?.describe(&mut run).await?,
-            Command::Compound(compound) => Box::pin(Parts::of(compound)?.describe(&mut run)).await?,
+            Command::Write(write) => run.bind_write(write, false).await?.columns.to_vec(),
+            Command::Compound(compound) => {
+                run.bind_parts(compound).await?.pop().map(|main| main.columns().to_vec()).unwrap_or_default()
+            }
             Command::Explain { query, .. } => {
                 run.describe(query, Purpose::Result).await.map(|_| vec![plan_column()])?
             }

@@ -3,6 +3,7 @@
 use super::Session;
 use super::prepared::Prepared;
 use super::transaction::Block;
+use crate::bind::write::Write;
 use crate::error::{Cause, Result, retry};
 use crate::limits::SCHEMA_RECHECK_AFTER;
 use crate::parse::writes::{self, Compound};
@@ -11,7 +12,7 @@ use crate::run::answer::Answer;
 use crate::run::transaction::changes::Changes;
 use crate::run::transaction::locks::Locker;
 use crate::write::commit::{Commit, Scope};
-use crate::write::{Parts, Write};
+use crate::write::with::run_parts;
 use futures::FutureExt as _;
 use std::sync::Arc;
 use std::time::Instant;
@@ -25,9 +26,9 @@ impl Session {
     ) -> Result<Answer> {
         let mut run = self.begin_with(locker);
         run.check_writable()?;
-        let write = Write::new(&mut run, parsed).await?;
+        let write = run.bind_write(parsed, self.current.attempt.locks).await?;
         let answer = self.write_rows(prepared, (run, &write), locker).await;
-        answer.map_err(|failure| write.table().naming_key(failure))
+        answer.map_err(|failure| write.target.0.naming_key(failure))
     }
 
     pub(super) async fn write_parts(
@@ -37,7 +38,9 @@ impl Session {
         locker: &Locker,
     ) -> Result<Answer> {
         let mut run = self.begin_with(locker);
-        let (changes, answer) = Parts::of(compound)?.run(&mut run).await?;
+        run.check_writable()?;
+        let parts = run.bind_parts(compound).await?;
+        let (changes, answer) = run_parts(&mut run, &parts).await?;
         let answer = prepared.check_columns(answer, self)?.with_context(run.context());
         self.keep(run, (changes, answer), locker).await
     }
@@ -48,10 +51,10 @@ impl Session {
         (mut run, write): (Run, &Write),
         locker: &Locker,
     ) -> Result<Answer> {
-        if self.state.transaction.is_none() && write.is_partial(&run) {
+        if self.state.transaction.is_none() && write.target.is_partial(&run) {
             return write.in_parts(&mut run, &mut self.current.progress).await;
         }
-        let (began, locks) = (Instant::now(), self.current.attempt.locks || write.needs_locks());
+        let (began, locks) = (Instant::now(), self.current.attempt.locks || write.needs_locks);
         self.current.attempt.locks = locks;
         let written = write.at_once(&mut run, locks, Changes::default()).await;
         let cause = written.as_ref().err().map(|failure| failure.cause);

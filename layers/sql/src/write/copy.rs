@@ -3,13 +3,14 @@
 use super::definitions::build;
 use super::draft::loader::Loader;
 use super::locking::is_denied;
-use super::path::write_rows;
-use super::statement::{Kind, Write};
-use super::target::Edit;
+use super::path::{build_rows, write_rows};
+use super::target::{Edit, NewRow};
+use crate::bind::write::Target;
+use crate::bind::write::defaults::{Assigned, Needed};
 use crate::catalog::system;
 use crate::catalog::table::Table;
-use crate::error::{Failure, Result, failed};
-use crate::expr::arrays::{Row, data_type};
+use crate::error::{Result, bad_query, failed};
+use crate::expr::arrays::data_type;
 use crate::expr::builder::array;
 use crate::governor::{checkpoint, scratch};
 use crate::limits::{COPY_BATCHES_AT_ONCE, COPY_BUFFERED_BYTES, ENTRY_BYTES};
@@ -44,6 +45,18 @@ pub struct CopyLine {
     pub values: Result<Vec<Option<String>>, Error>,
 }
 
+/// The table of a `COPY FROM`, and the columns that its data fills.
+pub(crate) struct CopyFrom {
+    pub(crate) target: Target,
+    pub(crate) columns: Vec<Column>,
+}
+
+/// What turns its lines into rows.
+struct Conversion {
+    context: Arc<Context>,
+    assigned: Assigned,
+}
+
 /// The rows that it has read.
 pub(crate) struct Copied {
     edits: Vec<Edit>,
@@ -61,22 +74,27 @@ impl CopyInput {
     }
 }
 
-impl Write {
-    /// The columns of an `INSERT`.
-    pub(crate) fn inserted(&self) -> &[Column] {
-        if let Kind::Insert(insert) = &self.kind { &insert.columns } else { &[] }
+impl CopyFrom {
+    /// Unlike an `INSERT`, it may give values to identity columns.
+    pub(crate) fn new(target: Target, names: &[String]) -> Result<Self> {
+        let mut columns = target.inserted(names)?;
+        columns.retain(|column| !target.0.rules.is_generated(&column.name));
+        if columns.len() < names.len() {
+            return Err(bad_query("42P10", "COPY names a generated column: remove it"));
+        }
+        Ok(Self { target, columns })
     }
 
     /// Reads all rows. If they are many, they go straight into a private table that replaces an empty one.
     pub(crate) async fn read_all(&self, run: &mut Run, mut input: CopyInput) -> Result<Copied> {
-        let (context, rules, mut all, mut bytes) =
-            (self.context(run).await?, &self.target.0.rules, Vec::new(), 0);
+        let (conversion, rules, mut all, mut bytes) =
+            (self.conversion(run).await?, &self.target.0.rules, Vec::new(), 0);
         let entries = rules.constraints.iter().filter(|it| it.has_entries()).count();
         let mut may_load = true;
         while let lines = input.next(run).await?
             && !lines.is_empty()
         {
-            let edits = self.edits_of(run, lines, &context).await?;
+            let edits = self.edits_of(run, lines, &conversion).await?;
             bytes += edits.iter().map(|edit| edit.change.bytes()).sum::<usize>();
             all.extend(edits);
             let (earlier, rows) = (Arc::clone(&run.reading.uncommitted), all.len() * (1 + entries));
@@ -86,7 +104,7 @@ impl Write {
             let is_faster = all.len() > BATCH_OPS_MAX && earlier.draft.is_private(self.target.0.title());
             if (is_faster || !may_fit) && std::mem::take(&mut may_load) {
                 match build::replace_empty(run, &self.target.0).await {
-                    Ok(Some(table)) => return self.load(run, &table, all, (input, &context)).await,
+                    Ok(Some(table)) => return self.load(run, &table, all, (input, &conversion)).await,
                     Err(failure) if !is_denied(&failure) => return Err(failure),
                     Ok(None) | Err(_) => {}
                 }
@@ -102,7 +120,7 @@ impl Write {
         run: &mut Run,
         table: &Arc<Table>,
         mut edits: Vec<Edit>,
-        (mut input, context): (CopyInput, &Context),
+        (mut input, conversion): (CopyInput, &Conversion),
     ) -> Result<Copied> {
         let mut loader = Loader::of_rows(run, table, |_| true)?;
         while !edits.is_empty() {
@@ -111,7 +129,7 @@ impl Write {
                 loader.push(rows.by_ref().take(BATCH_OPS_MAX / 2).collect()).await?;
             }
             let lines = input.next(run).await?;
-            edits = self.edits_of(run, lines, context).await?;
+            edits = self.edits_of(run, lines, conversion).await?;
         }
         loader.finish(run).await?;
         build::validate(run, table.rules.links()).await?;
@@ -136,11 +154,11 @@ impl Write {
         mut input: CopyInput,
         progress: &mut Progress,
     ) -> Result<Answer> {
-        let (context, reading) = (self.context(run).await?, &Arc::clone(&run.reading));
+        let (conversion, reading) = (self.conversion(run).await?, &Arc::clone(&run.reading));
         let (mut sending, mut end) = (FuturesUnordered::new(), None);
         let send = |changes: Vec<_>| async move {
             let (rows, mut own) = (changes.len(), Progress::default());
-            (self.send(reading, changes, &mut own).await, rows, own)
+            (self.target.send(reading, changes, &mut own).await, rows, own)
         };
         loop {
             tokio::select! {
@@ -153,7 +171,7 @@ impl Write {
                     }
                 }
                 lines = input.next(run), if end.is_none() && sending.len() < COPY_BATCHES_AT_ONCE => {
-                    let edits = async { self.edits_of(run, lines?, &context).await }.await;
+                    let edits = async { self.edits_of(run, lines?, &conversion).await }.await;
                     match edits.map(|edits| edits.into_iter().map(|edit| edit.change).collect::<Vec<_>>()) {
                         Ok(changes) if !changes.is_empty() => {
                             progress.unknown += changes.len();
@@ -168,37 +186,29 @@ impl Write {
     }
 
     /// A value may be `now`, or the name of a relation.
-    async fn context(&self, run: &Run) -> Result<Arc<Context>> {
+    async fn conversion(&self, run: &mut Run) -> Result<Conversion> {
         run.choose_time().await?;
         let mut context = run.context();
-        if self.inserted().iter().any(|column| system::load::names_relations(&column.kind)) {
+        if self.columns.iter().any(|column| system::load::names_relations(&column.kind)) {
             let tables = run.reading.client.admin().list_tables().await?;
             Arc::make_mut(&mut context).catalog = system::load::catalog(Some(&tables));
         }
-        Ok(context)
+        let table = &self.target.0;
+        let mut needed: Vec<_> = table.columns.iter().filter_map(|it| Needed::of(table, it)).collect();
+        needed.retain(|it| !self.columns.contains(it.column));
+        Ok(Conversion { context, assigned: run.bind_defaults(&self.columns, &needed).await? })
     }
 
-    fn placed(&self, failure: Failure, number: u64, column: Option<&Column>) -> Failure {
-        let column = column.map(|column| format!(", column {}", column.name)).unwrap_or_default();
-        failure.context(format!("COPY {}, line {number}{column}", self.target.0.title()))
+    async fn edits_of(&self, run: &Run, lines: Vec<CopyLine>, conversion: &Conversion) -> Result<Vec<Edit>> {
+        let rows: Result<_> = lines.into_iter().map(|line| self.row_of(line, &conversion.context)).collect();
+        build_rows(run, &self.target, &conversion.assigned, rows?).await
     }
 
-    async fn edits_of(&self, run: &mut Run, lines: Vec<CopyLine>, context: &Context) -> Result<Vec<Edit>> {
-        let numbers: Vec<_> = lines.iter().map(|line| line.number).collect();
-        let mut rows =
-            lines.into_iter().map(|line| self.row_of(line, context)).collect::<Result<Vec<_>>>()?;
-        let columns = self.with_defaults(run, self.inserted(), &mut rows).await?;
-        let edit = |(row, number)| {
-            self.target.inserted(&columns, row).map_err(|failure| self.placed(failure, number, None))
-        };
-        rows.into_iter().zip(numbers).map(edit).collect()
-    }
-
-    fn row_of(&self, CopyLine { number, values }: CopyLine, context: &Context) -> Result<Row> {
+    fn row_of(&self, CopyLine { number, values }: CopyLine, context: &Context) -> Result<NewRow> {
         checkpoint()?;
-        let placed = |failure, column| self.placed(failure, number, column);
+        let placed = |failure, column| self.target.placed(failure, number, column);
         let mut values = values.map_err(|error| placed(error.into(), None))?.into_iter();
-        let row = self.inserted().iter().map(|column| {
+        let row = self.columns.iter().map(|column| {
             let value = match values.next() {
                 Some(Some(text)) => value_of(text, column, context),
                 Some(None) => Ok(Datum::Null),
@@ -208,7 +218,8 @@ impl Write {
             };
             value.map_err(|failure| placed(failure, Some(column)))
         });
-        scratch::scope(|| row.collect())
+        let values = scratch::scope(|| row.collect::<Result<_>>())?;
+        Ok(NewRow { values, line: Some(number), ..NewRow::default() })
     }
 }
 

@@ -123,7 +123,7 @@ impl LoadTarget {
     /// Those of their expressions.
     pub fn generate(&self, key: &Bytes, value: &Bytes) -> Result<Vec<(usize, Value)>, Error> {
         let row = v1::Row { key: key.clone(), value: value.clone(), ..v1::Row::default() };
-        Ok(self.table.enforcer()?.generate(&row)?)
+        Ok(self.table.enforcer()?.generate(&[&row])?.concat())
     }
 
     /// Whether servers may refuse a row that fits the schema.

@@ -1,17 +1,13 @@
-//! Statements that write. Each runs queries for its rows, and turns those into conditional changes.
+//! Executes statements that write. A bound write runs its plans, and turns their rows into conditional changes.
 //!
 //! `UPDATE` and `DELETE` change a row only if it still has the version that they read, so they lose no concurrent write.
 //! Row locks only keep that condition from failing.
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `statement.rs` | `INSERT`, `UPDATE` and `DELETE` as queries |
-//! | `target.rs` | the rows of those queries as keys and values |
-//! | `path.rs` | the path of every changed row: lock, snapshot check, constraints, actions |
-//! | `insert.rs`, `arbiters.rs`, `upsert.rs` | `VALUES`; the target of `ON CONFLICT`; its action |
-//! | `with.rs` | writes within `WITH` |
-//! | `defaults.rs` | the values of defaults |
-//! | `interleaving.rs` | the order of the calls on sequences |
+//! | `path.rs` | the path of every changed row: defaults, generated columns, lock, snapshot check, constraints, actions |
+//! | `defaults.rs`, `target.rs` | the values of defaults; rows as keys and values |
+//! | `upsert.rs`, `with.rs` | `ON CONFLICT`; writes within `WITH` |
 //! | `references.rs` | the parents and children of foreign keys |
 //! | `copy.rs`, `truncate.rs` | `COPY FROM`; `TRUNCATE` |
 //! | `loading.rs` | the rows of `COPY`, for a client that writes them itself |
@@ -21,7 +17,6 @@
 //! | `definitions/`, `draft/` | `CREATE`, `ALTER` and `DROP`; changes and commits the draft of a transaction |
 //! | `sinks.rs`, `migration/` | opens the sinks of feeds; fills a new table with converted rows |
 
-mod arbiters;
 pub(crate) mod commit;
 mod commit_draft;
 pub(crate) mod copy;
@@ -29,24 +24,22 @@ mod defaults;
 pub(crate) mod definitions;
 pub(crate) mod draft;
 pub(crate) mod enforcer;
-mod insert;
-mod interleaving;
 pub(crate) mod loading;
 mod locking;
 pub mod migration;
 mod path;
 mod references;
 pub(crate) mod sinks;
-mod statement;
 mod target;
 pub(crate) mod truncate;
 mod upsert;
-mod with;
+pub(crate) mod with;
 
-pub(crate) use statement::Write;
-pub(crate) use with::Parts;
-
-use crate::bind::{Planned, Purpose};
+use crate::bind::Planned;
+use crate::bind::source::Slot;
+use crate::bind::write::{Kind, Target, Write};
+use crate::catalog::settings::PARTIAL;
+use crate::catalog::table::Content;
 use crate::error::{Cause, Result, refuse_if, retry};
 use crate::expr::arrays::{Row, rows};
 use crate::governor::sizes;
@@ -59,22 +52,17 @@ use crate::run::transaction::changes::{
 };
 use bytes::Bytes;
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::sql::sqlparser::ast::Query;
 use ebla_client::v1::{self, LockMode};
 use ebla_client::{Outcome, WriteOptions};
 use ebla_kernel::key::successor;
 use ebla_kernel::limits::BATCH_BYTES_MAX;
-use ebla_schema::Column;
 use futures::future::{BoxFuture, ready};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
-use insert::{Insert, OnConflict};
 use locking::View;
-use statement::Kind;
-use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use target::Edit;
+use target::{Edit, NewRow};
 use upsert::Written;
 
 /// The rows of a plan, batch by batch.
@@ -90,14 +78,8 @@ async fn batches(run: &Run, plan: LogicalPlan) -> Result<BoxStream<'static, Resu
         .boxed())
 }
 
-/// The rows of a query, which has new values for the columns `into`.
-async fn assigned(
-    run: &mut Run,
-    query: Box<Query>,
-    into: &[Column],
-) -> Result<BoxStream<'static, Result<Vec<Row>>>> {
-    let plan = run.plan(&query, Purpose::Change(into)).await?.plan;
-    batches(run, plan).await
+fn flatten(batches: BoxStream<'static, Result<Vec<Row>>>) -> BoxStream<'static, Result<Row>> {
+    batches.map_ok(|rows| stream::iter(rows).map(Ok)).try_flatten().boxed()
 }
 
 fn size(edits: &[Edit]) -> usize {
@@ -114,78 +96,50 @@ fn reserve(run: &Run, rows: usize, bytes: usize) -> Result<()> {
     run.locker.as_ref().map_or(Ok(()), |locker| locker.memory.reserve(memory))
 }
 
-/// The edits of a statement, chunk by chunk.
-struct Edits<'a> {
-    write: &'a Write,
-    /// Those for which its rows have values.
-    columns: &'a [Column],
-    chunks: BoxStream<'static, Result<Vec<Row>>>,
-    /// The query of an `UPDATE` or `DELETE`.
-    matching: Option<Planned>,
-}
-
-impl Edits<'_> {
-    async fn next(&mut self, run: &mut Run) -> Result<Option<Vec<Edit>>> {
-        let Some(mut rows) = self.chunks.try_next().await? else { return Ok(None) };
-        let columns = self.write.with_defaults(run, self.columns, &mut rows).await?;
-        rows.into_iter().map(|row| self.write.edit(&columns, row)).collect::<Result<_>>().map(Some)
-    }
-}
-
 impl Write {
-    /// Adds the defaults to the rows of an `INSERT`. Gives the columns that they have then.
-    async fn with_defaults<'a>(
-        &self,
-        run: &mut Run,
-        given: &'a [Column],
-        rows: &mut [Row],
-    ) -> Result<Cow<'a, [Column]>> {
-        let Kind::Insert(insert) = &self.kind else { return Ok(given.into()) };
-        insert.add_defaults(run, &self.target.0, given, rows).await
-    }
-
-    /// The edits that the statement proposes, or those of some `keys`.
-    async fn edits(&self, run: &mut Run, keys: Option<&[Bytes]>) -> Result<Edits<'_>> {
-        let (rows, columns, matching) = match &self.kind {
-            Kind::Insert(insert) => {
-                // The fast path has one row, and binds the action once it knows whether that row exists.
-                if run.reading.fast_path.is_none() {
-                    self.check_conflict_action(run).await?;
-                }
-                let (rows, columns) = insert.rows(run).await?;
-                let mut given = columns
-                    .iter()
-                    .filter(|column| !insert.defaulted.contains(&column.name))
-                    .filter(|column| !insert.overrides || self.table().rules.is_generated(&column.name));
-                given.try_for_each(|column| self.check_not_generated(&column.name))?;
-                (rows, columns, None)
-            }
-            Kind::Update(_) | Kind::Delete => {
-                let planned = run.plan(&self.matching(keys), Purpose::Change(self.assigned())).await?;
-                (batches(run, planned.plan.clone()).await?, self.assigned(), Some(planned))
-            }
+    fn answer(&self, rows: Vec<Row>, changed: usize) -> Answer {
+        let command = match self.kind {
+            Kind::Insert(_) => "INSERT",
+            Kind::Update { .. } => "UPDATE",
+            Kind::Delete { .. } => "DELETE",
         };
-        let rows = rows.map_ok(|rows| stream::iter(rows).map(Ok)).try_flatten();
-        let length = if self.is_interleaved { 1 } else { BATCH_ROWS };
-        Ok(Edits {
-            write: self,
-            columns,
-            chunks: rows.try_ready_chunks(length).map_err(|error| error.1).fuse().boxed(),
-            matching,
-        })
+        let mut answer = Answer::of(command, Arc::clone(&self.columns), rows);
+        answer.changed = Some(changed as u64);
+        answer
     }
 
-    /// The edit for a row of its query, which has new values for `columns`.
-    fn edit(&self, columns: &[Column], row: Row) -> Result<Edit> {
-        match &self.kind {
-            Kind::Insert(_) => self.target.inserted(columns, row),
-            Kind::Update(_) => self.target.updated(columns, row),
-            Kind::Delete => Ok(target::deleted(row)),
-        }
+    /// The rows of its source, chunk by chunk. Constants need no timestamp and no operators.
+    async fn chunks(&self, run: &mut Run) -> Result<BoxStream<'static, Result<Vec<Row>>>> {
+        let rows = if let Some(rows) = self.source.folded_rows() {
+            stream::iter([Ok(rows)]).boxed()
+        } else {
+            let plan = run.ready(&self.source).await?;
+            batches(run, plan).await?
+        };
+        let length = if self.is_interleaved { 1 } else { BATCH_ROWS };
+        Ok(flatten(rows).try_ready_chunks(length).map_err(|error| error.1).fuse().boxed())
+    }
+
+    /// The edits that it proposes for rows of its source.
+    async fn edits(&self, run: &Run, rows: Vec<Row>) -> Result<Vec<Edit>> {
+        let rows = match self.kind {
+            Kind::Insert(_) => NewRow::inserted(rows),
+            Kind::Update { .. } => NewRow::updated(rows, &self.assigned.columns),
+            Kind::Delete { .. } => return Ok(rows.into_iter().map(target::deleted).collect()),
+        };
+        path::build_rows(run, &self.target, &self.assigned, rows).await
+    }
+
+    /// The edits of an `UPDATE` or `DELETE` for the newest versions of some rows.
+    async fn reevaluate(&self, run: &mut Run, keys: &BTreeSet<Bytes>) -> Result<Vec<Edit>> {
+        let (Kind::Update { scan, .. } | Kind::Delete { scan }) = &self.kind else { return Ok(Vec::new()) };
+        let plan = run.ready(&self.source).await?;
+        let plan = run.with_newest(plan, (&self.target.0.name, scan), keys).await?;
+        self.edits(run, run.collect(plan).await?).await
     }
 
     fn has_on_conflict(&self) -> bool {
-        matches!(&self.kind, Kind::Insert(insert) if !matches!(insert.on_conflict, OnConflict::Fail))
+        matches!(self.kind, Kind::Insert(Some(_)))
     }
 
     /// Applies `ON CONFLICT`, or drops the rows that a join repeats.
@@ -197,11 +151,13 @@ impl Write {
         locks: bool,
     ) -> Result<Vec<Edit>> {
         match &self.kind {
-            Kind::Insert(Insert { on_conflict: OnConflict::Fail, .. }) => {}
-            Kind::Insert(Insert { arbiters, .. }) => {
-                edits = Box::pin(self.upsert(run, (arbiters, edits), written, locks)).await?
+            Kind::Insert(None) => {}
+            Kind::Insert(Some(clause)) => {
+                edits = Box::pin(clause.upsert(run, (&self.target, edits), written, locks)).await?
             }
-            Kind::Update(_) | Kind::Delete => edits.retain(|edit| written.rows.insert(edit.key().clone())),
+            Kind::Update { .. } | Kind::Delete { .. } => {
+                edits.retain(|edit| written.rows.insert(edit.key().clone()))
+            }
         }
         Ok(edits)
     }
@@ -209,15 +165,18 @@ impl Write {
     /// The edits that remain after [`Self::resolve`] and [`Self::lock_rows`], if they fit one commit.
     async fn resolved_edits(&self, run: &mut Run, locks: bool) -> Result<Vec<Edit>> {
         let (mut all, mut written, mut bytes) = (Vec::new(), Written::default(), 0);
-        let mut chunks = self.edits(run, None).await?;
-        while let Some(mut proposed) = chunks.next(run).await? {
+        let (mut chunks, rechecks) =
+            (self.chunks(run).await?, locks && !matches!(self.kind, Kind::Insert(_)));
+        while let Some(rows) = chunks.try_next().await? {
+            let mut proposed = self.edits(run, rows).await?;
             // Chunks arrive in any order. One call for all keys locks in key order, which avoids deadlocks.
             let mut proposed_bytes = size(&proposed);
             while locks
                 && !self.is_interleaved
                 && reserve(run, all.len() + proposed.len(), bytes + proposed_bytes).is_ok()
-                && let Some(more) = chunks.next(run).await?
+                && let Some(rows) = chunks.try_next().await?
             {
+                let more = self.edits(run, rows).await?;
                 proposed_bytes += size(&more);
                 proposed.extend(more);
             }
@@ -227,13 +186,13 @@ impl Write {
                 return Err(retry(Cause::NeedsLocks));
             }
             let mut edits = edits?;
-            if self.is_interleaved {
-                if let (true, Some(matching)) = (locks, &chunks.matching) {
-                    edits = Box::pin(self.lock_rows(run, matching, edits)).await?;
+            if let (true, Some(returning)) = (self.is_interleaved, &self.returning) {
+                if rechecks {
+                    edits = Box::pin(self.lock_rows(run, edits)).await?;
                 }
                 for edit in &mut edits {
-                    let answer = Box::pin(self.answer(run, vec![edit.change.row.clone()])).await?;
-                    edit.returned = answer.into_rows().concat();
+                    edit.returned =
+                        Box::pin(returned(run, returning, vec![edit.change.row.clone()])).await?.concat();
                 }
             }
             bytes += size(&edits);
@@ -241,26 +200,19 @@ impl Write {
             reserve(run, all.len(), bytes)?;
         }
         // Frees the memory of the operators before the wait for locks.
-        drop(chunks.chunks);
-        match chunks.matching.filter(|_| locks) {
-            Some(matching) => self.lock_rows(run, &matching, all).await,
-            None => Ok(all),
-        }
+        drop(chunks);
+        if rechecks { self.lock_rows(run, all).await } else { Ok(all) }
     }
 
     /// Locks the rows of an `UPDATE` or `DELETE`. Those that have changed since the snapshot are evaluated again.
-    async fn lock_rows(&self, run: &Run, planned: &Planned, mut edits: Vec<Edit>) -> Result<Vec<Edit>> {
-        let table = &self.target.0.name;
-        let outdated = path::lock_rows(View::of(run), table, &mut edits).await?;
+    async fn lock_rows(&self, run: &mut Run, mut edits: Vec<Edit>) -> Result<Vec<Edit>> {
+        let outdated = path::lock_rows(View::of(run), &self.target.0.name, &mut edits).await?;
         if outdated.is_empty() {
             return Ok(edits);
         }
-        let scan = planned.target.as_ref().expect("the target of a write has rows");
         let mut newer = HashMap::new();
-        for row in run.collect(run.with_newest(planned.plan.clone(), (table, scan), &outdated).await?).await?
-        {
-            let edit = self.edit(self.assigned(), row)?.holding(LockMode::NoKeyUpdate);
-            newer.entry(edit.key().clone()).or_insert(edit);
+        for edit in Box::pin(self.reevaluate(run, &outdated)).await? {
+            newer.entry(edit.key().clone()).or_insert(edit.holding(LockMode::NoKeyUpdate));
         }
         let current =
             |edit: Edit| if outdated.contains(edit.key()) { newer.remove(edit.key()) } else { Some(edit) };
@@ -285,7 +237,6 @@ impl Write {
         earlier: Changes,
     ) -> BoxFuture<'a, Result<(Changes, Answer)>> {
         Box::pin(async move {
-            run.rechecks = locks && !matches!(self.kind, Kind::Insert(_));
             let mut all = self.resolved_edits(run, locks).await?;
             let is_written = |key: &Bytes| earlier.get(&self.target.0.name, key).is_some();
             let interferes =
@@ -300,28 +251,16 @@ impl Write {
                 }
             }
             let (changes, count) = (changes?, all.len());
-            let mut computed = self.joined_columns.clone();
-            if self.is_interleaved
-                && let Some(query) = self.returning(run, Vec::new())
-            {
-                computed = Some(run.describe(&query, Purpose::Returning).await?.columns);
-            }
-            let mut answer = match computed {
-                Some(columns) => {
-                    Answer::of(self.command(), columns, all.into_iter().map(|edit| edit.returned).collect())
+            let rows = match &self.returning {
+                Some(returning) if !self.is_interleaved => {
+                    let written = all.into_iter().map(|edit| edit.change.row).collect();
+                    Box::pin(returned(run, returning, written)).await?
                 }
-                None => self.answer(run, all.into_iter().map(|edit| edit.change.row).collect()).await?,
+                None if self.columns.is_empty() => Vec::new(),
+                Some(_) | None => all.into_iter().map(|edit| edit.returned).collect(),
             };
-            answer.changed = Some(count as u64);
-            Ok((changes, answer))
+            Ok((changes, self.answer(rows, count)))
         })
-    }
-
-    /// Evaluates `RETURNING` for written rows.
-    async fn answer(&self, run: &mut Run, rows: Vec<v1::Row>) -> Result<Answer> {
-        let Some(query) = self.returning(run, rows) else { return Ok(Answer::done(self.command())) };
-        let planned = run.plan(&query, Purpose::Returning).await?;
-        Ok(Answer::of(self.command(), planned.columns, run.collect(planned.plan).await?))
     }
 
     /// Writes batch after batch. The rows of a batch that has met another write are read and judged again.
@@ -331,27 +270,27 @@ impl Write {
         progress: &'a mut Progress,
     ) -> BoxFuture<'a, Result<Answer>> {
         Box::pin(async move {
-            refuse_if(self.items.is_some(), "RETURNING in a partial write")?;
+            refuse_if(!self.columns.is_empty(), "RETURNING in a partial write")?;
             refuse_if(
-                self.needs_locks() && self.inserted().is_empty(),
+                self.needs_locks && !matches!(self.kind, Kind::Insert(_)),
                 "a partial write that changes references",
             )?;
             // A row that joins twice would be changed twice.
             refuse_if(
-                matches!(self.kind, Kind::Update(_)) && self.from.len() > 1,
+                matches!(self.kind, Kind::Update { joins: true, .. }),
                 "UPDATE with FROM as a partial write",
             )?;
-            let (first, mut chunks) = (Arc::clone(&run.reading), self.edits(run, None).await?);
-            while let Some(mut proposed) = chunks.next(run).await? {
+            let (first, mut chunks) = (Arc::clone(&run.reading), self.chunks(run).await?);
+            while let Some(rows) = chunks.try_next().await? {
+                let mut proposed = self.edits(run, rows).await?;
                 loop {
                     let edits = self.resolve(run, proposed.clone(), &mut Written::default(), false).await?;
                     refuse_if(
                         edits.iter().any(|edit| edit.leaves.is_some()),
                         "a change of the key in a partial write",
                     )?;
-                    let again = self
-                        .send(&first, edits.into_iter().map(|edit| edit.change).collect(), progress)
-                        .await?;
+                    let changes = edits.into_iter().map(|edit| edit.change).collect();
+                    let again = self.target.send(&first, changes, progress).await?;
                     if again.is_empty() {
                         break;
                     }
@@ -359,20 +298,31 @@ impl Write {
                         Arc::new(Reading::new(first.client.clone(), &first.feeds, first.settings.clone()));
                     match self.kind {
                         Kind::Insert(_) => proposed.retain(|edit| again.contains(&edit.change.row.key)),
-                        Kind::Update(_) | Kind::Delete => {
-                            let mut newer = self.edits(run, Some(&again)).await?;
-                            proposed.clear();
-                            while let Some(edits) = newer.next(run).await? {
-                                proposed.extend(edits);
-                            }
+                        Kind::Update { .. } | Kind::Delete { .. } => {
+                            proposed = self.reevaluate(run, &again).await?
                         }
                     }
                 }
             }
-            let mut answer = Answer::done(self.command()).with_statistics(&first);
-            answer.changed = Some(progress.changed as u64);
-            Ok(answer)
+            Ok(self.answer(Vec::new(), progress.changed).with_statistics(&first))
         })
+    }
+}
+
+/// Evaluates `RETURNING` for written rows.
+async fn returned(run: &mut Run, returning: &Planned, rows: Vec<v1::Row>) -> Result<Vec<Row>> {
+    if run.reading.fast_path.as_ref().is_some_and(|path| path.reports_timestamp) {
+        Box::pin(run.choose_time()).await?;
+    }
+    run.slots.insert(Slot::Written, Content::Given(rows.into()));
+    let plan = run.ready(returning).await?;
+    run.collect(plan).await
+}
+
+impl Target {
+    /// Whether a statement outside of `BEGIN` writes several batches. No server knows the constraints of a temporary table.
+    pub(crate) fn is_partial(&self, run: &Run) -> bool {
+        run.reading.settings.is_on(PARTIAL) && !self.0.is_temporary()
     }
 
     /// Writes a batch for each tablet. Gives the keys of rows that have changed since they were read.
@@ -381,8 +331,8 @@ impl Write {
         reading: &Reading,
         mut changes: Vec<Change>,
         progress: &mut Progress,
-    ) -> Result<Vec<Bytes>> {
-        let mut again = Vec::new();
+    ) -> Result<BTreeSet<Bytes>> {
+        let mut again = BTreeSet::new();
         while !changes.is_empty() {
             let mut bytes = 0;
             let fits = |change: &&Change| {
@@ -390,9 +340,9 @@ impl Write {
                 bytes <= BATCH_BYTES_MAX
             };
             let sent: Vec<_> = changes.drain(..changes.iter().take_while(fits).count().max(1)).collect();
-            let batch = batch(operations(&reading.client, &self.target.0.name, sent.iter().collect()).await?);
+            let batch = batch(operations(&reading.client, &self.0.name, sent.iter().collect()).await?);
             progress.unknown += sent.len();
-            let parts = reading.client.write_split(&self.target.0.name, batch, WriteOptions::default()).await;
+            let parts = reading.client.write_split(&self.0.name, batch, WriteOptions::default()).await;
             let mut failure = None;
             for mut part in parts.inspect_err(|error| progress.settle(sent.len(), Some(error)))? {
                 let error = part.result.and_then(Outcome::committed).err();
@@ -404,7 +354,7 @@ impl Write {
                 {
                     Some(change) if change.expected == Expected::Unique => failure = Some(change.conflict()),
                     Some(change) => {
-                        again.push(change.row.key.clone());
+                        again.insert(change.row.key.clone());
                         changes.extend(part.ops.iter().map(|place| sent[*place].clone()));
                     }
                     None => failure = Some(error.into()),

@@ -1,13 +1,16 @@
 //! The path of every changed row, whether a statement, an upsert, `COPY` or the action of a foreign key changes it.
 //!
-//! A row arrives as an [`Edit`], which has its defaults and generated columns. [`RowWriter::write`] has the steps.
+//! 1. [`build_rows`] gives it its defaults, encodes it, and computes its generated columns. That decides its keys and its lock.
+//! 2. [`write_rows`] locks it, checks the snapshot and the constraints, and runs the actions of foreign keys.
 //!
 //! Tablet servers enforce constraints at the commit. This path makes a violation fail its own statement, and takes the
 //! locks that keep the commit from failing. It locks rows before entries, so the writers of one row cannot deadlock.
 
 use super::defaults;
 use super::locking::{View, concealed, forbidden, is_denied};
-use super::target::{Edit, Target};
+use super::target::{Edit, Encoded, NewRow};
+use crate::bind::write::Target;
+use crate::bind::write::defaults::{Assigned, Needed};
 use crate::catalog::rules::Action;
 use crate::catalog::table::Table;
 use crate::error::{Cause, Result, changed, refuse_if, retry};
@@ -34,6 +37,37 @@ struct RowWriter<'a> {
     of_children: Vec<Reference>,
     /// Those that actions have reached.
     tables: HashMap<String, Arc<Table>>,
+}
+
+/// Turns a batch of new values into edits. It fails with the error of the first row that has one.
+pub(super) async fn build_rows(
+    run: &Run,
+    target: &Target,
+    assigned: &Assigned,
+    mut rows: Vec<NewRow>,
+) -> Result<Vec<Edit>> {
+    if !assigned.defaults.is_empty() {
+        Box::pin(defaults::fill(run, &target.0, assigned, &mut rows)).await?;
+    }
+    let encoded: Vec<_> = rows.iter_mut().map(|row| target.encode(&assigned.columns, row)).collect();
+    let batch: Vec<_> = encoded.iter().flatten().map(|it| &it.row).collect();
+    let (mut generated, mut edits) = (target.generate(&batch).map(Vec::into_iter), Vec::new());
+    for (row, encoded) in rows.into_iter().zip(encoded) {
+        let line = row.line;
+        let edit = encoded.and_then(|encoded: Encoded| {
+            let fields = match &mut generated {
+                Ok(all) => all.next(),
+                // The failure of a batch does not tell its row.
+                Err(_) => target.generate(&[&encoded.row])?.pop(),
+            };
+            target.edit(&assigned.columns, (row, encoded), &fields.unwrap_or_default())
+        });
+        match (edit, line) {
+            (Err(failure), Some(line)) => return Err(target.placed(failure, line, None)),
+            (edit, _) => edits.push(edit?),
+        }
+    }
+    Ok(edits)
 }
 
 /// Adds edits to the `changes` of a statement, with their entries, their actions and their deferred checks.
@@ -205,7 +239,7 @@ impl RowWriter<'_> {
         }
         let child = self.child(&first.child).await?;
         let key = child.0.rules.constraint(first.claim.id()).ok_or_else(changed)?;
-        let (name, columns) = (&child.0.name, child.columns(key.columns.clone())?);
+        let (name, columns) = (&child.0.name, child.columns(&key.columns)?);
         let deletes = first.action == Action::Cascade && first.new.is_none();
         let mode = if deletes { LockMode::Update } else { child.lock_mode(&columns) };
         let mut locked = self.view().lock_children(&mut families, mode).await?;
@@ -218,17 +252,19 @@ impl RowWriter<'_> {
             values.resize(rows.len(), new.unwrap_or_else(|| vec![Datum::Null; columns.len()]));
         }
         rows.iter().try_for_each(|row| self.view().check_snapshot(name, row))?;
-        if first.action == Action::SetDefault {
-            let missing: Vec<_> = (columns.iter().enumerate())
-                .filter_map(|(place, it)| Some((place, it, child.0.rules.default_of(&it.name)?)))
-                .collect();
-            defaults::fill(self.run, &child.0, &missing, &mut values).await?;
-        }
-        let mut edits = Vec::new();
-        for (row, values) in rows.into_iter().zip(values) {
-            let edit = if deletes { Edit::deleting(row) } else { child.changing(row, &columns, values)? };
-            edits.push(edit.holding(mode));
-        }
+        let edits: Vec<_> = if deletes {
+            rows.into_iter().map(Edit::deleting).collect()
+        } else {
+            let mut assigned = Assigned::of(columns.clone());
+            if first.action == Action::SetDefault {
+                let needed: Vec<_> = columns.iter().filter_map(|it| Needed::of(&child.0, it)).collect();
+                assigned = self.run.bind_defaults(&columns, &needed).await?;
+            }
+            let mut new = NewRow::inserted(values);
+            new.iter_mut().zip(rows).for_each(|(row, old)| row.old = Some(old));
+            build_rows(self.run, &child, &assigned, new).await?
+        };
+        let mut edits: Vec<_> = edits.into_iter().map(|edit| edit.holding(mode)).collect();
         self.write(&child, &mut edits).await
     }
 

@@ -1,15 +1,14 @@
-//! The table that a statement writes: the rows of its queries as keys and values.
+//! The rows of a write as keys and values.
 
+use crate::bind::write::Target;
 use crate::catalog::layout::STORED;
-use crate::catalog::table::Table;
-use crate::error::{Result, SQLSTATE, bad_query, failed, failure, refuse_if, unsupported};
+use crate::error::{Failure, Result, SQLSTATE, failed, failure, refuse_if, unsupported};
 use crate::expr::arrays::{Row, bytes};
 use crate::run::transaction::changes::{Change, Changes, Expected};
 use bytes::Bytes;
 use ebla_client::v1::{self, LockMode};
 use ebla_client::{Hlc, Reason};
 use ebla_schema::{Column, Datum, Misfit, Schema, Type};
-use std::sync::Arc;
 
 /// What a statement does to one row.
 #[derive(Clone)]
@@ -52,7 +51,41 @@ impl Edit {
     }
 }
 
-pub(super) struct Target(pub(crate) Arc<Table>);
+/// The values that a row is to get.
+#[derive(Default)]
+pub(super) struct NewRow {
+    /// None for an insert.
+    pub(super) old: Option<v1::Row>,
+    pub(super) values: Row,
+    pub(super) returned: Row,
+    /// Its line in the data of `COPY`.
+    pub(super) line: Option<u64>,
+}
+
+impl NewRow {
+    pub(super) fn inserted(rows: Vec<Row>) -> Vec<Self> {
+        rows.into_iter().map(|values| Self { values, ..Self::default() }).collect()
+    }
+
+    /// Each row has the [`STORED`] columns, the values for `columns`, and the returned ones.
+    pub(super) fn updated(rows: Vec<Row>, columns: &[Column]) -> Vec<Self> {
+        let split = |mut values: Row| {
+            let (old, returned) = (Some(take_stored(&mut values)), values.split_off(columns.len()));
+            Self { old, values, returned, line: None }
+        };
+        rows.into_iter().map(split).collect()
+    }
+}
+
+/// Values by their places in a schema.
+pub(super) type Fields = Vec<(usize, Datum<'static>)>;
+
+/// A row that lacks its generated columns.
+pub(super) struct Encoded {
+    pub(super) row: v1::Row,
+    /// Those that it must read back. None if it needs no further check.
+    given: Option<Fields>,
+}
 
 /// Takes the [`STORED`] columns from the start of `row`.
 fn take_stored(row: &mut Row) -> v1::Row {
@@ -86,48 +119,6 @@ pub(super) fn deleted(mut row: Row) -> Edit {
 }
 
 impl Target {
-    fn is_writable(&self, name: &str) -> bool {
-        match &self.0.schema {
-            Some(schema) => {
-                schema.fields().place(name).is_some()
-                    || name == "_expires"
-                    || (name == "_key" && schema.key().is_none())
-            }
-            None => ["key", "value", "_expires"].contains(&name),
-        }
-    }
-
-    /// The columns of an `INSERT` that names none.
-    pub(super) fn all_columns(&self) -> Vec<Column> {
-        self.0.visible().filter(|column| self.is_writable(&column.name)).cloned().collect()
-    }
-
-    pub(super) fn columns(&self, names: impl IntoIterator<Item = String>) -> Result<Vec<Column>> {
-        let mut columns = Vec::new();
-        for name in names {
-            let column = self.0.columns.iter().find(|column| column.name == name && self.is_writable(&name));
-            let column = column.ok_or_else(|| {
-                bad_query(
-                    "42703",
-                    format!(
-                        "table {:?} has no writable column {name:?}: see `ebla schema show`",
-                        self.0.title()
-                    ),
-                )
-            })?;
-            if columns.contains(column) {
-                return Err(bad_query("42701", format!("column {name:?} is named twice: remove one")));
-            }
-            columns.push(column.clone());
-        }
-        Ok(columns)
-    }
-
-    pub(super) fn inserted(&self, columns: &[Column], values: Row) -> Result<Edit> {
-        let row = self.row(None, columns, values)?;
-        Ok(Edit::new(Change { expected: Expected::Unique, row, deletes: false }))
-    }
-
     /// The lock that suffices for any new values of these columns.
     pub(super) fn lock_mode(&self, columns: &[Column]) -> LockMode {
         let key = self.0.key_columns();
@@ -137,12 +128,6 @@ impl Target {
     fn may_change_unique(&self, columns: &[Column]) -> bool {
         let mut names = self.0.unique_columns();
         names.any(|name| columns.iter().any(|it| it.name == *name || self.0.rules.is_generated(name)))
-    }
-
-    /// `row` has the [`STORED`] columns, the new values, and the returned ones.
-    pub(super) fn updated(&self, columns: &[Column], mut row: Row) -> Result<Edit> {
-        let (old, returned) = (take_stored(&mut row), row.split_off(columns.len()));
-        Ok(Edit { returned, ..self.changing(old, columns, row)? })
     }
 
     pub(super) fn changes(&self, all: &[Edit]) -> Result<Changes> {
@@ -155,21 +140,28 @@ impl Target {
         Ok(changes)
     }
 
-    pub(super) fn changing(&self, stored: v1::Row, columns: &[Column], row: Row) -> Result<Edit> {
-        let old = deletion(stored.clone());
-        if old.row.counter {
-            return Err(failed(
-                "42809",
-                "UPDATE cannot change a counter: use `ebla add`, or exclude it with `counter IS NULL`",
-            ));
+    /// Adds the generated columns to a row, and checks that it fits its table.
+    pub(super) fn edit(
+        &self,
+        columns: &[Column],
+        (new, Encoded { mut row, given }): (NewRow, Encoded),
+        generated: &Fields,
+    ) -> Result<Edit> {
+        if let (Some(schema), false) = (&self.0.schema, generated.is_empty()) {
+            let value = schema.encode(Some(&row.value[..]), generated);
+            row.value = value.map_err(|misfit| self.refusal(&new, &misfit, "23514"))?.into();
         }
-        let row = self.row(Some(&old.row), columns, row)?;
+        given.iter().try_for_each(|given| self.check_fit(&new, &row, given))?;
+        let Some(stored) = new.old else {
+            return Ok(Edit::new(Change { expected: Expected::Unique, row, deletes: false }));
+        };
+        let old = deletion(stored.clone());
         let (expected, leaves) =
             if row.key == old.row.key { (old.expected, None) } else { (Expected::Unique, Some(old)) };
         let changes_key =
             leaves.is_some() || self.may_change_unique(columns) && self.0.changes_unique(&stored, &row);
         let (lock, change) = (Some(update_mode(changes_key)), Change { expected, row, deletes: false });
-        Ok(Edit { old: Some(stored), leaves, lock, ..Edit::new(change) })
+        Ok(Edit { old: Some(stored), leaves, lock, returned: new.returned, ..Edit::new(change) })
     }
 
     /// A new row with all columns in order. None leaves it, and any error, to the general encoder.
@@ -186,11 +178,17 @@ impl Target {
         ebla_kernel::op::check_key(&key).is_ok().then(|| v1::Row { key, value, ..v1::Row::default() })
     }
 
-    fn row(&self, old: Option<&v1::Row>, columns: &[Column], values: Row) -> Result<v1::Row> {
+    /// Takes the values out of a row.
+    pub(super) fn encode(&self, columns: &[Column], row: &mut NewRow) -> Result<Encoded> {
+        let (values, old) = (std::mem::take(&mut row.values), row.old.as_ref());
         if old.is_none()
             && let Some(row) = self.plain_row(columns, &values)
         {
-            return Ok(row);
+            return Ok(Encoded { row, given: None });
+        }
+        if old.is_some_and(|old| old.counter) {
+            let hint = "UPDATE cannot change a counter: use `ebla add`, or exclude it with `counter IS NULL`";
+            return Err(failed("42809", hint));
         }
         let (mut key, mut value) = old.map(|old| (old.key.clone(), old.value.clone())).unzip();
         let (mut expires_ms, mut fields) = (old.map_or(0, |old| old.expires_ms), Vec::new());
@@ -206,72 +204,77 @@ impl Target {
             }
         }
         let (key, value) = match &self.0.schema {
-            Some(schema) => typed((&self.0, schema), key, old, &fields)?,
+            Some(schema) => self.typed(schema, key, row, &fields)?,
             None => {
                 let missing = |column| self.0.naming_null(failed("23502", "give both key and value"), column);
                 (key.ok_or_else(|| missing("key"))?, value.ok_or_else(|| missing("value"))?)
             }
         };
-        refuse_if(
-            expires_ms > 0 && self.0.rules.are_enforced(),
-            "a time to live in a table with constraints",
-        )?;
-        refuse_if(ebla_kernel::key::is_entry(&key), "a key that is reserved for constraints")?;
-        ebla_kernel::op::check_key(&key).map_err(|bad| failure(Reason::BadRequest, "54000", bad))?;
-        Ok(v1::Row { key, value, expires_ms, ..v1::Row::default() })
+        Ok(Encoded { row: v1::Row { key, value, expires_ms, ..v1::Row::default() }, given: Some(fields) })
+    }
+
+    /// The key and the value of a typed row after some fields have changed.
+    fn typed(
+        &self,
+        schema: &Schema,
+        key: Option<Bytes>,
+        new: &NewRow,
+        fields: &Fields,
+    ) -> Result<(Bytes, Bytes)> {
+        let value = schema.encode(new.old.as_ref().map(|old| &old.value[..]), fields);
+        let value = Bytes::from(value.map_err(|misfit| self.refusal(new, &misfit, "23514"))?);
+        let Some(pattern) = schema.key() else { return Ok((key.unwrap_or_else(generated_key), value)) };
+        let mut row = schema.row(key.as_deref(), &[]).0;
+        fields.iter().for_each(|(place, value)| row[*place] = value.clone());
+        Ok((pattern.format(&row).map_err(|misfit| self.refusal(new, &misfit, "0A000"))?.into(), value))
+    }
+
+    /// The generated columns of each row. Empty if the table has none.
+    pub(super) fn generate(&self, rows: &[&v1::Row]) -> Result<Vec<Fields>> {
+        self.0.rules.generations().next().map_or(Ok(Vec::new()), |_| self.0.enforcer()?.generate(rows))
+    }
+
+    fn check_fit(&self, new: &NewRow, row: &v1::Row, given: &Fields) -> Result<()> {
+        if let Some(schema) = &self.0.schema {
+            let (read, misfit) = schema.row(Some(&row.key), &row.value);
+            if let Some(misfit) = misfit {
+                let is_given = schema.message().is_none()
+                    && given.iter().any(|(place, _)| schema.fields()[*place].name == misfit.field);
+                // A value of the column's type can only be beyond a limit.
+                return Err(self.refusal(new, &misfit, if is_given { "54000" } else { "23514" }));
+            }
+            for (place, value) in given {
+                let column = &schema.fields()[*place];
+                if is_altered(column, value, &read[*place]) {
+                    let refused = "JSON's null or surrounding white space in an element of an array";
+                    return Err(unsupported(refused).in_column(&column.name));
+                }
+            }
+        }
+        let expires = row.expires_ms > 0;
+        refuse_if(expires && self.0.rules.are_enforced(), "a time to live in a table with constraints")?;
+        refuse_if(ebla_kernel::key::is_entry(&row.key), "a key that is reserved for constraints")?;
+        ebla_kernel::op::check_key(&row.key).map_err(|bad| failure(Reason::BadRequest, "54000", bad))
+    }
+
+    fn refusal(&self, new: &NewRow, misfit: &Misfit, state: &str) -> Failure {
+        let error = misfit.refusal(new.old.as_ref().map(|old| &old.key[..]));
+        if misfit.is_missing() {
+            self.0.naming_null(error.with_fact(SQLSTATE, "23502").into(), &misfit.field)
+        } else {
+            error.with_fact(SQLSTATE, state).into()
+        }
+    }
+
+    /// Names the place of an error in the data of `COPY`.
+    pub(super) fn placed(&self, failure: Failure, line: u64, column: Option<&Column>) -> Failure {
+        let column = column.map(|column| format!(", column {}", column.name)).unwrap_or_default();
+        failure.context(format!("COPY {}, line {line}{column}", self.0.title()))
     }
 }
 
 pub(super) fn generated_key() -> Bytes {
     uuid::Uuid::now_v7().to_string().into()
-}
-
-/// The key and the value of a typed row after some fields have changed.
-fn typed(
-    (table, schema): (&Table, &Schema),
-    key: Option<Bytes>,
-    old: Option<&v1::Row>,
-    fields: &[(usize, Datum<'static>)],
-) -> Result<(Bytes, Bytes)> {
-    let refusal = |misfit: Misfit, state| {
-        let error = misfit.refusal(old.map(|old| &old.key[..]));
-        if misfit.is_missing() {
-            table.naming_null(error.with_fact(SQLSTATE, "23502").into(), &misfit.field)
-        } else {
-            error.with_fact(SQLSTATE, state).into()
-        }
-    };
-    let encode = |base: Option<&v1::Row>, fields: &[_]| {
-        schema.encode(base.map(|row| &row.value[..]), fields).map_err(|misfit| refusal(misfit, "23514"))
-    };
-    let mut value = encode(old, fields)?;
-    let key: Bytes = match schema.key() {
-        Some(pattern) => {
-            let mut row = schema.row(key.as_deref(), &[]).0;
-            fields.iter().for_each(|(place, value)| row[*place] = value.clone());
-            pattern.format(&row).map_err(|misfit| refusal(misfit, "0A000"))?.into()
-        }
-        None => key.unwrap_or_else(generated_key),
-    };
-    if table.rules.generations().next().is_some() {
-        let row = v1::Row { key: key.clone(), value: value.into(), ..v1::Row::default() };
-        value = encode(Some(&row), &table.enforcer()?.generate(&row)?)?;
-    }
-    let (read, misfit) = schema.row(Some(&key), &value);
-    if let Some(misfit) = misfit {
-        let is_given = schema.message().is_none()
-            && fields.iter().any(|(place, _)| schema.fields()[*place].name == misfit.field);
-        // A value of the column's type can only be beyond a limit.
-        return Err(refusal(misfit, if is_given { "54000" } else { "23514" }));
-    }
-    for (place, given) in fields {
-        let column = &schema.fields()[*place];
-        if is_altered(column, given, &read[*place]) {
-            return Err(unsupported("JSON's null or surrounding white space in an element of an array")
-                .in_column(&column.name));
-        }
-    }
-    Ok((key, value.into()))
 }
 
 /// Whether JSON does not read back as it was given.

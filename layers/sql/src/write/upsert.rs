@@ -2,17 +2,20 @@
 //!
 //! The primary key names a conflicting row itself, and a unique constraint by its entry.
 
-use super::arbiters::Arbiters;
-use super::assigned;
+use super::batches;
 use super::locking::{Locked, Rows, View, by_key, concealed, is_denied};
-use super::path::check_no_exchange;
-use super::statement::Write;
-use super::target::Edit;
+use super::path::{build_rows, check_no_exchange};
+use super::target::{Edit, NewRow};
+use crate::bind::source::Slot;
+use crate::bind::write::{Arbiters, OnConflict, Target};
+use crate::catalog::rules::Rule;
+use crate::catalog::table::{Content, Table};
 use crate::error::{Result, failed, refuse_if};
 use crate::run::Run;
 use crate::run::transaction::changes::Expected;
 use bytes::Bytes;
 use ebla_client::v1::{self, LockMode};
+use ebla_kernel::constraint::Claim;
 use ebla_kernel::key::is_entry;
 use futures::TryStreamExt as _;
 use std::collections::{HashMap, HashSet};
@@ -44,15 +47,16 @@ struct Arbitration<'a> {
     updates: bool,
 }
 
-impl Write {
+impl OnConflict {
     /// The edits keep their order: applications match the rows of `RETURNING` with those of `VALUES` by position.
     pub(super) async fn upsert(
         &self,
         run: &mut Run,
-        (arbiters, edits): (&Arbiters, Vec<Edit>),
+        (target, edits): (&Target, Vec<Edit>),
         written: &mut Written,
         locks: bool,
     ) -> Result<Vec<Edit>> {
+        let arbiters = &self.arbiters;
         refuse_if(
             !locks && !arbiters.uniques.is_empty(),
             "ON CONFLICT with a unique constraint in a partial write",
@@ -61,7 +65,7 @@ impl Write {
             run.take_snapshot().await?;
         }
         let (table, mode, updates) =
-            (self.table(), self.target.lock_mode(self.assigned()), !self.assigned().is_empty());
+            (&target.0, target.lock_mode(&self.assigned.columns), self.update.is_some());
         let keys = arbiters.keys(table, &edits)?;
         let mut proposals: Vec<_> =
             edits.into_iter().zip(keys).map(|(edit, keys)| Proposal { edit, keys, conflict: None }).collect();
@@ -87,7 +91,7 @@ impl Write {
                 |it: &Proposal| it.conflict.as_ref().is_none_or(|row| rows.insert(row.key.clone()));
             let mut batch: Vec<_> = std::iter::from_fn(|| proposals.next_if(&mut is_first)).collect();
             batch.iter_mut().for_each(|it| drop(it.conflict.take_if(|row| written.rows.contains(&row.key))));
-            let edits = self.updates(run, &batch).await?;
+            let edits = self.updates(run, target, &batch).await?;
             let keys = arbiters.keys(table, &edits)?;
             let mut updated: HashMap<_, _> =
                 edits.into_iter().zip(keys).map(|it| (it.0.key().clone(), it)).collect();
@@ -118,21 +122,37 @@ impl Write {
     }
 
     /// What `DO UPDATE` makes of the conflicting rows that meet its condition.
-    async fn updates(&self, run: &mut Run, batch: &[Proposal]) -> Result<Vec<Edit>> {
+    async fn updates(&self, run: &mut Run, target: &Target, batch: &[Proposal]) -> Result<Vec<Edit>> {
         let pair = |Proposal { edit, conflict, .. }: &Proposal| {
-            let row = conflict.as_ref().filter(|_| !self.assigned().is_empty())?;
+            let row = conflict.as_ref()?;
             Some((row.clone(), v1::Row { key: row.key.clone(), ..edit.change.row.clone() }))
         };
         let (existing, excluded): (Vec<_>, Vec<_>) = batch.iter().filter_map(pair).unzip();
-        if existing.is_empty() {
-            if run.reading.fast_path.is_some() {
-                self.check_conflict_action(run).await?;
+        let (Some(update), false) = (&self.update, existing.is_empty()) else { return Ok(Vec::new()) };
+        run.slots.insert(Slot::Existing, Content::Given(existing.into()));
+        run.slots.insert(Slot::Excluded, Content::Given(excluded.into()));
+        let plan = run.ready(update).await?;
+        let rows = batches(run, plan).await?.try_concat().await?;
+        build_rows(run, target, &self.assigned, NewRow::updated(rows, &self.assigned.columns)).await
+    }
+}
+
+impl Arbiters {
+    /// The key and the entries of each new row, as far as they are arbiters. As in PostgreSQL, it must pass `CHECK`
+    /// even if it conflicts.
+    fn keys(&self, table: &Table, edits: &[Edit]) -> Result<Vec<Vec<Bytes>>> {
+        let rows: Vec<_> = edits.iter().map(|edit| &edit.change.row).collect();
+        let mut all: Vec<_> =
+            rows.iter().map(|row| Vec::from_iter(self.has_primary_key.then(|| row.key.clone()))).collect();
+        if !self.uniques.is_empty()
+            || table.rules.constraints.iter().any(|it| matches!(it.rule, Rule::Check(_)))
+        {
+            for (keys, claims) in all.iter_mut().zip(table.enforcer()?.claims_of(&rows, true)?) {
+                let arbiters = claims.iter().filter(|claim| self.uniques.contains(&claim.id()));
+                keys.extend(arbiters.filter_map(Claim::entry).cloned());
             }
-            return Ok(Vec::new());
         }
-        let query = self.conflicting(run, existing, excluded);
-        let rows = assigned(run, query, self.assigned()).await?.try_concat().await?;
-        rows.into_iter().map(|row| self.target.updated(self.assigned(), row)).collect()
+        Ok(all)
     }
 }
 

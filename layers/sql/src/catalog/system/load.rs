@@ -12,7 +12,7 @@ use crate::catalog::view::{Inputs, View};
 use crate::governor::interrupt;
 use crate::parse::walk::has_expression;
 use crate::parse::{cast_type, type_of, unqualified};
-use datafusion::sql::sqlparser::ast::{Expr, Query};
+use datafusion::sql::sqlparser::ast::{Expr, Visit};
 use ebla_client::v1;
 use ebla_pgtypes::Context;
 use ebla_pgtypes::objects::names::Namespace;
@@ -34,7 +34,7 @@ pub(crate) fn names_relations(kind: &Type) -> bool {
 }
 
 /// Whether a function or a cast of the query needs the relations.
-pub(crate) fn is_implied(query: &Query) -> bool {
+pub(crate) fn is_implied(query: &impl Visit) -> bool {
     has_expression(query, |expr| match expr {
         Expr::Function(function) => are_read_by(&unqualified(&function.name)),
         _ => cast_type(expr).is_some_and(|name| type_of(name).is_ok_and(|(kind, _)| names_relations(&kind))),

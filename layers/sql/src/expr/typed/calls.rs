@@ -80,7 +80,7 @@ impl Typer {
                 return Ok(vectorized.number_if(call.gives_numbers));
             }
         }
-        let may_change = self.settings.changes.get() && call.function.settings == Some(SettingUse::Reads);
+        let may_change = self.settings.has_changed.get() && call.function.settings == Some(SettingUse::Reads);
         let function = if may_change { &CHANGING_SETTING } else { call.function };
         Ok(self.apply(Action::Call(function), call.arguments, call.result)?.number_if(call.gives_numbers))
     }

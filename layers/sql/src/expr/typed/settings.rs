@@ -12,12 +12,14 @@ use std::cell::Cell;
 const FIXED: [&str; 6] =
     ["timezone", "datestyle", "intervalstyle", "extra_float_digits", "bytea_output", "search_path"];
 
-/// What the calls and casts of a statement do with settings.
+/// What the calls and casts of a plan do with settings.
 #[derive(Default)]
 pub(crate) struct SettingUses {
     /// Whether it calls `current_setting`, and `set_config`.
     reads: Cell<bool>,
-    pub(super) changes: Cell<bool>,
+    changes: Cell<bool>,
+    /// Whether this plan or an earlier one of its statement calls `set_config`.
+    pub(super) has_changed: Cell<bool>,
     /// Whether it may depend on one of [`FIXED`], and may change one.
     reads_fixed: Cell<bool>,
     changes_fixed: Cell<bool>,
@@ -33,6 +35,7 @@ impl SettingUses {
                     _ => !contains(&name.expr, |part| matches!(part, Expr::Placeholder(_))),
                 };
                 self.changes.set(true);
+                self.has_changed.set(true);
                 self.changes_fixed.update(|changes| changes || may_be_fixed);
             }
             (Some(SettingUse::Reads), _) => self.reads.set(true),
@@ -47,14 +50,16 @@ impl SettingUses {
         self.reads_fixed.update(|reads| reads || depends_on_style(types));
     }
 
-    /// A `current_setting` may run once for many rows, so a row would not see the change of the row before it.
+    /// Ends a plan. A `current_setting` may run once for many rows, so a row would not see the change of the row before it.
     pub(crate) fn check(&self, columns: &[Column], is_one_row: bool) -> Result<()> {
-        if !is_one_row && self.changes.get() {
-            refuse_if(self.reads.get(), "set_config together with current_setting in a query with FROM")?;
+        let (reads, changes, changes_fixed) =
+            (self.reads.take(), self.changes.take(), self.changes_fixed.take());
+        if !is_one_row && changes {
+            refuse_if(reads, "set_config together with current_setting in a query with FROM")?;
             self.note_types(columns.iter().map(|column| &column.kind).chain([&Type::Text]));
         }
         refuse_if(
-            self.reads_fixed.get() && self.changes_fixed.get(),
+            self.reads_fixed.take() && changes_fixed,
             "set_config of the time zone, a style or the search path in a statement that depends on one",
         )
     }

@@ -163,7 +163,7 @@ impl<'a> Chain<'a> {
                 let (schema, decoder) = self.decoder(node, table)?;
                 Ok((schema, decode(&decoder, rows, counts)?))
             }
-            // The result of a locking query.
+            // The result of a locking query, or the rows of a default.
             Content::Listed(rows) if table.columns.len() == node.projected_schema.fields().len() => {
                 let schema = DFSchema::clone(&node.projected_schema);
                 let columns = schema.fields().iter().enumerate().map(|(place, field)| {

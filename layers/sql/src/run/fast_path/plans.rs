@@ -1,30 +1,31 @@
-//! The generic plans of a worker. They save binding a query again for other values of its parameters.
+//! The generic plans of a worker. They save binding a query or a write again for other values of its parameters.
 //!
 //! The binder treats a parameter without a value like any expression that is not constant. So that plan is valid for
 //! all values. It is kept if its first instance equals the custom plan, because a value can permit a better one.
 
 use super::{FastPath, gives_up, require};
-use crate::bind::source::Source;
-use crate::bind::{self, Environment, Planned, Purpose};
+use crate::bind::write::defaults::ColumnDefault;
+use crate::bind::write::{Kind, Write};
+use crate::bind::{Analysis, Environment, Planned};
 use crate::catalog::settings::LENIENT;
-use crate::catalog::table::{Content, Table};
+use crate::catalog::table::Table;
 use crate::error::Result;
 use crate::expr::parameters::{Parameters, index_of};
 use crate::expr::typed::routine::Routine;
 use crate::expr::typed::{Typed, Typer};
 use crate::governor::sizes;
 use crate::limits::{PLAN_CACHE_BYTES, PLAN_NODE_BYTES};
-use crate::parse::walk::visit_expressions;
-use crate::run::{Relation, Run};
+use crate::parse::walk::{has_expression, visit_expressions};
+use crate::run::Run;
 use crate::traversal::{Tree as _, map_expressions};
-use datafusion::common::TableReference;
 use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use datafusion::sql::sqlparser::ast::{self, Query, Value};
+use datafusion::sql::sqlparser::ast::{self, Value, Visit};
 use ebla_pgtypes::{Style, Volatility};
-use ebla_schema::{Column, Type};
+use ebla_schema::Type;
+use std::any::Any;
 use std::collections::HashMap;
-use std::hash::BuildHasher as _;
+use std::hash::{BuildHasher as _, Hash};
 use std::mem::discriminant;
 use std::ops::ControlFlow;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -34,111 +35,115 @@ pub(crate) struct Plans(RwLock<Entries>);
 
 #[derive(Debug, Default)]
 struct Entries {
-    by_hash: HashMap<u64, Arc<Entry>>,
+    /// Each is an [`Entry`].
+    by_hash: HashMap<u64, Arc<dyn Any + Send + Sync>>,
     bytes: usize,
 }
 
 /// All that binding depends on, and its result.
-#[derive(Debug)]
-struct Entry {
-    query: Query,
+struct Entry<T, B> {
+    tree: T,
     table: Arc<Table>,
-    assigned: Vec<Column>,
     types: Vec<Type>,
     hints: Vec<Type>,
     style: Style,
-    /// None if the query needs a custom plan.
-    generic: Option<Generic>,
+    /// It holds no rows, no client and no value of a parameter. None if the statement needs a custom plan.
+    generic: Option<Analysis<B>>,
 }
 
-/// It holds no rows, no client and no value of a parameter.
-#[derive(Debug)]
-struct Generic {
-    plan: LogicalPlan,
-    columns: Vec<Column>,
-    parameters: Vec<Type>,
-    target: Option<TableReference>,
+/// A bound query or write.
+pub(crate) trait Steps: Clone + Send + Sync + 'static {
+    fn steps(&mut self) -> Vec<&mut Planned>;
 }
 
-/// As [`crate::bind::bind`]. On the fast path, it uses a generic plan if there is one.
-pub(crate) fn bind(run: &Run, query: &Query, purpose: Purpose<'_>) -> Result<Planned> {
+impl Steps for Planned {
+    fn steps(&mut self) -> Vec<&mut Planned> {
+        vec![self]
+    }
+}
+
+impl Steps for Write {
+    fn steps(&mut self) -> Vec<&mut Planned> {
+        let defaults = self.assigned.defaults.iter_mut().filter_map(|(_, default)| match default {
+            ColumnDefault::Computed(planned) => Some(&mut **planned),
+            ColumnDefault::Constant(_) | ColumnDefault::Drawn(_) => None,
+        });
+        let update = if let Kind::Insert(Some(it)) = &mut self.kind { it.update.as_mut() } else { None };
+        defaults.chain([&mut self.source]).chain(update).chain(&mut self.returning).collect()
+    }
+}
+
+/// Binds a tree. On the fast path, it uses a generic plan if there is one.
+pub(crate) fn bind<T: Visit + Hash + PartialEq + Clone + Send + Sync + 'static, B: Steps>(
+    run: &Run,
+    tree: &T,
+    bind: impl Fn(&Environment<'_>) -> Result<Analysis<B>>,
+) -> Result<Analysis<B>> {
     let Run { engine, reading, .. } = run;
-    let Some(FastPath { table, .. }) = reading.fast_path.as_deref().filter(|_| is_reusable(run, query))
-    else {
-        return bind::bind(&run.environment(), query, purpose);
+    let Some(FastPath { table, .. }) = reading.fast_path.as_deref().filter(|_| is_reusable(run, tree)) else {
+        return bind(&run.environment());
     };
-    let assigned =
-        if let Purpose::Insert(columns) | Purpose::Change(columns) = purpose { columns } else { &[] };
     let (types, hints, style) = (&run.parameters.types, &run.parameters.hints, reading.settings.style());
     let (hash, known) = {
         let all = &engine.plans.0.read().unwrap_or_else(PoisonError::into_inner).by_hash;
-        let names: Vec<_> = assigned.iter().map(|column| &column.name).collect();
         let kinds: Vec<_> = types.iter().chain(hints).map(discriminant).collect();
-        let usage = (discriminant(&purpose), run.parameters.values.is_empty());
-        let hash = all.hasher().hash_one((query, &table.name, names, kinds, usage));
+        // A statement that is only described has no values, and takes no locks.
+        let hash = all.hasher().hash_one((tree, kinds, run.locker.is_some()));
         (hash, all.get(&hash).cloned())
     };
-    if let Some(entry) = known
+    if let Some(entry) = known.and_then(|it| it.downcast::<Entry<T, B>>().ok())
         && Arc::ptr_eq(&entry.table, table)
-        && (&entry.query, &*entry.assigned, &entry.types, &entry.hints) == (query, assigned, types, hints)
+        && (&entry.tree, &entry.types, &entry.hints) == (tree, types, hints)
     {
         let generic = entry.generic.as_ref().filter(|_| entry.style == *style);
         // The binder decides what the failure of a constant means.
         let instance = generic.and_then(|generic| generic.instance(run).ok());
-        return instance.map_or_else(|| bind::bind(&run.environment(), query, purpose), Ok);
+        return instance.map_or_else(|| bind(&run.environment()), Ok);
     }
-    let custom = bind::bind(&run.environment(), query, purpose)?;
-    let entry = Entry {
-        query: query.clone(),
-        table: Arc::clone(table),
-        assigned: assigned.to_vec(),
-        types: types.clone(),
-        hints: hints.clone(),
-        style: style.clone(),
-        generic: Generic::new(run, query, purpose, &custom).ok(),
-    };
+    let mut custom = bind(&run.environment())?;
+    let parameters = &Parameters { values: Arc::default(), ..run.parameters.clone() };
+    let generic = bind(&Environment { parameters, ..run.environment() }).ok();
+    let generic = generic.filter(|it| it.compare(run, &mut custom.bound).is_ok());
     // An interrupt is no reason against a generic plan.
     crate::governor::checkpoint()?;
-    engine.plans.insert(hash, entry);
+    let (types, hints, style) = (types.clone(), hints.clone(), style.clone());
+    let mut entry = Entry { tree: tree.clone(), table: Arc::clone(table), types, hints, style, generic };
+    engine.plans.insert(hash, entry.bytes(), Arc::new(entry));
     Ok(custom)
 }
 
 /// The literals of a statement without parameters seldom repeat. The value of an array decides its dimensions.
 /// The key of an entry lacks the clauses beside the tree.
-fn is_reusable(run: &Run, query: &Query) -> bool {
+fn is_reusable(run: &Run, tree: &impl Visit) -> bool {
     let (settings, given) = (&run.reading.settings, &run.parameters);
-    let find_literal = |expr: &ast::Expr| match expr {
-        ast::Expr::Value(literal) if literal.value != Value::Null => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
-    };
-    (!given.types.is_empty() || visit_expressions(query, find_literal).is_continue())
+    let is_literal = |expr: &ast::Expr| matches!(expr, ast::Expr::Value(it) if it.value != Value::Null);
+    (!given.types.is_empty() || !has_expression(tree, is_literal))
         && !given.types.iter().any(|kind| matches!(kind, Type::Array(_)))
         && given.literal_style.as_ref().is_none_or(|style| style == settings.style())
-        && query.locks.is_empty()
         && given.clauses.is_empty()
         && run.listed.is_none()
         && !settings.is_on(LENIENT)
 }
 
 impl Plans {
-    fn insert(&self, hash: u64, entry: Entry) {
-        let bytes = entry.bytes();
+    fn insert(&self, hash: u64, bytes: usize, entry: Arc<dyn Any + Send + Sync>) {
         let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if all.bytes + bytes > PLAN_CACHE_BYTES {
             all.by_hash.clear();
             all.bytes = 0;
         }
         all.bytes += bytes;
-        all.by_hash.insert(hash, Arc::new(entry));
+        all.by_hash.insert(hash, entry);
     }
 }
 
-impl Entry {
+impl<T: Visit, B: Steps> Entry<T, B> {
     /// An estimate.
-    fn bytes(&self) -> usize {
-        let exprs: Vec<_> = self.generic.iter().flat_map(|generic| expressions(&generic.plan)).collect();
+    fn bytes(&mut self) -> usize {
+        let steps = self.generic.iter_mut().flat_map(|generic| generic.bound.steps());
+        let exprs: Vec<_> = steps.flat_map(|step| expressions(&step.plan)).collect();
         let mut nodes = self.table.columns.len() + self.types.len() + exprs.len();
-        _ = visit_expressions(&self.query, |_| {
+        _ = visit_expressions(&self.tree, |_| {
             nodes += 1;
             ControlFlow::<()>::Continue(())
         });
@@ -146,55 +151,30 @@ impl Entry {
     }
 }
 
-impl Generic {
-    /// Binds a query without the values of its parameters, and without the rows that its statement is writing.
-    fn new(run: &Run, query: &Query, purpose: Purpose<'_>, custom: &Planned) -> Result<Self> {
-        let parameters = &Parameters { values: Arc::default(), ..run.parameters.clone() };
-        let mut relations = run.relations.clone();
-        for relation in relations.values_mut() {
-            if let Ok(Relation::Table(table)) = relation
-                && !matches!(table.content, Content::Tablets)
-            {
-                Arc::make_mut(table).content = Content::Given(Arc::default());
-            }
+impl<B: Steps> Analysis<B> {
+    /// Fails unless this generic plan is valid at any time, and as good as the custom one.
+    fn compare(&self, run: &Run, custom: &mut B) -> Result<()> {
+        require(self.volatility == Volatility::Immutable)?;
+        let mut first = self.instance(run)?.bound;
+        for (own, its) in first.steps().into_iter().zip(custom.steps()) {
+            require(own.locking.is_empty() && own.columns == its.columns)?;
+            require(expressions(&own.plan) == expressions(&its.plan))?;
         }
-        let env = Environment { relations: &relations, parameters, ..run.environment() };
-        let Planned { plan, columns, volatility, parameters, locking, target } =
-            bind::bind(&env, query, purpose)?;
-        require(volatility == Volatility::Immutable && locking.is_none())?;
-        let generic = Self { plan, columns, parameters, target };
-        let first = generic.instance(run)?;
-        require(first.columns == custom.columns && expressions(&first.plan) == expressions(&custom.plan))?;
-        Ok(generic)
+        Ok(())
     }
 
-    /// The plan with the written rows, the parameters and the context of a statement.
-    fn instance(&self, run: &Run) -> Result<Planned> {
-        let typer = Typer::new(run.context(), Vec::new());
-        let plan = self.plan.clone().transform_up(|mut node| {
-            if let LogicalPlan::TableScan(scan) = &mut node
-                && let Some(source) = Source::of(scan)
-            {
-                let Some(Ok(Relation::Table(table))) = run.relations.get(&source.name) else {
-                    return Err(gives_up().into());
-                };
-                if !Arc::ptr_eq(table, &source.table) {
-                    scan.source = Arc::new(Source { table: Arc::clone(table), ..source.clone() });
-                }
-                return Ok(Transformed::yes(node));
-            }
-            map_expressions(node, |expr| {
-                expr.transform_up(|part| Ok(Transformed::yes(filled(part, run, &typer)?)))
-            })
-        });
-        Ok(Planned {
-            plan: plan?.data,
-            columns: self.columns.clone(),
-            volatility: typer.highest_volatility(),
-            parameters: self.parameters.clone(),
-            locking: None,
-            target: self.target.clone(),
-        })
+    /// This generic plan with the parameters and the context of a statement.
+    fn instance(&self, run: &Run) -> Result<Self> {
+        let (typer, mut instance) = (Typer::new(run.context(), Vec::new()), self.clone());
+        for step in instance.bound.steps() {
+            let plan = std::mem::take(&mut step.plan).transform_up(|node| {
+                map_expressions(node, |expr| {
+                    expr.transform_up(|part| Ok(Transformed::yes(filled(part, run, &typer)?)))
+                })
+            });
+            (step.plan, step.volatility) = (plan?.data, typer.highest_volatility());
+        }
+        Ok(Self { volatility: typer.highest_volatility(), ..instance })
     }
 }
 

@@ -6,6 +6,8 @@ use super::columns::reference;
 use super::constraints::link;
 use super::require_finalized;
 use crate::bind::Purpose;
+use crate::bind::write::Target;
+use crate::bind::write::defaults::Needed;
 use crate::catalog::layout::KEY_BYTES;
 use crate::catalog::record::{has_rows_on_disk, set_definition};
 use crate::catalog::rules::Constraint;
@@ -16,11 +18,12 @@ use crate::parse::definitions::OnCommit;
 use crate::parse::{select, table_factor};
 use crate::run::read::wire_row;
 use crate::run::{Relation, Run};
+use crate::write::batches;
 use crate::write::draft::loader::Loader;
 use crate::write::enforcer::{Enforcer, plan};
 use crate::write::migration::{is_source, split_keys};
-use crate::write::target::Target;
-use crate::write::{batches, defaults};
+use crate::write::path::build_rows;
+use crate::write::target::NewRow;
 use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, Value};
 use ebla_client::{Reason, Scan, ScanStream, v1};
 use ebla_feed::Feed;
@@ -242,15 +245,15 @@ impl Alteration {
         let target = Target(self.replace(run, old, schema).await?);
         let mut loader = Loader::of_rows(run, &target.0, |it| it.is_valid || it.has_entries())?;
         let mut added = Vec::new();
-        for (place, column) in columns.iter().enumerate() {
+        for column in &columns {
             if let Some(Source::Added(Some(default))) = self.sources.get(&column.name) {
-                added.push((place, column, default.as_str()));
+                added.push(Needed { column, text: default, is_inline: false });
             }
         }
-        while let Some(mut rows) = rows.try_next().await? {
-            defaults::fill(run, &target.0, &added, &mut rows).await?;
-            let rows = rows.into_iter().map(|row| Ok(target.inserted(&columns, row)?.change.row));
-            loader.push(rows.collect::<Result<_>>()?).await?;
+        let assigned = run.bind_defaults(&columns, &added).await?;
+        while let Some(rows) = rows.try_next().await? {
+            let edits = build_rows(run, &target, &assigned, NewRow::inserted(rows)).await?;
+            loader.push(edits.into_iter().map(|edit| edit.change.row).collect()).await?;
         }
         loader.finish(run).await.map(drop)
     }

@@ -13,10 +13,10 @@ use crate::catalog::table::no_column;
 use crate::catalog::view::View;
 use crate::error::{Cause, Result, bad_query, refuse_if, unsupported};
 use crate::parse::definitions::{ColumnChange, NewColumn, SequenceOption};
-use crate::parse::{bare, string_of, user_type};
+use crate::parse::{bare, own, string_of, user_type};
 use crate::run::Run;
-use crate::write::defaults;
-use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident, Value};
+use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident, SetExpr, Value};
+use datafusion::sql::sqlparser::parser::Parser;
 use ebla_feed::{Feed, Kind};
 use ebla_pgtypes::strings::quote_literal;
 use ebla_pgtypes::types::{base, sql_name};
@@ -44,12 +44,19 @@ fn rename_key<T>(map: &mut BTreeMap<String, T>, old: &str, new: &str) {
 /// The stored text of a default; none for NULL. As in PostgreSQL, a literal is read now.
 async fn default_text(run: &mut Run, expr: &Expr, column: &Column) -> Result<Option<String>> {
     let text = Printer::new("", &[]).print(expr)?;
+    let mut query = own("VALUES (1)", Parser::parse_query);
+    if let SetExpr::Values(values) = &mut *query.body {
+        values.rows[0].content[0] = expressions::parse_default(&text)?;
+    }
     if string_of(bare(expr)).is_some() {
         let kind = base(&column.kind);
-        let value = defaults::Computed::start(run, &text, &Column::new(&column.name, kind.clone()), 1)
-            .await?
-            .take()
-            .await?;
+        let into = [Column::new(&column.name, kind.clone())];
+        let mut rows = run.describe(&query, Purpose::Insert(&into)).await?.constant_rows();
+        if rows.is_none() {
+            let plan = run.plan(&query, Purpose::Insert(&into)).await?.plan;
+            rows = Some(Box::pin(run.collect(plan)).await?);
+        }
+        let value = rows.unwrap_or_default().concat().pop().unwrap_or_default();
         return Ok(Some(match (&value, &kind) {
             (Datum::Integer(0..), Type::Integer) | (Datum::Boolean(_), _) => value.text(&kind).into_owned(),
             (_, Type::Char) => format!("{text}::bpchar"),
@@ -60,7 +67,7 @@ async fn default_text(run: &mut Run, expr: &Expr, column: &Column) -> Result<Opt
             }
         }));
     }
-    match run.describe(&defaults::values(&text)?, Purpose::Insert(std::slice::from_ref(column))).await {
+    match run.describe(&query, Purpose::Insert(std::slice::from_ref(column))).await {
         Err(failure) if failure.is(Cause::UndefinedColumn) => Err(unsupported("a column in a default")),
         described => described.map(|_| (*bare(expr) != Expr::value(Value::Null)).then_some(text)),
     }

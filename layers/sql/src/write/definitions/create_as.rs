@@ -2,6 +2,8 @@
 
 use super::alter::Alteration;
 use super::tables::schema_for;
+use crate::bind::write::Target;
+use crate::bind::write::defaults::Assigned;
 use crate::bind::{Planned, Purpose};
 use crate::error::{Result, bad_query};
 use crate::parse::definitions::CreateAs;
@@ -10,7 +12,8 @@ use crate::run::Run;
 use crate::run::answer::Answer;
 use crate::write::batches;
 use crate::write::draft::loader::Loader;
-use crate::write::target::Target;
+use crate::write::path::build_rows;
+use crate::write::target::NewRow;
 use futures::TryStreamExt as _;
 
 /// The query is planned before the table exists.
@@ -30,9 +33,10 @@ pub(super) async fn create(run: &mut Run, statement: CreateAs) -> Result<Answer>
     let table = new.create(run, schema_for(columns.clone())?, None).await?;
     if with_data {
         let (mut loader, target) = (Loader::of_rows(run, &table, |_| true)?, Target(table));
+        let assigned = Assigned::of(columns);
         while let Some(rows) = rows.try_next().await? {
-            let rows = rows.into_iter().map(|row| Ok(target.inserted(&columns, row)?.change.row));
-            loader.push(rows.collect::<Result<_>>()?).await?;
+            let edits = build_rows(run, &target, &assigned, NewRow::inserted(rows)).await?;
+            loader.push(edits.into_iter().map(|edit| edit.change.row).collect()).await?;
         }
         loader.finish(run).await?;
         answer.changed = Some(loader.rows as u64);

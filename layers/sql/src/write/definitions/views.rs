@@ -105,7 +105,7 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
         return if create.if_not_exists { Ok(()) } else { Err(exists(&name)) };
     }
     let planned = run.describe(&create.query, Purpose::Result).await?;
-    refuse_if(planned.locking.is_some(), "a FOR clause in a view")?;
+    refuse_if(!planned.locking.is_empty(), "a FOR clause in a view")?;
     refuse_if(run.tables().any(|table| table.is_temporary()), "a view of a temporary table")?;
     view.columns = planned.columns;
     view.sources = view.columns.iter().map(|column| column.name.clone()).collect();

@@ -8,6 +8,7 @@ mod generated;
 mod violation;
 
 use super::definitions::invalid;
+use super::target::Fields;
 use crate::bind::{Purpose, bind_stored};
 use crate::catalog::rules::entries::{encoded, prefix, reference_entry, unique_entry};
 use crate::catalog::rules::{Constraint, Rule, Rules, Target};
@@ -131,12 +132,15 @@ impl Enforcer {
         Ok(all)
     }
 
-    /// The place and the value of each generated column of a row.
-    pub(crate) fn generate(&self, row: &v1::Row) -> Result<Vec<(usize, Datum<'static>)>> {
-        self.generators
-            .iter()
-            .map(|it| Ok((it.place, it.values(&[row])?.pop().unwrap_or_default())))
-            .collect()
+    /// The generated columns of each row.
+    pub(super) fn generate(&self, rows: &[&v1::Row]) -> Result<Vec<Fields>> {
+        let mut all = vec![Fields::new(); rows.len()];
+        for (some, fields) in rows.chunks(BATCH_ROWS).zip(all.chunks_mut(BATCH_ROWS)) {
+            for it in &self.generators {
+                fields.iter_mut().zip(it.values(some)?).for_each(|(row, value)| row.push((it.place, value)));
+            }
+        }
+        Ok(all)
     }
 
     fn references_to(&self, row: &[Datum<'_>]) -> Vec<Claim> {

@@ -1,22 +1,18 @@
 //! The keys that the target of `ON CONFLICT` names.
 
-use super::target::Edit;
-use crate::catalog::rules::Rule;
 use crate::catalog::rules::expressions::Printer;
 use crate::catalog::table::Table;
 use crate::error::{Result, bad_query, refuse_if};
 use crate::parse::folded;
 use crate::parse::writes::ConflictTarget;
-use bytes::Bytes;
-use ebla_kernel::constraint::Claim;
 use ebla_pgtypes::strings::quote_ident;
 use std::collections::BTreeSet;
 
 /// The keys whose conflicts a statement handles.
-#[derive(Default)]
-pub(super) struct Arbiters {
-    pub(super) has_primary_key: bool,
-    pub(super) uniques: Vec<u64>,
+#[derive(Clone)]
+pub(crate) struct Arbiters {
+    pub(crate) has_primary_key: bool,
+    pub(crate) uniques: Vec<u64>,
 }
 
 impl Arbiters {
@@ -85,22 +81,5 @@ impl Arbiters {
             "a target of ON CONFLICT that is worded unlike any unique index",
         )
         .map(|()| found)
-    }
-
-    /// The key and the entries of each new row, as far as they are arbiters. As in PostgreSQL, it must pass `CHECK`
-    /// even if it conflicts.
-    pub(super) fn keys(&self, table: &Table, edits: &[Edit]) -> Result<Vec<Vec<Bytes>>> {
-        let rows: Vec<_> = edits.iter().map(|edit| &edit.change.row).collect();
-        let mut all: Vec<_> =
-            rows.iter().map(|row| Vec::from_iter(self.has_primary_key.then(|| row.key.clone()))).collect();
-        if !self.uniques.is_empty()
-            || table.rules.constraints.iter().any(|it| matches!(it.rule, Rule::Check(_)))
-        {
-            for (keys, claims) in all.iter_mut().zip(table.enforcer()?.claims_of(&rows, true)?) {
-                let arbiters = claims.iter().filter(|claim| self.uniques.contains(&claim.id()));
-                keys.extend(arbiters.filter_map(Claim::entry).cloned());
-            }
-        }
-        Ok(all)
     }
 }
