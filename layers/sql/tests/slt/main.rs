@@ -28,7 +28,7 @@ macro_rules! files {
 }
 
 files! {
-    aggregates arrays catalog columns definitions effects evaluation expressions grammar json numbers optimizer patterns
+    aggregates arrays bound_writes catalog columns definitions effects evaluation expressions grammar json numbers optimizer patterns
     queries recursion released rows strings subqueries time windows writes
 }
 
