@@ -215,7 +215,10 @@ impl RowWriter<'_> {
 
     /// Each check or action sees the changes of those before it.
     async fn enforce_references(&mut self) -> Result<()> {
-        while let Some(references) = self.of_parents.pop_front() {
+        while let Some(mut references) = self.of_parents.pop_front() {
+            if self.view().is_order_unknown(&references).await? {
+                self.of_children.extend(references.extract_if(.., |it| it.action == Action::Nothing));
+            }
             for batch in self.view().batches(&references).await? {
                 checkpoint()?;
                 let first = batch[0];

@@ -92,6 +92,21 @@ impl<'a> View<'a> {
         self.reading.uncommitted.draft.stored_name(table)
     }
 
+    /// Release 0.4.0 stored the foreign keys to a parent in the order of their tables' names, and checked `NO ACTION`
+    /// last. That check must stay last if the tables were created in another order.
+    pub(super) async fn is_order_unknown(self, all: &[Reference]) -> Result<bool> {
+        let Some(action) = all.iter().find(|it| it.acts()) else { return Ok(false) };
+        let referrers = &action.source.0.rules.referrers;
+        if all.iter().all(Reference::acts) || !referrers.is_sorted_by_key(|it| &it.child) {
+            return Ok(false);
+        }
+        let (client, mut ids) = (self.client().await?, Vec::new());
+        for referrer in referrers {
+            ids.extend(client.cached_table(self.stored_name(&referrer.child)).await.map(|table| table.id));
+        }
+        Ok(!ids.is_sorted())
+    }
+
     /// Groups the references to changed parents. A batch has only checks, or the actions of one foreign key.
     ///
     /// PostgreSQL runs them row by row. That shows only where deletes reach one child with different actions, so such
