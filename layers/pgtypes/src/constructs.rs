@@ -1,7 +1,6 @@
 //! Computes the constructs that are no listed function. The caller decides their types.
 
 use crate::containers::dimension_count;
-use crate::error::Cause;
 use crate::limits::NAME_BYTES_MAX;
 use crate::types::rectangular_oid;
 use crate::{Call, Error, Function, Value, cast, compare, overloads};
@@ -184,7 +183,7 @@ fn extreme(call: &Call<'_>, wanted: Ordering) -> Computed {
 
 fn try_cast(call: &Call<'_>) -> Computed {
     match cast(&call.arguments[0], &call.types[0], call.result, call.context) {
-        Err(error) if Cause::of(error.state) == Cause::InvalidValue => Ok(Datum::Null),
+        Err(error) if error.state.starts_with("22") => Ok(Datum::Null),
         other => other,
     }
 }
