@@ -39,6 +39,8 @@ SELECT left(w, 5000000000) FROM t
 SELECT acosh(0) FROM t
 SELECT json_array_length(j) FROM t
 SELECT i FROM t WHERE i * 1000000000 > 0 AND w ~ '\pL'
+SELECT 40000::smallint, w::uuid, w LIKE 'h\' FROM t
+SELECT +d, public.upper(s), CASE WHEN i THEN s END, a ->> id, id = d, NULL + NULL FROM t ORDER BY NULL
 SELECT x * x FROM (VALUES (100000)) v (x)
 CREATE TABLE wide (id bigint PRIMARY KEY, ms bigint); SELECT x'ff'
 INSERT INTO wide VALUES (1, 86400 * 1000 * 365) RETURNING ms
@@ -50,7 +52,7 @@ SET extra_float_digits = 9; SET server_encoding = utf8; SET statement_timeout = 
 -- Since 0.4.0.
 CREATE TYPE mood AS ENUM ('sad', 'glad')
 CREATE TABLE pets (id serial PRIMARY KEY, owner int REFERENCES people ON DELETE CASCADE, mood mood DEFAULT 'glad', legs smallint CHECK (legs >= 0))
-INSERT INTO pets (owner, legs) VALUES (1, 4), (2, 2) RETURNING *
+INSERT INTO pets (owner, legs) VALUES (1, 4), (2, 2) RETURNING id, mood::text, legs
 WITH gone AS (DELETE FROM people WHERE id = 2 RETURNING name) SELECT * FROM gone
 SELECT id, mood > 'sad' FROM pets FOR UPDATE
 SELECT jsonb_set('{"a": 1}', '{b}', j::jsonb), jsonb_path_query_first('[1, 2]', '$[last]') FROM t

@@ -7,7 +7,7 @@ use crate::error::{Cause, Result, bad_query, refuse_if, unsupported};
 use crate::expr::aggregates;
 use crate::expr::typed::routine::Action;
 use crate::expr::typed::{Bound, Typed};
-use crate::parse::{VARIADIC, folded, is_lacking_type, parts};
+use crate::parse::{VARIADIC, folded, is_lacking_type, parts, unqualified};
 use datafusion::sql::sqlparser::ast::{
     self, BinaryOperator, Function, FunctionArg, FunctionArgExpr, FunctionArgOperator, FunctionArguments,
     ObjectName,
@@ -48,7 +48,8 @@ pub(super) fn has_aggregate_clauses(call: &Function) -> bool {
 impl Binder<'_> {
     pub(super) fn function(&mut self, call: &Function) -> Result<Typed> {
         refuse_if(call.uses_odbc_syntax || call.parameters != FunctionArguments::None, "this form of call")?;
-        let name = function_name(&call.name)?;
+        // Release 0.3.0 ignored the schema.
+        let name = if self.is_stored { unqualified(&call.name) } else { function_name(&call.name)? };
         let arguments = match &call.args {
             FunctionArguments::Subquery(query) if name == "array" => return self.array_subquery(query),
             FunctionArguments::Subquery(_) => {
@@ -200,6 +201,7 @@ impl Binder<'_> {
             }
             ("pg_typeof", 1) => self.construct(&constructs::TYPE_OF, values, Type::Regtype),
             ("current_date", 0) => self.current(&Type::Date, None),
+            ("now", 1) if self.is_stored => self.current(&Type::Timestamptz, None),
             ("current_timestamp", ..2) => self.current(&Type::Timestamptz, values.pop()),
             ("localtimestamp", ..2) => self.current(&Type::Timestamp, values.pop()),
             ("localtime", ..2) => self.current(&Type::Time, values.pop()),

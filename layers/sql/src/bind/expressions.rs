@@ -92,6 +92,9 @@ impl Binder<'_> {
             Syntax::UnaryOp { op: UnaryOperator::PGPostfixFactorial, .. } => {
                 Err(bad_query("42601", "there are no postfix operators: use factorial()"))
             }
+            Syntax::UnaryOp { op: UnaryOperator::Plus, expr } if self.is_stored => {
+                self.expr(expr).map(|value| self.typer.call("+", vec![value.clone()]).unwrap_or(value))
+            }
             Syntax::UnaryOp { op, expr } if *op != UnaryOperator::Not => {
                 self.typer.call(&op.to_string(), vec![self.expr(expr)?])
             }

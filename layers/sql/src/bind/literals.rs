@@ -160,7 +160,7 @@ impl Binder<'_> {
         }
         let kind = match kind {
             Type::Array(element) => with_dimensions(*element, value.dimensions_as_array()),
-            _ => kind,
+            _ => self.cast_target(kind),
         };
         let is_lookup = value.kind == Type::Unknown && kind == Type::Regtype;
         Ok(self

@@ -5,7 +5,7 @@ use super::literals::signed_number;
 use super::scope::{Scope, ambiguous};
 use super::select::Targets;
 use super::{Binder, Item, Rows, nodes};
-use crate::error::{Result, bad_query, refuse_if};
+use crate::error::{Cause, Result, bad_query, refuse_if};
 use crate::expr::aggregates::Order;
 use crate::expr::trees;
 use crate::expr::typed::{Bound, Typed};
@@ -84,9 +84,11 @@ impl Targets<'_> {
 impl Binder<'_> {
     /// The place of a key among the targets. It is added if it is not there.
     fn target<'q>(&mut self, expr: &'q ast::Expr, targets: &mut Targets<'q>) -> Result<usize> {
-        let place = match targets.find(expr, self.clauses)? {
-            Some(place) => place,
-            None => targets.add(self.expr(expr)?),
+        let place = match targets.find(expr, self.clauses) {
+            // Release 0.3.0 sorted by any constant, as in `ORDER BY NULL`.
+            Err(failure) if !self.is_stored || !failure.is(Cause::Syntax) => return Err(failure),
+            Ok(Some(place)) => place,
+            Ok(None) | Err(_) => targets.add(self.expr(expr)?),
         };
         targets.sources.push((expr, place));
         targets.items[place].value = self.typer.known(targets.items[place].value.clone())?;

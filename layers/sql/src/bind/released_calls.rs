@@ -29,6 +29,8 @@ fn parameter_type(name: &str, place: usize, given: &Type) -> Type {
         ("date_part" | "extract" | "timezone", 1, _) if is_textual(given) => Type::Timestamp,
         ("generate_series", ..) if is_textual(given) || *given == Type::Bigint => Type::Bigint,
         ("max" | "min", ..) => given.clone(),
+        ("quote_ident", ..) => Type::Text,
+        ("avg" | "sum", _, Type::Unknown) => Type::Integer,
         ("pg_size_pretty", ..) => Type::Bigint,
         ("ntile", _, Type::Bigint) | (_, 1.., Type::Bigint) => Type::Integer,
         (.., Type::Json | Type::Jsonb | Type::Uuid | Type::Unknown) => Type::Text,

@@ -48,10 +48,11 @@ impl Binder<'_> {
     }
 
     pub(super) fn engine_operator(&self, left: &Typed, symbol: &str, right: &Typed) -> Option<Typed> {
-        use Operator::{Eq, Gt, GtEq, Lt, LtEq, Minus, NotEq, Plus};
+        use Operator::{BitwiseAnd, BitwiseOr, Eq, Gt, GtEq, Lt, LtEq, Minus, NotEq, Plus};
         let symbol = if symbol == "<>" { "!=" } else { symbol };
-        let operator =
-            [Eq, Gt, GtEq, Lt, LtEq, Minus, NotEq, Plus].into_iter().find(|it| it.to_string() == symbol)?;
+        let operator = [BitwiseAnd, BitwiseOr, Eq, Gt, GtEq, Lt, LtEq, Minus, NotEq, Plus]
+            .into_iter()
+            .find(|it| it.to_string() == symbol)?;
         let operand =
             |value: &Typed| self.foreign_argument(value.clone()).ok().filter(|_| is_native(&value.kind));
         let ((left, of_left), (right, of_right)) = (operand(left)?, operand(right)?);
@@ -71,6 +72,14 @@ impl Binder<'_> {
                 values.extend(symbol.ends_with('*').then(|| nodes::text("i")));
                 let matched = self.tolerant_call("regexp_like", &values)?;
                 Some(nodes::boolean(nodes::not_if(symbol.starts_with('!'), matched.expr)))
+            }
+            // A backslash at the end stood for itself.
+            "~~" | "~~*" | "!~~" | "!~~*" if self.is_fallback => {
+                let pattern = right.expr.as_literal()?.try_as_str()??;
+                let is_open = (pattern.len() - pattern.trim_end_matches('\\').len()) % 2 == 1;
+                is_open.then(|| {
+                    self.typer.call(symbol, vec![left.clone(), nodes::text(&format!("{pattern}\\"))]).ok()
+                })?
             }
             // Constants overflow before the statement is described, so its driver learns the wider type.
             "+" | "-" | "*" if left.kind == Type::Integer && right.kind == Type::Integer => {

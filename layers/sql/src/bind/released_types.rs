@@ -5,6 +5,7 @@ use crate::catalog::resolved::tables;
 use crate::error::Result;
 use crate::expr::typed::Typed;
 use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
+use datafusion::sql::sqlparser::ast;
 use ebla_pgtypes::types::base;
 use ebla_pgtypes::{Coercion, Function, common_type, input};
 use ebla_schema::{Datum, Type};
@@ -39,6 +40,7 @@ fn operand_types(left: &Type, symbol: &str, right: &Type) -> Option<[Type; 2]> {
         (_, "||" | "~~" | "!~~" | "~~*" | "!~~*" | "~" | "!~" | "~*" | "!~*", _) => Type::Text,
         (_, "->" | "->>", Type::Bigint) => return Some([left.clone(), Type::Integer]),
         (_, "->" | "->>", _) => return Some([Type::Json, right.clone()]),
+        (Type::Unknown, "+" | "-" | "*" | "/", Type::Unknown) => Type::Integer,
         _ if is_textual(left) && is_textual(right) => Type::Text,
         (text, _, other) | (other, _, text) if is_textual(text) => base(other),
         (Type::Oid, ..) | (.., Type::Oid) => Type::Bigint,
@@ -67,7 +69,9 @@ impl Binder<'_> {
                 Type::Json | Type::Jsonb if !from.is_string() && *from != Type::Unknown => {
                     self.typer.call("to_json", vec![value])?
                 }
+                Type::Regclass if *from == Type::Unknown && is_explicit && self.is_lenient() => nodes::null(),
                 _ if *from == Type::Unknown
+                    && is_explicit
                     && let Some(read) = self.engine_cast(&value, to) =>
                 {
                     read
@@ -85,6 +89,25 @@ impl Binder<'_> {
             };
             self.as_stored(converted, to)
         })
+    }
+
+    /// The type that a cast asks for. That release stored some types as wider ones.
+    pub(super) fn cast_target(&self, kind: Type) -> Type {
+        match kind {
+            Type::Smallint if self.is_fallback => Type::Integer,
+            Type::Real if self.is_fallback => Type::Double,
+            Type::Uuid if self.is_fallback => Type::Text,
+            _ => kind,
+        }
+    }
+
+    /// The condition of a `WHEN`, which that release converted from any type.
+    pub(super) fn lenient_test(&mut self, test: &ast::Expr) -> Result<Expr> {
+        if !self.is_stored {
+            return self.condition(test);
+        }
+        let value = self.expr(test)?;
+        Ok(self.lenient_cast(value, &Type::Boolean, Coercion::Explicit)?.expr)
     }
 
     /// A number counts days for a date, and microseconds for a timestamp.
@@ -174,6 +197,9 @@ impl Binder<'_> {
         let call = |left, right| self.typer.call(symbol, vec![left, right]);
         match self.with_operands(left.clone(), symbol, right.clone(), call) {
             Ok(value) => Ok(value.number_if(has_float)),
+            Err(_) if matches!(symbol, "->" | "->>") => {
+                self.member(self.typer.known(left)?, right, symbol == "->>")
+            }
             Err(failure) => self.engine_operator(&left, symbol, &right).ok_or(failure),
         }
     }
