@@ -39,6 +39,47 @@ def test_a_lenient_statement_outgrows_an_integer(dev):
                 db.execute(sql, [3])
 
 
+def test_a_lenient_write_validates(dev):
+    with dev.connect(options="-c ebla.lenient=on") as db:
+        db.execute("CREATE TABLE validated (n int, s varchar(3), u uuid, d date)")
+        for column, values in {
+            "n": ["86400 * 1000 * 365", "40000::smallint"],
+            "s": ["'long'", "'x'::uuid"],
+            "u": ["'x'", "'x'::uuid"],
+            "d": ["'0000-01-01'::date", "make_date(0, 1, 1)"],
+        }.items():
+            for value in values:
+                with pytest.raises(errors.DataError):
+                    db.execute(f"INSERT INTO validated ({column}) VALUES ({value})")
+        with pytest.raises(errors.InvalidTextRepresentation):
+            db.execute("DELETE FROM validated WHERE n < 'many'")
+
+
+def test_a_fallback_repeats_no_effect(dev):
+    with dev.connect(options="-c ebla.lenient=on") as db:
+        db.execute("CREATE TABLE rerun (id serial PRIMARY KEY, n int)")
+        insert = "INSERT INTO rerun (n) VALUES ({}) RETURNING id, n * 1000000000"
+        assert db.execute(insert.format(3)).fetchall() == [(1, 3_000_000_000)]
+        db.execute("CREATE SEQUENCE leaps")
+        with pytest.raises(errors.NumericValueOutOfRange):
+            db.execute(insert.format("setval('leaps', nextval('leaps') + 10)"))
+        assert db.execute("SELECT nextval('leaps')").fetchone() == (12,)
+
+
+def test_only_a_lenient_view_stores_a_fallback(dev):
+    with dev.connect() as strict, dev.connect(options="-c ebla.lenient=on") as lenient:
+        strict.execute("CREATE TABLE lettered (s text, ts timestamp, f float8)")
+        strict.execute("INSERT INTO lettered VALUES ('a')")
+        for db, name in (strict, "strict_letters"), (lenient, "lenient_letters"):
+            for change in "ADD CHECK (ts::float8 > 0)", "ALTER f SET DEFAULT now()::float8":
+                with pytest.raises(errors.CannotCoerce):
+                    db.execute(f"ALTER TABLE lettered {change}")
+            db.execute(rf"CREATE VIEW {name} AS SELECT s FROM lettered WHERE s ~ '\pL'")
+        assert strict.execute("SELECT s FROM lenient_letters WHERE s = %s", ["a"]).fetchall() == [("a",)]
+        with pytest.raises(errors.InvalidRegularExpression):
+            strict.execute("SELECT s FROM strict_letters")
+
+
 def test_json_forms(dev):
     for expression, kind, value in [
         ("'pg_class'::regclass", "integer", 1259),

@@ -2,7 +2,7 @@
 
 use super::scope::{ambiguous, no_column, refuse_call_as_field};
 use super::{Binder, Item, nodes};
-use crate::error::{Failure, Result, bad_query, refuse_if, too_complex, unsupported};
+use crate::error::{Failure, Invalid, Result, bad_query, refuse_if, too_complex, unsupported};
 use crate::expr::functions::FUNCTIONS;
 use crate::expr::typed::Typed;
 use crate::limits::COLUMNS_MAX;
@@ -123,7 +123,7 @@ impl Binder<'_> {
         let list =
             self.array_of(values, element.map(|kind| with_dimensions(kind.clone(), dimensions)).as_ref())?;
         // Without the keyword it is DataFusion's list, whose lists may differ in length.
-        if dimensions == 0 || !has_keyword || self.is_inherited || self.is_fallback {
+        if dimensions == 0 || !has_keyword || self.is_inherited || self.mends(&[Invalid::Argument]) {
             self.typer.lists.note(&list);
             return Ok(list);
         }

@@ -92,7 +92,7 @@ impl Binder<'_> {
             Syntax::UnaryOp { op: UnaryOperator::PGPostfixFactorial, .. } => {
                 Err(bad_query("42601", "there are no postfix operators: use factorial()"))
             }
-            Syntax::UnaryOp { op: UnaryOperator::Plus, expr } if self.is_stored => {
+            Syntax::UnaryOp { op: UnaryOperator::Plus, expr } if self.falls_back() => {
                 self.expr(expr).map(|value| self.typer.call("+", vec![value.clone()]).unwrap_or(value))
             }
             Syntax::UnaryOp { op, expr } if *op != UnaryOperator::Not => {

@@ -56,12 +56,8 @@ fn is_nested(kind: &Type) -> bool {
 impl Binder<'_> {
     pub(super) fn number(&self, digits: &str) -> Result<Typed> {
         match digits.parse::<i64>() {
-            Ok(number)
-                if !self.is_fallback
-                    && let Ok(small) = i32::try_from(number) =>
-            {
-                Ok(nodes::integer(small))
-            }
+            Ok(number) if self.is_rerun() => Ok(Typed::new(lit(number), Type::Bigint)),
+            Ok(number) if let Ok(small) = i32::try_from(number) => Ok(nodes::integer(small)),
             Ok(number) => Ok(Typed::new(lit(number), Type::Bigint)),
             Err(_) => self.typer.exact(untyped(digits)),
         }

@@ -79,7 +79,11 @@ impl Materialized {
 
     fn parts_on(&self, table: &Arc<Table>, context: &Arc<Context>) -> Result<Parts> {
         let query = self.as_view().query()?;
-        let purpose = if self.sources.is_some() { Purpose::Stored } else { Purpose::Inherited };
+        let purpose = match self.sources {
+            None => Purpose::Inherited,
+            Some(_) if self.is_lenient => Purpose::Lenient,
+            Some(_) => Purpose::Stored,
+        };
         let Planned { plan, columns, .. } = bind_stored(table, &query, purpose, context)?;
         let (mut lowest, mut leaves) = (None, 0);
         apply_with_subqueries(&plan, |node| {

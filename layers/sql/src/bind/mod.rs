@@ -60,7 +60,7 @@ use crate::catalog::view::Inputs;
 use crate::error::{Result, bad_query, refuse_if, too_complex};
 use crate::expr::aggregates::Order;
 use crate::expr::arrays::Row;
-use crate::expr::parameters::Parameters;
+use crate::expr::parameters::{Fallback, Parameters};
 use crate::expr::trees;
 use crate::expr::typed::{Typed, Typer};
 use crate::governor::{scratch, sizes};
@@ -78,6 +78,7 @@ use ebla_schema::{Column, Type};
 use locking::LockingQuery;
 use scope::{Level, Scope};
 use source::Slot;
+use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, LazyLock};
 
@@ -135,6 +136,8 @@ pub(crate) enum Purpose<'a> {
     Stored,
     /// The same for a view that release 0.3.0 created.
     Inherited,
+    /// The same for a view that may use [`Fallback::Forms`].
+    Lenient,
     /// They fill the first of these columns.
     Insert(&'a [Column]),
 }
@@ -142,9 +145,13 @@ pub(crate) enum Purpose<'a> {
 pub(crate) fn bind(env: &Environment<'_>, query: &Query, purpose: Purpose<'_>) -> Result<Analysis<Planned>> {
     analyze(env, &|binder| {
         binder.admit(None, query)?;
-        binder.is_stored |= matches!(purpose, Purpose::Stored | Purpose::Inherited);
+        binder.is_stored |= matches!(purpose, Purpose::Stored | Purpose::Inherited | Purpose::Lenient);
         binder.is_inherited = matches!(purpose, Purpose::Inherited);
+        if matches!(purpose, Purpose::Inherited | Purpose::Lenient) {
+            binder.fallback = Fallback::Forms;
+        }
         let into = if let Purpose::Insert(columns) = purpose { Some(columns) } else { None };
+        binder.validates = into.is_some();
         let rows = binder.query_into(query, into)?;
         let mut planned = binder.finish(rows)?;
         planned.columns.iter_mut().for_each(|it| it.is_rectangular &= matches!(purpose, Purpose::Result));
@@ -168,7 +175,7 @@ type Bind<'a, T> = &'a dyn Fn(&mut Binder<'_>) -> Result<T>;
 
 /// Binds a whole statement with one binder.
 fn analyze<T>(env: &Environment<'_>, bind: Bind<'_, T>) -> Result<Analysis<T>> {
-    let is_stored = env.parameters.is_fallback;
+    let is_stored = env.parameters.fallback > Fallback::Forms;
     let analysis = match bind_hinted(env, bind, is_stored) {
         Err(failure) if !is_stored && env.settings.is_on(LENIENT) => {
             bind_hinted(env, bind, true).or(Err(failure))
@@ -215,7 +222,9 @@ fn bind_as<T>(
         qualifiers: HashSet::new(),
         is_stored,
         is_inherited: false,
-        is_fallback: env.parameters.is_fallback,
+        fallback: env.parameters.fallback,
+        is_mended: Cell::new(false),
+        validates: true,
         inputs: Inputs::new(),
         counts: Counts::default(),
         growth: Growth::default(),
@@ -224,6 +233,8 @@ fn bind_as<T>(
         defaults: HashMap::new(),
     };
     let bound = bind(&mut binder)?;
+    // The session then reports the first failure.
+    refuse_if(binder.is_rerun() && !binder.is_mended.get(), "this value")?;
     Ok(Analysis { bound, volatility: typer.highest_volatility(), parameters: typer.parameters.take() })
 }
 
@@ -355,8 +366,12 @@ struct Binder<'a> {
     is_stored: bool,
     /// Whether that release created the view.
     is_inherited: bool,
-    /// That of [`Parameters`].
-    is_fallback: bool,
+    /// That of the text that is being bound.
+    fallback: Fallback,
+    /// Whether a fallback may avoid the failure of the first run.
+    is_mended: Cell<bool>,
+    /// Whether its values may be stored. No fallback then lets a cast pass an invalid value.
+    validates: bool,
     /// Those of the view whose query is being bound.
     inputs: Inputs,
     counts: Counts,

@@ -86,7 +86,7 @@ impl Binder<'_> {
     fn target<'q>(&mut self, expr: &'q ast::Expr, targets: &mut Targets<'q>) -> Result<usize> {
         let place = match targets.find(expr, self.clauses) {
             // Release 0.3.0 sorted by any constant, as in `ORDER BY NULL`.
-            Err(failure) if !self.is_stored || !failure.is(Cause::Syntax) => return Err(failure),
+            Err(failure) if !self.falls_back() || !failure.is(Cause::Syntax) => return Err(failure),
             Ok(Some(place)) => place,
             Ok(None) | Err(_) => targets.add(self.expr(expr)?),
         };

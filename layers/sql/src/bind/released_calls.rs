@@ -29,8 +29,6 @@ fn parameter_type(name: &str, place: usize, given: &Type) -> Type {
         ("date_part" | "extract" | "timezone", 1, _) if is_textual(given) => Type::Timestamp,
         ("generate_series", ..) if is_textual(given) || *given == Type::Bigint => Type::Bigint,
         ("max" | "min", ..) => given.clone(),
-        ("quote_ident", ..) => Type::Text,
-        ("avg" | "sum", _, Type::Unknown) => Type::Integer,
         ("pg_size_pretty", ..) => Type::Bigint,
         ("ntile", _, Type::Bigint) | (_, 1.., Type::Bigint) => Type::Integer,
         (.., Type::Json | Type::Jsonb | Type::Uuid | Type::Unknown) => Type::Text,
@@ -88,8 +86,13 @@ impl Binder<'_> {
         }
         let start = (name == "generate_series" && values.len() == 1).then(|| nodes::integer(0));
         let parameters = self.typer.parameters.borrow().clone();
+        let wanted = |place, given: &Type| match (name, given) {
+            ("quote_ident", _) if self.falls_back() => Type::Text,
+            ("avg" | "sum", Type::Unknown) if self.falls_back() => Type::Integer,
+            _ => parameter_type(name, place, given),
+        };
         let converted = (start.iter().chain(&values).enumerate())
-            .map(|(place, value)| self.as_stored(value.clone(), &parameter_type(name, place, &value.kind)));
+            .map(|(place, value)| self.as_stored(value.clone(), &wanted(place, &value.kind)));
         converted.collect::<Result<_>>().ok().filter(fits).unwrap_or_else(|| {
             // The casts may have decided the types of parameters.
             self.typer.parameters.replace(parameters);

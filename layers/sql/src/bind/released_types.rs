@@ -2,7 +2,7 @@
 
 use super::{Binder, nodes};
 use crate::catalog::resolved::tables;
-use crate::error::Result;
+use crate::error::{Invalid, Result};
 use crate::expr::typed::Typed;
 use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
 use datafusion::sql::sqlparser::ast;
@@ -40,7 +40,6 @@ fn operand_types(left: &Type, symbol: &str, right: &Type) -> Option<[Type; 2]> {
         (_, "||" | "~~" | "!~~" | "~~*" | "!~~*" | "~" | "!~" | "~*" | "!~*", _) => Type::Text,
         (_, "->" | "->>", Type::Bigint) => return Some([left.clone(), Type::Integer]),
         (_, "->" | "->>", _) => return Some([Type::Json, right.clone()]),
-        (Type::Unknown, "+" | "-" | "*" | "/", Type::Unknown) => Type::Integer,
         _ if is_textual(left) && is_textual(right) => Type::Text,
         (text, _, other) | (other, _, text) if is_textual(text) => base(other),
         (Type::Oid, ..) | (.., Type::Oid) => Type::Bigint,
@@ -62,6 +61,7 @@ impl Binder<'_> {
         }
         self.typer.cast(value.clone(), to, permitted).or_else(|failure| {
             let (from, is_explicit) = (&value.kind, permitted == Coercion::Explicit);
+            let is_excused = *from == Type::Unknown && is_explicit && self.falls_back() && !self.validates;
             let converted = match to {
                 Type::Array(_) if matches!(from, Type::Unknown | Type::Text | Type::Json | Type::Jsonb) => {
                     self.construct(&JSON_ARRAY, vec![value], to.clone())?
@@ -69,13 +69,8 @@ impl Binder<'_> {
                 Type::Json | Type::Jsonb if !from.is_string() && *from != Type::Unknown => {
                     self.typer.call("to_json", vec![value])?
                 }
-                Type::Regclass if *from == Type::Unknown && is_explicit && self.is_lenient() => nodes::null(),
-                _ if *from == Type::Unknown
-                    && is_explicit
-                    && let Some(read) = self.engine_cast(&value, to) =>
-                {
-                    read
-                }
+                Type::Regclass if is_excused && self.is_lenient() => nodes::null(),
+                _ if is_excused && let Some(read) = self.engine_cast(&value, to) => read,
                 _ if is_textual(from) => value,
                 Type::Boolean if is_explicit => self.typer.call("<>", vec![value, nodes::integer(0)])?,
                 Type::Boolean | Type::Bytea => self.as_stored(value, &Type::Text)?,
@@ -85,7 +80,10 @@ impl Binder<'_> {
                 _ if is_explicit && *from == Type::Boolean && to.is_number() => {
                     self.as_stored(value, &Type::Integer)?
                 }
-                _ => self.engine_cast(&value, to).filter(|_| is_explicit).ok_or(failure)?,
+                _ => self
+                    .engine_cast(&value, to)
+                    .filter(|_| is_explicit && self.falls_back())
+                    .ok_or(failure)?,
             };
             self.as_stored(converted, to)
         })
@@ -94,16 +92,17 @@ impl Binder<'_> {
     /// The type that a cast asks for. That release stored some types as wider ones.
     pub(super) fn cast_target(&self, kind: Type) -> Type {
         match kind {
-            Type::Smallint if self.is_fallback => Type::Integer,
-            Type::Real if self.is_fallback => Type::Double,
-            Type::Uuid if self.is_fallback => Type::Text,
+            _ if self.validates => kind,
+            Type::Smallint if self.mends(&[Invalid::Range]) => Type::Integer,
+            Type::Real if self.mends(&[Invalid::Range]) => Type::Double,
+            Type::Uuid if self.mends(&[Invalid::Text]) => Type::Text,
             _ => kind,
         }
     }
 
     /// The condition of a `WHEN`, which that release converted from any type.
     pub(super) fn lenient_test(&mut self, test: &ast::Expr) -> Result<Expr> {
-        if !self.is_stored {
+        if !self.falls_back() {
             return self.condition(test);
         }
         let value = self.expr(test)?;
@@ -189,7 +188,7 @@ impl Binder<'_> {
         {
             *factor = self.as_stored(factor.clone(), &Type::Bigint)?;
         }
-        if self.is_fallback && left.kind == Type::Smallint {
+        if self.is_rerun() && left.kind == Type::Smallint {
             left.kind = Type::Integer;
         }
         let symbol = if symbol == "XOR" { "#" } else { symbol };
@@ -197,6 +196,12 @@ impl Binder<'_> {
         let call = |left, right| self.typer.call(symbol, vec![left, right]);
         match self.with_operands(left.clone(), symbol, right.clone(), call) {
             Ok(value) => Ok(value.number_if(has_float)),
+            Err(failure) if !self.falls_back() => Err(failure),
+            Err(_)
+                if left.kind == Type::Unknown && right.kind == Type::Unknown && "+-*/".contains(symbol) =>
+            {
+                call(self.as_stored(left, &Type::Integer)?, right)
+            }
             Err(_) if matches!(symbol, "->" | "->>") => {
                 self.member(self.typer.known(left)?, right, symbol == "->>")
             }

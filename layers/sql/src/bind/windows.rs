@@ -6,6 +6,7 @@ use super::scope::{Allows, Range};
 use super::{Binder, nodes};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::expr::aggregates::{self, AggregateCall, Edge, Frame, Order, Window};
+use crate::expr::parameters::Fallback;
 use crate::expr::trees;
 use crate::expr::typed::Typed;
 use crate::parse::{Exclusion, folded};
@@ -62,11 +63,12 @@ impl Binder<'_> {
         list: &FunctionArgumentList,
     ) -> Result<Typed> {
         // Within a sum, literals had the type `integer` in release 0.3.0 too.
-        let outer = (self.is_inherited, self.is_fallback);
-        self.is_inherited &= name != "sum";
-        self.is_fallback &= name != "sum";
+        let outer = (self.is_inherited, self.fallback);
+        if name == "sum" {
+            (self.is_inherited, self.fallback) = (false, self.fallback.min(Fallback::Forms));
+        }
         let call = self.restricted(Allows::Windows, |binder| binder.call_parts(name, syntax, list));
-        (self.is_inherited, self.is_fallback) = outer;
+        (self.is_inherited, self.fallback) = outer;
         let mut call = call?;
         let (is_window, allows) = (call.over.is_some(), self.level().allows);
         let is_nested =

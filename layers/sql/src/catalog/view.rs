@@ -33,6 +33,9 @@ pub(crate) struct View {
     #[serde(default)]
     pub(crate) style: StoredStyle,
     pub(crate) created_us: Option<i64>,
+    /// Whether it may use the forms of release 0.3.0 that 0.4.0 cannot bind. It needs cluster version 5.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_lenient: bool,
     #[serde(skip)]
     pub(crate) name: String,
     /// The table that holds it. A copy that is restored under another name has no views.

@@ -3,7 +3,7 @@
 pub(crate) use crate::parse::index_of;
 
 use super::text::{array, output, unquoted};
-use crate::error::{Result, bad_query};
+use crate::error::{Invalid, Result, bad_query};
 use crate::limits::{HINT_DIMENSIONS_MAX, INLINE_TEXT_BYTES};
 use crate::parse::Clauses;
 use datafusion::sql::sqlparser::ast::{Expr, Value};
@@ -26,8 +26,19 @@ pub(crate) struct Parameters {
     /// The settings when the statement was prepared. Its literals are read with them, and the values are not.
     pub(crate) literal_style: Option<Style>,
     pub(crate) clauses: Clauses,
-    /// Whether a lenient statement has failed on a value, and now has the literals and functions of release 0.3.0.
-    pub(crate) is_fallback: bool,
+    pub(crate) fallback: Fallback,
+}
+
+/// How much it may use of what release 0.3.0 answered and 0.4.0 refused even with `ebla.lenient`.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fallback {
+    /// For strict sessions, and for definitions that release 0.4.0 may bind.
+    #[default]
+    Never,
+    /// Where PostgreSQL refuses its syntax, its types or its constants.
+    Forms,
+    /// It has failed on such a value, and runs again with the literals and functions of release 0.3.0.
+    Values(Invalid),
 }
 
 impl Parameters {

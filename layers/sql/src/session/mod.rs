@@ -36,7 +36,7 @@ use crate::catalog::settings::{
 };
 use crate::catalog::table::Table;
 use crate::error::{Failure, Result, bad_query, unsupported};
-use crate::expr::parameters::{Parameters, are_plainly_valid};
+use crate::expr::parameters::{Fallback, Parameters, are_plainly_valid};
 use crate::limits::{IDLE_LOCKS_TIMEOUT, INLINE_TEXT_BYTES};
 use crate::parse::{Statement, parse_lenient, parse_truncating};
 use crate::run::Run;
@@ -352,6 +352,10 @@ impl Session {
             .filter(|at| *at > 0)
             .or(self.state.snapshot().and_then(|snapshot| snapshot.get()).map(|ts| ts.0))
             .unwrap_or(0);
+        let mut parameters = self.current.parameters.clone();
+        if settings.is_on(LENIENT) {
+            parameters.fallback = parameters.fallback.max(Fallback::Forms);
+        }
         let uncommitted = Arc::clone(self.state.changes());
         let summary = v1::QuerySummary { ts, ..Default::default() }.into();
         let read_set = self.state.transaction.as_ref().map(|open| Arc::clone(&open.reads));
@@ -367,7 +371,7 @@ impl Session {
         Run {
             ago_ms: self.current.ago_ms,
             caller: Some(self.state.caller.clone()),
-            parameters: self.current.parameters.clone(),
+            parameters,
             snapshot: self.state.snapshot().cloned(),
             ..Run::of(&self.engine, Arc::new(reading))
         }

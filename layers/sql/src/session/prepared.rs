@@ -4,7 +4,7 @@ use super::Session;
 use crate::bind::Purpose;
 use crate::catalog::settings::LENIENT;
 use crate::error::{Result, failed, unsupported};
-use crate::expr::parameters::Parameters;
+use crate::expr::parameters::{Fallback, Parameters};
 use crate::parse::definitions::Ddl;
 use crate::parse::{Command, Setting, Statement};
 use crate::run::Run;
@@ -59,7 +59,7 @@ impl Prepared {
             values: values.into(),
             literal_style: self.style.clone(),
             clauses: self.statement.clauses.clone(),
-            is_fallback: false,
+            fallback: Fallback::Never,
         }
     }
 
@@ -72,7 +72,7 @@ impl Prepared {
                 (Type::Smallint | Type::Integer, Type::Integer | Type::Bigint)
             )
         };
-        if session.current.parameters.is_fallback {
+        if session.current.parameters.fallback > Fallback::Forms {
             for (told, found) in self.columns.iter().zip(Arc::make_mut(&mut answer.columns)) {
                 if is_widened(told, found) {
                     found.clone_from(told);
@@ -94,9 +94,14 @@ impl Prepared {
     ) -> Result<Self> {
         types.resize(types.len().max(statement.parameter_count()?), None);
         let types = types.iter().map(|kind| kind.as_ref().map_or(Type::Unknown, base)).collect();
-        let hints = std::mem::take(&mut run.parameters.hints);
-        run.parameters =
-            Parameters { types, hints, clauses: statement.clauses.clone(), ..Parameters::default() };
+        let Parameters { hints, fallback, .. } = std::mem::take(&mut run.parameters);
+        run.parameters = Parameters {
+            types,
+            hints,
+            fallback,
+            clauses: statement.clauses.clone(),
+            ..Parameters::default()
+        };
         let columns = match statement.command() {
             Command::Query(query) | Command::Declare(_, query) => {
                 run.describe(query, Purpose::Result).await?.columns

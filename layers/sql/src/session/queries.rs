@@ -5,11 +5,14 @@ use super::prepared::{Prepared, plan_column};
 use crate::bind::{Planned, Purpose};
 use crate::error::Result;
 use crate::expr::trees::{any_node, contains, has_expr, runs_effects};
-use crate::limits::HELD_BACK_BYTES;
+use crate::governor::memory;
+use crate::governor::memory::Charge;
+use crate::limits::{HELD_BACK_BYTES, HELD_BACK_TIME};
 use crate::parse::Command;
 use crate::run::Run;
 use crate::run::answer::Answer;
 use crate::run::transaction::locks::Locker;
+use datafusion::arrow::array::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::Expr;
@@ -19,6 +22,7 @@ use ebla_pgtypes::Volatility;
 use ebla_schema::Datum;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::sync::Arc;
+use tokio::time::{Instant, timeout_at};
 
 impl Session {
     /// A query that chooses its own timestamp starts again if a table is rewritten before its first row.
@@ -74,26 +78,33 @@ impl Session {
     }
 }
 
-/// Whether it has a sum or a product with a literal that was a `bigint` in release 0.3.0.
+/// Whether it has a sum, a difference or a product with a literal that was a `bigint` in release 0.3.0.
 fn scales_integer(expr: &Expr) -> bool {
     contains(expr, |part| {
         let Expr::ScalarFunction(call) = part else { return false };
-        matches!(call.name(), "add" | "multiply")
+        matches!(call.name(), "add" | "subtract" | "multiply")
             && call.args.iter().any(|it| matches!(it, Expr::Literal(ScalarValue::Int32(_), _)))
     })
 }
 
-/// Reads batches until they exceed `bytes`. After an error among them, the query can still run again.
+/// Reads the first batch, and more within `bytes`. After an error among them, the query can still run again.
 async fn held_back(batches: SendableRecordBatchStream, bytes: usize) -> Result<SendableRecordBatchStream> {
     let (schema, mut rest) = (batches.schema(), batches.fuse());
-    let (mut first, mut held) = (Vec::new(), 0);
-    while held <= bytes
-        && let Some(batch) = rest.try_next().await?
+    let size = |batch: &RecordBatch| size_of_val(batch) + batch.get_array_memory_size();
+    let mut first = Vec::from_iter(rest.try_next().await?);
+    let (mut charge, deadline) = (Charge::to(&memory()), Instant::now() + HELD_BACK_TIME);
+    while let Some(held) = first.last().map(|last| charge.bytes() + size(last))
+        && held <= bytes
+        && charge.resize(held).is_ok()
+        && let Ok(Some(batch)) = timeout_at(deadline, rest.next()).await
     {
-        held += size_of_val(&batch) + batch.get_array_memory_size();
-        first.push(Ok(batch));
+        first.push(batch?);
     }
-    Ok(Box::pin(RecordBatchStreamAdapter::new(schema, stream::iter(first).chain(rest))))
+    let first = stream::iter(first).map(move |batch| {
+        _ = charge.resize(charge.bytes().saturating_sub(size(&batch)));
+        Ok(batch)
+    });
+    Ok(Box::pin(RecordBatchStreamAdapter::new(schema, first.chain(rest))))
 }
 
 /// A query with effects computes a row when its caller asks for it. A cursor `WITH HOLD` has all of them within its transaction.

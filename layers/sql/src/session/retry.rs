@@ -5,7 +5,8 @@
 use super::Session;
 use super::prepared::Prepared;
 use crate::catalog::settings::PARTIAL;
-use crate::error::{Cause, Result};
+use crate::error::{Cause, Failure, Invalid, Result};
+use crate::expr::parameters::Fallback;
 use crate::governor::scratch;
 use crate::limits::{DEFINITION_RETRIES, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
 use crate::parse::Command;
@@ -27,7 +28,7 @@ enum Retry {
     /// A definition has overtaken a query or another definition.
     Overtaken,
     /// A lenient statement has failed on a value that release 0.3.0 may have taken.
-    Fallback,
+    Fallback(Invalid),
 }
 
 #[derive(PartialEq, Debug)]
@@ -65,8 +66,8 @@ impl Attempt {
                 self.pause = (2 * self.pause).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
                 Next::Pause(self.pause)
             }
-            Retry::Fallback if self.is_fast => Next::Plan,
-            Retry::Deadlock | Retry::Altered | Retry::Fallback => Next::Restart,
+            Retry::Fallback(_) if self.is_fast => Next::Plan,
+            Retry::Deadlock | Retry::Altered | Retry::Fallback(_) => Next::Restart,
             Retry::Overtaken => {
                 self.overtaken += 1;
                 if self.overtaken > DEFINITION_RETRIES { Next::GiveUp } else { Next::Repeat }
@@ -91,14 +92,15 @@ impl Session {
                 Ok(answer) => break Ok(answer),
                 Err(failure) => failure,
             };
-            let Some(reason) = self.reason_to_retry(command, failure.cause).await else {
+            let Some(reason) = self.reason_to_retry(command, &failure).await else {
                 // What both releases refuse has PostgreSQL's error.
                 let is_refused = failure.is(Cause::InvalidValue)
                     || matches!(failure.error.reason(), Reason::BadQuery | Reason::SqlUnsupported);
                 break Err(refusal.filter(|_| is_refused).unwrap_or(failure));
             };
-            if let Retry::Fallback = reason {
-                (self.current.parameters.is_fallback, refusal) = (true, Some(failure.clone()));
+            if let Retry::Fallback(invalid) = reason {
+                self.current.parameters.fallback = Fallback::Values(invalid);
+                refusal = Some(failure.clone());
             }
             match self.current.attempt.advance(reason) {
                 Next::Repeat => {}
@@ -124,13 +126,16 @@ impl Session {
 
     pub(super) fn may_fall_back(&self) -> bool {
         let progress = self.current.progress;
-        self.is_lenient() && !self.current.parameters.is_fallback && progress.changed + progress.unknown == 0
+        self.is_lenient()
+            && self.current.parameters.fallback <= Fallback::Forms
+            && progress.changed + progress.unknown == 0
+            && !self.state.caller.backend.has_acted()
     }
 
-    async fn reason_to_retry(&self, command: &Command, cause: Cause) -> Option<Retry> {
+    async fn reason_to_retry(&self, command: &Command, failure: &Failure) -> Option<Retry> {
         let is_alone = self.state.transaction.is_none();
         let is_atomic = is_alone && !self.state.settings().is_on(PARTIAL);
-        match (command, cause) {
+        match (command, failure.cause) {
             _ if command.is_commit() || self.current.progress.may_have_defined => None,
             (Command::CopyFrom { .. }, _) if self.current.copied.is_none() => None,
             (Command::CopyFrom { .. }, Cause::Conflict) if !self.current.attempt.locks => {
@@ -142,7 +147,7 @@ impl Session {
                 self.may_restart(command).then_some(Retry::Overtaken)
             }
             (Command::Query(_) | Command::Write(_), Cause::InvalidValue) => {
-                self.may_fall_back().then_some(Retry::Fallback)
+                Invalid::of(&failure.error).filter(|_| self.may_fall_back()).map(Retry::Fallback)
             }
             (_, Cause::NeedsLocks) => Some(Retry::Conflict),
             (_, Cause::Altered) => Some(Retry::Altered),

@@ -57,8 +57,8 @@ pub fn perl_regex_steps(pattern: &str, text: &str) -> usize {
         node.kind().subs().iter().map(states).fold(own, usize::saturating_add).saturating_mul(times as usize)
     }
     // Only a counted repetition has more states than characters.
-    let tree =
-        (pattern.len() <= REGEX_SIZE_MAX && pattern.contains('{')).then(|| regex_syntax::parse(pattern).ok());
+    let may_count = pattern.split('{').skip(1).any(|rest| !rest.starts_with(char::is_alphabetic));
+    let tree = (pattern.len() <= REGEX_SIZE_MAX && may_count).then(|| regex_syntax::parse(pattern).ok());
     tree.flatten().as_ref().map_or(pattern.len(), states).saturating_mul(text.len() + REGEX_COMPILE_STEPS)
 }
 

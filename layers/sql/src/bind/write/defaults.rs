@@ -9,6 +9,7 @@ use crate::bind::{Analysis, Binder, Environment, Item, Planned, Rows, analyze};
 use crate::catalog::rules::expressions::{parse_default, sequence_of};
 use crate::catalog::table::Table;
 use crate::error::Result;
+use crate::expr::parameters::Fallback;
 use crate::parse::walk::has_expression;
 use crate::parse::{is_default, unqualified, writes};
 use datafusion::sql::sqlparser::ast::Expr;
@@ -107,7 +108,10 @@ pub(crate) fn bind(
     given: &[Column],
     needed: &[Needed<'_>],
 ) -> Result<Analysis<Assigned>> {
-    analyze(env, &|binder| binder.with_defaults(given.to_vec(), needed))
+    analyze(env, &|binder| {
+        binder.fallback = binder.fallback.min(Fallback::Forms);
+        binder.with_defaults(given.to_vec(), needed)
+    })
 }
 
 impl Binder<'_> {

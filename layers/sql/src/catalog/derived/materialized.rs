@@ -27,6 +27,9 @@ pub(crate) struct Materialized {
     pub(crate) stamp: Option<Stamp>,
     #[serde(default)]
     pub(crate) style: StoredStyle,
+    /// As that of a [`View`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_lenient: bool,
 }
 
 /// Identifies the meaning and the layout of stored groups.

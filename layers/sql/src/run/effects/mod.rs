@@ -53,6 +53,7 @@ pub(crate) struct Mark {
 struct Marks {
     last: u64,
     of_statement: Mark,
+    has_acted: bool,
     /// The advisory locks that the transaction has taken since this one are yet to be released.
     undone: Option<u64>,
 }
@@ -98,6 +99,7 @@ impl Backend {
     pub(crate) async fn begin_statement(&self) {
         let mark = self.mark();
         self.marks().of_statement = mark;
+        self.marks().has_acted = false;
         self.advisory.lock().await.of_statement.clear();
         self.drawn.lock().await.begin_statement();
     }
@@ -108,6 +110,11 @@ impl Backend {
         lock(&self.channels.pending).truncate(start.notifications);
         self.advisory.lock().await.rewind(start.number).await;
         self.drawn.lock().await.rewind();
+    }
+
+    /// Whether the statement has had an effect other than drawing values.
+    pub(crate) fn has_acted(&self) -> bool {
+        self.marks().has_acted
     }
 
     pub(crate) fn has_connection(&self) -> bool {
@@ -136,6 +143,7 @@ impl Actor {
             needs_connection && !self.backend.has_connection(),
             "this function outside of the Postgres port",
         )?;
+        self.backend.marks().has_acted |= !matches!(effect, Effect::NextValue(_) | Effect::CurrentValue(_));
         let nothing = |()| Datum::Text("".into());
         match effect {
             Effect::NextValue(name) => self.draw(&name, 1, None).await.map(Datum::Integer),

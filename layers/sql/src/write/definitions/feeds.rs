@@ -1,6 +1,6 @@
 //! `CREATE` of indexes and materialized views.
 
-use super::views::rename_columns;
+use super::views::{allow_fallback, rename_columns};
 use super::{free_name, is_finalized, is_taken};
 use crate::bind::Purpose;
 use crate::catalog::derived::index::Index;
@@ -65,12 +65,14 @@ pub(super) async fn build_index(
 
 pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()> {
     refuse_if(create.or_replace || create.temporary, "OR REPLACE or TEMPORARY for a materialized view")?;
+    let is_lenient = Box::pin(allow_fallback(run)).await?;
     let planned = run.describe(&create.query, Purpose::Result).await?;
     let mut view = Materialized {
         sql: create.query.to_string(),
         columns: planned.columns,
         sources: Some(Vec::new()),
         stamp: None,
+        is_lenient,
         style: StoredStyle::of(&run.reading.settings),
     };
     refuse_if(

@@ -3,14 +3,17 @@
 use super::{check_distinct, exists, invalid, is_finalized, is_taken};
 use crate::bind::Purpose;
 use crate::catalog::derived::materialized::Materialized;
-use crate::catalog::settings::StoredStyle;
+use crate::catalog::settings::{LENIENT, StoredStyle};
 use crate::catalog::table::{Table, feed_settings};
 use crate::catalog::view::{Inputs, View};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::expr::parameters::Fallback;
 use crate::parse::{folded, table_name};
 use crate::run::{Relation, Run};
 use crate::write::locking::is_denied;
 use datafusion::sql::sqlparser::ast::{CreateTableOptions, CreateView, SqlOption, ViewColumnDef};
+use ebla_client::Reason;
+use ebla_kernel::meta::ClusterVersion;
 use ebla_pgtypes::strings::quote_ident;
 use ebla_pgtypes::types::base;
 use ebla_schema::Column;
@@ -88,6 +91,17 @@ fn check_clauses(create: &CreateView) -> Result<()> {
     Err(bad_query("22023", format!("a view has no option {option}: remove it")))
 }
 
+/// Lets the view of a lenient session fall back, once no worker of release 0.4.0 can read it. Tells whether it may.
+pub(super) async fn allow_fallback(run: &mut Run) -> Result<bool> {
+    let is_allowed = run.reading.settings.is_on(LENIENT)
+        && match run.engine.feeds.client().await?.admin().status().await {
+            Err(error) if error.reason() == Reason::PermissionDenied => false,
+            status => status?.cluster_version >= ClusterVersion::FIFTH.0,
+        };
+    run.parameters.fallback = if is_allowed { Fallback::Forms } else { Fallback::Never };
+    Ok(is_allowed)
+}
+
 pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
     check_clauses(&create)?;
     let (name, sql) = (table_name(&create.name)?, create.query.to_string());
@@ -104,6 +118,7 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
         }
         return if create.if_not_exists { Ok(()) } else { Err(exists(&name)) };
     }
+    view.is_lenient = Box::pin(allow_fallback(run)).await?;
     let planned = run.describe(&create.query, Purpose::Result).await?;
     refuse_if(!planned.locking.is_empty(), "a FOR clause in a view")?;
     refuse_if(run.tables().any(|table| table.is_temporary()), "a view of a temporary table")?;
@@ -132,9 +147,7 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
     let client = run.reading.client.clone();
     view.replaces = old.as_ref().map(|old| old.table.clone());
     match run.define(view.request(false)).await {
-        Err(failure)
-            if create.if_not_exists && failure.error.reason() == ebla_client::Reason::TableExists =>
-        {
+        Err(failure) if create.if_not_exists && failure.error.reason() == Reason::TableExists => {
             return Ok(());
         }
         stored => stored?,
