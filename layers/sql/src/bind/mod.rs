@@ -346,6 +346,7 @@ impl Rows {
     }
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct Binder<'a> {
     env: &'a Environment<'a>,
     typer: &'a Typer,
