@@ -1,7 +1,9 @@
 //! Orders the calls of a write on its sequences as PostgreSQL does.
 //!
-//! The source, the defaults, `DO UPDATE` and `RETURNING` each take a batch of rows. That shows only if two of them use super::defaults::{self, Needed};
-use super::{Needed, defaults};
+//! The source, the defaults, `DO UPDATE` and `RETURNING` each take a batch of rows. That shows only if two of them use the
+//! same sequence. Such a write is *interleaved*: its batches have one row.
+
+use super::defaults::{self, Needed};
 use super::{Statement, Write};
 use crate::bind::Binder;
 use crate::catalog::rules::expressions::{first_argument, named_relation, parse_default, sequence_of};
