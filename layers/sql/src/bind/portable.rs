@@ -6,12 +6,11 @@
 use crate::catalog::derived::totals::Total;
 use crate::expr::trees::contains;
 use crate::parse::unqualified;
-use crate::parse::walk::visit_expressions;
+use crate::parse::walk::has_expression;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{
     self, BinaryOperator, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Query,
 };
-use std::ops::ControlFlow;
 
 const AGGREGATES: [&str; 7] = ["count", "sum", "avg", "min", "max", "bool_and", "bool_or"];
 
@@ -19,15 +18,13 @@ const AGGREGATES: [&str; 7] = ["count", "sum", "avg", "min", "max", "bool_and", 
 pub(crate) fn is_portable(query: &Query, totals: &[Total], inputs: &[Expr], filter: Option<&Expr>) -> bool {
     let Some(select) = query.body.as_select() else { return false };
     let keys = totals.iter().filter(|total| **total == Total::Key).count();
-    let check =
-        |expr: &ast::Expr| if is_plain(expr) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) };
     totals.iter().all(|total| matches!(total, Total::Key | Total::Count | Total::Sum | Total::Extreme { .. }))
         && inputs[..keys].iter().all(|key| key.try_as_col().is_some())
         && !inputs.iter().chain(filter).any(|expr| contains(expr, may_differ))
         && matches!(&select.group_by, GroupByExpr::Expressions(written, _) if written.len() == keys)
         // The releases list the aggregates of these two clauses in different orders.
         && (select.having.is_none() || query.order_by.is_none())
-        && visit_expressions(query, check).is_continue()
+        && !has_expression(query, |expr| !is_plain(expr))
 }
 
 fn may_differ(expr: &Expr) -> bool {

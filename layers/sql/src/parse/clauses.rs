@@ -13,8 +13,6 @@ use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Word};
 use ebla_client::v1::LockMode;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
-use std::ops::ControlFlow;
 
 /// Those of one statement.
 #[derive(Clone, Debug, Default)]
@@ -57,16 +55,13 @@ impl Clauses {
 
     fn within(&self, node: &impl Visit) -> (Vec<Option<Exclusion>>, Vec<Lock>) {
         let (mut exclusions, mut locks) = (Vec::new(), Vec::new());
-        let ControlFlow::Continue(()) = walk(node, |step| {
-            match step {
-                Step::Expr(Expr::Function(call)) => exclusions.push(self.exclusion_of_call(call)),
-                Step::Select(select) => {
-                    exclusions.extend(select.named_window.iter().map(|it| self.exclusion_of_window(&it.0)));
-                }
-                Step::Query(query) => locks.extend(self.locks(query)),
-                Step::Expr(_) | Step::ExprEnd(_) | Step::QueryEnd(_) | Step::Factor(_) => {}
+        walk(node, |step| match step {
+            Step::Expr(Expr::Function(call)) => exclusions.push(self.exclusion_of_call(call)),
+            Step::Select(select) => {
+                exclusions.extend(select.named_window.iter().map(|it| self.exclusion_of_window(&it.0)));
             }
-            ControlFlow::<Infallible>::Continue(())
+            Step::Query(query) => locks.extend(self.locks(query)),
+            Step::Expr(_) | Step::ExprEnd(_) | Step::QueryEnd(_) | Step::Factor(_) => {}
         });
         (exclusions, locks)
     }

@@ -7,7 +7,6 @@ use crate::error::{Result, too_complex};
 use crate::limits::{DOUBLINGS_MAX, RELATIONS_MAX};
 use datafusion::sql::sqlparser::ast::{Expr, Query, TableFactor, Visit, With};
 use std::collections::HashMap;
-use std::ops::ControlFlow;
 
 #[derive(Default)]
 pub(crate) struct Growth {
@@ -25,8 +24,13 @@ impl Growth {
     pub(crate) fn check(&mut self, with: Option<&With>, tree: &impl Visit) -> Result<()> {
         self.names.extend(common_tables(with));
         self.open = vec![0];
-        let end = walk(tree, |step| self.take(step).map_or_else(ControlFlow::Break, ControlFlow::Continue));
-        end.break_value().map_or(Ok(()), Err)
+        let mut result = Ok(());
+        walk(tree, |step| {
+            if result.is_ok() {
+                result = self.take(step);
+            }
+        });
+        result
     }
 
     fn take(&mut self, step: Step<'_>) -> Result<()> {

@@ -52,7 +52,7 @@ pub(crate) use clauses::{Clauses, NO_CLAUSES};
 pub(crate) use exclusions::Exclusion;
 pub(crate) use names::table_name;
 pub(crate) use nodes::{
-    bare, folded, index_of, is_default, own, parts, select, string_of, table_factor, unqualified,
+    bare, folded, index_of, is_default, is_subquery, own, parts, select, string_of, table_factor, unqualified,
 };
 pub(crate) use operators::{DISTINCT, SYMMETRIC, VARIADIC};
 pub(crate) use statement::{ChannelRequest, Control, Grouping, Maintenance, Setting};

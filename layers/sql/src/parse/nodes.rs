@@ -2,7 +2,8 @@
 
 use crate::limits::PARAMETERS_MAX;
 use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, ObjectName, Query, SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins, Value,
+    Expr, FunctionArguments, Ident, ObjectName, Query, SelectItem, SetExpr, TableAlias, TableFactor,
+    TableWithJoins, Value,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
@@ -62,6 +63,12 @@ pub(crate) fn bare(expr: &Expr) -> &Expr {
 /// Whether it is the keyword `DEFAULT`.
 pub(crate) fn is_default(expr: &Expr) -> bool {
     matches!(bare(expr), Expr::Identifier(name) if name.quote_style.is_none() && name.value.eq_ignore_ascii_case("default"))
+}
+
+/// Whether the node itself has a query as an operand.
+pub(crate) fn is_subquery(expr: &Expr) -> bool {
+    matches!(expr, Expr::Subquery(_) | Expr::InSubquery { .. } | Expr::Exists { .. })
+        || matches!(expr, Expr::Function(call) if matches!(call.args, FunctionArguments::Subquery(_)))
 }
 
 /// The content of a string literal.

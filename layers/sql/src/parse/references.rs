@@ -10,8 +10,6 @@ use datafusion::sql::sqlparser::ast::{
     TableFunctionArgs, Visit, With,
 };
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::convert::Infallible;
-use std::ops::ControlFlow;
 
 /// The function in `FROM` that searches a table.
 pub(crate) const SEARCH: &str = "search";
@@ -19,20 +17,17 @@ pub(crate) const SEARCH: &str = "search";
 /// The names that stand for a column or a whole row in its expressions.
 pub(crate) fn identifiers(tree: &impl Visit) -> HashSet<String> {
     let mut names = HashSet::new();
-    let ControlFlow::Continue(()) = visit_expressions::<Infallible>(tree, |expr| {
-        match expr {
-            Expr::Identifier(name) => names.extend([folded(name)]),
-            Expr::CompoundIdentifier(parts) => names.extend(parts.last().map(folded)),
-            Expr::QualifiedWildcard(name, _) => names.extend([unqualified(name)]),
-            Expr::Function(Function { args: FunctionArguments::List(list), .. }) => {
-                names.extend(list.args.iter().filter_map(|argument| match argument {
-                    FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => Some(unqualified(name)),
-                    _ => None,
-                }));
-            }
-            _ => {}
+    visit_expressions(tree, |expr| match expr {
+        Expr::Identifier(name) => names.extend([folded(name)]),
+        Expr::CompoundIdentifier(parts) => names.extend(parts.last().map(folded)),
+        Expr::QualifiedWildcard(name, _) => names.extend([unqualified(name)]),
+        Expr::Function(Function { args: FunctionArguments::List(list), .. }) => {
+            names.extend(list.args.iter().filter_map(|argument| match argument {
+                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => Some(unqualified(name)),
+                _ => None,
+            }));
         }
-        ControlFlow::Continue(())
+        _ => {}
     });
     names
 }
@@ -87,15 +82,12 @@ impl Factors {
     fn of(with: Option<&With>, tree: &impl Visit) -> Self {
         let mut found = Self::default();
         found.enter(with);
-        let ControlFlow::Continue(()) = walk::<Infallible>(tree, |step| {
-            match step {
-                Step::Query(query) => found.enter(query.with.as_ref()),
-                Step::QueryEnd(query) => found.leave(query),
-                Step::Expr(expr) => found.others.extend(cast_type(expr).and_then(user_type)),
-                Step::Factor(factor) => found.add(factor),
-                Step::Select(_) | Step::ExprEnd(_) => {}
-            }
-            ControlFlow::Continue(())
+        walk(tree, |step| match step {
+            Step::Query(query) => found.enter(query.with.as_ref()),
+            Step::QueryEnd(query) => found.leave(query),
+            Step::Expr(expr) => found.others.extend(cast_type(expr).and_then(user_type)),
+            Step::Factor(factor) => found.add(factor),
+            Step::Select(_) | Step::ExprEnd(_) => {}
         });
         found
     }

@@ -25,27 +25,26 @@ pub(crate) enum Node<'a> {
     Factor(&'a mut TableFactor),
 }
 
-pub(crate) fn walk<B>(
-    tree: &impl Visit,
-    mut visit: impl FnMut(Step<'_>) -> ControlFlow<B>,
-) -> ControlFlow<B> {
-    let mut end = ControlFlow::Continue(());
-    let _ =
-        tree.visit(&mut Walker(&mut |step| visit(step).map_break(|value| end = ControlFlow::Break(value))));
-    end
+pub(crate) fn walk(tree: &impl Visit, mut visit: impl FnMut(Step<'_>)) {
+    let ControlFlow::Continue(()) = tree.visit(&mut Walker(&mut |step| {
+        visit(step);
+        ControlFlow::Continue(())
+    }));
 }
 
 /// Calls `visit` on each expression, parents first.
-pub(crate) fn visit_expressions<B>(
-    tree: &impl Visit,
-    mut visit: impl FnMut(&Expr) -> ControlFlow<B>,
-) -> ControlFlow<B> {
-    walk(tree, |step| if let Step::Expr(expr) = step { visit(expr) } else { ControlFlow::Continue(()) })
+pub(crate) fn visit_expressions(tree: &impl Visit, mut visit: impl FnMut(&Expr)) {
+    walk(tree, |step| {
+        if let Step::Expr(expr) = step {
+            visit(expr);
+        }
+    });
 }
 
 pub(crate) fn has_expression(tree: &impl Visit, is_wanted: impl Fn(&Expr) -> bool) -> bool {
-    let find = |expr: &Expr| if is_wanted(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
-    visit_expressions(tree, find).is_break()
+    let mut is_found = false;
+    visit_expressions(tree, |expr| is_found = is_found || is_wanted(expr));
+    is_found
 }
 
 /// Calls `change` on each node, children first.
@@ -53,32 +52,32 @@ pub(crate) fn edit(tree: &mut impl VisitMut, mut change: impl FnMut(Node<'_>)) {
     let ControlFlow::Continue(()) = tree.visit(&mut Editor(&mut change));
 }
 
-struct Walker<'a>(&'a mut dyn FnMut(Step<'_>) -> ControlFlow<()>);
+struct Walker<'a>(&'a mut dyn FnMut(Step<'_>) -> ControlFlow<Infallible>);
 
 impl Visitor for Walker<'_> {
-    type Break = ();
+    type Break = Infallible;
 
-    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Infallible> {
         self.0(Step::Query(query))
     }
 
-    fn post_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
+    fn post_visit_query(&mut self, query: &Query) -> ControlFlow<Infallible> {
         self.0(Step::QueryEnd(query))
     }
 
-    fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<()> {
+    fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<Infallible> {
         self.0(Step::Select(select))
     }
 
-    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Infallible> {
         self.0(Step::Expr(expr))
     }
 
-    fn post_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+    fn post_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Infallible> {
         self.0(Step::ExprEnd(expr))
     }
 
-    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
+    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<Infallible> {
         self.0(Step::Factor(factor))
     }
 }

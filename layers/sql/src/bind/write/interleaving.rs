@@ -13,7 +13,6 @@ use crate::parse::{unqualified, writes};
 use datafusion::sql::sqlparser::ast::{Expr, Visit};
 use ebla_pgtypes::Volatility;
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 
 /// The sequences that some expressions use.
 pub(crate) struct Uses<'a> {
@@ -35,7 +34,7 @@ impl<'a> Uses<'a> {
     }
 
     pub(super) fn and(mut self, tree: &impl Visit) -> Self {
-        _ = visit_expressions(tree, |expr| {
+        visit_expressions(tree, |expr| {
             if let Expr::Function(call) = expr
                 && matches!(&*unqualified(&call.name), "nextval" | "currval" | "setval" | "lastval")
             {
@@ -48,7 +47,6 @@ impl<'a> Uses<'a> {
                     _ => named_relation(call),
                 });
             }
-            ControlFlow::<()>::Continue(())
         });
         self
     }

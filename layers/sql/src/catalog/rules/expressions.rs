@@ -4,7 +4,7 @@ use crate::catalog::layout::HIDDEN;
 use crate::catalog::table::no_column;
 use crate::error::{Result, bad_query, refuse_if};
 use crate::parse::walk::{Node, edit, has_expression};
-use crate::parse::{bare, cast_type, folded, rename_type, string_of, unqualified, user_type};
+use crate::parse::{bare, cast_type, folded, is_subquery, rename_type, string_of, unqualified, user_type};
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
     SelectItem, UnaryOperator, Value,
@@ -149,9 +149,7 @@ impl<'a> Printer<'a> {
 
     /// Its operands are normal already.
     fn normalize(&mut self, node: &mut Expr) -> Result<()> {
-        let is_subquery = matches!(node, Expr::Subquery(_) | Expr::InSubquery { .. } | Expr::Exists { .. })
-            || matches!(node, Expr::Function(Function { args: FunctionArguments::Subquery(_), .. }));
-        refuse_if(is_subquery, "a subquery in a default, a constraint or an index")?;
+        refuse_if(is_subquery(node), "a subquery in a default, a constraint or an index")?;
         if let Expr::CompoundIdentifier(parts) = node
             && let [table, column] = &parts[..]
             && folded(table) == self.table

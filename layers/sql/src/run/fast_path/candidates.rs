@@ -2,35 +2,23 @@
 
 use crate::catalog::system;
 use crate::limits::{FAST_KEYS_MAX, FAST_TEXT_BYTES};
-use crate::parse::walk::visit_expressions;
+use crate::parse::walk::has_expression;
 use crate::parse::writes::{Action, Write};
-use crate::parse::{Command, Statement, table_name};
+use crate::parse::{Command, Statement, is_subquery, table_name};
 use datafusion::common::TableReference;
-use datafusion::sql::sqlparser::ast::{
-    self, Expr, GroupByExpr, ObjectName, Query, SetExpr, TableFactor, TableWithJoins, Visit,
-};
-use std::ops::ControlFlow;
+use datafusion::sql::sqlparser::ast::{GroupByExpr, ObjectName, Query, SetExpr, TableFactor, TableWithJoins};
 
 /// The only table of a short statement that has no subquery.
 pub(crate) fn table_of(statement: &Statement) -> Option<String> {
     let name = match statement.command() {
         _ if statement.text_bytes > FAST_TEXT_BYTES => None,
-        Command::Query(query) => of_query(query).filter(|_| !has_subquery(&**query)),
-        Command::Write(write) => (is_small(write) && !has_subquery(&**write)).then_some(&write.table),
+        Command::Query(query) => of_query(query).filter(|_| !has_expression(&**query, is_subquery)),
+        Command::Write(write) => {
+            (is_small(write) && !has_expression(&**write, is_subquery)).then_some(&write.table)
+        }
         _ => None,
     };
     table_name(name?).ok().filter(|name| !system::is_reserved(&TableReference::bare(name.as_str())))
-}
-
-fn has_subquery(tree: &impl Visit) -> bool {
-    let found = visit_expressions(tree, |expr| match expr {
-        Expr::Subquery(_) | Expr::InSubquery { .. } | Expr::Exists { .. } => ControlFlow::Break(()),
-        Expr::Function(call) if matches!(call.args, ast::FunctionArguments::Subquery(_)) => {
-            ControlFlow::Break(())
-        }
-        _ => ControlFlow::Continue(()),
-    });
-    found.is_break()
 }
 
 fn of_query(query: &Query) -> Option<&ObjectName> {

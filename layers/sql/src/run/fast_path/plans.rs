@@ -27,7 +27,6 @@ use std::any::Any;
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, Hash};
 use std::mem::discriminant;
-use std::ops::ControlFlow;
 use std::sync::{Arc, PoisonError, RwLock};
 
 #[derive(Debug, Default)]
@@ -143,10 +142,7 @@ impl<T: Visit, B: Steps> Entry<T, B> {
         let steps = self.generic.iter_mut().flat_map(|generic| generic.bound.steps());
         let exprs: Vec<_> = steps.flat_map(|step| expressions(&step.plan)).collect();
         let mut nodes = self.table.columns.len() + self.types.len() + exprs.len();
-        _ = visit_expressions(&self.tree, |_| {
-            nodes += 1;
-            ControlFlow::<()>::Continue(())
-        });
+        visit_expressions(&self.tree, |_| nodes += 1);
         nodes * PLAN_NODE_BYTES + exprs.iter().map(sizes::of_expr).sum::<usize>()
     }
 }
