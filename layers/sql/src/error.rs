@@ -125,6 +125,10 @@ pub(crate) fn too_complex(what: impl Display) -> Failure {
     failure(Reason::BadRequest, "54001", format!("a statement has at most {what}: simplify or split it"))
 }
 
+pub(crate) fn at_most(count: usize, most: usize, what: &str) -> Result<()> {
+    if count > most { Err(too_complex(format!("{most} {what}"))) } else { Ok(()) }
+}
+
 pub(crate) fn unsupported(what: impl Display) -> Failure {
     failure(Reason::SqlUnsupported, "0A000", format!("{what} is not supported: see docs/sql.md"))
 }

@@ -2,7 +2,7 @@
 
 use super::scope::{ambiguous, no_column, refuse_call_as_field};
 use super::{Binder, Item, nodes};
-use crate::error::{Failure, Invalid, Result, bad_query, refuse_if, too_complex, unsupported};
+use crate::error::{Failure, Invalid, Result, at_most, bad_query, refuse_if, unsupported};
 use crate::expr::functions::FUNCTIONS;
 use crate::expr::typed::Typed;
 use crate::limits::COLUMNS_MAX;
@@ -65,9 +65,7 @@ impl Binder<'_> {
                 Some(items) => fields.extend(items.into_iter().map(|item| item.value)),
                 None => fields.push(self.expr(&part)?),
             }
-            if fields.len() > COLUMNS_MAX {
-                return Err(too_complex(format!("{COLUMNS_MAX} fields in a row")));
-            }
+            at_most(fields.len(), COLUMNS_MAX, "fields in a row")?;
         }
         Ok(Some(fields))
     }

@@ -4,7 +4,7 @@ use super::Binder;
 use super::literals::signed_number;
 use super::names::function_of;
 use super::nodes::{self, boolean, not_if};
-use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
+use crate::error::{Result, at_most, bad_query, refuse_if, unsupported};
 use crate::expr::typed::Typed;
 use crate::limits::EXPRESSIONS_MAX;
 use crate::parse::{SYMMETRIC, folded, is_default, parts, unqualified};
@@ -31,9 +31,7 @@ impl Binder<'_> {
     pub(super) fn expr(&mut self, expr: &Syntax) -> Result<Typed> {
         self.typer.context.interrupt.check()?;
         self.counts.expressions += 1;
-        if self.counts.expressions > EXPRESSIONS_MAX {
-            return Err(too_complex(format!("{EXPRESSIONS_MAX} expressions")));
-        }
+        at_most(self.counts.expressions, EXPRESSIONS_MAX, "expressions")?;
         let outer = self.level().reads_letters;
         self.level().reads_letters |= reads_letters(expr);
         let value = self.value(expr);

@@ -11,7 +11,7 @@ use crate::catalog::settings::PUSHDOWN;
 use crate::catalog::system;
 use crate::catalog::table::{Content, Table};
 use crate::catalog::view::View;
-use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
+use crate::error::{Result, at_most, bad_query, refuse_if, unsupported};
 use crate::expr::arrays::data_type;
 use crate::expr::parameters::Fallback;
 use crate::expr::trees;
@@ -160,9 +160,7 @@ impl Binder<'_> {
             return self.derived(rows, range, alias);
         }
         self.counts.relations += 1;
-        if self.counts.relations > RELATIONS_MAX {
-            return Err(too_complex(format!("{RELATIONS_MAX} tables")));
-        }
+        at_most(self.counts.relations, RELATIONS_MAX, "tables")?;
         let Environment { listed, session, settings, ref context, .. } = *self.env;
         if let Some(table) = system::table(&reference, system::Sources { listed, session, settings, context })
         {

@@ -3,7 +3,7 @@
 use super::scope::{Scope, find};
 use super::select::Targets;
 use super::{Binder, nodes};
-use crate::error::{Result, bad_query, too_complex, unsupported};
+use crate::error::{Result, at_most, bad_query, unsupported};
 use crate::expr::aggregates::representative;
 use crate::expr::trees;
 use crate::expr::typed::{Bound, Typed};
@@ -74,9 +74,7 @@ impl Grouping {
 
 /// The union of each set with each other one.
 fn product(sets: &[Set], others: &[Set]) -> Result<Vec<Set>> {
-    if sets.len().saturating_mul(others.len()) > GROUPING_SETS_MAX {
-        return Err(too_complex(format!("{GROUPING_SETS_MAX} grouping sets")));
-    }
+    at_most(sets.len().saturating_mul(others.len()), GROUPING_SETS_MAX, "grouping sets")?;
     Ok(sets.iter().flat_map(|set| others.iter().map(move |other| set | other)).collect())
 }
 

@@ -57,7 +57,7 @@ use crate::catalog::settings::{LENIENT, Settings};
 use crate::catalog::system::SessionObjects;
 use crate::catalog::table::Table;
 use crate::catalog::view::Inputs;
-use crate::error::{Result, bad_query, refuse_if, too_complex};
+use crate::error::{Result, at_most, bad_query, refuse_if};
 use crate::expr::aggregates::Order;
 use crate::expr::arrays::Row;
 use crate::expr::parameters::{Fallback, Parameters};
@@ -242,9 +242,7 @@ fn check_size(plan: &LogicalPlan) -> Result<()> {
     let mut nodes = 0;
     apply_with_subqueries(plan, |_| {
         nodes += 1;
-        if nodes > PLAN_NODES_MAX {
-            return Err(too_complex(format!("{PLAN_NODES_MAX} operators")).into());
-        }
+        at_most(nodes, PLAN_NODES_MAX, "operators")?;
         Ok(TreeNodeRecursion::Continue)
     })?;
     Ok(())
@@ -469,9 +467,7 @@ impl Binder<'_> {
             size > COPIES_MAX + 1
         });
         self.counts.copies += size - 1;
-        if self.counts.copies > COPIES_MAX {
-            return Err(too_complex(format!("{COPIES_MAX} repeated expressions")));
-        }
+        at_most(self.counts.copies, COPIES_MAX, "repeated expressions")?;
         refuse_if(
             nodes::is_volatile(&value.expr),
             "a volatile function in an operand that is used several times",

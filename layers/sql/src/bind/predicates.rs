@@ -2,7 +2,7 @@
 
 use super::Binder;
 use super::nodes::{self, boolean};
-use crate::error::{Result, bad_query, refuse_if, too_complex};
+use crate::error::{Result, at_most, bad_query, refuse_if};
 use crate::expr::trees::connect;
 use crate::expr::typed::Typed;
 use crate::governor::scratch;
@@ -88,9 +88,7 @@ impl Binder<'_> {
             return Ok(connect(tests.collect::<Result<_>>()?, symbol == "="));
         }
         refuse_if(!matches!(symbol, "<" | "<=" | ">" | ">="), "this operator on rows")?;
-        if pairs.len() > ORDERED_FIELDS_MAX {
-            return Err(too_complex(format!("{ORDERED_FIELDS_MAX} fields in a comparison of rows")));
-        }
+        at_most(pairs.len(), ORDERED_FIELDS_MAX, "fields in a comparison of rows")?;
         let (left, right) = pairs.remove(pairs.len() - 1);
         pairs.into_iter().try_rfold(self.operator(left, symbol, right)?.expr, |rest, (left, right)| {
             let decides = self.typer.call(&symbol[..1], vec![self.copy(&left)?, self.copy(&right)?])?;

@@ -8,7 +8,7 @@ use super::scope::{Allows, Level, Scope};
 use super::subqueries::as_filter;
 use super::windows::compute_keys;
 use super::{Binder, Item, Rows, nodes};
-use crate::error::{Result, bad_query, refuse_if, too_complex, unsupported};
+use crate::error::{Result, at_most, bad_query, refuse_if, unsupported};
 use crate::expr::trees;
 use crate::expr::typed::Bound;
 use crate::limits::COLUMNS_MAX;
@@ -134,9 +134,7 @@ impl Binder<'_> {
                 targets.items.extend(self.wildcard(item)?);
             }
             targets.width = targets.items.len();
-            if targets.width > COLUMNS_MAX {
-                return Err(too_complex(format!("{COLUMNS_MAX} columns in a result")));
-            }
+            at_most(targets.width, COLUMNS_MAX, "columns in a result")?;
         }
         Ok(targets)
     }

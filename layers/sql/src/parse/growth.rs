@@ -3,7 +3,7 @@
 use super::references::common_tables;
 use super::unqualified;
 use super::walk::{Step, walk};
-use crate::error::{Result, too_complex};
+use crate::error::{Result, at_most};
 use crate::limits::{DOUBLINGS_MAX, RELATIONS_MAX};
 use datafusion::sql::sqlparser::ast::{Expr, Query, TableFactor, Visit, With};
 use std::collections::HashMap;
@@ -72,8 +72,4 @@ fn doubles(expr: &Expr) -> bool {
         Expr::Between { .. } | Expr::InList { .. } | Expr::AnyOp { .. } | Expr::AllOp { .. } => true,
         _ => false,
     }
-}
-
-pub(crate) fn at_most(count: usize, most: usize, what: &str) -> Result<()> {
-    if count > most { Err(too_complex(format!("{most} {what}"))) } else { Ok(()) }
 }

@@ -59,7 +59,7 @@ pub(crate) use statement::{ChannelRequest, Control, Grouping, Maintenance, Setti
 pub use statement::{Command, Statement};
 pub(crate) use types::{cast_type, is_lacking_type, no_type, rename_type, type_among, type_of, user_type};
 
-use crate::error::{Cause, Result, bad_query, sqlstate};
+use crate::error::{Cause, Result, at_most, bad_query, sqlstate};
 use crate::governor::memory;
 use crate::governor::memory::Charge;
 use crate::governor::threads::blocking_if;
@@ -76,7 +76,6 @@ use definitions::Ddl;
 use ebla_client::Error;
 use ebla_pgtypes::limits::NAME_BYTES_MAX;
 use ebla_pgtypes::objects::names::truncated;
-use growth::at_most;
 use std::collections::HashSet;
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Runs a function, a cast or a key row by row, as one of DataFusion's scalar functions.
 
 use super::{Typed, Typer, doubles};
-use crate::error::{Cause, Result, too_complex};
+use crate::error::{Cause, Result, at_most};
 use crate::expr::arrays::{borrowed, data_type};
 use crate::expr::builder::Builder;
 use crate::governor::memory::Charge;
@@ -73,9 +73,7 @@ pub(crate) struct Routine {
 impl Typer {
     /// Applies an action to arguments as they are.
     pub(crate) fn apply(&self, action: Action, arguments: Vec<Typed>, result: Type) -> Result<Typed> {
-        if sizes::fields(&result) > NESTED_FIELDS_MAX {
-            return Err(too_complex(format!("{NESTED_FIELDS_MAX} fields in a record")));
-        }
+        at_most(sizes::fields(&result), NESTED_FIELDS_MAX, "fields in a record")?;
         let is_constant =
             !action.is_volatile() && arguments.iter().all(|argument| argument.expr.as_literal().is_some());
         let values: Option<Vec<_>> =
