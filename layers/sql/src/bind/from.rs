@@ -177,12 +177,7 @@ impl Binder<'_> {
             Relation::Materialized(feed) => {
                 let (plan, columns) = Materialized::plan(*feed, context)?;
                 let plan = LogicalPlanBuilder::from(plan).alias(self.qualifier(&range.name))?.build()?;
-                let items = columns
-                    .iter()
-                    .zip(trees::columns(plan.schema()))
-                    .map(|(column, expr)| Item::of(column, expr))
-                    .collect();
-                Rows::new(plan, items)
+                Rows::of(plan, &columns)
             }
         };
         self.derived(rows, Range { lockable: Lockable::Refused("a view"), ..range }, alias)

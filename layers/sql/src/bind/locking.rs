@@ -2,12 +2,11 @@
 //!
 //! So does a volatile subquery of a write that locks. It must give the same rows when a changed row is evaluated again.
 
-use super::scope::{Allows, Lockable, Range, Scope};
+use super::scope::{Lockable, Range, Scope};
 use super::source::Slot;
 use super::{Binder, Item, Rows, nodes};
 use crate::catalog::layout::KEY_BYTES;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::expr::trees::reads_work_table;
 use crate::parse::locking::{Lock, Wait};
 use datafusion::common::TableReference;
 use datafusion::logical_expr::{Expr, LogicalPlan};
@@ -87,7 +86,7 @@ impl Binder<'_> {
         refuse_if(query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties), "a FOR clause with ties")?;
         self.mentioned.insert(KEY_BYTES.to_owned());
         let locks = self.clauses.locks(query);
-        let candidates = self.select_locking(select, order, Allows::Sets, &locks)?;
+        let candidates = self.select(select, order, &locks)?;
         let (marks, slot) =
             (row_marks(&candidates.scope, &locks)?, Slot::Locked(select.select_token.0.span.start));
         let mut rows = self.limit(candidates.clone(), query)?;
@@ -129,7 +128,7 @@ impl Binder<'_> {
             item.value = nodes::null();
         }
         let mut plan = self.project(rows)?.plan;
-        if !nodes::subquery(plan.clone())?.outer_ref_columns.is_empty() || reads_work_table(&plan) {
+        if !nodes::stands_alone(&plan)? {
             return Ok(None);
         }
         for table in self.shared_tables.iter().rev() {

@@ -339,6 +339,12 @@ impl Rows {
         Self { plan, items, order: Vec::new(), scope: Scope::default() }
     }
 
+    /// All outputs of a plan, with the names and types of these columns.
+    fn of(plan: LogicalPlan, columns: &[Column]) -> Self {
+        let outputs = columns.iter().zip(trees::columns(plan.schema()));
+        Self::new(plan, outputs.map(|(column, expr)| Item::of(column, expr)).collect())
+    }
+
     fn values(&self) -> Vec<Typed> {
         self.items.iter().map(|item| item.value.clone()).collect()
     }

@@ -2,7 +2,7 @@
 
 use super::source::Slot;
 use crate::error::Result;
-use crate::expr::trees::{any_node, columns, contains, depth, subquery_of};
+use crate::expr::trees::{any_node, columns, contains, depth, reads_work_table, subquery_of};
 use crate::expr::typed::Typed;
 use crate::limits::MERGED_DEPTH_MAX;
 use crate::traversal::{Tree as _, apply_expressions};
@@ -91,6 +91,11 @@ pub(super) fn subquery(plan: LogicalPlan) -> Result<Subquery> {
         outer_ref_columns: free.into_values().collect(),
         spans: Spans::new(),
     })
+}
+
+/// Whether a plan is neither correlated nor a part of a recursion.
+pub(super) fn stands_alone(plan: &LogicalPlan) -> Result<bool> {
+    Ok(subquery(plan.clone())?.outer_ref_columns.is_empty() && !reads_work_table(plan))
 }
 
 pub(super) fn outer_column(expr: &Expr) -> Option<&Column> {

@@ -1,7 +1,7 @@
 //! Whole queries: set operations, `VALUES` and `LIMIT`.
 
 use super::released_clauses::match_names;
-use super::scope::{Allows, Scope};
+use super::scope::Scope;
 use super::{Binder, Item, Rows, filled, nodes};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::expr::arrays::field;
@@ -100,7 +100,7 @@ impl Binder<'_> {
 
     pub(super) fn body(&mut self, body: &SetExpr) -> Result<Rows> {
         match body {
-            SetExpr::Select(select) => self.select(select, &[], Allows::Sets),
+            SetExpr::Select(select) => self.select(select, &[], &[]),
             SetExpr::Query(query) if !query.locks.is_empty() => Err(unsupported("a FOR clause here")),
             SetExpr::Query(query) => self.query(query),
             SetExpr::Values(values) => self.values(values, None),

@@ -32,9 +32,9 @@ impl Binder<'_> {
     pub(super) fn lenient_select(&mut self, select: &Select, order: &[OrderByExpr]) -> Result<Rows> {
         let may_sort_result =
             self.is_stored && !order.is_empty() && !matches!(select.distinct, Some(Distinct::On(_)));
-        match self.select(select, order, Allows::Sets) {
+        match self.select(select, order, &[]) {
             Err(failure) if may_sort_result && failure.is(Cause::MisplacedColumn) => {
-                let rows = self.select(select, &[], Allows::Sets)?;
+                let rows = self.select(select, &[], &[])?;
                 self.order_result(rows, order, true)
             }
             rows => rows,

@@ -192,7 +192,7 @@ impl Binder<'_> {
             left.kind = Type::Integer;
         }
         let symbol = if symbol == "XOR" { "#" } else { symbol };
-        let has_float = [&left, &right].iter().any(|value| matches!(value.kind, Type::Real | Type::Double));
+        let has_float = left.is_float() || right.is_float();
         let call = |left, right| self.typer.call(symbol, vec![left, right]);
         match self.with_operands(left.clone(), symbol, right.clone(), call) {
             Ok(value) => Ok(value.number_if(has_float)),

@@ -35,19 +35,8 @@ pub(super) struct Targets<'q> {
 }
 
 impl Binder<'_> {
-    /// `allows` applies to the select list.
-    pub(super) fn select(&mut self, select: &Select, order: &[OrderByExpr], allows: Allows) -> Result<Rows> {
-        self.select_locking(select, order, allows, &[])
-    }
-
     /// The result is followed by the versions of the rows that `locks` name.
-    pub(super) fn select_locking(
-        &mut self,
-        select: &Select,
-        order: &[OrderByExpr],
-        allows: Allows,
-        locks: &[Lock],
-    ) -> Result<Rows> {
+    pub(super) fn select(&mut self, select: &Select, order: &[OrderByExpr], locks: &[Lock]) -> Result<Rows> {
         refuse_if(select.into.is_some(), "SELECT INTO")?;
         refuse_if(!is_standard(select), "this form of SELECT")?;
         if select.projection.is_empty()
@@ -57,7 +46,7 @@ impl Binder<'_> {
         }
         let input = self.from(&select.from)?;
         self.nested(input.scope, |binder| {
-            binder.level().allows = allows;
+            binder.level().allows = Allows::Sets;
             binder.declare_windows(&select.named_window)?;
             let mut targets = binder.targets(&select.projection)?;
             let condition = binder.clause(select.selection.as_ref(), Allows::Scalars)?;

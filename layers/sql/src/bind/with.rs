@@ -9,7 +9,6 @@ use super::{Binder, Item, Rows, nodes};
 use crate::error::{Cause, Failure, Result, bad_query, refuse_if};
 use crate::expr::arrays::field;
 use crate::expr::subplans::recursion::unique_terms;
-use crate::expr::trees::{self, reads_work_table};
 use crate::parse::folded;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::TableReference;
@@ -106,9 +105,8 @@ impl Binder<'_> {
         let CommonTable { name, is_volatile, .. } = &self.common_tables[index];
         let may_share =
             self.common_tables[index].syntax().materialized != Some(CteAsMaterialized::NotMaterialized);
-        let is_shared = (*is_volatile || (may_share && depends_on_order(&rows.plan)))
-            && nodes::subquery(rows.plan.clone())?.outer_ref_columns.is_empty()
-            && !reads_work_table(&rows.plan);
+        let is_shared =
+            (*is_volatile || (may_share && depends_on_order(&rows.plan))) && nodes::stands_alone(&rows.plan)?;
         if !is_shared {
             return Ok(State::Ready(Box::new(rows)));
         }
@@ -277,13 +275,8 @@ impl Binder<'_> {
         let plan =
             LogicalPlanBuilder::scan(TableReference::bare(name), provider_as_source(Arc::new(table)), None)?
                 .build()?;
-        let items = items
-            .iter()
-            .zip(trees::columns(plan.schema()))
-            .map(|(item, expr)| Item::of(&item.column(), expr))
-            .collect();
         // Its batches have the schema of the whole query. A projection gives them the one that joins expect.
-        let rows = Rows::new(plan, items);
+        let rows = Rows::of(plan, &Vec::from_iter(items.iter().map(Item::column)));
         let items = self.new_columns(&rows.items);
         Ok(Rows::new(renamed(rows, &items)?, items))
     }
