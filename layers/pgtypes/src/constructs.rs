@@ -3,7 +3,7 @@
 use crate::containers::dimension_count;
 use crate::limits::NAME_BYTES_MAX;
 use crate::types::rectangular_oid;
-use crate::{Call, Error, Function, Value, cast, compare, overloads};
+use crate::{Call, Error, Function, Value, cast, compare, input, overloads};
 use ebla_schema::{Datum, Type};
 use std::cmp::Ordering;
 use std::sync::LazyLock;
@@ -18,6 +18,35 @@ pub static LENGTH_IF_ARRAY: Construct = LazyLock::new(|| {
         let count = json.starts_with('[').then(|| ebla_schema::elements(json).count());
         Ok(count.and_then(|count| count.try_into().ok()).map_or(Datum::Null, Datum::Integer))
     })
+});
+
+/// Reads an array that may be written as JSON, as that release did.
+pub static JSON_ARRAY: Construct = LazyLock::new(|| {
+    Function::scalar("json_as_array(any) any", |call| match Datum::from_json(call.text(0)?, call.result) {
+        Some(array) => Ok(array.into_owned()),
+        None => input(call.text(0)?, call.result, call.context),
+    })
+});
+
+/// Its `unnest`, which gives the lists of a list of lists.
+pub static UNNEST_LISTS: Construct = LazyLock::new(|| {
+    Function::set("unnest_lists(any) any", |call| {
+        let lists: Vec<_> = call.list(0)?.iter().cloned().map(Datum::into_owned).collect();
+        Ok(Box::new(lists.into_iter().map(Ok)))
+    })
+});
+
+/// The collation "C" has no letters beyond ASCII, and the listed functions have Unicode's.
+pub static ONLY_ASCII: Construct = LazyLock::new(|| {
+    Function::scalar("only_ascii(any) any", |call| match &call.arguments[0] {
+        value if value.text(call.result).is_ascii() => Ok(value.clone().into_owned()),
+        _ => Err(Error::unsupported("the case of letters beyond ASCII with COLLATE")),
+    })
+});
+
+/// A cast to an alias of `oid` that Ebla lacks. It fails only if there is a value to show.
+pub static LACKING_ALIAS: Construct = LazyLock::new(|| {
+    Function::scalar("oid_alias(any) text", |_| Err(Error::unsupported("a value of this alias of oid")))
 });
 
 /// An array or a record of its arguments.

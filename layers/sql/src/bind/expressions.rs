@@ -15,17 +15,8 @@ use datafusion::sql::sqlparser::ast::{
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use ebla_pgtypes::types::{category, sql_name};
-use ebla_pgtypes::{Coercion, Error, Function};
+use ebla_pgtypes::{Coercion, constructs};
 use ebla_schema::Type;
-use std::sync::LazyLock;
-
-/// The collation "C" has no letters beyond ASCII, and the listed functions have Unicode's.
-static ONLY_ASCII: LazyLock<Function> = LazyLock::new(|| {
-    Function::scalar("only_ascii(any) any", |call| match &call.arguments[0] {
-        value if value.text(call.result).is_ascii() => Ok(value.clone().into_owned()),
-        _ => Err(Error::unsupported("the case of letters beyond ASCII with COLLATE")),
-    })
-});
 
 impl Binder<'_> {
     pub(super) fn expr(&mut self, expr: &Syntax) -> Result<Typed> {
@@ -227,7 +218,7 @@ impl Binder<'_> {
         }
         let value = self.typer.known(value)?;
         let kind = value.kind.clone();
-        self.construct(&ONLY_ASCII, vec![value], kind)
+        self.construct(&constructs::ONLY_ASCII, vec![value], kind)
     }
 
     /// The arguments of the function that [`function_of`] names.

@@ -18,16 +18,11 @@ use datafusion::sql::sqlparser::ast::{
 use ebla_pgtypes::containers::with_dimensions;
 use ebla_pgtypes::objects::vectors;
 use ebla_pgtypes::time::interval_input;
-use ebla_pgtypes::{Coercion, Error, Function, coercion, constructs};
+use ebla_pgtypes::{Coercion, coercion, constructs};
 use ebla_schema::{Column, Datum, Type};
-use std::sync::LazyLock;
 
 /// Tools cast catalog columns to these aliases of `oid`. That is refused only if there is a value to show.
 const LACKING_ALIASES: [&str; 4] = ["regoper", "regoperator", "regprocedure", "regrole"];
-
-static LACKING_ALIAS: LazyLock<Function> = LazyLock::new(|| {
-    Function::scalar("oid_alias(any) text", |_| Err(Error::unsupported("a value of this alias of oid")))
-});
 
 /// The text of a numeric literal. Its minus signs belong to it, so `-2147483648` is an `integer`.
 pub(super) fn signed_number(expr: &ast::Expr) -> Option<String> {
@@ -137,7 +132,7 @@ impl Binder<'_> {
             && let oid = self.expr(expr)?
             && oid.expr.any_column_refs()
         {
-            return self.construct(&LACKING_ALIAS, vec![oid], Type::Text);
+            return self.construct(&constructs::LACKING_ALIAS, vec![oid], Type::Text);
         }
         refuse_if(
             self.table_of_type(to).is_some(),

@@ -8,19 +8,11 @@ use crate::expr::typed::{Bound, Typed};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Expr;
 use ebla_pgtypes::objects::vectors;
-use ebla_pgtypes::{Function, overloads};
+use ebla_pgtypes::{constructs, overloads};
 use ebla_schema::{Datum, Type};
-use std::sync::LazyLock;
 
 /// The conversions of `strftime` that give a year.
 const YEARS: [&str; 8] = ["%Y", "%y", "%G", "%F", "%D", "%c", "%s", "%+"];
-
-static LISTS: LazyLock<Function> = LazyLock::new(|| {
-    Function::set("unnest_lists(any) any", |call| {
-        let lists: Vec<_> = call.list(0)?.iter().cloned().map(Datum::into_owned).collect();
-        Ok(Box::new(lists.into_iter().map(Ok)))
-    })
-});
 
 /// The type in which PostgreSQL's function takes an argument.
 fn parameter_type(name: &str, place: usize, given: &Type) -> Type {
@@ -72,7 +64,8 @@ impl Binder<'_> {
                 if matches!(*list, Type::Array(_))
                     && (self.is_inherited || self.typer.lists.are_source_of(&array)) =>
             {
-                Ok(Bound { function: &LISTS, arguments: vec![array], result: *list, gives_numbers: false })
+                let function = &constructs::UNNEST_LISTS;
+                Ok(Bound { function, arguments: vec![array], result: *list, gives_numbers: false })
             }
             _ => self.typer.bind("unnest", vec![array], &[]),
         }

@@ -7,17 +7,8 @@ use crate::expr::typed::Typed;
 use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
 use datafusion::sql::sqlparser::ast;
 use ebla_pgtypes::types::base;
-use ebla_pgtypes::{Coercion, Function, common_type, input};
-use ebla_schema::{Datum, Type};
-use std::sync::LazyLock;
-
-/// Reads an array that may be written as JSON.
-static JSON_ARRAY: LazyLock<Function> = LazyLock::new(|| {
-    Function::scalar("json_as_array(any) any", |call| match Datum::from_json(call.text(0)?, call.result) {
-        Some(array) => Ok(array.into_owned()),
-        None => input(call.text(0)?, call.result, call.context),
-    })
-});
+use ebla_pgtypes::{Coercion, common_type, constructs};
+use ebla_schema::Type;
 
 /// Whether that release took its values or elements for text, which it converted to any type.
 pub(super) fn is_textual(kind: &Type) -> bool {
@@ -64,7 +55,7 @@ impl Binder<'_> {
             let is_excused = *from == Type::Unknown && is_explicit && self.falls_back() && !self.validates;
             let converted = match to {
                 Type::Array(_) if matches!(from, Type::Unknown | Type::Text | Type::Json | Type::Jsonb) => {
-                    self.construct(&JSON_ARRAY, vec![value], to.clone())?
+                    self.construct(&constructs::JSON_ARRAY, vec![value], to.clone())?
                 }
                 Type::Json | Type::Jsonb if !from.is_string() && *from != Type::Unknown => {
                     self.typer.call("to_json", vec![value])?
