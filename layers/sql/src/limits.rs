@@ -48,9 +48,6 @@ pub(crate) const NESTED_FIELDS_MAX: usize = 10_000;
 /// Parameters of a statement, as in PostgreSQL.
 pub(crate) const PARAMETERS_MAX: usize = 65_535;
 
-/// A deeper list in a parameter is `jsonb`, because PostgreSQL's arrays have no more dimensions.
-pub(crate) const HINT_DIMENSIONS_MAX: usize = 6;
-
 /// The stack that a thread needs for statements within these bounds. Only the used part takes memory.
 pub const STACK_BYTES: usize = 256 << 20;
 

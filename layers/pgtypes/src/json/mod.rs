@@ -8,11 +8,13 @@
 //! | `edit.rs` | functions that change a value |
 //! | `build.rs` | makes JSON from SQL values |
 //! | `records.rs` | makes records from JSON objects |
+//! | `infer.rs` | the type that holds a JSON value |
 //! | `path/` | `jsonpath` |
 
 mod build;
 mod edit;
 mod extract;
+mod infer;
 mod path;
 mod records;
 mod scan;
@@ -22,6 +24,7 @@ use crate::types::sql_name;
 use crate::{Body, Call, Context, Error, Function, Result, Value};
 pub use build::{to_json, to_key};
 use ebla_schema::{Datum, Type};
+pub use infer::{type_of_json, widened};
 use std::borrow::Cow;
 use std::sync::LazyLock;
 use tree::Jsonb;

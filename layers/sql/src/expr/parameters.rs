@@ -4,12 +4,13 @@ pub(crate) use crate::parse::index_of;
 
 use super::text::{array, output, unquoted};
 use crate::error::{Invalid, Result, bad_query};
-use crate::limits::{HINT_DIMENSIONS_MAX, INLINE_TEXT_BYTES};
+use crate::limits::INLINE_TEXT_BYTES;
 use crate::parse::Clauses;
 use datafusion::sql::sqlparser::ast::{Expr, Value};
-use ebla_pgtypes::containers::{dimension_count, literal_dimensions, with_dimensions};
-use ebla_pgtypes::types::{array_of, named};
-use ebla_pgtypes::{Context, Style, common_type, input};
+use ebla_pgtypes::containers::{literal_dimensions, with_dimensions};
+use ebla_pgtypes::json::type_of_json;
+use ebla_pgtypes::types::named;
+use ebla_pgtypes::{Context, Style, input};
 use ebla_schema::{Datum, Type};
 use serde_json::value::RawValue;
 use std::sync::Arc;
@@ -87,69 +88,6 @@ pub(crate) fn hint(name: &str, value: Option<&str>) -> Result<Type> {
     }
 }
 
-/// A rectangular list of like scalars is an array. Any other list is `jsonb`.
-fn type_of_json(json: &str) -> Type {
-    let mut items = vec![json];
-    for dimensions in 0..=HINT_DIMENSIONS_MAX {
-        if !items.iter().any(|item| item.starts_with(['[', '{'])) {
-            let mut types: Vec<_> = items.into_iter().filter_map(type_of_scalar).collect();
-            types.dedup();
-            return match common_type(&types, "ARRAY") {
-                _ if types.is_empty() && dimensions == 1 => array_of(Type::Text),
-                Ok(Type::Double) if types.contains(&Type::Numeric) || types.contains(&Type::Bigint) => {
-                    with_dimensions(Type::Numeric, dimensions)
-                }
-                Ok(element) if !types.is_empty() => with_dimensions(element, dimensions),
-                _ => Type::Jsonb,
-            };
-        }
-        let lists: Result<Vec<Vec<&RawValue>>, _> = items.into_iter().map(serde_json::from_str).collect();
-        match lists {
-            Ok(lists) if lists.iter().all(|list| list.len() == lists[0].len()) => {
-                items = lists.into_iter().flatten().map(RawValue::get).collect();
-            }
-            _ => break,
-        }
-    }
-    Type::Jsonb
-}
-
-/// A number gets a type that keeps all its digits. None for `null`.
-fn type_of_scalar(json: &str) -> Option<Type> {
-    let digits = |number: &str| {
-        let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
-        mantissa.replace(['-', '.'], "").trim_matches('0').to_owned()
-    };
-    let is_exact = |number: f64| digits(&format!("{number:e}")) == digits(json);
-    Some(match json {
-        "null" => return None,
-        "true" | "false" => Type::Boolean,
-        _ if json.starts_with('"') => Type::Text,
-        // `abs` and a minus sign would overflow for the lowest `integer`.
-        _ if json.parse::<i32>().is_ok_and(|number| number != i32::MIN) => Type::Integer,
-        _ if json.parse::<i64>().is_ok() => Type::Bigint,
-        _ if json.contains(['.', 'e', 'E']) && json.parse::<f64>().is_ok_and(is_exact) => Type::Double,
-        _ => Type::Numeric,
-    })
-}
-
-/// The type for a value in JSON that is too wide or too deep for the type which the statement implies.
-pub(crate) fn widened(implied: &Type, text: &str) -> Option<Type> {
-    match implied {
-        Type::Smallint | Type::Integer if Datum::parse(text, implied).is_none() => {
-            Datum::parse(text, &Type::Bigint).map(|_| Type::Bigint)
-        }
-        Type::Array(element)
-            if !element.is_json() && !element.is_string() && dimension_count(implied) == 1 =>
-        {
-            let json: serde_json::Value = serde_json::from_str(text).ok()?;
-            let depth = std::iter::successors(json.as_array(), |items| items.first()?.as_array()).count();
-            (depth > 1).then(|| with_dimensions((**element).clone(), depth))
-        }
-        _ => None,
-    }
-}
-
 /// Converts values from the form that JSON results have to PostgreSQL's. They differ for `bytea`, signed years and arrays.
 pub(crate) fn from_json_forms(types: &[Type], values: &mut [Option<String>]) -> Result<()> {
     for ((number, kind), value) in (1..).zip(types).zip(values) {
@@ -184,28 +122,4 @@ pub(crate) fn from_json_forms(types: &[Type], values: &mut [Option<String>]) -> 
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn json_gets_a_type_that_loses_nothing() {
-        for (texts, kind) in [
-            ("0 -2147483647", Type::Integer),
-            ("2147483648 -2147483648", Type::Bigint),
-            ("2.0 -0.0 1e+21 0.30000000000000004", Type::Double),
-            ("9223372036854775808 9007199254740993.0 1e400 1e-400", Type::Numeric),
-            ("[null,1,2.5]", array_of(Type::Double)),
-            ("[9007199254740993,2.5]", array_of(Type::Numeric)),
-            (r#"[] [null] ["[1]"]"#, array_of(Type::Text)),
-            ("[[true],[null]]", with_dimensions(Type::Boolean, 2)),
-            (r#"{} [{}] [1,"a"] [[1],[]] [[1],null] [[]] [[[[[[[1]]]]]]] ["#, Type::Jsonb),
-        ] {
-            for text in texts.split(' ') {
-                assert_eq!(type_of_json(text), kind, "{text}");
-            }
-        }
-    }
 }
