@@ -60,7 +60,7 @@ pub use error::{Error, Result};
 pub use list::{Body, Function, Rows, SettingUse, Volatility, functions, overloads};
 pub use resolve::{Argument, Resolved, resolve};
 pub use signature::{Parameter, Pattern, Signature};
-pub use values::{compare, input, is_ordered, output, sort_key};
+pub use values::{compare, has_forms, input, is_ordered, output, sort_key};
 
 /// A value that borrows nothing.
 pub type Value = Datum<'static>;

@@ -47,6 +47,21 @@ pub fn is_ordered(kind: &Type) -> bool {
     }
 }
 
+/// Whether equal values of a type can differ, as 1.0 and 1.00 do.
+#[must_use]
+pub fn has_forms(kind: &Type) -> bool {
+    matches!(
+        kind.element(),
+        Type::Real
+            | Type::Double
+            | Type::Numeric
+            | Type::Char
+            | Type::Interval
+            | Type::Jsonb
+            | Type::Record(_)
+    )
+}
+
 /// Appends bytes that compare as the value does. The value is not NULL.
 ///
 /// Equal values have equal keys, and no key is a prefix of another. All integers share one encoding, and so do both

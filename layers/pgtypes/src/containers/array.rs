@@ -11,6 +11,17 @@ pub fn dimension_count(kind: &Type) -> usize {
     if let Type::Array(item) = kind { 1 + dimension_count(item) } else { 0 }
 }
 
+/// Whether a type has an array of arrays, at any depth.
+#[must_use]
+pub fn has_nested_array(kind: &Type) -> bool {
+    match kind {
+        _ if dimension_count(kind) > 1 => true,
+        Type::Array(inner) | Type::Map(_, inner) => has_nested_array(inner),
+        Type::Struct(fields) => fields.iter().any(|field| has_nested_array(&field.kind)),
+        _ => false,
+    }
+}
+
 /// The array type that has these elements and so many dimensions.
 #[must_use]
 pub fn with_dimensions(element: Type, count: usize) -> Type {

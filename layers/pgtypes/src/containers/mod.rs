@@ -17,7 +17,7 @@ mod search;
 use crate::values::integer;
 use crate::{Call, Context, Error, Function, Result, Value};
 use array::Array;
-pub use array::{dimension_count, with_dimensions};
+pub use array::{dimension_count, has_nested_array, with_dimensions};
 use ebla_schema::{Datum, Type};
 pub use literal::literal_dimensions;
 use std::borrow::Cow;

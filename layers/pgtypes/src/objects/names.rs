@@ -79,6 +79,24 @@ pub(super) fn parts(mut rest: &str) -> Result<Vec<String>> {
     }
 }
 
+/// The names in a value of `search_path`. None if it is malformed.
+#[must_use]
+pub fn of_path(path: &str) -> Option<Vec<String>> {
+    if path.trim_ascii().is_empty() {
+        return Some(Vec::new());
+    }
+    let mut is_quoted = false;
+    let separates = |c| {
+        is_quoted ^= c == '"';
+        c == ',' && !is_quoted
+    };
+    let name = |item: &str| match item.strip_prefix('"') {
+        Some(quoted) => Some(quoted.strip_suffix('"')?.replace("\"\"", "\"")),
+        None => (item.split_ascii_whitespace().count() == 1).then(|| item.to_ascii_lowercase()),
+    };
+    path.split(separates).map(str::trim_ascii).map(name).collect()
+}
+
 /// The schema, if it is given, and the name of an object.
 pub(super) fn qualified(text: &str, context: &Context) -> Result<(Option<Namespace>, String)> {
     match &parts(text)?[..] {
@@ -102,6 +120,12 @@ mod tests {
         fn quoted_names_read_back(names in prop::collection::vec("[aB\". é]{0,5}", 1..=3)) {
             let quoted: Vec<_> = names.iter().map(|name| quote_ident(name)).collect();
             prop_assert_eq!(&parts(&quoted.join(" . ")).unwrap(), &names);
+        }
+
+        #[test]
+        fn a_path_reads_back(schemas in prop::collection::vec("[aB,\" é]{0,4}", 0..4)) {
+            let path = schemas.iter().map(|name| quote_ident(name)).collect::<Vec<_>>().join(", ");
+            prop_assert_eq!(of_path(&path), Some(schemas));
         }
 
         #[test]

@@ -5,6 +5,21 @@ use super::{Interval, Zone};
 use crate::{Context, Error, Result, Value};
 use ebla_schema::{Datum, Type};
 
+/// Whether the clocks do not change within two days of an instant. No time zone changes them twice in a day.
+#[must_use]
+pub fn has_steady_offset(instant: &Datum<'_>, context: &Context) -> bool {
+    let Datum::Timestamp(us) = *instant else { return false };
+    let offset = |days: i64| {
+        let us = us.checked_add(days * DAY)?;
+        match crate::cast(&Datum::Timestamp(us), &Type::Timestamptz, &Type::Timestamp, context) {
+            Ok(Datum::Timestamp(local)) => local.checked_sub(us),
+            _ => None,
+        }
+    };
+    context.style.time.has_fixed_offset()
+        || offset(0).is_some_and(|own| (-2..=2).all(|days| offset(days) == Some(own)))
+}
+
 pub fn cast(value: &Datum<'_>, from: &Type, to: &Type, context: &Context) -> Result<Value> {
     let (source, target) = (context.style.time.zone_of(from), context.style.time.zone_of(to));
     Ok(match (value, to) {

@@ -41,6 +41,7 @@ mod zone;
 
 use crate::{Call, Error, Function, Result};
 pub use calendar::{DAY, HOUR, MINUTE, POSTGRES_EPOCH, SECOND};
+pub use casts::has_steady_offset;
 pub(crate) use casts::{cast, modify, sort_key};
 use ebla_schema::{Datum, Type};
 pub(crate) use input::input;

@@ -19,8 +19,8 @@ use datafusion::sql::sqlparser::ast::{
     Cte, CteAsMaterialized, Query, SetExpr, SetOperator, TableAlias, With,
 };
 use ebla_pgtypes::types::base;
-use ebla_pgtypes::{Coercion, Volatility};
-use ebla_schema::{Column, Type};
+use ebla_pgtypes::{Coercion, Volatility, has_forms};
+use ebla_schema::Column;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -280,20 +280,6 @@ impl Binder<'_> {
         let items = self.new_columns(&rows.items);
         Ok(Rows::new(renamed(rows, &items)?, items))
     }
-}
-
-/// Whether equal values of a type can differ, as 1.0 and 1.00 do.
-fn has_forms(kind: &Type) -> bool {
-    matches!(
-        kind.element(),
-        Type::Real
-            | Type::Double
-            | Type::Numeric
-            | Type::Char
-            | Type::Interval
-            | Type::Jsonb
-            | Type::Record(_)
-    )
 }
 
 /// Whether a plan reads a work table in a place where recursion is valid.

@@ -3,10 +3,10 @@
 use super::{
     AT, BOUNDED, BYTEA_OUTPUT, DEFERRABLE, FAST_PATH, FLOAT_DIGITS, FRESH, IDLE_TIMEOUT,
     IDLE_TRANSACTION_TIMEOUT, INDEX_SCAN, ISOLATION, LENIENT, LOCK_TIMEOUT, PARTIAL, PUSHDOWN, READ_ONLY,
-    SEARCH_PATH, TIMEOUT, numbers, search_path,
+    SEARCH_PATH, TIMEOUT, numbers,
 };
 use crate::limits::TIMEOUT_DEFAULT;
-use ebla_pgtypes::objects::names::truncated;
+use ebla_pgtypes::objects::names::{of_path, truncated};
 use ebla_pgtypes::strings::{is_letter, parse_boolean};
 use ebla_pgtypes::{Error, Result, session};
 
@@ -214,7 +214,7 @@ impl Kind {
                 other if ENCODINGS.split(' ').any(|start| other.starts_with(start)) => Err(refused()),
                 _ => Err(invalid("UTF8")),
             },
-            Self::Path => match search_path::names(value) {
+            Self::Path => match of_path(value) {
                 Some(names) if names.iter().any(|name| name == "information_schema") => Err(refused()),
                 Some(_) => Ok(value.to_owned()),
                 None => Err(invalid("names with commas between them")),

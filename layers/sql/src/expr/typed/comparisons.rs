@@ -9,7 +9,7 @@ use super::{Bound, Typed, Typer};
 use crate::error::{Result, bad_query};
 use crate::expr::arrays::DIGITS_MAX;
 use datafusion::logical_expr::{Expr, Operator, binary_expr};
-use ebla_pgtypes::time::DAY;
+use ebla_pgtypes::time::has_steady_offset;
 use ebla_pgtypes::types::sql_name;
 use ebla_pgtypes::{Coercion, Pattern, cast, common_type, is_ordered};
 use ebla_schema::{Datum, Type};
@@ -95,25 +95,11 @@ impl Typer {
         let (column, constant) = if left.expr.as_literal().is_some() { (right, left) } else { (left, right) };
         let value = constant.value().filter(|value| matches!(value, Datum::Date(_) | Datum::Timestamp(_)))?;
         // Where clocks change, local times do not have the order of their instants.
-        if constant.kind == Type::Timestamptz && !self.has_steady_offset(&value) {
+        if constant.kind == Type::Timestamptz && !has_steady_offset(&value, &self.context) {
             return None;
         }
         let converted = cast(&value, &constant.kind, &column.kind, &self.context).ok()?;
         (cast(&converted, &column.kind, &constant.kind, &self.context).ok()? == value)
             .then(|| column.kind.clone())
-    }
-
-    /// Whether the clocks do not change within two days of an instant. No time zone changes them twice in a day.
-    fn has_steady_offset(&self, instant: &Datum<'_>) -> bool {
-        let Datum::Timestamp(us) = *instant else { return false };
-        let offset = |days: i64| {
-            let us = us.checked_add(days * DAY)?;
-            match cast(&Datum::Timestamp(us), &Type::Timestamptz, &Type::Timestamp, &self.context) {
-                Ok(Datum::Timestamp(local)) => local.checked_sub(us),
-                _ => None,
-            }
-        };
-        self.context.style.time.has_fixed_offset()
-            || offset(0).is_some_and(|own| (-2..=2).all(|days| offset(days) == Some(own)))
     }
 }

@@ -6,8 +6,7 @@
 use super::Typed;
 use crate::expr::trees::contains;
 use datafusion::logical_expr::Expr;
-use ebla_pgtypes::containers::dimension_count;
-use ebla_schema::Type;
+use ebla_pgtypes::containers::has_nested_array;
 use std::cell::RefCell;
 
 /// The expressions of a statement that are known to hold lists of lists.
@@ -37,14 +36,5 @@ impl Lists {
         let bound = bind();
         self.0.borrow_mut().extend(outer);
         bound
-    }
-}
-
-pub(crate) fn has_nested_array(kind: &Type) -> bool {
-    match kind {
-        _ if dimension_count(kind) > 1 => true,
-        Type::Array(inner) | Type::Map(_, inner) => has_nested_array(inner),
-        Type::Struct(fields) => fields.iter().any(|field| has_nested_array(&field.kind)),
-        _ => false,
     }
 }

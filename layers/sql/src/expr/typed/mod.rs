@@ -20,7 +20,7 @@ mod comparisons;
 mod doubles;
 mod hints;
 mod kernels;
-pub(crate) mod lists;
+mod lists;
 pub(crate) mod routine;
 pub(crate) mod settings;
 
