@@ -5,7 +5,7 @@ use super::literals::signed_number;
 use super::scope::{Scope, ambiguous};
 use super::select::Targets;
 use super::{Binder, Item, Rows, nodes};
-use crate::error::{Cause, Result, bad_query, refuse_if};
+use crate::error::{Result, bad_query, refuse_if};
 use crate::expr::aggregates::Order;
 use crate::expr::trees;
 use crate::expr::typed::{Bound, Typed};
@@ -45,20 +45,30 @@ pub(super) fn direction(OrderByExpr { expr: _, options, with_fill }: &OrderByExp
     Ok((is_descending, options.nulls_first.unwrap_or(is_descending)))
 }
 
+/// Whether it is a constant that cannot be the number of a column.
+fn is_other_constant(expr: &ast::Expr) -> bool {
+    match signed_number(expr) {
+        Some(digits) => digits.parse::<i32>().is_err(),
+        None => matches!(bare(expr), ast::Expr::Value(it) if !matches!(it.value, Value::Placeholder(_))),
+    }
+}
+
 impl Targets<'_> {
     /// The target that an expression means by its name, its number or the same syntax.
     pub(super) fn find(&self, expr: &ast::Expr, clauses: &Clauses) -> Result<Option<usize>> {
-        let not_integer =
-            || bad_query("42601", "a constant here must be the number of a column: give an integer");
-        if let Some(digits) = signed_number(expr) {
-            let number: i32 = digits.parse().map_err(|_| not_integer())?;
+        if is_other_constant(expr) {
+            return Err(bad_query(
+                "42601",
+                "a constant here must be the number of a column: give an integer",
+            ));
+        }
+        if let Some(Ok(number)) = signed_number(expr).map(|digits| digits.parse::<i32>()) {
             return match usize::try_from(number) {
                 Ok(number @ 1..) if number <= self.width => Ok(Some(number - 1)),
                 _ => Err(bad_query("42P10", format!("the select list has no column {number}: count from 1"))),
             };
         }
         match bare(expr) {
-            ast::Expr::Value(value) if !matches!(value.value, Value::Placeholder(_)) => Err(not_integer()),
             ast::Expr::Identifier(name) => {
                 let name = folded(name);
                 let mut places = (0..self.width).filter(|place| self.items[*place].name == name);
@@ -84,11 +94,11 @@ impl Targets<'_> {
 impl Binder<'_> {
     /// The place of a key among the targets. It is added if it is not there.
     fn target<'q>(&mut self, expr: &'q ast::Expr, targets: &mut Targets<'q>) -> Result<usize> {
-        let place = match targets.find(expr, self.clauses) {
-            // Release 0.3.0 sorted by any constant, as in `ORDER BY NULL`.
-            Err(failure) if !self.falls_back() || !failure.is(Cause::Syntax) => return Err(failure),
-            Ok(Some(place)) => place,
-            Ok(None) | Err(_) => targets.add(self.expr(expr)?),
+        // Release 0.3.0 sorted by any constant, as in `ORDER BY NULL`.
+        let is_value = self.falls_back() && is_other_constant(expr);
+        let place = match if is_value { None } else { targets.find(expr, self.clauses)? } {
+            Some(place) => place,
+            None => targets.add(self.expr(expr)?),
         };
         targets.sources.push((expr, place));
         targets.items[place].value = self.typer.known(targets.items[place].value.clone())?;
