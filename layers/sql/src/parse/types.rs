@@ -1,7 +1,7 @@
 //! The names of types, and their modifiers as PostgreSQL's `atttypmod` encodes them.
 
 use super::{parts, table_name};
-use crate::error::{Cause, Failure, Result, bad_query, unsupported};
+use crate::error::{Failure, Result, bad_query, unsupported};
 use datafusion::sql::sqlparser::ast::ArrayElemTypeDef::{Qualified, SquareBracket};
 use datafusion::sql::sqlparser::ast::{
     CharacterLength, DataType, ExactNumberInfo, Expr, Ident, IntervalFields, ObjectName, TimezoneInfo,
@@ -65,7 +65,9 @@ pub(crate) fn type_of(data_type: &DataType) -> Result<Modified> {
             let (kind, modifier) = type_of(element)?;
             return Ok((if let Type::Array(_) = kind { kind } else { array_of(kind) }, modifier));
         }
-        Name::Custom(name, arguments) => return custom(name, arguments),
+        Name::Custom(name, arguments) => {
+            return custom(name, arguments)?.ok_or_else(|| no_type(parts(name).join(".")));
+        }
         _ => return Err(no_type(data_type)),
     };
     modified(kind, &arguments)
@@ -86,8 +88,7 @@ pub(crate) fn user_type(data_type: &DataType) -> Option<String> {
     match data_type {
         DataType::Array(SquareBracket(element, _) | Qualified(element, _)) => user_type(element),
         DataType::Custom(name, arguments)
-            if arguments.is_empty()
-                && type_of(data_type).is_err_and(|why| why.is(Cause::UndefinedObject)) =>
+            if arguments.is_empty() && matches!(custom(name, &[]), Ok(None)) =>
         {
             table_name(name).ok()
         }
@@ -157,16 +158,16 @@ fn interval(fields: &IntervalFields, precision: Option<u64>) -> Result<Modified>
     Ok((Type::Interval, Some(modifier.map_err(|why| bad_query("42601", why))?)))
 }
 
-/// A name that is quoted, qualified, or no keyword of the parser.
-fn custom(path: &ObjectName, arguments: &[String]) -> Result<Modified> {
+/// A name that is quoted, qualified, or no keyword of the parser. None if no built-in type has it.
+fn custom(path: &ObjectName, arguments: &[String]) -> Result<Option<Modified>> {
     let parts = parts(path);
     let name = match parts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         // The parser takes the names and types of simple fields for modifiers.
         ["struct"] => return Err(unsupported("a struct type outside of `ebla schema set`")),
-        ["nchar"] if arguments.is_empty() => return modified(Type::Char, &[1]),
+        ["nchar"] if arguments.is_empty() => return modified(Type::Char, &[1]).map(Some),
         ["nchar"] => "bpchar",
         [name] | ["pg_catalog", name] => name,
-        ["public", _] => return Err(no_type(path)),
+        ["public", _] => return Ok(None),
         [schema, _] if schema != "information_schema" => {
             return Err(bad_query("3F000", format!("schema {schema:?} does not exist: leave it out")));
         }
@@ -176,12 +177,12 @@ fn custom(path: &ObjectName, arguments: &[String]) -> Result<Modified> {
     let kind = match named(element) {
         Some(kind) if !matches!(kind, Type::Array(_)) => kind,
         _ if is_lacking_type(element) => return Err(unsupported(format!("the type {name}"))),
-        _ => return Err(no_type(name)),
+        _ => return Ok(None),
     };
     let numbers = arguments.iter().map(|text| text.parse()).collect::<Result<Vec<_>, _>>();
     let numbers = numbers.map_err(|_| bad_query("22P02", "a type modifier is no integer: give digits"))?;
     let (kind, modifier) = modified(kind, &numbers)?;
-    Ok((if element == name { kind } else { array_of(kind) }, modifier))
+    Ok(Some((if element == name { kind } else { array_of(kind) }, modifier)))
 }
 
 fn modified(kind: Type, arguments: &[i64]) -> Result<Modified> {
