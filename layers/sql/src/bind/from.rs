@@ -16,7 +16,7 @@ use crate::expr::arrays::data_type;
 use crate::expr::parameters::Fallback;
 use crate::expr::trees;
 use crate::limits::RELATIONS_MAX;
-use crate::parse::{NO_CLAUSES, folded, parts, references};
+use crate::parse::{NO_CLAUSES, folded, names, references};
 use datafusion::common::TableReference;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use datafusion::sql::sqlparser::ast::{ObjectName, TableAlias, TableFactor, TableFunctionArgs};
@@ -143,16 +143,7 @@ impl Binder<'_> {
     }
 
     pub(super) fn relation(&mut self, name: &ObjectName, alias: Option<&TableAlias>) -> Result<Input> {
-        let reference = match &parts(name)[..] {
-            [table] => TableReference::bare(&**table),
-            [schema, table] | [_, schema, table] => TableReference::partial(&**schema, &**table),
-            _ => {
-                return Err(bad_query(
-                    "42601",
-                    format!("the name {name} has too many parts: quote a name that has dots"),
-                ));
-            }
-        };
+        let reference = names::reference(name)?;
         let mut range = Range { name: reference.table().to_owned(), ..Range::default() };
         if reference.schema().is_none()
             && let Some(rows) = self.common_table(&range.name)?

@@ -2,6 +2,7 @@
 
 use super::{parts, unqualified};
 use crate::error::{Failure, Result, bad_query, unsupported};
+use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast::ObjectName;
 use ebla_pgtypes::objects::names::Namespace;
 
@@ -21,6 +22,18 @@ pub(crate) fn schemas(qualifier: Option<&str>) -> &'static [Namespace] {
 /// The schema within a name. The database before it does not count.
 pub(crate) fn qualifier(name: &ObjectName) -> Option<String> {
     parts(name).into_iter().nth_back(1)
+}
+
+/// The name of a relation that a query reads.
+pub(crate) fn reference(name: &ObjectName) -> Result<TableReference> {
+    if name.0.len() > 3 {
+        let hint = format!("the name {name} has too many parts: quote a name that has dots");
+        return Err(bad_query("42601", hint));
+    }
+    Ok(match qualifier(name) {
+        Some(schema) => TableReference::partial(schema, unqualified(name)),
+        None => TableReference::bare(unqualified(name)),
+    })
 }
 
 /// The name of a user's table or view.

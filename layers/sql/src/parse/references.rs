@@ -1,10 +1,10 @@
 //! The names that a query uses, before it is bound.
 
+use super::names::reference;
 use super::walk::{Step, visit_expressions, walk};
 use super::{cast_type, folded, string_of, unqualified, user_type};
 use crate::error::Result;
 use datafusion::common::TableReference;
-use datafusion::sql::planner::object_name_to_table_reference;
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Query, TableFactor,
     TableFunctionArgs, Visit, With,
@@ -45,8 +45,7 @@ pub(crate) fn tables_after(
 ) -> Result<Vec<TableReference>> {
     let mut found = Factors::of(with, tree);
     found.named.retain(|name| name.0.len() > 1 || !outer.contains(&unqualified(name)));
-    let named = found.named.into_iter().map(|name| object_name_to_table_reference(name, true));
-    let named: BTreeSet<_> = named.collect::<Result<_, _>>()?;
+    let named: BTreeSet<_> = found.named.iter().map(reference).collect::<Result<_>>()?;
     Ok(named.into_iter().chain(found.others.into_iter().map(TableReference::bare)).collect())
 }
 
