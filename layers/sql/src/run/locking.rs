@@ -7,7 +7,6 @@ use super::read::{Reading, wire_row};
 use super::transaction::locks::{Granted, Locker, Request, Wait};
 use crate::bind::locking::{LockingQuery, RowMark, VERSION};
 use crate::bind::source::fill;
-use crate::catalog::settings::LOCK_TIMEOUT;
 use crate::catalog::table::Content;
 use crate::error::{Result, changed, failed, unsupported};
 use crate::expr::arrays::{self, Row, bytes};
@@ -70,7 +69,7 @@ impl Reading {
                 request.keys.iter().take(request.limit).cloned().enumerate().map(granted).collect(),
             ));
         }
-        locker.lock(&self.client, self.settings.duration(LOCK_TIMEOUT), request).await
+        locker.lock(&self.client, request).await
     }
 
     /// Whether a locked row must be evaluated again. A transaction with one snapshot fails instead.

@@ -5,7 +5,6 @@ use super::prepared::Prepared;
 use super::transaction::{in_transaction, no_transaction};
 use crate::bind::Purpose;
 use crate::catalog::derived::materialized::Materialized;
-use crate::catalog::settings::LOCK_TIMEOUT;
 use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::expr::text::DEFAULTS;
 use crate::parse::commands::Declaration;
@@ -102,12 +101,13 @@ impl Session {
     /// It takes no snapshot, so the next statement sees what the last holder wrote.
     pub(super) async fn lock(&self, tables: &[ObjectName], waits: bool, locker: &Locker) -> Result<Answer> {
         let mut run = self.state.transaction.as_ref().map(|_| self.begin()).ok_or_else(no_transaction)?;
-        let timeout = if waits { run.reading.settings.duration(LOCK_TIMEOUT) } else { Some(Duration::ZERO) };
+        let locker =
+            Locker { timeout: if waits { locker.timeout } else { Some(Duration::ZERO) }, ..locker.clone() };
         for name in tables {
             let Relation::Table(table) = run.relation(&table_name(name)?).await? else {
                 return Err(unsupported("LOCK of a view"));
             };
-            locker.lock_table_explicitly(&self.client, timeout, &table.name).await?;
+            locker.lock_table_explicitly(&self.client, &table.name).await?;
         }
         Ok(Answer::done("LOCK TABLE"))
     }

@@ -6,7 +6,7 @@
 use super::prepared::Prepared;
 use super::transaction::{Block, in_transaction, no_transaction};
 use super::{Execution, Session};
-use crate::catalog::settings::FOREVER;
+use crate::catalog::settings::{FOREVER, LOCK_TIMEOUT};
 use crate::error::{Result, panicked, unsupported};
 use crate::expr::parameters::Parameters;
 use crate::parse::{Command, Control, Setting, Statement};
@@ -117,7 +117,9 @@ impl Session {
         let (open, clock) = (self.state.transaction.as_ref(), self.state.caller.clock.clone());
         let (locks, statement) = (self.locks().unwrap_or_default(), open.map_or(1, |open| open.statements));
         let memory = open.map(|open| open.memory.clone()).unwrap_or_default();
-        Locker { owner: self.state.caller.backend.owner.clone(), locks, memory, statement, idle, clock }
+        let (owner, timeout) =
+            (self.state.caller.backend.owner.clone(), self.state.settings().duration(LOCK_TIMEOUT));
+        Locker { owner, locks, memory, statement, idle, clock, timeout }
     }
 
     /// Runs one attempt.

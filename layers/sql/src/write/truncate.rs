@@ -1,7 +1,6 @@
 //! `TRUNCATE` is a range delete of each table, so its cost does not depend on their rows.
 
 use super::definitions::sequences;
-use crate::catalog::settings::LOCK_TIMEOUT;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::parse::definitions::SequenceOption;
 use crate::parse::table_name;
@@ -45,7 +44,7 @@ pub(crate) async fn changes(run: &mut Run, statement: &Truncate, locker: &Locker
     }
     // In the order of their names, which avoids deadlocks.
     for table in changes.tables.keys() {
-        locker.lock_table(&run.reading.client, run.reading.settings.duration(LOCK_TIMEOUT), table).await?;
+        locker.lock_table(&run.reading.client, table).await?;
     }
     if statement.identity == Some(TruncateIdentityOption::Restart) {
         for name in names {

@@ -1,7 +1,6 @@
 //! Advisory locks are row locks in a system table that has no rows. The worker takes them with its own rights.
 
 use super::Actor;
-use crate::catalog::settings::LOCK_TIMEOUT;
 use crate::error::{Result, failure, unsupported};
 use crate::parse::locking::Wait;
 use crate::run::system_tables::create_system_table;
@@ -106,7 +105,7 @@ impl Actor {
             is_explicit: true,
             delegate: None,
         };
-        let granted = locker.lock(client, self.reading.settings.duration(LOCK_TIMEOUT), request).await?;
+        let granted = locker.lock(client, request).await?;
         let granted =
             granted.ok_or_else(|| unsupported("an advisory lock before `ebla upgrade finalize`"))?;
         if !granted.is_empty() {

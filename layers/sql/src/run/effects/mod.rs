@@ -17,6 +17,7 @@ use super::engine::Engine;
 use super::read::Reading;
 use super::statement::Idle;
 use super::transaction::locks::{Clock, Locker, Locks};
+use crate::catalog::settings::LOCK_TIMEOUT;
 use crate::error::{Result, panicked, refuse_if, sqlstate};
 use crate::governor::lock;
 use crate::limits::TURN;
@@ -187,7 +188,8 @@ impl Actor {
 
     fn locker(&self, locks: Arc<Locks>) -> Locker {
         let (owner, idle, clock) = (self.backend.owner.clone(), self.idle.clone(), self.clock.clone());
-        Locker { owner, locks, memory: Default::default(), statement: 1, idle, clock }
+        let timeout = self.reading.settings.duration(LOCK_TIMEOUT);
+        Locker { owner, locks, memory: Default::default(), statement: 1, idle, clock, timeout }
     }
 }
 

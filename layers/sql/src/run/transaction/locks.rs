@@ -218,9 +218,15 @@ pub(crate) struct Locker {
     /// Set while it waits.
     pub(crate) idle: watch::Sender<bool>,
     pub(crate) clock: Clock,
+    /// How long it waits for a lock; none for no limit.
+    pub(crate) timeout: Option<Duration>,
 }
 
 impl Locker {
+    fn until_timeout(&self) -> LockWait {
+        LockWait::Until(self.timeout.map(|timeout| Instant::now() + timeout))
+    }
+
     /// Every row, table and advisory lock is granted here. None if the table [`lacks_transactions`].
     async fn acquire(
         &self,
@@ -246,7 +252,6 @@ impl Locker {
     pub(crate) async fn lock(
         &self,
         client: &Client,
-        timeout: Option<Duration>,
         Request { table, keys, mode, wait, limit, is_explicit, delegate }: Request<'_>,
     ) -> Result<Option<Vec<Granted>>> {
         if keys.is_empty() {
@@ -256,7 +261,7 @@ impl Locker {
         let mut seen = HashSet::new();
         let asked: Vec<_> = keys.iter().filter(|key| wait == Wait::Skip || seen.insert(*key)).collect();
         let wait = match wait {
-            Wait::Block => LockWait::Until(timeout.map(|timeout| Instant::now() + timeout)),
+            Wait::Block => self.until_timeout(),
             Wait::Skip => LockWait::Skip(limit),
             Wait::Fail => LockWait::Never,
         };
@@ -278,29 +283,17 @@ impl Locker {
     }
 
     /// Locks all keys of a table. Its commit validates nothing of them.
-    pub(crate) async fn lock_table(
-        &self,
-        client: &Client,
-        timeout: Option<Duration>,
-        table: &str,
-    ) -> Result<()> {
-        let wait = LockWait::Until(timeout.map(|it| Instant::now() + it));
-        if let Some((mut held, _)) =
-            self.acquire((client, None), (table, vec![KeyRange::all()], LockMode::Update), wait).await?
-        {
+    pub(crate) async fn lock_table(&self, client: &Client, table: &str) -> Result<()> {
+        let all = (table, vec![KeyRange::all()], LockMode::Update);
+        if let Some((mut held, _)) = self.acquire((client, None), all, self.until_timeout()).await? {
             held.whole_tables.entry(table.to_owned()).or_insert((self.statement, None));
         }
         Ok(())
     }
 
     /// The same for `LOCK`. A commit with writes fails if another transaction has written the table since.
-    pub(crate) async fn lock_table_explicitly(
-        &self,
-        client: &Client,
-        timeout: Option<Duration>,
-        table: &str,
-    ) -> Result<()> {
-        self.lock_table(client, timeout, table).await?;
+    pub(crate) async fn lock_table_explicitly(&self, client: &Client, table: &str) -> Result<()> {
+        self.lock_table(client, table).await?;
         let (now, mut held) = (client.now(table).await?, self.locks.held().await);
         let (_, since) = held
             .whole_tables

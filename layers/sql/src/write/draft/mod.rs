@@ -14,7 +14,6 @@ mod temporary;
 
 use crate::catalog::record::set_definition;
 use crate::catalog::rules::Rules;
-use crate::catalog::settings::LOCK_TIMEOUT;
 use crate::catalog::table::Table;
 use crate::error::Result;
 use crate::parse::definitions::OnCommit;
@@ -105,11 +104,9 @@ impl Run {
 
     /// Waits for the transactions that write a table, and keeps later ones out.
     pub(crate) async fn lock_table(&mut self, name: &str) -> Result<()> {
-        let Reading { client, settings, uncommitted, .. } = &*self.reading;
+        let Reading { client, uncommitted, .. } = &*self.reading;
         if let Some(locker) = self.locker.as_ref().filter(|_| !uncommitted.draft.is_private(name)) {
-            locker
-                .lock_table(client, settings.duration(LOCK_TIMEOUT), uncommitted.draft.stored_name(name))
-                .await?;
+            locker.lock_table(client, uncommitted.draft.stored_name(name)).await?;
             self.listed = None;
         }
         self.change(|_| ());
