@@ -31,7 +31,7 @@ use ebla_proto::hooks::{Constraints, OpenConstraints};
 use ebla_schema::{Column, Datum, Schema, Type};
 use generated::Generator;
 use std::sync::Arc;
-use violation::{EXISTS, Key, violated};
+use violation::{EXISTS, Key, Violation, violated};
 
 /// What a tablet server needs to enforce constraints.
 pub const CONSTRAINTS: OpenConstraints =
@@ -170,7 +170,7 @@ impl Enforcer {
             values.iter().zip(&compiled.kinds).map(|(value, kind)| encoded(value, kind)).collect();
         Ok(match rule {
             Rule::Check(_) if values == [Datum::Boolean(false)] => {
-                return Err(violated("23514", (&self.table, name), None));
+                return Err(violated(&Violation::Check, (&self.table, name)));
             }
             Rule::Index(index) if nulls == 0 || index.nulls_are_equal => {
                 Some(Claim::Unique(unique_entry(*id, &bytes)))
@@ -190,7 +190,7 @@ impl Enforcer {
                 Some(Claim::Refers { entry: reference_entry(*id, &bytes, key), parent })
             }
             Rule::Foreign(reference) if reference.is_full && is_new && nulls < values.len() => {
-                return Err(violated("23503", (&self.table, name), None));
+                return Err(violated(&Violation::Orphan, (&self.table, name)));
             }
             Rule::Check(_) | Rule::Generated(_) | Rule::Index(_) | Rule::Foreign(_) => None,
         })
@@ -202,20 +202,17 @@ impl Enforcer {
         let subject = (&*self.table, own.map_or("", |constraint| &constraint.name));
         let columns = own.map(|it| &it.columns);
         let (failure, columns, verdict) = match claim {
-            Claim::Unique(_) => (violated("23505", subject, None), columns, EXISTS.to_owned()),
+            Claim::Unique(_) => (violated(&Violation::Unique, subject), columns, EXISTS.to_owned()),
             Claim::Refers { parent, .. } => {
                 let parent = parent.as_ref().map_or("", |(table, _)| table);
-                (violated("23503", subject, None), columns, format!("is not present in table \"{parent}\""))
+                let verdict = format!("is not present in table \"{parent}\"");
+                (violated(&Violation::Orphan, subject), columns, verdict)
             }
             Claim::Referred { child, .. } => {
                 let referrer = self.rules.referrers.iter().find(|referrer| referrer.id == claim.id());
-                let failure =
-                    violated("23503", (child, referrer.map_or("", |it| &it.name)), Some(&self.table));
-                (
-                    failure,
-                    referrer.map(|it| &it.columns),
-                    format!("is still referenced from table \"{child}\""),
-                )
+                let (name, columns) = (referrer.map_or("", |it| &it.name), referrer.map(|it| &it.columns));
+                let verdict = format!("is still referenced from table \"{child}\"");
+                (violated(&Violation::Referenced(&self.table), (child, name)), columns, verdict)
             }
         };
         let Some((columns, row)) = columns.zip(row) else { return failure };

@@ -10,24 +10,31 @@ use ebla_schema::{Datum, Schema, Type};
 
 pub(super) const EXISTS: &str = "already exists";
 
+pub(super) enum Violation<'a> {
+    Unique,
+    Check,
+    /// A child has no parent.
+    Orphan,
+    /// A row of this parent table still has children.
+    Referenced(&'a str),
+}
+
 /// A constraint does not hold.
-pub(super) fn violated(state: &str, (table, name): (&str, &str), parent: Option<&str>) -> Failure {
-    let (message, hint) = match (state, parent) {
-        ("23505", _) => (not_unique(name), "give another value, or use ON CONFLICT"),
-        ("23514", _) => (
-            format!("new row for relation \"{table}\" violates check constraint \"{name}\""),
-            "correct its values",
-        ),
-        (_, None) => (
-            format!("insert or update on table \"{table}\" violates foreign key constraint \"{name}\""),
-            "insert the parent first",
-        ),
-        (_, Some(parent)) => (
-            format!(
-                "update or delete on table \"{parent}\" violates foreign key constraint \"{name}\" on table \"{table}\""
-            ),
-            "delete the children first",
-        ),
+pub(super) fn violated(violation: &Violation<'_>, (table, name): (&str, &str)) -> Failure {
+    let (state, hint) = match violation {
+        Violation::Unique => ("23505", "give another value, or use ON CONFLICT"),
+        Violation::Check => ("23514", "correct its values"),
+        Violation::Orphan => ("23503", "insert the parent first"),
+        Violation::Referenced(_) => ("23503", "delete the children first"),
+    };
+    let foreign = format!("violates foreign key constraint \"{name}\"");
+    let message = match violation {
+        Violation::Unique => not_unique(name),
+        Violation::Check => format!("new row for relation \"{table}\" violates check constraint \"{name}\""),
+        Violation::Orphan => format!("insert or update on table \"{table}\" {foreign}"),
+        Violation::Referenced(parent) => {
+            format!("update or delete on table \"{parent}\" {foreign} on table \"{table}\"")
+        }
     };
     let named = failure(Reason::ConstraintViolated, state, hint).with_primary(message);
     named.with_fact(CONSTRAINT, name).with_fact("table", table)
