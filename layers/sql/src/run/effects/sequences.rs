@@ -194,6 +194,7 @@ impl Actor {
 
     /// Some of `count` values. The default of the table that owns the sequence needs no right to it.
     async fn fetch(&self, name: &str, count: usize, inserted: Option<&Table>) -> Result<Vec<i64>> {
+        self.reading.check_writable()?;
         let (mut client, mut queue) = (&self.reading.client, Arc::default());
         let lent = lock(&self.reading.lent_sequences).get(name).cloned();
         if let Some(inserted) = inserted.or(lent.as_deref()) {
@@ -216,7 +217,6 @@ impl Actor {
     /// The next value, for a default of the table that is `inserted` into, or else for a call.
     /// One write fetches the values of all `rows` that are known to need one.
     pub(crate) async fn draw(&self, name: &str, rows: usize, inserted: Option<&Table>) -> Result<i64> {
-        self.reading.check_writable()?;
         let drawn = &mut *self.backend.drawn.lock().await;
         let new = || Supply { before: drawn.current.get(name).copied(), ..Supply::default() };
         let Supply { values, used, single_writes, .. } =
