@@ -77,6 +77,10 @@ impl Answer {
         self.ready.collect()
     }
 
+    pub(crate) fn with_changed(self, rows: usize) -> Self {
+        Self { changed: Some(rows as u64), ..self }
+    }
+
     pub(crate) fn with_context(self, context: Arc<Context>) -> Self {
         Self { context, ..self }
     }

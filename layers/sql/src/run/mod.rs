@@ -37,14 +37,13 @@ pub(crate) use names::references;
 use crate::bind::Environment;
 use crate::bind::source::Slot;
 use crate::catalog::resolved::{self, Resolved};
-use crate::catalog::settings::Settings;
 use crate::catalog::system::{self, SessionObjects};
 use crate::catalog::table::{Content, Table};
 use crate::error::{Result, read_only};
 use crate::expr::parameters::Parameters;
 use crate::limits::ESTIMATE_TIMEOUT;
 use caller::Caller;
-use ebla_client::{Client, Hlc, v1};
+use ebla_client::{Hlc, v1};
 use ebla_feed::Feed;
 use ebla_pgtypes::Context;
 use effects::Actor;
@@ -81,10 +80,6 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    pub(crate) fn new(engine: &Arc<Engine>, client: Client, settings: Settings) -> Self {
-        Self::of(engine, Arc::new(Reading::new(client, &engine.feeds, settings)))
-    }
-
     pub(crate) fn of(engine: &Arc<Engine>, reading: Arc<Reading>) -> Self {
         let cached = reading
             .fast_path
@@ -183,13 +178,8 @@ impl Run {
             Some(caller) => caller.context(&self.reading.settings, us),
             None => system::load::context_at(us),
         };
-        let effects = self
-            .reading
-            .fast_path
-            .is_none()
-            .then(|| self.actor())
-            .flatten()
-            .map(|actor| Arc::new(actor) as _);
+        let actor = if self.reading.fast_path.is_none() { self.actor() } else { None };
+        let effects = actor.map(|actor| Arc::new(actor) as _);
         Arc::new(Context { effects, catalog: Arc::clone(&self.catalog), ..context })
     }
 }

@@ -107,6 +107,11 @@ impl Run {
         Ok(self.listed.as_deref().unwrap_or_default())
     }
 
+    /// Whether a table of this name is among those.
+    pub(crate) async fn is_listed(&mut self, name: &str) -> Result<bool> {
+        Ok(self.listed().await?.iter().flat_map(|summary| &summary.table).any(|table| table.name == name))
+    }
+
     pub(crate) async fn view(&mut self, name: &str) -> Result<Option<View>> {
         Ok(View::all(self.listed().await?).find(|view| view.name == name))
     }

@@ -22,9 +22,8 @@ impl Run {
             let past = |now: Hlc| {
                 if self.ago_ms == 0 { now } else { Hlc::new(now.ms().saturating_sub(self.ago_ms), u16::MAX) }
             };
-            let latest = try_join_all(times).await?.into_iter().chain(of_views).max();
             let latest =
-                latest.map(|now| self.caller.as_ref().map_or(now, |caller| caller.clock.observe(now)));
+                try_join_all(times).await?.into_iter().chain(of_views).max().map(|now| self.observe(now));
             self.reading.summary().ts = latest.map_or(0, |now| past(now).min(self.bounded(now)).0);
         }
         self.offer_snapshot(self.reading.at());
@@ -35,6 +34,11 @@ impl Run {
     pub(super) fn may_defer_time(&self) -> bool {
         let reading = &self.reading;
         reading.fast_path.is_some() && reading.at() == Hlc::MIN && !reading.settings.is_repeatable()
+    }
+
+    /// Gives the latest timestamp that the session has seen.
+    pub(super) fn observe(&self, ts: Hlc) -> Hlc {
+        self.caller.as_ref().map_or(ts, |caller| caller.clock.observe(ts))
     }
 
     fn offer_snapshot(&self, ts: Hlc) {

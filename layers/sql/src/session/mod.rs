@@ -160,7 +160,7 @@ impl Session {
     /// How many savepoints its transaction has.
     #[must_use]
     pub fn savepoint_count(&self) -> usize {
-        self.state.savepoint_count()
+        self.state.transaction.as_ref().map_or(0, |open| open.savepoints.len())
     }
 
     /// Fails the transaction of `BEGIN`, or rolls back an implicit one. The caller must do that after every error.

@@ -51,11 +51,11 @@ pub(crate) struct Transaction {
     pub(crate) has_planned: bool,
     /// The timestamp of its first query, even if that fails.
     snapshot: Arc<OnceLock<Hlc>>,
-    savepoints: Vec<Savepoint>,
+    pub(super) savepoints: Vec<Savepoint>,
 }
 
 #[derive(Clone)]
-struct Savepoint {
+pub(super) struct Savepoint {
     name: String,
     changes: Arc<Changes>,
     statements: u64,
@@ -95,10 +95,6 @@ impl State {
     /// What only this session sees.
     pub(crate) fn changes(&self) -> &Arc<Changes> {
         self.transaction.as_ref().map_or(&self.temporary, |open| &open.changes)
-    }
-
-    pub(crate) fn savepoint_count(&self) -> usize {
-        self.transaction.as_ref().map_or(0, |open| open.savepoints.len())
     }
 
     /// That of the open transaction, if all of its reads have one timestamp.

@@ -144,7 +144,7 @@ impl CopyFrom {
         locks: bool,
     ) -> Result<(Changes, Answer)> {
         let changes = write_rows(run, &self.target, &mut rows.clone(), locks, Changes::default()).await?;
-        Ok((changes, answer(loaded + rows.len())))
+        Ok((changes, Answer::done("COPY").with_changed(loaded + rows.len())))
     }
 
     /// Writes each chunk as a batch. After an error, it waits for those in flight.
@@ -180,7 +180,7 @@ impl CopyFrom {
                         last => end = Some(last.map(drop)),
                     }
                 }
-                else => return end.transpose().map(|_| answer(progress.changed)),
+                else => return end.transpose().map(|_| Answer::done("COPY").with_changed(progress.changed)),
             }
         }
     }
@@ -221,12 +221,6 @@ impl CopyFrom {
         let values = scratch::scope(|| row.collect::<Result<_>>())?;
         Ok(NewRow { values, line: Some(number), ..NewRow::default() })
     }
-}
-
-fn answer(rows: usize) -> Answer {
-    let mut answer = Answer::done("COPY");
-    answer.changed = Some(rows as u64);
-    answer
 }
 
 /// As the assignment of a literal.

@@ -103,9 +103,7 @@ impl Write {
             Kind::Update { .. } => "UPDATE",
             Kind::Delete { .. } => "DELETE",
         };
-        let mut answer = Answer::of(command, Arc::clone(&self.columns), rows);
-        answer.changed = Some(changed as u64);
-        answer
+        Answer::of(command, Arc::clone(&self.columns), rows).with_changed(changed)
     }
 
     /// The rows of its source, chunk by chunk. Constants need no timestamp and no operators.

@@ -165,8 +165,7 @@ impl Run {
         for default in inserted.rules.defaults.values() {
             let Some(name) = sequence_of(default) else { continue };
             lock(&self.reading.lent_sequences).insert(name.to_owned(), Arc::clone(inserted));
-            let is_listed = self.listed().await?.iter().flat_map(|it| &it.table).any(|it| it.name == name);
-            if !is_listed
+            if !self.is_listed(name).await?
                 && let Ok(stored) = self.engine.feeds.client().await?.cached_table(name).await
                 && owns(inserted, &Table::of(Arc::clone(&stored))?)
             {

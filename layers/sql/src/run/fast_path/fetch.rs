@@ -47,14 +47,9 @@ impl Fetch<'_> {
         self.run.reading.at() == Hlc::MIN && !self.path.reports_timestamp && self.path.gets_expiry()
     }
 
-    /// Gives the latest timestamp that the session has seen.
-    fn observe(&self, ts: Hlc) -> Hlc {
-        self.run.caller.as_ref().map_or(ts, |caller| caller.clock.observe(ts))
-    }
-
     async fn get(&self, key: &KeyRange) -> Result<Vec<v1::Row>> {
         let row = self.path.get(&self.run.reading.client, key.start()).await?;
-        self.observe(row.as_ref().map_or(Hlc::MIN, |row| Hlc(row.ts)));
+        self.run.observe(row.as_ref().map_or(Hlc::MIN, |row| Hlc(row.ts)));
         Ok(Vec::from_iter(row))
     }
 
@@ -74,7 +69,7 @@ impl Fetch<'_> {
         let reading = &self.run.reading;
         if reading.at() == Hlc::MIN {
             let (rows, ts) = self.scan_at(range, count, None).await?;
-            reading.summary().ts = self.observe(ts).0;
+            reading.summary().ts = self.run.observe(ts).0;
             if reading.at() == ts {
                 return Ok(rows);
             }

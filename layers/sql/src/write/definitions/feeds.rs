@@ -1,6 +1,6 @@
 //! `CREATE` of indexes and materialized views.
 
-use super::views::{allow_fallback, rename_columns};
+use super::views::{allow_fallback, check_text, rename_columns};
 use super::{free_name, is_finalized, is_taken};
 use crate::bind::Purpose;
 use crate::catalog::derived::index::Index;
@@ -75,10 +75,7 @@ pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()>
         is_lenient,
         style: StoredStyle::of(&run.reading.settings),
     };
-    refuse_if(
-        view.as_view().query().ok().as_ref() != Some(&create.query),
-        "a view whose text does not read back the same",
-    )?;
+    check_text(&view.as_view(), &create)?;
     rename_columns(&mut view.columns, &create.columns)?;
     let table = run.tables().next().cloned().filter(|_| run.relations.values().flatten().count() == 1);
     let table = table.ok_or_else(|| unsupported("a materialized view of anything but one table"))?;

@@ -250,9 +250,9 @@ async fn index_table(run: &mut Run, name: &str) -> Result<Option<String>> {
 /// Whether a relation that the caller may know has this name. The masters check all others.
 async fn is_taken(run: &mut Run, name: &str) -> Result<bool> {
     let listed = run.listed().await?;
-    Ok(listed.iter().flat_map(|summary| &summary.table).any(|table| table.name == name)
-        || View::all(listed).any(|view| view.name == name)
+    Ok(View::all(listed).any(|view| view.name == name)
         || Feed::listed(listed).iter().any(|feed| feed.spec.sink != Kind::Search && feed.name() == name)
+        || run.is_listed(name).await?
         || index_table(run, name).await?.is_some())
 }
 

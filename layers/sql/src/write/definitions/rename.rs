@@ -11,6 +11,7 @@ use crate::error::{Result, refuse_if, unsupported};
 use crate::parse::definitions::Step;
 use crate::run::Run;
 use crate::run::engine::Engine;
+use crate::run::read::Reading;
 use ebla_client::{Client, Error};
 use ebla_feed::{Feed, Feeds};
 use ebla_kernel::meta::check_table_name;
@@ -25,7 +26,7 @@ pub async fn rename_table(client: &Client, old: &str, new: &str) -> Result<(), E
     check_table_name(new).map_err(ebla_proto::error::ApiError::from)?;
     // A rename executes no plan, so its engine needs no memory.
     let engine = Engine::new(0, 0, Default::default(), Feeds::new(String::new(), Client::builder(), None));
-    let mut run = Run::new(&engine, client.clone(), Default::default());
+    let mut run = Run::of(&engine, Arc::new(Reading::new(client.clone(), &engine.feeds, Default::default())));
     Box::pin(table(&mut run, old, new, false)).await?;
     run.reading.uncommitted.draft.publish(client, None, &[]).await?;
     run.reading.uncommitted.draft.complete(&run.reading).await;
@@ -63,12 +64,13 @@ pub(super) async fn relation(run: &mut Run, kind: Object, old: String, new: Stri
 
 /// With `keeps_key`, the primary key keeps its name, as in PostgreSQL.
 async fn table(run: &mut Run, old: &str, new: &str, keeps_key: bool) -> Result<()> {
-    let (stored, listed) = (run.reading.stored(old).await?, run.listed().await?);
-    if listed.iter().flat_map(|summary| &summary.table).any(|table| table.name == new) {
+    let stored = run.reading.stored(old).await?;
+    if run.is_listed(new).await? {
         return Err(exists(new));
     }
     check_no_migration(&stored)?;
     refuse_if(crate::catalog::enums::is_type(&stored), "without ALTER TYPE, a new name for an enum")?;
+    let listed = run.listed().await?;
     let mut links: BTreeSet<_> = Rules::children(listed, new).map(|child| (child, new.to_owned())).collect();
     let is_filled = Feed::listed(listed).iter().any(|feed| crate::write::migration::fills(feed, old));
     refuse_if(is_filled, "before `ebla schema migrate --finish`, a new name for its target")?;

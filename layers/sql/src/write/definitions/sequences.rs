@@ -95,9 +95,8 @@ pub(crate) async fn owned(run: &mut Run, table: &str, column: Option<&str>) -> R
 
 /// Refuses defaults that would outlast their sequences.
 pub(super) fn check_permanent(run: &Run, rules: &Rules) -> Result<()> {
-    let drafted = run.reading.uncommitted.draft.outcomes().filter_map(|(_, table)| table);
-    let mut calls =
-        drafted.filter(|table| OnCommit::of(table).is_some()).map(|table| next_value(&table.name));
+    let temporary = run.reading.uncommitted.draft.tables().filter(|table| OnCommit::of(table).is_some());
+    let mut calls = temporary.map(|table| next_value(&table.name));
     let draws = calls.any(|call| rules.defaults.values().any(|default| default.contains(&call)));
     refuse_if(draws, "a temporary sequence in a default of a permanent table")
 }

@@ -79,6 +79,11 @@ fn inputs(run: &Run) -> Inputs {
     run.relations.values().flatten().filter_map(input).collect()
 }
 
+pub(super) fn check_text(view: &View, create: &CreateView) -> Result<()> {
+    let differs = view.query().ok().as_ref() != Some(&create.query);
+    refuse_if(differs, "a view whose text does not read back the same")
+}
+
 fn check_clauses(create: &CreateView) -> Result<()> {
     refuse_if(create.temporary, "a temporary view")?;
     refuse_if(
@@ -106,12 +111,8 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
     check_clauses(&create)?;
     let (name, sql) = (table_name(&create.name)?, create.query.to_string());
     let (mut view, old) = (View { name: name.clone(), sql, ..View::default() }, run.view(&name).await?);
-    refuse_if(
-        view.query().ok().as_ref() != Some(&create.query),
-        "a view whose text does not read back the same",
-    )?;
-    let is_table =
-        run.listed().await?.iter().flat_map(|summary| &summary.table).any(|table| table.name == name);
+    check_text(&view, &create)?;
+    let is_table = run.is_listed(&name).await?;
     if is_table || if old.is_some() { !create.or_replace } else { is_taken(run, &name).await? } {
         if create.or_replace {
             return Err(bad_query("42809", format!("{name:?} is no view: choose another name")));
