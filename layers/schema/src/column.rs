@@ -299,8 +299,7 @@ impl Type {
     }
 
     /// Says that a value does not have this type, and what one looks like.
-    #[must_use]
-    pub fn expectation(&self) -> String {
+    pub(crate) fn expectation(&self) -> String {
         let form = match self {
             Self::Text | Self::Varchar | Self::Char | Self::Unknown | Self::Jsonpath => "a string in UTF-8",
             Self::Name => "a string of at most 63 bytes",

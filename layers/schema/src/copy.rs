@@ -15,7 +15,7 @@ const INTEGER_DIGITS: usize = 10;
 /// What a protobuf value has beyond its columns. Each is a path such as `home.since`.
 #[derive(Debug, Default)]
 #[non_exhaustive]
-pub struct Unread {
+pub(crate) struct Unread {
     /// Undeclared fields. Their paths end with their numbers.
     pub fields: Vec<String>,
     /// Timestamps with a fraction of a microsecond.
@@ -58,8 +58,7 @@ impl Schema {
     }
 
     /// What the columns do not show of a value that fits.
-    #[must_use]
-    pub fn unread(&self, value: &[u8]) -> Unread {
+    pub(crate) fn unread(&self, value: &[u8]) -> Unread {
         let mut unread = Unread::default();
         if let Some(Ok(message)) =
             self.protobuf.as_ref().map(|it| DynamicMessage::decode(it.message.clone(), value))
@@ -70,8 +69,7 @@ impl Schema {
     }
 
     /// The numbers of a field here and in `new`, if both declare it with the same message.
-    #[must_use]
-    pub fn same_message(&self, new: &Self, name: &str) -> Option<(u32, u32)> {
+    pub(crate) fn same_message(&self, new: &Self, name: &str) -> Option<(u32, u32)> {
         let (old, new) = (self.descriptor(name)?, new.descriptor(name)?);
         let is_plain = old.kind().as_message().is_some()
             && !old.is_group()
@@ -117,7 +115,7 @@ fn is_same(old: Kind, new: Kind, seen: &mut HashSet<String>) -> bool {
 }
 
 /// Appends a field of a valid message to another one, under a new number.
-pub fn copy_field(mut message: &[u8], (old, new): (u32, u32), target: &mut Vec<u8>) {
+pub(crate) fn copy_field(mut message: &[u8], (old, new): (u32, u32), target: &mut Vec<u8>) {
     while let Some(mut record) = next_record(&mut message).map(|record| record.whole) {
         if let Some((_, wire_type)) = decode_key(&mut record).ok().filter(|(number, _)| *number == old) {
             encode_key(new, wire_type, target);

@@ -55,8 +55,7 @@ impl KeyColumn {
     }
 
     /// Whether both make the same part of a key from a value.
-    #[must_use]
-    pub fn formats_as(&self, other: &Self) -> bool {
+    pub(crate) fn formats_as(&self, other: &Self) -> bool {
         let [own, others] = [self, other].map(|part| {
             let scale = if let Type::Decimal(_, scale) = part.column.kind { scale } else { 0 };
             (&part.suffix, part.width(), part.is_escaped, scale, part.column.kind == Type::Char)

@@ -10,14 +10,12 @@ use futures::TryStreamExt as _;
 use std::collections::BTreeSet;
 
 /// Whether a schema stores members that it does not declare.
-#[must_use]
-pub fn takes_any(schema: &Schema) -> bool {
+pub(crate) fn takes_any(schema: &Schema) -> bool {
     schema.is_open && schema.message().is_none()
 }
 
 /// The column of `new` that takes a field. Its JSON name counts too, unless `old` has both.
-#[must_use]
-pub fn place_in(old: Option<&Schema>, new: &Schema, name: &str) -> Option<usize> {
+pub(crate) fn place_in(old: Option<&Schema>, new: &Schema, name: &str) -> Option<usize> {
     let is_free =
         |place: &usize| old.is_none_or(|old| old.fields().place(&new.fields()[*place].name).is_none());
     new.fields().place(name).or_else(|| new.place_of_member(name).filter(is_free))

@@ -27,6 +27,7 @@
 //! | `columnar.rs` | decodes many protobuf values column by column |
 //! | `evolve.rs`, `client.rs` | compatible changes; sets a schema, and checks existing rows |
 //! | `ordered.rs`, `used.rs` | values as keys of indexes; the columns that feeds use |
+//! | `conversion.rs`, `lossless.rs`, `rekey.rs` | encodes a migrated row; its values; its key |
 //! | `copy.rs`, `left_out.rs` | what a migration keeps of keys and protobuf fields; the fields that it loses |
 //! | `infer.rs`, `cell.rs` | columns from a sample; values from the cells of a spreadsheet |
 //! | `limits.rs`, `bug.rs` | every bound with its reason; seeded bugs |
@@ -36,6 +37,7 @@ mod cell;
 mod client;
 mod column;
 mod columnar;
+mod conversion;
 mod copy;
 mod datum;
 mod decimal;
@@ -48,6 +50,7 @@ mod json;
 mod key;
 mod left_out;
 mod limits;
+mod lossless;
 mod message;
 mod misfit;
 mod modifier;
@@ -56,6 +59,7 @@ mod ordered;
 mod plain;
 mod protobuf;
 mod record;
+mod rekey;
 mod schema;
 #[cfg(test)]
 mod tests;
@@ -67,7 +71,7 @@ pub use cell::CellStyle;
 pub use client::{Report, SetOptions, drop_schema, set_schema};
 pub use column::{Column, Fields, Type};
 pub use columnar::ColumnSink;
-pub use copy::{Unread, copy_field};
+pub use conversion::Conversion;
 pub use datum::{Datum, object};
 pub use decimal::Decimal;
 pub use enums::Enum;
@@ -75,8 +79,10 @@ pub use inet::Inet;
 pub use infer::infer;
 pub use json::{elements, members};
 pub use key::{KeyColumn, KeyPattern};
-pub use left_out::{left_out, place_in, takes_any};
+pub use left_out::left_out;
+pub use lossless::Casts;
 pub use misfit::Misfit;
+pub use rekey::{Computed, Rekey};
 pub use schema::{CHECK, Schema, State};
 pub use upgrade::has_exact_types;
 pub use used::RULES;

@@ -15,7 +15,7 @@
 //! | `commit.rs`, `commit_draft.rs` | commits changes; the same with definitions |
 //! | `enforcer/` | what constraints need for a row; tablet servers run it too |
 //! | `definitions/`, `draft/` | `CREATE`, `ALTER` and `DROP`; changes and commits the draft of a transaction |
-//! | `sinks.rs`, `migration/` | opens the sinks of feeds; fills a new table with converted rows |
+//! | `sinks.rs`, `migration.rs` | opens the sinks of feeds; fills a new table with converted rows |
 
 pub(crate) mod commit;
 mod commit_draft;

@@ -1,38 +1,51 @@
 //! Gives a value another type without loss, or fails. A value that the new type accepts as it is stays as a direct
 //! write would store it. Errors never quote a value.
 
-use crate::expr::text::DEFAULTS;
-use ebla_pgtypes::types::array_of;
-use ebla_pgtypes::{cast, input};
-use ebla_schema::{Datum, Fields, Schema, Type, elements, members, object, takes_any};
+use crate::column::{Column, Fields, Type};
+use crate::datum::{Datum, object};
+use crate::json::{elements, members};
+use crate::left_out::takes_any;
+use crate::schema::Schema;
 
-pub(super) const ROUNDED: &str = "the new type cannot hold the value: round it with --select";
+pub(crate) const ROUNDED: &str = "the new type cannot hold the value: round it with --select";
 
-pub(super) fn is_nested(kind: &Type) -> bool {
+pub(crate) fn is_nested(kind: &Type) -> bool {
     matches!(kind, Type::Array(_) | Type::Struct(_))
 }
 
-pub(super) fn is_timestamp(kind: &Type) -> bool {
+pub(crate) fn is_timestamp(kind: &Type) -> bool {
     matches!(kind, Type::Timestamp | Type::Timestamptz)
+}
+
+/// The casts of the language in which a migration is written.
+#[derive(Clone, Copy)]
+pub struct Casts {
+    /// From the first type to the second. It may lose a part of the value.
+    pub cast: fn(&Datum<'_>, &Type, &Type) -> Option<Datum<'static>>,
+    /// Reads the text of a value.
+    pub input: fn(&str, &Type) -> Option<Datum<'static>>,
+    /// Converts a computed value of some type for its column.
+    pub assign: fn(&Datum<'_>, &Type, &Column) -> Result<Datum<'static>, String>,
 }
 
 /// Converts the values of one table for another one.
 #[derive(Clone, Copy)]
-pub(super) struct Lossless<'a> {
+pub(crate) struct Lossless<'a> {
     pub old: Option<&'a Schema>,
     pub new: &'a Schema,
+    pub casts: Casts,
 }
 
 impl Lossless<'_> {
-    pub(super) fn datum(
+    pub(crate) fn datum(
         self,
         value: Datum<'static>,
         from: &Type,
         to: &Type,
     ) -> Result<Datum<'static>, String> {
         let reversible = || {
-            let new = cast(&value, from, to, &DEFAULTS).ok()?;
-            (cast(&new, to, from, &DEFAULTS).ok()? == value).then_some(new)
+            let new = (self.casts.cast)(&value, from, to)?;
+            ((self.casts.cast)(&new, to, from)? == value).then_some(new)
         };
         // Strings and bytes have one encoding there.
         let is_protobuf = self.old.is_some_and(|old| old.message().is_some());
@@ -66,7 +79,7 @@ impl Lossless<'_> {
             }
             (Datum::Text(text), ..)
                 if from.is_string()
-                    && let Some(new) = whole_input(text, to) =>
+                    && let Some(new) = whole_input(self.casts, text, to) =>
             {
                 Some(new)
             }
@@ -77,13 +90,15 @@ impl Lossless<'_> {
 
     /// Reads text such as `{1, 2}`, and converts each element.
     fn array(self, text: &str, element: &Type) -> Option<Datum<'static>> {
-        let Ok(Datum::List(items)) = input(text, &array_of(Type::Text), &DEFAULTS) else { return None };
+        let Datum::List(items) = (self.casts.input)(text, &Type::Array(Box::new(Type::Text)))? else {
+            return None;
+        };
         let items = items.into_iter().map(|item| self.datum(item, &Type::Text, element).ok());
         items.collect::<Option<_>>().map(Datum::List)
     }
 
     /// As [`Self::datum`] for JSON, which can have more digits and members than its type shows.
-    pub(super) fn json(self, json: &str, from: &Type, to: &Type) -> Result<String, String> {
+    pub(crate) fn json(self, json: &str, from: &Type, to: &Type) -> Result<String, String> {
         match (from, to) {
             _ if json == "null" => Ok(json.to_owned()),
             (_, Type::Json | Type::Jsonb) => Ok(json.to_owned()),
@@ -130,12 +145,12 @@ impl Lossless<'_> {
 }
 
 /// What the input function reads, if that is sure to drop no digit, date, time of day or offset.
-fn whole_input(text: &str, to: &Type) -> Option<Datum<'static>> {
-    let instant = |text: &str| input(text, &Type::Timestamptz, &DEFAULTS).ok();
-    let new = input(text, to, &DEFAULTS).ok().filter(|_| !has_nanoseconds(text))?;
+fn whole_input(Casts { cast, input, .. }: Casts, text: &str, to: &Type) -> Option<Datum<'static>> {
+    let instant = |text: &str| input(text, &Type::Timestamptz);
+    let new = input(text, to).filter(|_| !has_nanoseconds(text))?;
     let is_whole = match new {
         Datum::Timestamp(_) => return instant(text),
-        Datum::Date(_) => instant(text)? == cast(&new, to, &Type::Timestamptz, &DEFAULTS).ok()?,
+        Datum::Date(_) => instant(text)? == cast(&new, to, &Type::Timestamptz)?,
         Datum::Time(us) => instant(&format!("1970-01-01 {text}"))? == Datum::Timestamp(us),
         Datum::Interval(..) => !text.contains('.'),
         _ => matches!(to, Type::Boolean | Type::Uuid | Type::Numeric),

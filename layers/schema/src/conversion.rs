@@ -1,27 +1,19 @@
 //! One row of a migration. It arrives whole, or it is skipped with a reason.
 
-use super::lossless::{Lossless, ROUNDED, is_nested, is_timestamp};
-use super::rekey::Rekey;
-use crate::expr::arrays::Row;
-use crate::expr::text::DEFAULTS;
+use crate::column::Type;
+use crate::copy::copy_field;
+use crate::datum::{Datum, object};
+use crate::json::members;
+use crate::left_out::{place_in, takes_any};
+use crate::lossless::{Casts, Lossless, ROUNDED, is_nested, is_timestamp};
+use crate::misfit::Misfit;
+use crate::rekey::{Computed, Rekey};
+use crate::schema::Schema;
+use bytes::Bytes;
 use ebla_client::v1;
-use ebla_feed::Entry;
 use ebla_kernel::limits::VALUE_BYTES_MAX;
-use ebla_pgtypes::{cast, coercion, modify};
-use ebla_schema::{Column, Datum, Misfit, Schema, Type, members, object, place_in, takes_any};
 use std::borrow::Cow;
 use std::sync::Arc;
-
-/// A column of the new schema that an item of the `SELECT` fills.
-pub(super) struct Computed {
-    pub place: usize,
-    /// The type of the item.
-    pub kind: Type,
-    /// The old columns that the item reads.
-    pub reads: Vec<String>,
-    /// The old column, if the item is nothing else.
-    pub renames: Option<String>,
-}
 
 /// A column of the new schema that takes the old column of its name.
 struct Kept {
@@ -31,7 +23,8 @@ struct Kept {
     copied: Option<(u32, u32)>,
 }
 
-pub(super) struct Conversion {
+/// Turns the rows of a table into those of another schema.
+pub struct Conversion {
     old: Option<Arc<Schema>>,
     new: Schema,
     computed: Vec<Computed>,
@@ -39,6 +32,7 @@ pub(super) struct Conversion {
     /// The paths of protobuf timestamps that pass through a column, which has only microseconds.
     times: Vec<String>,
     rekey: Option<Rekey>,
+    casts: Casts,
 }
 
 /// The parts of a new value.
@@ -46,16 +40,19 @@ struct Draft<'a> {
     /// Names with JSON, as in a direct write.
     members: Vec<(Cow<'a, str>, Cow<'a, str>)>,
     /// By the places of the new schema.
-    columns: Row,
+    columns: Vec<Datum<'static>>,
     copied: Vec<u8>,
 }
 
 impl Conversion {
-    pub(super) fn new(
+    /// Without `rekey`, rows keep their keys.
+    #[must_use]
+    pub fn new(
         old: Option<Arc<Schema>>,
         new: Schema,
         computed: Vec<Computed>,
         rekey: Option<Rekey>,
+        casts: Casts,
     ) -> Self {
         let (mut kept, mut times) = (Vec::new(), Vec::new());
         for (from, column) in old.iter().flat_map(|old| old.fields().iter().enumerate()) {
@@ -70,11 +67,14 @@ impl Conversion {
             }
             kept.push(Kept { from, to, copied });
         }
-        Self { old, new, computed, kept, times, rekey }
+        Self { old, new, computed, kept, times, rekey, casts }
     }
 
-    /// `values` are those of the items of the `SELECT`.
-    pub(super) fn entry(&self, row: &v1::Row, values: Row) -> Result<Entry, String> {
+    /// The new key and value of a row. `values` are those of the computed columns.
+    ///
+    /// # Errors
+    /// Why the row cannot be converted without loss.
+    pub fn entry(&self, row: &v1::Row, values: Vec<Datum<'static>>) -> Result<(Bytes, Bytes), String> {
         let mut draft = Draft {
             members: Vec::new(),
             columns: vec![Datum::Null; self.new.fields().len()],
@@ -88,7 +88,7 @@ impl Conversion {
         for (value, Computed { place, kind: from, .. }) in values.into_iter().zip(&self.computed) {
             let column = &self.new.fields()[*place];
             draft.columns[*place] =
-                assigned(&value, from, column).map_err(|why| format!("{}: {why}", column.name))?;
+                (self.casts.assign)(&value, from, column).map_err(|why| format!("{}: {why}", column.name))?;
         }
         let key = self
             .rekey
@@ -102,14 +102,14 @@ impl Conversion {
     }
 
     fn lossless(&self) -> Lossless<'_> {
-        Lossless { old: self.old.as_deref(), new: &self.new }
+        Lossless { old: self.old.as_deref(), new: &self.new, casts: self.casts }
     }
 
     fn is_computed(&self, place: usize) -> bool {
         self.computed.iter().any(|it| it.place == place)
     }
 
-    /// Adds everything that the `SELECT` does not compute. `values` are the old columns.
+    /// Adds everything that is not computed. `values` are the old columns.
     fn keep<'a>(
         &'a self,
         row: &'a v1::Row,
@@ -155,7 +155,7 @@ impl Conversion {
                 _ if value.is_null() => {}
                 _ if is.is_verbatim && *was == is.kind => draft.columns[to] = value.clone().into_owned(),
                 (Some(numbers), _) if !is_in_key(old, from) => {
-                    ebla_schema::copy_field(&row.value, numbers, &mut draft.copied)
+                    copy_field(&row.value, numbers, &mut draft.copied)
                 }
                 (_, Some(json)) => draft.members.push((
                     is.name.as_str().into(),
@@ -244,27 +244,6 @@ impl Conversion {
 
 fn is_in_key(schema: &Schema, place: usize) -> bool {
     schema.key().is_some_and(|key| key.columns.iter().any(|part| part.place == place))
-}
-
-/// Converts a computed value as an `INSERT` does. But text keeps its offset from UTC, as in a direct write. JSON and
-/// any other type convert into each other.
-fn assigned(value: &Datum<'_>, from: &Type, column: &Column) -> ebla_pgtypes::Result<Datum<'static>> {
-    let to = if column.kind == Type::Timestamp { &Type::Timestamptz } else { &column.kind };
-    let value = match value {
-        Datum::Null => Datum::Null,
-        Datum::Text(text)
-            if is_nested(to)
-                && let Some(list) = Datum::from_json(text, to) =>
-        {
-            list.into_owned()
-        }
-        _ if to.is_json() && coercion(from, to).is_none() => Datum::Text(value.json(from).into()),
-        _ => cast(value, from, to, &DEFAULTS)?,
-    };
-    match column.modifier {
-        Some(modifier) => modify(&value, to, modifier, false, &DEFAULTS),
-        None => Ok(value),
-    }
 }
 
 /// The paths of the timestamps in `from` that `to` keeps.

@@ -1,11 +1,26 @@
 //! New keys for the rows of a migration. A new key has every value of the old one, so no two rows get the same.
 
-use super::conversion::Computed;
-use super::lossless::Lossless;
+use crate::column::Type;
+use crate::datum::Datum;
+use crate::key::{KeyColumn, KeyPattern};
+use crate::lossless::Lossless;
+use crate::schema::Schema;
 use bytes::Bytes;
-use ebla_schema::{Datum, KeyColumn, KeyPattern, Schema, Type};
 
-pub(super) struct Rekey {
+/// A column of the new schema that an expression of `--select` fills.
+pub struct Computed {
+    /// Its place in that schema.
+    pub place: usize,
+    /// The type of the expression.
+    pub kind: Type,
+    /// The old columns that the expression reads.
+    pub reads: Vec<String>,
+    /// The old column, if the expression is nothing else.
+    pub renames: Option<String>,
+}
+
+/// Makes the new keys.
+pub struct Rekey {
     pattern: KeyPattern,
     /// Each column of the old key, and the column of the new key that has its value.
     pairs: Vec<(KeyColumn, KeyColumn)>,
@@ -13,7 +28,8 @@ pub(super) struct Rekey {
 
 impl Rekey {
     /// None if rows keep their keys: the patterns agree, or the new one reads other columns from the same keys.
-    pub(super) fn new(old: Option<&Schema>, new: &Schema, computed: &[Computed]) -> Option<Self> {
+    #[must_use]
+    pub fn new(old: Option<&Schema>, new: &Schema, computed: &[Computed]) -> Option<Self> {
         let (fields, from, to) = (old?.fields(), old?.key()?, new.key()?);
         let (item, has_as_many) = (
             |part: &KeyColumn| computed.iter().find(|it| it.place == part.place),
@@ -44,7 +60,7 @@ impl Rekey {
     }
 
     /// The key for the columns of a row, before and after its conversion.
-    pub(super) fn key(&self, lossless: Lossless<'_>, [old, new]: [&[Datum<'_>]; 2]) -> Result<Bytes, String> {
+    pub(crate) fn key(&self, lossless: Lossless<'_>, [old, new]: [&[Datum<'_>]; 2]) -> Result<Bytes, String> {
         for (was, is) in &self.pairs {
             if lossless.datum(old[was.place].clone().into_owned(), &was.column.kind, &is.column.kind)?
                 != new[is.place]

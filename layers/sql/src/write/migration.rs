@@ -3,25 +3,16 @@
 //! The new table is read-only until [`finish`]. Its definitions name the source and the conversion, and no other feed may
 //! fill it. Each function can be repeated after an interruption. Those that race are ordered by the versions of the two
 //! *guards*, the definitions that make the tables read-only.
-//!
-//! | File | What it holds |
-//! |---|---|
-//! | `conversion.rs` | encodes a migrated row |
-//! | `lossless.rs`, `rekey.rs` | its values; its key |
-
-mod conversion;
-mod lossless;
-mod rekey;
 
 use super::enforcer::bind_items;
 use crate::catalog::derived::materialized::REVISION;
 use crate::catalog::rules::Rules;
 use crate::catalog::table::{Table, feed_settings};
 use crate::error::{Result, bad_query, panicked, refuse_if, unsupported};
+use crate::expr::text::DEFAULTS;
 use crate::limits::{LEFT_OUT_SAMPLE_ROWS, STACK_BYTES};
 use crate::plan::evaluator::{Evaluator, feed_context};
 use bytes::Bytes;
-use conversion::{Computed, Conversion};
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_feed::{Feed, Kind, Layout, Mapped, Spec, control};
 use ebla_kernel::definition::{Definition, GROUPS, READ_ONLY, TABLE};
@@ -29,9 +20,9 @@ use ebla_kernel::limits::PRE_SPLIT_TABLETS_MAX;
 use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::range::KeyRange;
 use ebla_pgtypes::strings::quote_ident;
+use ebla_pgtypes::{cast, coercion, input, modify};
 use ebla_proto::definition::{definitions, to_wire};
-use ebla_schema::{Column, Schema, Type, has_exact_types};
-use rekey::Rekey;
+use ebla_schema::{Casts, Column, Computed, Conversion, Datum, Rekey, Schema, Type, has_exact_types};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,6 +33,12 @@ const SUFFIX: &str = ".migration";
 
 /// The guard of a target that is about to be dropped.
 const CANCELLED: &str = "its migration was cancelled: drop this table";
+
+const CASTS: Casts = Casts {
+    cast: |value, from, to| cast(value, from, to, &DEFAULTS).ok(),
+    input: |text, kind| input(text, kind, &DEFAULTS).ok(),
+    assign: |value, from, column| assigned(value, from, column).map_err(|why| why.to_string()),
+};
 
 /// The settings of its feed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -424,8 +421,29 @@ impl Migration {
         );
         let (evaluator, computed) = self.evaluator(source, &new)?;
         let rekey = Rekey::new(old.as_deref(), &new, &computed).filter(|_| self.rekeys);
-        let conversion = Conversion::new(old, new, computed, rekey);
+        let conversion = Conversion::new(old, new, computed, rekey, CASTS);
         let derive = evaluator.derive(move |row, values, _| conversion.entry(row, values));
         Ok(Mapped::copy(layout, self.target, derive))
+    }
+}
+
+/// Converts a computed value as an `INSERT` does. But text keeps its offset from UTC, as in a direct write. JSON and
+/// any other type convert into each other.
+fn assigned(value: &Datum<'_>, from: &Type, column: &Column) -> ebla_pgtypes::Result<Datum<'static>> {
+    let to = if column.kind == Type::Timestamp { &Type::Timestamptz } else { &column.kind };
+    let value = match value {
+        Datum::Null => Datum::Null,
+        Datum::Text(text)
+            if matches!(to, Type::Array(_) | Type::Struct(_))
+                && let Some(list) = Datum::from_json(text, to) =>
+        {
+            list.into_owned()
+        }
+        _ if to.is_json() && coercion(from, to).is_none() => Datum::Text(value.json(from).into()),
+        _ => cast(value, from, to, &DEFAULTS)?,
+    };
+    match column.modifier {
+        Some(modifier) => modify(&value, to, modifier, false, &DEFAULTS),
+        None => Ok(value),
     }
 }
