@@ -594,11 +594,14 @@ async fn copies_answer_reads_that_may_be_old() {
     let session = committed.session.unwrap();
     assert_eq!((session.lineage, session.ts), (1, committed.ts.0));
     let reads = [Consistency::Bounded(Duration::from_secs(5)), Consistency::Session(session)];
-    let began = Instant::now();
-    while fake.state.lock().unwrap().calls.len() < 3 {
+    let copy_reads = || fake.state.lock().unwrap().copy_reads;
+    let (began, mut has_leader_answered) = (Instant::now(), false);
+    while !has_leader_answered || copy_reads() < 5 || fake.state.lock().unwrap().calls.len() < 3 {
         assert!(began.elapsed() < DEADLINE, "a copy gets no reads");
         for read in reads {
+            let before = copy_reads();
             assert_eq!(client.get_with("t", "k", read).await.unwrap().unwrap().value, bytes("1"));
+            has_leader_answered |= copy_reads() == before;
         }
         assert!(client.get_with("t", "none", Consistency::Linearizable).await.unwrap().is_none());
     }
@@ -639,7 +642,9 @@ async fn the_callers_of_a_gateway_avoid_a_silent_copy_until_it_answers_again() {
 async fn a_second_copy_answers_for_a_silent_one_in_time() {
     let fake = Fake::start(2, &[]);
     fake.faults(Faults { vanished: Some(1), ..Faults::default() });
+    let until = Instant::now() + DEADLINE;
     while !fake.state.lock().unwrap().calls.contains_key(&1) {
+        assert!(Instant::now() < until, "no read goes to the silent copy");
         let (client, began) = (connect(&fake).await, Instant::now());
         assert!(client.get_with("t", "k", Consistency::Bounded(DEADLINE)).await.unwrap().is_none());
         assert!(began.elapsed() < ebla_tiers::limit(Duration::from_millis(300)));
