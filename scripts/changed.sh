@@ -8,6 +8,7 @@ cd "$(dirname "$0")/.."
 mode=${1:-}
 base=${BASE:-$(git merge-base HEAD '@{upstream}' 2>/dev/null || echo HEAD)}
 files=$(git diff --name-only --no-renames "$base" -- && git ls-files --others --exclude-standard)
+[ -n "$files" ] || exec echo "changed: nothing differs from $base: give another commit, such as BASE=HEAD~1"
 
 # Prints the tests that use a file from outside: `clients PATH`, `processes FILTER` or `make TARGET`.
 outer_tests() {
@@ -73,7 +74,6 @@ run() {
     [ "$mode" = --list ] || "$@"
 }
 
-[ -n "$files" ] || echo "changed: nothing differs from $base: give another commit, such as BASE=HEAD~1"
 run lint "" "${MAKE:-make}"
 run tests --package= cargo test --locked --quiet
 run processes "" cargo test --locked --workspace --test processes --
