@@ -25,13 +25,14 @@ pub(super) async fn create(run: &mut Run, statement: CreateAs) -> Result<Answer>
         return Err(bad_query("42601", "the table has more columns than its query: remove some names"));
     }
     columns.iter_mut().zip(&names).for_each(|(column, name)| column.name = folded(name));
-    let (mut rows, mut answer) = (batches(run, plan).await?, Answer::done("CREATE TABLE AS"));
+    let mut answer = Answer::done("CREATE TABLE AS");
     let Some(new) = Alteration::of_new(run, name, temporary, if_not_exists).await? else {
         return Ok(answer);
     };
+    let rows = if with_data { Some(batches(run, plan).await?) } else { None };
     new.adopt_enums(run, &mut columns).await?;
     let table = new.create(run, schema_for(columns.clone())?, None).await?;
-    if with_data {
+    if let Some(mut rows) = rows {
         let (mut loader, target) = (Loader::of_rows(run, &table, |_| true)?, Target(table));
         let assigned = Assigned::of(columns);
         while let Some(rows) = rows.try_next().await? {
