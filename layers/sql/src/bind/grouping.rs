@@ -141,7 +141,7 @@ impl Binder<'_> {
     /// Unlike `ORDER BY`, it prefers an input column to a result column of that name.
     fn grouped_value(&mut self, expr: &ast::Expr, targets: &mut Targets<'_>) -> Result<usize> {
         let is_input = matches!(expr, ast::Expr::Identifier(name) if find(&self.level().scope.items, &folded(name))?.is_some());
-        let output = if is_input { None } else { targets.find(expr, self.clauses)? };
+        let output = if is_input { None } else { targets.find(expr, self)? };
         let value = match output {
             Some(place) => &mut targets.items[place].value,
             None => &mut self.expr(expr)?,

@@ -9,7 +9,7 @@ use crate::error::{Result, bad_query, refuse_if};
 use crate::expr::aggregates::Order;
 use crate::expr::trees;
 use crate::expr::typed::{Bound, Typed};
-use crate::parse::{Clauses, bare, folded, unqualified};
+use crate::parse::{bare, folded, unqualified};
 use datafusion::logical_expr::{Expr, LogicalPlan, Sort, ident, lit};
 use datafusion::sql::sqlparser::ast::{self, Distinct, OrderByExpr, OrderBySort, Select, Value};
 use ebla_schema::Type;
@@ -55,13 +55,13 @@ fn is_other_constant(expr: &ast::Expr) -> bool {
 
 impl Targets<'_> {
     /// The target that an expression means by its name, its number or the same syntax.
-    pub(super) fn find(&self, expr: &ast::Expr, clauses: &Clauses) -> Result<Option<usize>> {
+    pub(super) fn find(&self, expr: &ast::Expr, binder: &Binder<'_>) -> Result<Option<usize>> {
         if is_other_constant(expr) {
-            return Err(bad_query(
-                "42601",
-                "a constant here must be the number of a column: give an integer",
-            ));
+            // Release 0.3.0 took any constant as a value, as in `ORDER BY NULL`.
+            let hint = "a constant here must be the number of a column: give an integer";
+            return if binder.falls_back() { Ok(None) } else { Err(bad_query("42601", hint)) };
         }
+        let clauses = binder.clauses;
         if let Some(Ok(number)) = signed_number(expr).map(|digits| digits.parse::<i32>()) {
             return match usize::try_from(number) {
                 Ok(number @ 1..) if number <= self.width => Ok(Some(number - 1)),
@@ -94,9 +94,7 @@ impl Targets<'_> {
 impl Binder<'_> {
     /// The place of a key among the targets. It is added if it is not there.
     fn target<'q>(&mut self, expr: &'q ast::Expr, targets: &mut Targets<'q>) -> Result<usize> {
-        // Release 0.3.0 sorted by any constant, as in `ORDER BY NULL`.
-        let is_value = self.falls_back() && is_other_constant(expr);
-        let place = match if is_value { None } else { targets.find(expr, self.clauses)? } {
+        let place = match targets.find(expr, self)? {
             Some(place) => place,
             None => targets.add(self.expr(expr)?),
         };
