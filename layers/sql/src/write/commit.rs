@@ -51,7 +51,11 @@ impl<'a> Commit<'a> {
             if let Some(receipt) = &self.changes.receipt {
                 Box::pin(receipt.store(&mut request)).await?;
             }
-            if is_empty {
+            if is_empty || request.parts.is_empty() {
+                // The next statement of any session must find them free.
+                if let Some(owner) = held.owner {
+                    owner.release().await;
+                }
                 return Ok(());
             }
             self.write(request, held, progress).await
@@ -71,12 +75,6 @@ impl<'a> Commit<'a> {
     }
 
     async fn write(&self, request: v1::CommitRequest, held: Held, progress: &mut Progress) -> Result<()> {
-        if request.parts.is_empty() {
-            if let Some(owner) = held.owner {
-                owner.release().await;
-            }
-            return Ok(());
-        }
         progress.unknown = self.changes.rows;
         let committed = self.send(request, held).await.and_then(Outcome::committed);
         progress.settle(self.changes.rows, committed.as_ref().err());
