@@ -56,7 +56,7 @@ impl Session {
         }
         let (began, locks) = (Instant::now(), self.current.attempt.locks || write.needs_locks);
         self.current.attempt.locks = locks;
-        let written = write.at_once(&mut run, locks, Changes::default()).await;
+        let written = write.at_once(&mut run, locks).await;
         let cause = written.as_ref().err().map(|failure| failure.cause);
         let may_be_altered = cause == Some(Cause::SnapshotTooOld)
             || locks && (cause == Some(Cause::Conflict) || began.elapsed() > SCHEMA_RECHECK_AFTER);

@@ -3,7 +3,7 @@
 use super::definitions::build;
 use super::draft::loader::Loader;
 use super::locking::is_denied;
-use super::path::{build_rows, write_rows};
+use super::path::{Pending, build_rows, write_rows};
 use super::target::{Edit, NewRow};
 use crate::bind::write::Target;
 use crate::bind::write::defaults::{Assigned, Needed};
@@ -143,8 +143,8 @@ impl CopyFrom {
         Copied { edits: rows, loaded }: &Copied,
         locks: bool,
     ) -> Result<(Changes, Answer)> {
-        let changes = write_rows(run, &self.target, &mut rows.clone(), locks, Changes::default()).await?;
-        Ok((changes, Answer::done("COPY").with_changed(loaded + rows.len())))
+        let pending = write_rows(run, &self.target, &mut rows.clone(), locks, Pending::default()).await?;
+        Ok((pending.finish(run).await?, Answer::done("COPY").with_changed(loaded + rows.len())))
     }
 
     /// Writes each chunk as a batch. After an error, it waits for those in flight.

@@ -60,6 +60,7 @@ use futures::future::{BoxFuture, ready};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use locking::View;
+use path::Pending;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use target::{Edit, NewRow};
@@ -227,20 +228,26 @@ impl Write {
             && matches!(probe.await, Ok(Ok(row)) if row.schema_version > table.schema_version())
     }
 
-    /// All changes of the statement, after those of its `earlier` parts, and its answer if they are committed.
-    pub(crate) fn at_once<'a>(
+    /// All changes of the statement, and its answer if they are committed.
+    pub(crate) async fn at_once(&self, run: &mut Run, locks: bool) -> Result<(Changes, Answer)> {
+        let (pending, answer) = self.apply(run, locks, Pending::default()).await?;
+        Ok((pending.finish(run).await?, answer))
+    }
+
+    /// Writes its rows after those of the `earlier` parts of its statement.
+    fn apply<'a>(
         &'a self,
         run: &'a mut Run,
         locks: bool,
-        earlier: Changes,
-    ) -> BoxFuture<'a, Result<(Changes, Answer)>> {
+        earlier: Pending,
+    ) -> BoxFuture<'a, Result<(Pending, Answer)>> {
         Box::pin(async move {
             let mut all = self.resolved_edits(run, locks).await?;
-            let is_written = |key: &Bytes| earlier.get(&self.target.0.name, key).is_some();
+            let is_written = |key: &Bytes| earlier.changes.get(&self.target.0.name, key).is_some();
             let interferes =
                 all.iter().any(|edit| is_written(edit.key()) || is_written(&edit.change.row.key));
             refuse_if(interferes, with::INTERFERENCE)?;
-            let changes = path::write_rows(run, &self.target, &mut all, locks, earlier).await;
+            let pending = path::write_rows(run, &self.target, &mut all, locks, earlier).await;
             if let Some(path) = &run.reading.fast_path {
                 all.iter().take(1).for_each(|edit| path.note_key(edit.key()));
                 // Otherwise the commit follows at once, and names the version.
@@ -248,7 +255,7 @@ impl Write {
                     path.confirm(&run.reading.client).await?;
                 }
             }
-            let (changes, count) = (changes?, all.len());
+            let (pending, count) = (pending?, all.len());
             let rows = match &self.returning {
                 Some(returning) if !self.is_interleaved => {
                     let written = all.into_iter().map(|edit| edit.change.row).collect();
@@ -257,7 +264,7 @@ impl Write {
                 None if self.columns.is_empty() => Vec::new(),
                 Some(_) | None => all.into_iter().map(|edit| edit.returned).collect(),
             };
-            Ok((changes, self.answer(rows, count)))
+            Ok((pending, self.answer(rows, count)))
         })
     }
 

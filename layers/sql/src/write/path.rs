@@ -1,7 +1,8 @@
 //! The path of every changed row, whether a statement, an upsert, `COPY` or the action of a foreign key changes it.
 //!
 //! 1. [`build_rows`] gives it its defaults, encodes it, and computes its generated columns. That decides its keys and its lock.
-//! 2. [`write_rows`] locks it, checks the snapshot and the constraints, and runs the actions of foreign keys.
+//! 2. [`write_rows`] locks it, and checks the snapshot and the constraints.
+//! 3. [`Pending::finish`] runs the actions and checks of foreign keys, after all writes of the statement.
 //!
 //! Tablet servers enforce constraints at the commit. This path makes a violation fail its own statement, and takes the
 //! locks that keep the commit from failing. It locks rows before entries, so the writers of one row cannot deadlock.
@@ -27,10 +28,10 @@ use futures::future::BoxFuture;
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
-struct RowWriter<'a> {
-    run: &'a mut Run,
-    /// Those of the statement so far.
-    changes: Changes,
+/// What a statement has written so far, and what its foreign keys have yet to do.
+#[derive(Default)]
+pub(super) struct Pending {
+    pub(super) changes: Changes,
     /// For each write, the references to keys that it has removed. As in PostgreSQL, they run breadth-first.
     of_parents: VecDeque<Vec<Reference>>,
     /// The references that rows have begun. They are checked after all actions.
@@ -70,27 +71,23 @@ pub(super) async fn build_rows(
     Ok(edits)
 }
 
-/// Adds edits to the `changes` of a statement, with their entries, their actions and their deferred checks.
-/// Without `locks`, they must be its only changes.
+/// Adds edits to what a statement has written, with their entries and references. Without `locks`, they must be its
+/// only changes.
 pub(super) fn write_rows<'a>(
     run: &'a mut Run,
     target: &'a Target,
     edits: &'a mut [Edit],
     locks: bool,
-    changes: Changes,
-) -> BoxFuture<'a, Result<Changes>> {
+    mut pending: Pending,
+) -> BoxFuture<'a, Result<Pending>> {
     Box::pin(async move {
-        if !locks {
-            return write_optimistically(run, target, edits).await;
+        if locks {
+            run.take_snapshot().await?;
+            pending.write(run, target, edits).await?;
+        } else {
+            pending.changes = write_optimistically(run, target, edits).await?;
         }
-        run.take_snapshot().await?;
-        let (of_parents, of_children, tables) = Default::default();
-        let mut writer = RowWriter { run, changes, of_parents, of_children, tables };
-        writer.write(target, edits).await?;
-        if target.0.rules.are_enforced() {
-            Box::pin(writer.enforce_references()).await?;
-        }
-        Ok(writer.changes)
+        Ok(pending)
     })
 }
 
@@ -123,33 +120,41 @@ pub(super) async fn lock_rows(view: View<'_>, table: &str, edits: &mut [Edit]) -
     Ok(outdated)
 }
 
-impl RowWriter<'_> {
-    fn view(&self) -> View<'_> {
-        View { own: &self.changes, ..View::of(self.run) }
+impl Pending {
+    /// Gives all changes of the statement, with those of its actions and its deferred checks.
+    pub(super) async fn finish(mut self, run: &mut Run) -> Result<Changes> {
+        if !self.of_parents.is_empty() || !self.of_children.is_empty() {
+            Box::pin(self.enforce_references(run)).await?;
+        }
+        Ok(self.changes)
+    }
+
+    fn view<'a>(&'a self, run: &'a Run) -> View<'a> {
+        View { own: &self.changes, ..View::of(run) }
     }
 
     /// Locks the old rows and compares their versions, checks the new ones, takes their keys, and queues their references.
-    async fn write(&mut self, target: &Target, edits: &mut [Edit]) -> Result<()> {
+    async fn write(&mut self, run: &Run, target: &Target, edits: &mut [Edit]) -> Result<()> {
         let table = &target.0;
-        if !lock_rows(self.view(), &table.name, edits).await?.is_empty() {
+        if !lock_rows(self.view(run), &table.name, edits).await?.is_empty() {
             return Err(changed());
         }
         let claims = check_rows(table, edits)?;
-        self.take_primary_keys(table, edits).await?;
+        self.take_primary_keys(run, table, edits).await?;
         self.changes.append(target.changes(edits)?)?;
-        self.take_entries(table, edits, &claims).await?;
-        self.queue_references(table, edits, &claims);
+        self.take_entries(run, table, edits, &claims).await?;
+        self.queue_references(run, table, edits, &claims);
         Ok(())
     }
 
     /// A new key must be free, or be left by another row.
-    async fn take_primary_keys(&self, table: &Table, edits: &mut [Edit]) -> Result<()> {
+    async fn take_primary_keys(&self, run: &Run, table: &Table, edits: &mut [Edit]) -> Result<()> {
         let left: HashSet<_> = edits.iter().flat_map(|it| &it.leaves).map(|it| it.row.key.clone()).collect();
         let taking: Vec<_> = edits.iter_mut().filter(|it| it.old.is_none() || it.leaves.is_some()).collect();
         let unreserved = taking.iter().filter(|edit| !edit.reserved.contains(&edit.change.row.key));
         let keys: Vec<_> =
             unreserved.map(|edit| edit.change.row.key.clone()).filter(|key| !left.contains(key)).collect();
-        let (view, mut seen) = (self.view(), HashSet::new());
+        let (view, mut seen) = (self.view(run), HashSet::new());
         let locked = view.lock(&table.name, keys.clone(), LockMode::NoKeyUpdate).await?;
         let rows = match view.read(&table.name, keys, &locked).await {
             // A caller that may only write learns of a duplicate at the commit.
@@ -167,7 +172,13 @@ impl RowWriter<'_> {
     }
 
     /// A row that changes its key keeps its unique entries, with another value.
-    async fn take_entries(&mut self, table: &Table, edits: &[Edit], claims: &[Rewrite]) -> Result<()> {
+    async fn take_entries(
+        &mut self,
+        run: &Run,
+        table: &Table,
+        edits: &[Edit],
+        claims: &[Rewrite],
+    ) -> Result<()> {
         let (mut ended, mut begun) = (Vec::new(), Vec::new());
         for (edit, Rewrite { before, after }) in edits.iter().zip(claims) {
             let after = after.as_deref().unwrap_or_default();
@@ -179,14 +190,15 @@ impl RowWriter<'_> {
         let uniques = (ended.iter().chain(&begun))
             .filter(|(key, claim, edit)| matches!(claim, Claim::Unique(_)) && !edit.reserved.contains(key))
             .map(|(key, ..)| Bytes::clone(key));
-        let mut entries = self.view().lock(&table.name, uniques.collect(), LockMode::NoKeyUpdate).await?.rows;
+        let mut entries =
+            self.view(run).lock(&table.name, uniques.collect(), LockMode::NoKeyUpdate).await?.rows;
         for (key, _, edit) in ended {
             entries.remove(key);
             self.changes.add(&table.name, entry(key, edit, true))?;
         }
         for (key, claim, edit) in begun {
             let own = self.changes.get(&table.name, key).and_then(Change::written);
-            if self.view().is_taken(&table.name, own.or(entries.get(key).and_then(Option::as_ref)))? {
+            if self.view(run).is_taken(&table.name, own.or(entries.get(key).and_then(Option::as_ref)))? {
                 return Err(table.enforcer()?.failure(claim, Some(&edit.change.row)));
             }
             self.changes.add(&table.name, entry(key, edit, false))?;
@@ -195,13 +207,13 @@ impl RowWriter<'_> {
     }
 
     /// A row has its claims in the order in which the foreign keys were created.
-    fn queue_references(&mut self, table: &Arc<Table>, edits: &[Edit], claims: &[Rewrite]) {
+    fn queue_references(&mut self, run: &Run, table: &Arc<Table>, edits: &[Edit], claims: &[Rewrite]) {
         let mut of_parents = Vec::new();
         for (edit, claims) in edits.iter().zip(claims) {
             let ended = claims.ended().filter_map(|it| Reference::of_parent(table, edit, it, &claims.before));
             let begun = claims.begun().filter_map(|it| Reference::of_child(table, it, &edit.change.row));
             for reference in ended.chain(begun) {
-                if self.run.reading.uncommitted.deferred.defers(&reference) {
+                if run.reading.uncommitted.deferred.defers(&reference) {
                     self.changes.deferred.add(reference);
                 } else if matches!(reference.claim, Claim::Referred { .. }) {
                     of_parents.push(reference);
@@ -214,38 +226,38 @@ impl RowWriter<'_> {
     }
 
     /// Each check or action sees the changes of those before it.
-    async fn enforce_references(&mut self) -> Result<()> {
+    async fn enforce_references(&mut self, run: &mut Run) -> Result<()> {
         while let Some(mut references) = self.of_parents.pop_front() {
-            if self.view().is_order_unknown(&references).await? {
+            if self.view(run).is_order_unknown(&references).await? {
                 self.of_children.extend(references.extract_if(.., |it| it.action == Action::Nothing));
             }
-            for batch in self.view().batches(&references).await? {
+            for batch in self.view(run).batches(&references).await? {
                 checkpoint()?;
                 let first = batch[0];
                 if first.acts() {
-                    self.act(&batch).await.map_err(|failure| concealed(failure, &first.child))?;
+                    self.act(run, &batch).await.map_err(|failure| concealed(failure, &first.child))?;
                 }
                 // A default may name the same parent.
                 if !first.acts() || first.action == Action::SetDefault {
-                    self.view().check(batch).await?;
+                    self.view(run).check(batch).await?;
                 }
             }
         }
-        self.view().check(self.of_children.iter().collect()).await
+        self.view(run).check(self.of_children.iter().collect()).await
     }
 
     /// Runs the action of one foreign key on the children of some parents.
-    async fn act(&mut self, batch: &[&Reference]) -> Result<()> {
-        let (first, mut families) = (batch[0], self.view().families(batch.to_vec(), 0).await?);
+    async fn act(&mut self, run: &mut Run, batch: &[&Reference]) -> Result<()> {
+        let (first, mut families) = (batch[0], self.view(run).families(batch.to_vec(), 0).await?);
         if families.is_empty() {
             return Ok(());
         }
-        let child = self.child(&first.child).await?;
+        let child = self.child(run, &first.child).await?;
         let key = child.0.rules.constraint(first.claim.id()).ok_or_else(changed)?;
         let (name, columns) = (&child.0.name, child.columns(&key.columns)?);
         let deletes = first.action == Action::Cascade && first.new.is_none();
         let mode = if deletes { LockMode::Update } else { child.lock_mode(&columns) };
-        let mut locked = self.view().lock_children(&mut families, mode).await?;
+        let mut locked = self.view(run).lock_children(&mut families, mode).await?;
         let (mut rows, mut values) = (Vec::new(), Vec::new());
         for (reference, keys) in families {
             for key in keys {
@@ -254,29 +266,29 @@ impl RowWriter<'_> {
             let new = reference.new.clone().filter(|_| first.action == Action::Cascade);
             values.resize(rows.len(), new.unwrap_or_else(|| vec![Datum::Null; columns.len()]));
         }
-        rows.iter().try_for_each(|row| self.view().check_snapshot(name, row))?;
+        rows.iter().try_for_each(|row| self.view(run).check_snapshot(name, row))?;
         let edits: Vec<_> = if deletes {
             rows.into_iter().map(Edit::deleting).collect()
         } else {
             let mut assigned = Assigned::of(columns.clone());
             if first.action == Action::SetDefault {
                 let needed: Vec<_> = columns.iter().filter_map(|it| Needed::of(&child.0, it)).collect();
-                assigned = self.run.bind_defaults(&columns, &needed).await?;
+                assigned = run.bind_defaults(&columns, &needed).await?;
             }
             let mut new = NewRow::inserted(values);
             new.iter_mut().zip(rows).for_each(|(row, old)| row.old = Some(old));
-            build_rows(self.run, &child, &assigned, new).await?
+            build_rows(run, &child, &assigned, new).await?
         };
         let mut edits: Vec<_> = edits.into_iter().map(|edit| edit.holding(mode)).collect();
-        self.write(&child, &mut edits).await
+        self.write(run, &child, &mut edits).await
     }
 
-    async fn child(&mut self, name: &str) -> Result<Target> {
-        if self.run.reading.fast_path.is_some() {
+    async fn child(&mut self, run: &Run, name: &str) -> Result<Target> {
+        if run.reading.fast_path.is_some() {
             return Err(gives_up());
         }
         if !self.tables.contains_key(name) {
-            self.tables.insert(name.to_owned(), self.run.table(name).await?);
+            self.tables.insert(name.to_owned(), run.table(name).await?);
         }
         Ok(Target(Arc::clone(&self.tables[name])))
     }

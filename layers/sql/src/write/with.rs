@@ -1,5 +1,6 @@
 //! Writes within `WITH`. The parts run in their order, on the snapshot of the statement.
 
+use super::path::Pending;
 use crate::bind::source::Slot;
 use crate::bind::write::Write;
 use crate::bind::write::with::Part;
@@ -9,36 +10,34 @@ use crate::run::Run;
 use crate::run::answer::Answer;
 use crate::run::transaction::changes::Changes;
 
-/// PostgreSQL does not define their order, and checks foreign keys after all of them.
+/// PostgreSQL does not define their order.
 pub(super) const INTERFERENCE: &str =
     "a transaction orders its statements, but a WITH whose writes depend on their order";
 
 /// Gives the changes of all parts, and the answer of the last.
 pub(crate) async fn run_parts(run: &mut Run, parts: &[Part]) -> Result<(Changes, Answer)> {
-    let (mut changes, mut answer) = (Changes::default(), Answer::default());
+    let (mut pending, mut answer) = (Pending::default(), Answer::default());
     for (place, part) in parts.iter().enumerate() {
         if let Some(previous) = place.checked_sub(1) {
             run.slots.insert(Slot::Part(previous), Content::Listed(answer.into_rows()));
         }
-        (changes, answer) = match part {
+        (pending, answer) = match part {
             Part::Query(planned) => {
                 let plan = run.ready(planned).await?;
-                (changes, Answer::of("SELECT", part.columns(), run.collect(plan).await?))
+                (pending, Answer::of("SELECT", part.columns(), run.collect(plan).await?))
             }
-            Part::Write(write) => write.as_part(run, changes, &parts[place + 1..]).await?,
+            Part::Write(write) => write.as_part(run, pending).await?,
         };
     }
-    Ok((changes, answer))
+    Ok((pending.finish(run).await?, answer))
 }
 
 impl Write {
-    async fn as_part(&self, run: &mut Run, earlier: Changes, later: &[Part]) -> Result<(Changes, Answer)> {
-        let follows = earlier.has_rows_of(&self.target.0.name);
-        let precedes = later.iter().any(|part| matches!(part, Part::Write(_)));
+    async fn as_part(&self, run: &mut Run, earlier: Pending) -> Result<(Pending, Answer)> {
+        let follows = earlier.changes.has_rows_of(&self.target.0.name);
         refuse_if(follows && self.has_on_conflict(), INTERFERENCE)?;
-        self.at_once(run, true, earlier).await.map_err(|failure| {
-            let may_pass = follows && failure.is(Cause::UniqueViolation)
-                || precedes && failure.is(Cause::ForeignKeyViolation);
+        self.apply(run, true, earlier).await.map_err(|failure| {
+            let may_pass = follows && failure.is(Cause::UniqueViolation);
             if may_pass { unsupported(INTERFERENCE) } else { self.target.0.naming_key(failure) }
         })
     }
