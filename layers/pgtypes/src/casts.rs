@@ -134,6 +134,18 @@ pub fn modify(
     }
 }
 
+/// Converts a value as its assignment to a column does.
+///
+/// # Errors
+/// Those of [`cast`] and [`modify`].
+pub fn assign(value: &Datum<'_>, from: &Type, column: &Column, context: &Context) -> Result<Value> {
+    let value = cast(value, from, &column.kind, context)?;
+    match column.modifier {
+        Some(modifier) => modify(&value, &column.kind, modifier, false, context),
+        None => Ok(value),
+    }
+}
+
 /// The result type of `UNION`, `CASE` and related constructs. It is a `Decimal` only if that keeps every scale.
 ///
 /// # Errors

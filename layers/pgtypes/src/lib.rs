@@ -53,7 +53,7 @@ pub mod types;
 mod values;
 
 pub use call::Call;
-pub use casts::{Coercion, cast, coercion, common_type, declared_coercion, modify};
+pub use casts::{Coercion, assign, cast, coercion, common_type, declared_coercion, modify};
 pub use context::{Context, Interrupt, Style, Supervisor, depends_on_style};
 use ebla_schema::Datum;
 pub use error::{Error, Result};

@@ -23,7 +23,6 @@ use crate::run::transaction::deferred::Reference;
 use bytes::Bytes;
 use ebla_client::v1::{self, LockMode};
 use ebla_kernel::constraint::{Claim, Rewrite};
-use ebla_schema::Datum;
 use futures::future::BoxFuture;
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -263,8 +262,7 @@ impl Pending {
             for key in keys {
                 rows.extend(locked.rows.remove(&key).ok_or_else(|| forbidden(&first.child))?);
             }
-            let new = reference.new.clone().filter(|_| first.action == Action::Cascade);
-            values.resize(rows.len(), new.unwrap_or_else(|| vec![Datum::Null; columns.len()]));
+            values.resize(rows.len(), reference.child_values(&columns)?);
         }
         rows.iter().try_for_each(|row| self.view(run).check_snapshot(name, row))?;
         let edits: Vec<_> = if deletes {

@@ -8,6 +8,8 @@ use super::target::Edit;
 use crate::catalog::rules::{Action, Deferral};
 use crate::catalog::table::Table;
 use crate::error::{Result, changed};
+use crate::expr::arrays::Row;
+use crate::expr::text::DEFAULTS;
 use crate::limits::{BATCH_ROWS, CHILD_READS_AT_ONCE};
 use crate::run::Run;
 use crate::run::transaction::changes::check_size;
@@ -18,6 +20,8 @@ use ebla_client::v1::{self, LockMode};
 use ebla_kernel::constraint::Claim;
 use ebla_kernel::key::is_entry;
 use ebla_kernel::range::KeyRange;
+use ebla_pgtypes::{Value, assign};
+use ebla_schema::{Column, Datum, Type};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -48,6 +52,7 @@ impl Reference {
         let referrer = table.rules.referrers.iter().find(|it| it.id == claim.id() && it.child == *child)?;
         let entry = all.iter().find(|claim| Some(claim.id()) == referrer.unique).and_then(Claim::entry);
         let action = referrer.actions.of(edit.change.deletes);
+        let kinds = referrer.columns.iter().filter_map(|name| Some(table.column(name)?.kind.clone()));
         Some(Self {
             child: child.clone(),
             parent: (action != Action::Restrict)
@@ -57,8 +62,18 @@ impl Reference {
             action,
             claim: claim.clone(),
             source: (Arc::clone(table), old.clone()),
-            new: edit.change.written().map(|row| table.values(row, &referrer.columns)),
+            new: edit.change.written().map(|row| kinds.zip(table.values(row, &referrer.columns)).collect()),
         })
+    }
+
+    /// What its action assigns to these columns of a child. They may be narrower than those of the parent.
+    pub(super) fn child_values(&self, columns: &[Column]) -> Result<Row> {
+        let (Some(new), Action::Cascade) = (&self.new, self.action) else {
+            return Ok(vec![Datum::Null; columns.len()]);
+        };
+        let assigned =
+            |((kind, value), column): (&(Type, Value), &Column)| assign(value, kind, column, &DEFAULTS);
+        Ok(new.iter().zip(columns).map(assigned).collect::<Result<_, _>>()?)
     }
 
     /// Whether it changes the children. Otherwise it is a check.

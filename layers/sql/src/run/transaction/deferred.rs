@@ -2,10 +2,11 @@
 
 use crate::catalog::rules::{Action, Deferral};
 use crate::catalog::table::Table;
-use crate::expr::arrays::Row;
 use bytes::Bytes;
 use ebla_client::v1;
 use ebla_kernel::constraint::Claim;
+use ebla_pgtypes::Value;
+use ebla_schema::Type;
 use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ pub(crate) struct Reference {
     /// The row that has the claim.
     pub(crate) source: (Arc<Table>, v1::Row),
     /// The referenced values of a parent after its update.
-    pub(crate) new: Option<Row>,
+    pub(crate) new: Option<Vec<(Type, Value)>>,
 }
 
 /// The checks that wait for the end of a transaction.

@@ -8,7 +8,7 @@ use crate::expr::text::DEFAULTS;
 use crate::plan::evaluator::Evaluator;
 use ebla_client::{Reason, v1};
 use ebla_pgtypes::types::sql_name;
-use ebla_pgtypes::{Coercion, Value, cast, coercion, modify};
+use ebla_pgtypes::{Coercion, Value, assign, coercion};
 use ebla_schema::{Column, Datum, Schema, Type};
 
 #[derive(Debug)]
@@ -38,13 +38,7 @@ impl Generator {
     }
 
     pub(super) fn values(&self, rows: &[&v1::Row]) -> Result<Vec<Value>> {
-        let Column { kind, modifier, .. } = &self.column;
-        let assigned = |value| {
-            let value = cast(&value, &self.kind, kind, &DEFAULTS)?;
-            Ok(modifier
-                .iter()
-                .try_fold(value, |value, modifier| modify(&value, kind, *modifier, false, &DEFAULTS))?)
-        };
+        let assigned = |value| Ok(assign(&value, &self.kind, &self.column, &DEFAULTS)?);
         self.evaluator.values(rows)?.into_iter().flatten().flatten().map(assigned).collect()
     }
 
