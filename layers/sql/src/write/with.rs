@@ -20,6 +20,9 @@ pub(crate) async fn run_parts(run: &mut Run, parts: &[Part]) -> Result<(Changes,
     for (place, part) in parts.iter().enumerate() {
         if let Some(previous) = place.checked_sub(1) {
             run.slots.insert(Slot::Part(previous), Content::Listed(answer.into_rows()));
+            if let Some(caller) = &run.caller {
+                caller.backend.drawn.lock().await.end_part();
+            }
         }
         (pending, answer) = match part {
             Part::Query(planned) => {

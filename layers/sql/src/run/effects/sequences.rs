@@ -8,7 +8,7 @@ use crate::catalog::rules::expressions::sequence_of;
 use crate::catalog::rules::sequence::{KEY, Position, Sequence};
 use crate::catalog::system::load::catalog;
 use crate::catalog::table::Table;
-use crate::error::{Result, bad_query, failed};
+use crate::error::{Result, bad_query, failed, refuse_if};
 use crate::governor::lock;
 use crate::limits::{FAST_TABLES_MAX, SEQUENCE_BLOCK};
 use crate::run::Run;
@@ -26,6 +26,9 @@ pub(crate) struct Drawn {
     last: String,
     last_before: String,
     of_statement: HashMap<String, Supply>,
+    /// The sequences from which an earlier part of the statement has drawn for several rows, and whether `currval` has
+    /// read them since. PostgreSQL would give each row of that part its own value.
+    overtaken: HashMap<String, bool>,
 }
 
 /// The values of one sequence for a statement. A run that is repeated gets the same.
@@ -33,6 +36,8 @@ pub(crate) struct Drawn {
 struct Supply {
     values: Vec<i64>,
     used: usize,
+    /// Those that the current part of the statement has drawn.
+    used_by_part: usize,
     /// The writes that were made for one row.
     single_writes: usize,
     /// `currval` before the statement.
@@ -42,13 +47,22 @@ struct Supply {
 impl Drawn {
     pub(super) fn begin_statement(&mut self) {
         self.of_statement.clear();
+        self.overtaken.clear();
         self.last_before.clone_from(&self.last);
     }
 
+    pub(crate) fn end_part(&mut self) {
+        for (name, supply) in &mut self.of_statement {
+            self.overtaken
+                .extend((std::mem::take(&mut supply.used_by_part) > 1).then(|| (name.clone(), false)));
+        }
+    }
+
     pub(super) fn rewind(&mut self) {
+        self.overtaken.clear();
         self.last.clone_from(&self.last_before);
         for (name, supply) in &mut self.of_statement {
-            supply.used = 0;
+            (supply.used, supply.used_by_part) = (0, 0);
             self.current.extend(supply.before.map(|value| (name.clone(), value)));
         }
     }
@@ -218,7 +232,7 @@ impl Actor {
     pub(crate) async fn draw(&self, name: &str, rows: usize, inserted: Option<&Table>) -> Result<i64> {
         let drawn = &mut *self.backend.drawn.lock().await;
         let new = || Supply { before: drawn.current.get(name).copied(), ..Supply::default() };
-        let Supply { values, used, single_writes, .. } =
+        let Supply { values, used, used_by_part, single_writes, .. } =
             drawn.of_statement.entry(name.to_owned()).or_insert_with(new);
         let count = if rows == 1 && *single_writes >= SEQUENCE_BLOCK { SEQUENCE_BLOCK } else { rows };
         while values.len() == *used {
@@ -228,6 +242,8 @@ impl Actor {
         // A larger statement cannot run again.
         let value = if *used < TRANSACTION_OPS_MAX { values[*used] } else { values.remove(*used) };
         *used = TRANSACTION_OPS_MAX.min(*used + 1);
+        *used_by_part += 1;
+        drawn.overtaken.remove(name);
         name.clone_into(&mut drawn.last);
         drawn.current.insert(name.to_owned(), value);
         Ok(value)
@@ -235,8 +251,13 @@ impl Actor {
 
     /// `currval`, or `lastval`.
     pub(super) async fn current_value(&self, name: Option<&str>) -> Result<i64> {
-        let drawn = self.backend.drawn.lock().await;
-        let value = drawn.current.get(name.unwrap_or(&drawn.last)).copied();
+        let Drawn { current, last, overtaken, .. } = &mut *self.backend.drawn.lock().await;
+        let name = name.unwrap_or(last);
+        refuse_if(
+            overtaken.get_mut(name).is_some_and(|was_read| std::mem::replace(was_read, true)),
+            "RETURNING gives those values, but currval or lastval for each row of a write in WITH",
+        )?;
+        let value = current.get(name).copied();
         value.ok_or_else(|| failed("55000", "this session has drawn no such value yet: call nextval first"))
     }
 
@@ -247,6 +268,7 @@ impl Actor {
         settings(&table)?.check_bounds(last_value, "22003")?;
         store(&self.reading.client, &table, Position { last_value, is_called }, None).await?.committed()?;
         drawn.of_statement.remove(name);
+        drawn.overtaken.remove(name);
         drawn.current.extend(is_called.then(|| (name.to_owned(), last_value)));
         Ok(())
     }
