@@ -84,6 +84,13 @@ def test_the_last_write_belongs_to_the_snapshot(db, other, send):
         during(other, "UPDATE room SET beds = 7", send, db, READ, *PAUSE, "UPDATE room SET beds = 1")
 
 
+def test_a_snapshot_does_not_become_serializable(db, send):
+    db.execute("SET default_transaction_isolation = 'repeatable read'")
+    for sql in "BEGIN", "SET TRANSACTION":
+        with pytest.raises(errors.ActiveSqlTransaction):
+            send(db, READ, f"{sql} ISOLATION LEVEL SERIALIZABLE", READ)
+
+
 def test_an_error_ends_locks_and_writes(db, other, send):
     db.execute("PREPARE change AS UPDATE room SET beds = 5")
     for first in LOCK, "EXECUTE change":

@@ -108,8 +108,10 @@ impl State {
         self.caller.age = now - *self.began.get_or_insert(now);
         if let Some(open) = &mut self.transaction {
             open.statements += 1;
-            // Unlike in PostgreSQL, a `BEGIN` after the reads of its message can still set modes.
-            if open.block != Block::Reading {
+            // Unlike in PostgreSQL, a `BEGIN` after the reads of its message can still set modes. But `SERIALIZABLE`
+            // must not adopt a snapshot whose reads it cannot validate.
+            let settings = self.caller.settings.current();
+            if open.block != Block::Reading || settings.is_repeatable() && !settings.is_serializable() {
                 self.caller.settings.note_query();
             }
         }
