@@ -33,9 +33,12 @@ impl MetaRaft {
         if is_foreign && message.to == self.shared.id && !request.address.is_empty() {
             self.shared.claims.send_replace(request.address.clone());
         }
-        if let Some(ours) = ours.filter(|_| is_foreign) {
+        // A master that founds a cluster alone is the first to know it, so no other one can be a part of that yet.
+        let founds_alone = !self.joined && self.shared.roster.founders.len() == 1;
+        if is_foreign && (ours.is_some() || founds_alone) {
+            let ours = ours.map_or_else(|| "a new cluster".to_owned(), |id| format!("cluster {id}"));
             let hint = format!(
-                "a master of cluster {} sent a message to a master of cluster {ours}: check its --peers",
+                "a master of cluster {} sent a message to a master of {ours}: check its --peers",
                 request.cluster_id
             );
             return Err(ApiError::new(Reason::WrongCluster, hint));

@@ -7,6 +7,7 @@ use ebla_master::{Config, Error, Master, rebuild};
 use ebla_proto::access::Credential;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
+use ebla_proto::v1::meta_raft_service_client::MetaRaftServiceClient;
 use ebla_proto::v1::server_control_service_client::ServerControlServiceClient;
 use ebla_tiers::DEADLINE;
 use std::collections::BTreeMap;
@@ -76,6 +77,22 @@ async fn a_first_master_that_lost_its_disk_founds_no_second_cluster() {
     let wiped = eventually("the start", async || Master::start(wiped.clone()).await.ok()).await;
     let ended = tokio::time::timeout(DEADLINE, wiped.failed()).await.unwrap().to_string();
     assert!(ended.contains("never reused") && ended.contains("ebla masters replace 1"), "{ended}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_founding_master_takes_no_message_of_another_cluster() {
+    let group = Group::new(1);
+    let master = Master::start(group.config(1)).await.unwrap();
+    // A heartbeat from master 2 to master 1.
+    let (message, cluster_id) = (vec![0x08, 8, 0x10, 1, 0x18, 2].into(), "other".to_owned());
+    let request = v1::SendRequest { message, cluster_id, receiver_committed: 1_000, ..Default::default() };
+    let mut peer = MetaRaftServiceClient::new(group.line(1, &Credential::default()).await);
+    eventually("leadership", async || {
+        let sent = peer.send(tokio_stream::once(request.clone())).await;
+        assert_eq!(reason(sent), Reason::WrongCluster);
+        master.is_leader().then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
