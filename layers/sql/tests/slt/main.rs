@@ -28,8 +28,8 @@ macro_rules! files {
 }
 
 files! {
-    aggregates arrays bound_writes catalog columns definitions effects evaluation expressions grammar json numbers optimizer patterns
-    queries recursion released rows strings subqueries time windows writes
+    actions aggregates arrays bound_writes catalog columns definitions effects evaluation expressions grammar json numbers
+    optimizer patterns queries recursion released rows strings subqueries time windows writes
 }
 
 #[test]
