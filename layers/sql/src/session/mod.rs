@@ -248,7 +248,7 @@ impl Session {
     /// Parses statements within the session's timeout. A cancel request applies too.
     ///
     /// # Errors
-    /// Those of [`crate::parse`], and `TIMED_OUT`.
+    /// Those of [`crate::parse()`], and `TIMED_OUT`.
     pub async fn parse(&self, sql: &str) -> Result<Vec<Statement>, Error> {
         let statements = self.parse_truncating(sql, HashSet::new()).await?;
         let long: HashSet<_> = statements.iter().flat_map(|it| &it.long_names).cloned().collect();
