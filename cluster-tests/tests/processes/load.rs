@@ -159,9 +159,11 @@ fn watch_others(cli: &Cli) -> Result<()> {
     let mut hot = Json::Null;
     eventually("the hot key is told", DEADLINE, || {
         hot = cli.json(&["balancer", "status"])["hot_keys"].clone();
-        hot[0]["key"] == "000700"
-    })?;
-    ensure!(hot[0]["percent"].as_u64() > Some(95) && hot[0]["table"] == "key", "{hot}");
+        // The first sample can still contain the loading of the table.
+        hot[0]["key"] == "000700" && hot[0]["percent"].as_u64() > Some(95)
+    })
+    .with_context(|| hot.to_string())?;
+    ensure!(hot[0]["table"] == "key", "{hot}");
     let [only] = &tablets(cli, "key")[..] else { anyhow::bail!("the hot key was split") };
     ensure!(why(cli, only).contains("the key \\\"000700\\\" has"), "{}", why(cli, only));
     let id = only["id"].to_string();
