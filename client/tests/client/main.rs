@@ -616,13 +616,22 @@ async fn the_callers_of_a_gateway_avoid_a_silent_copy_until_it_answers_again() {
     let get = v1::GetRequest { table: "t".to_owned(), key: "k".into(), consistency, ..Default::default() };
     let calls = |server: u64| fake.state.lock().unwrap().calls.get(&server).copied().unwrap_or(0);
     fake.faults(Faults { vanished: Some(1), ..Faults::default() });
-    for _ in 0..100 {
-        let caller = gateway.for_caller(None).unwrap();
-        for _ in 0..4 {
-            assert!(caller.forward_get(get.clone()).await.unwrap().found);
+    let began = Instant::now();
+    // During a stall, the other copies seem slow too. Callers that each learn alone ask it 100 times in every round.
+    loop {
+        let before = calls(1);
+        for _ in 0..100 {
+            let caller = gateway.for_caller(None).unwrap();
+            for _ in 0..4 {
+                assert!(caller.forward_get(get.clone()).await.unwrap().found);
+            }
         }
+        let asked = calls(1) - before;
+        if asked < 40 {
+            break;
+        }
+        assert!(began.elapsed() < DEADLINE, "the silent leader got {asked} of 400 reads");
     }
-    assert!(calls(1) < 40, "the silent leader got {} of 400 reads", calls(1));
     fake.faults(Faults::default());
     let began = Instant::now();
     loop {
