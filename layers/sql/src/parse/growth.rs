@@ -2,7 +2,7 @@
 
 use super::references::common_tables;
 use super::unqualified;
-use super::walk::{Step, walk};
+use super::walk::{Step, walk_until};
 use crate::error::{Result, at_most};
 use crate::limits::{DOUBLINGS_MAX, RELATIONS_MAX};
 use datafusion::sql::sqlparser::ast::{Expr, Query, TableFactor, Visit, With};
@@ -25,10 +25,9 @@ impl Growth {
         self.names.extend(common_tables(with));
         self.open = vec![0];
         let mut result = Ok(());
-        walk(tree, |step| {
-            if result.is_ok() {
-                result = self.take(step);
-            }
+        walk_until(tree, |step| {
+            result = self.take(step);
+            result.is_err()
         });
         result
     }

@@ -26,10 +26,17 @@ pub(crate) enum Node<'a> {
 }
 
 pub(crate) fn walk(tree: &impl Visit, mut visit: impl FnMut(Step<'_>)) {
-    let ControlFlow::Continue(()) = tree.visit(&mut Walker(&mut |step| {
+    walk_until(tree, |step| {
         visit(step);
-        ControlFlow::Continue(())
-    }));
+        false
+    });
+}
+
+/// Tells whether `stops` has ended the walk.
+pub(crate) fn walk_until(tree: &impl Visit, mut stops: impl FnMut(Step<'_>) -> bool) -> bool {
+    let mut step =
+        |step: Step<'_>| if stops(step) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
+    tree.visit(&mut Walker(&mut step)).is_break()
 }
 
 /// Calls `visit` on each expression, parents first.
@@ -42,9 +49,7 @@ pub(crate) fn visit_expressions(tree: &impl Visit, mut visit: impl FnMut(&Expr))
 }
 
 pub(crate) fn has_expression(tree: &impl Visit, is_wanted: impl Fn(&Expr) -> bool) -> bool {
-    let mut is_found = false;
-    visit_expressions(tree, |expr| is_found = is_found || is_wanted(expr));
-    is_found
+    walk_until(tree, |step| matches!(step, Step::Expr(expr) if is_wanted(expr)))
 }
 
 /// Calls `change` on each node, children first.
@@ -52,32 +57,32 @@ pub(crate) fn edit(tree: &mut impl VisitMut, mut change: impl FnMut(Node<'_>)) {
     let ControlFlow::Continue(()) = tree.visit(&mut Editor(&mut change));
 }
 
-struct Walker<'a>(&'a mut dyn FnMut(Step<'_>) -> ControlFlow<Infallible>);
+struct Walker<'a>(&'a mut dyn FnMut(Step<'_>) -> ControlFlow<()>);
 
 impl Visitor for Walker<'_> {
-    type Break = Infallible;
+    type Break = ();
 
-    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Infallible> {
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
         self.0(Step::Query(query))
     }
 
-    fn post_visit_query(&mut self, query: &Query) -> ControlFlow<Infallible> {
+    fn post_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
         self.0(Step::QueryEnd(query))
     }
 
-    fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<Infallible> {
+    fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<()> {
         self.0(Step::Select(select))
     }
 
-    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Infallible> {
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
         self.0(Step::Expr(expr))
     }
 
-    fn post_visit_expr(&mut self, expr: &Expr) -> ControlFlow<Infallible> {
+    fn post_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
         self.0(Step::ExprEnd(expr))
     }
 
-    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<Infallible> {
+    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
         self.0(Step::Factor(factor))
     }
 }

@@ -110,8 +110,8 @@ impl State {
             open.statements += 1;
             // Unlike in PostgreSQL, a `BEGIN` after the reads of its message can still set modes. But `SERIALIZABLE`
             // must not adopt a snapshot whose reads it cannot validate.
-            let settings = self.caller.settings.current();
-            if open.block != Block::Reading || settings.is_repeatable() && !settings.is_serializable() {
+            let is_unvalidated = |settings: Settings| settings.is_repeatable() && !settings.is_serializable();
+            if open.block != Block::Reading || is_unvalidated(self.caller.settings.current()) {
                 self.caller.settings.note_query();
             }
         }

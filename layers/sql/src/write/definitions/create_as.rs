@@ -25,7 +25,7 @@ pub(super) async fn create(run: &mut Run, statement: CreateAs) -> Result<Answer>
         return Err(bad_query("42601", "the table has more columns than its query: remove some names"));
     }
     columns.iter_mut().zip(&names).for_each(|(column, name)| column.name = folded(name));
-    let mut answer = Answer::done("CREATE TABLE AS");
+    let answer = Answer::done("CREATE TABLE AS");
     let Some(new) = Alteration::of_new(run, name, temporary, if_not_exists).await? else {
         return Ok(answer);
     };
@@ -40,7 +40,7 @@ pub(super) async fn create(run: &mut Run, statement: CreateAs) -> Result<Answer>
             loader.push(edits.into_iter().map(|edit| edit.change.row).collect()).await?;
         }
         loader.finish(run).await?;
-        answer.changed = Some(loader.rows as u64);
+        return Ok(answer.with_changed(loader.rows));
     }
     Ok(answer)
 }
