@@ -4,6 +4,7 @@
 //! core reads only the definitions of the kind [`TABLE`].
 
 use crate::hlc::Hlc;
+use crate::ids::TableId;
 use crate::shape::row_groups::RowGroups;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
@@ -41,8 +42,23 @@ pub const LEASE: &str = "lease";
 /// record in one of the [`REDO_TABLES`](crate::meta::REDO_TABLES), and stands for its version.
 pub const PENDING: &str = "pending";
 
-/// The timestamp from which the table has all rows of one that it has replaced, in 8 bytes.
+/// The timestamp from which the table has all versions of one that it replaces or restores, in 8 bytes.
 pub const REWRITTEN: &str = "rewritten";
+
+/// The id of the storage that a new draft replaces, in 4 bytes. The masters turn it into [`OID`].
+pub const REPLACES: &str = "replaces";
+
+/// The id of the table's first storage, in 4 bytes. That storage itself lacks it.
+pub const OID: &str = "oid";
+
+/// The timestamp before which the table's name meant other storage, in 8 bytes.
+pub const NAMED: &str = "named";
+
+/// The [`Retirement`] of storage that was dropped or replaced.
+pub const RETIRED: &str = "retired";
+
+/// The definitions that only the masters set.
+pub const SET_BY_MASTERS: [&str; 3] = [OID, NAMED, RETIRED];
 
 /// The kind of the definitions of feeds. The core does not read them, but only readers of the table may set one.
 pub const FEED: &str = "feed";
@@ -54,6 +70,23 @@ pub struct Hold {
     pub at: Hlc,
     /// ... until this time, in milliseconds since 1970.
     pub until_ms: u64,
+}
+
+/// When storage was retired, and why.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub struct Retirement {
+    /// When, in milliseconds since 1970.
+    pub time_ms: u64,
+    /// When it is purged, unless a backup reads it.
+    pub until_ms: u64,
+    /// Whether its table continues in other storage.
+    pub is_replaced: bool,
+}
+
+impl Retirement {
+    pub(crate) fn encode(self) -> Vec<u8> {
+        borsh::to_vec(&self).expect("writing to a vector does not fail")
+    }
 }
 
 /// What a definition takes beside its names and its bytes, or a little more.
@@ -175,8 +208,31 @@ impl Definitions {
     /// A read before this timestamp would miss rows.
     #[must_use]
     pub fn rewritten_at(&self) -> Hlc {
-        let ts = self.get(TABLE, REWRITTEN).and_then(|definition| definition.bytes.first_chunk());
-        ts.map_or(Hlc::MIN, |ts| Hlc(u64::from_be_bytes(*ts)))
+        self.leading_bytes(REWRITTEN).map_or(Hlc::MIN, |ts| Hlc(u64::from_be_bytes(ts)))
+    }
+
+    /// A read by name before this timestamp would mean other storage.
+    #[must_use]
+    pub fn named_at(&self) -> Hlc {
+        self.leading_bytes(NAMED).map_or(Hlc::MIN, |ts| Hlc(u64::from_be_bytes(ts)))
+    }
+
+    /// The oid of the table; none for its first storage.
+    #[must_use]
+    pub fn oid(&self) -> Option<TableId> {
+        self.leading_bytes(OID).map(|id| TableId(u32::from_be_bytes(id)))
+    }
+
+    /// The storage that a new draft replaces.
+    #[must_use]
+    pub fn replaces(&self) -> Option<TableId> {
+        self.leading_bytes(REPLACES).map(|id| TableId(u32::from_be_bytes(id)))
+    }
+
+    /// None unless the storage is retired.
+    #[must_use]
+    pub fn retirement(&self) -> Option<Retirement> {
+        borsh::from_slice(&self.get(TABLE, RETIRED)?.bytes).ok()
     }
 
     /// Whether the table must not be dropped.
@@ -195,6 +251,10 @@ impl Definitions {
     #[must_use]
     pub fn hold(&self, now: Hlc) -> Option<Hold> {
         borsh::from_slice(&self.get(TABLE, HOLD)?.bytes).ok().filter(|hold: &Hold| now.ms() < hold.until_ms)
+    }
+
+    fn leading_bytes<const N: usize>(&self, name: &str) -> Option<[u8; N]> {
+        self.get(TABLE, name)?.bytes.first_chunk().copied()
     }
 
     fn place(&self, kind: &str, name: &str) -> Result<usize, usize> {

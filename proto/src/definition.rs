@@ -41,3 +41,9 @@ pub fn spans_groups(table: &str) -> ApiError {
     );
     ApiError::new(Reason::BatchSpansTablets, hint).with("groups", true)
 }
+
+/// The id of a table's first storage. Unlike `id`, it stays when the table is rewritten.
+#[must_use]
+pub fn oid(table: &v1::Table) -> u32 {
+    definitions(table).oid().map_or(table.id, |oid| oid.0)
+}

@@ -316,6 +316,10 @@ pub fn table_to_wire(table: &Table) -> v1::Table {
         encrypted: table.encrypted,
         ..v1::TableSpec::default()
     };
+    // Workers stop the feeds of retired storage.
+    let is_retired = ebla_kernel::meta::retired_of(&table.name).is_some();
+    let is_active =
+        |it: &&ebla_kernel::definition::Definition| !is_retired || it.kind != ebla_kernel::definition::FEED;
     v1::Table {
         id: table.id.0,
         name: table.name.clone(),
@@ -323,7 +327,7 @@ pub fn table_to_wire(table: &Table) -> v1::Table {
         restoring_job_id: table.restoring.map_or(0, |job| job.0),
         leader_zone: table.leader_zone.clone(),
         first_retention_ms: table.first_retention_ms,
-        definitions: table.definitions.iter().map(definition::to_wire).collect(),
+        definitions: table.definitions.iter().filter(is_active).map(definition::to_wire).collect(),
     }
 }
 

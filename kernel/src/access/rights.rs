@@ -2,7 +2,7 @@
 //! table and one for the key.
 
 use super::grant::{Action, Grant};
-use crate::meta::{draft_of, is_system_name};
+use crate::meta::{draft_of, is_system_name, retired_of};
 use crate::range::{KeyRange, RangeSet};
 use crate::room::{ROOMS_TABLE, rooms_of};
 use std::collections::BTreeMap;
@@ -188,9 +188,10 @@ impl Rights {
             || (names_of_rooms && self.holds_everywhere(Action::Room))
     }
 
-    /// The name whose rights count. A draft has those of its table, for a caller that may operate that.
+    /// The name whose rights count. A draft and retired storage have those of their table, for a caller that may operate that.
     fn governing<'a>(&self, name: &'a str) -> &'a str {
         draft_of(name)
+            .or_else(|| retired_of(name))
             .filter(|table| self.allow(Action::Operate, Object::Table(table, Keys::All)))
             .unwrap_or(name)
     }

@@ -8,7 +8,7 @@ use super::define::define;
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
 use super::revisions::{Alteration, Revision, Revisions};
-use super::spec::{TableSpec, is_system_name};
+use super::spec::{TableSpec, is_system_name, retired_of};
 use super::state::{State, Table};
 use super::tables::{change_keep, change_table, set_leader_zone};
 use crate::definition::{Definition, HOLD, LEASE, TABLE};
@@ -69,7 +69,9 @@ impl Revisions {
         let held_ms = state.safe_ts(now_ms).map_or(now_ms, Hlc::ms);
         self.kept.push(revision);
         self.trim(|revision| {
-            let table = state.table(revision.table).filter(|table| !is_system_name(&table.name));
+            let is_of_users =
+                |table: &&Table| !is_system_name(&table.name) || retired_of(&table.name).is_some();
+            let table = state.table(revision.table).filter(is_of_users);
             table.is_some_and(|table| {
                 revision.until_ms >= now_ms.saturating_sub(table.spec.retention_ms).min(held_ms)
             })

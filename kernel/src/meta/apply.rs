@@ -60,7 +60,7 @@ pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes
         }
         Command::ChangeTable { table, change } => change_table(state, table, &change, &mut changes),
         Command::DropTable { table, time_ms } => drop_table(state, table, time_ms, &mut changes)
-            .inspect(|_| reconfigure::forget_table(state, table, &mut changes)),
+            .inspect(|_| reconfigure::forget_dropped(state, &mut changes)),
         Command::Recover { tablets } => {
             let recover = |(id, epoch): (TabletId, Epoch)| recover(state, id, epoch, &mut changes);
             Ok(Reply::Elections(tablets.into_iter().map(recover).collect()))
@@ -166,8 +166,8 @@ pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes
             }
         }
         Command::CreateDefinedTable { name, spec, shape, tablets, time_ms, key, definitions } => {
-            let (named, spec) = ((name, time_ms), TableSpec { shape, ..*spec });
-            define::create_table(state, (shape, spec.eviction), &definitions, |state| match key {
+            let (named, spec) = ((name.clone(), time_ms), TableSpec { shape, ..*spec });
+            define::create_table(state, (&name, shape, spec.eviction), &definitions, |state| match key {
                 None => create_table(state, named, spec, tablets, &mut changes),
                 Some(key) => keys::create_table(state, named, spec, tablets, key, &mut changes),
             })
@@ -178,7 +178,13 @@ pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes
         Command::AlterTable { table, alteration, time_ms } => {
             alter_table(state, table, (alteration, time_ms), &mut changes)
         }
-        Command::EditTables { edits, time_ms } => edit_tables(state, edits, time_ms, &mut changes),
+        Command::EditTables { edits, time_ms } => {
+            edit_tables(state, edits, time_ms, &mut changes).inspect(|_| {
+                if state.is_of_version_5() {
+                    reconfigure::forget_dropped(state, &mut changes);
+                }
+            })
+        }
         Command::ChangeKeep { table, change } => change_keep(state, table, change, &mut changes),
         Command::SetLeaderZone { table, zone } => set_leader_zone(state, table, zone, &mut changes),
         Command::StartReconfiguration { table, change, time_ms } => {

@@ -7,7 +7,7 @@
 //!
 //! - The record of a backup holds the garbage floors from the moment it is there: none of its tables
 //!   forgets what is above its safe point. Only then is T chosen.
-//! - A backup of all tables lists them again when T is chosen. It needs another T if a table was dropped since.
+//! - A backup of all tables lists them again when T is chosen. It needs another T if a table was purged since.
 //! - Copies that take writes locally deliver them before T is chosen. The choice names the servers
 //!   that did not: their writes are not in the backup, and any master that continues it must say so.
 //! - One backup at a time. `Commit` is its commit point: a job that is cancelled before it never
@@ -24,7 +24,7 @@ use super::keys::{self, WrappedKey};
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
 use super::schedule;
-use super::spec::{TableSpec, check_table_name, is_system_name};
+use super::spec::{TableSpec, check_table_name, is_system_name, retired_of};
 use super::state::{State, Table};
 use super::tables::{Opens, drop_tables, insert_new, new_tables_fit};
 use super::tablet_changes::NewTablet;
@@ -301,12 +301,23 @@ impl State {
     /// The tables that the running backup has if it chooses `ts`, as in [`BackupWish::tables`].
     #[must_use]
     pub fn backup_tables(&self, backup: &BackupJob, ts: Hlc) -> Vec<(TableId, Hlc)> {
+        let is_retired =
+            |table: &Table| retired_of(&table.name).is_some() && self.name_at(table, ts).is_none();
         if !self.backs_up_all {
-            return backup.wish.tables.clone();
+            // A table that was rewritten meanwhile is exported in full. A schedule skips one that was dropped.
+            let follow = |&(id, since): &(TableId, Hlc)| {
+                let Some(old) = self.table(id).filter(|table| is_retired(table)) else {
+                    return Some((id, since));
+                };
+                let new = self.storage_at(old.oid(), ts).map(|new| (new.id, Hlc::MIN));
+                new.or((!backup.wish.scheduled).then_some((id, since)))
+            };
+            return backup.wish.tables.iter().filter_map(follow).collect();
         }
-        let existing = self.tables_for_backups().filter(|table| table.created_ms < ts.ms());
+        let existing = self.tables().filter(|table| self.name_at(table, ts).is_some());
         let mut tables: BTreeMap<_, _> = existing.map(|table| (table.id, Hlc::MIN)).collect();
-        tables.extend(backup.wish.tables.iter().copied().filter(|(id, _)| self.table(*id).is_some()));
+        let stays = |(id, _): &(TableId, Hlc)| self.table(*id).is_some_and(|table| !is_retired(table));
+        tables.extend(backup.wish.tables.iter().copied().filter(stays));
         tables.into_iter().collect()
     }
 

@@ -12,18 +12,22 @@ use crate::shape::{BadShape, Shape};
 /// Creates a table with `create`, and gives it its first definitions in the same command.
 pub(super) fn create_table(
     state: &mut State,
-    (shape, eviction): (Shape, Eviction),
+    (name, shape, eviction): (&str, Shape, Eviction),
     definitions: &Definitions,
     create: impl FnOnce(&mut State) -> Result<Reply, Rejection>,
 ) -> Result<Reply, Rejection> {
     check_first(shape, definitions)?;
     check_eviction(eviction, definitions)?;
     check_room(state, definitions.iter().map(Definition::size).sum(), 0)?;
+    let replaced = state.replaced_by(name, definitions)?;
     let (version, reply) = (state.applied, create(state)?);
-    let Reply::Created(created, tablets) = reply else { return Ok(reply) };
-    let table = state.tables.get_mut(&created.id).ok_or(Rejection::NoTable(created.id))?;
-    table.definitions = definitions.iter().map(|first| Definition { version, ..first.clone() }).collect();
-    Ok(Reply::Created(table.clone(), tablets))
+    let Reply::Created(Table { id, .. }, tablets) = reply else { return Ok(reply) };
+    let table = state.tables.get_mut(&id).ok_or(Rejection::NoTable(id))?;
+    definitions.iter().for_each(|first| table.definitions.set(Definition { version, ..first.clone() }));
+    if let Some(replaced) = replaced {
+        state.inherit(id, &replaced);
+    }
+    Ok(Reply::Created(state.tables[&id].clone(), tablets))
 }
 
 /// Other dialects would lose parts of their objects.

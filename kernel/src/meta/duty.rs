@@ -7,7 +7,7 @@
 
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
-use super::spec::SYSTEM_TABLES;
+use super::spec::{SYSTEM_TABLES, retired_of};
 use super::state::{Duty, Server, State, Table, Tablet};
 use crate::ids::{ServerId, TableId};
 use std::collections::BTreeSet;
@@ -68,14 +68,14 @@ impl State {
     }
 
     /// How many servers must be left without `id`, for the copies of every table that has some on
-    /// it. The cluster's own tables have fewer copies in a smaller cluster.
+    /// it. The cluster's own tables have fewer copies in a smaller cluster, and retired ones are purged.
     fn servers_needed_without(&self, id: ServerId) -> u8 {
         let tables = self.tablets_on(id).filter_map(|tablet| self.table(tablet.table));
         let replicas = |table: &Table| match SYSTEM_TABLES.contains(&table.name.as_str()) {
             true => table.spec.min_in_sync,
             false => u8::try_from(self.replicas_wanted(table.id)).unwrap_or(u8::MAX),
         };
-        tables.map(replicas).max().unwrap_or(0)
+        tables.filter(|table| retired_of(&table.name).is_none()).map(replicas).max().unwrap_or(0)
     }
 
     /// Tables that hold a server which is to leave until people help. Each of their copies wants a zone of

@@ -5,10 +5,11 @@ use super::define::{check_change, check_room};
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
 use super::revisions::{Alteration, Revision, TableEdit};
-use super::spec::{check_table_name, draft_of};
-use super::state::State;
+use super::schedule;
+use super::spec::{check_table_name, draft_of, is_system_name, retired_of};
+use super::state::{State, Table};
 use super::tables::drop_table;
-use crate::definition::{LEASE, PENDING, PROTECTED, TABLE};
+use crate::definition::{LEASE, PENDING, PROTECTED, RETIRED, TABLE};
 use std::collections::BTreeSet;
 
 pub(super) fn edit_tables(
@@ -20,32 +21,58 @@ pub(super) fn edit_tables(
     check(state, &edits)?;
     // A drop frees its name first.
     edits.sort_by_key(|edit| edit.name.is_some());
+    let kept = edits.iter().filter(|edit| edit.name.is_some()).filter_map(|edit| state.table(edit.table));
+    let (continued, mut renamed): (BTreeSet<_>, _) = (kept.map(Table::oid).collect(), Vec::new());
     for TableEdit { table: id, name, definitions } in edits {
         for (definition, removes) in definitions {
             alter_table(state, id, (Alteration::Define { definition, removes }, time_ms), changes)?;
         }
-        let table = state.tables.get_mut(&id).ok_or(Rejection::NoTable(id))?;
-        let is_draft = draft_of(&table.name).is_some();
+        let table = state.table(id).cloned().ok_or(Rejection::NoTable(id))?;
+        let retirement = table.retirement_at(time_ms, continued.contains(&table.oid()));
         match name {
+            None if state.may_retire(&table) && retirement.until_ms > time_ms => {
+                state.retire_table(&table, retirement, changes);
+            }
+            // Only `DropTable` purges what a backup reads.
+            None if retired_of(&table.name).is_some() && state.is_in_backup(id) => {}
             // No backup has a draft.
-            None => drop(drop_table(state, id, if is_draft { 0 } else { time_ms }, changes)?),
+            None if draft_of(&table.name).is_some() => drop(drop_table(state, id, 0, changes)?),
+            None => drop(drop_table(state, id, time_ms, changes)?),
             Some(name) if name != table.name => {
-                if is_draft {
-                    table.created_ms = time_ms;
-                } else {
-                    let old =
-                        Revision { name: Some(table.name.clone()), ..Revision::of_settings(table, time_ms) };
-                    state.add_revision(old);
-                }
-                // Clients follow a table by its name, so only a whole map tells them that it has gone.
-                changes.all |= !is_draft;
-                changes.tables.insert(id);
-                state.rename_table(id, name);
+                rename(state, &table, (name, time_ms), changes);
+                renamed.push(id);
             }
             Some(_) => {}
         }
     }
+    // Only now have all tables given up their names.
+    for id in renamed {
+        state.date_name(id, time_ms);
+    }
     Ok(Reply::Done)
+}
+
+/// Also publishes a draft, or brings retired storage back.
+fn rename(state: &mut State, old: &Table, (name, time_ms): (String, u64), changes: &mut Changes) {
+    let is_draft = draft_of(&old.name).is_some();
+    if !is_draft {
+        state.add_revision(Revision { name: Some(old.name.clone()), ..Revision::of_settings(old, time_ms) });
+    }
+    if state.may_retire(old) {
+        state.free_name(old, time_ms);
+        schedule::follow_rename(state, (&old.name, &name), changes);
+    }
+    if let Some(table) = state.tables.get_mut(&old.id) {
+        if is_draft {
+            table.created_ms = time_ms;
+        } else if retired_of(&old.name).is_some() {
+            table.definitions.remove(TABLE, RETIRED);
+        }
+    }
+    // Clients follow a table by its name, so only a whole map tells them that it has gone.
+    changes.all |= !is_draft;
+    changes.tables.insert(old.id);
+    state.rename_table(old.id, name);
 }
 
 impl TableEdit {
@@ -95,10 +122,25 @@ fn check(state: &State, edits: &[TableEdit]) -> Result<(), Rejection> {
                 if let Some(other) = state.table_named(name).filter(|other| !ids.contains(&other.id)) {
                     return Err(Rejection::TableExists(Box::new(other.clone())));
                 }
+                if state.is_of_version_5() && is_system_name(&table.name) {
+                    check_only_storage(state, table, edits)?;
+                }
             }
             Some(_) | None => {}
         }
     }
     let added = edits.iter().flat_map(|edit| &edit.definitions).filter(|(_, removes)| !removes);
     check_room(state, added.map(|(definition, _)| definition.size()).sum(), 0)
+}
+
+/// Hidden storage gets a name only if its table has no other storage afterwards.
+fn check_only_storage(state: &State, table: &Table, edits: &[TableEdit]) -> Result<(), Rejection> {
+    let has_name = |other: &Table| match edits.iter().find(|edit| edit.table == other.id) {
+        Some(edit) => edit.name.as_deref().is_some_and(|name| !is_system_name(name)),
+        None => !is_system_name(&other.name),
+    };
+    match state.tables().find(|other| other.id != table.id && other.oid() == table.oid() && has_name(other)) {
+        Some(other) => Err(Rejection::TableExists(Box::new(other.clone()))),
+        None => Ok(()),
+    }
 }

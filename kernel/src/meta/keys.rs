@@ -2,6 +2,7 @@
 //! alone opens nothing.
 //!
 //! - A table is encrypted from its first record on or never.
+//! - Each storage has a record. A draft begins with the keys of the storage that it replaces (n1).
 //! - The newest key seals. Older ones stay, because values that they have sealed stay.
 //! - A table whose keys were destroyed keeps its record without keys. No command gives it new ones:
 //!   otherwise only some of its rows would be readable.
@@ -89,7 +90,7 @@ impl Keyring {
         self.version == 0
     }
 
-    fn set(&mut self, table: TableId, keys: Vec<WrappedKey>, version: u64) {
+    pub(super) fn set(&mut self, table: TableId, keys: Vec<WrappedKey>, version: u64) {
         self.tables.insert(table, keys);
         self.version = version;
     }
@@ -109,13 +110,25 @@ impl State {
         &self.keys
     }
 
-    /// Gives the encrypted tables of a snapshot without keys those that were kept elsewhere. A table that
+    /// The keys of all encrypted tables by oid. The newest storage of a table has all of its keys.
+    #[must_use]
+    pub fn keys_by_oid(&self) -> BTreeMap<TableId, &[WrappedKey]> {
+        let mut all = BTreeMap::new();
+        for (table, keys) in self.keys.iter().filter_map(|(id, keys)| Some((self.table(id)?, keys))) {
+            let most: &mut &[WrappedKey] = all.entry(table.oid()).or_default();
+            if keys.len() > most.len() {
+                *most = keys;
+            }
+        }
+        all
+    }
+
+    /// Gives the encrypted tables of a snapshot without keys those that were kept elsewhere, by oid. A table that
     /// has keys, or is unknown here, stays as it is.
     pub fn bring_keys(&mut self, kept: BTreeMap<TableId, Vec<WrappedKey>>) {
-        for (table, keys) in kept {
-            let present = self.keys.tables.get_mut(&table);
-            if let Some(present) = present.filter(|present| present.is_empty()) {
-                *present = keys;
+        for (id, present) in self.keys.tables.iter_mut().filter(|(_, present)| present.is_empty()) {
+            if let Some(keys) = self.tables.get(id).and_then(|table| kept.get(&table.oid())) {
+                present.clone_from(keys);
             }
         }
     }
@@ -169,13 +182,26 @@ pub(super) fn change(
             keys
         }
         KeyChange::Wrap(_) => return Err(Rejection::BadKeys),
-        KeyChange::Destroy if table.definitions.is_protected() && state.is_of_version_4() => {
-            return Err(Rejection::TableProtected(table.name));
-        }
-        KeyChange::Destroy => Vec::new(),
+        KeyChange::Destroy => return destroy(state, table, changes),
     };
     state.keys.set(id, keys, state.applied);
     changes.tables.insert(id);
+    Ok(Reply::Changed(table))
+}
+
+/// Destroys the keys of all storage of a table.
+fn destroy(state: &mut State, table: Table, changes: &mut Changes) -> Result<Reply, Rejection> {
+    let is_own = |other: &&Table| {
+        other.id == table.id || state.is_of_version_5() && other.encrypted && other.oid() == table.oid()
+    };
+    let all: Vec<_> = state.tables().filter(is_own).collect();
+    if let Some(protected) = all.iter().find(|it| it.definitions.is_protected() && state.is_of_version_4()) {
+        return Err(Rejection::TableProtected(protected.name.clone()));
+    }
+    for id in all.into_iter().map(|it| it.id).collect::<Vec<_>>() {
+        state.keys.set(id, Vec::new(), state.applied);
+        changes.tables.insert(id);
+    }
     Ok(Reply::Changed(table))
 }
 

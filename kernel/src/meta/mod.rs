@@ -32,6 +32,7 @@
 //! | `define.rs` | the definitions of tables |
 //! | `alter.rs`, `revisions.rs` | changes of a table at a known time; what it had before them |
 //! | `edit_tables.rs` | renames, defines and drops several tables at once |
+//! | `identity.rs` | the oid of a table, its retired storage, and names that are used again |
 //! | `registration.rs`, `duty.rs` | runs of servers; servers that are drained, decommissioned, forgotten |
 //! | `dead_servers.rs`, `left_journals.rs` | servers that are declared dead; servers that may hold undelivered `crdt` writes |
 //! | `in_sync.rs`, `replicas.rs` | who joins and leaves an in-sync set; copies that come and go |
@@ -71,6 +72,7 @@ mod duty;
 mod edit_tables;
 mod guarantees;
 mod history;
+mod identity;
 mod in_sync;
 mod issuer;
 mod job;
@@ -143,7 +145,7 @@ pub use snapshot::{
 pub use spec::{
     AutoMerge, BadTable, Eviction, FEEDS_TABLE, LOCKS_TABLE, Policy, REDO_TABLES, SECRETS_TABLE,
     SYSTEM_TABLES, TableChange, TableKind, TableSpec, check_table_name, cut_ranges, draft_name, draft_of,
-    is_feed_table, is_kept_by_clients, is_of_version_4, is_system_name,
+    is_feed_table, is_kept_by_clients, is_of_version_4, is_system_name, retired_of,
 };
 pub use split::{BadSplitPoint, check_split_keys, split_keys};
 pub use state::{

@@ -266,9 +266,11 @@ fn end_merges(state: &mut State, table: TableId, time_ms: u64, changes: &mut Cha
 }
 
 /// Ends the job of a table that was dropped.
-pub(super) fn forget_table(state: &mut State, table: TableId, changes: &mut Changes) {
-    state.preparing.remove(&table);
-    if let Some(id) = running(state, table).map(|(job, _)| job.id) {
-        state.finish_job(id, JobState::Failed, Some("its table was dropped".to_owned()), 0, changes);
+pub(super) fn forget_dropped(state: &mut State, changes: &mut Changes) {
+    for table in changes.removed_tables.clone() {
+        state.preparing.remove(&table);
+        if let Some(id) = running(state, table).map(|(job, _)| job.id) {
+            state.finish_job(id, JobState::Failed, Some("its table was dropped".to_owned()), 0, changes);
+        }
     }
 }

@@ -76,6 +76,8 @@ pub struct Changes {
     pub tables: BTreeSet<TableId>,
     /// Tables that are gone.
     pub removed_tables: BTreeSet<TableId>,
+    /// Changed tables that were dropped or replaced, and are not purged yet.
+    pub retired_tables: BTreeSet<TableId>,
     /// New and changed tablets.
     pub tablets: BTreeSet<TabletId>,
     /// Tablets that are gone, with their table and the servers that held copies.
@@ -105,6 +107,7 @@ impl Changes {
         self.servers.extend(&more.servers);
         self.tables.extend(&more.tables);
         self.removed_tables.extend(&more.removed_tables);
+        self.retired_tables.extend(&more.retired_tables);
         self.tablets.extend(&more.tablets);
         self.removed_tablets.extend(more.removed_tablets.iter().map(|(id, removed)| (*id, removed.clone())));
         self.removed_replicas.extend(&more.removed_replicas);

@@ -2,6 +2,7 @@
 
 use super::spec::{TableChange, TableSpec};
 use crate::definition::Definition;
+use crate::hlc::Hlc;
 use crate::ids::TableId;
 use crate::limits::{REVISIONS_BYTES_MAX, REVISIONS_MAX};
 use crate::shape::{KeepChange, Shape};
@@ -64,6 +65,13 @@ pub struct Revisions {
 }
 
 impl Revisions {
+    /// The name that a table had at `ts`, if it was renamed since.
+    pub(super) fn name_at(&self, table: TableId, ts: Hlc) -> Option<&str> {
+        let later =
+            self.kept.iter().rev().filter(|it| it.table == table).take_while(|it| it.until_ms >= ts.ms());
+        later.filter_map(|it| it.name.as_deref()).last()
+    }
+
     /// Discards the revisions that are not needed, and the oldest ones above the limits.
     pub(super) fn trim(&mut self, is_needed: impl Fn(&Revision) -> bool) {
         let size = |revision: &Revision| revision.definition.as_ref().map_or(0, Definition::size);

@@ -98,6 +98,17 @@ pub(super) fn set(
     Ok(Reply::Done)
 }
 
+/// Adds the new name of a table to the schedules that have its old one. Another table may take that.
+pub(super) fn follow_rename(state: &mut State, (old, new): (&str, &str), changes: &mut Changes) {
+    for Schedule { tables, .. } in state.schedules.values_mut() {
+        let has = |name| tables.iter().any(|table| table == name);
+        if has(old) && !has(new) && tables.len() < TABLES_MAX {
+            tables.push(new.to_owned());
+            changes.schedules = true;
+        }
+    }
+}
+
 /// A backup could not be begun.
 pub(super) fn fail(
     state: &mut State,

@@ -5,7 +5,7 @@
 //! the end, since format 11: a cluster that never had one stays at format 10. A cluster of version 3 writes
 //! format 12, which has all of these and then the records of that version. The definitions of tables and
 //! the issuers of tokens come last. A cluster of version 4 writes format 13, which release 0.3.0 refuses.
-//! Version 5 writes the same body as format 14, so that release 0.4.0 refuses it.
+//! Version 5 writes format 14, which adds the freed names.
 
 use super::access_token::AccessTokens;
 use super::cluster_version::ClusterVersion;
@@ -82,7 +82,7 @@ fn encode(state: &State, keys: &Keyring) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEADER_BYTES + body.len());
     out.extend_from_slice(MAGIC);
     out.push(match (state.has_secrets(), state.has_news()) {
-        _ if state.cluster_version >= ClusterVersion::FIFTH => FORMAT,
+        _ if state.is_of_version_5() => FORMAT,
         _ if state.is_of_version_4() => FORMAT_0_4,
         _ if state.is_of_version_3() => FORMAT_0_3,
         (true, _) => FORMAT_0_2,
@@ -142,6 +142,9 @@ fn read(mut body: &[u8], format: u8) -> std::io::Result<State> {
             state.unclean_epochs = BTreeMap::deserialize(&mut body)?;
             state.backs_up_all = bool::deserialize(&mut body)?;
         }
+        if format > FORMAT_0_4 {
+            state.freed_names = BTreeMap::deserialize(&mut body)?;
+        }
         while !body.is_empty() && !body.starts_with(&ISSUERS_MARK) {
             let (id, definitions) = BorshDeserialize::deserialize(&mut body)?;
             let table =
@@ -200,6 +203,9 @@ fn body(state: &State, keys: &Keyring) -> Vec<u8> {
             put(&state.degraded_ms, &mut body);
             put(&state.unclean_epochs, &mut body);
             put(&state.backs_up_all, &mut body);
+        }
+        if state.is_of_version_5() {
+            put(&state.freed_names, &mut body);
         }
         for table in state.tables().filter(|table| !table.definitions.is_empty()) {
             put(&(table.id, &table.definitions), &mut body);

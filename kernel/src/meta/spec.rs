@@ -1,5 +1,6 @@
 //! The promises of a table, and whether this release can keep them.
 
+use crate::ids::TableId;
 use crate::limits::{
     KEY_BYTES_MAX, MEMORY_LIMIT_BYTES_MIN, PRE_SPLIT_TABLETS_MAX, REPLICAS_DEFAULT, REPLICAS_MAX,
     RETENTION_MS_DEFAULT, ROOMS_RETENTION_MS, SPLIT_BYTES_DEFAULT, SPLIT_LOAD_DEFAULT, TABLE_NAME_BYTES_MAX,
@@ -59,6 +60,22 @@ pub fn draft_name(table: &str, nonce: u64) -> String {
 pub fn draft_of(name: &str) -> Option<&str> {
     let (nonce, table) = name.strip_prefix(DRAFT_PREFIX)?.split_once('.')?;
     [nonce, table].into_iter().all(|part| check_table_name(part).is_ok()).then_some(table)
+}
+
+/// *Retired* storage was dropped or replaced, and waits for its purge. It has the rights of its last name.
+const RETIRED_PREFIX: &str = "ebla.retired.";
+
+/// The name of retired storage whose last name was `table`.
+#[must_use]
+pub fn retired_name(id: TableId, table: &str) -> String {
+    format!("{RETIRED_PREFIX}{}.{table}", id.0)
+}
+
+/// The last name of the retired storage that has this one.
+#[must_use]
+pub fn retired_of(name: &str) -> Option<&str> {
+    let (id, table) = name.strip_prefix(RETIRED_PREFIX)?.split_once('.')?;
+    (id.parse::<u32>().is_ok() && check_table_name(table).is_ok()).then_some(table)
 }
 
 /// Whether this is a system table with transactions. Masters of release 0.3.0 would refuse its name.

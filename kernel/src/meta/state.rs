@@ -115,7 +115,7 @@ impl Server {
     }
 }
 
-/// A table.
+/// The storage of a table.
 #[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub struct Table {
     /// Its name for ever.
@@ -407,6 +407,9 @@ pub struct State {
     /// Whether the latest backup is of all tables.
     #[borsh(skip)]
     pub(super) backs_up_all: bool,
+    /// When a name was last given up, in milliseconds since 1970, and by which storage.
+    #[borsh(skip)]
+    pub(super) freed_names: BTreeMap<String, (u64, TableId)>,
     #[borsh(skip)]
     pub(super) index: Indexes,
 }
@@ -484,6 +487,10 @@ impl State {
 
     pub(super) fn is_of_version_4(&self) -> bool {
         self.cluster_version >= ClusterVersion::FOURTH
+    }
+
+    pub(super) fn is_of_version_5(&self) -> bool {
+        self.cluster_version >= ClusterVersion::FIFTH
     }
 
     /// Whether it holds access tokens or keys of tables, or did.

@@ -3,10 +3,12 @@
 use super::job::{self, Origin};
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
-use super::spec::{SYSTEM_TABLES, TableChange, TableKind, TableSpec, check_table_name, is_kept_by_clients};
+use super::spec::{
+    SYSTEM_TABLES, TableChange, TableKind, TableSpec, check_table_name, is_kept_by_clients, retired_of,
+};
 use super::state::{Replica, State, Table, Tablet};
 use super::tablet_changes::NewTablet;
-use crate::definition::Definitions;
+use crate::definition::{Definitions, Retirement};
 use crate::hlc::Hlc;
 use crate::ids::{Attempt, ConfigVersion, Epoch, JobId, ReplicaId, ServerId, TableId, TabletId};
 use crate::limits::{SERVER_TEXT_BYTES_MAX, TABLES_MAX, TABLETS_MAX};
@@ -91,7 +93,12 @@ pub(super) fn insert_new(
     };
     state.next.table = table.id.next();
     changes.tables.insert(table.id);
-    state.insert_table(table.clone());
+    state.insert_table(table);
+    // A restored table has a history of its own.
+    if restoring.is_none() {
+        state.date_name(id, created_ms);
+    }
+    let table = state.tables[&id].clone();
     let create = |tablet| create_tablet(state, table.id, table.spec.kind, tablet);
     let ids: Vec<TabletId> = tablets.into_iter().map(create).collect();
     changes.tablets.extend(&ids);
@@ -194,7 +201,8 @@ pub(super) fn create_replica(state: &mut State, kind: TableKind, server: ServerI
     Replica { id, server, generation, lost: false }
 }
 
-/// Drops a table that is neither being restored nor protected.
+/// Drops a table that is neither being restored nor protected, or purges retired storage. The running backup keeps a
+/// table until it ends.
 pub(super) fn drop_table(
     state: &mut State,
     id: TableId,
@@ -208,8 +216,14 @@ pub(super) fn drop_table(
     if table.definitions.is_protected() {
         return Err(Rejection::TableProtected(table.name));
     }
-    drop_tables(state, &[id], changes);
-    state.table_dropped_ms = state.table_dropped_ms.max(time_ms);
+    if state.may_retire(&table) && state.is_in_backup(id) {
+        state.retire_table(&table, Retirement { time_ms, until_ms: time_ms, is_replaced: false }, changes);
+    } else {
+        state.free_name(&table, time_ms);
+        drop_tables(state, &[id], changes);
+        let retirement = table.definitions.retirement().filter(|_| retired_of(&table.name).is_some());
+        state.table_dropped_ms = state.table_dropped_ms.max(retirement.map_or(time_ms, |it| it.time_ms));
+    }
     Ok(Reply::Dropped(table))
 }
 

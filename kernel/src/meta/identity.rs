@@ -1,0 +1,180 @@
+//! A table, its storage and its name (rules n1 to n3), from cluster version 5 on.
+//!
+//! A [`TableId`] names storage. A rewrite gives a table other storage, and its *oid* stays that of the first. Storage
+//! that is dropped or replaced is *retired*: it keeps its rows and revisions under a hidden name, until it is *purged*.
+//!
+//! ```text
+//!   draft ── publish ──▶ named ── drop, replace ──▶ retired ── purge ──▶ gone
+//!                          ▲─────────── undrop ────────┘
+//! ```
+
+use super::job::JobKind;
+use super::rejection::Rejection;
+use super::reply::Changes;
+use super::revisions::Revision;
+use super::spec::{TableKind, draft_of, is_system_name, retired_name, retired_of};
+use super::state::{Duty, State, Table};
+use crate::definition::{Definition, Definitions, NAMED, OID, REPLACES, RETIRED, Retirement, TABLE};
+use crate::hlc::Hlc;
+use crate::ids::TableId;
+use crate::limits::{
+    DEFINITIONS_BYTES_MAX, FREED_NAMES_MAX, KEYS_MAX, RETIRED_TABLES_MAX, TABLES_MAX, TABLETS_MAX,
+};
+use bytes::Bytes;
+
+impl Table {
+    /// The id of its first storage.
+    #[must_use]
+    pub fn oid(&self) -> TableId {
+        self.definitions.oid().unwrap_or(self.id)
+    }
+
+    /// The retirement of storage that is dropped at `time_ms`. It lasts for the retention.
+    pub(super) fn retirement_at(&self, time_ms: u64, is_replaced: bool) -> Retirement {
+        let kept_ms = if self.spec.kind == TableKind::Durable { self.spec.retention_ms } else { 0 };
+        Retirement { time_ms, until_ms: time_ms.saturating_add(kept_ms), is_replaced }
+    }
+}
+
+impl State {
+    /// The name that storage had at `ts`; none if it was no table of users then.
+    #[must_use]
+    pub fn name_at<'a>(&'a self, table: &'a Table, ts: Hlc) -> Option<&'a str> {
+        let last = match table.definitions.retirement().zip(retired_of(&table.name)) {
+            Some((retirement, name)) => (retirement.time_ms >= ts.ms()).then_some(name)?,
+            None => (!is_system_name(&table.name)).then_some(&*table.name)?,
+        };
+        let name = self.revisions.name_at(table.id, ts).unwrap_or(last);
+        (table.created_ms < ts.ms() && table.restoring.is_none() && retired_of(name).is_none())
+            .then_some(name)
+    }
+
+    /// The storage that the table of this oid had at `ts`.
+    #[must_use]
+    pub fn storage_at(&self, oid: TableId, ts: Hlc) -> Option<&Table> {
+        self.tables().find(|table| table.oid() == oid && self.name_at(table, ts).is_some())
+    }
+
+    /// The dropped table that had this name last.
+    #[must_use]
+    pub fn dropped_table(&self, name: &str) -> Option<&Table> {
+        let dropped = self.retired_tables().filter(|(_, retirement)| !retirement.is_replaced);
+        let named = dropped.filter(|(table, _)| retired_of(&table.name) == Some(name));
+        named.max_by_key(|(_, retirement)| retirement.time_ms).map(|(table, _)| table)
+    }
+
+    /// The oldest retired storage that must go: its retention has passed, the metadata runs short, too few servers stay
+    /// for its copies, or it `needs_space`.
+    #[must_use]
+    pub fn next_purge(&self, now_ms: u64, needs_space: impl Fn(TableId) -> bool) -> Option<TableId> {
+        let unheld: Vec<_> =
+            self.retired_tables().filter(|(table, _)| !self.is_in_backup(table.id)).collect();
+        let is_short = !unheld.is_empty() && (unheld.len() > RETIRED_TABLES_MAX || self.is_nearly_full());
+        let staying = self.servers().filter(|server| server.duty != Duty::Leaves).count();
+        let is_due = |(table, it): &(&Table, Retirement)| {
+            let holds_server = staying < self.servers.len() && staying < self.replicas_wanted(table.id);
+            is_short || it.until_ms <= now_ms || holds_server || needs_space(table.id)
+        };
+        unheld.into_iter().filter(is_due).min_by_key(|(_, it)| it.time_ms).map(|(table, _)| table.id)
+    }
+
+    fn retired_tables(&self) -> impl Iterator<Item = (&Table, Retirement)> {
+        let hidden = self.tables().filter(|table| retired_of(&table.name).is_some());
+        hidden.filter_map(|table| Some((table, table.definitions.retirement()?)))
+    }
+
+    /// Whether less than a quarter of some limit is left.
+    fn is_nearly_full(&self) -> bool {
+        let definitions =
+            self.tables().flat_map(|table| table.definitions.iter()).map(Definition::size).sum();
+        let keys = self.keys.iter().map(|(_, keys)| keys.len()).sum();
+        let used: [usize; 4] = [self.tables.len(), self.tablets.len(), definitions, keys];
+        used.into_iter()
+            .zip([TABLES_MAX, TABLETS_MAX, DEFINITIONS_BYTES_MAX, KEYS_MAX])
+            .any(|(used, max)| used > max / 4 * 3)
+    }
+
+    /// Whether the running backup reads this storage.
+    pub(super) fn is_in_backup(&self, id: TableId) -> bool {
+        self.backup_running().is_some_and(
+            |job| matches!(&job.kind, JobKind::Backup(backup) if backup.wish.tables.iter().any(|(it, _)| *it == id)),
+        )
+    }
+
+    /// Whether a drop of this table can retire it.
+    pub(super) fn may_retire(&self, table: &Table) -> bool {
+        self.is_of_version_5() && !is_system_name(&table.name)
+    }
+
+    /// Gives storage its hidden name.
+    pub(super) fn retire_table(&mut self, table: &Table, retirement: Retirement, changes: &mut Changes) {
+        let (id, time_ms) = (table.id, retirement.time_ms);
+        self.add_revision(Revision {
+            name: Some(table.name.clone()),
+            ..Revision::of_settings(table, time_ms)
+        });
+        self.free_name(table, time_ms);
+        self.set_own(id, RETIRED, retirement.encode());
+        self.rename_table(id, retired_name(id, &table.name));
+        changes.tables.insert(id);
+        changes.retired_tables.insert(id);
+    }
+
+    /// Remembers that a table has given up its name.
+    pub(super) fn free_name(&mut self, table: &Table, time_ms: u64) {
+        if !self.may_retire(table) {
+            return;
+        }
+        self.freed_names.insert(table.name.clone(), (time_ms, table.id));
+        if self.freed_names.len() > FREED_NAMES_MAX
+            && let Some((oldest, _)) = self.freed_names.iter().min_by_key(|(_, freed)| **freed)
+        {
+            self.freed_names.remove(&oldest.clone());
+        }
+    }
+
+    /// Dates the name that storage has just taken, if other storage had it before.
+    pub(super) fn date_name(&mut self, id: TableId, time_ms: u64) {
+        let Some(table) = self.tables.get(&id) else { return };
+        let earlier = table.definitions.named_at();
+        if let Some((freed_ms, _)) = self.freed_names.remove(&table.name).filter(|(_, former)| *former != id)
+        {
+            // A wrong clock may have dated the drop.
+            let ts = Hlc::new(freed_ms.min(time_ms) + 1, 0).max(earlier);
+            self.set_own(id, NAMED, ts.0.to_be_bytes().to_vec());
+        }
+    }
+
+    /// The storage that a new draft with these definitions replaces.
+    pub(super) fn replaced_by(&self, name: &str, first: &Definitions) -> Result<Option<Table>, Rejection> {
+        let Some(id) = first.replaces().filter(|_| self.is_of_version_5()) else { return Ok(None) };
+        if draft_of(name).is_none() {
+            return Err(Rejection::BadDefinition("only a draft replaces a table: leave the definition out"));
+        }
+        self.keys.check_room(self.keys.of(id).map_or(0, <[_]>::len) + 1)?;
+        self.table(id).cloned().map(Some).ok_or(Rejection::NoTable(id))
+    }
+
+    /// Gives a new draft the oid and the keys of the storage that it replaces.
+    pub(super) fn inherit(&mut self, id: TableId, replaced: &Table) {
+        self.set_own(id, OID, replaced.oid().0.to_be_bytes().to_vec());
+        let Some(table) = self.tables.get_mut(&id) else { return };
+        table.definitions.remove(TABLE, REPLACES);
+        if let Some(keys) = self.keys.of(replaced.id).map(<[_]>::to_vec) {
+            table.encrypted = true;
+            self.keys.set(id, keys, self.applied);
+        }
+    }
+
+    /// Sets a definition that only the masters change.
+    fn set_own(&mut self, id: TableId, name: &str, content: impl Into<Bytes>) {
+        if let Some(table) = self.tables.get_mut(&id) {
+            table
+                .definitions
+                .set(Definition { version: self.applied, ..Definition::new(TABLE, name, content) });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,160 @@
+//! The life of a table's storage, command by command.
+
+use super::*;
+use crate::definition::PROTECTED;
+use crate::ids::ServerId;
+use crate::limits::RETENTION_MS_DEFAULT;
+use crate::meta::{
+    BackupWish, ClusterId, ClusterVersion, Command, JobEnd, KeyChange, NewTablet, Origin, RegisterServer,
+    Reply, TableEdit, TableSpec, Wish, WrappedKey, apply, decode_snapshot, draft_name, encode_snapshot,
+};
+use crate::range::KeyRange;
+use crate::shape::Shape;
+use std::collections::BTreeMap;
+
+struct Cluster(State);
+
+impl Cluster {
+    fn of(version: ClusterVersion) -> Self {
+        let mut cluster = Self(State::default());
+        cluster.run(Command::InitCluster { cluster_id: ClusterId(1), masters: BTreeMap::new() });
+        cluster.run(Command::Finalize { version });
+        cluster.run(Command::RegisterServer(RegisterServer::first(1, "a:1")));
+        cluster
+    }
+
+    fn run(&mut self, command: Command) -> Reply {
+        let index = self.0.applied + 1;
+        let reply = apply(&mut self.0, index, command).0;
+        assert_eq!(decode_snapshot(&encode_snapshot(&self.0)).as_ref(), Ok(&self.0));
+        reply
+    }
+
+    /// An encrypted table, whose key tells its time.
+    fn create(&mut self, name: &str, time_ms: u64, first: Option<Definition>) -> TableId {
+        let reply = self.run(Command::CreateDefinedTable {
+            name: name.to_owned(),
+            spec: Box::new(TableSpec { replicas: 1, min_in_sync: 1, ..TableSpec::default() }),
+            shape: Shape::Rows,
+            tablets: vec![NewTablet { range: KeyRange::all(), servers: vec![ServerId(1)] }],
+            time_ms,
+            key: Some(WrappedKey { number: 1, master: "m".to_owned(), bytes: vec![7], created_ms: time_ms }),
+            definitions: first.into_iter().collect(),
+        });
+        let Reply::Created(table, _) = reply else { panic!("{reply:?}") };
+        table.id
+    }
+
+    fn edit(&mut self, edits: &[(TableId, Option<&str>)], time_ms: u64) -> Reply {
+        let edit = |(table, name): &(_, Option<&str>)| TableEdit {
+            table: *table,
+            name: name.map(str::to_owned),
+            definitions: Vec::new(),
+        };
+        self.run(Command::EditTables { edits: edits.iter().map(edit).collect(), time_ms })
+    }
+
+    fn rewrite(&mut self, old: TableId, time_ms: u64) -> TableId {
+        let replaces = Definition::new(TABLE, REPLACES, old.0.to_be_bytes().to_vec());
+        let new = self.create(&draft_name("t", time_ms), time_ms - 1, Some(replaces));
+        assert_eq!(self.edit(&[(new, Some("t")), (old, None)], time_ms), Reply::Done);
+        new
+    }
+
+    fn tables_at(&self, ms: u64) -> Vec<(u32, &str)> {
+        self.0.tables().filter_map(|it| Some((it.id.0, self.0.name_at(it, Hlc::new(ms, 0))?))).collect()
+    }
+
+    fn named_ms(&self, id: TableId) -> u64 {
+        self.0.tables[&id].definitions.named_at().ms()
+    }
+}
+
+#[test]
+fn each_moment_has_one_storage_of_a_table_or_none() {
+    let mut cluster = Cluster::of(ClusterVersion::FIFTH);
+    let first = cluster.create("t", 10, None);
+    let second = cluster.rewrite(first, 20);
+    cluster.edit(&[(second, Some("u"))], 30);
+    cluster.edit(&[(second, None)], 40);
+    assert_eq!(cluster.0.dropped_table("u").map(Table::oid), Some(first));
+    assert_eq!(cluster.0.dropped_table("t"), None);
+    cluster.edit(&[(second, Some("v"))], 50);
+    let seen = [10, 20, 21, 31, 41, 51].map(|ms| cluster.tables_at(ms));
+    assert_eq!(seen, [vec![], vec![(1, "t")], vec![(2, "t")], vec![(2, "u")], vec![], vec![(2, "v")]]);
+    assert!(matches!(cluster.edit(&[(first, Some("t"))], 60), Reply::Rejected(Rejection::TableExists(_))));
+}
+
+#[test]
+fn a_name_is_dated_when_other_storage_takes_it() {
+    let mut cluster = Cluster::of(ClusterVersion::FIFTH);
+    let (a, b) = (cluster.create("a", 10, None), cluster.create("b", 10, None));
+    cluster.edit(&[(a, None)], 20);
+    cluster.edit(&[(a, Some("a"))], 30);
+    assert_eq!([a, b].map(|id| cluster.named_ms(id)), [0, 0]);
+    cluster.edit(&[(a, Some("b")), (b, Some("a"))], 40);
+    assert_eq!([a, b].map(|id| cluster.named_ms(id)), [41, 41]);
+    cluster.run(Command::DropTable { table: b, time_ms: 50 });
+    let again = cluster.create("a", 60, None);
+    assert_eq!((cluster.0.table(b), cluster.named_ms(again)), (None, 51));
+}
+
+#[test]
+fn all_storage_of_a_table_shares_its_keys_and_its_protection() {
+    let mut cluster = Cluster::of(ClusterVersion::FIFTH);
+    let (first, other) = (cluster.create("t", 10, None), cluster.create("other", 10, None));
+    let second = cluster.rewrite(first, 20);
+    assert_eq!(cluster.0.keys.of(second), cluster.0.keys.of(first));
+    assert_eq!(Vec::from_iter(cluster.0.keys_by_oid().into_keys()), [first, other]);
+    let destroy = Command::ChangeKeys { table: first, change: KeyChange::Destroy };
+    let protection = Definition::new(TABLE, PROTECTED, "");
+    cluster.run(Command::Define { table: second, definition: protection.clone(), removes: false });
+    let definition = Definition { version: cluster.0.applied, ..protection };
+    assert_eq!(cluster.run(destroy.clone()), Reply::Rejected(Rejection::TableProtected("t".to_owned())));
+    cluster.run(Command::Define { table: second, definition, removes: true });
+    cluster.run(destroy);
+    assert_eq!([first, second, other].map(|id| cluster.0.keys.of(id).unwrap().len()), [0, 0, 1]);
+}
+
+#[test]
+fn a_purge_waits_for_the_retention_and_for_the_running_backup() {
+    let mut cluster = Cluster::of(ClusterVersion::FIFTH);
+    let (kept, held) = (cluster.create("kept", 10, None), cluster.create("held", 10, None));
+    let wish = BackupWish {
+        backup: "b".to_owned(),
+        url: "file:///b".to_owned(),
+        tables: vec![(held, Hlc::MIN)],
+        parent: None,
+        at: Some(Hlc::new(15, 0)),
+        safe: Hlc::new(15, 0),
+        rate_bytes: 0,
+        key_id: String::new(),
+        by: String::new(),
+        scheduled: false,
+    };
+    let start =
+        Command::StartJob { wish: Wish::Backup(Box::new(wish)), origin: Origin::Operator, time_ms: 16 };
+    let Reply::Job(job) = cluster.run(start) else { panic!("no job") };
+    cluster.run(Command::DropTable { table: held, time_ms: 20 });
+    cluster.edit(&[(kept, None)], 30);
+    cluster.edit(&[(held, None)], 31);
+    let next = |cluster: &Cluster, now_ms| cluster.0.next_purge(now_ms, |_| false);
+    assert_eq!([29, 30].map(|ms| next(&cluster, RETENTION_MS_DEFAULT + ms)), [None, Some(kept)]);
+    assert_eq!(cluster.0.next_purge(40, |_| true), Some(kept));
+    let end = JobEnd::Failed { error: String::new() };
+    cluster.run(Command::EndJob { job: job.id, attempt: None, end, time_ms: 50 });
+    assert_eq!((next(&cluster, 50), cluster.0.table_dropped_ms), (Some(held), 0));
+    cluster.edit(&[(held, None)], 60);
+    assert_eq!((cluster.0.table(held), cluster.0.table_dropped_ms), (None, 20));
+}
+
+#[test]
+fn a_cluster_of_version_4_keeps_nothing() {
+    let mut cluster = Cluster::of(ClusterVersion::FOURTH);
+    let first = cluster.create("t", 10, None);
+    let second = cluster.rewrite(first, 20);
+    assert_eq!(
+        (cluster.0.table(first), cluster.0.tables[&second].oid(), cluster.named_ms(second)),
+        (None, second, 0)
+    );
+}
