@@ -206,6 +206,11 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "Scheduled backups are failing."}
+      - alert: EblaBackupTableMissing
+        expr: max by (id) (ebla_status_warnings_count{id="backup-table-missing"}) > 0
+        for: 1h
+        labels: {severity: info}
+        annotations: {summary: "A backup schedule names a table that was dropped or renamed."}
       - alert: EblaTabletsLost
         expr: max by (id) (ebla_status_warnings_count{id="tablets-lost"}) > 0
         labels: {severity: critical}

@@ -90,6 +90,9 @@ pub struct BackupJob {
     /// The state of the job.
     state: &'static str,
     url: String,
+    /// The tables that a backup of an earlier time leaves out. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl From<&v1::Job> for BackupJob {
@@ -106,6 +109,7 @@ impl From<&v1::Job> for BackupJob {
             parent: nonempty(&work.parent_id),
             state: job::state(job),
             url: work.url,
+            warnings: work.warnings,
         }
     }
 }

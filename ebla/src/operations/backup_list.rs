@@ -159,7 +159,7 @@ impl Listing {
         if !self.table_keys.contains_key(cluster) {
             self.table_keys.insert(cluster.clone(), self.repository.tables_with_keys(cluster).await?);
         }
-        Ok(manifest.tables.iter().all(|table| !self.table_keys[cluster].contains(&TableId(table.id))))
+        Ok(manifest.tables.iter().all(|table| !self.table_keys[cluster].contains(&table.oid())))
     }
 }
 

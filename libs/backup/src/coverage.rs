@@ -67,6 +67,7 @@ mod tests {
             server: 1,
             since_ts: 0,
             ts: 5,
+            history_ts: 0,
             rows: 0,
             tombstones: Vec::new(),
             files: Vec::new(),

@@ -3,7 +3,7 @@
 
 use crate::error::BackupError;
 use crate::hex::to_hex;
-use crate::manifest::REDIS_FORMAT;
+use crate::manifest::NEWEST_FORMAT;
 use ring::digest;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -42,9 +42,9 @@ pub(crate) fn read<T: DeserializeOwned>(name: &str, place: &str, bytes: &[u8]) -
         return Err(damaged("was changed after it was written: its sha256 differs"));
     }
     let versioned: Versioned = serde_json::from_str(content).map_err(|_| damaged("lacks its format"))?;
-    if versioned.format > REDIS_FORMAT {
+    if versioned.format > NEWEST_FORMAT {
         return Err(BackupError::NewerFormat(format!(
-            "{place} has format {}, but this release knows only formats up to {REDIS_FORMAT}: use a newer release",
+            "{place} has format {}, but this release knows only formats up to {NEWEST_FORMAT}: use a newer release",
             versioned.format
         )));
     }

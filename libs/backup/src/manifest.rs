@@ -2,6 +2,7 @@
 
 use crate::settings::TableSettings;
 use bytes::Bytes;
+use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::range::{InvertedRange, KeyRange};
 use serde::{Deserialize, Serialize};
@@ -17,8 +18,9 @@ pub const ENCRYPTED_FORMAT: u32 = 2;
 /// Version of manifests whose tables have definitions. An older release would restore the tables without them.
 pub const DEFINED_FORMAT: u32 = 3;
 
-/// Version of manifests with Redis tables of cluster version 5. Release 0.4.0 cannot read a key after a large removal.
-pub const REDIS_FORMAT: u32 = 4;
+/// Version of manifests of cluster version 5 with Redis tables, or with encrypted tables that were rewritten. Release 0.4.0
+/// cannot read a Redis key after a large removal, and does not find keys by oid.
+pub const NEWEST_FORMAT: u32 = 4;
 
 /// Everything of one backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -120,6 +122,9 @@ pub struct Part {
     pub since_ts: u64,
     /// ... up to this one.
     pub ts: u64,
+    /// Older versions may have been collected; 0 if that is not known.
+    #[serde(default)]
+    pub history_ts: u64,
     /// Rows that were there at `ts`; with `since_ts`, those of them that were changed after it.
     pub rows: u64,
     /// Range deletions between the timestamps, cut to the range.
@@ -196,8 +201,10 @@ impl Sum for Totals {
 /// The version of a manifest of these tables, in a cluster of this version.
 #[must_use]
 pub fn format_of(tables: &[TableEntry], version: ClusterVersion) -> u32 {
-    if version >= ClusterVersion::FIFTH && tables.iter().any(TableEntry::is_redis) {
-        return REDIS_FORMAT;
+    if version >= ClusterVersion::FIFTH
+        && tables.iter().any(|table| table.is_redis() || table.oid().0 != table.id)
+    {
+        return NEWEST_FORMAT;
     }
     if tables.iter().any(|table| !table.settings.definitions.is_empty()) {
         return DEFINED_FORMAT;
@@ -242,7 +249,13 @@ impl TableEntry {
     #[must_use]
     pub fn missing_version(&self, format: u32, version: ClusterVersion) -> Option<ClusterVersion> {
         let needed = ClusterVersion::FIFTH;
-        (format >= REDIS_FORMAT && version < needed && self.is_redis()).then_some(needed)
+        (format >= NEWEST_FORMAT && version < needed && self.is_redis()).then_some(needed)
+    }
+
+    /// Names the keys of an encrypted table at the target.
+    #[must_use]
+    pub fn oid(&self) -> TableId {
+        self.settings.definitions().oid().unwrap_or(TableId(self.id))
     }
 
     fn is_redis(&self) -> bool {

@@ -1,6 +1,6 @@
 //! The promises of a table in the words of the CLI, and back.
 
-use ebla_kernel::definition::{Definition, Definitions};
+use ebla_kernel::definition::{Definition, Definitions, OID, SET_BY_MASTERS, TABLE};
 use ebla_kernel::meta::{AutoMerge, Eviction, Policy, Table, TableKind, TableSpec};
 use ebla_kernel::op::AckLevel;
 use ebla_kernel::shape::Shape;
@@ -145,7 +145,7 @@ impl TableSettings {
             definitions,
             id: _,
             name: _,
-            encrypted: _,
+            encrypted,
             restoring: _,
             created_ms: _,
             first_retention_ms: _,
@@ -155,7 +155,11 @@ impl TableSettings {
             name,
             content: bytes.into(),
         };
-        let definitions = definitions.iter().cloned().map(entry).collect();
+        // A restored table is a new one. Only its keys are found by the oid.
+        let stays = |it: &&Definition| {
+            it.kind != TABLE || !SET_BY_MASTERS.contains(&it.name.as_str()) || it.name == OID && *encrypted
+        };
+        let definitions = definitions.iter().filter(stays).cloned().map(entry).collect();
         Self { leader_zone: Some(leader_zone.clone()), definitions, ..Self::of(spec) }
     }
 

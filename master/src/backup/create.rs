@@ -23,6 +23,7 @@ use ebla_kernel::ids::TableId;
 use ebla_kernel::limits::{BACKUP_PATIENCE_MS, CLOCK_OFFSET_MS_MAX};
 use ebla_kernel::meta::{
     BackupJob, BackupStep, Command, Job, JobKind, TableKind, Totals, encode_snapshot_without_keys,
+    is_system_name,
 };
 use ebla_kernel::plan::Size;
 use ebla_kernel::range::KeyRange;
@@ -344,6 +345,9 @@ fn manifest(
     for (id, since) in &wish.tables {
         let table = state.table(*id).ok_or_else(|| keys::dropped(*id))?;
         let table = table_at(shared, &state, table, ts).map_err(Stop::Failed)?;
+        if is_system_name(&table.name) {
+            return Err(keys::dropped(*id));
+        }
         tables.push(TableEntry {
             id: id.0,
             name: table.name.clone(),

@@ -1,6 +1,6 @@
 //! Keeps each table of a chain within one history, whose changes the servers still have.
 
-use ebla_backup::{Manifest, layers};
+use ebla_backup::{Manifest, TableEntry, layers};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{BackupHold, JobKind, State, Table, TableKind};
@@ -46,4 +46,11 @@ pub(super) fn check_no_loss(state: &State, table: TableId, range: &KeyRange, ts:
         )),
         Some(_) | None => Ok(()),
     }
+}
+
+/// Where the versions of a table in a chain begin, if its retention alone would let readers go further back.
+pub(super) fn history_ts(chain: &[Manifest], table: &TableEntry) -> Option<Hlc> {
+    let (manifest, full) = *layers(chain, table.id).first()?;
+    let begins = Hlc(full.parts.iter().map(|part| part.history_ts).max()?);
+    (begins.ms() > manifest.created.ended_ms.saturating_sub(table.settings.retention_ms)).then_some(begins)
 }

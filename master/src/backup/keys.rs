@@ -1,4 +1,4 @@
-//! Keys of encrypted tables at the targets of backups. Backups write them, restores read them, and `ebla
+//! Keys of encrypted tables at the targets of backups, by oid. Backups write them, restores read them, and `ebla
 //! table destroy-key` removes them.
 
 use super::servers::cluster_id;
@@ -6,7 +6,7 @@ use super::{Stop, open};
 use crate::limits::TABLE_KEYS_REMOVE_TIMEOUT;
 use crate::service::Shared;
 use crate::service::keys::{masters_of_all, wrap_all};
-use ebla_backup::{Manifest, Repository};
+use ebla_backup::{Manifest, Repository, TableEntry};
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{JobKind, RestoreJob, State, WrappedKey};
 use std::collections::BTreeSet;
@@ -19,19 +19,19 @@ use tracing::warn;
 /// removed.
 pub(super) async fn put(shared: &Shared, repository: &Repository, manifest: &Manifest) -> Result<(), Stop> {
     let encrypted = manifest.tables.iter().filter(|entry| entry.encrypted);
-    let own: BTreeSet<TableId> = encrypted.map(|entry| TableId(entry.id)).collect();
+    let own: BTreeSet<TableId> = encrypted.map(TableEntry::oid).collect();
     let mut all = own.clone();
-    all.extend(shared.raft.view().state().keyring().iter().map(|(id, _)| id));
-    for id in all {
+    all.extend(shared.raft.view().state().keys_by_oid().into_keys());
+    for oid in all {
         loop {
-            let keys = match keys_of(shared, id) {
+            let keys = match keys_of(shared, oid) {
                 Some(keys) => keys,
-                None if own.contains(&id) => return Err(dropped(id)),
+                None if own.contains(&oid) => return Err(dropped(oid)),
                 None => break,
             };
-            repository.put_table_keys(&manifest.cluster_id, id, &keys).await?;
+            repository.put_table_keys(&manifest.cluster_id, oid, &keys).await?;
             // They may have been destroyed meanwhile.
-            if keys_of(shared, id).is_none_or(|now| now == keys) {
+            if keys_of(shared, oid).is_none_or(|now| now == keys) {
                 break;
             }
         }
@@ -39,8 +39,8 @@ pub(super) async fn put(shared: &Shared, repository: &Repository, manifest: &Man
     Ok(())
 }
 
-fn keys_of(shared: &Shared, table: TableId) -> Option<Vec<WrappedKey>> {
-    shared.raft.view().state().keyring().of(table).map(<[WrappedKey]>::to_vec)
+fn keys_of(shared: &Shared, oid: TableId) -> Option<Vec<WrappedKey>> {
+    shared.raft.view().state().keys_by_oid().remove(&oid).map(<[WrappedKey]>::to_vec)
 }
 
 /// A table that a backup lacks.
@@ -64,7 +64,7 @@ pub(super) async fn bring(
             all.push(Vec::new());
             continue;
         };
-        let keys = repository.table_keys(&newest.cluster_id, *source).await?;
+        let keys = repository.table_keys(&newest.cluster_id, entry.oid()).await?;
         if keys.is_empty() {
             let why = format!(
                 "the target has no keys of the encrypted table {}: they were destroyed, and its values are \
@@ -82,7 +82,7 @@ pub(super) async fn bring(
     Ok(all)
 }
 
-/// Removes the keys of a table from every target that has backups of this cluster. Gives the URLs of those
+/// Removes the keys of the table with this oid from every target that has backups of this cluster. Gives the URLs of those
 /// that did not answer.
 pub(crate) async fn remove_from_targets(shared: &Shared, table: TableId) -> Vec<String> {
     let cluster_id = cluster_id(shared);

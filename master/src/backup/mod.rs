@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `request.rs` | checks a request of an operator or a schedule, and starts the job |
 //! | `create.rs`, `restore.rs` | a backup and a restore, from the record of the job to its end |
-//! | `choice.rs` | which backup a restore takes |
+//! | `tables.rs`, `choice.rs` | which storage a backup reads; which backup a restore takes |
 //! | `settings.rs` | the settings of restored tables, and what differs from the backup |
 //! | `revisions.rs` | the settings and definitions of a table at an earlier time |
 //! | `history.rs` | which tables are exported in full; whether a table has lost writes |
@@ -31,6 +31,7 @@ mod revisions;
 mod schedule;
 mod servers;
 mod settings;
+mod tables;
 
 pub(crate) use keys::remove_from_targets;
 pub(crate) use request::{Restoring, create_backup, key_of, one_url, restore_backup};

@@ -1,9 +1,8 @@
 //! Requests of operators and schedules: resolves them, checks them as far as possible at once, and begins the
 //! job.
 
-use super::history::{check_no_loss, incremental_tables};
-use super::revisions::table_at;
 use super::servers::cluster_id;
+use super::tables::{Chosen, choose};
 use super::{choice, open, settings};
 use crate::service::Shared;
 use crate::service::answers::unexpected;
@@ -13,22 +12,19 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
 use ebla_kernel::meta::{
-    BackupWish, ClusterVersion, Command, Job, Origin, Rejection, Reply, RestoreWish, State, Table, Wish,
-    check_table_name, is_system_name,
+    BackupWish, ClusterVersion, Command, Job, Origin, Rejection, Reply, RestoreWish, Wish, check_table_name,
 };
-use ebla_kernel::range::KeyRange;
-use ebla_proto::convert::time_text;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{CreateBackupRequest, RestoreBackupRequest};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// Begins a backup that a person or, if it is `scheduled`, a schedule wants.
+/// Begins a backup that a person or, if it is `scheduled`, a schedule wants. Also gives warnings.
 pub(crate) async fn create_backup(
     shared: &Shared,
     request: CreateBackupRequest,
     scheduled: bool,
-) -> Result<Job, ApiError> {
+) -> Result<(Job, Vec<String>), ApiError> {
     shared.confirm_leading().await?;
     // A master that has just begun to lead hears from them what time it is.
     shared.settle().await;
@@ -41,7 +37,7 @@ pub(crate) async fn create_backup(
         ago_ms => Some(Hlc::new(shared.now_ms().saturating_sub(ago_ms), u16::MAX)),
     };
     check_at(shared, at, parent)?;
-    let tables = tables(shared, &request.tables, &chain, at)?;
+    let Chosen { tables, warnings } = choose(shared, &request.tables, &chain, at)?;
     let is_added = tables.iter().any(|(_, since)| *since != Hlc::MIN);
     let base = parent.filter(|_| is_added).map(|parent| Hlc(parent.ts));
     let wish = BackupWish {
@@ -59,7 +55,7 @@ pub(crate) async fn create_backup(
     let origin = if scheduled { Origin::Automatic } else { Origin::Operator };
     let kind =
         if request.tables.is_empty() && can_list_later(shared) { Wish::BackupAll } else { Wish::Backup };
-    begin(shared, kind(Box::new(wish)), origin).await
+    Ok((begin(shared, kind(Box::new(wish)), origin).await?, warnings))
 }
 
 /// Whether a backup can list its tables at its timestamp. It must not wait for a drop that a wrong clock has dated.
@@ -170,93 +166,6 @@ fn check_at(shared: &Shared, at: Option<Hlc>, parent: Option<&Manifest>) -> Resu
     Ok(())
 }
 
-/// The tables, each with the timestamp above which its versions are wanted. `at` an earlier time, those that were
-/// there then.
-fn tables(
-    shared: &Shared,
-    names: &[String],
-    chain: &[Manifest],
-    at: Option<Hlc>,
-) -> Result<Vec<(TableId, Hlc)>, ApiError> {
-    let state = &*shared.raft.view().state();
-    let was_there = |table: &Table| at.is_none_or(|at| table.created_ms < at.ms());
-    let wanted: Vec<&Table> = match names {
-        [] => {
-            check_drops(state, at)?;
-            state.tables_for_backups().filter(|table| was_there(table)).collect()
-        }
-        names => {
-            let known = names.iter().map(|name| {
-                if is_system_name(name) {
-                    let hint = format!("table {name} is a system table: system tables are never backed up");
-                    return Err(ApiError::new(Reason::BadRequest, hint));
-                }
-                state.table_named(name).ok_or_else(|| {
-                    let hint = format!(
-                        "there is no table {name}: name one that `ebla table list` shows; if a schedule names it, change that with `ebla backup schedule set` or end it with `ebla backup schedule remove`"
-                    );
-                    ApiError::new(Reason::TableNotFound, hint)
-                })
-            });
-            known.collect::<Result<_, _>>()?
-        }
-    };
-    if let Some(table) = wanted.iter().find(|table| !was_there(table)) {
-        let hint = format!(
-            "table {} was created at {}, after --at: choose a later timestamp",
-            table.name,
-            time_text(table.created_ms)
-        );
-        return Err(ApiError::new(Reason::BadRequest, hint));
-    }
-    let incremental = incremental_tables(state, chain, shared.now_ms());
-    let since = |table: &Table| incremental.get(&table.id).copied().unwrap_or(Hlc::MIN);
-    if let Some(at) = at {
-        let whole = wanted.iter().filter(|table| since(table) == Hlc::MIN);
-        whole.copied().try_for_each(|table| check_retention(table, at, shared.now_ms()))?;
-        for table in &wanted {
-            let known =
-                check_no_loss(state, table.id, &KeyRange::all(), at).and(table_at(shared, state, table, at));
-            known.map_err(|hint| ApiError::new(Reason::TimestampOutOfRange, hint))?;
-        }
-    }
-    let mut tables: Vec<(TableId, Hlc)> = wanted.iter().map(|table| (table.id, since(table))).collect();
-    tables.sort_unstable();
-    tables.dedup();
-    Ok(tables)
-}
-
-/// Of a table that was dropped since, nothing can be read at an earlier time: a backup of all tables
-/// would lack it.
-fn check_drops(state: &State, at: Option<Hlc>) -> Result<(), ApiError> {
-    let dropped_ms = state.table_dropped_ms();
-    if at.is_none_or(|at| dropped_ms < at.ms()) {
-        return Ok(());
-    }
-    let hint = format!(
-        "a table was dropped at {}, after --at, and its rows are gone: choose a later timestamp, or name \
-         existing tables with --table",
-        time_text(dropped_ms)
-    );
-    Err(ApiError::new(Reason::BadRequest, hint))
-}
-
-/// Versions that were replaced before the retention's time may be gone already.
-fn check_retention(table: &Table, at: Hlc, now_ms: u64) -> Result<(), ApiError> {
-    let oldest_ms = now_ms.saturating_sub(table.spec.retention_ms);
-    if at.ms() >= oldest_ms {
-        return Ok(());
-    }
-    let retention = humantime::format_duration(Duration::from_millis(table.spec.retention_ms));
-    let hint = format!(
-        "table {} keeps old versions for {retention}, and --at is older: choose a timestamp after {} (after `ebla \
-         table set --retention` later backups reach back further)",
-        table.name,
-        time_text(oldest_ms)
-    );
-    Err(ApiError::new(Reason::TimestampOutOfRange, hint).with("oldest", Hlc::new(oldest_ms, 0).0))
-}
-
 /// A restore that has begun.
 pub(crate) struct Restoring {
     pub job: Job,
@@ -330,14 +239,14 @@ async fn leave_out_unreadable(
     tables: &mut Vec<(TableId, String)>,
 ) -> Result<Vec<String>, ApiError> {
     let encrypted = manifest.tables.iter().filter(|entry| entry.encrypted);
-    let mut unreadable: BTreeSet<TableId> = encrypted.map(|entry| TableId(entry.id)).collect();
+    let mut unreadable: BTreeMap<_, _> = encrypted.map(|entry| (TableId(entry.id), entry.oid())).collect();
     if unreadable.is_empty() {
         return Ok(Vec::new());
     }
     let readable = repository.tables_with_keys(&manifest.cluster_id).await;
     let readable = readable.map_err(|error| ApiError::from(&error))?;
-    unreadable.retain(|table| !readable.contains(table));
-    let left_out = tables.extract_if(.., |(table, _)| unreadable.contains(table));
+    unreadable.retain(|_, oid| !readable.contains(oid));
+    let left_out = tables.extract_if(.., |(table, _)| unreadable.contains_key(table));
     let left_out: Vec<String> = left_out.map(|(_, name)| name).collect();
     if tables.is_empty() {
         let hint = format!(

@@ -1,5 +1,6 @@
 //! A restore, from its record to the opening of its tables.
 
+use super::history::history_ts;
 use super::orders::{Heard, Orders};
 use super::servers::{Sight, cluster_id, connected, import, probe};
 use super::settings::{has_leader_zones, leader_zone, reserve_names, spec};
@@ -17,7 +18,7 @@ use ebla_failpoints::failpoint;
 use ebla_kernel::backup::import::{ImportOrder, RestoreRun};
 use ebla_kernel::backup::site::{Map, map_of};
 use ebla_kernel::backup::{Ended, Standing};
-use ebla_kernel::definition::{LEASE, PENDING, READ_ONLY, TABLE};
+use ebla_kernel::definition::{Definition, LEASE, OID, PENDING, READ_ONLY, REWRITTEN, TABLE};
 use ebla_kernel::ids::{JobId, ReplicaId, TableId};
 use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, PRE_SPLIT_TABLETS_MAX};
 use ebla_kernel::meta::{
@@ -56,7 +57,7 @@ pub(super) async fn run(shared: &Shared, job: &Job, restore: &RestoreJob) -> Res
         restore.clone()
     };
     set_leader_zones(shared, &created, newest).await?;
-    set_definitions(shared, &created, newest).await?;
+    set_definitions(shared, &created, (&chain, newest)).await?;
     import_all(shared, job, &created, totals(&chain)).await?;
     failpoint!("restore.activate");
     change(shared, job, RestoreStep::Activate { time_ms: shared.now_ms() }).await?;
@@ -199,7 +200,11 @@ async fn set_leader_zones(shared: &Shared, restore: &RestoreJob, newest: &Manife
 }
 
 /// Gives the new tables the definitions that they lack yet.
-async fn set_definitions(shared: &Shared, restore: &RestoreJob, newest: &Manifest) -> Result<(), Stop> {
+async fn set_definitions(
+    shared: &Shared,
+    restore: &RestoreJob,
+    (chain, newest): (&[Manifest], &Manifest),
+) -> Result<(), Stop> {
     let _reserved = match reserve_names(shared, newest, &restore.wish.tables, &restore.tables).await {
         Err(error) if error.reason == Reason::TableExists => return Err(Stop::Failed(error.message)),
         reserved => reserved.map_err(|_| Stop::Elsewhere)?,
@@ -207,8 +212,15 @@ async fn set_definitions(shared: &Shared, restore: &RestoreJob, newest: &Manifes
     for (table, (source, _)) in restore.tables.iter().zip(&restore.wish.tables) {
         let Some(entry) = newest.tables.iter().find(|entry| entry.id == source.0) else { continue };
         let mut definitions = entry.settings.definitions();
-        definitions.remove(TABLE, LEASE);
-        definitions.remove(TABLE, PENDING);
+        for name in [LEASE, PENDING, OID] {
+            definitions.remove(TABLE, name);
+        }
+        let history = history_ts(chain, entry).filter(|ts| *ts > definitions.rewritten_at());
+        if let Some(ts) =
+            history.filter(|_| shared.raft.view().state().cluster_version() >= ClusterVersion::FOURTH)
+        {
+            definitions.set(Definition::new(TABLE, REWRITTEN, ts.0.to_be_bytes().to_vec()));
+        }
         // Such a table is read-only only while it is being dropped, and nobody drops the restored one.
         if definitions.dialect().is_some() {
             definitions.remove(TABLE, READ_ONLY);

@@ -40,9 +40,13 @@ pub(super) async fn look(shared: &Shared) {
 }
 
 async fn begin(shared: &Shared, schedule: &Schedule, parent: String) -> Result<(), ApiError> {
+    let mut tables = schedule.tables.clone();
+    tables.retain(|name| shared.raft.view().state().table_named(name).is_some());
+    // No names would stand for all tables.
+    let tables = if tables.is_empty() { &schedule.tables } else { &tables };
     let request = |parent_id: String| CreateBackupRequest {
         url: schedule.url.clone(),
-        tables: schedule.tables.clone(),
+        tables: tables.clone(),
         at_ts: 0,
         parent_id,
         rate_bytes: schedule.rate_bytes,

@@ -28,7 +28,13 @@ pub(super) async fn create(
 ) -> Result<CreateBackupResponse, ApiError> {
     let (wish, started_ms) = (refused_backup(&request), shared.now_ms());
     match create_backup(shared, request, false).await {
-        Ok(job) => Ok(CreateBackupResponse { job: Some(wire(shared, &job)) }),
+        Ok((job, warnings)) => {
+            let mut job = wire(shared, &job);
+            if let Some(backup) = &mut job.backup {
+                backup.warnings = warnings;
+            }
+            Ok(CreateBackupResponse { job: Some(job) })
+        }
         Err(error) => Err(noted(shared, wish, started_ms, error).await),
     }
 }

@@ -225,6 +225,15 @@ pub(super) fn warnings(shared: &Shared, state: &State, faults: &TabletFaults) ->
         let text = format!("{failures} scheduled backups to {} failed: {error}", schedule.url);
         warnings.push(WarningId::BackupsFail.says(text));
     }
+    for schedule in state.schedules() {
+        for name in schedule.tables.iter().filter(|name| state.table_named(name).is_none()) {
+            let text = format!(
+                "scheduled backups to {} skip table {name}, which was dropped or renamed: name the present tables with `ebla backup schedule set`",
+                schedule.url
+            );
+            warnings.push(WarningId::BackupTableMissing.says(text));
+        }
+    }
     for (id, lost) in &faults.lost {
         let table = state.name_of_table(*id);
         let text = format!("table {table}: {lost} tablets have lost every copy of their data");

@@ -91,6 +91,8 @@ warnings! {
     BalancerPaused = "balancer-paused";
     /// Scheduled backups fail.
     BackupsFail = "backups-fail";
+    /// A schedule names a table that does not exist.
+    BackupTableMissing = "backup-table-missing";
     /// Tablets have lost every copy of their data.
     TabletsLost = "tablets-lost";
     /// The process of a tablet server often does not run.

@@ -142,6 +142,7 @@ impl Export {
 
     fn part(&self, walk: &Walk<'_>, files: Vec<FileEntry>) -> Part {
         let Window { table, range, since, upto } = &self.window;
+        let collected = self.node.routes.now().table_of(*table).map(|table| self.node.collected_until(table));
         Part {
             format: MANIFEST_FORMAT,
             name: self.request.part.clone(),
@@ -152,6 +153,7 @@ impl Export {
             server: self.node.peers.identity().map_or(0, |own| own.run.server.0),
             since_ts: since.0,
             ts: upto.0,
+            history_ts: collected.unwrap_or(*upto).min(*upto).0,
             rows: walk.rows(),
             tombstones: walk.tombstones().iter().map(tombstone).collect(),
             files,

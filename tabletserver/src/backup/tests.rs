@@ -104,6 +104,7 @@ impl Target {
             server: 1,
             since_ts: window.since.0,
             ts: window.upto.0,
+            history_ts: 0,
             rows: walk.rows(),
             tombstones: walk.tombstones().iter().map(super::export::tombstone).collect(),
             files,

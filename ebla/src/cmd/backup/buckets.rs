@@ -2,7 +2,6 @@
 
 use ebla_backup::{BackupError, Manifest, Repository, TableEntry};
 use ebla_files::ChunkCheck;
-use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::WrappedKey;
 use ebla_kernel::op::Body;
 use ebla_keys::{KeyError, MasterKeys, TableKey, TableKeys, Wrapped};
@@ -31,7 +30,7 @@ pub async fn damages(
 ) -> anyhow::Result<Option<Vec<BackupError>>> {
     let keys = match master_keys.filter(|_| bucket.encrypted) {
         Some(masters) => {
-            unwrap_keys(masters, repository.table_keys(&backup.cluster_id, TableId(bucket.id)).await?)?
+            unwrap_keys(masters, repository.table_keys(&backup.cluster_id, bucket.oid()).await?)?
         }
         None => None,
     };

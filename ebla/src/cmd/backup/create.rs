@@ -9,6 +9,7 @@ use ebla_client::v1;
 pub async fn run(global: &Global, args: CreateBackup) -> anyhow::Result<()> {
     let context = context(global, args.wait).await?;
     let (admin, begun) = (context.admin(), create(&context, &args).await?);
+    begun.warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
     let done = if args.until_done {
         watched::wait(&admin, begun.job, Patience::default()).await?
     } else {
@@ -31,7 +32,9 @@ pub async fn run(global: &Global, args: CreateBackup) -> anyhow::Result<()> {
             servers.join(", ")
         ));
     }
-    output(global).one(&BackupJob::from(&done), || match done.state() {
+    let mut shown = BackupJob::from(&done);
+    shown.warnings = begun.warnings;
+    output(global).one(&shown, || match done.state() {
         v1::JobState::Done => format!(
             "backup {} of {} tables at {}: {} rows, {} bytes in {} files",
             backup.backup_id, backup.tables, backup.ts, backup.rows, backup.bytes, backup.files

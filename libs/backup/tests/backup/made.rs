@@ -54,6 +54,7 @@ pub async fn make(repository: &Repository, wish: &Wish) -> Result<Manifest, ebla
             server: 1,
             since_ts,
             ts: wish.ts,
+            history_ts: 0,
             rows: u64::from(wish.rows),
             tombstones: Vec::new(),
             files: vec![file],
