@@ -11,7 +11,7 @@ use ebla_kernel::definition::Definitions;
 use ebla_kernel::edit::{Counter, TableDialect};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, TabletId};
-use ebla_kernel::meta::{Eviction, is_system_name};
+use ebla_kernel::meta::{Eviction, is_system_name, retired_of};
 use ebla_kernel::op::AckLevel;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
@@ -82,6 +82,12 @@ pub struct OpenDialect {
 pub type Counters = Arc<[AtomicU64; Counter::COUNT]>;
 
 impl TableInfo {
+    /// Whether it was dropped or replaced. It then serves only backups and open prepares.
+    #[must_use]
+    pub fn is_retired(&self) -> bool {
+        retired_of(&self.table.name).is_some()
+    }
+
     /// The garbage floor by its retention and its hold.
     #[must_use]
     pub fn kept_from(&self, now: Hlc) -> Hlc {
@@ -117,6 +123,12 @@ impl Routes {
         self.by_name.get(name).and_then(|id| self.tables.get(id))
     }
 
+    /// Whether the name that this table had still means its storage.
+    #[must_use]
+    pub fn keeps_name(&self, table: &TableInfo) -> bool {
+        self.by_name.get(&table.table.name) == Some(&table.id.0)
+    }
+
     /// The table of this id.
     #[must_use]
     pub fn table_of(&self, id: TableId) -> Option<&Arc<TableInfo>> {
@@ -139,7 +151,7 @@ impl Routes {
     }
 
     fn holds_of(&self, table: &TableInfo) -> impl Iterator<Item = &v1::BackupHold> {
-        let (id, is_system) = (table.id.0, is_system_name(&table.table.name));
+        let (id, is_system) = (table.id.0, is_system_name(&table.table.name) && !table.is_retired());
         self.backup_holds
             .iter()
             .filter(move |hold| hold.all_tables && !is_system || hold.table_ids.contains(&id))
@@ -260,7 +272,9 @@ impl Routes {
         }
         for table in &routes.tables {
             self.remove_table(table.id);
-            self.by_name.insert(table.name.clone(), table.id);
+            if retired_of(&table.name).is_none() {
+                self.by_name.insert(table.name.clone(), table.id);
+            }
             self.tables.insert(table.id, Arc::new(table_info(table)));
         }
         for tablet in &routes.tablets {

@@ -36,6 +36,7 @@ pub(super) async fn run(
             if node.stopping.load(Ordering::Relaxed) {
                 return Err(stopping());
             }
+            node.check_name(table)?;
             node.check_serving(table, tablet, tablet.range.start())?;
             call.deadline = node.deadline(0);
         }
@@ -213,7 +214,7 @@ impl Task {
                     () = self.queue.arrived.notified(), if !work.editor.is_full() => continue,
                 },
                 None if work.parked.is_empty() => return Some(work.editor.follows()),
-                None if self.still_leads(work.editor.follows()) => {
+                None if self.still_leads(work.editor.follows()) && self.keeps_name(&work) => {
                     tokio::time::timeout(WAITERS_CHECKED_EVERY, self.queue.arrived.notified()).await.ok();
                     continue;
                 }
@@ -238,6 +239,11 @@ impl Task {
             && !self.node.stopping.load(Ordering::Relaxed)
     }
 
+    /// Whether the name of the table is still that of the call that has waited longest.
+    fn keeps_name(&self, work: &Work) -> bool {
+        work.parked.values().next().is_none_or(|queued| self.node.routes.look().keeps_name(&queued.table))
+    }
+
     /// Adds calls to the open batch. Gives the work back, unless a thread that had it has failed.
     async fn fill(&self, mut work: Box<Work>) -> Option<Box<Work>> {
         for id in self.queue.take_ended_waits() {
@@ -250,6 +256,13 @@ impl Task {
         while let Some((held, answers)) = work.next(&self.queue) {
             let Queued { call, replier, .. } = &held.queued;
             if call.wait.is_some() && replier.is_closed() {
+                continue;
+            }
+            if call.wait.is_some()
+                && answers.is_empty()
+                && !self.node.routes.look().keeps_name(&held.queued.table)
+            {
+                held.queued.reply(Reply::Again);
                 continue;
             }
             if call.wait.is_none() && answers.is_empty() && self.node.clock.tick() > call.deadline {

@@ -322,6 +322,7 @@ impl Task {
     /// Whether this server still leads the tablet, and what time says.
     fn look(&mut self) -> Result<(), ApiError> {
         let (node, tablet) = (self.node(), &self.tablet);
+        node.check_name(&self.table.table)?;
         let LogTable { keep_ms, new_keep_ms, .. } = node.log_table(&self.table.table.table.name)?;
         if (keep_ms, new_keep_ms) != (self.table.keep_ms, self.table.new_keep_ms) {
             let hint = "the retention of the log has changed: join the consumer group again";
@@ -392,6 +393,7 @@ impl Task {
     }
 
     fn done(&mut self, done: Done) -> Result<(), ApiError> {
+        self.node().check_name(&self.table.table)?;
         match done {
             Done::Read { lane, number, at, page } => {
                 let (LanePage { mut messages, next }, deleted) = page?;

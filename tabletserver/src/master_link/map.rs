@@ -9,6 +9,7 @@ use crate::limits;
 use crate::request::Node;
 use ebla_kernel::limits::OLD_MAP_AFTER_MS;
 use ebla_proto::access::Line;
+use ebla_proto::definition::definitions;
 use ebla_proto::v1;
 use ebla_proto::v1::route_service_client::RouteServiceClient;
 use futures::future::{BoxFuture, Fuse, FutureExt as _};
@@ -118,6 +119,9 @@ fn take(masters: &Masters, node: &Node, change: v1::WatchRoutesResponse) -> Resu
     }
     let is_led = is_led(&change);
     let named = change.routes.as_ref().map(|routes| routes.masters.clone()).unwrap_or_default();
+    // No read of the present may lie below the date of a name.
+    let tables = change.routes.iter().flat_map(|routes| &routes.tables);
+    tables.for_each(|table| _ = node.clock.observe(definitions(table).named_at()));
     if !node.routes.take(change) {
         return Err(Status::unavailable("this master has older metadata"));
     }

@@ -284,6 +284,18 @@ impl Node {
         Err(ApiError::new(Reason::TableNotFound, hint))
     }
 
+    /// Ends a stream or a wait whose name means other storage by now, or none (n4). Rights belong to the name.
+    ///
+    /// # Errors
+    /// `UNAVAILABLE`, so that the client looks the name up again.
+    pub fn check_name(&self, table: &TableInfo) -> Result<(), ApiError> {
+        if self.routes.look().keeps_name(table) {
+            return Ok(());
+        }
+        let hint = format!("table {:?} was dropped, renamed or rewritten: try again", table.table.name);
+        Err(ApiError::new(Reason::Unavailable, hint))
+    }
+
     /// The tablet of `key`, if this server serves it.
     ///
     /// # Errors

@@ -190,10 +190,36 @@ impl Node {
     /// # Errors
     /// As [`Self::pin`].
     pub fn pin_as(&self, table: &TableInfo, kind: PinKind, at: Hlc) -> Result<ReadPin, ApiError> {
+        self.check_named(table, at)?;
+        self.pin_storage(table, kind, at)
+    }
+
+    /// Whether the name of a table meant its storage at `at` (n3).
+    ///
+    /// # Errors
+    /// `TIMESTAMP_OUT_OF_RANGE`.
+    pub fn check_named(&self, table: &TableInfo, at: Hlc) -> Result<(), ApiError> {
+        let named = table.definitions.named_at();
+        // The clock has passed the date, unless a wrong clock has given it.
+        if at >= named || named > self.clock.now() {
+            return Ok(());
+        }
+        let hint = format!(
+            "table {:?} was rewritten or replaced after timestamp {}: read again at {} or later, or get the old rows with `ebla backup create --at`",
+            table.table.name, at.0, named.0
+        );
+        Err(ApiError::new(Reason::TimestampOutOfRange, hint).with("oldest", named.0).with("replaced", true))
+    }
+
+    /// As [`Self::pin_as`], for a reader that has shown the id of the storage.
+    ///
+    /// # Errors
+    /// As [`Self::pin`].
+    pub fn pin_storage(&self, table: &TableInfo, kind: PinKind, at: Hlc) -> Result<ReadPin, ApiError> {
         let (pin, Hlc(rewritten)) = (self.pins.pin(table.id, kind, at), table.definitions.rewritten_at());
         if at.0 < rewritten {
             let hint = format!(
-                "table {:?} was rewritten after timestamp {}: read again, at {rewritten} or later",
+                "table {:?} was rewritten or restored, and lacks the versions of timestamp {}: read again, at {rewritten} or later",
                 table.table.name, at.0
             );
             return Err(ApiError::new(Reason::TimestampOutOfRange, hint).with("oldest", rewritten));

@@ -47,8 +47,8 @@ impl TransactionPeerService for Transactions {
             (TableId(request.get_ref().table_id), self.node.clock.tick().plus_ms(DROP_CLOSED_MS));
         let drain = |answer| Control::Records(RecordsQuery::Drain(table, until, answer));
         let records = self.node.sequencers.ask_all(drain).await.into_iter().flatten().sum();
-        let is_known = self.node.routes.look().table_of(table).is_some();
-        Ok(Response::new(DrainTableResponse { records, is_known }))
+        let is_known = self.node.routes.look().table_of(table).is_some_and(|it| !it.is_retired());
+        Ok(Response::new(DrainTableResponse { records, is_known, now_ts: self.node.clock.now().0 }))
     }
 }
 

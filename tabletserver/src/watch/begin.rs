@@ -148,6 +148,11 @@ pub(super) async fn plan(
         tablet.progress.stay_watched();
     }
     let present = if is_of_commits { Some(planning.present().await?) } else { None };
+    // A token names its storage.
+    if let Some(Begin::SinceTs(ts) | Begin::SnapshotTs(ts @ 1..)) = request.begin {
+        node.check_named(&table, Hlc(ts))
+            .map_err(|error| ApiError { reason: Reason::WatchTooOld, ..error })?;
+    }
     let pieces = match &request.begin {
         None => {
             let place = match present {
@@ -394,9 +399,11 @@ impl Planning<'_> {
     }
 
     fn pin(&self, at: Hlc) -> Result<ReadPin, ApiError> {
-        self.watches.node.pin_as(self.table, PinKind::Revocable, at).map_err(|error| match error.reason {
-            Reason::TimestampOutOfRange => too_old(self.table, at),
-            _ => error,
+        self.watches.node.pin_storage(self.table, PinKind::Revocable, at).map_err(|error| {
+            match error.reason {
+                Reason::TimestampOutOfRange => too_old(self.table, at),
+                _ => error,
+            }
         })
     }
 

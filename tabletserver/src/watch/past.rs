@@ -132,6 +132,7 @@ impl Pages {
             let hint = "this server is stopping: continue with the token at another server";
             return Err(ApiError::new(Reason::Draining, hint));
         }
+        node.check_name(&self.table)?;
         let (tablet, directory) = (&self.tablet, node.directory.load());
         let is_here = directory.tablet(tablet.id).is_some_and(|known| Arc::ptr_eq(known, tablet));
         if is_here && tablet.serving().is_some() {
@@ -160,6 +161,7 @@ impl Pages {
         snapshot: Option<Hlc>,
     ) -> Result<Vec<(Hlc, Event)>, ApiError> {
         let node = &self.watches.node;
+        node.check_name(&self.table)?;
         let open = |(ts, event)| {
             let event = node.keys.open_event(self.tablet.table, event)?;
             Ok((ts, shown_event(&self.table, event, node.clock.now())?))
