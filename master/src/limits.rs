@@ -321,7 +321,10 @@ pub const WORKER_SILENCE: Duration = Duration::from_secs(5);
 /// Workers of a cluster. Each statement of a client fetches their list.
 pub const WORKERS_MAX: usize = 256;
 
-/// How long an edit of a table waits for the writes of an earlier one. A worker recovers them within this time.
+/// How often the leading master looks for dropped tables to purge. Each look reads the names of all tables.
+pub const PURGE_LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// How long an edit of a table waits for a lease, or for the writes of an earlier edit. A worker recovers those within this time.
 pub const PENDING_PATIENCE: Duration = Duration::from_secs(6);
 
 /// How often it checks. Usually they take one commit.

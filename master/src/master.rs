@@ -297,6 +297,7 @@ async fn open(config: &Config, dir: &DataDir, transport: &Transport) -> Result<O
 fn start_keepers(tasks: &mut JoinSet<()>, shared: &Shared, directory_id: u64, failure: &FailureSender) {
     tasks.spawn(crate::system_tables::keep(shared.clone()));
     tasks.spawn(crate::service::edit_tables::expire_leases(shared.clone()));
+    tasks.spawn(crate::service::retired_tables::purge(shared.clone()));
     tasks.spawn(crate::service::key_refresh::run(shared.clone()));
     tasks.spawn(keep_wrapped(shared.clone()));
     tasks.spawn(warning_counts::keep(shared.clone()));

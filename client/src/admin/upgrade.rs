@@ -6,7 +6,7 @@
 
 use crate::admin::{Admin, Kind};
 use crate::error::Error;
-use ebla_kernel::meta::is_system_name;
+use ebla_kernel::meta::{is_system_name, retired_of};
 use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
@@ -40,7 +40,9 @@ impl Admin {
             self.list_all_tables().await?.into_iter().filter_map(|summary| summary.table).collect();
         // Without a name, masters list only the tablets of users.
         let mut tablets = self.list_tablets("").await?;
-        for table in tables.iter().filter(|table| is_system_name(&table.name)) {
+        for table in
+            tables.iter().filter(|table| is_system_name(&table.name) && retired_of(&table.name).is_none())
+        {
             match self.list_tablets(&table.name).await {
                 // Workers drop the tables of old feeds at any time.
                 Err(error) if error.reason() == Reason::TableNotFound => {}

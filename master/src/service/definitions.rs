@@ -3,13 +3,17 @@
 use super::Shared;
 use super::answers::{no_table, within};
 use super::rights::admitted;
-use super::tables::{create_limit, create_table, propose_change, refuse_system_table};
+use super::tables::{
+    check_unleased, create_limit, create_table, propose_change, refuse_own_definition, refuse_system_table,
+};
 use crate::limits::ADMIN_TIMEOUT;
 use crate::names::{Kind, Name, replaces_view, reserve};
 use ebla_kernel::access::{Action, Keys, Object};
-use ebla_kernel::meta::{Alteration, Rejection, Table};
+use ebla_kernel::definition::{CONSTRAINTS, HOLD, LEASE, TABLE};
+use ebla_kernel::meta::{Alteration, Rejection, State, Table};
 use ebla_proto::access::Caller;
 use ebla_proto::definition::from_wire;
+use ebla_proto::error::ApiError;
 use ebla_proto::meta::table_to_wire;
 use ebla_proto::v1::definition_service_server::DefinitionService;
 use ebla_proto::v1::{
@@ -71,6 +75,7 @@ impl DefinitionService for Definitions {
                 return Err(Rejection::TableRestoring(Box::new(known)).into());
             }
             let definition = from_wire(&definition.unwrap_or_default());
+            refuse_own_definition(&definition)?;
             let present =
                 known.definitions.get(&definition.kind, &definition.name).and_then(|it| Name::of(&name, it));
             // A view that moves to another table has both definitions for a moment.
@@ -81,15 +86,31 @@ impl DefinitionService for Definitions {
                     && may(Action::Operate)
                     && may(Action::Write)
             };
-            let _reserved =
-                match Name::of(&name, &definition).filter(|new| !remove && present.as_ref() != Some(new)) {
-                    Some(new) => Some(reserve(shared, &[new], is_replaced).await?),
-                    None => None,
-                };
+            let new = Name::of(&name, &definition).filter(|new| !remove && present.as_ref() != Some(new));
+            let _reserved = match (definition.kind == TABLE, definition.name.as_str(), definition.version) {
+                // Holds say nothing about the rows. The holder of a lease renews it, and hides its new entries.
+                (true, HOLD | CONSTRAINTS, _) | (true, LEASE, 1..) => None,
+                (is_of_core, own, _) => {
+                    let reserved = reserve(shared, new.as_slice(), is_replaced).await?;
+                    check_idle(&shared.raft.view().state(), &known, is_of_core && own == LEASE)?;
+                    Some(reserved)
+                }
+            };
             let alteration = Alteration::Define { definition, removes: remove };
             let table = table_to_wire(&propose_change(shared, &known, alteration).await?);
             Ok(DefineResponse { table: Some(table), version: shared.raft.view().state().version() })
         };
         within(ADMIN_TIMEOUT, define).await
     }
+}
+
+/// A lease waits for a change of the table's guarantees, and other definitions wait for a lease.
+fn check_idle(state: &State, known: &Table, is_lease: bool) -> Result<(), ApiError> {
+    let table =
+        state.table(known.id).filter(|it| it.name == known.name).ok_or_else(|| no_table(&known.name))?;
+    if !is_lease {
+        return check_unleased(table);
+    }
+    let is_changing = state.reconfigurations().any(|(_, job)| job.table == table.id);
+    if is_changing { Err(Rejection::StaleDefinition.into()) } else { Ok(()) }
 }

@@ -45,7 +45,7 @@ pub(super) fn hung(shared: &Shared, server: &Server) -> Option<String> {
 
 /// Whether a server has so little of its disk free that it takes no more copies. Before its first heartbeat,
 /// both numbers are 0.
-fn is_almost_full(bytes: u64, free: u64) -> bool {
+pub(super) fn is_almost_full(bytes: u64, free: u64) -> bool {
     free < (bytes / DISK_ALMOST_FULL_SHARE).min(DISK_ALMOST_FULL_BYTES)
 }
 

@@ -1,10 +1,11 @@
 //! `EditTables`, and the end of the leases whose holders have stopped renewing them.
 
 use super::Shared;
-use super::drain_table::drain_table;
-use super::tables::refuse_system_table;
+use super::drain_table::{date_above, drain_table};
+use super::tables::{check_unleased, refuse_own_definition, refuse_system_table};
 use crate::limits::{PENDING_PATIENCE, PENDING_POLL};
 use crate::names::{Name, reserve};
+use ebla_kernel::definition::{Definitions, LEASE, REWRITTEN, TABLE};
 use ebla_kernel::ids::TableId;
 use ebla_kernel::limits::{TABLE_LEASE_MS, TABLE_LEASE_RENEW_MS};
 use ebla_kernel::meta::{Command, Rejection, State, Table, TableEdit, draft_of};
@@ -20,27 +21,42 @@ pub(super) async fn edit(
 ) -> Result<v1::EditTablesResponse, ApiError> {
     shared.confirm_leading().await?;
     let (edits, names) = resolve(&shared.raft.view().state(), &request)?;
+    let mut written_ms = rows_written_ms(&edits);
     for dropped in
         request.edits.iter().filter(|edit| edit.new_name.is_empty() && draft_of(&edit.name).is_none())
     {
-        drain_table(shared, TableId(dropped.table_id)).await;
+        written_ms = written_ms.max(drain_table(shared, TableId(dropped.table_id)).await);
     }
     let began = Instant::now();
     let _reserved = loop {
         let reserved =
             reserve(shared, &names, |table, _| edits.iter().any(|edit| edit.table == table.id)).await?;
-        if began.elapsed() > PENDING_PATIENCE
-            || !edits.iter().any(|edit| edit.is_blocked(&shared.raft.view().state()))
-        {
+        if !edits.iter().any(|edit| must_wait(&shared.raft.view().state(), edit)) {
             break reserved;
+        }
+        if began.elapsed() > PENDING_PATIENCE {
+            return Err(Rejection::StaleDefinition.into());
         }
         drop(reserved);
         tokio::time::sleep(PENDING_POLL).await;
     };
     // The caller's rights are those to the names, which cannot change from here on.
     resolve(&shared.raft.view().state(), &request)?;
-    shared.propose(Command::EditTables { edits, time_ms: shared.now_ms() }).await?;
+    shared.propose(Command::EditTables { edits, time_ms: date_above(shared, written_ms) }).await?;
     Ok(v1::EditTablesResponse { version: shared.raft.view().state().version() })
+}
+
+/// When the drafts among these tables had all their rows. No backup of an earlier time may have them.
+fn rows_written_ms(edits: &[TableEdit]) -> u64 {
+    let set = edits.iter().flat_map(|edit| &edit.definitions).filter(|(it, _)| it.name == REWRITTEN);
+    set.map(|(it, _)| Definitions::from_iter([it.clone()]).rewritten_at().ms()).max().unwrap_or(0)
+}
+
+/// Whether another transaction has the lease of its table, or has yet to write it.
+fn must_wait(state: &State, edit: &TableEdit) -> bool {
+    let has_lease = edit.definitions.iter().any(|(it, _)| it.kind == TABLE && it.name == LEASE);
+    edit.is_blocked(state)
+        || !has_lease && state.table(edit.table).is_some_and(|it| check_unleased(it).is_err())
 }
 
 /// The edits, and the names that their tables newly take.
@@ -48,6 +64,7 @@ fn resolve(state: &State, request: &v1::EditTablesRequest) -> Result<(Vec<TableE
     let (mut edits, mut names) = (Vec::new(), Vec::new());
     for v1::TableEdit { name, table_id, new_name, set, remove } in &request.edits {
         refuse_system_table(name)?;
+        set.iter().chain(remove).try_for_each(|definition| refuse_own_definition(&from_wire(definition)))?;
         let table = state
             .table_named(name)
             .filter(|table| table.id.0 == *table_id)

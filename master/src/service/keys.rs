@@ -5,10 +5,11 @@
 
 use super::Shared;
 use super::answers::{no_table, unexpected};
+use super::tables::unleased;
 use super::warning::{Warning, WarningId};
 use crate::backup::remove_from_targets;
 use ebla_kernel::ids::TableId;
-use ebla_kernel::meta::{Command, KeyChange, Rejection, Reply, State, WrappedKey};
+use ebla_kernel::meta::{Command, KeyChange, Rejection, Reply, State, Table, WrappedKey};
 use ebla_keys::{Key, KeyError, MasterKeys, Wrapped};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::keys::key_to_wire;
@@ -71,23 +72,25 @@ pub(super) async fn change(
     request: ChangeTableKeyRequest,
 ) -> Result<ChangeTableKeyResponse, ApiError> {
     shared.confirm_leading().await?;
-    let (table, last) = last_key(&shared.raft.view().state(), &request.name)?;
+    let (Table { id: table, definitions, .. }, last) = last_key(&shared.raft.view().state(), &request)?;
     let mut targets_left = Vec::new();
     match (request.action(), last) {
         (KeyAction::Rotate, Some(last)) => {
-            propose(shared, table, KeyChange::Add(new_key(shared, Some(&last)).await?)).await?;
+            let key = new_key(shared, Some(&last)).await?;
+            let (known, _no_lease) = unleased(shared, &request.name).await?;
+            propose(shared, known.id, KeyChange::Add(key)).await?;
         }
         (KeyAction::Rotate, None) => return Err(Rejection::KeyDestroyed(request.name).into()),
         // A repeated call removes the keys at targets that could not be reached before.
         (KeyAction::Destroy, last) => {
             if last.is_some() {
                 // Before cluster version 4, the command has no such guard.
-                if shared.raft.view().state().table(table).is_some_and(|it| it.definitions.is_protected()) {
+                if definitions.is_protected() {
                     return Err(Rejection::TableProtected(request.name).into());
                 }
                 propose(shared, table, KeyChange::Destroy).await?;
             }
-            targets_left = remove_from_targets(shared, table).await;
+            targets_left = remove_from_targets(shared, definitions.oid().unwrap_or(table)).await;
         }
         (KeyAction::Unspecified, _) => {
             let hint = "the request names no action for the keys: give rotate or destroy";
@@ -99,11 +102,13 @@ pub(super) async fn change(
     Ok(ChangeTableKeyResponse { key: key.map(key_to_wire), targets_left })
 }
 
-/// The table of this name and its newest key; none if its keys were destroyed.
-fn last_key(state: &State, name: &str) -> Result<(TableId, Option<WrappedKey>), ApiError> {
-    let table = state.table_named(name).ok_or_else(|| no_table(name))?;
-    let keys = state.keyring().of(table.id).ok_or_else(|| Rejection::NotEncrypted(name.to_owned()))?;
-    Ok((table.id, keys.last().cloned()))
+/// The table of a request and its newest key; none if its keys were destroyed. A dropped table has keys until its purge.
+fn last_key(state: &State, request: &ChangeTableKeyRequest) -> Result<(Table, Option<WrappedKey>), ApiError> {
+    let name = &request.name;
+    let dropped = || state.dropped_table(name).filter(|_| request.action() == KeyAction::Destroy);
+    let table = state.table_named(name).or_else(dropped).ok_or_else(|| no_table(name))?;
+    let keys = state.keyring().of(table.id).ok_or_else(|| Rejection::NotEncrypted(name.clone()))?;
+    Ok((table.clone(), keys.last().cloned()))
 }
 
 async fn propose(shared: &Shared, table: TableId, change: KeyChange) -> Result<(), ApiError> {

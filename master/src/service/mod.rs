@@ -8,6 +8,7 @@
 //! | `tables.rs`, `reconfigure.rs` | creates, changes and drops tables; gives them other copies, levels and retentions |
 //! | `drain_table.rs` | lets the transactions of a table end before it is dropped |
 //! | `edit_tables.rs` | changes several tables at once; ends abandoned leases |
+//! | `retired_tables.rs` | purges dropped and replaced tables |
 //! | `rights.rs` | what a caller must be allowed, where that depends on what it names |
 //! | `job.rs`, `check_job.rs` | starts, lists and ends jobs for operators; whether one would begin |
 //! | `split.rs`, `merge.rs`, `moves.rs`, `transfer.rs` | the jobs about tablets; duties of servers |
@@ -65,6 +66,7 @@ mod moves;
 pub(crate) mod peer_reports;
 mod protection_warnings;
 mod reconfigure;
+pub(crate) mod retired_tables;
 mod rights;
 pub(crate) mod route;
 pub(crate) mod sessions;

@@ -5,10 +5,11 @@
 //! the cluster as a whole, so that an answer tells nothing about tablets that the caller may not know.
 
 use super::Shared;
-use ebla_kernel::definition::{FEED, PENDING, TABLE};
+use ebla_kernel::definition::{Definitions, FEED, PENDING, TABLE};
 use ebla_kernel::ids::{JobId, TabletId};
 use ebla_kernel::meta::{Job, State, draft_of};
 use ebla_proto::access::{Action, Caller, Keys, Object};
+use ebla_proto::definition::from_wire;
 use ebla_proto::error::ApiError;
 use ebla_proto::v1;
 use tonic::Request;
@@ -147,7 +148,15 @@ impl Named for v1::CreateDefinedTableRequest {
     fn needs<'a>(&'a self, state: &'a State) -> Vec<(Action, Object<'a>)> {
         let Some(table) = &self.table else { return change_of_table("", false) };
         let has_feed = self.definitions.iter().any(|definition| definition.kind == FEED);
-        table.needs(state).into_iter().chain(has_feed.then(|| (Action::Read, whole(&table.name)))).collect()
+        let mut needs = table.needs(state);
+        needs.extend(has_feed.then(|| (Action::Read, whole(&table.name))));
+        // It shares the keys of the table that it replaces.
+        if let Some(replaced) = self.definitions.iter().map(from_wire).collect::<Definitions>().replaces() {
+            needs.extend(
+                [Action::Operate, Action::Write].map(|action| (action, whole(state.name_of_table(replaced)))),
+            );
+        }
+        needs
     }
 }
 

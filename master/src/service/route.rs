@@ -264,10 +264,17 @@ impl Watcher {
         }
         let servers = changes.servers.iter().filter_map(|id| state.server(*id));
         routes.servers = servers.map(|server| one_server(&self.shared, server)).collect();
+        // For a watch of names, a retired table is gone.
+        let retired = changes.retired_tables.iter().filter(|_| !self.names.is_empty());
         WatchRoutesResponse {
             full: false,
             routes: Some(routes),
-            removed_table_ids: changes.removed_tables.iter().map(|id: &TableId| id.0).collect(),
+            removed_table_ids: changes
+                .removed_tables
+                .iter()
+                .chain(retired)
+                .map(|id: &TableId| id.0)
+                .collect(),
             removed_tablet_ids: changes.removed_tablets.keys().map(|id| id.0).collect(),
         }
     }

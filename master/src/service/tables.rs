@@ -1,18 +1,19 @@
 //! Creates, changes and drops tables for operators.
 
 use super::answers::{no_table, unexpected};
-use super::drain_table::{await_dropped, drain_table};
+use super::drain_table::{await_dropped, date_above, drain_table};
 use super::{Shared, keys};
 use crate::backup::alter_table;
 use crate::limits::{ADMIN_TIMEOUT, CREATE_POLL, CREATE_TABLETS_PER_SECOND_MIN, CREATE_TIMEOUT_MAX};
 use crate::names::{Name, reserve};
 use crate::placement::{Candidate, fill_up, place, too_few_zones};
-use ebla_kernel::definition::Definitions;
+use ebla_kernel::definition::{Definition, Definitions, SET_BY_MASTERS, TABLE};
 use ebla_kernel::ids::{ServerId, TableId, TabletId};
 use ebla_kernel::limits::REPLICAS_DEFAULT;
 use ebla_kernel::meta::{
     Alteration, Command, Duty, NewTablet, Rejection, Reply, Server, Table, TableChange, TableSpec,
-    WrappedKey, check_first_definitions, check_table_name, cut_ranges, is_kept_by_clients, is_system_name,
+    WrappedKey, check_first_definitions, check_table_name, cut_ranges, draft_of, is_kept_by_clients,
+    is_system_name, retired_of,
 };
 use ebla_kernel::op::AckLevel;
 use ebla_kernel::range::KeyRange;
@@ -29,6 +30,7 @@ use ebla_proto::v1::{
     DropTableResponse,
 };
 use std::time::{Duration, Instant};
+use tokio::sync::MutexGuard;
 
 /// Creates a table; ready when all of its tablets serve.
 pub(super) async fn create(
@@ -69,6 +71,7 @@ pub(super) async fn create_table(
     let shape = table_spec(request.spec.as_ref(), usize::from(REPLICAS_DEFAULT))?.shape;
     let mut ranges = cut_ranges(&request.split_keys)?;
     check_first_definitions(shape, &definitions)?;
+    definitions.iter().try_for_each(refuse_own_definition)?;
     let rule = CutRule::of(shape, &definitions);
     if !rule.is_free() {
         ranges = cut_ranges(&cuts(rule, &KeyRange::all(), &request.split_keys))?;
@@ -224,8 +227,7 @@ pub(super) async fn change(
     refuse_system_table(&request.name)?;
     let (change, keep) = (table_change(&request)?, keep_change(&request));
     shared.confirm_leading().await?;
-    let known = shared.raft.view().state().table_named(&request.name).cloned();
-    let known = known.ok_or_else(|| no_table(&request.name))?;
+    let (known, _no_lease) = unleased(shared, &request.name).await?;
     // Several commands: none is proposed if another one would be refused.
     known.spec.changed(&change)?.keeping(keep)?;
     let mut changed = known;
@@ -272,7 +274,7 @@ pub(super) async fn propose_change(
     }
 }
 
-/// Drops a table.
+/// Drops a table, or purges retired storage.
 pub(super) async fn drop_table(
     shared: &Shared,
     request: DropTableRequest,
@@ -284,11 +286,18 @@ pub(super) async fn drop_table(
     let table = shared.raft.view().state().table_named(name).map(|table| table.id);
     let is_meant = |table: &TableId| only_id.is_none_or(|id| id == table.0.to_string().as_bytes());
     let table = table.filter(is_meant).ok_or_else(|| no_table(name))?;
-    drain_table(shared, table).await;
+    // A drain closes the table for a while.
+    drop(unleased(shared, name).await?);
+    let written_ms = drain_table(shared, table).await;
+    let (known, no_lease) = unleased(shared, name).await?;
+    if known.id != table {
+        return Err(no_table(name));
+    }
     // The time limits how far `backup create --at` reaches back, and no backup has a system table.
-    let time_ms = if is_system_name(name) { 0 } else { shared.now_ms() };
-    let command = Command::DropTable { table, time_ms };
-    match shared.raft.propose(command).await.map_err(|why| shared.no_answer(why))? {
+    let time_ms = if is_system_name(name) { 0 } else { date_above(shared, written_ms) };
+    let reply = shared.raft.propose(Command::DropTable { table, time_ms }).await;
+    drop(no_lease);
+    match reply.map_err(|why| shared.no_answer(why))? {
         Reply::Dropped(_) => {
             await_dropped(shared, table).await;
             Ok(DropTableResponse {})
@@ -299,8 +308,40 @@ pub(super) async fn drop_table(
     }
 }
 
+/// The table of this name. No transaction has its lease, and none gets it while the guard lives.
+pub(super) async fn unleased<'a>(
+    shared: &'a Shared,
+    name: &str,
+) -> Result<(Table, MutexGuard<'a, ()>), ApiError> {
+    let guard = shared.naming.lock().await;
+    let table = shared.raft.view().state().table_named(name).cloned().ok_or_else(|| no_table(name))?;
+    check_unleased(&table).map(|()| (table, guard))
+}
+
+/// A rewrite has copied the settings and definitions, so it would undo a change (n5). The client retries.
+pub(super) fn check_unleased(table: &Table) -> Result<(), ApiError> {
+    if table.definitions.lease().is_none() || draft_of(&table.name).is_some() {
+        return Ok(());
+    }
+    let hint = format!(
+        "a transaction is altering table {:?}, and nothing was changed: try again when it has ended",
+        table.name
+    );
+    Err(ApiError::new(Reason::Unavailable, hint))
+}
+
+pub(super) fn refuse_own_definition(Definition { kind, name, .. }: &Definition) -> Result<(), ApiError> {
+    if kind != TABLE || !SET_BY_MASTERS.contains(&name.as_str()) {
+        return Ok(());
+    }
+    Err(ApiError::new(
+        Reason::BadRequest,
+        format!("only the masters set the definition {name:?}: leave it out"),
+    ))
+}
+
 pub(super) fn refuse_system_table(name: &str) -> Result<(), ApiError> {
-    if !is_system_name(name) || is_kept_by_clients(name) {
+    if !is_system_name(name) || is_kept_by_clients(name) || retired_of(name).is_some() {
         return Ok(());
     }
     let hint = format!("table {name} belongs to the system: name one of your tables");
