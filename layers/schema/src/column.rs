@@ -176,6 +176,11 @@ impl Fields {
         self.places.get(name).copied()
     }
 
+    /// The fields of earlier versions, which stored rows may still have.
+    pub fn removed(&self) -> impl Iterator<Item = &str> {
+        self.removed.iter().map(String::as_str)
+    }
+
     /// Whether an earlier version had this field. Readers ignore it.
     #[must_use]
     pub fn is_removed(&self, name: &str) -> bool {

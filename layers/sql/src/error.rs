@@ -175,6 +175,7 @@ pub fn sqlstate(error: &Error) -> &str {
         Reason::BadRequest => "22023",
         Reason::LimitReached => "54000",
         Reason::Overloaded | Reason::RateLimited | Reason::MemoryLimit | Reason::DiskFull => "53000",
+        Reason::TimestampOutOfRange if error.fact("replaced").is_some() => CONFLICT,
         Reason::TimestampOutOfRange => "72000",
         Reason::Internal | Reason::Corrupt => "XX000",
         _ if error.is_retryable() => "58000",
@@ -232,7 +233,9 @@ impl std::error::Error for Failure {}
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Self { cause: Cause::of(sqlstate(&error)), error }
+        // The SQLSTATE of a replaced table is that of a conflict.
+        let is_too_old = error.reason() == Reason::TimestampOutOfRange && error.fact(SQLSTATE).is_none();
+        Self { cause: if is_too_old { Cause::SnapshotTooOld } else { Cause::of(sqlstate(&error)) }, error }
     }
 }
 

@@ -373,3 +373,6 @@ pub(crate) const SHOWN_QUERY_BYTES: usize = 1_023;
 
 /// What `COPY` reckons for the entry of a constraint, before it has computed any.
 pub(crate) const ENTRY_BYTES: usize = 160;
+
+/// Buffered writes whose conditions one call validates. Their keys fit a commit at any length.
+pub(crate) const CONDITIONS_AT_ONCE: usize = 256;

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use ebla_client::{Hlc, Shape, WriteOptions, v1};
 use ebla_kernel::definition::{PENDING, REWRITTEN, TABLE};
 use ebla_kernel::op::AckLevel;
+use ebla_proto::definition::definitions;
 
 /// The name of the definition that marks a temporary table. That is never stored.
 const TEMPORARY: &str = "temporary";
@@ -47,11 +48,12 @@ pub(crate) fn set_rewritten(table: &mut v1::Table, now: Hlc, is_new: bool) {
     set_definition(table, (TABLE, REWRITTEN), Some(content.collect()));
 }
 
-/// Whether a transaction has created a table, and stored its first rows after a timestamp.
+/// Whether a transaction has created a table, and stored its first rows after a timestamp at which its name was free.
 pub(crate) fn was_empty(table: &v1::Table, at: Hlc) -> bool {
     mark(table, REWRITTEN)
         .and_then(|content| content.split_first_chunk())
         .is_some_and(|(ts, is_new)| is_new == [1] && (1..u64::from_be_bytes(*ts)).contains(&at.0))
+        && at >= definitions(table).named_at()
 }
 
 /// The level `copies=D` of a table.

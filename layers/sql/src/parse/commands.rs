@@ -1,7 +1,7 @@
 //! The statements that sqlparser reads differently from PostgreSQL.
 
 use super::classify::classify;
-use super::copy;
+use super::copy::{self, Argument};
 use super::definitions::{CreateAs, Ddl, Definition, OnCommit};
 use super::dialect::Grammar;
 use super::keywords::{is_among, is_name, unquoted};
@@ -229,14 +229,17 @@ fn create_schema(parser: &mut Parser<'_>) -> Result<Command> {
 }
 
 fn maintenance(parser: &mut Parser<'_>, kind: Maintenance, flags: &[&str]) -> Result<Command> {
-    enclosed(parser, copy::option)?;
-    flags.iter().for_each(|flag| _ = eat(parser, flag));
+    let is_on = |value: &Argument| !matches!(value, Argument::Text(text) if ["false", "off", "0"].contains(&&*text.to_lowercase()));
+    let mut is_full =
+        enclosed(parser, copy::option)?.iter().any(|(name, value)| name == "full" && is_on(value));
+    flags.iter().for_each(|flag| is_full |= eat(parser, flag) && *flag == "full");
     let table = |parser: &mut Parser<'_>| {
         let name = parser.parse_object_name(false)?;
         enclosed(parser, identifier).map(|_| name)
     };
     let tables = if parser.peek_token_ref().token == Token::EOF { Vec::new() } else { list(parser, table)? };
-    Ok(Command::Maintain(kind, tables))
+    let rewrites = is_full && matches!(kind, Maintenance::Vacuum);
+    Ok(if rewrites { Ddl::VacuumFull(tables).into() } else { Command::Maintain(kind, tables) })
 }
 
 fn lock(parser: &mut Parser<'_>) -> Result<Command> {

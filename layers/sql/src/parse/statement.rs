@@ -220,6 +220,7 @@ impl Command {
             Self::Define(it) if matches!(&it.ddl, Ddl::CreateView(view) if view.materialized) => {
                 Grouping::Alone
             }
+            Self::Define(it) if matches!(it.ddl, Ddl::VacuumFull(_)) => Grouping::Alone,
             Self::Refresh(_) | Self::Maintain(Maintenance::Vacuum, _) => Grouping::Alone,
             Self::Compound(_) | Self::Define(_) | Self::Truncate(_) | Self::Lock { .. } => {
                 Grouping::Writes(None)

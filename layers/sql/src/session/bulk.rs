@@ -2,6 +2,7 @@
 
 use super::Session;
 use super::prepared::Prepared;
+use super::transaction::in_transaction;
 use crate::bind::write::Target;
 use crate::error::{Cause, Failure, Result, changed};
 use crate::expr::parameters::{Fallback, Parameters};
@@ -106,6 +107,9 @@ impl Session {
     }
 
     pub(super) async fn define(&mut self, ddl: &Ddl, locker: &Locker) -> Result<Answer> {
+        if matches!(ddl, Ddl::VacuumFull(_)) && self.state.transaction.is_some() {
+            return Err(in_transaction());
+        }
         let drafts = self.state.transaction.is_some() || self.state.temporary.draft.has_temporary();
         let mut run = Run { drafts, ..self.begin_with(locker) };
         if !matches!(ddl, Ddl::SetConstraints { .. }) {

@@ -51,6 +51,9 @@ impl Commit<'_> {
         };
         let publish = async {
             self.validate(&mut held).await?;
+            for table in rest.tables.keys() {
+                rest.check_conditions(self.reading.feeds.client().await?, table).await?;
+            }
             // Locks are released by the name of their table.
             for (name, table) in draft.outcomes() {
                 if table.is_some_and(|table| table.name != name) {

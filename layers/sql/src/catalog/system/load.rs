@@ -82,7 +82,7 @@ fn relations(tables: &[v1::TableSummary], qualifies: bool) -> Relations {
 }
 
 fn oid_of(table: &v1::Table) -> u32 {
-    FIRST_USER_OID.wrapping_add(GROUP.wrapping_mul(table.id))
+    FIRST_USER_OID.wrapping_add(GROUP.wrapping_mul(ebla_proto::definition::oid(table)))
 }
 
 pub(super) fn rules(tables: &[v1::TableSummary]) -> AllRules {

@@ -51,6 +51,8 @@ pub(crate) enum Ddl {
     },
     /// It has no effect.
     SchemaOwner,
+    /// Without names, of all tables.
+    VacuumFull(Vec<ObjectName>),
     /// No names stand for all.
     SetConstraints {
         names: Vec<String>,
@@ -65,7 +67,7 @@ impl Ddl {
             Self::CreateAs(table) => [table_names(&table.query), vec![table.name.clone()]].concat(),
             Self::CreateView(view) => [table_names(&view.query), vec![view.name.clone()]].concat(),
             Self::CreateIndex(index) => vec![index.table_name.clone()],
-            Self::Drop { names, .. } => names.clone(),
+            Self::Drop { names, .. } | Self::VacuumFull(names) => names.clone(),
             _ => Vec::new(),
         }
     }

@@ -6,7 +6,7 @@ use crate::limits::RETRY_PAUSE_MAX;
 use bytes::Bytes;
 use ebla_client::{Client, Reason, WriteOptions, v1};
 use ebla_kernel::constraint::entries_of;
-use ebla_kernel::definition::{CONSTRAINTS, Definition, GROUPS, LEASE, TABLE};
+use ebla_kernel::definition::{CONSTRAINTS, Definition, GROUPS, LEASE, REPLACES, TABLE};
 use ebla_kernel::limits::TABLE_LEASE_RENEW_MS;
 use ebla_kernel::meta::{draft_name, draft_of};
 use ebla_proto::definition::{definitions, to_wire};
@@ -36,10 +36,12 @@ impl Lease {
         let (definition, groups) = (new_definition(), definitions(model).get(TABLE, GROUPS).map(to_wire));
         let name = draft_name(&model.name, rand::random());
         let own = [definition.clone(), to_wire(&Definition::new(TABLE, CONSTRAINTS, ""))];
+        let replaces = Definition::new(TABLE, REPLACES, model.id.to_be_bytes().to_vec());
+        let replaces = (model.id != 0).then(|| to_wire(&replaces));
         let request = v1::CreateDefinedTableRequest {
             table: Some(v1::CreateTableRequest { name, spec: model.spec, split_keys }),
             leader_zone: model.leader_zone.clone(),
-            definitions: own.into_iter().chain(groups).collect(),
+            definitions: own.into_iter().chain(groups).chain(replaces).collect(),
         };
         let table = client.admin().create_defined_table(request).await?;
         Ok((table.clone(), Self::hold(client, table, definition)))

@@ -13,6 +13,7 @@ use crate::run::Run;
 use datafusion::sql::sqlparser::ast::{Expr, SqlOption};
 use ebla_client::{Reason, v1};
 use ebla_kernel::definition::GROUPS;
+use ebla_pgtypes::strings::quote_ident;
 use ebla_proto::definition::definitions;
 use ebla_schema::{Column, Misfit, Schema, SetOptions, set_schema};
 use std::collections::BTreeMap;
@@ -124,6 +125,13 @@ pub(super) async fn table(run: &mut Run, name: &str, steps: Vec<Step>) -> Result
     let mut table = Alteration::of(run.table(name).await?)?;
     table.apply(run, steps).await?;
     let dependents = table.dependents(run).await?;
+    for (column, _) in table.dropped.iter().filter(|_| !table.rewrites && table.temporary.is_none()) {
+        run.reading.note(format!(
+            "key-value readers still get the values of column {:?}: VACUUM FULL {} removes them",
+            column.name,
+            quote_ident(name)
+        ));
+    }
     if !run.drafts && !table.rewrites {
         return table.change_online(run, dependents).await;
     }

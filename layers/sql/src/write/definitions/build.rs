@@ -20,6 +20,7 @@ use crate::run::read::wire_row;
 use crate::run::{Relation, Run};
 use crate::write::batches;
 use crate::write::draft::loader::Loader;
+use crate::write::draft::receipts;
 use crate::write::enforcer::{Enforcer, plan};
 use crate::write::migration::{is_source, split_keys};
 use crate::write::path::build_rows;
@@ -231,6 +232,8 @@ impl Alteration {
             is_lossy,
             "`ebla schema migrate` converts any rows, but a rewrite with an open schema or misfits",
         )?;
+        // The copy takes the buffered rows without their conditions (n7).
+        run.reading.uncommitted.check_conditions(&run.reading.client, &old.name).await?;
         let (columns, items) = self.conversion(old);
         let query = select(
             items,
@@ -265,9 +268,36 @@ impl Alteration {
         let keeps_keys = old.key_pattern().map(|key| &key.text) == schema.key().map(|key| &key.text);
         let splits = if keeps_keys { split_keys(&run.reading.client, &old.name).await? } else { Vec::new() };
         run.discard(old.record(), true);
-        run.stage(model, splits).await?;
+        let new = run.stage(model, splits).await?;
+        if keeps_keys
+            && definitions(old.record()).groups().is_some()
+            && !self.key.iter().any(|name| self.sources.contains_key(name))
+        {
+            receipts::copy(&run.reading.client, old, &new).await?;
+        }
         self.linked(run).await
     }
+}
+
+/// `VACUUM FULL`: rewrites those of these tables, or of all, whose rows may have dropped columns.
+pub(super) async fn remove_dropped_columns(run: &mut Run, mut names: Vec<String>) -> Result<()> {
+    let has_dropped = |schema: &Schema| schema.fields().removed().next().is_some();
+    if names.is_empty() {
+        let tables = run.listed().await?.iter().flat_map(|summary| &summary.table);
+        let due =
+            tables.filter(|table| Schema::of(table).is_ok_and(|it| it.as_ref().is_some_and(has_dropped)));
+        names = due.map(|table| table.name.clone()).collect();
+    }
+    for name in names {
+        if let Relation::Table(table) = run.relation(&name).await?
+            && table.schema.as_deref().is_some_and(has_dropped)
+        {
+            require_finalized(run).await?;
+            run.lock_table(&name).await?;
+            Alteration { rewrites: true, ..Alteration::of(run.table(&name).await?)? }.change(run).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Replaces a table without rows by a private one, which takes any number. None if that is not possible.

@@ -2,14 +2,17 @@
 
 use super::alter::Alteration;
 use super::constraints::link;
-use super::{Object, alter, index_table, object, sequences};
+use super::{Object, alter, index_table, is_finalized, object, sequences};
+use crate::catalog::record::editing;
 use crate::catalog::settings::LENIENT;
 use crate::catalog::view::View;
 use crate::error::{Result, bad_query};
 use crate::parse::definitions::Step;
 use crate::run::{Run, no_relation, references};
+use crate::write::draft::publish::edit_tables;
 use crate::write::locking::is_denied;
 use datafusion::sql::sqlparser::ast::DropBehavior;
+use ebla_client::v1;
 use ebla_feed::{Feed, Kind, control};
 use std::collections::BTreeSet;
 
@@ -161,7 +164,17 @@ async fn tables(run: &mut Run, names: &BTreeSet<String>, cascades: bool) -> Resu
     for table in &tables {
         match table.rules.sequence {
             Some(_) => owned.push(table.title().to_owned()),
-            None if run.drafts => run.discard(table.record(), false),
+            None if run.drafts => {
+                // No write may be acknowledged that a copy of the table lacks (n5).
+                run.freeze(table.title()).await?;
+                let frozen = run.table(table.title()).await?;
+                run.discard(frozen.record(), false);
+            }
+            // Unlike `DropTable`, an edit keeps the rows for the retention.
+            None if is_finalized(run).await? => {
+                let edit = v1::TableEdit { new_name: String::new(), ..editing(table.record()) };
+                edit_tables(&run.reading.client, vec![edit]).await?;
+            }
             None => run.reading.client.admin().drop_table(table.title()).await?,
         }
     }

@@ -10,7 +10,7 @@
 //! | `indexes.rs`, `sequences.rs`, `rename.rs` | `CREATE INDEX`; sequences; `RENAME TO` |
 //! | `enums.rs` | enumerated types |
 //! | `views.rs` | `CREATE VIEW`, and the columns that a view reads |
-//! | `drop.rs` | `DROP`, with `RESTRICT` or `CASCADE` |
+//! | `drop.rs`, `undrop.rs` | `DROP`, with `RESTRICT` or `CASCADE`; `ebla table undrop` |
 //! | `feeds.rs` | `CREATE` of indexes and materialized views |
 
 mod alter;
@@ -26,10 +26,12 @@ mod like;
 mod rename;
 pub(crate) mod sequences;
 mod tables;
+mod undrop;
 mod views;
 
 pub use rename::rename_table;
 pub(crate) use tables::is_finalized;
+pub use undrop::undrop_table;
 
 use crate::catalog::layout::HIDDEN;
 use crate::catalog::rules::{Deferral, Rules};
@@ -86,6 +88,10 @@ pub(crate) fn run_ddl(run: &mut Run, statement: Ddl) -> BoxFuture<'_, Result<Ans
                 enums::create(run, name, labels).await.map(|()| "CREATE TYPE")
             }
             Ddl::AlterEnum { name, change } => enums::alter(run, &name, &change).await.map(|()| "ALTER TYPE"),
+            Ddl::VacuumFull(names) => {
+                let names = names.iter().map(table_name).collect::<Result<_>>()?;
+                build::remove_dropped_columns(run, names).await.map(|()| "VACUUM")
+            }
             Ddl::SchemaOwner => Ok("ALTER SCHEMA"),
             Ddl::SetConstraints { names, is_deferred } => {
                 set_constraints(run, names, is_deferred).await.map(|()| "SET CONSTRAINTS")

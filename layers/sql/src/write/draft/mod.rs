@@ -4,11 +4,13 @@
 //! |---|---|
 //! | `loader.rs` | writes rows and entries outside of the commit |
 //! | `publish.rs` | the command for the masters |
+//! | `receipts.rs` | the receipts of offline replicas in a rewrite |
 //! | `redo.rs` | the writes that follow that command, and their recovery |
 //! | `temporary.rs` | temporary tables |
 
 pub(crate) mod loader;
 pub(crate) mod publish;
+pub(crate) mod receipts;
 pub(crate) mod redo;
 mod temporary;
 
@@ -23,7 +25,8 @@ use crate::run::transaction::changes::Changes;
 use crate::run::transaction::lease::Lease;
 use bytes::Bytes;
 use ebla_client::v1;
-use ebla_kernel::definition::{HOLD, LEASE, PENDING, REWRITTEN, TABLE};
+use ebla_kernel::definition::{CONSTRAINTS, HOLD, LEASE, OID, PENDING, REWRITTEN, SET_BY_MASTERS, TABLE};
+use ebla_proto::definition::{definitions, to_wire};
 use std::sync::Arc;
 
 impl Run {
@@ -86,12 +89,14 @@ impl Run {
         });
     }
 
-    /// Makes an empty private table with the name, the settings and the definitions of `model`.
+    /// Makes an empty private table with the name, the settings and the definitions of `model`. If that has an id, the new
+    /// table takes its place.
     pub(crate) async fn stage(&mut self, mut model: v1::Table, split_keys: Vec<Bytes>) -> Result<Arc<Table>> {
-        for name in [LEASE, PENDING, HOLD, REWRITTEN] {
+        for name in [LEASE, PENDING, HOLD, REWRITTEN].into_iter().chain(SET_BY_MASTERS) {
             set_definition(&mut model, (TABLE, name), None);
         }
         let (stored, lease) = Lease::of_new(&self.reading.client, &model, split_keys).await?;
+        model.definitions.extend(definitions(&stored).get(TABLE, OID).map(to_wire));
         let wanted =
             Arc::new(v1::Table { name: model.name, definitions: model.definitions, ..stored.clone() });
         self.change(|changes| {
@@ -122,7 +127,20 @@ impl Run {
         let (stored, lease) =
             Lease::of_existing(&self.reading.client, self.reading.uncommitted.draft.stored_name(name))
                 .await?;
+        // An earlier statement has read it without the lease. A rewrite would undo what has changed since (n5).
+        let earlier = self.reading.uncommitted.draft.named(name).map(|(drafted, _)| &*drafted.stored);
+        if earlier.is_some_and(|earlier| settled(earlier) != settled(&stored)) {
+            return Err(publish::overtaken());
+        }
         self.change(|changes| Arc::make_mut(&mut changes.draft).entry(&stored).lease = Some(lease));
         Ok(())
     }
+}
+
+/// A table without the definitions that change while a transaction has it.
+fn settled(table: &v1::Table) -> v1::Table {
+    let mut table = table.clone();
+    table.definitions.retain(|it| it.kind != TABLE || ![LEASE, HOLD, CONSTRAINTS].contains(&&*it.name));
+    table.definitions.sort_by(|a, b| (&a.kind, &a.name).cmp(&(&b.kind, &b.name)));
+    table
 }

@@ -4,16 +4,17 @@ use super::loader::write;
 use super::redo::Redo;
 use crate::catalog::record::{editing, set_rewritten};
 use crate::catalog::rules::Rules;
-use crate::error::{CONFLICT, Failure, Result, failure};
-use crate::limits::VIEW_BUILD_PATIENCE;
+use crate::error::{CONFLICT, Failure, Result, changed, failure};
+use crate::limits::{CONDITIONS_AT_ONCE, VIEW_BUILD_PATIENCE};
 use crate::run::read::Reading;
-use crate::run::transaction::changes::Changes;
+use crate::run::transaction::changes::{Change, Changes, Expected};
 use crate::run::transaction::draft::{Draft, Drafted};
 use crate::run::transaction::lease::delete_entries;
 use crate::run::transaction::locks::Held;
+use ebla_client::v1::span_check::Test;
 use ebla_client::{Client, Reason, v1};
 use ebla_feed::{Feed, Kind, control};
-use ebla_kernel::definition::{CONSTRAINTS, Definition, FEED, LEASE, PROTECTED, TABLE};
+use ebla_kernel::definition::{CONSTRAINTS, Definition, FEED, LEASE, PROTECTED, SET_BY_MASTERS, TABLE};
 use ebla_kernel::meta::draft_of;
 use ebla_proto::definition::{definitions, to_wire};
 use ebla_proto::hooks::SCHEMA;
@@ -43,6 +44,28 @@ impl Changes {
         Ok(())
     }
 
+    /// Fails unless the stored rows of a table are what its changes expect. A plain write can break their locks.
+    pub(crate) async fn check_conditions(&self, client: &Client, table: &str) -> Result<()> {
+        let rows = self.tables.get(table).filter(|rows| !rows.is_truncated && draft_of(table).is_none());
+        let changes: Vec<_> = rows.iter().flat_map(|rows| rows.by_operation().flatten()).collect();
+        for changes in changes.chunks(CONDITIONS_AT_ONCE) {
+            let check = |Change { expected, row, .. }: &&Change| v1::SpanCheck {
+                span: Some(v1::Span { key: row.key.clone(), to: None }),
+                test: Some(match expected {
+                    Expected::Version(ts) => Test::IfTs(ts.0),
+                    Expected::Unique | Expected::Absent => Test::Absent(true),
+                }),
+            };
+            let reads = changes.iter().map(check).collect();
+            let parts = vec![v1::CommitPart { table: table.to_owned(), reads, ..Default::default() }];
+            match client.commit(v1::CommitRequest { parts, ..Default::default() }).await {
+                Err(error) if error.reason() == Reason::Conflict => return Err(changed()),
+                checked => drop(checked?.committed()?),
+            }
+        }
+        Ok(())
+    }
+
     pub(super) async fn store_private(
         &mut self,
         client: &Client,
@@ -63,6 +86,13 @@ pub(crate) fn overtaken() -> Failure {
     failure(Reason::ConditionFailed, CONFLICT, hint)
 }
 
+pub(crate) async fn edit_tables(client: &Client, edits: Vec<v1::TableEdit>) -> Result<()> {
+    client.admin().edit_tables(edits).await.map_err(|error| match error.reason() {
+        Reason::ConditionFailed if error.is_definite() => overtaken(),
+        _ => error.into(),
+    })
+}
+
 impl Draft {
     /// With a redo record, it marks the tables that must wait for it.
     pub(crate) async fn publish(
@@ -73,7 +103,6 @@ impl Draft {
     ) -> Result<()> {
         let mut edits = Vec::new();
         for drafted in self.0.values() {
-            drafted.check_replaceable(client).await?;
             edits.push(drafted.edit(client).await?);
         }
         for table in pending {
@@ -83,10 +112,7 @@ impl Draft {
             };
             edit.set.extend(redo.map(Redo::mark));
         }
-        client.admin().edit_tables(edits).await.map_err(|error| match error.reason() {
-            Reason::ConditionFailed if error.is_definite() => overtaken(),
-            _ => error.into(),
-        })
+        edit_tables(client, edits).await
     }
 
     /// What follows its commit. None of it can fail the transaction.
@@ -115,31 +141,27 @@ impl Draft {
 }
 
 impl Drafted {
-    /// A lease does not keep others from adding a view or a feed, which would be dropped with the old table.
-    async fn check_replaceable(&self, client: &Client) -> Result<()> {
-        if !self.is_replaced || draft_of(&self.stored.name).is_some() {
-            return Ok(());
-        }
-        let current = client.admin().table(&self.stored.name).await?;
-        let [now, then] =
-            [&current, &*self.stored].map(|table| table.definitions.iter().filter(|it| it.kind != TABLE));
-        if now.eq(then) { Ok(()) } else { Err(overtaken()) }
-    }
-
     async fn edit(&self, client: &Client) -> Result<v1::TableEdit> {
         let (name, mut stored) = (self.stored.name.clone(), definitions(&self.stored));
         let remove = self.lease.iter().map(|lease| lease.definition.clone()).collect();
         let mut edit = v1::TableEdit { name, table_id: self.stored.id, remove, ..Default::default() };
-        let mut wanted = self.wanted.as_deref().map(definitions).unwrap_or_default();
+        // A dropped table keeps its definitions for its return.
+        let mut wanted = definitions(self.wanted.as_ref().unwrap_or(&self.stored));
+        if self.is_replaced {
+            wanted.remove(TABLE, PROTECTED);
+        }
         for all in [&mut stored, &mut wanted] {
-            all.remove(TABLE, LEASE);
+            for name in SET_BY_MASTERS.into_iter().chain([LEASE]) {
+                all.remove(TABLE, name);
+            }
         }
         // These three change together. So concurrent changes conflict, and a worker notices that its cached schema is stale.
         let guards = [(SCHEMA, SCHEMA), (RULES, RULES), (TABLE, CONSTRAINTS)];
         let differs = |(kind, name): (&str, &str)| {
             stored.get(kind, name).map(|it| &it.bytes) != wanted.get(kind, name).map(|it| &it.bytes)
         };
-        let mut changed = if guards.into_iter().any(differs) { guards.to_vec() } else { Vec::new() };
+        let is_guarded = guards.into_iter().any(differs) || self.wanted.is_none() && self.lease.is_none();
+        let mut changed = if is_guarded { guards.to_vec() } else { Vec::new() };
         if let Some(table) = &self.wanted {
             edit.new_name.clone_from(&table.name);
             changed.extend(
