@@ -1,7 +1,7 @@
 //! Commands and flags of `ebla table`.
 
 use super::DestroyKey;
-use crate::operations::table::{DropTable, ListTables, RenameTable, TableName};
+use crate::operations::table::{DropTable, ListTables, PurgeTable, RenameTable, TableName, UndropTable};
 use crate::operations::table_create::CreateTable;
 use crate::operations::table_set::SetTable;
 use clap::Subcommand;
@@ -28,6 +28,10 @@ pub enum Table {
     Rename(RenameTable),
     /// Drop a table and all its rows
     Drop(DropTable),
+    /// Bring back a table that SQL or `drop --keep` has dropped, with its sequences
+    Undrop(UndropTable),
+    /// Delete the rows that drops and rewrites of a table have kept; a backup that reads them fails
+    Purge(PurgeTable),
 }
 
 #[cfg(test)]

@@ -18,6 +18,10 @@ pub async fn run(global: &Global, command: Table) -> anyhow::Result<ExitCode> {
     let mut out = output(global);
     match command {
         Table::Create(args) => create(global, args, &mut out).await?,
+        Table::List(args) if args.dropped => {
+            let tables = table::list(&context(global, args.wait).await?, &args).await?;
+            out.list(&["name", "id", "retired", "kept_until", "rows_estimate", "bytes", "shape"], &tables)?;
+        }
         Table::List(args) => {
             let tables = table::list(&context(global, args.wait).await?, &args).await?;
             let columns = [
@@ -49,6 +53,16 @@ pub async fn run(global: &Global, command: Table) -> anyhow::Result<ExitCode> {
             out.one(&described, || format!("renamed table {:?} to {:?}", args.name, args.to))?;
         }
         Table::Drop(args) => drop_table(global, args, &mut out).await?,
+        Table::Undrop(args) => {
+            let back = table::undrop(&context(global, args.wait).await?, &args).await?;
+            back.warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
+            out.one(&back, || format!("table {:?} is back", back.table.table.name))?;
+        }
+        Table::Purge(args) => {
+            confirm(args.yes, &format!("deleting the dropped and rewritten rows of table {:?}", args.name))?;
+            let purged = table::purge(&context(global, args.wait).await?, &args).await?;
+            out.one(&purged, || format!("purged the dropped and rewritten rows of table {:?}", args.name))?;
+        }
     }
     Ok(ExitCode::SUCCESS)
 }

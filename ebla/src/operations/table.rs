@@ -1,4 +1,4 @@
-//! Tables: list, describe, rename and drop them.
+//! Tables: list, describe, rename, drop, undrop and purge them.
 
 use super::flags::Wait;
 use super::wire::{nonempty, nonzero};
@@ -6,12 +6,15 @@ use super::{Context, Route};
 use clap::Args;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_files::{is_bucket, keep_uploads};
+use ebla_kernel::meta::{ClusterVersion, is_system_name, retired_of};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert::{self, time_text};
-use ebla_proto::definition::{definitions, shape_name};
+use ebla_proto::definition::{definitions, oid, shape_name};
+use ebla_schema::Schema;
 use ebla_wide::Families;
 use schemars::JsonSchema;
 use serde::Serialize;
+use std::collections::BTreeSet;
 
 /// The routes of this file.
 pub fn routes() -> Vec<Route> {
@@ -24,6 +27,10 @@ pub fn routes() -> Vec<Route> {
             .about("operations", "Give a table another name, as `ebla table rename`"),
         Route::call("DELETE /v1/tables/{table}", "dropTable", drop)
             .about("operations", "Drop a table and all its rows, as `ebla table drop`"),
+        Route::call("POST /v1/tables/{table}:undrop", "undropTable", undrop)
+            .about("operations", "Bring a dropped table back, as `ebla table undrop`"),
+        Route::call("POST /v1/tables/{table}:purge", "purgeTable", purge)
+            .about("operations", "Delete the rows that drops and rewrites have kept, as `ebla table purge`"),
     ]
 }
 
@@ -32,6 +39,9 @@ pub struct ListTables {
     /// Include the system tables
     #[arg(long)]
     pub system: bool,
+    /// List the dropped tables that can return instead
+    #[arg(long, conflicts_with = "system")]
+    pub dropped: bool,
     #[command(flatten)]
     pub wait: Wait,
 }
@@ -39,8 +49,20 @@ pub struct ListTables {
 /// `ebla table list`.
 pub async fn list(context: &Context, args: &ListTables) -> anyhow::Result<Vec<Table>> {
     let admin = context.admin();
-    let tables = if args.system { admin.list_all_tables().await? } else { admin.list_tables().await? };
-    Ok(tables.iter().map(Table::from).collect())
+    let tables = if args.system || args.dropped {
+        admin.list_all_tables().await?
+    } else {
+        admin.list_tables().await?
+    };
+    let mut tables: Vec<_> = tables.iter().map(Table::from).collect();
+    if args.dropped {
+        tables.retain(|table| table.state == "dropped");
+        for table in &mut tables {
+            table.name = retired_of(&table.name).unwrap_or_default().to_owned();
+        }
+        tables.sort_by(|a, b| (&a.name, &b.retired).cmp(&(&b.name, &a.retired)));
+    }
+    Ok(tables)
 }
 
 #[derive(Args, Debug)]
@@ -76,6 +98,9 @@ pub async fn rename(context: &Context, args: &RenameTable) -> anyhow::Result<Des
 pub struct DropTable {
     /// Name of the table
     pub name: String,
+    /// Keep its rows for its retention, as DROP TABLE does, so that `ebla table undrop` can bring it back
+    #[arg(long)]
+    pub keep: bool,
     /// Do not ask for confirmation
     #[arg(long)]
     pub yes: bool,
@@ -85,15 +110,99 @@ pub struct DropTable {
 
 /// `ebla table drop`.
 pub async fn drop(context: &Context, args: &DropTable) -> anyhow::Result<DroppedTable> {
-    context.admin().drop_table(&args.name).await?;
+    let (admin, name) = (context.admin(), args.name.clone());
+    if args.keep {
+        let table = admin.table(&name).await?;
+        check_can_keep(context, &table).await?;
+        admin.edit_tables(vec![v1::TableEdit { name, table_id: table.id, ..Default::default() }]).await?;
+    } else {
+        admin.drop_table(&name).await?;
+    }
     Ok(DroppedTable { name: args.name.clone(), state: "dropped" })
 }
 
-/// A table that was dropped.
+async fn check_can_keep(context: &Context, table: &v1::Table) -> Result<(), Error> {
+    if is_system_name(&table.name) || table.spec.is_some_and(|spec| spec.kind() == v1::TableKind::Memory) {
+        let hint = "the rows of an in-memory or system table cannot be kept: leave --keep out";
+        return Err(Error::new(Reason::BadRequest, hint));
+    }
+    if context.admin().status().await?.cluster_version < ClusterVersion::FIFTH.0 {
+        return Err(Error::new(
+            Reason::NotFinalized,
+            "--keep needs cluster version 5: run `ebla upgrade finalize`",
+        ));
+    }
+    Ok(())
+}
+
+#[derive(Args, Debug)]
+pub struct UndropTable {
+    /// Name that the table had; the one that was dropped last returns
+    pub name: String,
+    /// Bring it back under this name
+    #[arg(long = "as", value_name = "NEWNAME")]
+    pub new_name: Option<String>,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+/// `ebla table undrop`.
+pub async fn undrop(context: &Context, args: &UndropTable) -> anyhow::Result<UndroppedTable> {
+    let new = args.new_name.as_ref().unwrap_or(&args.name);
+    let warnings = ebla_sql::undrop_table(&context.client, &args.name, new).await?;
+    Ok(UndroppedTable { table: context.admin().describe_table(new).await?.into(), warnings })
+}
+
+/// A table that has returned.
+#[derive(Serialize, JsonSchema)]
+pub struct UndroppedTable {
+    #[serde(flatten)]
+    pub table: DescribedTable,
+    /// What did not return with it.
+    pub warnings: Vec<String>,
+}
+
+#[derive(Args, Debug)]
+pub struct PurgeTable {
+    /// Name that the rows had when they were dropped or rewritten
+    pub name: String,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+/// `ebla table purge`.
+pub async fn purge(context: &Context, args: &PurgeTable) -> anyhow::Result<DroppedTable> {
+    let (admin, name) = (context.admin(), args.name.clone());
+    let all: Vec<_> = admin.list_all_tables().await?.into_iter().filter_map(|it| it.table).collect();
+    // A table may have had other names when it was rewritten.
+    let named =
+        all.iter().filter(|table| table.name == name || retired_of(&table.name).is_some_and(|it| it == name));
+    let oids: BTreeSet<_> = named.map(oid).collect();
+    let retired: Vec<_> =
+        all.iter().filter(|it| retired_of(&it.name).is_some() && oids.contains(&oid(it))).collect();
+    if retired.is_empty() {
+        let hint = format!(
+            "no dropped or rewritten rows of table {name:?} are kept: see `ebla table list --system`"
+        );
+        return Err(Error::new(Reason::TableNotFound, hint).into());
+    }
+    for table in retired {
+        match admin.drop_this_table(table).await {
+            Err(error) if error.reason() != Reason::TableNotFound => return Err(error.into()),
+            Ok(()) | Err(_) => {}
+        }
+    }
+    Ok(DroppedTable { name, state: "purged" })
+}
+
+/// A table that was dropped or purged.
 #[derive(Serialize, JsonSchema)]
 pub struct DroppedTable {
     name: String,
-    /// `dropped`.
+    /// `dropped` or `purged`.
     state: &'static str,
 }
 
@@ -101,9 +210,17 @@ pub struct DroppedTable {
 #[derive(Serialize, JsonSchema)]
 pub struct Table {
     pub name: String,
+    /// The id of its storage, which a rewrite changes.
     pub id: u32,
-    /// `serving`, `partial`, `restoring` or `dropping`.
+    /// The id of its first storage.
+    oid: u32,
+    /// `serving`, `partial`, `restoring` or `dropping`. Retired storage is `dropped` or `replaced`.
     state: &'static str,
+    /// When it was dropped or replaced; only for retired storage, like `kept_until`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retired: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kept_until: Option<String>,
     restoring_job: Option<u64>,
     /// `durable` or `memory`.
     kind: &'static str,
@@ -151,7 +268,10 @@ impl From<&v1::TableSummary> for Table {
     fn from(summary: &v1::TableSummary) -> Self {
         let table = summary.table.clone().unwrap_or_default();
         let spec = table.spec.unwrap_or_default();
+        let (oid, retirement) = (oid(&table), definitions(&table).retirement());
         let state = match summary.state() {
+            _ if retirement.is_some_and(|it| it.is_replaced) => "replaced",
+            _ if retirement.is_some() => "dropped",
             _ if table.restoring_job_id > 0 => "restoring",
             v1::TableState::Serving => "serving",
             v1::TableState::Partial => "partial",
@@ -172,7 +292,10 @@ impl From<&v1::TableSummary> for Table {
         Self {
             name: table.name,
             id: table.id,
+            oid,
             state,
+            retired: retirement.map(|it| time_text(it.time_ms)),
+            kept_until: retirement.map(|it| time_text(it.until_ms)),
             restoring_job: nonzero(table.restoring_job_id),
             kind,
             replicas: spec.replicas,
@@ -220,14 +343,20 @@ pub struct DescribedTable {
     /// Present if the keys of an encrypted table were destroyed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     key_destroyed: bool,
+    /// Columns whose values key-value readers still get, until `VACUUM FULL`. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    dropped_columns: Vec<String>,
 }
 
 impl From<v1::DescribeTableResponse> for DescribedTable {
     fn from(described: v1::DescribeTableResponse) -> Self {
-        let table = Table::from(&described.table.unwrap_or_default());
+        let summary = described.table.unwrap_or_default();
+        let schema = summary.table.as_ref().and_then(|table| Schema::of(table).ok()?);
+        let dropped_columns = schema.iter().flat_map(|it| it.fields().removed()).map(str::to_owned).collect();
+        let table = Table::from(&summary);
         let key_destroyed = table.encrypted && described.key.is_none();
         let key = described.key.map(TableKey::from);
-        Self { table, failures_tolerated: described.failures_tolerated, key, key_destroyed }
+        Self { table, failures_tolerated: described.failures_tolerated, key, key_destroyed, dropped_columns }
     }
 }
 

@@ -54,11 +54,9 @@ impl<'a> Changes<'a> {
     pub async fn since(table: &'a Table, capacity: Memory, given: Cursor) -> Result<Self, Error> {
         let history = table.history.clone();
         let went_back = given.history != history;
-        let token = if !went_back && given.token.is_some() && is_retained(table, given.ts).await? {
-            given.token
-        } else {
-            None
-        };
+        let has_token = given.decoded_token().is_some_and(|token| token.table == table.storage);
+        let token =
+            if !went_back && has_token && is_retained(table, given.ts).await? { given.token } else { None };
         Ok(Self {
             table,
             capacity,

@@ -37,12 +37,16 @@ impl Cursor {
 
     /// The epochs of the log positions in its token.
     pub fn epochs(&self) -> Vec<(Lineage, Epoch)> {
-        let token = self.token.as_ref().and_then(|token| token.to_string().parse::<Token>().ok());
         let epoch = |piece: &Piece| match piece.place {
             Place::Entry { lineage, pos, .. } => Some((lineage, pos.epoch)),
             Place::Time(_) | Place::Rows(_) => None,
         };
-        token.iter().flat_map(Token::pieces).filter_map(epoch).collect()
+        self.decoded_token().iter().flat_map(Token::pieces).filter_map(epoch).collect()
+    }
+
+    /// Its token, with the table and the positions.
+    pub fn decoded_token(&self) -> Option<Token> {
+        self.token.as_ref()?.to_string().parse().ok()
     }
 }
 

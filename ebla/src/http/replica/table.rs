@@ -11,7 +11,7 @@ use ebla_kernel::ids::TableId;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
 use ebla_kernel::watch::{Place, Token};
-use ebla_proto::definition::definitions;
+use ebla_proto::definition::{definitions, oid};
 use ebla_replica::protocol::{Hello, Id, Receipt};
 use futures::TryStreamExt as _;
 
@@ -19,16 +19,18 @@ pub struct Table {
     pub client: Client,
     pub name: String,
     pub prefix: Bytes,
-    /// Differs after a restore.
+    /// Differs after a restore, but not after a rewrite.
     pub history: String,
+    /// The storage that its watch tokens name.
+    pub storage: TableId,
     /// Only then it has hidden rows.
     pub has_groups: bool,
     /// None for a read-only replica.
     pub id: Option<Id>,
     /// Whether this connection has chosen the id.
     pub is_new: bool,
-    /// The id of the table, unless a failover can lose what its watches have shown.
-    strict_id: Option<TableId>,
+    /// Whether no failover can lose what its watches have shown.
+    is_strict: bool,
 }
 
 impl Table {
@@ -56,10 +58,9 @@ impl Table {
         }
         let id = (!hello.read_only).then(|| hello.id.unwrap_or_else(|| Id(rand::random())));
         let is_new = id.is_some() && hello.id.is_none();
-        let (history, strict_id) =
-            (client.table_identity(&described), is_strict.then_some(TableId(described.id)));
-        let table =
-            Self { client, name, prefix, history, has_groups: is_one_group.is_some(), id, is_new, strict_id };
+        let history = client.table_identity(&v1::Table { id: oid(&described), ..Default::default() });
+        let (storage, has_groups) = (TableId(described.id), is_one_group.is_some());
+        let table = Self { client, name, prefix, history, storage, has_groups, id, is_new, is_strict };
         if is_new {
             // Otherwise each attempt of a replica that cannot watch would leave a receipt behind.
             table.watch(None)?.try_next().await?;
@@ -75,10 +76,14 @@ impl Table {
 
     /// A token without log positions. It would hide a failover that loses writes, so a `degraded` table has none.
     pub fn token_at(&self, ts: Hlc) -> Option<WatchToken> {
-        Token::new(self.strict_id?, KeyRange::prefix(self.prefix.clone()), Place::Time(ts))
-            .to_string()
-            .parse()
-            .ok()
+        Token::new(
+            self.is_strict.then_some(self.storage)?,
+            KeyRange::prefix(self.prefix.clone()),
+            Place::Time(ts),
+        )
+        .to_string()
+        .parse()
+        .ok()
     }
 
     pub fn receipt_key(&self) -> Result<Bytes, Error> {
