@@ -41,6 +41,20 @@ def test_each_element_is_delivered_once_or_stays_in_its_list(port, first, flags)
         check_run(port.address, seed, races=True)
 
 
+def test_a_blocked_command_follows_the_name_of_its_table(port):
+    client = port.table()
+    with send(port.address, b"brpop jobs 0\r\n") as worker:
+        blocked(client, 1)
+        port.ebla("table", "create", "restored", "--shape", "redis")
+        port.ebla("redis", "call", "restored", "lpush", "jobs", "mail")
+        port.ebla("table", "rename", "redis", "damaged")
+        port.ebla("table", "rename", "restored", "redis")
+        port.ebla("redis", "call", "damaged", "lpush", "jobs", "secret")
+        reply = worker.recv(99)
+        assert reply.endswith(b"mail\r\n") or reply.startswith(b"-"), reply
+    assert port.ebla("redis", "call", "damaged", "llen", "jobs")["reply"] == 1
+
+
 def test_a_blocked_subscriber_gets_its_messages(port):
     client = port.table()
     with send(port.address, b"hello 3\nsubscribe news\nblpop jobs 0\n") as link, link.makefile("rb") as replies:

@@ -214,6 +214,18 @@ class Tables(WithTable):
         ann.sync()
         self.assertEqual(list(ann.rows()), ["ann/a", "ann/b"])
 
+    def test_a_rewrite_loses_no_write(self):
+        self.table = "tasks"
+        self.db.ebla("sql", "CREATE TABLE tasks (who text, id text, n int, PRIMARY KEY (who, id)) WITH (together = 1)")
+        ann = self.synced('set ann/a {"n":1}')
+        follower = self.device()
+        self.follow(follower)
+        ann.do('set ann/b {"n":2}')
+        self.db.ebla("sql", "ALTER TABLE tasks ADD done boolean DEFAULT false")
+        self.assertFalse(ann.sync()["went_back"])
+        self.assertEqual(self.db.rows("SELECT n, done FROM tasks ORDER BY 1"), [[1, False], [2, None]])
+        self.shows(follower, ann.rows())
+
     def test_receipts_are_hidden(self):
         self.create()
         log, command = Path(directory(), "log"), [EBLA, "--endpoints", self.db.master, "-o", "jsonl"]

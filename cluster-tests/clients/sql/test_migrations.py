@@ -171,8 +171,12 @@ def test_a_rewrite_loses_no_concurrent_view(ebla, both):
     first, second = both[0], owned(ebla.connect())
     first.execute("CREATE TABLE raced (id int)")
     first.execute("BEGIN; ALTER TABLE raced ADD PRIMARY KEY (id)")
-    second.execute("CREATE VIEW late AS TABLE raced")
-    assert outcome(first, "COMMIT") == Failure("40001")
+    with ThreadPoolExecutor() as pool:
+        view = pool.submit(second.execute, "CREATE VIEW late AS TABLE raced")
+        with pytest.raises(TimeoutError):
+            view.result(timeout=0.5)
+        first.execute("COMMIT")
+        view.result()
     assert outcome(second, "TABLE late").rows == []
 
 

@@ -5,7 +5,7 @@
 use crate::kinds::{self, Kind};
 use crate::world::World;
 use crate::{events, is_chosen, setting};
-use Cell::{Empties, Holds as OK, Lags, NoPeers, NoPrefix, NoWorker, Repeats};
+use Cell::{Empties, Holds as OK, Lags, NoPeers, NoPrefix, NoSchema, NoWorker, NotKept, Repeats};
 use anyhow::Result;
 use ebla_tiers::size;
 
@@ -26,6 +26,10 @@ pub enum Cell {
     NoPeers,
     /// A right to a prefix allows nothing, because rights cover it only as a whole.
     NoPrefix,
+    /// SQL refuses to alter it, because it has no schema.
+    NoSchema,
+    /// A drop cannot keep its rows, because they are in memory.
+    NotKept,
 }
 
 /// A column of the matrix.
@@ -70,21 +74,22 @@ macro_rules! matrix {
 }
 
 matrix! {
-                 [retry   failover clocks reshard restore unclean full_disk damage rollback no_masters export token]
-    Rows         [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
-    Memory       [OK      OK       OK     OK      OK      Empties OK        OK     OK       Empties    OK     OK]
-    Crdt         [Repeats OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
-    Log          [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
-    Series       [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     NoPrefix]
-    Wide         [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
-    Files        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
-    Redis        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
-    Typed        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
-    Index        [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoWorker   OK     OK]
-    View         [OK      OK       OK     OK      OK      OK      Lags      OK     OK       NoWorker   OK     NoPrefix]
-    Search       [OK      OK       OK     OK      OK      OK      Lags      OK     OK       NoWorker   OK     OK]
-    Replica      [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK]
-    Transactions [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoPeers    OK     OK]
+                 [retry   failover clocks reshard restore unclean full_disk damage rollback no_masters export token    rename rewrite  undrop]
+    Rows         [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK]
+    Memory       [OK      OK       OK     OK      OK      Empties OK        OK     OK       Empties    OK     OK       OK     NoSchema NotKept]
+    Crdt         [Repeats OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK]
+    Log          [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK]
+    Series       [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     NoPrefix OK     NoSchema OK]
+    Wide         [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK]
+    Files        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK]
+    Redis        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK]
+    Typed        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     OK       OK]
+    Index        [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoWorker   OK     OK       OK     OK       OK]
+    View         [OK      OK       OK     OK      OK      OK      Lags      OK     OK       NoWorker   OK     NoPrefix OK     OK       OK]
+    Search       [OK      OK       OK     OK      OK      OK      Lags      OK     OK       NoWorker   OK     OK       OK     OK       OK]
+    Replica      [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK]
+    Transactions [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoPeers    OK     OK       OK     NoSchema OK]
+    Constraints  [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoPeers    OK     OK       OK     OK       OK]
 }
 
 /// Declares a test for each group of columns.
@@ -108,10 +113,10 @@ macro_rules! groups {
 // `clocks` leaves the tablets split, so `reshard` must not follow it. After `damage`, it shows that no merge waits
 // for a lost journal.
 groups! {
-    retry_token_export         [retry token export]
-    damage_reshard_unclean     [damage reshard unclean]
-    full_disk_failover_restore [full_disk failover restore]
-    rollback_no_masters_clocks [rollback no_masters clocks]
+    rename_retry_token_export          [rename retry token export]
+    damage_reshard_unclean             [damage reshard unclean]
+    full_disk_undrop_failover_restore  [full_disk undrop failover restore]
+    rewrite_rollback_no_masters_clocks [rewrite rollback no_masters clocks]
 }
 
 /// In the small tier, the events of a group follow each other in one cluster. Otherwise each has its own.

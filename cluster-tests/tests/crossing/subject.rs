@@ -105,6 +105,6 @@ impl Subject {
         if let Some(feed) = self.kind.feed() {
             patiently(|| ebla!(self.table, "feed verify {feed}"))?;
         }
-        Ok(())
+        self.kind.verify(&self.table, &self.model)
     }
 }

@@ -6,7 +6,7 @@ use ebla_cluster_tests::observe::servers_in;
 use serde_json::Value as Json;
 use std::fmt;
 
-/// Transactions keep a twin of each row behind this prefix, in a tablet of its own.
+/// Transactions keep a twin of each row behind this prefix, in a tablet of its own. Entries of constraints lie there too.
 pub const TWINS: &str = "twin/";
 
 /// What a client knows of a table. It prints as its name.

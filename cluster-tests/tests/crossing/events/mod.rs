@@ -6,16 +6,19 @@
 //! | `servers.rs` | a failover, wrong clocks, splits with moves and merges, a start without masters |
 //! | `disks.rs` | a full disk, damaged files, files that went back |
 //! | `recovery.rs` | restores, an unclean election, export and load |
+//! | `identity.rs` | a rename, a rewrite, a drop with its undrop |
 //! | `upgrade.rs` | a rolling upgrade. It starts with the previous release, so it follows no other event |
 
 mod clients;
 mod disks;
+mod identity;
 mod recovery;
 mod servers;
 mod upgrade;
 
 pub use clients::{retry, token};
 pub use disks::{damage, full_disk, rollback};
+pub use identity::{rename, rewrite, undrop};
 pub use recovery::{export, restore, unclean};
 pub use servers::{clocks, failover, no_masters, reshard};
 pub use upgrade::upgrade;

@@ -8,7 +8,9 @@
 //! | `redis.rs` | Redis tables |
 //! | `replica.rs` | offline replicas |
 //! | `transactions.rs` | rows that transactions write across tablets |
+//! | `constraints.rs` | a table with a unique constraint and a foreign key |
 
+mod constraints;
 mod derived;
 mod redis;
 mod replica;
@@ -16,6 +18,7 @@ mod rows;
 mod shapes;
 mod transactions;
 
+pub use constraints::Constraints;
 pub use derived::{Index, Search, View};
 pub use redis::Redis;
 pub use replica::Replica;
@@ -68,6 +71,11 @@ pub trait Kind: Row + Sync {
     /// Does what the manual asks of a user after the table has gone back, and has lost these entries.
     fn recover(&self, table: &Table, _lost: &[Entry]) -> Result<()> {
         self.feed().map_or(Ok(()), |feed| ebla!(table, "feed wait {feed}").map(drop))
+    }
+
+    /// Checks what its reads do not show.
+    fn verify(&self, _: &Table, _: &Model) -> Result<()> {
+        Ok(())
     }
 
     /// Returns what [`Self::load`] takes.
