@@ -10,7 +10,7 @@ use ebla_kernel::op::{self, AckLevel, Action, BadRequest, Cause, Committed, Cond
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
 use ebla_kernel::shape::log::{BadName, LogKey, Message, Offset};
-use ebla_kernel::transaction::Owner;
+use ebla_kernel::transaction::{Grant, Owner};
 use ring::digest::{SHA256, digest};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -65,6 +65,13 @@ pub fn lock_owner(secret: Token) -> Owner {
     let hash = digest(&SHA256, &[&secret.client.to_be_bytes()[..], &secret.seq.to_be_bytes()].concat());
     let id = u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"));
     Owner { began_ms: secret.issued_ms.min(Owner::coordinator(id).began_ms - 1), id }
+}
+
+/// The grant that a read presents in place of a timestamp.
+#[must_use]
+pub fn grant(read: &v1::SpanCheck) -> Option<Grant> {
+    let Some(v1::span_check::Test::UnchangedSince(since)) = &read.test else { return None };
+    Grant::from_number(since.ts)
 }
 
 /// The operations of a batch, checked against every limit.

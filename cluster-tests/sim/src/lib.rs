@@ -202,7 +202,11 @@ fn mix_in_transactions(seed: u64, profile: &mut Profile, per_mille: u64) {
             0 => profile.calm_down(Calm::Still),
             1 => profile.calm_down(Calm::Reshaping),
             2 => profile.elect_uncleanly(),
-            3..=10 => profile.recover_quickly(),
+            3..=8 => profile.recover_quickly(),
+            9..=10 => {
+                profile.recover_quickly();
+                profile.guard_transactions();
+            }
             11 => profile.enlarge_transactions(),
             _ => {}
         }

@@ -444,6 +444,16 @@ impl Profile {
             }
             Bug::NoDeadlockDetection => self.contends(Calm::Still, &[Style::Locking]),
             Bug::SplitDropsLocks => self.contends(Calm::Reshaping, &[Style::Locking, Style::Batch]),
+            Bug::WaiterKeepsSnapshot | Bug::LockLostAfterVote => self.guard_transactions(),
+            Bug::RelockKeepsGrant | Bug::LockUnproven => {
+                self.guard_transactions();
+                (self.depose_us, self.chaos_us) = (Some((100_000, SECOND_US)), 8 * SECOND_US);
+            }
+            Bug::SnapshotBelowLock => {
+                self.guard_transactions();
+                (self.spec.replicas, self.spec.min_in_sync) = (1, 1);
+                self.transactions.leap_ms_max = 400;
+            }
             Bug::HomeLossSilent | Bug::OwnLossSilent => {
                 self.leaves_in_doubt();
                 self.ambushes(if bug == Bug::HomeLossSilent { Target::Decision } else { Target::Resolve });

@@ -388,6 +388,7 @@ impl Server {
                     wall_ms: self.tokens_ms(env),
                     deadline,
                     sealer: None,
+                    issues_grants: true,
                 };
                 self.step(env, tablet, Input::Call(Box::new(call)));
             }

@@ -313,6 +313,8 @@ pub struct CallRequest {
     pub deadline: Tick,
     /// Seals what the log gets. The results in the answer are sealed too.
     pub sealer: Option<Sealer>,
+    /// Whether every server understands grants.
+    pub issues_grants: bool,
 }
 
 /// Operations of journals on their way to the log.

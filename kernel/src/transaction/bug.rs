@@ -62,4 +62,9 @@ bugs! {
     SplitDropsLocks, "x17", "A new tablet lacks the row locks of its parent.";
     HomeLossSilent, "x18", "An abort after an unclean election of the home is not recorded.";
     OwnLossSilent, "x18", "An abort after an unclean election of the participant is not recorded.";
+    WaiterKeepsSnapshot, "n6", "A leader does not report the end of a table lock.";
+    RelockKeepsGrant, "n12", "A lock that is lost and taken again gets the same grant.";
+    LockUnproven, "n13", "A commit succeeds with the grant of a lost lock.";
+    LockLostAfterVote, "n14", "A prepare does not keep others from the locks that it has proven.";
+    SnapshotBelowLock, "n14", "The holder of a lock reads below the timestamp of that lock.";
 }

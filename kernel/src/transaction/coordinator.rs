@@ -290,7 +290,7 @@ impl<E> Coordinator<E> {
         let mut parts = self.parts.iter_mut();
         let failure = worst(answers, |reply| {
             let (Reply::Observed(at, epoch), Some((_, part))) = (reply, parts.next()) else { return false };
-            for check in &mut part.checks {
+            for check in part.checks.iter_mut().filter(|check| check.grant().is_none()) {
                 (check.test, check.index) = (Test::Unchanged { at, epoch }, None);
             }
             true

@@ -1,17 +1,19 @@
 //! The row locks of one tablet, their FIFO queue, and deadlock detection.
 //!
 //! Locks are advisory: they order transactions that would otherwise conflict. A failover loses them, and a plain write
-//! may break them, so a commit validates locked rows too (x17).
+//! may break them, so a commit validates locked rows too (x17). A commit that needs mutual exclusion also presents the
+//! [`Grant`] of each lock, which ends with that lock (n12, n13).
 //!
 //! Deadlocks are found by edge chasing. A waiter learns which holders it waits for, and whom those wait for. It attaches
 //! that list to its own locks in other tablets. A list keeps no owner older than its waiter. So only the youngest owner
 //! of a cycle gets its own name back, and it is the victim (Sinha and Natarajan, IEEE TSE 11(1), 1985).
 
 use super::limits::{LOCK_BYTES, LOCK_LEASE_MS, WAITS_FOR_MAX};
-use crate::ids::Tick;
+use crate::hlc::Hlc;
+use crate::ids::{Epoch, Tick};
 use crate::mutated;
 use crate::op::{Action, Op};
-use crate::range::KeyRange;
+use crate::range::{KeyRange, RangeSet};
 use crate::watch::RangeIndex;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
@@ -45,6 +47,37 @@ impl Owner {
         let mut owners: Vec<Self> = borsh::from_slice(encoded).unwrap_or_default();
         owners.insert(0, self);
         borsh::to_vec(&owners).expect("writing to a vector does not fail").into()
+    }
+}
+
+/// Names one lock from the answer that first reports it until it ends. Only its owner learns it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub struct Grant(u64);
+
+impl Grant {
+    /// The first two bits of every grant. No timestamp has them for four million years.
+    const TAG: u64 = 0b10;
+
+    /// None for a number that is no grant.
+    #[must_use]
+    pub fn from_number(number: u64) -> Option<Self> {
+        (number >> 62 == Self::TAG).then_some(Self(number))
+    }
+
+    /// Its form on the wire.
+    #[must_use]
+    pub fn number(self) -> u64 {
+        self.0
+    }
+
+    fn new(owner: Owner, epoch: Epoch, ts: Hlc, lock_id: u64) -> Self {
+        let words = if mutated!(transaction RelockKeepsGrant) {
+            [owner.id; 4]
+        } else {
+            [owner.id, epoch.0, ts.0, lock_id]
+        };
+        let hash = xxhash_rust::xxh3::xxh3_64(words.map(u64::to_le_bytes).as_flattened());
+        Self((Self::TAG << 62) | (hash >> 2))
     }
 }
 
@@ -114,7 +147,7 @@ impl Lock {
         LOCK_BYTES + self.span.bytes()
     }
 
-    fn conflicts_with(&self, other: &Self) -> bool {
+    pub(crate) fn conflicts_with(&self, other: &Self) -> bool {
         self.mode.conflicts_with(other.mode) && self.span.overlaps(&other.span)
     }
 }
@@ -123,8 +156,8 @@ impl Lock {
 #[derive(Debug, Default)]
 struct Lease {
     until: Tick,
-    /// Each with a unique number.
-    held: BTreeMap<Lock, u64>,
+    /// Each with a unique number, and with its grant once it has one.
+    held: BTreeMap<Lock, (u64, Option<Grant>)>,
     /// It waits for the first of these.
     wanted: VecDeque<Lock>,
     /// Whom it waits for, here or elsewhere.
@@ -181,6 +214,54 @@ impl LockTable {
     /// The held locks, by owner.
     pub fn held(&self) -> impl Iterator<Item = (Owner, &Lock)> {
         self.leases.iter().flat_map(|(owner, lease)| lease.held.keys().map(|lock| (*owner, lock)))
+    }
+
+    /// The same with their grants, for the next leader.
+    pub(crate) fn with_grants(&self) -> Vec<(Owner, Lock, Option<Grant>)> {
+        self.held().map(|(owner, lock)| (owner, lock.clone(), self.grant_of(owner, lock))).collect()
+    }
+
+    fn grant_of(&self, owner: Owner, lock: &Lock) -> Option<Grant> {
+        self.leases.get(&owner)?.held.get(lock)?.1
+    }
+
+    fn grant_mut(&mut self, owner: Owner, lock: &Lock) -> Option<&mut (u64, Option<Grant>)> {
+        self.leases.get_mut(&owner)?.held.get_mut(lock)
+    }
+
+    /// The grant of a held lock. It gets one at its first answer, which has this epoch and timestamp.
+    pub(crate) fn issue_grant(
+        &mut self,
+        owner: Owner,
+        lock: &Lock,
+        (epoch, ts): (Epoch, Hlc),
+    ) -> Option<Grant> {
+        let (id, grant) = self.grant_mut(owner, lock)?;
+        Some(*grant.get_or_insert_with(|| Grant::new(owner, epoch, ts, *id)))
+    }
+
+    /// Takes over a lock of the previous leader.
+    pub(crate) fn inherit(&mut self, now: Tick, (owner, lock, grant): &(Owner, Lock, Option<Grant>)) {
+        self.try_take(now, *owner, lock);
+        if let Some(held) = self.grant_mut(*owner, lock) {
+            held.1 = *grant;
+        }
+    }
+
+    /// The lock that `grant` names, if all of `span` is still held. A split and a merge may have cut it into pieces.
+    pub(crate) fn proven(&self, span: &KeyRange, grant: Grant) -> Option<(Owner, Lock)> {
+        let any = Lock { span: span.clone(), mode: Mode::Delete };
+        let pieces =
+            || self.conflicts(&any).filter(|(owner, lock)| self.grant_of(*owner, lock) == Some(grant));
+        let (owner, first) = pieces().next()?;
+        let is_held = first.span.covers(span)
+            || RangeSet::new(pieces().map(|(_, lock)| lock.span.clone()).collect()).covers(span);
+        is_held.then(|| (*owner, Lock { span: span.clone(), mode: first.mode }))
+    }
+
+    /// Whether the owner may hold a table lock. After a merge, that looks like any other range in this mode.
+    pub(crate) fn has_table_lock(&self, owner: Owner) -> bool {
+        self.ranges.contains_key(&(owner, Mode::Update))
     }
 
     /// The waiters in their order, each with the lock that it needs next.
@@ -299,7 +380,7 @@ impl LockTable {
         let lock = Lock { span: lock.span.copied(), mode: lock.mode };
         self.bytes += lock.bytes();
         self.last_id += 1;
-        lease.held.insert(lock.clone(), self.last_id);
+        lease.held.insert(lock.clone(), (self.last_id, None));
         match lock.span.only_key() {
             Some(key) => {
                 self.keys.entry(key.clone()).or_insert_with(|| Vec::with_capacity(1)).push((owner, lock))
@@ -333,7 +414,8 @@ impl LockTable {
     }
 
     fn remove(&mut self, owner: Owner, lock: &Lock) {
-        if let Some((lock, id)) = self.leases.get_mut(&owner).and_then(|lease| lease.held.remove_entry(lock))
+        if let Some((lock, (id, _))) =
+            self.leases.get_mut(&owner).and_then(|lease| lease.held.remove_entry(lock))
         {
             self.unindex(&(owner, lock), id);
         }
@@ -348,7 +430,7 @@ impl LockTable {
     /// Forgets an owner, and tells whether it was known.
     pub(crate) fn release_all(&mut self, owner: Owner) -> bool {
         let Some(lease) = self.leases.remove(&owner) else { return false };
-        lease.held.into_iter().for_each(|(lock, id)| self.unindex(&(owner, lock), id));
+        lease.held.into_iter().for_each(|(lock, (id, _))| self.unindex(&(owner, lock), id));
         self.queue.retain(|waiter| *waiter != owner);
         true
     }

@@ -3,7 +3,7 @@
 //! Messages go to keys, so they follow splits, merges and elections. A shell delivers a call at most once. It may lose,
 //! delay or repeat a notice. Servers exchange their borsh bytes, so a new case goes last.
 
-use super::locks::{Lock, Owner};
+use super::locks::{Grant, Lock, Owner};
 use super::part::Part;
 use super::record::{Address, AttemptId, PrepareId};
 use crate::hlc::Hlc;
@@ -114,6 +114,12 @@ pub enum Reply {
         ts: Hlc,
         /// The leader's epoch.
         epoch: Epoch,
+        /// One for each of `granted`, from cluster version 5 on. Only clients get them, and their calls are not relayed.
+        #[borsh(skip)]
+        grants: Vec<Grant>,
+        /// No table lock has ended here above this timestamp (n6).
+        #[borsh(skip)]
+        unlocked: Hlc,
     },
     /// The owner keeps its place in the queue, and is to ask again. The list is for deadlock detection.
     Waiting(Vec<Owner>),

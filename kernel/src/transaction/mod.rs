@@ -20,8 +20,8 @@
 //! | `coordinator.rs` | one commit, from its request to its outcome |
 //! | `validate.rs` | whether the checks of a part hold |
 //! | `record.rs`, `records.rs` | what the log says of transactions; which records are open in a copy |
-//! | `locks.rs` | row locks, their queue, and deadlock detection |
-//! | `limits.rs`, `bug.rs` | bounds; the seeded bugs of the rules x1 to x18 |
+//! | `locks.rs` | row locks, their grants, their queue, and deadlock detection |
+//! | `limits.rs`, `bug.rs` | bounds; the seeded bugs of the rules x1 to x18, n6 and n12 to n14 |
 //!
 //! The leader's side is in `tablet/transactions/`. `docs/protocol.md` states the rules.
 
@@ -39,7 +39,7 @@ mod tests;
 mod validate;
 
 pub use coordinator::{Coordinator, Round, Step, Transaction};
-pub use locks::{DeadlockDetector, Lock, LockTable, Mode, Owner};
+pub use locks::{DeadlockDetector, Grant, Lock, LockTable, Mode, Owner};
 pub use message::{Call, Decision, Method, Notice, Reply, Topic, Vote};
 pub use part::{Check, Part, TabletMap, Test};
 pub use record::{Address, AttemptId, CommitId, CommitRecord, Prepare, PrepareId, Record};

@@ -1,7 +1,7 @@
 //! The operations and checks of a transaction, and how they are divided among tablets.
 
 use super::limits::{CHECKS_BYTES_MAX, CHECKS_MAX, PART_BYTES, SPAN_FRAMING_BYTES, size_of_writes};
-use super::locks::{Lock, Mode};
+use super::locks::{Grant, Lock, Mode};
 use super::record::Address;
 use crate::hlc::Hlc;
 use crate::ids::{Epoch, TableId};
@@ -11,7 +11,8 @@ use crate::range::KeyRange;
 use crate::sequence::Reject;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Gives the first key of the next tablet after that of a key; none in the last tablet. It may be out of date.
 pub type TabletMap<'a> = &'a dyn Fn(TableId, &[u8]) -> Option<Bytes>;
@@ -32,12 +33,14 @@ pub enum Test {
     Exists,
     /// It has no live row.
     Empty,
+    /// The lock with this grant still holds it (n13). It needs cluster version 5.
+    Granted(Grant),
 }
 
 impl Test {
     /// Whether it can fail and later hold again. Any other test that holds has held since before the commit began.
     pub(super) fn can_recur(&self) -> bool {
-        !matches!(self, Self::Unchanged { .. } | Self::Holds(Condition::TsIs(_)))
+        !matches!(self, Self::Unchanged { .. } | Self::Holds(Condition::TsIs(_)) | Self::Granted(_))
     }
 }
 
@@ -53,6 +56,12 @@ pub struct Check {
 }
 
 impl Check {
+    /// The grant of a *proof*, which tests a lock and reads no row.
+    #[must_use]
+    pub fn grant(&self) -> Option<Grant> {
+        if let Test::Granted(grant) = self.test { Some(grant) } else { None }
+    }
+
     /// Its bytes, for accounting.
     #[must_use]
     pub fn bytes(&self) -> usize {
@@ -99,8 +108,21 @@ impl Part {
 
     /// The locks that its commit needs, in no order.
     pub fn locks(&self) -> impl Iterator<Item = Lock> {
-        let reads = self.checks.iter().map(|check| Lock { span: check.span.clone(), mode: Mode::Read });
+        let reads = self.reads().map(|check| Lock { span: check.span.clone(), mode: Mode::Read });
         self.ops.iter().map(Lock::of).chain(reads)
+    }
+
+    /// Its reads and checks, without the proofs.
+    pub fn reads(&self) -> impl Iterator<Item = &Check> {
+        self.checks.iter().filter(|check| check.grant().is_none())
+    }
+
+    /// Its proofs, except those of the keys that it writes. The next holder of such a key waits for the write anyway.
+    pub(crate) fn unwritten_proofs(&self) -> impl Iterator<Item = (&KeyRange, Grant)> {
+        let written =
+            LazyCell::new(|| self.ops.iter().filter_map(|op| op.action.key()).collect::<BTreeSet<_>>());
+        let proofs = self.checks.iter().filter_map(|check| Some((&check.span, check.grant()?)));
+        proofs.filter(move |(span, _)| span.only_key().is_none_or(|key| !written.contains(key)))
     }
 
     /// Its bytes, for accounting.

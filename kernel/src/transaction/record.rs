@@ -1,6 +1,6 @@
 //! What a log says of transactions. `docs/formats.md` has the bytes.
 
-use super::locks::{Lock, Mode, Owner};
+use super::locks::{Grant, Lock, Mode, Owner};
 use crate::hlc::Hlc;
 use crate::ids::{Epoch, TableId};
 use crate::op::{Change, Token};
@@ -50,7 +50,7 @@ pub struct Prepare {
     pub attempt: AttemptId,
     /// Whose row locks a commit releases.
     pub owner: Owner,
-    /// The spans that it has read, checked or emptied.
+    /// The spans that it has read, checked or emptied, and those of its proven locks.
     pub reads: RangeSet,
     /// What a commit puts: range tombstones, then rows in key order.
     pub changes: Vec<Change>,
@@ -141,4 +141,6 @@ pub enum Record {
     Forget(Vec<CommitId>),
     /// The row locks of a leader that hands its tablet over.
     Handover(Vec<(Owner, Lock)>),
+    /// The same with their grants. It needs cluster version 5.
+    GrantedHandover(Vec<(Owner, Lock, Option<Grant>)>),
 }

@@ -100,7 +100,7 @@ impl Records {
                 }
             }
             Record::Forget(ids) => ids.iter().for_each(|id| self.forget(seq, *id)),
-            Record::Handover(_) => {}
+            Record::Handover(_) | Record::GrantedHandover(_) => {}
         }
     }
 

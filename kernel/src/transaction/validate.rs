@@ -2,6 +2,7 @@
 //!
 //! As for the conditions of a write, the shell reads the store first, and [`Recent`] has what that read may have missed.
 
+use super::locks::LockTable;
 use super::part::{Check, Part, Test};
 use crate::hlc::Hlc;
 use crate::ids::Epoch;
@@ -32,6 +33,7 @@ pub(crate) struct Validation<'a> {
     /// With all writes in its index.
     pub recent: &'a Recent,
     pub evidence: &'a Evidence,
+    pub locks: &'a LockTable,
     /// The timestamp of the next entry.
     pub ts: Hlc,
     /// Whether this leader has seen everything since a read of a span in an epoch (x2).
@@ -53,11 +55,17 @@ impl Validation<'_> {
     /// The greatest commit timestamp at which the part's checks, conditions and adds hold (x3).
     pub(crate) fn run(&self, part: &Part, found: &[Found]) -> Result<Hlc, Refusal> {
         let is_stale = self.evidence.as_of < self.recent.forgotten() || found.len() != part.checks.len();
-        if is_stale && !part.checks.is_empty() {
+        if is_stale && part.reads().next().is_some() {
             return Err(Refusal::Rejected(Reject::ReadAgain));
         }
         let (mut until, mut reject) = (Hlc::MAX, None);
-        for (check, found) in part.checks.iter().zip(found) {
+        let is_lost = |check: &Check| {
+            check.grant().is_some_and(|grant| self.locks.proven(&check.span, grant).is_none())
+        };
+        if part.checks.iter().any(is_lost) && !mutated!(transaction LockUnproven) {
+            return Err(Refusal::Conflict);
+        }
+        for (check, found) in part.checks.iter().zip(found).filter(|(check, _)| check.grant().is_none()) {
             let Verdict { holds, is_pending, actual, expires_ms } = self.test(check, found)?;
             until = until.min(last_before(expires_ms));
             // A conflict has precedence, because the transaction may do something else in its next run.
@@ -97,7 +105,7 @@ impl Validation<'_> {
                 return Err(Refusal::Rejected(Reject::ReadAgain));
             }
             Test::Empty => (is_empty, None),
-            Test::Holds(_) | Test::Exists => (false, None),
+            Test::Holds(_) | Test::Exists | Test::Granted(_) => (false, None),
         };
         Ok(Verdict { holds, is_pending, actual: None, expires_ms })
     }
@@ -118,6 +126,7 @@ impl Validation<'_> {
             Test::Holds(condition) => condition.holds(newest.as_ref(), self.ts),
             Test::Exists => live.is_some(),
             Test::Empty => live.is_none(),
+            Test::Granted(_) => false,
         };
         let (actual, expires_ms) = (live.map(|live| live.ts), live.and_then(|live| live.expires_ms));
         Ok(Verdict { holds, is_pending, actual, expires_ms })

@@ -126,7 +126,7 @@ impl Looked {
             match record {
                 Record::Prepare(prepare) => drop(self.undecided.insert(entry.ts, Prepare::clone(prepare))),
                 Record::Resolve { prepare, .. } => drop(self.undecided.remove(prepare)),
-                Record::Forget(_) | Record::Handover(_) => {}
+                Record::Forget(_) | Record::Handover(_) | Record::GrantedHandover(_) => {}
             }
         }
         if self.is_lost(entry) {

@@ -116,7 +116,7 @@ impl Ask {
                 patience,
             }),
             Self::Call(core) => {
-                let CoreCall { call, evidence, found, sealer } = *core;
+                let CoreCall { call, evidence, found, sealer, issues_grants } = *core;
                 Input::Call(Box::new(CallRequest {
                     request,
                     call,
@@ -126,6 +126,7 @@ impl Ask {
                     wall_ms,
                     deadline,
                     sealer,
+                    issues_grants,
                 }))
             }
             Self::Fold { epoch, record } => Input::Fold(FoldRequest { request, epoch, record, ts }),
@@ -146,6 +147,8 @@ pub struct CoreCall {
     pub found: Vec<Found>,
     /// Seals what the log gets of an encrypted table.
     pub sealer: Option<Sealer>,
+    /// Whether the cluster version has grants.
+    pub issues_grants: bool,
 }
 
 impl CoreCall {

@@ -27,6 +27,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use ebla_kernel::ids::{TabletId, Tick};
 use ebla_kernel::limits::REQUEST_TIMEOUT_MS_DEFAULT;
+use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::op::Token;
 use ebla_kernel::sequence::Evidence;
 use ebla_kernel::shape::Shape;
@@ -333,8 +334,15 @@ impl Node {
         call: Call,
         deadline: Tick,
     ) -> Result<Answer, ApiError> {
-        let call = CoreCall { call, evidence: Evidence::default(), found: Vec::new(), sealer: None };
+        let issues_grants = self.has_grants();
+        let call =
+            CoreCall { call, evidence: Evidence::default(), found: Vec::new(), sealer: None, issues_grants };
         self.ask(tablet.id, Ask::Call(Box::new(call)), deadline).await
+    }
+
+    /// Whether every server understands the grants of locks.
+    pub(crate) fn has_grants(&self) -> bool {
+        ClusterVersion(self.cluster_version.load(Ordering::Relaxed)) >= ClusterVersion::FIFTH
     }
 
     /// Hands requests to their sequencers. Each takes its part at once.

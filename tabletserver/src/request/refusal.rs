@@ -121,7 +121,8 @@ impl Node {
             ),
             Refusal::Conflict => ApiError::new(
                 Reason::Conflict,
-                "a row has changed since the transaction read it; nothing was written: run the transaction again",
+                "a row has changed since the transaction read it, or a lock was lost; nothing was written: \
+                 run the transaction again",
             ),
             Refusal::Deadlock => ApiError::new(
                 Reason::Deadlock,

@@ -75,7 +75,7 @@ impl<'a> Reads<'a> {
     async fn read(&mut self, as_of: Seq, is_stale: impl Fn(&KeyRange) -> bool) -> Result<(), ApiError> {
         let (node, tablet, part, mut slow) = (self.node, self.tablet, self.part, Vec::new());
         for (index, check) in part.checks.iter().enumerate() {
-            if !is_stale(&check.span) || has_changed(check, &self.found[index]) {
+            if check.grant().is_some() || !is_stale(&check.span) || has_changed(check, &self.found[index]) {
                 continue;
             }
             let key = check.span.only_key().filter(|_| index < INLINE_READS_MAX);

@@ -119,7 +119,13 @@ impl Transactions {
         loop {
             oldest.map_or(Ok(()), |at| node.check_floor(table, at))?;
             let (evidence, found) = (reads.evidence.clone(), reads.found.clone());
-            let call = Box::new(CoreCall { call: call.clone(), evidence, found, sealer: sealer.clone() });
+            let call = Box::new(CoreCall {
+                call: call.clone(),
+                evidence,
+                found,
+                sealer: sealer.clone(),
+                issues_grants: false,
+            });
             let answer = node.ask(tablet.id, Ask::Call(call), deadline).await?;
             if let Answer::Committed(committed) = &answer {
                 node.note_write_ended(tablet, (began, read), Ok(committed.ts.0));

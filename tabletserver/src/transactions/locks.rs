@@ -11,7 +11,7 @@ use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::tablet::{Answer, Refusal};
 use ebla_kernel::transaction::limits::{CHECKS_BYTES_MAX, LOCKED_SPANS_MAX};
-use ebla_kernel::transaction::{Address, Call, Lock, Method, Mode, Owner, Reply};
+use ebla_kernel::transaction::{Address, Call, Grant, Lock, Method, Mode, Owner, Reply};
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
@@ -47,12 +47,16 @@ impl Node {
                     is_cycle: owners.contains(&holder.owner),
                 });
             }
-            Reply::Locked { granted, ts, epoch } => {
+            Reply::Locked { granted, ts, epoch, grants, unlocked } => {
                 if request.with_rows {
                     response.rows = holder.rows(&locks, &granted, ts).await?;
                 }
                 response.granted = granted.into_iter().map(|index| index as u32).collect();
-                (response.ts, response.epoch) = (ts.0, epoch.0);
+                response.grants = grants.into_iter().map(Grant::number).collect();
+                (response.ts, response.epoch, response.unlocked_ts) = (ts.0, epoch.0, unlocked.0);
+                let TableInfo { id, definitions, .. } = &*holder.table;
+                response.table_id = id.0;
+                response.is_leased = definitions.lease().or(definitions.pending()).is_some();
             }
             Reply::Begun(_) | Reply::Prepared(_) | Reply::Valid(_) | Reply::Observed(..) | Reply::Done => {
                 return Err(unanswered());

@@ -4,12 +4,13 @@ use super::limits::BOUND_BYTES_MAX;
 use crate::request::{Node, check_level, check_no_entries, check_not_large, stopping};
 use crate::routes::TableInfo;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::ids::{Epoch, TableId};
+use ebla_kernel::ids::{Epoch, TableId, TabletId};
 use ebla_kernel::limits::BATCH_OPS_MAX;
 use ebla_kernel::meta::{ClusterVersion, is_of_version_4, is_system_name};
 use ebla_kernel::op::{self, AckLevel, BadRequest, Condition, Op};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
+use ebla_kernel::tablet::Refusal;
 use ebla_kernel::transaction::limits::{
     CHECKS_BYTES_MAX, CHECKS_MAX, TRANSACTION_BYTES_MAX, TRANSACTION_OPS_MAX,
 };
@@ -97,14 +98,21 @@ pub(super) fn check_rights(caller: &Caller, parts: &[v1::CommitPart]) -> Result<
     if caller.is_free() {
         return Ok(());
     }
-    for v1::CommitPart { table, ops, checks, reads, table_id: _, schema_version: _ } in parts {
+    for v1::CommitPart { table, ops, checks, reads, table_id, schema_version } in parts {
+        // A grant is a secret, and stands for the right with which its lock was taken.
+        let mut others = reads.iter().filter(|read| convert::grant(read).is_none()).peekable();
+        let has_only_proofs =
+            ops.is_empty() && checks.is_empty() && !reads.is_empty() && others.peek().is_none();
+        if has_only_proofs && *table_id == 0 && schema_version.is_none() {
+            continue;
+        }
         caller.check_write(&v1::WriteRequest {
             table: table.clone(),
             ops: ops.clone(),
             ..Default::default()
         })?;
         // A malformed span is refused later, with its number.
-        let mut spans = checks.iter().chain(reads).filter_map(|check| span(check.span.as_ref()?).ok());
+        let mut spans = checks.iter().chain(others).filter_map(|check| span(check.span.as_ref()?).ok());
         spans.try_for_each(|span| check_right(caller, Action::Read, table, &span))?;
     }
     Ok(())
@@ -126,7 +134,8 @@ pub(super) fn parts(wire: Vec<v1::CommitPart>) -> Result<BTreeMap<String, Part>,
     {
         return Err(bad_request(format!("an add follows {BATCH_OPS_MAX} operations: put the adds first")));
     }
-    check_limit(spans, CHECKS_MAX, "reads and checks")?;
+    let proofs = wire.iter().flat_map(|part| &part.reads).filter_map(convert::grant).count();
+    check_limit(spans - proofs, CHECKS_MAX, "reads and checks")?;
     let (mut parts, mut op_numbers, mut check_numbers) = (BTreeMap::new(), 0.., 0..);
     for v1::CommitPart { table, ops, checks, reads, table_id: _, schema_version: _ } in wire {
         let part = parts.entry(table).or_insert_with(|| Part::new(Part::SAFE));
@@ -147,7 +156,7 @@ pub(super) fn parts(wire: Vec<v1::CommitPart>) -> Result<BTreeMap<String, Part>,
     if parts.values().flat_map(|part| &part.ops).map(compared).sum::<usize>() > REQUEST_BYTES_MAX {
         return Err(bad_request("the values of the conditions exceed 32 MiB: compare timestamps instead"));
     }
-    let bytes = parts.values().map(Part::check_bytes).sum();
+    let bytes = parts.values().flat_map(Part::reads).map(Check::bytes).sum();
     check_limit(bytes, CHECKS_BYTES_MAX, "bytes of reads and checks")?;
     Ok(parts)
 }
@@ -190,8 +199,9 @@ pub(super) fn place(
     ids: &[TableId],
     asked: Option<AckLevel>,
 ) -> Result<BTreeMap<TableId, Part>, ApiError> {
+    let writes = parts.values().any(|part| !part.ops.is_empty());
     let place = |(name, part): (String, Part)| {
-        let table = table(node, &name)?;
+        let table = table_of_part(node, &name, &part, writes)?;
         let level = match asked {
             _ if part.ops.is_empty() => Part::SAFE,
             Some(level) => check_level(level, &table)?,
@@ -207,6 +217,27 @@ pub(super) fn place(
     Err(ApiError::new(Reason::Conflict, hint))
 }
 
+/// Proofs need no right. So for a part that has nothing else, no error tells whether its table exists.
+fn table_of_part(node: &Node, name: &str, part: &Part, writes: bool) -> Result<Arc<TableInfo>, ApiError> {
+    let (found, reads) = (table(node, name), part.reads().count());
+    if reads == part.checks.len() {
+        return found;
+    }
+    if !node.has_grants() {
+        let hint = "grants need cluster version 5: try again, or run `ebla upgrade finalize`";
+        return Err(ApiError::new(Reason::Unavailable, hint));
+    }
+    // A table in memory cannot prepare.
+    let is_usable = found.as_ref().is_ok_and(|table| {
+        !writes || table.table.spec.is_none_or(|spec| spec.kind() != v1::TableKind::Memory)
+    });
+    if is_usable || reads + part.ops.len() > 0 {
+        found
+    } else {
+        Err(node.refusal_of(TabletId(0), Refusal::Conflict))
+    }
+}
+
 fn operation(wire: v1::WriteOp) -> Result<Op, ApiError> {
     if matches!(wire.op, Some(WireOp::Append(_) | WireOp::Points(_))) {
         let hint = "a transaction takes no messages and no points: write them separately";
@@ -219,6 +250,7 @@ fn operation(wire: v1::WriteOp) -> Result<Op, ApiError> {
 }
 
 fn check(wire: v1::SpanCheck, index: Option<usize>) -> Result<Check, ApiError> {
+    let grant = convert::grant(&wire).filter(|_| index.is_none());
     let span = span(&wire.span.unwrap_or_default())?;
     let test = match wire.test {
         None | Some(WireTest::Absent(false) | WireTest::Exists(false)) => {
@@ -228,7 +260,7 @@ fn check(wire: v1::SpanCheck, index: Option<usize>) -> Result<Check, ApiError> {
         }
         Some(WireTest::Absent(true)) => Test::Empty,
         Some(WireTest::UnchangedSince(read)) => {
-            Test::Unchanged { at: Hlc(read.ts), epoch: Epoch(read.epoch) }
+            grant.map_or(Test::Unchanged { at: Hlc(read.ts), epoch: Epoch(read.epoch) }, Test::Granted)
         }
         Some(_) if span.only_key().is_none() => {
             return Err(bad_request("a range can only be absent or unchanged: check a single key instead"));

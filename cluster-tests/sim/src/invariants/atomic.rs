@@ -1,11 +1,13 @@
 //! I21: a transaction is in the surviving logs wholly or not at all, and its client was told which. A committed one is
 //! what its operations give at its commit timestamp, where all its reads and checks hold.
 //!
+//! Those that prove their locks exclude each other (n12 to n14), and none reads from before a table lock that it follows (n6).
+//!
 //! After an unclean election it may be partial. Then the loss ledger has each aborted part of a commit (x18).
 
 use super::semantics::replay;
 use super::{End, Invariant, key_of};
-use crate::oracle::{Outcome, Submitted, writer};
+use crate::oracle::{Outcome, Read, Submitted, writer};
 use crate::store::{Rows, rows_at};
 use bytes::Bytes;
 use ebla_kernel::entry::{Entry, Payload, WriteRecord};
@@ -43,6 +45,14 @@ impl Invariant for Atomic {
             }
         }
         let rows: Rows = end.truths.iter().flat_map(|truth| truth.rows.clone()).collect();
+        let committed = end
+            .history
+            .transactions
+            .iter()
+            .filter_map(|(token, it)| Some((*traces.get(token)?.times.first()?, it)));
+        check_exclusion(
+            committed.filter(|(_, it)| it.part.checks.iter().any(|check| check.grant().is_some())).collect(),
+        )?;
         end.history.transactions.iter().try_for_each(|(token, submitted)| {
             let traces = traces.remove(token).unwrap_or_default();
             traces.judge(&rows, submitted).map_err(|why| format!("{why}: {token} {submitted:?} {traces:?}"))
@@ -101,6 +111,28 @@ impl<'a> Traces<'a> {
             submitted.part.ops.iter().any(|op| op.action == set)
         })
     }
+}
+
+/// Each holder of a lock has taken it above the commit of the one before, and has read above that too.
+fn check_exclusion(mut holders: Vec<(Hlc, &Submitted)>) -> Result<(), String> {
+    holders.sort_by_key(|(ts, _)| *ts);
+    for (place, (ts, earlier)) in holders.iter().enumerate() {
+        for lock in earlier.reads.iter().filter(|read| read.is_locked) {
+            let is_same = |read: &Read| read.is_locked && read.span.overlaps(&lock.span);
+            for (_, later) in &holders[place + 1..] {
+                let Some(first) = later.reads.iter().position(is_same) else { continue };
+                // Only a table lock makes a statement run again.
+                let from = if lock.span.only_key().is_some() { first } else { 0 };
+                let is_stale = |read: &Read| read.at < *ts && (!read.is_locked || is_same(read));
+                if later.reads[from..].iter().any(is_stale) {
+                    return Err(format!(
+                        "a lock has not excluded: {earlier:?} commits at {ts}, and then {later:?}"
+                    ));
+                }
+            }
+        }
+    }
+    Ok(())
 }
 
 fn require(holds: bool, otherwise: &str) -> Result<(), String> {

@@ -13,7 +13,7 @@ use ebla_kernel::op::{Condition, Token};
 use ebla_kernel::tablet::{Answer, Refusal};
 use ebla_kernel::transaction::limits::LOCK_RENEW_MS;
 use ebla_kernel::transaction::{
-    Address, Call, Check, DeadlockDetector, Lock, Method, Owner, Reply, Test, Transaction,
+    Address, Call, Check, DeadlockDetector, Grant, Lock, Method, Owner, Reply, Test, Transaction,
 };
 use std::collections::BTreeMap;
 
@@ -82,7 +82,11 @@ impl Clients {
     }
 
     pub(super) fn renew(&self, env: &mut Env) {
-        self.waiting.values().for_each(|client| client.tell_locks(env, &Method::Renew(None)));
+        for client in self.waiting.values() {
+            // As after a cancel request, it does not wait for the outcome of its commit (n14).
+            let gives_up = client.plan.proves && client.commit.is_some();
+            client.tell_locks(env, &if gives_up { Method::Unlock(None) } else { Method::Renew(None) });
+        }
         Event::Renew.after(env, LOCK_RENEW_MS * 1_000);
     }
 
@@ -137,6 +141,9 @@ impl Client {
         if let Some((span, mode)) = self.plan.reads.last() {
             let method = match *mode {
                 Some(mode) => Method::Lock(vec![Lock { span: span.clone(), mode }]),
+                None if self.plan.proves && mutated!(transaction SnapshotBelowLock) => {
+                    Method::Reach(span.clone(), Hlc::MIN)
+                }
                 None => Method::Reach(span.clone(), self.reads.first().map_or(Hlc::MIN, |read| read.at)),
             };
             return self.call(env, caller, span.start(), method);
@@ -175,6 +182,20 @@ impl Client {
             return commit.take(env, answer);
         }
         if let Some(read) = read {
+            if let (Answer::Transaction(reply), true) = (&answer, self.plan.proves)
+                && let Reply::Locked { grants, unlocked, .. } = &**reply
+            {
+                // A statement would run again (n6).
+                if self.reads.iter().any(|earlier| !earlier.is_locked && earlier.at < *unlocked) {
+                    return Next::End;
+                }
+                let proof = |grant: &Grant| Check {
+                    span: read.span.clone(),
+                    test: Test::Granted(*grant),
+                    index: None,
+                };
+                self.plan.part.checks.extend(grants.iter().map(proof));
+            }
             self.note(env, read);
             return Next::Continue;
         }
@@ -195,7 +216,9 @@ impl Client {
             Some(version) if read.is_locked || env.rng.chance(500) => {
                 Test::Holds(Condition::TsIs(version.ts))
             }
-            None if read.is_locked => Test::Holds(Condition::Absent),
+            None if read.is_locked && !(self.plan.proves && read.span.only_key().is_none()) => {
+                Test::Holds(Condition::Absent)
+            }
             Some(_) | None => Test::Unchanged { at: read.at, epoch: read.epoch },
         };
         self.plan.part.checks.push(Check { span: read.span.clone(), test, index: None });

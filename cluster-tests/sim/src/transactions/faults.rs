@@ -25,6 +25,8 @@ pub enum Style {
     Large,
     /// It reads at a snapshot, and has that validated.
     ReadOnly,
+    /// It locks a key without a row, or the whole table, reads and writes other rows, and proves its locks.
+    Guarded,
 }
 
 /// The kind of entry whose leader is cut off from the other servers and the masters.
@@ -126,6 +128,11 @@ impl Profile {
     pub fn enlarge_transactions(&mut self) {
         self.transactions.styles = &[Style::Large, Style::Large, Style::Optimistic, Style::Locking];
         (self.tablets, self.keys) = (2, 16);
+    }
+
+    /// Makes most transactions rely on the mutual exclusion of their locks.
+    pub fn guard_transactions(&mut self) {
+        self.transactions.styles = &[Style::Guarded, Style::Guarded, Style::Guarded, Style::Batch];
     }
 
     /// Takes away every fault but clock offsets, and the plain writes, which break locks.

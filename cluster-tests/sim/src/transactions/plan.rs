@@ -19,6 +19,8 @@ pub(super) struct Plan {
     pub reads: Vec<(KeyRange, Option<Mode>)>,
     /// Its operations and checks.
     pub part: Part,
+    /// Whether it presents the grants of its locks.
+    pub proves: bool,
 }
 
 impl Plan {
@@ -27,7 +29,7 @@ impl Plan {
         let ops = match style {
             Style::ReadOnly => 0,
             Style::Large => LARGE_OPS,
-            Style::Optimistic | Style::Locking | Style::Batch => 1 + env.rng.index(3),
+            Style::Optimistic | Style::Locking | Style::Batch | Style::Guarded => 1 + env.rng.index(3),
         };
         for index in 0..ops {
             part.push(index, draw_op(env, style));
@@ -37,6 +39,7 @@ impl Plan {
             Style::Optimistic | Style::ReadOnly => {
                 (0..=env.rng.below(3)).map(|_| (draw_span(env), None)).collect()
             }
+            Style::Guarded => draw_guards(env),
             Style::Locking => {
                 let shared = env.rng.chance(300).then(|| (KeyRange::only(&draw_key(env)), Some(Mode::Share)));
                 part.ops.iter().map(|op| (op.action.span(), Some(Mode::Update))).chain(shared).collect()
@@ -47,7 +50,19 @@ impl Plan {
             let test = if span.only_key().is_some() { Test::Exists } else { Test::Empty };
             part.checks.push(Check { span, test, index: Some(part.ops.len()) });
         }
-        Self { reads, part }
+        Self { reads, part, proves: style == Style::Guarded }
+    }
+}
+
+/// A snapshot read before or after a lock, which may be taken twice. Last first.
+fn draw_guards(env: &mut Env) -> Vec<(KeyRange, Option<Mode>)> {
+    let guard = (KeyRange::only(&[&row_key(0)[..], b"guard"].concat()), Some(Mode::Update));
+    let read = (KeyRange::only(&draw_key(env)), None);
+    match env.rng.below(8) {
+        0 => vec![(KeyRange::all(), Some(Mode::Update))],
+        1..=2 => vec![guard, read],
+        3..=5 => vec![guard.clone(), read, guard],
+        _ => vec![read, guard],
     }
 }
 

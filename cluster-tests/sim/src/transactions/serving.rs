@@ -135,6 +135,7 @@ impl Server {
                     wall_ms,
                     deadline,
                     sealer,
+                    issues_grants: true,
                 }))
             }
         };

@@ -11,7 +11,7 @@ use crate::sequence::Reject;
 use crate::tablet::leader::{Wait, Waiter};
 use crate::tablet::{Answer, CallRequest, Context, Effect, Refusal, Tablet};
 use crate::transaction::limits::{LOCK_POLL_MS, TIMER_MS};
-use crate::transaction::{Lock, Method, Part, Reply, Validation};
+use crate::transaction::{Lock, Method, Owner, Part, Prepare, Reply, Validation};
 use std::cell::LazyCell;
 
 /// A call waits, and runs again later.
@@ -163,7 +163,7 @@ impl Tablet {
                     return Err(PENDING);
                 }
                 if let Some((prepare, mode)) =
-                    locks.iter().find_map(|lock| Some((self.blocker(lock)?, lock.mode)))
+                    locks.iter().find_map(|lock| Some((self.blocker_of(owner, lock)?, lock.mode)))
                 {
                     *behind = Some(prepare);
                     return Err(if mode.is_of_commit() && self.is_in_doubt(prepare) {
@@ -172,25 +172,22 @@ impl Tablet {
                         PENDING
                     });
                 }
-                self.locked(context, request, locks, (0..locks.len()).collect())
+                self.locked(context, request, locks, (0..locks.len()).collect(), effects)
             }
             Method::TryLock(locks, limit) => {
                 let mut takes = |lock| {
-                    self.blocker(lock).is_none()
+                    self.blocker_of(owner, lock).is_none()
                         && self.led().transactions.locks.try_take(context.now, owner, lock)
                 };
                 let granted = (0..locks.len()).filter(|index| takes(&locks[*index])).take(*limit).collect();
-                self.locked(context, request, locks, granted)
+                self.locked(context, request, locks, granted, effects)
             }
             Method::Renew(waits_for) => {
                 state.locks.renew(context.now, owner, waits_for.as_deref());
                 Ok(Answered::Now(Reply::Done))
             }
             Method::Unlock(locks) => {
-                match locks {
-                    Some(locks) => state.locks.release(owner, locks),
-                    None => drop(state.locks.release_all(owner)),
-                }
+                state.release(owner, locks.as_deref(), request.ts);
                 state.should_wake = true;
                 Ok(Answered::Now(Reply::Done))
             }
@@ -202,9 +199,16 @@ impl Tablet {
         self.records.prepares().find(|prepare| prepare.blocks(lock)).map(|prepare| prepare.id.ts)
     }
 
+    /// The same for a lock that `owner` asks for, which also waits for the locks that prepares have proven.
+    fn blocker_of(&self, owner: Owner, lock: &Lock) -> Option<Hlc> {
+        let exclusion = &self.leader.as_ref()?.transactions.exclusion;
+        let blocks = |prepare: &Prepare| prepare.blocks(lock) || exclusion.blocks(prepare, owner, lock);
+        self.records.prepares().find(|prepare| blocks(prepare)).map(|prepare| prepare.id.ts)
+    }
+
     /// Validates a part for an entry at `ts`, and gives its greatest commit timestamp.
     pub(super) fn validate(&mut self, request: &CallRequest, part: &Part, ts: Hlc) -> Result<Hlc, Refusal> {
-        if !part.checks.is_empty() || part.ops.iter().any(|op| op.needs_read()) {
+        if part.reads().next().is_some() || part.ops.iter().any(|op| op.needs_read()) {
             self.recent.index();
         }
         let leader = self.serving_leader().ok_or(Refusal::NotLeader)?;
@@ -214,8 +218,8 @@ impl Tablet {
                 || state.led_since.iter().any(|(range, since)| epoch >= *since && range.covers(span))
                 || mutated!(transaction ReadEpochIgnored)
         };
-        let validation =
-            Validation { recent: &self.recent, evidence: &request.evidence, ts, continues: &continues };
+        let (recent, evidence, locks) = (&self.recent, &request.evidence, &state.locks);
+        let validation = Validation { recent, evidence, locks, ts, continues: &continues };
         let verdict = validation.run(part, &request.found);
         // After a conflict, the wait for a lock would be in vain.
         if verdict == Err(Refusal::Conflict) || !self.has_locks() {
@@ -267,15 +271,27 @@ impl Tablet {
         request: &CallRequest,
         locks: &[Lock],
         granted: Vec<usize>,
+        effects: &mut Vec<Effect>,
     ) -> Result<Answered, Refusal> {
         if !self.led().holds_lease(context) {
             return Err(Refusal::NoLease);
         }
-        let ts = request.ts.max(self.log.end().ts);
+        self.revoke_handover(effects)?;
+        let (ts, epoch) = (request.ts.max(self.log.end().ts), self.led().epoch);
         self.read_floor = self.read_floor.max(ts);
+        let released = self.led().transactions.exclusion.released;
         let last =
-            granted.iter().map(|index| self.last_write_of(&locks[*index].span)).max().unwrap_or_default();
-        let answer = Reply::Locked { granted, ts, epoch: self.led().epoch }.into();
+            granted.iter().map(|index| self.last_write_of(&locks[*index].span)).fold(released, Seq::max);
+        let state = &mut self.led().transactions;
+        let named = granted
+            .iter()
+            .map(|index| &locks[*index])
+            .filter(|lock| request.issues_grants && !lock.mode.is_of_commit());
+        let grants =
+            named.filter_map(|lock| state.locks.issue_grant(request.call.owner, lock, (epoch, ts))).collect();
+        let unlocked =
+            if mutated!(transaction WaiterKeepsSnapshot) { Hlc::MIN } else { state.exclusion.unlocked };
+        let answer = Reply::Locked { granted, ts, epoch, grants, unlocked }.into();
         // Below D, a degraded table has no safe entries to wait for.
         if self.led().is_below_min() || mutated!(transaction LockBeforeSafe) {
             return Ok(Answered::After(last, Wait::Settled(answer)));

@@ -192,11 +192,11 @@ impl Tablet {
             }
             self.append_commit(context, request, commit, ts, effects)?
         };
-        let state = &mut self.led().transactions;
+        let (ts, state) = (self.log.end().ts, &mut self.led().transactions);
         if let Some(attempt) = commit.attempt {
             state.home.running.remove(attempt);
         }
-        state.should_wake |= state.locks.release_all(request.call.owner);
+        state.release(request.call.owner, None, ts);
         Ok(answered)
     }
 
@@ -243,6 +243,9 @@ impl Tablet {
                 .map_err(|reject| Refusal::Rejected(part.renumber(reject)))?;
         let seq = self.log.end().pos.seq.next();
         self.recent.note(seq, ts, &changes, when == ApplyWhen::Safe);
+        if part.unwritten_proofs().next().is_some() {
+            self.led().transactions.exclusion.released = seq;
+        }
         let mut write = WriteRecord { token, level, changes, results };
         if let Some(sealer) = &request.sealer {
             write = sealer.seal(&write);

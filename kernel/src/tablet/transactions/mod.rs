@@ -5,10 +5,12 @@
 //! | `calls.rs` | which calls run, wait or are refused; locks, validation and reads of a span |
 //! | `home.rs` | attempts, the decision, and how long its record stays |
 //! | `participant.rs` | prepares, and how they are resolved |
+//! | `exclusion.rs` | how a lock keeps its next holder waiting until the commit is visible |
 //! | `plain.rs` | when a plain write waits for a transaction |
 //! | `legacy.rs` | what the next leader inherits after a split, a merge or a handover |
 
 mod calls;
+mod exclusion;
 mod home;
 mod legacy;
 mod participant;
@@ -25,6 +27,7 @@ use crate::range::KeyRange;
 use crate::transaction::limits::TIMER_MS;
 use crate::transaction::{Checkpoint, CommitRecord, LockTable, Notice, Prepared, Record, Records, Topic};
 use calls::Parked;
+use exclusion::Exclusion;
 use home::Home;
 use participant::Inquiries;
 use std::collections::BTreeMap;
@@ -37,6 +40,9 @@ pub(super) struct Transactions {
     /// From which earlier epoch on this process has led a range without a break (x2).
     led_since: Vec<(KeyRange, Epoch)>,
     locks: LockTable,
+    exclusion: Exclusion,
+    /// The log has a handover with grants, which a successor would still inherit.
+    has_handed_over: bool,
     parked: Vec<Parked>,
     /// Something has happened that parked calls and writes may wait for.
     should_wake: bool,

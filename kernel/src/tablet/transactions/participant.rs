@@ -67,6 +67,7 @@ impl Tablet {
             changes: write.changes,
             with_ttl,
         };
+        self.led().transactions.keep_proven(ts, owner, part);
         self.append_record(ts, Record::Prepare(Box::new(prepare)), effects);
         // The home logs only the results of one batch.
         let results =
@@ -187,7 +188,9 @@ impl Tablet {
         self.append_record(ts, record, effects);
         let state = &mut self.led().transactions;
         state.should_wake = true;
-        if committed.is_some() && state.locks.release_all(prepare.owner) && self.led().transfer.is_some() {
+        state.exclusion.resolve(prepare.id.ts, committed);
+        if committed.is_some_and(|at| state.release(prepare.owner, None, at)) && self.led().transfer.is_some()
+        {
             self.append_handover(effects);
         }
     }
@@ -214,10 +217,11 @@ impl Tablet {
     }
 }
 
-/// The spans that must not change, beside those that the part changes itself (x5).
+/// The spans that must not change, beside those that the part changes itself (x5), and those of its locks (n14).
 fn reads_of(part: &Part) -> RangeSet {
     let checked =
-        part.checks.iter().filter(|_| !mutated!(transaction ReadsUnlocked)).map(|check| check.span.clone());
+        part.reads().filter(|_| !mutated!(transaction ReadsUnlocked)).map(|check| check.span.clone());
     let emptied = part.ops.iter().filter(|op| op.action.key().is_none()).map(|op| op.action.span());
-    RangeSet::new(checked.chain(emptied).collect())
+    let locked = part.unwritten_proofs().map(|(span, _)| span.clone());
+    RangeSet::new(checked.chain(emptied).chain(locked).collect())
 }

@@ -1,6 +1,7 @@
 //! When a plain write waits for a transaction: for a prepare until it is resolved (x5), for a row lock only briefly.
 
 use crate::ids::Tick;
+use crate::key::is_entry;
 use crate::mutated;
 use crate::range::RangeSet;
 use crate::tablet::{Patience, Refusal, Tablet, WriteRequest};
@@ -36,11 +37,15 @@ impl Tablet {
             Patience::Behind(since, _) | Patience::WaitsSince(since) => since,
             Patience::Waits | Patience::Fails => now,
         };
-        let needed: Vec<Lock> = write.ops.iter().map(Lock::of).collect();
+        let mut needed: Vec<Lock> = write.ops.iter().map(Lock::of).collect();
         let prepare = needed
             .iter()
             .find_map(|lock| self.blocker(lock))
             .filter(|_| !mutated!(transaction SetIgnoresPrepare));
+        // These are the entries of a constraint that is being built or was dropped. The builder holds the table lock.
+        needed.retain(|Lock { span, .. }| {
+            !(is_entry(span.start()) && span.end().is_some_and(|end| is_entry(end)))
+        });
         let locks = &mut self.led().transactions.locks;
         if prepare.is_none() && is_overdue(since, now) {
             needed.iter().for_each(|lock| locks.break_for(lock));

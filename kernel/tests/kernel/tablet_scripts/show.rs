@@ -132,6 +132,9 @@ fn show_answer(answer: &Answer) -> String {
         Answer::Transaction(reply) => match &**reply {
             Reply::Begun(_) => "begun".into(),
             Reply::Prepared(vote) => format!("prepared at {}", vote.prepare.ts),
+            Reply::Locked { unlocked, .. } if unlocked.0 > 0 => {
+                format!("locked, no table lock above {unlocked}")
+            }
             Reply::Locked { .. } => "locked".into(),
             Reply::Valid(_) | Reply::Observed(..) | Reply::Waiting(_) | Reply::Done => format!("{reply:?}"),
         },
@@ -162,6 +165,7 @@ fn show_payload(payload: &Payload) -> String {
             }
             Record::Resolve { prepare, .. } => format!("abort {prepare}"),
             Record::Forget(ids) => format!("forget {} commit records", ids.len()),
+            Record::GrantedHandover(locks) => format!("hand over {} locks with grants", locks.len()),
             Record::Handover(locks) => format!("hand over {} locks", locks.len()),
         },
         Payload::Close => "close".into(),

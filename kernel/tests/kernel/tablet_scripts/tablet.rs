@@ -240,6 +240,7 @@ impl Session {
         let mut shown = Vec::new();
         for effect in &effects {
             shown.push(show_effect(effect));
+            self.transactions.note(effect);
             let mail = self.copies.get_mut(&id).expect("it was there before").mail(effect);
             self.mail.extend(mail.into_iter().map(|(to, input)| (id, to, input)));
             if let Effect::Stream(stream) = effect {
