@@ -135,6 +135,6 @@ pub use scan::{Scan, ScanCount, ScanStream};
 pub use series::SeriesQuery;
 pub use session::{MalformedSession, SessionToken};
 pub use split::Part;
-pub use transaction::{Check, LockOwner, LockWait, Locked, ReadSet, RowLocks, Transaction};
+pub use transaction::{Check, LockOwner, LockWait, Locked, LockedTable, ReadSet, RowLocks, Transaction};
 pub use watch::{MalformedWatchToken, Since, Watch, WatchChange, WatchEvent, WatchStream, WatchToken};
 pub use write::{Batch, WriteOptions};

@@ -3,6 +3,7 @@
 use super::commit::{checked_keys, written_keys};
 use super::lease::{Lease, LockOwner, Notice};
 use super::locked_rows::scan_keys;
+use super::proofs::{Grants, Proofs};
 use crate::client::{Client, Taker};
 use crate::error::Error;
 use crate::limits::{LOCK_CALL_SPANS_MAX, LOCKED_ROW_READS};
@@ -51,6 +52,22 @@ pub struct Locked {
     pub ts: Hlc,
     /// The lowest epoch of the leaders that have answered.
     pub(super) epoch: u64,
+    /// What the leaders have said of the table.
+    #[doc(hidden)]
+    pub table: LockedTable,
+}
+
+/// Tells a statement whether it has waited for the holder of its whole table (n6). A server of release 0.4.0 says nothing.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct LockedTable {
+    /// The table that has the name.
+    pub id: Option<u32>,
+    /// No table lock has ended above this timestamp.
+    pub unlocked: Hlc,
+    /// Whether a transaction is altering it.
+    pub is_leased: bool,
 }
 
 /// Row locks, for layers that assemble their own commits. They are renewed until this is dropped.
@@ -66,6 +83,8 @@ pub struct RowLocks {
     lease: Option<(Arc<Lease>, JoinHandle<()>)>,
     /// An unlock in flight. A later call must not overtake it.
     unlocking: Option<JoinHandle<()>>,
+    /// They outlast the lease.
+    proofs: Proofs,
 }
 
 /// What is the same for all spans of a call.
@@ -85,6 +104,7 @@ struct Grant {
     rows: BTreeMap<usize, Option<v1::GetResponse>>,
     ts: Hlc,
     epoch: u64,
+    table: LockedTable,
     /// Whether one range was locked in their place.
     is_escalated: bool,
 }
@@ -99,6 +119,7 @@ impl Client {
             group: None,
             lease: None,
             unlocking: None,
+            proofs: Proofs::default(),
         }
     }
 }
@@ -122,6 +143,7 @@ impl RowLocks {
             group: self.group.clone(),
             lease: None,
             unlocking: None,
+            proofs: Proofs::default(),
         }
     }
 
@@ -158,7 +180,7 @@ impl RowLocks {
             self.lease().delegate(table, client);
         }
         let mut wish = Wish { table, mode, wait, with_rows: true, delegate };
-        let Grant { rows, ts, epoch, is_escalated } = loop {
+        let Grant { rows, ts, epoch, table: state, is_escalated } = loop {
             match self.take(&spans, wish).await {
                 Err(error) if wish.with_rows && error.reason() == Reason::PermissionDenied => {
                     wish.with_rows = false
@@ -184,7 +206,7 @@ impl RowLocks {
             }
         });
         let rows = stream::iter(reads).buffered(LOCKED_ROW_READS).try_collect().await?;
-        Ok(Locked { granted, rows, ts, epoch })
+        Ok(Locked { granted, rows, ts, epoch, table: state })
     }
 
     /// As [`Self::lock`], and gives only the timestamp.
@@ -203,7 +225,13 @@ impl RowLocks {
         if let Some((range, covered)) = self.escalation(spans, wish) {
             match Box::pin(Acquisition::run(self, &[range], wish)).await {
                 Ok(grant) => {
+                    // The range stands for the locks that are still held now. Otherwise their loss must show later.
+                    let replaced = self.proofs.remove(wish.table, &covered, wish.mode);
+                    let are_held = self.client.prove(replaced.parts(|_, _, _| true)).await.is_ok();
                     self.unlock(wish.table, covered, wish.mode).await;
+                    if !are_held {
+                        self.proofs.restore(replaced);
+                    }
                     return Ok(Grant {
                         rows: (0..spans.len()).map(|index| (index, None)).collect(),
                         is_escalated: true,
@@ -242,6 +270,7 @@ impl RowLocks {
     pub async fn unlock(&mut self, table: &str, spans: Vec<KeyRange>, mode: LockMode) {
         self.settle().await;
         let lease = Arc::clone(self.lease());
+        self.proofs.remove(table, &spans, mode);
         let pieces = lease.forget(table, spans, mode);
         self.in_background(async move { lease.tell(pieces, &Notice::Unlock(mode)).await });
         self.settle().await;
@@ -251,7 +280,23 @@ impl RowLocks {
     pub async fn unlock_table(&mut self, table: &str) {
         self.settle().await;
         let lease = Arc::clone(self.lease());
+        self.proofs.remove_table(table);
         lease.tell(lease.forget_table(table), &Notice::UnlockAll).await;
+    }
+
+    /// Whether it has taken a lock in a table, and not unlocked it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_locks_in(&self, table: &str) -> bool {
+        let has_locks = |lease: &Lease| lease.held().get(table).is_some_and(|held| !held.is_empty());
+        self.proofs.has_table(table) || self.lease.as_ref().is_some_and(|(lease, _)| has_locks(lease))
+    }
+
+    /// Parts for a commit, which then fails with `CONFLICT` if one of the wanted locks was lost.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn proofs(&self, is_wanted: impl Fn(&str, &KeyRange, LockMode) -> bool) -> Vec<v1::CommitPart> {
+        self.proofs.parts(is_wanted)
     }
 
     /// Gives its later calls another timeout. A large commit takes longer than other calls.
@@ -297,7 +342,9 @@ impl RowLocks {
         self.release_all().await;
     }
 
-    pub(super) async fn release_all(&mut self) {
+    /// The same, but their proofs stay, and fail.
+    #[doc(hidden)]
+    pub async fn release_all(&mut self) {
         self.settle().await;
         self.end_lease(&BTreeSet::new());
         self.settle().await;
@@ -345,6 +392,8 @@ struct Acquisition<'a> {
     fresh: Vec<KeyRange>,
     /// The owner's other locks say whom it waits for.
     has_waited: bool,
+    /// By the number of their span.
+    grants: BTreeMap<usize, Grants>,
 }
 
 /// The spans of one request, and the rest of the last one if that continues in the next tablet.
@@ -360,8 +409,23 @@ impl<'a> Acquisition<'a> {
             // Key order takes the fewest calls, and avoids deadlocks.
             queue.sort_by(|(_, a), (_, b)| a.cmp(b));
         }
-        let mut acquisition = Self { locks, lease, wish, queue: queue.into(), fresh, has_waited: false };
+        let mut acquisition = Self {
+            locks,
+            lease,
+            wish,
+            queue: queue.into(),
+            fresh,
+            has_waited: false,
+            grants: BTreeMap::new(),
+        };
         let grant = acquisition.take_all().await?;
+        let whole = std::mem::take(&mut acquisition.grants)
+            .into_iter()
+            .filter(|(index, _)| grant.rows.contains_key(index));
+        acquisition
+            .locks
+            .proofs
+            .note(wish.table, whole.map(|(index, grants)| ((spans[index].clone(), wish.mode), grants)));
         let granted: BTreeSet<_> = grant.rows.keys().map(|index| &spans[*index]).collect();
         let skipped = acquisition.fresh.drain(..).filter(|span| !granted.contains(span));
         // A skipped range may be locked in its first tablets.
@@ -376,7 +440,13 @@ impl<'a> Acquisition<'a> {
     }
 
     async fn take_all(&mut self) -> Result<Grant, Error> {
-        let mut grant = Grant { rows: BTreeMap::new(), ts: Hlc::MIN, epoch: u64::MAX, is_escalated: false };
+        let mut grant = Grant {
+            rows: BTreeMap::new(),
+            ts: Hlc::MIN,
+            epoch: u64::MAX,
+            table: LockedTable::default(),
+            is_escalated: false,
+        };
         let wanted = if let LockWait::Skip(limit) = self.wish.wait { limit } else { usize::MAX };
         while !self.queue.is_empty() && grant.rows.len() < wanted {
             let ((spans, mut rest), response) = self.take_next(wanted - grant.rows.len()).await?;
@@ -385,9 +455,18 @@ impl<'a> Acquisition<'a> {
             }
             (grant.ts, grant.epoch) = (grant.ts.max(Hlc(response.ts)), grant.epoch.min(response.epoch));
             let asked: Vec<usize> = self.queue.drain(..spans.len()).map(|(index, _)| index).collect();
-            let mut rows = response.rows.into_iter();
+            grant.table = LockedTable {
+                id: Some(response.table_id).filter(|id| *id != 0).or(grant.table.id),
+                unlocked: grant.table.unlocked.max(Hlc(response.unlocked_ts)),
+                is_leased: grant.table.is_leased || response.is_leased,
+            };
+            let (mut rows, mut grants) = (response.rows.into_iter(), response.grants.into_iter());
             for place in response.granted {
                 let index = *asked.get(place as usize).ok_or_else(mismatch)?;
+                if let Some(number) = grants.next() {
+                    let piece = (spans[place as usize].clone(), number);
+                    self.grants.entry(index).or_insert_with(|| Vec::with_capacity(1)).push(piece);
+                }
                 match rest.take_if(|_| asked.last() == Some(&index)) {
                     Some(rest) => self.queue.push_front((index, rest)),
                     None => drop(grant.rows.insert(index, rows.next())),

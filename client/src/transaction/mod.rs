@@ -8,6 +8,7 @@
 //! | `check.rs` | what a commit requires of other rows |
 //! | `commit.rs`, `streamed.rs` | sends a commit; the same for a large one |
 //! | `locks.rs`, `lease.rs`, `locked_rows.rs` | takes row locks; renews and releases them; reads many of their rows |
+//! | `proofs.rs` | shows a commit that no lock was lost |
 
 mod check;
 mod commit;
@@ -15,6 +16,7 @@ mod lease;
 mod locked_rows;
 mod locks;
 mod open;
+mod proofs;
 mod read_set;
 mod streamed;
 mod transact;
@@ -22,7 +24,7 @@ mod write_set;
 
 pub use check::Check;
 pub use lease::LockOwner;
-pub use locks::{LockWait, Locked, RowLocks};
+pub use locks::{LockWait, Locked, LockedTable, RowLocks};
 pub use open::Transaction;
 pub use read_set::ReadSet;
 pub(crate) use streamed::Chunks;
