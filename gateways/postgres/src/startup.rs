@@ -74,7 +74,7 @@ impl Server {
                 let ended = tokio::select! {
                     biased;
                     why = token_end => Err(interrupted(&why)),
-                    () = session.termination() => Err(refusal("57P01", "another session has ended this one: connect again")),
+                    why = session.termination() => Err(refusal("57P01", why)),
                     ended = serve(&mut wire, session, stop) => ended,
                 };
                 self.cancellers().remove(&key);

@@ -30,7 +30,7 @@ pub(crate) enum Cause {
     NeedsPlanner,
     /// A write cannot decide its outcome without row locks.
     NeedsLocks,
-    /// The table of a write has a later schema than the one that was bound.
+    /// Another transaction has locked, altered or replaced a table since the statement began.
     Altered,
     Conflict,
     Deadlock,

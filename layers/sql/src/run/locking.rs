@@ -4,7 +4,7 @@
 
 use super::Run;
 use super::read::{Reading, wire_row};
-use super::transaction::locks::{Granted, Locker, Request, Wait};
+use super::transaction::locks::{Assumed, Granted, Locker, Request, Wait};
 use crate::bind::locking::{LockingQuery, RowMark, VERSION};
 use crate::bind::source::fill;
 use crate::catalog::table::Content;
@@ -12,6 +12,7 @@ use crate::error::{Result, changed, failed, unsupported};
 use crate::expr::arrays::{self, Row, bytes};
 use crate::expr::trees::{one_row, project, runs_effects};
 use crate::expr::typed::Typed;
+use crate::governor::lock;
 use crate::limits::{BATCH_ROWS, CANDIDATES_GROWTH, CANDIDATES_SPARE};
 use bytes::Bytes;
 use datafusion::common::TableReference;
@@ -69,7 +70,17 @@ impl Reading {
                 request.keys.iter().take(request.limit).cloned().enumerate().map(granted).collect(),
             ));
         }
-        locker.lock(&self.client, request).await
+        locker.lock(&self.client, request, self.assumed(request.table)).await
+    }
+
+    /// None for a table that the transaction has made or altered itself.
+    fn assumed(&self, table: &str) -> Option<Assumed> {
+        let table_id = match &self.fast_path {
+            Some(path) if path.table.name == table => Some(path.table.record().id),
+            _ => lock(&self.table_ids).get(table).copied(),
+        };
+        let snapshot = Some(self.at()).filter(|at| *at > Hlc::MIN && !self.settings.is_repeatable());
+        (!self.uncommitted.draft.has(table)).then_some(Assumed { table_id, snapshot })
     }
 
     /// Whether a locked row must be evaluated again. A transaction with one snapshot fails instead.
@@ -89,6 +100,16 @@ impl Run {
     /// The one snapshot of a transaction precedes its first wait for a lock.
     pub(crate) async fn take_snapshot(&self) -> Result<()> {
         if self.reading.settings.is_repeatable() { Box::pin(self.choose_time()).await } else { Ok(()) }
+    }
+
+    /// Makes a statement that has locked no row wait for the holder of its table, in the tablet of `key` if it has one.
+    pub(crate) async fn queue_for_table(&self, table: &str, key: Option<&Bytes>) -> Result<()> {
+        let (Some(locker), Some(assumed)) = (&self.locker, self.reading.assumed(table)) else {
+            return Ok(());
+        };
+        let key = key.or(self.reading.fast_path.as_ref().and_then(|path| path.key()));
+        let key = key.map_or(&[][..], |key| key);
+        Box::pin(locker.queue_for_table(&self.reading.client, (table, key), assumed)).await
     }
 
     /// The plan in which one scan of `table` reads only the newest versions of `keys`.
@@ -138,6 +159,13 @@ impl Run {
             while rows.len() < wanted && !candidates.is_empty() {
                 let locked = self.lock_next(&mut candidates, &query.marks, wanted - rows.len()).await?;
                 rows.extend(self.recheck(query, locked).await?);
+            }
+        }
+        if rows.is_empty() {
+            for mark in &query.marks {
+                if mark.wait == Wait::Block {
+                    self.queue_for_table(&mark.table, None).await?;
+                }
             }
         }
         Ok(rows.into_iter().skip(offset).collect())

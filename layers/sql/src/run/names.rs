@@ -12,6 +12,7 @@ use crate::catalog::table::Table;
 use crate::catalog::view::View;
 use crate::error::{Cause, Result, at_most, refuse_if, unsupported};
 use crate::expr::parameters::Parameters;
+use crate::governor::lock;
 use crate::limits::{PENDING_POLL, RELATIONS_MAX};
 use crate::parse::names::{outside_path, qualified_temporary, qualifier, schemas};
 use crate::parse::{Command, references, unqualified};
@@ -263,6 +264,7 @@ impl Reading {
 
     pub(crate) fn decode(&self, stored: Arc<v1::Table>) -> Result<Arc<Table>> {
         let name = self.uncommitted.draft.stored_name(&stored.name).to_owned();
+        lock(&self.table_ids).entry(name.clone()).or_insert(stored.id);
         Ok(Arc::new(Table { name, ..Table::of(stored)? }))
     }
 

@@ -37,12 +37,16 @@ impl Session {
         self.activity().into_iter().for_each(|activity| activity.begin(sql));
     }
 
-    /// Ends when `pg_terminate_backend` names it.
-    pub fn termination(&self) -> impl Future<Output = ()> + use<> {
-        let activity = self.activity().cloned();
+    /// Ends when `pg_terminate_backend` names it, or when it has lost a session-level advisory lock. Says which.
+    pub fn termination(&self) -> impl Future<Output = &'static str> + use<> {
+        let (activity, engine) = (self.activity().cloned(), Arc::clone(&self.engine));
+        let backend = Arc::clone(&self.state.caller.backend);
         async move {
             let Some(activity) = activity else { return std::future::pending().await };
-            activity.terminate.notified().await;
+            tokio::select! {
+                () = activity.terminate.notified() => "another session has ended this one: connect again",
+                () = backend.lost_session_lock(&engine) => "the session has lost an advisory lock: connect again",
+            }
         }
     }
 

@@ -119,7 +119,8 @@ impl Session {
         let memory = open.map(|open| open.memory.clone()).unwrap_or_default();
         let (owner, timeout) =
             (self.state.caller.backend.owner.clone(), self.state.settings().duration(LOCK_TIMEOUT));
-        Locker { owner, locks, memory, statement, idle, clock, timeout }
+        let advisory = Arc::clone(&self.state.caller.backend.advisory_locks);
+        Locker { owner, locks, advisory, start: None, memory, statement, idle, clock, timeout }
     }
 
     /// Runs one attempt.

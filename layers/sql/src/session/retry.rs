@@ -13,9 +13,11 @@ use crate::parse::Command;
 use crate::run::answer::Answer;
 use crate::run::fast_path::gives_up;
 use crate::run::statement::Idle;
-use ebla_client::Reason;
+use crate::run::transaction::locks::Start;
+use ebla_client::{Hlc, Reason};
 use futures::FutureExt as _;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// Why a statement may run again.
 #[derive(Clone, Copy)]
@@ -23,7 +25,7 @@ enum Retry {
     /// A write has met another one.
     Conflict,
     Deadlock,
-    /// A write has waited for locks while its table was altered.
+    /// Its table was locked or altered since it began.
     Altered,
     /// A definition has overtaken a query or another definition.
     Overtaken,
@@ -51,6 +53,7 @@ pub(super) struct Attempt {
     is_fast: bool,
     pause: Duration,
     overtaken: usize,
+    was_altered: bool,
 }
 
 impl Attempt {
@@ -67,6 +70,8 @@ impl Attempt {
                 Next::Pause(self.pause)
             }
             Retry::Fallback(_) if self.is_fast => Next::Plan,
+            // From the second time on its locks keep the next table lock out, so that it does not starve.
+            Retry::Altered if std::mem::replace(&mut self.was_altered, true) => Next::Repeat,
             Retry::Deadlock | Retry::Altered | Retry::Fallback(_) => Next::Restart,
             Retry::Overtaken => {
                 self.overtaken += 1;
@@ -78,7 +83,8 @@ impl Attempt {
 
 impl Session {
     pub(super) async fn run_attempts(&mut self, prepared: &Prepared, idle: Idle) -> Result<Answer> {
-        let (command, locker) = (prepared.statement.command(), self.locker(idle));
+        let (command, mut locker, instant) =
+            (prepared.statement.command(), self.locker(idle), Instant::now());
         if self.state.changes().draft.has_temporary() || !self.state.settings().searches_public() {
             self.begin().check_names(command).boxed().await?;
         }
@@ -87,7 +93,10 @@ impl Session {
         self.current.attempt =
             Attempt { locks, is_fast: self.current.fast_path.is_some(), ..Attempt::default() };
         let mut refusal = None;
+        let can_restart =
+            command.query().is_some() || matches!(command, Command::Write(_) | Command::Compound(_));
         let answer = loop {
+            locker.start = can_restart.then(|| Start { instant, seen: locker.clock.observe(Hlc::MIN) });
             let failure = match self.dispatch(prepared, &locker).await {
                 Ok(answer) => break Ok(answer),
                 Err(failure) => failure,
@@ -171,6 +180,7 @@ mod tests {
         let mut planned = Attempt::default();
         let [_, first, .., last] = [Retry::Conflict; 20].map(|it| planned.advance(it));
         assert_eq!([first, last], [RETRY_PAUSE_MIN, RETRY_PAUSE_MAX].map(Next::Pause));
+        assert_eq!([Retry::Altered; 2].map(|it| planned.advance(it)), [Next::Restart, Next::Repeat]);
         let [.., last, beyond] = [Retry::Overtaken; DEFINITION_RETRIES + 1].map(|it| planned.advance(it));
         assert_eq!([last, beyond], [Next::Repeat, Next::GiveUp]);
     }

@@ -1,6 +1,7 @@
 //! Writes all changes of a statement or a transaction, or none.
 
 use super::locking::View;
+use crate::catalog::record::has_rows_on_disk;
 use crate::error::{CONFLICT, Cause, Failure, Result, SQLSTATE, changed, failure, refuse_if, retry};
 use crate::limits::{CHILD_READS_AT_ONCE, LARGE_COMMIT_TIMEOUT};
 use crate::run::read::Reading;
@@ -34,7 +35,7 @@ pub(crate) struct Commit<'a> {
 }
 
 impl<'a> Commit<'a> {
-    /// It runs the deferred checks, commits, and releases the locks. Without writes and locks it validates nothing.
+    /// It runs the deferred checks, commits, and releases the locks. Without writes and row locks it validates no read.
     pub(super) fn run(self, progress: &'a mut Progress) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             if !self.changes.deferred.is_empty() {
@@ -46,6 +47,9 @@ impl<'a> Commit<'a> {
                 return Box::pin(self.run_with_draft(held, progress)).await;
             }
             let is_empty = self.changes.is_empty() && held.tables().is_empty();
+            if is_empty && self.scope == Scope::Transaction {
+                self.prove(self.proofs(&held).await).await?;
+            }
             let mut request =
                 if is_empty { v1::CommitRequest::default() } else { self.request(&mut held).await? };
             if let Some(receipt) = &self.changes.receipt {
@@ -109,8 +113,11 @@ impl<'a> Commit<'a> {
         let Reading { client, read_set, fast_path, .. } = self.reading;
         let mut request =
             v1::CommitRequest { nowait: self.scope == Scope::OptimisticStatement, ..Default::default() };
+        let mut is_on_disk = true;
         for (table, rows) in &self.changes.tables {
-            let v1::Table { id: table_id, spec, .. } = *self.table(table).await?;
+            let stored = self.table(table).await?;
+            let v1::Table { id: table_id, spec, .. } = *stored;
+            is_on_disk &= has_rows_on_disk(&stored);
             let ops = rows.operations(client, table).await?.into_iter().map(op_to_wire);
             request.parts.push(v1::CommitPart {
                 table: table.clone(),
@@ -127,6 +134,12 @@ impl<'a> Commit<'a> {
         // Such a commit must stay in one tablet. A row that a write has left unchanged may lie in another.
         if self.involves_memory(held) {
             held.retain_explicit();
+            is_on_disk = false;
+        }
+        let mut proofs = self.proofs(held).await;
+        // Only a write to disk can prepare in the tablets of the locks.
+        if !is_on_disk || request.parts.iter().all(|part| part.ops.is_empty()) {
+            self.prove(std::mem::take(&mut proofs)).await?;
         }
         let reads = if let Some(reads) = read_set { reads.take().await? } else { ReadSet::default() };
         let is_expected = |table: &str, key: &[u8], version| {
@@ -137,7 +150,26 @@ impl<'a> Commit<'a> {
             reads.identify_tables(&mut validation).await;
         }
         request.parts.extend(validation.into_iter().filter(|part| draft_of(&part.table).is_none()));
+        request.parts.extend(proofs);
         Ok(request)
+    }
+
+    /// Those of the transaction's locks, and of the session's advisory locks.
+    async fn proofs(&self, held: &Held) -> Vec<v1::CommitPart> {
+        let draft = &self.reading.uncommitted.draft;
+        let relied_on =
+            |table: &str| self.scope == Scope::Transaction && self.changes.tables.contains_key(table);
+        let mut proofs = held.proofs(draft, relied_on);
+        proofs.extend(self.locker.advisory.held().await.proofs(draft, relied_on));
+        proofs
+    }
+
+    /// Checks proofs outside of the commit. Only the worker has the routes of all their tables.
+    async fn prove(&self, proofs: Vec<v1::CommitPart>) -> Result<()> {
+        if proofs.is_empty() {
+            return Ok(());
+        }
+        Ok(Box::pin(self.reading.feeds.client()).await?.prove(proofs).await?)
     }
 
     /// Where there are no transactions, the changes of one tablet are a plain batch.

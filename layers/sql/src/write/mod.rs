@@ -53,9 +53,10 @@ use crate::run::transaction::changes::{
 use bytes::Bytes;
 use datafusion::logical_expr::LogicalPlan;
 use ebla_client::v1::{self, LockMode};
-use ebla_client::{Outcome, WriteOptions};
+use ebla_client::{Outcome, Shape, WriteOptions};
 use ebla_kernel::key::successor;
 use ebla_kernel::limits::BATCH_BYTES_MAX;
+use ebla_proto::shape::shape;
 use futures::future::{BoxFuture, ready};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -63,6 +64,7 @@ use locking::View;
 use path::Pending;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use target::{Edit, NewRow};
 use upsert::Written;
 
@@ -256,6 +258,12 @@ impl Write {
                 }
             }
             let (pending, count) = (pending?, all.len());
+            // A commit meets a table lock, but not one that has ended since the scan.
+            let has_locks = self.target.0.record().spec.is_some_and(|spec| shape(&spec) == Shape::Rows);
+            if has_locks && (all.is_empty() || !locks && run.reading.has_scanned.load(Relaxed)) {
+                let first = all.iter().map(Edit::key).min();
+                run.queue_for_table(&self.target.0.name, first).await?;
+            }
             let rows = match &self.returning {
                 Some(returning) if !self.is_interleaved => {
                     let written = all.into_iter().map(|edit| edit.change.row).collect();

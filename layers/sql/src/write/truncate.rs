@@ -1,7 +1,7 @@
 //! `TRUNCATE` is a range delete of each table, so its cost does not depend on their rows.
 
 use super::definitions::sequences;
-use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::error::{Cause, Result, bad_query, refuse_if, retry, unsupported};
 use crate::parse::definitions::SequenceOption;
 use crate::parse::table_name;
 use crate::run::transaction::changes::Changes;
@@ -44,7 +44,10 @@ pub(crate) async fn changes(run: &mut Run, statement: &Truncate, locker: &Locker
     }
     // In the order of their names, which avoids deadlocks.
     for table in changes.tables.keys() {
-        locker.lock_table(&run.reading.client, table).await?;
+        let found = locker.lock_table(&run.reading.client, table).await?;
+        if found.is_some_and(|id| changes.table_ids.get(table) != Some(&id)) {
+            return Err(retry(Cause::Altered));
+        }
     }
     if statement.identity == Some(TruncateIdentityOption::Restart) {
         for name in names {

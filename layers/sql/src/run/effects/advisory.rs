@@ -1,18 +1,20 @@
 //! Advisory locks are row locks in a system table that has no rows. The worker takes them with its own rights.
 
-use super::Actor;
+use super::{Actor, Backend};
 use crate::error::{Result, failure, unsupported};
 use crate::parse::locking::Wait;
+use crate::run::engine::Engine;
 use crate::run::system_tables::create_system_table;
 use crate::run::transaction::locks::{Locks, Request};
 use bytes::Bytes;
 use ebla_client::Reason;
-use ebla_client::v1::LockMode;
+use ebla_client::v1::{self, LockMode};
 use ebla_kernel::meta::LOCKS_TABLE;
-use ebla_kernel::transaction::limits::LOCKED_SPANS_MAX;
+use ebla_kernel::transaction::limits::{LOCK_RENEW_MS, LOCKED_SPANS_MAX};
 use ebla_pgtypes::effects::AdvisoryLock;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 #[derive(Debug, Default)]
 pub(super) struct Held {
@@ -34,7 +36,39 @@ fn row_lock(lock: &AdvisoryLock) -> (Vec<Bytes>, LockMode) {
     (vec![format!("{:?}", lock.key).into()], if lock.is_shared { LockMode::Share } else { LockMode::Update })
 }
 
+impl Backend {
+    /// Ends once a leader denies a session-level lock. No statement may follow whose commit would notice that.
+    pub(crate) async fn lost_session_lock(&self, engine: &Engine) {
+        loop {
+            let proofs = self.session_proofs().await;
+            if proofs.is_empty() {
+                self.has_locked.notified().await;
+            } else if let Ok(client) = Box::pin(engine.feeds.client()).await
+                && client.prove(proofs.clone()).await.is_err_and(|error| error.reason() == Reason::Conflict)
+                // The session may have released one meanwhile.
+                && self.session_proofs().await == proofs
+            {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(LOCK_RENEW_MS)).await;
+        }
+    }
+
+    async fn session_proofs(&self) -> Vec<v1::CommitPart> {
+        let held = self.advisory.lock().await;
+        let of_session: BTreeSet<_> =
+            held.counts.keys().filter(|lock| !lock.ends_with_transaction).map(row_lock).collect();
+        let rows = held.locks.held().await;
+        let Some(owner) = &rows.owner else { return Vec::new() };
+        owner.proofs(|_, span, mode| of_session.contains(&(vec![span.start().clone()], mode)))
+    }
+}
+
 impl Held {
+    pub(super) fn of(locks: Arc<Locks>) -> Self {
+        Self { locks, ..Self::default() }
+    }
+
     fn note_use(&mut self, lock: AdvisoryLock) {
         let count_before = self.counts.get(&lock).map_or(0, |(count, _)| *count);
         self.of_statement.entry(lock).or_insert(Replay { count_before, unlocks: 0 });
@@ -105,12 +139,13 @@ impl Actor {
             is_explicit: true,
             delegate: None,
         };
-        let granted = locker.lock(client, request).await?;
+        let granted = locker.lock(client, request, None).await?;
         let granted =
             granted.ok_or_else(|| unsupported("an advisory lock before `ebla upgrade finalize`"))?;
         if !granted.is_empty() {
             held.note_use(lock);
             held.counts.entry(lock).or_insert((0, self.backend.marks().last)).0 += 1;
+            self.backend.has_locked.notify_one();
         }
         Ok(!granted.is_empty())
     }

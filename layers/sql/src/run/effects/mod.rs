@@ -31,11 +31,14 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 /// What the effects of a session have left behind.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Backend {
     pub(crate) drawn: tokio::sync::Mutex<sequences::Drawn>,
     pub(crate) owner: LockOwner,
     advisory: tokio::sync::Mutex<advisory::Held>,
+    /// The row locks of those.
+    pub(crate) advisory_locks: Arc<Locks>,
+    has_locked: tokio::sync::Notify,
     marks: Mutex<Marks>,
     pub(crate) channels: channels::Channels,
     /// Only a registered session has it.
@@ -57,6 +60,15 @@ struct Marks {
     has_acted: bool,
     /// The advisory locks that the transaction has taken since this one are yet to be released.
     undone: Option<u64>,
+}
+
+impl Default for Backend {
+    fn default() -> Self {
+        let (drawn, owner, has_locked, marks, channels, activity) = Default::default();
+        let advisory_locks = Arc::default();
+        let advisory = tokio::sync::Mutex::new(advisory::Held::of(Arc::clone(&advisory_locks)));
+        Self { drawn, owner, advisory, advisory_locks, has_locked, marks, channels, activity }
+    }
 }
 
 impl Backend {
@@ -189,7 +201,18 @@ impl Actor {
     fn locker(&self, locks: Arc<Locks>) -> Locker {
         let (owner, idle, clock) = (self.backend.owner.clone(), self.idle.clone(), self.clock.clone());
         let timeout = self.reading.settings.duration(LOCK_TIMEOUT);
-        Locker { owner, locks, memory: Default::default(), statement: 1, idle, clock, timeout }
+        let advisory = Arc::clone(&self.backend.advisory_locks);
+        Locker {
+            owner,
+            locks,
+            advisory,
+            start: None,
+            memory: Default::default(),
+            statement: 1,
+            idle,
+            clock,
+            timeout,
+        }
     }
 }
 

@@ -12,7 +12,10 @@ use crate::error::{Result, bad_query, failed, refuse_if};
 use crate::governor::lock;
 use crate::limits::{FAST_TABLES_MAX, SEQUENCE_BLOCK};
 use crate::run::Run;
+use crate::run::system_tables::request;
+use crate::run::transaction::locks::{Assumed, Wait};
 use ebla_client::{Action, Batch, Client, Condition, Hlc, Outcome, Reason, v1};
+use ebla_kernel::op::Op;
 use ebla_kernel::transaction::limits::TRANSACTION_OPS_MAX;
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -109,19 +112,25 @@ pub(crate) async fn position(client: &Client, table: &Table) -> Result<Option<(P
     Ok(Some((serde_json::from_slice(&row.value).map_err(lost)?, Hlc(row.ts))))
 }
 
+/// With [`Wait::Fail`], it gets `LOCKED` while a transaction alters the sequence. Otherwise it is a plain write.
 async fn store(
-    client: &Client,
+    (client, wait): (&Client, Wait),
     table: &Table,
     position: Position,
     condition: Option<Condition>,
 ) -> Result<Outcome, ebla_client::Error> {
-    let batch = Batch::new().op(condition, Action::Set { key: KEY, value: position.encode(), ttl_ms: None });
-    client.write(&table.name, batch, surviving_failover(table.record())).await
+    let action = Action::Set { key: KEY, value: position.encode(), ttl_ms: None };
+    if wait == Wait::Fail {
+        return client
+            .commit(v1::CommitRequest { nowait: true, ..request(&table.name, [Op { condition, action }]) })
+            .await;
+    }
+    client.write(&table.name, Batch::new().op(condition, action), surviving_failover(table.record())).await
 }
 
 impl Queue {
     /// At least one value, and at most `count`. If the table has changed, it only updates the routes of `client`.
-    async fn draw(&self, client: &Client, table: &Table, count: usize) -> Result<Vec<i64>> {
+    async fn draw(&self, (client, wait): (&Client, Wait), table: &Table, count: usize) -> Result<Vec<i64>> {
         let (is_alone, waiting) = (self.wanted.fetch_add(count, Relaxed) == 0, Waiting(&self.wanted, count));
         let state = &mut *self.state.lock().await;
         // It stops waiting before the next caller counts. What a cancelled caller has left may precede a `setval`.
@@ -145,7 +154,7 @@ impl Queue {
                     return Err(failed("2200H", hint));
                 }
             };
-            match store(client, table, position, Some(Condition::TsIs(ts))).await {
+            match store((client, wait), table, position, Some(Condition::TsIs(ts))).await {
                 Ok(Outcome::Committed(committed)) => {
                     *state = Fetched { values, row: Some((position, committed.ts)) }
                 }
@@ -163,7 +172,7 @@ pub(crate) async fn draw_as(client: &Client, name: &str, count: usize) -> Result
     let mut values = Vec::new();
     while values.len() < count {
         let table = Table::of(client.cached_table(name).await?)?;
-        let drawn = Queue::default().draw(client, &table, count - values.len()).await?;
+        let drawn = Queue::default().draw((client, Wait::Block), &table, count - values.len()).await?;
         values.extend(drawn);
     }
     Ok(values)
@@ -224,7 +233,27 @@ impl Actor {
         }
         let table = self.sequence(client, name).await?;
         settings(&table)?;
-        Queue::draw(&queue, client, &table, count).await
+        // Each caller waits outside of the queue, with its own timeout.
+        match Queue::draw(&queue, (client, self.wait_of(&table)), &table, count).await {
+            Err(failure) if failure.error.reason() == Reason::Locked => {
+                self.queue_for(client, &table).await.map(|()| Vec::new())
+            }
+            values => values,
+        }
+    }
+
+    /// A transaction that has altered a sequence must not wait for its own lock.
+    fn wait_of(&self, sequence: &Table) -> Wait {
+        if self.reading.uncommitted.draft.has(&sequence.name) { Wait::Block } else { Wait::Fail }
+    }
+
+    /// Waits for the transaction that alters a sequence.
+    async fn queue_for(&self, client: &Client, sequence: &Table) -> Result<()> {
+        let locker = self.locker(Arc::default());
+        let queued =
+            Box::pin(locker.queue_for_table(client, (&sequence.name, &KEY[..]), Assumed::default())).await;
+        Box::pin(locker.locks.release_after(0)).await;
+        queued
     }
 
     /// The next value, for a default of the table that is `inserted` into, or else for a call.
@@ -263,10 +292,18 @@ impl Actor {
 
     pub(super) async fn set_value(&self, name: &str, last_value: i64, is_called: bool) -> Result<()> {
         self.reading.check_writable()?;
-        let (table, mut drawn) =
-            (self.reading.decode(self.reading.stored(name).await?)?, self.backend.drawn.lock().await);
-        settings(&table)?.check_bounds(last_value, "22003")?;
-        store(&self.reading.client, &table, Position { last_value, is_called }, None).await?.committed()?;
+        let (client, mut drawn) = (&self.reading.client, self.backend.drawn.lock().await);
+        let outcome = loop {
+            let table = self.reading.decode(self.reading.stored(name).await?)?;
+            settings(&table)?.check_bounds(last_value, "22003")?;
+            match store((client, self.wait_of(&table)), &table, Position { last_value, is_called }, None)
+                .await
+            {
+                Err(error) if error.reason() == Reason::Locked => self.queue_for(client, &table).await?,
+                stored => break stored?,
+            }
+        };
+        outcome.committed()?;
         drawn.of_statement.remove(name);
         drawn.overtaken.remove(name);
         drawn.current.extend(is_called.then(|| (name.to_owned(), last_value)));

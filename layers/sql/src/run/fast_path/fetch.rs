@@ -9,6 +9,7 @@ use ebla_client::{Hlc, Scan, v1};
 use ebla_kernel::range::KeyRange;
 use futures::TryStreamExt as _;
 use futures::future::try_join_all;
+use std::sync::atomic::Ordering::Relaxed;
 
 pub(crate) struct Fetch<'a> {
     pub(crate) run: &'a Run,
@@ -25,6 +26,7 @@ impl Fetch<'_> {
         let are_keys = self.ranges.iter().all(|range| range.only_key().is_some());
         require((1..=if are_keys { FAST_KEYS_MAX } else { 1 }).contains(&self.ranges.len()))?;
         self.path.note_key(self.ranges[0].start());
+        reading.has_scanned.fetch_or(!are_keys || self.ranges.len() > 1, Relaxed);
         if reading.read_set.is_some() {
             // The read set outlasts an attempt that gives up.
             self.path.confirm(&reading.client).await?;

@@ -48,6 +48,7 @@ use ebla_kernel::range::KeyRange;
 use ebla_proto::definition::definitions;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Sorted and disjoint ranges, by table.
@@ -76,6 +77,10 @@ pub(crate) struct Reading {
     pub(crate) positions: ReadPositions,
     /// The sequences of the defaults that an `INSERT` computes in its source, each with the table of that.
     pub(crate) lent_sequences: Mutex<HashMap<String, Arc<Table>>>,
+    /// The first table that each stored name has meant.
+    pub(crate) table_ids: Mutex<HashMap<String, u32>>,
+    /// Whether it has read anything but one key on the fast path.
+    pub(crate) has_scanned: AtomicBool,
 }
 
 impl Reading {
@@ -96,6 +101,8 @@ impl Reading {
             progress: ReadProgress::default(),
             positions: ReadPositions::default(),
             lent_sequences: Mutex::default(),
+            table_ids: Mutex::default(),
+            has_scanned: AtomicBool::new(false),
         }
     }
 

@@ -17,6 +17,7 @@ use futures::future::ready;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::mpsc;
 
 /// The output of a scan. If `keeps_order`, stored rows come in key order, unless the fragment groups or sorts them.
@@ -46,6 +47,7 @@ async fn note_in_read_set(Scan { table, reading, conditions, .. }: &Scan) -> Res
 
 async fn outputs(scan: Arc<Scan>, keeps_order: bool) -> Result<Outputs> {
     let Scan { table, reading, fragment, .. } = &*scan;
+    reading.has_scanned.store(true, Relaxed);
     note_in_read_set(&scan).await?;
     let job = match &table.content {
         Content::Listed(rows) => return Ok(stream::iter([listed(&scan, rows)]).boxed()),

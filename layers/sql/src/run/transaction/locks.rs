@@ -1,17 +1,25 @@
-//! The row locks of a transaction. They can be lost, so its commit validates the versions that it has locked (x17).
+//! The row locks of a transaction. They can be lost, so its commit validates the versions that it has locked (x17), and
+//! proves that it has held them ever since (n13).
 //!
 //! A session keeps its advisory locks in a second [`Locks`], because they have other rights and lifetimes. Both have one owner.
+//!
+//! No writer registers with its table before it reads. Instead, its first lock in a table tells whether a table lock has
+//! ended since the statement began, and the statement then runs again (n6).
 
 pub(crate) use crate::parse::locking::Wait;
 
+use super::draft::Draft;
 use super::memory::WriteMemory;
-use crate::error::{Result, unsupported};
+use crate::error::{Cause, Result, retry, unsupported};
+use crate::limits::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
 use crate::run::read::wire_row;
 use bytes::Bytes;
 use ebla_client::v1::span_check::Test;
 use ebla_client::v1::{self, LockMode};
 use ebla_client::{Client, Error, Hlc, LockOwner, LockWait, Locked, ReadSet, Reason, RowLocks};
-use ebla_kernel::key::is_entry;
+use ebla_kernel::key::{is_entry, successor};
+use ebla_kernel::limits::KEY_BYTES_MAX;
+use ebla_kernel::meta::draft_of;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::transaction::limits::{CHECKS_BYTES_MAX, CHECKS_MAX, SPAN_FRAMING_BYTES};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -29,6 +37,33 @@ impl Clock {
     /// Returns the latest one.
     pub(crate) fn observe(&self, ts: Hlc) -> Hlc {
         Hlc(self.0.fetch_max(ts.0, Relaxed)).max(ts)
+    }
+}
+
+/// The start of an attempt of a statement that can run again.
+#[derive(Clone, Copy)]
+pub(crate) struct Start {
+    /// That of its first attempt.
+    pub(crate) instant: Instant,
+    /// The [`Clock`] of its session.
+    pub(crate) seen: Hlc,
+}
+
+/// What a statement assumes of a table that other transactions can lock or alter.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Assumed {
+    pub(crate) table_id: Option<u32>,
+    /// Its own snapshot, if it has one.
+    pub(crate) snapshot: Option<Hlc>,
+}
+
+impl Assumed {
+    fn is_outdated(self, start: Start, locked: &Locked) -> bool {
+        // Without a snapshot, the leader's clock dates the start. Timestamps have whole milliseconds.
+        let elapsed_ms = start.instant.elapsed().as_millis() as u64 + 1;
+        let began = self.snapshot.unwrap_or(Hlc::new(locked.ts.ms().saturating_sub(elapsed_ms), 0));
+        let is_replaced = self.table_id.zip(locked.table.id).is_some_and(|(bound, found)| bound != found);
+        is_replaced || locked.table.unlocked > began.max(start.seen)
     }
 }
 
@@ -70,6 +105,8 @@ pub(crate) struct Held {
     rows: BTreeMap<(String, LockMode), BTreeMap<Bytes, Lock>>,
     /// Each with the statement that locked it, and after `LOCK` with the timestamp of that.
     whole_tables: BTreeMap<String, (u64, Option<Hlc>)>,
+    /// By table, the statement and the key of the lock that [`Locker::queue_for_table`] has taken.
+    placeholders: BTreeMap<String, (u64, KeyRange)>,
     /// No later statement has a lock.
     last_statement: u64,
 }
@@ -90,10 +127,10 @@ impl Locks {
 
     /// Releases the locks of later statements. Statements count from 1.
     pub(crate) async fn release_after(&self, statement: u64) {
-        if statement == 0 {
-            self.abandon().await;
+        let Held { owner, rows, whole_tables, placeholders, last_statement } = &mut *self.0.lock().await;
+        if let Some(owner) = owner.take_if(|_| statement == 0) {
+            owner.release().await;
         }
-        let Held { owner, rows, whole_tables, last_statement } = &mut *self.0.lock().await;
         if *last_statement <= statement {
             return;
         }
@@ -111,13 +148,20 @@ impl Locks {
                 owner.unlock(&table, vec![KeyRange::all()], LockMode::Update).await;
             }
         }
+        let released: Vec<_> =
+            placeholders.extract_if(.., |_, (locked_by, _)| *locked_by > statement).collect();
+        for (table, (_, span)) in released {
+            if let Some(owner) = owner {
+                owner.unlock(&table, vec![span], LockMode::KeyShare).await;
+            }
+        }
         *last_statement = statement;
     }
 
-    /// Releases all locks, and keeps the versions for the commit.
+    /// Releases all locks, and keeps their versions and proofs for the commit.
     pub(crate) async fn abandon(&self) {
-        if let Some(owner) = self.0.lock().await.owner.take() {
-            owner.release().await;
+        if let Some(owner) = &mut self.0.lock().await.owner {
+            owner.release_all().await;
         }
     }
 
@@ -150,9 +194,29 @@ impl Held {
     pub(crate) async fn unlock_table(&mut self, name: &str) {
         self.rows.retain(|(table, _), _| table != name);
         self.whole_tables.remove(name);
+        self.placeholders.remove(name);
         if let Some(owner) = &mut self.owner {
             owner.unlock_table(name).await;
         }
+    }
+
+    /// The parts of a commit that fail if a lock was lost. They leave out the locks that only make others queue: the
+    /// commit itself enforces constraints, and the masters order definitions. A placeholder counts only if later statements
+    /// may have `relied_on` it.
+    pub(crate) fn proofs(&self, draft: &Draft, relied_on: impl Fn(&str) -> bool) -> Vec<v1::CommitPart> {
+        let is_wanted = |table: &str, span: &KeyRange, mode: LockMode| {
+            let is_placeholder = mode == LockMode::KeyShare
+                && self.placeholders.get(table).is_some_and(|(_, own)| own == span);
+            let is_for_definition = *span == KeyRange::all()
+                && draft.has(table)
+                && self.whole_tables.get(table).is_some_and(|(_, explicit)| explicit.is_none());
+            let is_for_constraint = span.only_key().is_some_and(|key| is_entry(key));
+            !(is_placeholder && !relied_on(table)
+                || is_for_definition
+                || is_for_constraint
+                || draft_of(table).is_some())
+        };
+        self.owner.as_ref().map(|owner| owner.proofs(is_wanted)).unwrap_or_default()
     }
 
     /// Leaves the rows that only writes have locked out of the validation.
@@ -212,6 +276,10 @@ pub(crate) struct Locker {
     /// That of all locks of its session.
     pub(crate) owner: LockOwner,
     pub(crate) locks: Arc<Locks>,
+    /// The advisory locks of its session.
+    pub(crate) advisory: Arc<Locks>,
+    /// None if it cannot run again.
+    pub(crate) start: Option<Start>,
     pub(crate) memory: WriteMemory,
     /// Its number in the transaction.
     pub(crate) statement: u64,
@@ -227,17 +295,33 @@ impl Locker {
         LockWait::Until(self.timeout.map(|timeout| Instant::now() + timeout))
     }
 
-    /// Every row, table and advisory lock is granted here. None if the table [`lacks_transactions`].
+    /// Every row, table and advisory lock is granted here. None if the table [`lacks_transactions`]. The flag says that
+    /// what the statement has `assumed` is outdated.
     async fn acquire(
         &self,
         (client, delegate): (&Client, Option<&Client>),
         (table, spans, mode): (&str, Vec<KeyRange>, LockMode),
-        wait: LockWait,
-    ) -> Result<Option<(MutexGuard<'_, Held>, Locked)>> {
+        (wait, assumed): (LockWait, Option<Assumed>),
+    ) -> Result<Option<(MutexGuard<'_, Held>, Locked, bool)>> {
         let mut held = self.locks.held().await;
         let owner = held.owner.get_or_insert_with(|| self.owner.row_locks(client));
+        // An earlier lock has kept table locks out.
+        let (assumed, mut pause) = (assumed.filter(|_| !owner.has_locks_in(table)), Duration::ZERO);
         self.idle.send_replace(true);
-        let locked = owner.lock_as(delegate, table, spans, mode, wait).await;
+        // The holder of a lease may have lost its table lock, and can need it again. So the wait holds no lock.
+        let locked = loop {
+            let locked = owner.lock_as(delegate, table, spans.clone(), mode, wait).await;
+            let is_leased = assumed.is_some() && locked.as_ref().is_ok_and(|it| it.table.is_leased);
+            let (LockWait::Until(deadline), true) = (wait, is_leased) else { break locked };
+            Box::pin(owner.unlock_table(table)).await;
+            if pause == RETRY_PAUSE_MAX && deadline.is_some_and(|it| it <= Instant::now()) {
+                let hint =
+                    format!("at the timeout, another transaction still alters table {table:?}: try later");
+                break Err(Error::new(Reason::Locked, hint));
+            }
+            pause = (2 * pause).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
+            tokio::time::sleep(pause).await;
+        };
         self.idle.send_replace(false);
         let locked = match locked {
             Err(error) if lacks_transactions(&error) => return Ok(None),
@@ -245,7 +329,10 @@ impl Locker {
         };
         self.clock.observe(locked.ts);
         held.last_statement = self.statement;
-        Ok(Some((held, locked)))
+        let is_outdated = assumed
+            .zip(self.start)
+            .is_some_and(|(assumed, start)| !pause.is_zero() || assumed.is_outdated(start, &locked));
+        Ok(Some((held, locked, is_outdated)))
     }
 
     /// None if the table [`lacks_transactions`]. A caller that may not read the rows gets an empty list.
@@ -253,6 +340,7 @@ impl Locker {
         &self,
         client: &Client,
         Request { table, keys, mode, wait, limit, is_explicit, delegate }: Request<'_>,
+        assumed: Option<Assumed>,
     ) -> Result<Option<Vec<Granted>>> {
         if keys.is_empty() {
             return Ok(Some(Vec::new()));
@@ -266,7 +354,8 @@ impl Locker {
             Wait::Fail => LockWait::Never,
         };
         let spans = asked.iter().map(|key| KeyRange::only(key)).collect();
-        let Some((mut held, locked)) = self.acquire((client, delegate), (table, spans, mode), wait).await?
+        let Some((mut held, locked, is_outdated)) =
+            self.acquire((client, delegate), (table, spans, mode), (wait, assumed)).await?
         else {
             return Ok(None);
         };
@@ -279,16 +368,40 @@ impl Locker {
             locks.entry(key.clone()).or_insert(lock).is_explicit |= is_explicit;
             Some(Granted { place, key: key.clone(), row, is_new })
         });
-        Ok(Some(granted.take(limit).collect()))
+        let granted = granted.take(limit).collect();
+        if is_outdated { Err(retry(Cause::Altered)) } else { Ok(Some(granted)) }
     }
 
-    /// Locks all keys of a table. Its commit validates nothing of them.
-    pub(crate) async fn lock_table(&self, client: &Client, table: &str) -> Result<()> {
-        let all = (table, vec![KeyRange::all()], LockMode::Update);
-        if let Some((mut held, _)) = self.acquire((client, None), all, self.until_timeout()).await? {
-            held.whole_tables.entry(table.to_owned()).or_insert((self.statement, None));
+    /// Waits for the holder of a whole table, unless the transaction has a lock there. It locks the key behind `key`,
+    /// which seldom has a row. A caller without the right to that key does not wait.
+    pub(crate) async fn queue_for_table(
+        &self,
+        client: &Client,
+        (table, key): (&str, &[u8]),
+        assumed: Assumed,
+    ) -> Result<()> {
+        if self.locks.held().await.owner.as_ref().is_some_and(|owner| owner.has_locks_in(table)) {
+            return Ok(());
         }
-        Ok(())
+        let span = KeyRange::only(&successor(&key[..key.len().min(KEY_BYTES_MAX - 1)]));
+        let placeholder = (table, vec![span.clone()], LockMode::KeyShare);
+        match self.acquire((client, None), placeholder, (self.until_timeout(), Some(assumed))).await {
+            Ok(Some((mut held, _, is_outdated))) => {
+                held.placeholders.insert(table.to_owned(), (self.statement, span));
+                if is_outdated { Err(retry(Cause::Altered)) } else { Ok(()) }
+            }
+            Err(failure) if failure.error.reason() != Reason::PermissionDenied => Err(failure),
+            Ok(None) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Locks all keys of a table, and gives its id if the leaders tell that. Its commit validates no row of them.
+    pub(crate) async fn lock_table(&self, client: &Client, table: &str) -> Result<Option<u32>> {
+        let all = (table, vec![KeyRange::all()], LockMode::Update);
+        let acquired = self.acquire((client, None), all, (self.until_timeout(), None)).await?;
+        let Some((mut held, locked, _)) = acquired else { return Ok(None) };
+        held.whole_tables.entry(table.to_owned()).or_insert((self.statement, None));
+        Ok(locked.table.id)
     }
 
     /// The same for `LOCK`. A commit with writes fails if another transaction has written the table since.
