@@ -157,6 +157,13 @@ pub fn derive(tables: &BTreeMap<String, Writes>) -> Result<Derived<'_>, Source<'
 }
 
 impl<'a> Derived<'a> {
+    /// The tables whose entries decide whether the commit keeps its constraints.
+    pub fn relies_on(&self) -> impl Iterator<Item = &'a str> {
+        let unique = self.ops.iter().filter(|(op, _)| op.condition.is_some()).map(|(_, (table, _))| *table);
+        let checked = self.checks.iter().filter(|(_, span, ..)| id_of(span.start()).is_some());
+        unique.chain(checked.map(|(table, ..)| *table))
+    }
+
     fn write_entries(
         &mut self,
         table: &'a str,

@@ -28,12 +28,21 @@ pub const PROTECTED: &str = "protected";
 /// While this definition exists, clients cannot write the table. Its content is the hint for them.
 pub const READ_ONLY: &str = "read_only";
 
+/// The content of [`READ_ONLY`] in a restored table, until its foreign keys are linked with the other tables.
+pub const UNLINKED: &str = "the table was restored, and a worker has yet to link its foreign keys: try again, or start `ebla worker`";
+
 /// A [`Hold`] on the table's old versions.
 pub const HOLD: &str = "hold";
 
 /// The ids of the [constraints](crate::constraint) that writes must keep, in 8 bytes each. It stays when the last one
 /// goes, because the table may still have entries.
 pub const CONSTRAINTS: &str = "constraints";
+
+/// The table may have lost writes, so its entries may disagree with its rows. Each loss sets it again.
+pub const STALE_ENTRIES: &str = "stale_entries";
+
+/// The last check of the foreign keys from and to the table has found rows without a parent.
+pub const ORPHANS: &str = "orphans";
 
 /// A transaction is changing the table, and no other write runs. Its content names the holder, and stands for its version.
 pub const LEASE: &str = "lease";
@@ -191,6 +200,18 @@ impl Definitions {
         let ids =
             self.get(TABLE, CONSTRAINTS).into_iter().flat_map(|definition| definition.bytes.as_chunks().0);
         ids.copied().map(u64::from_be_bytes)
+    }
+
+    /// Whether nothing may rely on the entries of its constraints.
+    #[must_use]
+    pub fn has_stale_entries(&self) -> bool {
+        self.get(TABLE, STALE_ENTRIES).is_some()
+    }
+
+    /// Whether the table is [`UNLINKED`].
+    #[must_use]
+    pub fn is_unlinked(&self) -> bool {
+        self.read_only().is_some_and(|hint| hint == UNLINKED)
     }
 
     /// The lease of a transaction that is changing the table.

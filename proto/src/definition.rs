@@ -2,7 +2,7 @@
 
 use crate::error::{ApiError, Reason};
 use crate::v1;
-use ebla_kernel::definition::{Definition, Definitions};
+use ebla_kernel::definition::{Definition, Definitions, STALE_ENTRIES};
 use ebla_kernel::shape::Shape;
 
 /// A definition for the wire.
@@ -46,4 +46,13 @@ pub fn spans_groups(table: &str) -> ApiError {
 #[must_use]
 pub fn oid(table: &v1::Table) -> u32 {
     definitions(table).oid().map_or(table.id, |oid| oid.0)
+}
+
+/// The refusal of a write that relies on stale entries. Its fact [`STALE_ENTRIES`] names their table.
+#[must_use]
+pub fn stale_entries(table: &str) -> ApiError {
+    let hint = format!(
+        "table {table:?} may have lost writes, so its constraints cannot be checked; nothing was written: run REINDEX TABLE {table:?}"
+    );
+    ApiError::new(Reason::ReadOnly, hint).with(STALE_ENTRIES, table)
 }

@@ -276,7 +276,7 @@ fn appoint(state: &mut State, new: &Appointment, changes: &mut Changes) -> Resul
     }
     if new.degraded {
         state.record_degraded_election(tablet.table, new.ts);
-        state.record_unclean_epoch(new.tablet, new.epoch);
+        state.record_unclean_epoch(new.tablet, new.epoch, changes);
     }
     note_appointment(state, new);
     let tablet = state.tablets.get_mut(&new.tablet).ok_or(Rejection::NoTablet(new.tablet))?;

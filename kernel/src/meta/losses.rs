@@ -2,9 +2,13 @@
 //!
 //! An unclean recovery, a degraded election and a restart without rows each remove versions and leave no tombstones.
 //! Exports from before and after such an event belong to different histories, and must not be combined.
+//! Rows and entries of constraints are lost independently, so each event also marks the entries as stale.
 
+use super::cluster_version::ClusterVersion;
+use super::reply::Changes;
 use super::spec::Policy;
 use super::state::{State, Table, Tablet};
+use crate::definition::{CONSTRAINTS, Definition, STALE_ENTRIES, TABLE};
 use crate::hlc::Hlc;
 use crate::ids::{Epoch, TableId, TabletId};
 use crate::range::KeyRange;
@@ -56,10 +60,29 @@ impl State {
     }
 
     /// Before version 4 there is no transaction to lose.
-    pub(super) fn record_unclean_epoch(&mut self, tablet: TabletId, epoch: Epoch) {
+    pub(super) fn record_unclean_epoch(&mut self, id: TabletId, epoch: Epoch, changes: &mut Changes) {
         if self.is_of_version_4() {
-            self.unclean_epochs.insert(tablet, epoch);
+            self.unclean_epochs.insert(id, epoch);
         }
+        if let Some(tablet) = self.tablets.get(&id)
+            && let Some(mark) = self.mark_of_loss(tablet.table)
+            && let Some(table) = self.tables.get_mut(&tablet.table)
+        {
+            table.definitions.set(Definition { version: self.applied, ..mark });
+            changes.tables.insert(table.id);
+        }
+    }
+
+    /// The definition that a table gets when it may have lost writes, with the version that it replaces. None unless the
+    /// table has constraints, or is building its first.
+    #[must_use]
+    pub fn mark_of_loss(&self, table: TableId) -> Option<Definition> {
+        let all = &self.table(table)?.definitions;
+        let has_constraints =
+            all.constraints().next().is_some() || all.lease().and(all.get(TABLE, CONSTRAINTS)).is_some();
+        let version = all.get(TABLE, STALE_ENTRIES).map_or(0, |mark| mark.version);
+        (has_constraints && self.cluster_version >= ClusterVersion::FIFTH)
+            .then(|| Definition { version, ..Definition::new(TABLE, STALE_ENTRIES, "") })
     }
 
     pub(super) fn record_degraded_election(&mut self, table: TableId, ts: Hlc) {

@@ -84,7 +84,7 @@ pub(super) fn empty(
         }
         let times = tablet.emptied.map_or(0, |emptied| emptied.times).saturating_add(1);
         tablet.emptied = Some(Emptied { time_ms, before, times });
-        state.record_unclean_epoch(id, tablet.epoch.next());
+        state.record_unclean_epoch(id, tablet.epoch.next(), changes);
     }
     note_replicas_gone(&tablet, servers, changes);
     tablet.replicas = servers.iter().map(|server| create_replica(state, kind, *server)).collect();

@@ -123,7 +123,7 @@ pub(super) fn recover(
     tablet.moving = None;
     let times = state.unclean.get(&tablet.id).map_or(0, |mark| mark.times).saturating_add(1);
     state.unclean.insert(tablet.id, Unclean { time_ms, times, epoch: tablet.epoch, left_out });
-    state.record_unclean_epoch(tablet.id, tablet.epoch);
+    state.record_unclean_epoch(tablet.id, tablet.epoch, changes);
     changes.tablets.insert(tablet.id);
     state.replace_tablet(tablet.clone());
     Ok(tablet)
