@@ -142,6 +142,10 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "Tablets failed over with too few copies: acknowledged writes may be lost."}
+      - alert: EblaConstraintsUnchecked
+        expr: max by (id) (ebla_status_warnings_count{id="constraints-unchecked"}) > 0
+        labels: {severity: critical}
+        annotations: {summary: "The constraints of a table may not hold, and some writes may be refused: run REINDEX."}
       - alert: EblaCopiesLeftOut
         expr: max by (id) (ebla_status_warnings_count{id="copies-left-out"}) > 0 unless max by (id) (ebla_status_warnings_count{id="copies-left-out"} offset 1d) > 0
         labels: {severity: info}

@@ -136,6 +136,7 @@ impl Introduction {
             clock: Some(said_to_wire(self.node.clock.say())),
             seals_values: true,
             cluster_version: ClusterVersion::NEWEST.0,
+            accepted_loss: crate::accepted_loss::is_unreported(self.node.disk.path()),
         })
     }
 
@@ -147,6 +148,7 @@ impl Introduction {
         note_version(&self.node, registered.time.map_or(0, |time| time.cluster_version));
         self.node.clock.begin(session.registered.time.as_ref().map(word)).await;
         remember(&self.dir, &session.registered, self.registration.boot_id)?;
+        crate::accepted_loss::note_reported(self.node.disk.path());
         self.node.access.follow_master(registered.protection);
         if masters.trust() {
             info!(master = %session.master, "the masters' metadata is as new as this server has seen");

@@ -21,6 +21,7 @@
 //! | `summary.rs` | records with what the leading master knows of their health |
 //! | `clock_warnings.rs` | clocks that are wrong |
 //! | `copy_warnings.rs` | copies that differ or cannot be read, and writes that were lost |
+//! | `constraint_warnings.rs` | tables whose constraints may not hold after a loss |
 //! | `disk_warnings.rs` | disks that hang or are full |
 //! | `slow_warnings.rs` | servers that stall, or whose disk or network is slow |
 //! | `leaving_servers.rs` | what holds a server that is being decommissioned |
@@ -47,6 +48,7 @@ mod backup;
 mod balancer;
 mod check_job;
 pub(crate) mod clock_warnings;
+mod constraint_warnings;
 mod copy_warnings;
 mod damaged_servers;
 mod dead_servers;

@@ -68,7 +68,11 @@ impl ServerControlService for ServerControl {
         self.shared.check_version(known, "this tablet server")?;
         let (clock, seals_values) = (register.clock, register.seals_values);
         let held = register.copies.iter().map(held_copy).collect();
+        let accepted_loss = register.accepted_loss;
         let registered = self.register(register).await?;
+        if accepted_loss {
+            super::constraint_warnings::note_accepted_loss(&self.shared, registered.server.id).await?;
+        }
         // The version may have risen until the state had this registration.
         self.shared.check_version(known, "this tablet server")?;
         self.shared.versions.note_server(registered.server.id, known);

@@ -210,6 +210,7 @@ pub(super) fn warnings(shared: &Shared, state: &State, faults: &TabletFaults) ->
     }
     warnings.extend(replica_warnings(shared, faults));
     warnings.extend(super::copy_warnings::warnings(shared, state));
+    warnings.extend(super::constraint_warnings::warnings(state));
     warnings.extend(super::disk_warnings::warnings(shared, state));
     warnings.extend(super::slow_warnings::warnings(shared, state));
     warnings.extend(super::clock_warnings::warnings(shared, state));

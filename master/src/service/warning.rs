@@ -99,6 +99,8 @@ warnings! {
     ServerStalls = "server-stalls";
     /// Round trips to a tablet server take much longer than to the others of its zone.
     NetworkSlow = "network-slow";
+    /// The constraints of a table may disagree with its rows.
+    ConstraintsUnchecked = "constraints-unchecked";
 }
 
 impl WarningId {

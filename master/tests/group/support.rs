@@ -321,6 +321,7 @@ impl Run {
             clock: None,
             seals_values: true,
             cluster_version: ebla_kernel::meta::ClusterVersion::NEWEST.0,
+            accepted_loss: false,
         }
     }
 

@@ -12,6 +12,7 @@ use ebla_kernel::op::{Action, Condition};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::transaction::limits::{CHECKS_MAX, size_of_writes};
 use ebla_kernel::transaction::{Check, Part, Test};
+use ebla_proto::definition::stale_entries;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use std::collections::{BTreeMap, HashMap};
@@ -52,7 +53,13 @@ impl Transactions {
         for table in tables {
             writes.insert(table.table.name.clone(), self.writes(table, &mut commit, deadline).await?);
         }
-        let Derived { ops, checks } = derive(&writes).map_err(|source| self.violation(source))?;
+        let derived = derive(&writes).map_err(|source| self.violation(source))?;
+        let routes = self.node.routes.now();
+        let is_stale = |name: &&str| routes.table(name).is_some_and(|it| it.definitions.has_stale_entries());
+        if let Some(name) = derived.relies_on().find(is_stale) {
+            return Err(stale_entries(name));
+        }
+        let Derived { ops, checks } = derived;
         let (owned, given) =
             (|(name, claim): Source<'_>| Some((name.to_owned(), claim.clone())), commit.ops());
         for ((op, source), number) in ops.into_iter().zip(given..) {

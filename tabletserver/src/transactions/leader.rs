@@ -11,7 +11,7 @@ use crate::request::{CheckedWrite, check_not_leased, check_writable};
 use crate::routes::TableInfo;
 use crate::store::memory_tables::Reserved;
 use crate::tablets::TabletHandle;
-use ebla_kernel::definition::{CONSTRAINTS, TABLE};
+use ebla_kernel::definition::{CONSTRAINTS, STALE_ENTRIES, TABLE};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Tick;
 use ebla_kernel::meta::{ClusterVersion, TableKind};
@@ -148,8 +148,8 @@ fn snapshots(part: &Part) -> impl Iterator<Item = Hlc> {
 
 /// The coordinator's map must have had the constraints of the table. A leader that is behind still has the lease (u4).
 fn check_derived(table: &TableInfo, map_version: u64) -> Result<(), ApiError> {
-    if table.definitions.get(TABLE, CONSTRAINTS).is_none_or(|constraints| constraints.version <= map_version)
-    {
+    let is_known = |name| table.definitions.get(TABLE, name).is_none_or(|it| it.version <= map_version);
+    if is_known(CONSTRAINTS) && is_known(STALE_ENTRIES) {
         return Ok(());
     }
     let hint = format!(
