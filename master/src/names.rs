@@ -37,6 +37,12 @@ impl Name {
         definitions.iter().filter_map(|definition| Self::of(table, definition)).chain([own]).collect()
     }
 
+    /// Those of its views.
+    pub(crate) fn views(table: &str, definitions: &Definitions) -> Vec<String> {
+        let all = Self::all(table, definitions).into_iter();
+        all.filter(|name| name.kind == Kind::View).map(|name| name.text).collect()
+    }
+
     /// The name that a definition takes. A copy that was restored under another name has no views, and the names of
     /// its feeds begin with its own.
     pub(crate) fn of(table: &str, definition: &Definition) -> Option<Self> {

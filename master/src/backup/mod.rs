@@ -11,6 +11,7 @@
 //! | `create.rs`, `restore.rs` | a backup and a restore, from the record of the job to its end |
 //! | `tables.rs`, `choice.rs` | which storage a backup reads; which backup a restore takes |
 //! | `settings.rs` | the settings of restored tables, and what differs from the backup |
+//! | `related.rs` | the sequences and foreign keys of restored tables |
 //! | `revisions.rs` | the settings and definitions of a table at an earlier time |
 //! | `history.rs` | which tables are exported in full; whether a table has lost writes |
 //! | `journals.rs` | asks copies to deliver the writes that they have taken locally |
@@ -25,6 +26,7 @@ mod history;
 mod journals;
 mod keys;
 mod orders;
+mod related;
 mod request;
 mod restore;
 mod revisions;

@@ -3,7 +3,7 @@
 
 use super::servers::cluster_id;
 use super::tables::{Chosen, choose};
-use super::{choice, open, settings};
+use super::{choice, open, related, settings};
 use crate::service::Shared;
 use crate::service::answers::unexpected;
 use ebla_backup::limits::CHAIN_MAX;
@@ -16,7 +16,7 @@ use ebla_kernel::meta::{
 };
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{CreateBackupRequest, RestoreBackupRequest};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Begins a backup that a person or, if it is `scheduled`, a schedule wants. Also gives warnings.
@@ -183,7 +183,7 @@ pub(crate) async fn restore_backup(
     request: RestoreBackupRequest,
 ) -> Result<Restoring, ApiError> {
     shared.confirm_leading().await?;
-    if !request.new_name.is_empty() && request.table.is_empty() {
+    if !request.new_name.is_empty() && (request.table.is_empty() || request.table.contains(',')) {
         let hint = "--as renames one table: choose it with --table";
         return Err(ApiError::new(Reason::BadRequest, hint));
     }
@@ -201,6 +201,7 @@ pub(crate) async fn restore_backup(
     } else {
         Vec::new()
     };
+    warnings.extend(related::add_sequences(&shared.raft.view().state(), &manifest, &mut tables));
     let replicas = (replicas != 0).then_some(replicas);
     for (source, name) in &tables {
         check_table_name(name)?;
@@ -284,11 +285,13 @@ fn restored(manifest: &Manifest, table: &str, new_name: &str) -> Result<Vec<(Tab
     if table.is_empty() {
         return Ok(manifest.tables.iter().map(|entry| (TableId(entry.id), entry.name.clone())).collect());
     }
-    let entry = manifest.tables.iter().find(|entry| entry.name == table).ok_or_else(|| {
-        let names: Vec<&str> = manifest.tables.iter().map(|entry| entry.name.as_str()).collect();
-        let hint = format!("backup {} has no table {table}: it has {}", manifest.id, names.join(", "));
-        ApiError::new(Reason::TableNotFound, hint)
-    })?;
-    let name = if new_name.is_empty() { table } else { new_name };
-    Ok(vec![(TableId(entry.id), name.to_owned())])
+    let find = |table: &str| {
+        let entry = manifest.tables.iter().find(|entry| entry.name == table).ok_or_else(|| {
+            let names: Vec<&str> = manifest.tables.iter().map(|entry| entry.name.as_str()).collect();
+            let hint = format!("backup {} has no table {table}: it has {}", manifest.id, names.join(", "));
+            ApiError::new(Reason::TableNotFound, hint)
+        })?;
+        Ok((TableId(entry.id), if new_name.is_empty() { table } else { new_name }.to_owned()))
+    };
+    table.split(',').collect::<BTreeSet<_>>().into_iter().map(find).collect()
 }

@@ -4,7 +4,7 @@ use super::history::history_ts;
 use super::orders::{Heard, Orders};
 use super::servers::{Sight, cluster_id, connected, import, probe};
 use super::settings::{has_leader_zones, leader_zone, reserve_names, spec};
-use super::{Stop, keys, open, step};
+use super::{Stop, keys, open, related, step};
 use crate::limits::{BACKUP_PLAN_EVERY, BACKUP_SCRATCH, RESTORE_SERVERS_PATIENCE};
 use crate::placement::{place, too_few_zones};
 use crate::service::Shared;
@@ -18,7 +18,7 @@ use ebla_failpoints::failpoint;
 use ebla_kernel::backup::import::{ImportOrder, RestoreRun};
 use ebla_kernel::backup::site::{Map, map_of};
 use ebla_kernel::backup::{Ended, Standing};
-use ebla_kernel::definition::{Definition, LEASE, OID, PENDING, READ_ONLY, REWRITTEN, TABLE};
+use ebla_kernel::definition::{Definition, LEASE, OID, PENDING, READ_ONLY, REWRITTEN, TABLE, UNLINKED};
 use ebla_kernel::ids::{JobId, ReplicaId, TableId};
 use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, PRE_SPLIT_TABLETS_MAX};
 use ebla_kernel::meta::{
@@ -209,7 +209,7 @@ async fn set_definitions(
         Err(error) if error.reason == Reason::TableExists => return Err(Stop::Failed(error.message)),
         reserved => reserved.map_err(|_| Stop::Elsewhere)?,
     };
-    for (table, (source, _)) in restore.tables.iter().zip(&restore.wish.tables) {
+    for (table, (source, name)) in restore.tables.iter().zip(&restore.wish.tables) {
         let Some(entry) = newest.tables.iter().find(|entry| entry.id == source.0) else { continue };
         let mut definitions = entry.settings.definitions();
         for name in [LEASE, PENDING, OID] {
@@ -224,6 +224,11 @@ async fn set_definitions(
         // Such a table is read-only only while it is being dropped, and nobody drops the restored one.
         if definitions.dialect().is_some() {
             definitions.remove(TABLE, READ_ONLY);
+        }
+        if definitions.read_only().is_none()
+            && related::needs_linking(&shared.raft.view().state(), &restore.wish.tables, name, &definitions)
+        {
+            definitions.set(Definition::new(TABLE, READ_ONLY, UNLINKED));
         }
         for definition in definitions.iter().cloned() {
             match shared.raft.propose(Command::Define { table: *table, definition, removes: false }).await {

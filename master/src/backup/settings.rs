@@ -74,6 +74,14 @@ pub(super) fn warnings(state: &State, entry: &TableEntry, name: &str, replicas: 
             ));
         }
     }
+    let views = Name::views(&entry.name, &entry.settings.definitions());
+    if name != entry.name && !views.is_empty() {
+        warnings.push(format!(
+            "table {name} lacks the views {}: they return if you rename it to {}",
+            views.join(", "),
+            entry.name
+        ));
+    }
     if !entry.missing_servers.is_empty() {
         let servers: Vec<String> = entry.missing_servers.iter().map(u64::to_string).collect();
         warnings.push(format!(

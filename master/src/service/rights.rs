@@ -413,9 +413,15 @@ impl Named for v1::RestoreBackupRequest {
     }
 
     fn needs<'a>(&'a self, _: &'a State) -> Vec<(Action, Object<'a>)> {
-        let from = if self.table.is_empty() { Object::Cluster } else { whole(&self.table) };
-        let to = if self.new_name.is_empty() { from } else { whole(&self.new_name) };
-        vec![(Action::Operate, Object::Cluster), (Action::Read, from), (Action::Write, to)]
+        let of_table = |table: &'a str| {
+            let from = if table.is_empty() { Object::Cluster } else { whole(table) };
+            let to = if self.new_name.is_empty() { from } else { whole(&self.new_name) };
+            [(Action::Read, from), (Action::Write, to)]
+        };
+        [(Action::Operate, Object::Cluster)]
+            .into_iter()
+            .chain(self.table.split(',').flat_map(of_table))
+            .collect()
     }
 }
 
