@@ -11,6 +11,7 @@
 //! | `transactions.rs` | the prepared transactions and row locks of all tablet servers |
 //! | `lost.rs` | the loss ledgers of all tablet servers |
 //! | `replay.rs`, `lost_messages.rs`, `lost_points.rs` | replay of lost rows, messages and points |
+//! | `lost_commits.rs` | replay of lost commits in tables with constraints |
 //! | `metadata.rs` | the copies of the masters' metadata that tablet servers keep |
 
 mod access;
@@ -22,6 +23,7 @@ pub(crate) mod heat;
 pub(crate) mod inspect;
 pub mod job;
 pub(crate) mod lost;
+mod lost_commits;
 mod lost_messages;
 mod lost_points;
 mod masters;

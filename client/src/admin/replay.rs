@@ -2,7 +2,7 @@
 //!
 //! A replay makes only the last dropped change of each row, and only if the row has no newer version. So a
 //! replay that ended half way can run again. Messages of logs: `lost_messages.rs`; points of series:
-//! `lost_points.rs`.
+//! `lost_points.rs`; tables with constraints: `lost_commits.rs`.
 //!
 //! An offline replica pushes a dropped write again, because the table lacks its receipt. So a replay never writes a
 //! receipt, nor a count that includes a pushed add.
@@ -26,8 +26,9 @@ use ebla_proto::definition::definitions;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use ebla_proto::v1::lost_row::Change;
-use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 
 /// How a record of lost writes was replayed.
 #[derive(Clone, Default, PartialEq, Debug)]
@@ -53,15 +54,19 @@ struct Dropped {
 
 /// The changes to make: the last one of each row, and the deleted ranges.
 #[derive(Default)]
-struct Plan {
+pub(super) struct Plan {
     rows: BTreeMap<Bytes, Dropped>,
-    deleted: Vec<(KeyRange, Hlc)>,
+    pub(super) deleted: Vec<(KeyRange, Hlc)>,
     changes: u64,
     definitions: Definitions,
     /// The last change of a row, if an offline replica pushed it or it is a count that includes a push.
     pushed: BTreeMap<Bytes, Dropped>,
     /// What others added to such a count, and when they did so last.
     added: BTreeMap<Bytes, (i64, Hlc)>,
+}
+
+pub(super) fn has_constraints(table: &v1::Table) -> bool {
+    definitions(table).constraints().next().is_some()
 }
 
 impl Client {
@@ -95,12 +100,18 @@ impl Client {
     /// Of a log it appends the messages again, except those of which an equal one was appended since. Of a
     /// series table it writes the points again, except at times at which the series has others.
     ///
+    /// In a table with constraints it writes the rows in one commit, with those of the records that have other parts of
+    /// the same transactions.
+    ///
     /// # Errors
     /// `RECORD_NOT_FOUND`; `TABLE_NOT_FOUND` when the table was dropped; what reads and writes meet. Some
     /// rows may be written then: replay the record again.
     pub async fn replay_lost(&self, server: &v1::Server, id: u64, force: bool) -> Result<Replayed, Error> {
         let (record, table) = self.describe_lost(server, id).await?;
-        let mut plan = Plan { definitions: definitions(&table), ..Plan::default() };
+        if has_constraints(&table) {
+            return Box::pin(self.replay_commits(server, &record, force)).await;
+        }
+        let mut plan = Plan::of(&table);
         let mut entries = self.show_lost(server, id).await?;
         while let Some(entry) = entries.try_next().await? {
             plan.add(entry)?;
@@ -139,26 +150,8 @@ impl Client {
         force: bool,
         replayed: &mut Replayed,
     ) -> Result<(), Error> {
-        let mut unforced = BTreeSet::new();
-        for (key, dropped) in plan.pushed {
-            if force && !matches!(dropped.change, Change::Counter(_)) {
-                plan.added.remove(&key);
-                plan.rows.insert(key.clone(), dropped);
-            } else {
-                replayed.newer.push(key.clone());
-            }
-            unforced.insert(key);
-        }
-        let mut batches = BTreeMap::new();
-        for (key, dropped) in plan.rows {
-            batches.insert(key.clone(), dropped.batch(&key, now_ms, force && !unforced.contains(&key)));
-        }
-        for (key, (delta, ts)) in plan.added {
-            let condition = (!batches.contains_key(&key)).then_some(Condition::NotAfter(ts));
-            let batch = batches.remove(&key).unwrap_or_default();
-            batches.insert(key.clone(), batch.op(condition, Action::Add { key, delta }));
-        }
-        let writes = batches.into_iter().map(|(key, batch)| self.again(table, key, batch));
+        let batches = plan.take_batches(now_ms, force, replayed);
+        let writes = batches.into_iter().map(|(key, (_, batch))| self.again(table, key, batch));
         let mut writes = stream::iter(writes).buffer_unordered(REPLAYS_IN_FLIGHT);
         while let Some(newer) = writes.try_next().await? {
             match newer {
@@ -188,13 +181,8 @@ impl Client {
 
     /// Deletes the rows of a range that were written before a time, and counts them.
     async fn delete_older(&self, table: &str, range: &KeyRange, ts: Hlc) -> Result<u64, Error> {
-        let (from, to) = (range.start().clone(), range.end().cloned().unwrap_or_default());
-        let rows = self.scan(table, Scan { keys_only: true, ..Scan::range(from, to) })?;
-        let older = rows.try_filter(|row| std::future::ready(row.ts <= ts));
-        let deletes = older.map_ok(|row| {
-            let delete = Action::Delete { key: row.key.clone(), cause: Cause::Deleted };
-            self.again(table, row.key, Batch::new().op(Some(Condition::NotAfter(ts)), delete))
-        });
+        let deletes =
+            self.deletes_of_older(table, range, ts)?.map_ok(|(key, batch)| self.again(table, key, batch));
         let mut deletes = std::pin::pin!(deletes.try_buffer_unordered(REPLAYS_IN_FLIGHT));
         let mut count = 0;
         while let Some(newer) = deletes.try_next().await? {
@@ -202,11 +190,62 @@ impl Client {
         }
         Ok(count)
     }
+
+    /// The key of each such row, and the batch that deletes it.
+    pub(super) fn deletes_of_older(
+        &self,
+        table: &str,
+        range: &KeyRange,
+        ts: Hlc,
+    ) -> Result<BoxStream<'static, Result<(Bytes, Batch), Error>>, Error> {
+        let (from, to) = (range.start().clone(), range.end().cloned().unwrap_or_default());
+        let rows = self.scan(table, Scan { keys_only: true, ..Scan::range(from, to) })?;
+        let older = rows.try_filter(move |row| std::future::ready(row.ts <= ts));
+        let deletes = older.map_ok(move |row| {
+            let delete = Action::Delete { key: row.key.clone(), cause: Cause::Deleted };
+            (row.key, Batch::new().op(Some(Condition::NotAfter(ts)), delete))
+        });
+        Ok(deletes.boxed())
+    }
 }
 
 impl Plan {
+    pub(super) fn of(table: &v1::Table) -> Self {
+        Self { definitions: definitions(table), ..Self::default() }
+    }
+
+    /// For each row, the timestamp of its last change and the batch that makes that again.
+    pub(super) fn take_batches(
+        &mut self,
+        now_ms: u64,
+        force: bool,
+        replayed: &mut Replayed,
+    ) -> BTreeMap<Bytes, (Hlc, Batch)> {
+        let mut unforced = BTreeSet::new();
+        for (key, dropped) in take(&mut self.pushed) {
+            if force && !matches!(dropped.change, Change::Counter(_)) {
+                self.added.remove(&key);
+                self.rows.insert(key.clone(), dropped);
+            } else {
+                replayed.newer.push(key.clone());
+            }
+            unforced.insert(key);
+        }
+        let mut batches = BTreeMap::new();
+        for (key, dropped) in take(&mut self.rows) {
+            let change = (dropped.ts, dropped.batch(&key, now_ms, force && !unforced.contains(&key)));
+            batches.insert(key, change);
+        }
+        for (key, (delta, ts)) in take(&mut self.added) {
+            let condition = (!batches.contains_key(&key)).then_some(Condition::NotAfter(ts));
+            let (_, batch) = batches.remove(&key).unwrap_or_default();
+            batches.insert(key.clone(), (ts, batch.op(condition, Action::Add { key, delta })));
+        }
+        batches
+    }
+
     /// Takes the next entry of a record.
-    fn add(&mut self, entry: v1::LostEntry) -> Result<(), Error> {
+    pub(super) fn add(&mut self, entry: v1::LostEntry) -> Result<(), Error> {
         let ts = Hlc(entry.ts);
         let is_receipt = |row: &v1::LostRow| {
             matches!(row.change, Some(Change::Value(_)))
