@@ -61,6 +61,9 @@ pub struct Spec {
     pub settings: String,
     /// The columns that the sink reads. The schema must keep them.
     pub fields: Vec<String>,
+    /// What it reads of those, such as `address.city`. The other fields of such a struct may change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub paths: Vec<String>,
     /// The least number of parts.
     pub parts: u16,
     /// It has one part, however large its table is.
@@ -88,6 +91,7 @@ impl Spec {
             sink,
             settings: serde_json::json!(settings).to_string(),
             fields,
+            paths: Vec::new(),
             parts: 1,
             undivided: false,
             copies: 1,

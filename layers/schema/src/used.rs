@@ -1,5 +1,6 @@
 //! The columns that feeds use. A change of one would make an index or a view disagree with its table.
 
+use crate::column::{Column, Fields, Type};
 use crate::schema::{Schema, State};
 use ebla_client::{Error, Reason, v1};
 use ebla_kernel::definition::{FEED, READ_ONLY, TABLE};
@@ -18,6 +19,8 @@ struct Uses {
     /// Another name in a restored copy.
     table: String,
     fields: Vec<String>,
+    #[serde(default)]
+    paths: Vec<String>,
 }
 
 impl Schema {
@@ -33,11 +36,10 @@ impl Schema {
         names.try_fold(first, |field, name| field.kind().as_message()?.get_field_by_name(name))
     }
 
-    /// Whether `new` reads this column of every row as it does.
+    /// Whether `new` reads this column or field of every row as it does.
     fn reads_same(&self, new: &Self, name: &str) -> bool {
-        let [was, is] = [self, new].map(|schema| {
-            schema.fields.place(name).map(|place| (&schema.fields[place].kind, schema.fields[place].modifier))
-        });
+        let [was, is] =
+            [self, new].map(|schema| find(&schema.fields, name).map(|it| (&it.kind, it.modifier)));
         let (Some(old), Some(new)) = (self.descriptor(name), new.descriptor(name)) else { return was == is };
         was == is && self.decodes_same(&old, &new, &mut HashSet::new())
     }
@@ -78,6 +80,15 @@ impl Schema {
     }
 }
 
+/// A column, or a field below it such as `a.b`.
+fn find<'a>(fields: &'a Fields, path: &str) -> Option<&'a Column> {
+    fields.place(path).map(|place| &fields[place]).or_else(|| {
+        let (name, rest) = path.split_once('.')?;
+        let Type::Struct(inner) = fields[fields.place(name)?].kind.element() else { return None };
+        find(inner, rest)
+    })
+}
+
 /// Refuses a change from `old` to `new` that concerns a feed of the table.
 pub(crate) fn check(table: &v1::Table, old: Option<&Schema>, new: Option<&Schema>) -> Result<(), Error> {
     let migrated = || {
@@ -99,14 +110,22 @@ pub(crate) fn check(table: &v1::Table, old: Option<&Schema>, new: Option<&Schema
         return Err(Error::new(Reason::SchemaConflict, hint));
     }
     for feed in table.definitions.iter().filter(|definition| definition.kind == FEED) {
-        let Uses { sink, table: original, fields } =
+        let Uses { sink, table: original, fields, paths } =
             serde_json::from_slice(&feed.content).unwrap_or_default();
         match sink.as_str() {
             "migration" if original == table.name => return Err(migrated()),
             "migration" => continue,
             _ => {}
         }
-        if let Some(field) = fields.iter().find(|name| !keeps(name)) {
+        let keeps_paths = |column: &str| {
+            let is_within = |path: &&String| {
+                path.strip_prefix(column).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+            };
+            let mut read = paths.iter().filter(is_within).peekable();
+            read.peek().is_some()
+                && read.all(|path| old.is_some_and(|old| find(&old.fields, path).is_some()) && keeps(path))
+        };
+        if let Some(field) = fields.iter().find(|name| !keeps(name) && !keeps_paths(name)) {
             let name = format!("{}{}", if feed.name.starts_with('.') { &table.name } else { "" }, feed.name);
             let hint = format!("the feed {name:?} uses the column {field:?}: drop that index or view first");
             return Err(Error::new(Reason::SchemaConflict, hint));

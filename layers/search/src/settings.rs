@@ -212,8 +212,10 @@ pub async fn set(client: &Client, table: &str, choice: &Choice) -> Result<Feed> 
     let is_used = |leaf: &Leaf| {
         settings.filters().chain(settings.text.iter().map(|text| &text.field)).any(|name| *name == leaf.name)
     };
-    let used = leaves(&columns).into_iter().filter(is_used).map(|leaf| columns[leaf.path[0]].name.clone());
-    let mut spec = Spec::new(Kind::Search, &settings, used.collect());
+    let used = leaves(&columns).into_iter().filter(is_used);
+    let (fields, paths) = used.map(|leaf| (columns[leaf.path[0]].name.clone(), leaf.name)).unzip();
+    let mut spec = Spec::new(Kind::Search, &settings, fields);
+    spec.paths = paths;
     (spec.parts, spec.copies) = (choice.parts.unwrap_or(1), choice.copies.unwrap_or(2));
     control::create(client, &table, SEARCH, spec).await
 }

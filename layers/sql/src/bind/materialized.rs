@@ -21,6 +21,7 @@ use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable as _, LogicalPlan,
 use ebla_feed::Feed;
 use ebla_pgtypes::{Coercion, Context};
 use ebla_schema::Column;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -166,7 +167,32 @@ fn in_order(table: &Table, names: &[String]) -> Vec<String> {
     table.visible().map(|column| &column.name).filter(|name| names.contains(name)).cloned().collect()
 }
 
+/// The name of a column, or that of a field below it, such as `address.city`.
+fn path_of(expr: &Expr) -> Option<String> {
+    match expr {
+        Expr::Column(column) => Some(column.name.clone()),
+        Expr::ScalarFunction(call) if call.name() == "get_field" => {
+            let [value, Expr::Literal(name, _)] = &call.args[..] else { return None };
+            Some(format!("{}.{name}", path_of(value)?))
+        }
+        _ => None,
+    }
+}
+
 impl Parts {
+    /// The columns and fields that it reads.
+    pub(crate) fn paths(&self) -> Vec<String> {
+        let mut paths = BTreeSet::new();
+        for expr in self.filter.iter().chain(&self.aggregate.group_expr).chain(&self.aggregate.aggr_expr) {
+            _ = expr.apply(|expr| {
+                let Some(path) = path_of(expr) else { return Ok(TreeNodeRecursion::Continue) };
+                paths.insert(path);
+                Ok(TreeNodeRecursion::Jump)
+            });
+        }
+        paths.into_iter().collect()
+    }
+
     /// It does not depend on the name of the table, which a restore can change.
     pub(crate) fn stamp(&self) -> Stamp {
         let text = |expr: &Expr| unnormalize_col(expr.clone().unalias_nested().data).to_string();

@@ -86,11 +86,19 @@ pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()>
         _ => None,
     });
     check_source(&table, Kind::View, reveals_equal(options)?)?;
-    let fields = view.bind(&table, &run.context(), |parts| parts.evaluator(&table).map(drop))?;
+    let mut paths = Vec::new();
+    let fields = view.bind(&table, &run.context(), |parts| {
+        paths = parts.paths();
+        parts.evaluator(&table).map(drop)
+    })?;
     if view.stamp.as_ref().is_some_and(|stamp| !stamp.is_portable()) && !is_finalized(run).await? {
         view.stamp = None;
     }
-    let spec = Spec::new(Kind::View, &view.settings(), fields);
+    let mut spec = Spec::new(Kind::View, &view.settings(), fields);
+    // `(address).*` would also name a later field.
+    if !view.sql.contains(".*") {
+        spec.paths = paths;
+    }
     build(run, &table, &table_name(&create.name)?, spec, create.if_not_exists).await
 }
 
