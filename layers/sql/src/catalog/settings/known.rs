@@ -3,7 +3,7 @@
 use super::{
     AT, BOUNDED, BYTEA_OUTPUT, DEFERRABLE, FAST_PATH, FLOAT_DIGITS, FRESH, IDLE_TIMEOUT,
     IDLE_TRANSACTION_TIMEOUT, INDEX_SCAN, ISOLATION, LENIENT, LOCK_TIMEOUT, PARTIAL, PUSHDOWN, READ_ONLY,
-    SEARCH_PATH, TIMEOUT, numbers,
+    ROW_SECURITY, SEARCH_PATH, TIMEOUT, numbers,
 };
 use crate::limits::TIMEOUT_DEFAULT;
 use ebla_pgtypes::objects::names::{of_path, truncated};
@@ -62,11 +62,11 @@ pub(super) const KNOWN: &[Setting] = &[
     ("application_name", "", Kind::Label),
     ("client_encoding", "UTF8", Kind::Encoding),
     ("client_min_messages", "notice", Kind::Choice(&MESSAGE_LEVELS)),
+    (ROW_SECURITY, "on", Kind::Switch),
     // These govern features that Ebla does not have, so every value holds.
     ("check_function_bodies", "on", Kind::Switch),
     ("escape_string_warning", "on", Kind::Switch),
     ("jit", "off", Kind::Switch),
-    ("row_security", "on", Kind::Switch),
     ("synchronize_seqscans", "on", Kind::Switch),
     ("xmloption", "content", Kind::Choice(&["content", "document"])),
     // Ebla has only PostgreSQL's default behavior.

@@ -33,6 +33,8 @@ pub(crate) const BOUNDED: &str = "ebla.bounded";
 /// Accepts the casts and overloads of release 0.3.0 in a statement that PostgreSQL rejects.
 pub(crate) const LENIENT: &str = "ebla.lenient";
 pub(crate) const INDEX_SCAN: &str = "enable_indexscan";
+/// `pg_dump` turns it off, to get an error instead of incomplete rows.
+pub(crate) const ROW_SECURITY: &str = "row_security";
 pub(crate) const AT: &str = "ebla.at";
 pub(crate) const TIMEOUT: &str = "statement_timeout";
 pub(crate) const LOCK_TIMEOUT: &str = "lock_timeout";

@@ -112,6 +112,10 @@ impl Decoder {
                 for (column, origin) in columns.iter_mut().zip(&self.origins) {
                     points.iter().for_each(|point| column.push(&mut of_point(point, *origin)));
                 }
+                if self.origins.contains(&Origin::Key) {
+                    counts.misfits =
+                        points.iter().filter(|point| text(point.series).is_null()).count() as u64;
+                }
             }
             (Records::Wide(rows), Layout::Wide(families)) => {
                 for (column, origin) in columns.iter_mut().zip(&self.origins) {
@@ -167,7 +171,8 @@ impl Decoder {
                         .as_ref()
                         .map_or_else(|| of_row(row, *origin), |message| of_message(message, *origin));
                     is_misfit |= own.is_null()
-                        && (*origin == Origin::Key || (*origin == Origin::Value && !row.counter));
+                        && (matches!(origin, Origin::Key | Origin::Topic)
+                            || (*origin == Origin::Value && !row.counter));
                     &mut own
                 };
                 put(column, datum);

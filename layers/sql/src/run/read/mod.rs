@@ -28,14 +28,15 @@ pub(crate) use source::Decided;
 use super::fast_path::FastPath;
 use super::transaction::changes::Changes;
 use super::transaction::read_set::Reads;
-use crate::catalog::settings::{BOUNDED, PUSHDOWN, READ_ONLY, Settings};
-use crate::catalog::table::Table;
+use crate::catalog::layout::Layout;
+use crate::catalog::settings::{BOUNDED, PUSHDOWN, READ_ONLY, ROW_SECURITY, Settings};
+use crate::catalog::table::{Content, Table};
 use crate::error::{CONFLICT, Result, failure, read_only};
 use crate::governor::lock;
 use crate::limits::{FAST_KEYS_AT_ONCE, GETS_AT_ONCE};
 use crate::plan::fragment::Fragment;
 use bytes::Bytes;
-use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::array::{AsArray as _, RecordBatch};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::logical_expr::{Expr, SortExpr};
 use datafusion::physical_expr::PhysicalExpr;
@@ -46,6 +47,7 @@ use ebla_kernel::key::successor;
 use ebla_kernel::meta::draft_of;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::definition::definitions;
+use ebla_schema::State;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
@@ -207,6 +209,38 @@ impl Scan {
     fn at(&self) -> Hlc {
         let private = self.table.stored.as_ref().filter(|_| draft_of(&self.table.name).is_some());
         self.reading.at().max(private.map_or(Hlc::MIN, |table| definitions(table).rewritten_at()))
+    }
+
+    /// Fails with `row_security` off if the columns lack a part of some stored `rows`.
+    fn check_complete(&self, (rows, misfits): (u64, u64)) -> Result<()> {
+        let Table { name, schema, layout, content: Content::Tablets, .. } = &*self.table else {
+            return Ok(());
+        };
+        let why = match layout {
+            _ if misfits > 0 => "has a key or a value that is not text, or does not fit its column",
+            _ if schema.as_ref().is_some_and(|it| it.is_open || it.state != State::Valid) => {
+                "may have fields that its schema does not declare"
+            }
+            Layout::Wide(_) => "has timestamps and older cells, which SQL does not show",
+            Layout::Rows | Layout::Log { .. } | Layout::Series => return Ok(()),
+        };
+        if rows == 0 || self.reading.settings.is_on(ROW_SECURITY) {
+            return Ok(());
+        }
+        let hint = format!(
+            "table {name:?} {why}, so a dump would lose data: save it with `ebla backup create`, and give pg_dump --exclude-table-data, or SET row_security = on"
+        );
+        Err(failure(Reason::QueryFailed, "55000", hint))
+    }
+
+    /// The same for a zero byte in its output, at which PostgreSQL's text ends.
+    fn check_text(&self, rows: RecordBatch) -> Result<RecordBatch> {
+        if !self.reading.settings.is_on(ROW_SECURITY) {
+            let texts = rows.columns().iter().filter_map(|column| column.as_string_opt::<i32>());
+            let misfits = texts.flatten().flatten().filter(|text| text.contains('\0')).count() as u64;
+            self.check_complete((misfits, misfits))?;
+        }
+        Ok(rows)
     }
 
     /// Fails if another table has taken the name. Its rows would be decoded with the wrong schema.

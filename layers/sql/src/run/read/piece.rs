@@ -200,6 +200,7 @@ impl Job {
         if is_seeded("PartialCountedTwice") && !response.next.is_empty() {
             output.extend_from_within(..);
         }
+        self.scan.check_complete((response.rows_read, response.misfits))?;
         reading.count(response.rows_read, count(&output) as u64, response.misfits);
         Ok(Some((output, piece.rest(&response, *is_reverse))))
     }
@@ -346,6 +347,7 @@ impl Job {
             reducer.push(fragment, self.program.compute(records, &mut counts)?)?;
         }
         let fetched = if matches!(table.content, Content::Tablets) { counts.rows as u64 } else { 0 };
+        self.scan.check_complete((fetched, counts.misfits))?;
         reading.count(fetched, fetched, counts.misfits);
         reducer.finish(fragment).await
     }

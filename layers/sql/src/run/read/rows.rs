@@ -22,13 +22,17 @@ use tokio::sync::mpsc;
 
 /// The output of a scan. If `keeps_order`, stored rows come in key order, unless the fragment groups or sorts them.
 pub(super) fn batches(scan: Arc<Scan>, keeps_order: bool) -> BoxStream<'static, Result<RecordBatch>> {
-    let output = Arc::clone(&scan.output);
-    let batches = outputs(scan, keeps_order)
+    let batches = outputs(Arc::clone(&scan), keeps_order)
         .try_flatten_stream()
         .map_ok(|batches| stream::iter(batches).map(Ok))
         .try_flatten();
     batches
-        .and_then(move |rows: RecordBatch| ready(batch(&output, rows.columns().to_vec(), rows.num_rows())))
+        .and_then(move |rows: RecordBatch| {
+            ready(
+                batch(&scan.output, rows.columns().to_vec(), rows.num_rows())
+                    .and_then(|rows| scan.check_text(rows)),
+            )
+        })
         .boxed()
 }
 
