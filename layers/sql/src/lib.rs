@@ -55,7 +55,7 @@ pub use run::transaction::receipt::Receipt;
 pub use session::prepared::Prepared;
 pub use session::{Session, TABLE_PARAMETER};
 pub use write::copy::{CopyInput, CopyLine};
-pub use write::definitions::{rename_table, undrop_table};
+pub use write::definitions::{reindex_table, relink_restored, relink_table, rename_table, undrop_table};
 pub use write::draft::redo::recover_commits;
 pub use write::enforcer::{CONSTRAINT, CONSTRAINTS};
 pub use write::loading::{LoadTarget, RowLinks};

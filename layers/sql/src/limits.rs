@@ -341,6 +341,12 @@ pub(crate) const CONSTRAINTS_MAX: usize = 200;
 /// Levels of the expression of a constraint. Tablet servers evaluate it recursively, on threads with small stacks.
 pub(crate) const CONSTRAINT_DEPTH_MAX: usize = 64;
 
+/// The duplicates or missing parents that one `REINDEX` names. More would bury the hint.
+pub(crate) const VIOLATIONS_NAMED: usize = 20;
+
+/// How often a worker looks for restored tables to link. They are read-only until then.
+pub(crate) const RELINK_EVERY: Duration = Duration::from_secs(1);
+
 /// Parents that the validation of a foreign key remembers, to read each only once.
 pub(crate) const KNOWN_PARENTS_MAX: usize = 200_000;
 

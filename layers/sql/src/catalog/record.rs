@@ -1,11 +1,12 @@
 //! Reads and edits the record that the masters keep of a table.
 
+use crate::error::Result;
 use crate::parse::definitions::OnCommit;
 use bytes::Bytes;
-use ebla_client::{Hlc, Shape, WriteOptions, v1};
-use ebla_kernel::definition::{PENDING, REWRITTEN, TABLE};
+use ebla_client::{Error, Hlc, Shape, WriteOptions, v1};
+use ebla_kernel::definition::{PENDING, REWRITTEN, STALE_ENTRIES, TABLE};
 use ebla_kernel::op::AckLevel;
-use ebla_proto::definition::definitions;
+use ebla_proto::definition::{definitions, stale_entries};
 
 /// The name of the definition that marks a temporary table. That is never stored.
 const TEMPORARY: &str = "temporary";
@@ -40,6 +41,16 @@ fn mark<'a>(table: &'a v1::Table, name: &str) -> Option<&'a Bytes> {
 /// The id of the redo record that a table is waiting for.
 pub(crate) fn pending(table: &v1::Table) -> Option<&Bytes> {
     mark(table, PENDING)
+}
+
+/// Whether a table may have lost writes since its entries were built.
+pub(crate) fn has_stale_entries(table: &v1::Table) -> bool {
+    mark(table, STALE_ENTRIES).is_some()
+}
+
+/// Refuses what would rely on such entries.
+pub(crate) fn check_entries(table: &v1::Table) -> Result<()> {
+    if has_stale_entries(table) { Err(Error::from(stale_entries(&table.name)).into()) } else { Ok(()) }
 }
 
 /// Notes that a read of a table before now would miss rows.

@@ -80,7 +80,7 @@ pub(super) fn check_offered(tokens: &[TokenWithSpan]) -> Result<()> {
 /// Patterns that mark a feature, and its name.
 const UNSUPPORTED: &[(&str, &str)] = &[
     ("EDGE create schema", "a prefix of their names groups tables, but CREATE SCHEMA"),
-    ("EDGE checkpoint|cluster|import|load|merge|reassign|reindex|security", "this statement"),
+    ("EDGE checkpoint|cluster|import|load|merge|reassign|security", "this statement"),
     (
         "EDGE create|alter|drop access|cast|collation|conversion|database|default|foreign|language|large|operator|\
       owned|publication|recursive|schema|server|statistics|subscription|system|tablespace|text|transform",

@@ -3,7 +3,7 @@
 use super::commit::Commit;
 use super::draft::publish::overtaken;
 use super::draft::redo::Redo;
-use crate::catalog::record::has_rows_on_disk;
+use crate::catalog::record::{check_entries, has_rows_on_disk};
 use crate::catalog::rules::Rules;
 use crate::error::{Result, refuse_if};
 use crate::limits::{LARGE_COMMIT_TIMEOUT, REDO_KEYS_BYTES_MAX, REDO_ROWS_MAX};
@@ -133,6 +133,7 @@ impl Commit<'_> {
                 table => tables.push(table?),
             }
         }
+        tables.iter().try_for_each(|table| check_entries(table))?;
         Ok((request, tables))
     }
 }

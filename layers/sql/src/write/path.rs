@@ -12,6 +12,7 @@ use super::locking::{View, concealed, forbidden, is_denied};
 use super::target::{Edit, Encoded, NewRow};
 use crate::bind::write::Target;
 use crate::bind::write::defaults::{Assigned, Needed};
+use crate::catalog::record::check_entries;
 use crate::catalog::rules::Action;
 use crate::catalog::table::Table;
 use crate::error::{Cause, Result, changed, refuse_if, retry};
@@ -198,6 +199,7 @@ impl Pending {
         for (key, claim, edit) in begun {
             let own = self.changes.get(&table.name, key).and_then(Change::written);
             if self.view(run).is_taken(&table.name, own.or(entries.get(key).and_then(Option::as_ref)))? {
+                check_entries(table.record())?;
                 return Err(table.enforcer()?.failure(claim, Some(&edit.change.row)));
             }
             self.changes.add(&table.name, entry(key, edit, false))?;
@@ -252,6 +254,7 @@ impl Pending {
             return Ok(());
         }
         let child = self.child(run, &first.child).await?;
+        check_entries(child.0.record())?;
         let key = child.0.rules.constraint(first.claim.id()).ok_or_else(changed)?;
         let (name, columns) = (&child.0.name, child.columns(&key.columns)?);
         let deletes = first.action == Action::Cascade && first.new.is_none();

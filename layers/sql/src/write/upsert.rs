@@ -8,6 +8,7 @@ use super::path::{build_rows, check_no_exchange};
 use super::target::{Edit, NewRow};
 use crate::bind::source::Slot;
 use crate::bind::write::{Arbiters, OnConflict, Target};
+use crate::catalog::record::check_entries;
 use crate::catalog::rules::Rule;
 use crate::catalog::table::{Content, Table};
 use crate::error::{Result, failed, refuse_if};
@@ -61,6 +62,9 @@ impl OnConflict {
             !locks && !arbiters.uniques.is_empty(),
             "ON CONFLICT with a unique constraint in a partial write",
         )?;
+        if !arbiters.uniques.is_empty() {
+            check_entries(target.0.record())?;
+        }
         if locks {
             run.take_snapshot().await?;
         }

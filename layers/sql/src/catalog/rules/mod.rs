@@ -25,6 +25,9 @@ use sequence::Sequence;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Kind and name of the definition with [`Rules::inactive`]. Release 0.4.0 ignores it.
+const INACTIVE: &str = "inactive_keys";
+
 /// A release refuses a table with a field that it does not know.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -47,6 +50,9 @@ pub(crate) struct Rules {
     pub(crate) sequence: Option<Sequence>,
     /// Whether it stands for the enum of its column.
     pub(crate) is_type: bool,
+    /// The foreign keys of a copy that was altered under another name, each with the name that it waits for.
+    #[serde(skip)]
+    pub(crate) inactive: Vec<(String, Constraint)>,
 }
 
 fn content(table: &v1::Table) -> Option<&str> {
@@ -62,7 +68,12 @@ impl Rules {
         let Some(json) = content(table) else { return Ok(Self::new(&table.name)) };
         let hint =
             || format!("this release cannot read the constraints of table {:?}: upgrade it", table.name);
-        serde_json::from_str(json).map_err(|_| failure(Reason::SchemaConflict, "55000", hint()))
+        let unreadable = |_: serde_json::Error| failure(Reason::SchemaConflict, "55000", hint());
+        let mut rules: Self = serde_json::from_str(json).map_err(unreadable)?;
+        if let Some(keys) = table.definitions.iter().find(|definition| definition.kind == INACTIVE) {
+            rules.inactive = serde_json::from_slice(&keys.content).map_err(unreadable)?;
+        }
+        Ok(rules)
     }
 
     /// The tables whose rules contain a name, with those rules.
@@ -83,10 +94,20 @@ impl Rules {
         Self::mentioning(tables, parent).into_iter().filter(refers).map(|(table, _)| table.name)
     }
 
+    /// The child and the parent of each foreign key that any table knows from or to this name.
+    pub(crate) fn links_of(tables: &[v1::TableSummary], name: &str) -> BTreeSet<(String, String)> {
+        let active = Self::mentioning(tables, name).into_iter().filter(|(it, rules)| it.name == rules.table);
+        let links = active.flat_map(|(_, rules)| rules.links());
+        links.filter(|(child, parent)| child == name || parent == name).collect()
+    }
+
     /// Puts them among the definitions of a table.
     pub(crate) fn store(&self, table: &mut v1::Table) {
         let json = (!self.is_empty()).then(|| serde_json::json!(self).to_string().into());
         set_definition(table, (RULES, RULES), json);
+        let inactive =
+            (!self.inactive.is_empty()).then(|| serde_json::json!(self.inactive).to_string().into());
+        set_definition(table, (INACTIVE, INACTIVE), inactive);
         if self.are_enforced() || definitions(table).get(TABLE, CONSTRAINTS).is_some() {
             let ids = self.enforced().flat_map(u64::to_be_bytes).collect();
             set_definition(table, (TABLE, CONSTRAINTS), Some(ids));
@@ -160,7 +181,8 @@ impl Rules {
     /// Those that count for a table of this name.
     pub(crate) fn for_name(mut self, name: &str) -> Self {
         if self.table != name {
-            self.constraints.retain(|constraint| constraint.foreign_key().is_none());
+            let keys = self.constraints.extract_if(.., |constraint| constraint.foreign_key().is_some());
+            self.inactive.extend(keys.map(|key| (self.table.clone(), key)));
             self.referrers.clear();
             self.sequence.iter_mut().for_each(|sequence| sequence.owner = None);
             (self.table, self.key_name) = (name.to_owned(), None);

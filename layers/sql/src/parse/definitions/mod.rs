@@ -143,6 +143,8 @@ impl Syntax<'_> {
             self.alter(parser)?
         } else if eat(parser, "comment on") {
             self.comment(parser)?
+        } else if eat(parser, "reindex") {
+            self.reindex(parser)?
         } else if eat(parser, "set constraints") {
             let names = if eat(parser, "all") { Vec::new() } else { list(parser, |it| self.relation(it))? };
             let is_deferred = eat(parser, "deferred") || expect(parser, "immediate").map(|()| false)?;
@@ -183,6 +185,21 @@ impl Syntax<'_> {
             return expected(parser, "a list of columns");
         }
         Ok(Ddl::CreateTable { name, if_not_exists, steps, options, temporary })
+    }
+
+    /// Its options and `CONCURRENTLY` change nothing.
+    fn reindex(self, parser: &mut Parser<'_>) -> Result<Ddl> {
+        enclosed(parser, super::copy::option)?;
+        refuse_if(is_next(parser, 0, "system"), "REINDEX SYSTEM")?;
+        let is_all = eat(parser, "database|schema") || expect(parser, "table|index").map(|()| false)?;
+        eat(parser, "concurrently");
+        if !is_all {
+            return self.relation(parser).map(|name| Ddl::Reindex(Some(name)));
+        }
+        if matches!(parser.peek_token_ref().token, Token::Word(_)) {
+            name(parser)?;
+        }
+        Ok(Ddl::Reindex(None))
     }
 
     fn like(self, parser: &mut Parser<'_>) -> Result<Step> {

@@ -49,6 +49,8 @@ pub(crate) enum Ddl {
         subject: Subject,
         text: String,
     },
+    /// Of a table or an index, or else of the database.
+    Reindex(Option<String>),
     /// It has no effect.
     SchemaOwner,
     /// Without names, of all tables.

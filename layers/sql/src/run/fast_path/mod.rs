@@ -41,6 +41,7 @@ const INCONCLUSIVE: &[Reason] = &[
     Reason::NotFinalized,
     Reason::PermissionDenied,
     Reason::QueryFailed,
+    Reason::ReadOnly,
     Reason::SchemaMismatch,
     Reason::SqlUnsupported,
     Reason::TableNotFound,

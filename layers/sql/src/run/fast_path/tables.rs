@@ -1,5 +1,6 @@
 //! The decoded tables of a worker.
 
+use crate::catalog::record::has_stale_entries;
 use crate::catalog::table::Table;
 use crate::limits::FAST_TABLES_MAX;
 use ebla_client::{Client, Shape, v1};
@@ -38,9 +39,10 @@ impl Tables {
     }
 }
 
-/// Whether both have the same identity and schema.
+/// Whether both have the same identity and schema, and agree on whether the entries are stale.
 pub(super) fn is_same(decoded: &Table, stored: &v1::Table) -> bool {
     let version = stored.definitions.iter().find(|it| it.kind == SCHEMA).map_or(0, |it| it.version);
     decoded.schema_version() == version
+        && decoded.stored.as_deref().is_some_and(has_stale_entries) == has_stale_entries(stored)
         && decoded.stored.as_ref().is_some_and(|own| (own.id, &own.name) == (stored.id, &stored.name))
 }

@@ -1,6 +1,8 @@
-//! Narrows a scan to the rows that the entries of a unique constraint name. Entries commit with their rows, so they are exact.
+//! Narrows a scan to the rows that the entries of a unique constraint name. Entries commit with their rows, so they are exact
+//! unless the table has lost writes.
 
 use super::Scan;
+use crate::catalog::record::has_stale_entries;
 use crate::catalog::rules::Constraint;
 use crate::catalog::rules::entries::unique_entry;
 use crate::catalog::settings::INDEX_SCAN;
@@ -30,6 +32,7 @@ pub(super) fn choice(
     found.filter(|_| {
         reading.settings.is_on(INDEX_SCAN)
             && table.confined_to.is_none()
+            && !table.stored.as_deref().is_some_and(has_stale_entries)
             && key_ranges(table, conditions).iter().any(|range| range.only_key().is_none())
     })
 }
@@ -46,6 +49,7 @@ pub(super) async fn keys(scan @ Scan { table, reading, .. }: &Scan) -> Option<Ve
     let mut keys: Vec<_> = found.into_iter().flatten().map(|cell| cell.value.into_bytes()).collect();
     keys.sort_unstable();
     keys.dedup();
-    // A later schema may have dropped the constraint.
-    (probe.schema_version <= table.schema_version()).then_some(keys)
+    // A later schema may have dropped the constraint, and the reads may have waited for an unclean election.
+    let is_stale = client.known_table(&table.name).is_some_and(|it| has_stale_entries(&it));
+    (probe.schema_version <= table.schema_version() && !is_stale).then_some(keys)
 }

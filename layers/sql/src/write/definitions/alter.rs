@@ -30,6 +30,8 @@ pub(super) struct Alteration {
     pub(super) key: Vec<String>,
     pub(super) rules: Rules,
     pub(super) temporary: Option<OnCommit>,
+    /// Whether a new table is `LIKE` an encrypted one.
+    pub(super) encrypts: bool,
     /// Those that `LIKE` adds to a new table.
     pub(super) indexes: Vec<Index>,
     /// Where the values of a column come from, unless it keeps them.
@@ -93,7 +95,7 @@ pub(super) async fn create(
 ) -> Result<()> {
     table.apply(run, steps).await?;
     let (groups, mut schema) = (row_groups(options, table.key.len())?, table.schema(run).await?);
-    run.drafts |= table.temporary.is_some() || !table.indexes.is_empty();
+    run.drafts |= table.temporary.is_some() || table.encrypts || !table.indexes.is_empty();
     // Release 0.3.0 ignored the name of a primary key.
     let needs_rules = !Rules { key_name: None, ..table.rules.clone() }.is_empty();
     if run.drafts || needs_rules || table.rules.key_name.is_some() && super::is_finalized(run).await? {
@@ -209,6 +211,9 @@ impl Alteration {
                     if self.place(&name).is_err() => {}
                 Step::Drop { is_constraint: false, name, cascades, .. } => {
                     self.drop_column(run, &name, cascades).await?
+                }
+                Step::Drop { name, .. } if self.rules.inactive.iter().any(|(_, key)| key.name == name) => {
+                    self.rules.inactive.retain(|(_, key)| key.name != name);
                 }
                 Step::Drop { if_exists: true, name, .. } if !self.constraint_names().contains(&name) => {}
                 Step::Drop { name, cascades, .. } => self.drop_constraint(run, &name, cascades).await?,

@@ -9,10 +9,10 @@ use crate::bind::Purpose;
 use crate::bind::write::Target;
 use crate::bind::write::defaults::Needed;
 use crate::catalog::layout::KEY_BYTES;
-use crate::catalog::record::{has_rows_on_disk, set_definition};
+use crate::catalog::record::{has_rows_on_disk, has_stale_entries, set_definition};
 use crate::catalog::rules::Constraint;
 use crate::catalog::table::Table;
-use crate::error::{CONFLICT, Result, failure, refuse_if};
+use crate::error::{CONFLICT, Failure, Result, failure, refuse_if};
 use crate::limits::{BATCH_BYTES, BATCH_ROWS, GETS_AT_ONCE, KNOWN_PARENTS_MAX};
 use crate::parse::definitions::OnCommit;
 use crate::parse::{select, table_factor};
@@ -29,6 +29,7 @@ use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, Value};
 use ebla_client::{Reason, Scan, ScanStream, v1};
 use ebla_feed::Feed;
 use ebla_kernel::constraint::Claim;
+use ebla_kernel::key::is_entry;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::definition::definitions;
 use ebla_proto::hooks::SCHEMA;
@@ -38,7 +39,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 /// The child and the parent of some foreign keys.
-type Links = BTreeSet<(String, String)>;
+pub(super) type Links = BTreeSet<(String, String)>;
 
 /// Refuses a table that has no transactions across tablets. Entries would show the values of an encrypted one.
 pub(super) fn check_kind(table: &Table, has_entries: bool) -> Result<()> {
@@ -128,8 +129,10 @@ impl Alteration {
         require_finalized(run).await?;
         let mut model =
             v1::Table { name: self.name.clone(), definitions: Vec::from_iter(groups), ..Default::default() };
+        model.spec = self.encrypts.then(|| v1::TableSpec { encrypted: true, ..Default::default() });
         self.describe(&schema, &mut model);
-        run.stage(model, Vec::new()).await?;
+        let table = run.stage(model, Vec::new()).await?;
+        check_kind(&table, self.rules.constraints.iter().any(Constraint::has_entries))?;
         self.linked(run).await
     }
 
@@ -139,7 +142,7 @@ impl Alteration {
     }
 
     /// Gives the foreign keys that remain to be validated.
-    async fn change_table(&self, run: &mut Run) -> Result<Links> {
+    pub(super) async fn change_table(&self, run: &mut Run) -> Result<Links> {
         let (mut schema, added) =
             (self.schema(run).await?, self.rules.constraints.iter().filter(|it| self.is_new(it)));
         let parents = added.clone().filter_map(Constraint::foreign_key);
@@ -316,13 +319,22 @@ pub(crate) async fn replace_empty(run: &mut Run, table: &Arc<Table>) -> Result<O
     }
 }
 
-/// Checks foreign keys on the stored rows. A table with buffered writes is rewritten first, so those count.
-pub(crate) async fn validate(run: &mut Run, mut open: Links) -> Result<()> {
+/// Fails at the first of the [`orphans`].
+pub(crate) async fn validate(run: &mut Run, links: Links) -> Result<()> {
+    orphans(run, links, 1).await?.pop().map_or(Ok(()), Err)
+}
+
+/// Checks foreign keys on the stored rows, and gives an error for at most so many missing parents. A table with buffered
+/// writes is rewritten first, so those count.
+pub(super) async fn orphans(run: &mut Run, mut open: Links, most: usize) -> Result<Vec<Failure>> {
     let mut all = Links::new();
     while let Some(pair @ (child, parent)) = &open.pop_first() {
         let (Some(table), Some(_)) = (run.table_if_any(child).await?, run.table_if_any(parent).await?) else {
             continue;
         };
+        if table.rules.foreign_keys().all(|(_, key)| key.parent != *parent) {
+            continue;
+        }
         run.freeze(child).await?;
         if !run.reading.uncommitted.has_rows_of(&table.name) && is_empty(run, &table).await?
             || !all.insert(pair.clone())
@@ -337,19 +349,24 @@ pub(crate) async fn validate(run: &mut Run, mut open: Links) -> Result<()> {
             }
         }
     }
+    let mut found = Vec::new();
     for (child, parent) in all {
-        check_parents(run, &*run.table(&child).await?, &*run.table(&parent).await?).await?;
+        let (child, parent) = (run.table(&child).await?, run.table(&parent).await?);
+        found.extend(missing_parents(run, (&child, &parent), most - found.len()).await?);
     }
-    Ok(())
+    Ok(found)
 }
 
-async fn check_parents(run: &Run, child: &Table, parent: &Table) -> Result<()> {
+/// The stale entries of a parent tell nothing. Its `REINDEX` checks the references to them.
+async fn missing_parents(run: &Run, (child, parent): (&Table, &Table), most: usize) -> Result<Vec<Failure>> {
     let enforcer = &Enforcer::new(child, |it| {
         it.is_valid && it.foreign_key().is_some_and(|key| key.parent == parent.title())
     })?;
-    let (client, mut known) = (&run.reading.client, HashSet::new());
-    let mut scan = client.scan(&child.name, Scan::all())?;
-    while let Some(rows) = next_rows(&mut scan).await? {
+    let (client, mut known, mut missing) = (&run.reading.client, HashSet::new(), Vec::new());
+    let (mut scan, is_stale) = (client.scan(&child.name, Scan::all())?, has_stale_entries(parent.record()));
+    while missing.len() < most
+        && let Some(rows) = next_rows(&mut scan).await?
+    {
         if known.len() > KNOWN_PARENTS_MAX {
             known.clear();
         }
@@ -358,18 +375,18 @@ async fn check_parents(run: &Run, child: &Table, parent: &Table) -> Result<()> {
             rows.iter().zip(&claims).flat_map(|(row, claims)| std::iter::repeat(row).zip(claims))
         {
             if let Claim::Refers { parent: Some((_, key)), .. } = claim
+                && !(is_stale && is_entry(key))
                 && known.insert(key.clone())
             {
                 checks.push(async move {
-                    client
-                        .get(&parent.name, key.clone())
-                        .await?
-                        .map(drop)
-                        .ok_or_else(|| enforcer.failure(claim, Some(row)))
+                    let found = client.get(&parent.name, key.clone()).await?;
+                    Ok::<_, Failure>(found.is_none().then(|| enforcer.failure(claim, Some(row))))
                 });
             }
         }
-        stream::iter(checks).buffered(GETS_AT_ONCE).try_collect::<()>().await?;
+        let checked: Vec<_> = stream::iter(checks).buffered(GETS_AT_ONCE).try_collect().await?;
+        missing.extend(checked.into_iter().flatten());
     }
-    Ok(())
+    missing.truncate(most);
+    Ok(missing)
 }

@@ -8,7 +8,7 @@ use super::{check_column_name, check_distinct, free_name, invalid, joined_name, 
 use crate::bind::Purpose;
 use crate::catalog::derived::index::Index;
 use crate::catalog::rules::expressions::{self, Printer, next_value, sequence_of};
-use crate::catalog::rules::{Constraint, Rules};
+use crate::catalog::rules::{Constraint, Rule, Rules};
 use crate::catalog::table::no_column;
 use crate::catalog::view::View;
 use crate::error::{Cause, Result, bad_query, refuse_if, unsupported};
@@ -259,6 +259,14 @@ impl Alteration {
                 *text = printer.print(&expressions::parse(text)?)?;
             }
         }
+        for (original, key) in &mut self.rules.inactive {
+            rename(&mut key.columns);
+            if let Rule::Foreign(key) = &mut key.rule
+                && key.parent == *original
+            {
+                rename(&mut key.parent_columns);
+            }
+        }
         rename(&mut self.key);
         self.rules.referrers.iter_mut().for_each(|referrer| rename(&mut referrer.columns));
         rename_key(&mut self.rules.defaults, old, new);
@@ -296,6 +304,7 @@ impl Alteration {
         let column = self.columns.remove(self.place(name)?);
         self.dropped.push((column, cascades));
         self.rules.constraints.retain(|constraint| !constraint.columns.contains(name));
+        self.rules.inactive.retain(|(_, key)| !key.columns.contains(name));
         self.drop_references(run, |referrer| referrer.columns.contains(name), cascades).await?;
         if self.key.contains(name) {
             self.drop_key();

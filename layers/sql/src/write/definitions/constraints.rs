@@ -128,6 +128,7 @@ impl Alteration {
             .name_for(run, name, if label == "check" && columns.len() > 1 { &[] } else { &columns }, label)
             .await?;
         let (style, is_valid) = (StoredStyle::of(&run.reading.settings), is_valid || self.old.is_none());
+        self.rules.inactive.retain(|(_, key)| key.name != name);
         self.rules.constraints.push(Constraint {
             id: rand::random(),
             name,

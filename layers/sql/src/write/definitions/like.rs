@@ -24,6 +24,7 @@ impl Alteration {
         if included.contains(&Included::Indexes) {
             self.indexes.extend(Index::all(&table).map(|(_, index)| index));
         }
+        self.encrypts |= table.is_encrypted();
         let mut source = Self::of(table)?;
         self.adopt_enums(run, &mut source.columns).await?;
         self.columns.extend_from_slice(&source.columns);

@@ -8,6 +8,7 @@
 //! | `columns.rs`, `constraints.rs`, `like.rs` | their steps |
 //! | `build.rs`, `create_as.rs` | checks or rewrites the rows; `CREATE TABLE AS` |
 //! | `indexes.rs`, `sequences.rs`, `rename.rs` | `CREATE INDEX`; sequences; `RENAME TO` |
+//! | `repair.rs` | `REINDEX`; the foreign keys of a table that has returned |
 //! | `enums.rs` | enumerated types |
 //! | `views.rs` | `CREATE VIEW`, and the columns that a view reads |
 //! | `drop.rs`, `undrop.rs` | `DROP`, with `RESTRICT` or `CASCADE`; `ebla table undrop` |
@@ -24,12 +25,14 @@ mod feeds;
 mod indexes;
 mod like;
 mod rename;
+mod repair;
 pub(crate) mod sequences;
 mod tables;
 mod undrop;
 mod views;
 
 pub use rename::rename_table;
+pub use repair::{reindex_table, relink_restored, relink_table};
 pub(crate) use tables::is_finalized;
 pub use undrop::undrop_table;
 
@@ -92,6 +95,7 @@ pub(crate) fn run_ddl(run: &mut Run, statement: Ddl) -> BoxFuture<'_, Result<Ans
                 let names = names.iter().map(table_name).collect::<Result<_>>()?;
                 build::remove_dropped_columns(run, names).await.map(|()| "VACUUM")
             }
+            Ddl::Reindex(name) => repair::statement(run, name).await.map(|()| "REINDEX"),
             Ddl::SchemaOwner => Ok("ALTER SCHEMA"),
             Ddl::SetConstraints { names, is_deferred } => {
                 set_constraints(run, names, is_deferred).await.map(|()| "SET CONSTRAINTS")

@@ -1,11 +1,13 @@
 //! Renames tables, sequences and indexes. It updates foreign keys, defaults and feeds, but not the text of a view.
 
-use super::build::{check_no_migration, validate};
+use super::alter::Alteration;
+use super::build::{Links, check_no_migration, validate};
 use super::constraints::link;
 use super::drop::readers;
 use super::{Object, alter, check_name, exists, feed, index_table, is_taken, read_by};
-use crate::catalog::rules::Rules;
+use crate::catalog::record::has_rows_on_disk;
 use crate::catalog::rules::expressions::next_value;
+use crate::catalog::rules::{Constraint, Rules};
 use crate::catalog::table::Table;
 use crate::error::{Result, refuse_if, unsupported};
 use crate::parse::definitions::Step;
@@ -15,7 +17,6 @@ use crate::run::read::Reading;
 use ebla_client::{Client, Error};
 use ebla_feed::{Feed, Feeds};
 use ebla_kernel::meta::check_table_name;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Gives a table another name. It needs no worker.
@@ -24,13 +25,28 @@ use std::sync::Arc;
 /// `TABLE_NOT_FOUND`, `TABLE_EXISTS`, or `SQL_UNSUPPORTED` while a view reads the table or a migration runs.
 pub async fn rename_table(client: &Client, old: &str, new: &str) -> Result<(), Error> {
     check_table_name(new).map_err(ebla_proto::error::ApiError::from)?;
-    // A rename executes no plan, so its engine needs no memory.
-    let engine = Engine::new(0, 0, Default::default(), Feeds::new(String::new(), Client::builder(), None));
-    let mut run = Run::of(&engine, Arc::new(Reading::new(client.clone(), &engine.feeds, Default::default())));
+    let mut run = Run::without_worker(client);
     Box::pin(table(&mut run, old, new, false)).await?;
-    run.reading.uncommitted.draft.publish(client, None, &[]).await?;
-    run.reading.uncommitted.draft.complete(&run.reading).await;
-    Ok(())
+    run.commit_definitions().await.map(drop)
+}
+
+impl Run {
+    /// For a change of definitions outside of a session. It executes no plan, so its engine needs no memory.
+    pub(super) fn without_worker(client: &Client) -> Self {
+        let engine =
+            Engine::new(0, 0, Default::default(), Feeds::new(String::new(), Client::builder(), None));
+        Self::of(&engine, Arc::new(Reading::new(client.clone(), &engine.feeds, Default::default())))
+    }
+
+    /// Commits the draft of such a run, and gives its notes.
+    pub(super) async fn commit_definitions(self) -> Result<Vec<String>, Error> {
+        let draft = &self.reading.uncommitted.draft;
+        if !draft.is_empty() {
+            draft.publish(&self.reading.client, None, &[]).await?;
+            draft.complete(&self.reading).await;
+        }
+        Ok(std::mem::take(&mut self.reading.summary().notes))
+    }
 }
 
 pub(super) async fn relation(run: &mut Run, kind: Object, old: String, new: String) -> Result<()> {
@@ -71,7 +87,9 @@ async fn table(run: &mut Run, old: &str, new: &str, keeps_key: bool) -> Result<(
     check_no_migration(&stored)?;
     refuse_if(crate::catalog::enums::is_type(&stored), "without ALTER TYPE, a new name for an enum")?;
     let listed = run.listed().await?;
-    let mut links: BTreeSet<_> = Rules::children(listed, new).map(|child| (child, new.to_owned())).collect();
+    let mut links = Rules::links_of(listed, new);
+    // A parent may still list a dropped child of that name.
+    links.retain(|(_, parent)| parent == new || has_rows_on_disk(&stored));
     let is_filled = Feed::listed(listed).iter().any(|feed| crate::write::migration::fills(feed, old));
     refuse_if(is_filled, "before `ebla schema migrate --finish`, a new name for its target")?;
     if let Some(view) = readers(run, old).await?.first() {
@@ -105,8 +123,19 @@ async fn table(run: &mut Run, old: &str, new: &str, keeps_key: bool) -> Result<(
     if returns {
         links.extend(rules.links());
     }
+    if rules.inactive.iter().any(|(name, _)| name == new) {
+        links.extend(activate(run, new).await?);
+    }
     link(run, &links).await?;
     validate(run, links).await
+}
+
+/// Builds the inactive foreign keys that have waited for the name of their table, and gives their links.
+async fn activate(run: &mut Run, name: &str) -> Result<Links> {
+    let mut table = Alteration::of(run.table(name).await?)?;
+    let keys = table.rules.inactive.extract_if(.., |(original, _)| original == name);
+    table.rules.constraints.extend(keys.map(|(_, key)| Constraint { id: rand::random(), ..key }));
+    table.change_table(run).await
 }
 
 fn follow(rules: &mut Rules, old: &str, new: &str) {
