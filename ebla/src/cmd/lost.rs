@@ -10,11 +10,13 @@ use crate::operations::server::resolve;
 use crate::output::{Field, Output, counted};
 use crate::parse::ServerName;
 use ebla_client::{Client, Hlc, LostPage, LostPlace, Reason, Replayed, Value, Watch, WatchChange, v1};
+use ebla_kernel::definition::STALE_ENTRIES;
 use ebla_proto::convert::{time_text, token};
 use ebla_proto::shape::shape;
 use futures::TryStreamExt as _;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 /// Lists the records of all servers, or does something with one.
@@ -231,7 +233,16 @@ fn show_row(
 async fn replay(global: &Global, args: ReplayLost) -> anyhow::Result<()> {
     let client = connect(global, args.record.wait).await?;
     let (server, id) = find(&client, &args.record).await?;
-    let replayed = client.replay_lost(&server, id, args.force).await?;
+    let mut reindexed = BTreeSet::new();
+    let replayed = loop {
+        match client.replay_lost(&server, id, args.force).await {
+            Err(error) => match error.fact(STALE_ENTRIES) {
+                Some(table) if reindexed.insert(table.to_owned()) => reindex(&client, table).await?,
+                Some(_) | None => return Err(error.into()),
+            },
+            Ok(replayed) => break replayed,
+        }
+    };
     let mut out = output(global);
     for key in &replayed.newer {
         let object = out.object(vec![("key", Field::Bytes(key)), ("state", Field::Other("newer".into()))]);
@@ -253,6 +264,15 @@ async fn replay(global: &Global, args: ReplayLost) -> anyhow::Result<()> {
         note(&format!("left out {others}, because newer or equal ones exist: --force writes them, too"));
     }
     note(&format!("{} written again", counted(replayed.rows, "row", "rows")));
+    Ok(())
+}
+
+/// A replay cannot check constraints without their entries.
+async fn reindex(client: &Client, table: &str) -> anyhow::Result<()> {
+    note(&format!("rebuilding the constraints of table {table}"));
+    for warning in ebla_sql::reindex_table(client, table).await? {
+        note(&format!("before the replay: {warning}"));
+    }
     Ok(())
 }
 

@@ -9,6 +9,7 @@ use ebla_client::v1;
 use ebla_proto::clock::whole_ms;
 use schemars::JsonSchema;
 use serde::Serialize;
+use serde_json::json;
 
 /// The routes of this file.
 pub fn routes() -> Vec<Route> {
@@ -19,6 +20,7 @@ pub fn routes() -> Vec<Route> {
         Route::call("POST /v1/backups:restore", "restoreBackup", restore)
             .about("operations", "Start a restore, as `ebla backup restore`")
             .range("replicas", 1, 7)
+            .field("table", json!({ "type": ["array", "string"] }))
             .errors(&[404]),
         Route::call("GET /v1/backups/log", "listBackupAttempts", attempts)
             .about("operations", "List backup and restore attempts, as `ebla backup log`"),
@@ -122,11 +124,11 @@ pub struct RestoreBackup {
     /// Id of the backup; default: this cluster's newest backup
     #[arg(long, value_parser = parse::name, value_name = "ID")]
     pub id: Option<String>,
-    /// Only this table
-    #[arg(long, value_parser = parse::name, value_name = "TABLE")]
-    pub table: Option<String>,
+    /// Only this table; may be repeated
+    #[arg(long = "table", value_parser = parse::name, value_name = "TABLE")]
+    pub tables: Vec<String>,
     /// Restore the table under this name
-    #[arg(long = "as", requires = "table", value_parser = parse::name, value_name = "NEWNAME")]
+    #[arg(long = "as", requires = "tables", value_parser = parse::name, value_name = "NEWNAME")]
     pub new_name: Option<String>,
     /// Replication factor (copies of each tablet); default: that of the original table
     #[arg(long, value_parser = parse::copies, value_name = "R")]
@@ -146,7 +148,7 @@ pub async fn restore(context: &Context, args: &RestoreBackup) -> anyhow::Result<
     let request = v1::RestoreBackupRequest {
         url: args.from.clone(),
         backup_id: args.id.clone().unwrap_or_default(),
-        table: args.table.clone().unwrap_or_default(),
+        table: args.tables.join(","),
         new_name: args.new_name.clone().unwrap_or_default(),
         replicas: args.replicas.map_or(0, u32::from),
         rate_bytes: args.rate.unwrap_or(0),

@@ -178,6 +178,7 @@ impl Worker {
             tokio::select! {
                 _ = stopped => {}
                 never = ebla_sql::recover_commits(&recovering) => match never {},
+                never = ebla_sql::relink_restored(&recovering) => match never {},
             }
         };
         let following = (stop, background.handle().spawn(Arc::clone(&feeds).run(openers.collect(), stopped)));
