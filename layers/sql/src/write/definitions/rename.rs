@@ -5,7 +5,7 @@ use super::build::{Links, check_no_migration, validate};
 use super::constraints::link;
 use super::drop::readers;
 use super::{Object, alter, check_name, exists, feed, index_table, is_taken, read_by};
-use crate::catalog::record::has_rows_on_disk;
+use crate::catalog::record::{editing, has_rows_on_disk};
 use crate::catalog::rules::expressions::next_value;
 use crate::catalog::rules::{Constraint, Rules};
 use crate::catalog::table::Table;
@@ -14,7 +14,8 @@ use crate::parse::definitions::Step;
 use crate::run::Run;
 use crate::run::engine::Engine;
 use crate::run::read::Reading;
-use ebla_client::{Client, Error};
+use crate::run::transaction::lease::delete_entries;
+use ebla_client::{Client, Error, v1};
 use ebla_feed::{Feed, Feeds};
 use ebla_kernel::meta::check_table_name;
 use std::sync::Arc;
@@ -26,8 +27,8 @@ use std::sync::Arc;
 pub async fn rename_table(client: &Client, old: &str, new: &str) -> Result<(), Error> {
     check_table_name(new).map_err(ebla_proto::error::ApiError::from)?;
     let mut run = Run::without_worker(client);
-    Box::pin(table(&mut run, old, new, false)).await?;
-    run.commit_definitions().await.map(drop)
+    let done = Box::pin(table(&mut run, old, new, false)).await;
+    run.end(done).await.map(drop)
 }
 
 impl Run {
@@ -38,11 +39,22 @@ impl Run {
         Self::of(&engine, Arc::new(Reading::new(client.clone(), &engine.feeds, Default::default())))
     }
 
-    /// Commits the draft of such a run, and gives its notes.
-    pub(super) async fn commit_definitions(self) -> Result<Vec<String>, Error> {
-        let draft = &self.reading.uncommitted.draft;
+    /// Commits the draft of such a run, and gives its notes. After a failure it waits for the release of its leases,
+    /// because the process may exit.
+    pub(super) async fn end(self, done: Result<()>) -> Result<Vec<String>, Error> {
+        let (client, draft) = (&self.reading.client, &self.reading.uncommitted.draft);
+        if let Err(failure) = done {
+            for (stored, lease) in draft.0.values().filter_map(|it| Some((&it.stored, it.lease.as_ref()?))) {
+                let release = v1::TableEdit { remove: vec![lease.definition.clone()], ..editing(stored) };
+                if client.admin().edit_tables(vec![release]).await.is_ok() {
+                    let built = lease.built.send_replace(None).unwrap_or_default();
+                    delete_entries(client, &stored.name, built).await;
+                }
+            }
+            return Err(failure.into());
+        }
         if !draft.is_empty() {
-            draft.publish(&self.reading.client, None, &[]).await?;
+            draft.publish(client, None, &[]).await?;
             draft.complete(&self.reading).await;
         }
         Ok(std::mem::take(&mut self.reading.summary().notes))

@@ -32,8 +32,8 @@ use std::convert::Infallible;
 /// `TABLE_NOT_FOUND`, or `CONSTRAINT_VIOLATED` for a duplicate.
 pub async fn reindex_table(client: &Client, name: &str) -> Result<Vec<String>, Error> {
     let mut run = Run::without_worker(client);
-    Box::pin(reindex(&mut run, &[name.to_owned()])).await?;
-    run.commit_definitions().await
+    let done = Box::pin(reindex(&mut run, &[name.to_owned()])).await;
+    run.end(done).await
 }
 
 /// Links a table that has returned with its parents and children, and checks those foreign keys. It needs no worker, and
@@ -43,8 +43,8 @@ pub async fn reindex_table(client: &Client, name: &str) -> Result<Vec<String>, E
 /// `TABLE_NOT_FOUND`; `PERMISSION_DENIED` without `operate`, `read` and `write` for all of these tables.
 pub async fn relink_table(client: &Client, name: &str) -> Result<Vec<String>, Error> {
     let mut run = Run::without_worker(client);
-    Box::pin(relink(&mut run, name)).await?;
-    run.commit_definitions().await
+    let done = Box::pin(relink(&mut run, name)).await;
+    run.end(done).await
 }
 
 /// Links the restored tables that wait for it.
