@@ -152,7 +152,14 @@ impl Lease {
         self.cut_all(&held.into_iter().collect())
     }
 
-    /// The same for some locks.
+    /// Moves locks to the new names of their tables, and forgets those of dropped tables.
+    pub(super) fn follow_renames(&self, renames: &[(&str, Option<&str>)]) {
+        let mut held = self.held();
+        let moved: Vec<_> = renames.iter().filter_map(|(old, new)| held.remove(*old).zip(*new)).collect();
+        held.extend(moved.into_iter().map(|(locks, new)| (new.to_owned(), locks)));
+    }
+
+    /// Stops renewing some locks, and says where they are.
     pub(super) fn forget(&self, table: &str, mut spans: Vec<KeyRange>, mode: LockMode) -> Pieces {
         let mut pieces = Pieces::new();
         if let Some(held) = self.held().get_mut(table) {

@@ -284,6 +284,13 @@ impl RowLocks {
         lease.tell(lease.forget_table(table), &Notice::UnlockAll).await;
     }
 
+    /// Locks are renewed and released by name. These are the old and the new names of tables; none for a dropped one.
+    #[doc(hidden)]
+    pub async fn follow_renames(&mut self, renames: &[(&str, Option<&str>)]) {
+        self.settle().await;
+        self.lease.iter().for_each(|(lease, _)| lease.follow_renames(renames));
+    }
+
     /// Whether it has taken a lock in a table, and not unlocked it.
     #[doc(hidden)]
     #[must_use]

@@ -42,6 +42,10 @@ impl Kind for Constraints {
         4
     }
 
+    fn recover(&self, table: &Table, _: &[Entry]) -> Result<()> {
+        sql!(table, r#"REINDEX TABLE "{table}""#).map(drop)
+    }
+
     fn verify(&self, table: &Table, model: &Model) -> Result<()> {
         let duplicates = model.entries.values().map(|number| format!(r#"{{"n":{number}}}"#));
         for row in duplicates.chain([r#"{"up":"ann/absent"}"#.to_owned()]) {

@@ -54,12 +54,6 @@ impl Commit<'_> {
             for table in rest.tables.keys() {
                 rest.check_conditions(self.reading.feeds.client().await?, table).await?;
             }
-            // Locks are released by the name of their table.
-            for (name, table) in draft.outcomes() {
-                if table.is_some_and(|table| table.name != name) {
-                    held.unlock_table(name).await;
-                }
-            }
             progress.may_have_defined = true;
             let published = draft.publish(client, redo.as_ref(), &pending).await;
             published.inspect_err(|failure| progress.may_have_defined = !failure.error.is_definite())
@@ -71,6 +65,8 @@ impl Commit<'_> {
             return Err(failure);
         }
         let mut owner = held.owner.unwrap_or_else(|| client.row_locks());
+        let renames: Vec<_> = draft.outcomes().map(|(old, new)| (old, new.map(|it| &*it.name))).collect();
+        owner.follow_renames(&renames).await;
         if let Some(redo) = redo {
             let own = self.reading.feeds.client().await?;
             owner.set_client(own.with_timeout(LARGE_COMMIT_TIMEOUT));

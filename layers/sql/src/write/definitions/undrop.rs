@@ -1,11 +1,13 @@
-//! Brings a dropped table back, with the sequences that it owned.
+//! Brings a dropped table back, with the sequences that it owned, and links its foreign keys.
 
+use super::relink_table;
 use crate::catalog::record::editing;
 use crate::catalog::rules::Rules;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_feed::{Feed, Spec, control};
+use ebla_kernel::definition::{Definition, READ_ONLY, TABLE, UNLINKED};
 use ebla_kernel::meta::retired_of;
-use ebla_proto::definition::definitions;
+use ebla_proto::definition::{definitions, to_wire};
 
 /// Gives the table that was last dropped as `name` the name `new`. It needs no worker. Returns warnings.
 ///
@@ -35,10 +37,16 @@ pub async fn undrop_table(client: &Client, name: &str, new: &str) -> Result<Vec<
             None => {}
         }
     }
+    // A worker links it if this call ends early.
+    if !Rules::of(table)?.for_name(new).links().is_empty() && definitions(table).read_only().is_none() {
+        edits[0].set.push(to_wire(&Definition::new(TABLE, READ_ONLY, UNLINKED)));
+    }
     client.admin().edit_tables(edits).await?;
     // Workers have begun to delete what its feeds derived.
     for feed in Feed::all(&client.current_table(new).await?) {
         control::change(client, &feed.name(), Spec::rebuild).await?;
     }
+    let left = |error| vec![format!("a worker has yet to link table {new}: {error}")];
+    warnings.extend(relink_table(client, new).await.unwrap_or_else(left));
     Ok(warnings)
 }
