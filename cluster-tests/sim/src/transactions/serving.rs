@@ -1,6 +1,6 @@
 //! A leader's shell for transactions: it reads evidence before a call, and rows after it.
 
-use super::mail::{Event, Question, Request};
+use super::mail::{Caller, Event, Question, Request};
 use crate::env::Env;
 use crate::invariants::Observation;
 use crate::oracle::Read;
@@ -123,6 +123,12 @@ impl Server {
                 if let Method::Reach(span, at) = &mut call.method {
                     *span = span.intersect(run.copies[&tablet].core.range()).expect("it has the first key");
                     *at = if *at == Hlc::MIN { ts } else { *at };
+                }
+                if let Method::Lock(locks) = &mut call.method
+                    && let Caller::Client(_) = served.request.caller
+                {
+                    let range = run.copies[&tablet].core.range();
+                    locks[0].span = locks[0].span.intersect(range).expect("it has the first key");
                 }
                 let (call, evidence, found) = (*call.clone(), served.evidence.clone(), served.found.clone());
                 let sealer = None;
