@@ -30,6 +30,9 @@ use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
+/// Keys, each with the batch that deletes its row.
+type Deletes = BoxStream<'static, Result<(Bytes, Batch), Error>>;
+
 /// How a record of lost writes was replayed.
 #[derive(Clone, Default, PartialEq, Debug)]
 pub struct Replayed {
@@ -192,12 +195,7 @@ impl Client {
     }
 
     /// The key of each such row, and the batch that deletes it.
-    pub(super) fn deletes_of_older(
-        &self,
-        table: &str,
-        range: &KeyRange,
-        ts: Hlc,
-    ) -> Result<BoxStream<'static, Result<(Bytes, Batch), Error>>, Error> {
+    pub(super) fn deletes_of_older(&self, table: &str, range: &KeyRange, ts: Hlc) -> Result<Deletes, Error> {
         let (from, to) = (range.start().clone(), range.end().cloned().unwrap_or_default());
         let rows = self.scan(table, Scan { keys_only: true, ..Scan::range(from, to) })?;
         let older = rows.try_filter(move |row| std::future::ready(row.ts <= ts));

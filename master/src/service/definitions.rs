@@ -2,10 +2,9 @@
 
 use super::Shared;
 use super::answers::{no_table, within};
+use super::leases::check_unleased;
 use super::rights::admitted;
-use super::tables::{
-    check_unleased, create_limit, create_table, propose_change, refuse_own_definition, refuse_system_table,
-};
+use super::tables::{create_limit, create_table, propose_change, refuse_own_definition, refuse_system_table};
 use crate::limits::ADMIN_TIMEOUT;
 use crate::names::{Kind, Name, replaces_view, reserve};
 use ebla_kernel::access::{Action, Keys, Object};

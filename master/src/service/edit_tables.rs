@@ -2,7 +2,8 @@
 
 use super::Shared;
 use super::drain_table::{date_above, drain_table};
-use super::tables::{check_unleased, refuse_own_definition, refuse_system_table};
+use super::leases::check_unleased;
+use super::tables::{refuse_own_definition, refuse_system_table};
 use crate::limits::{PENDING_PATIENCE, PENDING_POLL};
 use crate::names::{Name, reserve};
 use ebla_kernel::definition::{Definitions, LEASE, REWRITTEN, TABLE};

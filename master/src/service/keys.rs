@@ -5,7 +5,7 @@
 
 use super::Shared;
 use super::answers::{no_table, unexpected};
-use super::tables::unleased;
+use super::leases::unleased;
 use super::warning::{Warning, WarningId};
 use crate::backup::remove_from_targets;
 use ebla_kernel::ids::TableId;

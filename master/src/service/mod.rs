@@ -8,6 +8,7 @@
 //! | `tables.rs`, `reconfigure.rs` | creates, changes and drops tables; gives them other copies, levels and retentions |
 //! | `drain_table.rs` | lets the transactions of a table end before it is dropped |
 //! | `edit_tables.rs` | changes several tables at once; ends abandoned leases |
+//! | `leases.rs` | refuses changes to a table that a transaction is altering |
 //! | `retired_tables.rs` | purges dropped and replaced tables |
 //! | `rights.rs` | what a caller must be allowed, where that depends on what it names |
 //! | `job.rs`, `check_job.rs` | starts, lists and ends jobs for operators; whether one would begin |
@@ -60,6 +61,7 @@ mod job;
 mod journal;
 pub(crate) mod key_refresh;
 pub(crate) mod keys;
+mod leases;
 mod leaving_servers;
 mod masters;
 mod merge;

@@ -39,7 +39,7 @@ pub(super) async fn reconfigure(
     if response.job_id == 0 {
         check_servers(shared, &table, &plan)?;
         if !request.dry_run {
-            let _no_lease = super::tables::unleased(shared, &request.name).await?;
+            let _no_lease = super::leases::unleased(shared, &request.name).await?;
             let command = Command::StartReconfiguration { table: table.id, change, time_ms: shared.now_ms() };
             match shared.propose(command).await? {
                 Reply::Job(job) => response.job_id = job.id.0,

@@ -2,6 +2,7 @@
 
 use super::answers::{no_table, unexpected};
 use super::drain_table::{await_dropped, date_above, drain_table};
+use super::leases::unleased;
 use super::{Shared, keys};
 use crate::backup::alter_table;
 use crate::limits::{ADMIN_TIMEOUT, CREATE_POLL, CREATE_TABLETS_PER_SECOND_MIN, CREATE_TIMEOUT_MAX};
@@ -12,8 +13,8 @@ use ebla_kernel::ids::{ServerId, TableId, TabletId};
 use ebla_kernel::limits::REPLICAS_DEFAULT;
 use ebla_kernel::meta::{
     Alteration, Command, Duty, NewTablet, Rejection, Reply, Server, Table, TableChange, TableSpec,
-    WrappedKey, check_first_definitions, check_table_name, cut_ranges, draft_of, is_kept_by_clients,
-    is_system_name, retired_of,
+    WrappedKey, check_first_definitions, check_table_name, cut_ranges, is_kept_by_clients, is_system_name,
+    retired_of,
 };
 use ebla_kernel::op::AckLevel;
 use ebla_kernel::range::KeyRange;
@@ -30,7 +31,6 @@ use ebla_proto::v1::{
     DropTableResponse,
 };
 use std::time::{Duration, Instant};
-use tokio::sync::MutexGuard;
 
 /// Creates a table; ready when all of its tablets serve.
 pub(super) async fn create(
@@ -306,28 +306,6 @@ pub(super) async fn drop_table(
         Reply::Rejected(rejection) => Err(rejection.into()),
         other => Err(unexpected(&other)),
     }
-}
-
-/// The table of this name. No transaction has its lease, and none gets it while the guard lives.
-pub(super) async fn unleased<'a>(
-    shared: &'a Shared,
-    name: &str,
-) -> Result<(Table, MutexGuard<'a, ()>), ApiError> {
-    let guard = shared.naming.lock().await;
-    let table = shared.raft.view().state().table_named(name).cloned().ok_or_else(|| no_table(name))?;
-    check_unleased(&table).map(|()| (table, guard))
-}
-
-/// A rewrite has copied the settings and definitions, so it would undo a change (n5). The client retries.
-pub(super) fn check_unleased(table: &Table) -> Result<(), ApiError> {
-    if table.definitions.lease().is_none() || draft_of(&table.name).is_some() {
-        return Ok(());
-    }
-    let hint = format!(
-        "a transaction is altering table {:?}, and nothing was changed: try again when it has ended",
-        table.name
-    );
-    Err(ApiError::new(Reason::Unavailable, hint))
 }
 
 pub(super) fn refuse_own_definition(Definition { kind, name, .. }: &Definition) -> Result<(), ApiError> {
