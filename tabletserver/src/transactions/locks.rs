@@ -48,6 +48,11 @@ impl Node {
                 });
             }
             Reply::Locked { granted, ts, epoch, grants, unlocked } => {
+                // The last holder may have renamed the table. The client would never find this lock again.
+                if let Err(error) = self.check_name(&holder.table) {
+                    holder.call(Method::Unlock(Some(locks.clone()))).await?;
+                    return Err(error);
+                }
                 if request.with_rows {
                     response.rows = holder.rows(&locks, &granted, ts).await?;
                 }
