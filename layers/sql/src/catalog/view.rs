@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashSet};
 
 /// The kind of its definition.
-const VIEW: &str = "view";
+pub(crate) const VIEW: &str = "view";
 
 /// In a source of release 0.3.0, this character and a place in the select list can follow the name.
 const MARK: char = '\u{2063}';

@@ -150,7 +150,7 @@ async fn activate(run: &mut Run, name: &str) -> Result<Links> {
     table.change_table(run).await
 }
 
-fn follow(rules: &mut Rules, old: &str, new: &str) {
+pub(super) fn follow(rules: &mut Rules, old: &str, new: &str) {
     rules.references(old).for_each(|key| new.clone_into(&mut key.parent));
     rules
         .defaults

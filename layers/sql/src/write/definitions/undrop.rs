@@ -1,8 +1,10 @@
 //! Brings a dropped table back, with the sequences that it owned, and links its foreign keys.
 
 use super::relink_table;
+use super::rename::follow;
 use crate::catalog::record::editing;
 use crate::catalog::rules::Rules;
+use crate::catalog::view::VIEW;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_feed::{Feed, Spec, control};
 use ebla_kernel::definition::{Definition, READ_ONLY, TABLE, UNLINKED};
@@ -25,21 +27,35 @@ pub async fn undrop_table(client: &Client, name: &str, new: &str) -> Result<Vec<
         );
         Error::new(Reason::TableNotFound, hint)
     })?;
-    let (mut edits, mut warnings) =
-        (vec![v1::TableEdit { new_name: new.to_owned(), ..editing(table) }], Vec::new());
+    let (mut rules, mut edits, mut warnings) = (Rules::of(table)?, Vec::new(), Vec::new());
     for other in all.iter().filter(|other| dropped_ms(other) == dropped_ms(table)) {
-        let owner = Rules::of(other)?.sequence.and_then(|sequence| sequence.owner);
-        match retired_of(&other.name).filter(|_| owner.is_some_and(|(owner, _)| owner == name)) {
-            Some(sequence) if all.iter().any(|it| it.name == sequence) => warnings.push(format!(
-                "another sequence has the name {sequence:?}: check its next value, or get the old one with `ebla table undrop {sequence} --as NEW`"
-            )),
-            Some(sequence) => edits.push(v1::TableEdit { new_name: sequence.to_owned(), ..editing(other) }),
-            None => {}
+        let mut counter = Rules::of(other)?;
+        let owner = counter.sequence.as_ref().and_then(|sequence| sequence.owner.as_ref());
+        let Some(old) = retired_of(&other.name).filter(|_| owner.is_some_and(|(owner, _)| owner == name))
+        else {
+            continue;
+        };
+        let sequence = old.replacen(name, new, 1);
+        if all.iter().any(|it| it.name == sequence) {
+            warnings.push(format!(
+                "another sequence has the name {sequence:?}: check its next value, or get the old one with `ebla table undrop {old} --as NEW`"
+            ));
+            continue;
         }
+        follow(&mut rules, old, &sequence);
+        follow(&mut counter, old, &sequence);
+        follow(&mut counter, name, new);
+        edits.push(returning(other, &sequence, &counter));
+    }
+    let edit = edits.push_mut(returning(table, new, &rules));
+    if new != name && (table.definitions.iter().any(|it| it.kind == VIEW) || !rules.links().is_empty()) {
+        warnings.push(format!(
+            "table {new} lacks its views and foreign keys: they return if you rename it to {name}"
+        ));
     }
     // A worker links it if this call ends early.
-    if !Rules::of(table)?.for_name(new).links().is_empty() && definitions(table).read_only().is_none() {
-        edits[0].set.push(to_wire(&Definition::new(TABLE, READ_ONLY, UNLINKED)));
+    if !rules.for_name(new).links().is_empty() && definitions(table).read_only().is_none() {
+        edit.set.push(to_wire(&Definition::new(TABLE, READ_ONLY, UNLINKED)));
     }
     client.admin().edit_tables(edits).await?;
     // Workers have begun to delete what its feeds derived.
@@ -49,4 +65,12 @@ pub async fn undrop_table(client: &Client, name: &str, new: &str) -> Result<Vec<
     let left = |error| vec![format!("a worker has yet to link table {new}: {error}")];
     warnings.extend(relink_table(client, new).await.unwrap_or_else(left));
     Ok(warnings)
+}
+
+/// The edit that gives a retired table a name and these rules.
+fn returning(table: &v1::Table, name: &str, rules: &Rules) -> v1::TableEdit {
+    let mut changed = table.clone();
+    rules.store(&mut changed);
+    changed.definitions.retain(|definition| !table.definitions.contains(definition));
+    v1::TableEdit { new_name: name.to_owned(), set: changed.definitions, ..editing(table) }
 }
