@@ -222,7 +222,7 @@ class Tables(WithTable):
         self.follow(follower)
         ann.do('set ann/b {"n":2}')
         self.db.ebla("sql", "ALTER TABLE tasks ADD done boolean DEFAULT false")
-        self.assertFalse(ann.sync()["went_back"])
+        self.assertNotIn("went_back", ann.sync())
         self.assertEqual(self.db.rows("SELECT n, done FROM tasks ORDER BY 1"), [[1, False], [2, None]])
         self.shows(follower, ann.rows())
 

@@ -52,6 +52,17 @@ def test_a_write_behind_a_drop_reaches_the_copy(ebla, db):
     assert ebla.rows("TABLE swapped ORDER BY id") == [[1], [2]]
 
 
+def test_truncate_behind_a_swap_empties_the_new_table(ebla, db):
+    db.execute("CREATE TABLE live AS SELECT 1 AS id; CREATE TABLE next AS SELECT 2 AS id")
+    db.execute("BEGIN; ALTER TABLE live RENAME TO former; ALTER TABLE next RENAME TO live")
+    with ThreadPoolExecutor() as pool:
+        truncate = pool.submit(owned(ebla.connect()).execute, "TRUNCATE live")
+        wait(lambda: ebla.http("transactions")["waiters"])
+        db.execute("COMMIT")
+        truncate.result()
+    assert (ebla.rows("TABLE former"), ebla.rows("TABLE live")) == ([[1]], [])
+
+
 @pytest.mark.parametrize("change", [SWAP, "DROP TABLE {0}; COMMIT; CREATE TABLE {0} (id int PRIMARY KEY)"])
 def test_an_earlier_read_of_a_reused_name_fails(ebla, db, change):
     name, report = f"sales{len(change)}", owned(ebla.connect())
@@ -149,6 +160,20 @@ def test_a_dropped_table_returns_until_its_retention_ends(ebla, db):
     wait(lambda: retired(ebla, "pets") == [])
 
 
+def test_a_table_returns_beside_its_successor(ebla, db):
+    create = "CREATE TABLE bills (id serial PRIMARY KEY); CREATE VIEW all_bills AS TABLE bills"
+    db.execute(create + "; INSERT INTO bills DEFAULT VALUES")
+    db.execute("DROP TABLE bills CASCADE")
+    db.execute(create)
+    assert "lacks its views" in ebla.ebla("table", "undrop", "bills", "--as", "old_bills")["warnings"][0]
+    db.execute("DROP TABLE bills CASCADE")
+    db.execute("INSERT INTO old_bills DEFAULT VALUES")
+    ebla.ebla("table", "rename", "old_bills", "bills")
+    assert ebla.rows("SELECT count(*) FROM all_bills") == [[2]]
+    db.execute("DROP TABLE bills CASCADE")
+    assert outcome(db, "SELECT nextval('old_bills_id_seq')") == Failure("42P01")
+
+
 def test_backups_outlast_drops_and_rewrites():
     ebla, target = Dev(), f"file://{directory()}"
     db = owned(ebla.connect())
@@ -173,15 +198,15 @@ def test_backups_outlast_drops_and_rewrites():
         assert ebla.rows(f"TABLE old_{name}") == [[1]]
 
 
-def test_a_schedule_follows_a_rename_and_skips_a_dropped_table(ebla, db):
-    target = f"file://{directory()}"
+def test_a_schedule_follows_a_rename_and_skips_a_dropped_table():
+    ebla, target = Dev(), f"file://{directory()}"
+    db = owned(ebla.connect())
     db.execute("CREATE TABLE small (id int); CREATE TABLE gone (id int)")
     ebla.ebla("backup", "schedule", "set", "--to", target, "--every", "1s", "--table", "small", "--table", "gone")
     db.execute("ALTER TABLE small RENAME TO little; DROP TABLE gone")
     wait(lambda: ebla.run("backup", "restore", "--from", target, "--table", "little", "--as", "copy").returncode == 0)
     status = ebla.run("status")
     assert "skip table gone" in status.stdout + status.stderr
-    ebla.ebla("backup", "schedule", "remove", "--to", target)
 
 
 @pytest.mark.parametrize(

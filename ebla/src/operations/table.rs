@@ -40,7 +40,7 @@ pub struct ListTables {
     #[arg(long)]
     pub system: bool,
     /// List the dropped tables that can return instead
-    #[arg(long, conflicts_with = "system")]
+    #[arg(long)]
     pub dropped: bool,
     #[command(flatten)]
     pub wait: Wait,

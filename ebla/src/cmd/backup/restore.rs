@@ -39,7 +39,7 @@ pub async fn run(global: &Global, args: RestoreBackup) -> anyhow::Result<()> {
     })
 }
 
-/// Links restored tables with the others, and gives the warnings. A worker would do that too, but tell nobody.
+/// Links restored tables with the others, and gives the warnings. A worker would link them too, but only log the warnings.
 async fn relink(client: &Client, args: &RestoreBackup, names: &[String]) -> anyhow::Result<Vec<String>> {
     let mut warnings = Vec::new();
     let tables = client.admin().list_tables().await?.into_iter().filter_map(|summary| summary.table);
