@@ -36,7 +36,7 @@ const TABLES: [(&str, &str, &str); 10] = [
 const NO_SETTINGS: [&str; 4] = ["--dry-run", "--no-wait", "--wait", "--yes"];
 
 /// Fields of `table describe` that are no settings.
-const STATE: [&str; 5] = ["id", "state", "tablets_serving", "rows_estimate", "bytes"];
+const STATE: [&str; 6] = ["id", "oid", "state", "tablets_serving", "rows_estimate", "bytes"];
 
 fn help(cli: &Cli, command: &str) -> String {
     cli.run(&["table", command, "--help"]).expect(exit::OK).text()

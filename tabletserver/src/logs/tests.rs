@@ -35,8 +35,10 @@ impl Server {
         let mut directory = Directory::default();
         directory.insert(Arc::clone(&tablet));
         node.directory.store(Arc::new(directory));
-        let table = table_info(&v1::Table { id: tablet.table.0, ..v1::Table::default() });
-        Self { node: Arc::new(node), opened, table: Arc::new(table), tablet, _dir: dir }
+        let table = v1::Table { id: tablet.table.0, ..v1::Table::default() };
+        let routes = Some(v1::RouteMap { tables: vec![table.clone()], ..Default::default() });
+        assert!(node.routes.take(v1::WatchRoutesResponse { routes, full: true, ..Default::default() }));
+        Self { node: Arc::new(node), opened, table: Arc::new(table_info(&table)), tablet, _dir: dir }
     }
 
     /// Puts rows into the store, as of one timestamp.
