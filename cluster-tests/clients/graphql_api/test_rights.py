@@ -124,12 +124,18 @@ def test_a_subscription_continues_with_the_next_token():
                 receive()
 
 
+def recorded():
+    """The subscriptions that were open shortly before their JWT expired."""
+    return set(re.findall(r"subscription\.\w+", str(shared(start).run("range", "ebla.redo").stdout)))
+
+
 def test_a_port_without_the_bookmark_sends_a_reset():
-    dev, subscription = shared(start), ("subscription { it: topicsChanges { type } }", str(uuid.uuid4()))
+    subscription, before = ("subscription { it: topicsChanges { type } }", str(uuid.uuid4())), recorded()
+    dev = shared(start)
     old, new = (Api(dev.web, sign_in(["read topics"], "--ttl", ttl)[0]) for ttl in ("60s", "1h"))
     # The first socket stays open, so its port has saved nothing.
     with old.follow(*subscription):
-        wait(lambda: b"subscription." in dev.output("range", "ebla.redo"))
+        wait(lambda: recorded() - before)
         with new.follow(*subscription) as receive:
             assert receive() == {"type": "RESET"}
             admin().execute("INSERT INTO topics VALUES (2)")
@@ -139,10 +145,6 @@ def test_a_port_without_the_bookmark_sends_a_reset():
 def test_a_room_reports_the_gap_of_a_renewal():
     dev, subscription = shared(start), ('subscription { it: room(name: "hall") { reset message } }', str(uuid.uuid4()))
     (old, _), (new, name), (last, _) = (sign_in(["room hall"], "--ttl", ttl) for ttl in ("60s", "1h", "1h"))
-
-    def recorded():
-        return set(re.findall(r"subscription\.\w+", str(dev.run("range", "ebla.redo").stdout)))
-
     before = recorded()
     with Api(dev.web, old).follow(*subscription):
         wait(lambda: recorded() - before)
