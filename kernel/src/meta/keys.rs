@@ -110,14 +110,23 @@ impl State {
         &self.keys
     }
 
-    /// The keys of all encrypted tables by oid. The newest storage of a table has all of its keys.
+    /// The keys of all encrypted tables by oid.
     #[must_use]
     pub fn keys_by_oid(&self) -> BTreeMap<TableId, &[WrappedKey]> {
+        self.keyed_storage_by_oid()
+            .into_iter()
+            .filter_map(|(oid, id)| Some((oid, self.keys.of(id)?)))
+            .collect()
+    }
+
+    /// For each encrypted table, the storage that has all of its keys.
+    #[must_use]
+    pub fn keyed_storage_by_oid(&self) -> BTreeMap<TableId, TableId> {
         let mut all = BTreeMap::new();
         for (table, keys) in self.keys.iter().filter_map(|(id, keys)| Some((self.table(id)?, keys))) {
-            let most: &mut &[WrappedKey] = all.entry(table.oid()).or_default();
-            if keys.len() > most.len() {
-                *most = keys;
+            let most = all.entry(table.oid()).or_insert(table.id);
+            if keys.len() > self.keys.of(*most).map_or(0, <[_]>::len) {
+                *most = table.id;
             }
         }
         all

@@ -20,18 +20,20 @@ use tracing::warn;
 pub(super) async fn put(shared: &Shared, repository: &Repository, manifest: &Manifest) -> Result<(), Stop> {
     let encrypted = manifest.tables.iter().filter(|entry| entry.encrypted);
     let own: BTreeSet<TableId> = encrypted.map(TableEntry::oid).collect();
-    let mut all = own.clone();
-    all.extend(shared.raft.view().state().keys_by_oid().into_keys());
-    for oid in all {
+    let storage = shared.raft.view().state().keyed_storage_by_oid();
+    if let Some(oid) = own.iter().find(|oid| !storage.contains_key(oid)) {
+        return Err(dropped(*oid));
+    }
+    for (oid, id) in storage {
         loop {
-            let keys = match keys_of(shared, oid) {
+            let keys = match keys_of(shared, oid, id) {
                 Some(keys) => keys,
                 None if own.contains(&oid) => return Err(dropped(oid)),
                 None => break,
             };
             repository.put_table_keys(&manifest.cluster_id, oid, &keys).await?;
             // They may have been destroyed meanwhile.
-            if keys_of(shared, oid).is_none_or(|now| now == keys) {
+            if keys_of(shared, oid, id).is_none_or(|now| now == keys) {
                 break;
             }
         }
@@ -39,8 +41,10 @@ pub(super) async fn put(shared: &Shared, repository: &Repository, manifest: &Man
     Ok(())
 }
 
-fn keys_of(shared: &Shared, oid: TableId) -> Option<Vec<WrappedKey>> {
-    shared.raft.view().state().keys_by_oid().remove(&oid).map(<[WrappedKey]>::to_vec)
+/// Only if the `storage` of a table has been purged does it search for another.
+fn keys_of(shared: &Shared, oid: TableId, storage: TableId) -> Option<Vec<WrappedKey>> {
+    let state = shared.raft.view().state();
+    state.keyring().of(storage).or_else(|| state.keys_by_oid().remove(&oid)).map(<[WrappedKey]>::to_vec)
 }
 
 /// A table that a backup lacks.

@@ -36,18 +36,21 @@ fn sequences(entry: &TableEntry) -> Vec<String> {
     calls.filter_map(|call| Some(call.split_once('\'')?.0.trim_matches('"').to_owned())).collect()
 }
 
-/// Whether a foreign key links the restored table `name` with one that the restore does not bring.
+/// Tells whether a foreign key links a restored table, by its name and definitions, with one that the restore does not bring.
 pub(super) fn needs_linking(
     state: &State,
     restored: &Restored,
-    name: &str,
-    definitions: &Definitions,
-) -> bool {
-    let is_outside = |other: &str| restored.iter().all(|(_, name)| name != other);
-    let mut present = state.tables().filter(|table| is_outside(&table.name));
-    state.cluster_version() >= ClusterVersion::FIFTH
-        && (linked(name, definitions).iter().any(|other| is_outside(other))
-            || present.any(|table| linked(&table.name, &table.definitions).iter().any(|other| other == name)))
+) -> impl Fn(&str, &Definitions) -> bool + use<> {
+    let inside: BTreeSet<_> = restored.iter().map(|(_, name)| name.clone()).collect();
+    let outside = state.tables().filter(|table| !inside.contains(&table.name));
+    let linked_from_outside: BTreeSet<_> =
+        outside.flat_map(|table| linked(&table.name, &table.definitions)).collect();
+    let can_link = state.cluster_version() >= ClusterVersion::FIFTH;
+    move |name, definitions| {
+        can_link
+            && (linked_from_outside.contains(name)
+                || linked(name, definitions).iter().any(|other| !inside.contains(other)))
+    }
 }
 
 /// Adds the sequences that the tables need and the cluster lacks. Gives a warning for each.

@@ -209,6 +209,7 @@ async fn set_definitions(
         Err(error) if error.reason == Reason::TableExists => return Err(Stop::Failed(error.message)),
         reserved => reserved.map_err(|_| Stop::Elsewhere)?,
     };
+    let needs_linking = related::needs_linking(&shared.raft.view().state(), &restore.wish.tables);
     for (table, (source, name)) in restore.tables.iter().zip(&restore.wish.tables) {
         let Some(entry) = newest.tables.iter().find(|entry| entry.id == source.0) else { continue };
         let mut definitions = entry.settings.definitions();
@@ -225,9 +226,7 @@ async fn set_definitions(
         if definitions.dialect().is_some() {
             definitions.remove(TABLE, READ_ONLY);
         }
-        if definitions.read_only().is_none()
-            && related::needs_linking(&shared.raft.view().state(), &restore.wish.tables, name, &definitions)
-        {
+        if definitions.read_only().is_none() && needs_linking(name, &definitions) {
             definitions.set(Definition::new(TABLE, READ_ONLY, UNLINKED));
         }
         for definition in definitions.iter().cloned() {
