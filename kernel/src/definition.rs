@@ -47,8 +47,8 @@ pub const ORPHANS: &str = "orphans";
 /// A transaction is changing the table, and no other write runs. Its content names the holder, and stands for its version.
 pub const LEASE: &str = "lease";
 
-/// A committed transaction has yet to write the table, and no other write runs. Its content names the transaction's
-/// record in one of the [`REDO_TABLES`](crate::meta::REDO_TABLES), and stands for its version.
+/// Before cluster version 5, a committed transaction has yet to write the table, and no other write runs. Its content
+/// names the transaction's record in one of the [`REDO_TABLES`](crate::meta::REDO_TABLES), and stands for its version.
 pub const PENDING: &str = "pending";
 
 /// The timestamp from which the table has all versions of one that it replaces or restores, in 8 bytes.
@@ -66,8 +66,11 @@ pub const NAMED: &str = "named";
 /// The [`Retirement`] of storage that was dropped or replaced.
 pub const RETIRED: &str = "retired";
 
+/// The [`Mark`](crate::ddl::Mark) of a DDL commit that is not resolved yet.
+pub const MARK: &str = "mark";
+
 /// The definitions that only the masters set.
-pub const SET_BY_MASTERS: [&str; 3] = [OID, NAMED, RETIRED];
+pub const SET_BY_MASTERS: [&str; 4] = [OID, NAMED, RETIRED, MARK];
 
 /// The kind of the definitions of feeds. The core does not read them, but only readers of the table may set one.
 pub const FEED: &str = "feed";
@@ -224,6 +227,12 @@ impl Definitions {
     #[must_use]
     pub fn pending(&self) -> Option<&Definition> {
         self.get(TABLE, PENDING)
+    }
+
+    /// Whether a DDL commit has prepared an edit of the table.
+    #[must_use]
+    pub fn is_marked(&self) -> bool {
+        self.get(TABLE, MARK).is_some()
     }
 
     /// A read before this timestamp would miss rows.

@@ -41,6 +41,10 @@ newtype!(
     TableId(u32), "table-"
 );
 newtype!(
+    /// Names a commit with definitions. Its worker draws it at random.
+    DdlId(u64), "ddl-"
+);
+newtype!(
     /// Names one immutable key range of one table for ever.
     TabletId(u64), "t"
 );

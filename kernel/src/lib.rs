@@ -13,6 +13,7 @@
 //! | [`meta`] | the masters' replicated state, its commands and their guards |
 //! | `meta/control/` | which command the leading master proposes next: elections, repairs, seals |
 //! | [`definition`] | the settings that features keep with a table |
+//! | [`ddl`] | a commit that changes definitions and rows at once |
 //! | [`constraint`] | unique constraints and foreign keys as operations and checks of a commit |
 //! | [`plan`] | which tablets the cluster splits, merges and moves automatically |
 //! | [`heat`], [`latency`] | which keys are busy, and how long requests took, in bounded memory |
@@ -54,6 +55,7 @@ pub mod backup;
 pub mod clocks;
 pub mod closed;
 pub mod constraint;
+pub mod ddl;
 pub mod definition;
 pub mod edit;
 pub mod entry;

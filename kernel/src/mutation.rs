@@ -303,6 +303,20 @@ pub enum Mutation {
     RejectBlamesFirst,
     /// A consumer that dies with several messages makes a dead letter of the first one.
     DeathBlamesFirst,
+    /// The resolve of a DDL commit checks its edits again.
+    ResolveRefuses,
+    /// A leader serves a marked table.
+    ReadPassesMark,
+    /// A leader checks rows in retired storage.
+    ParentCheckedInRetired,
+    /// A DDL commit ignores the date of its marks and the clocks of their leaders.
+    CommitBelowMark,
+    /// The resolve of a DDL commit is dated by the masters' clock alone.
+    DefinitionBelowWrite,
+    /// The masters discard abandoned marks without asking the decision row.
+    MarkExpires,
+    /// A decision row is swept while it has marks.
+    DecisionForgottenEarly,
     /// A rule of journals; a world of its own finds these (`cluster-tests/sim/src/journals`).
     Journal(JournalBug),
     /// A rule of transactions.
@@ -480,6 +494,17 @@ impl Mutation {
         Self::GapUntold,
         Self::RejectBlamesFirst,
         Self::DeathBlamesFirst,
+    ];
+
+    /// Those of DDL commits. `kernel/tests/kernel/ddl_world.rs` finds them.
+    pub const OF_DDL: [Self; 7] = [
+        Self::ResolveRefuses,
+        Self::ReadPassesMark,
+        Self::ParentCheckedInRetired,
+        Self::CommitBelowMark,
+        Self::DefinitionBelowWrite,
+        Self::MarkExpires,
+        Self::DecisionForgottenEarly,
     ];
 
     /// Those that show themselves only where a table in memory loses every copy; its golden script

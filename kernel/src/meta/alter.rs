@@ -11,7 +11,7 @@ use super::revisions::{Alteration, Revision, Revisions};
 use super::spec::{TableSpec, is_system_name, retired_of};
 use super::state::{State, Table};
 use super::tables::{change_keep, change_table, set_leader_zone};
-use crate::definition::{Definition, HOLD, LEASE, TABLE};
+use crate::definition::{Definition, HOLD, LEASE, MARK, TABLE};
 use crate::hlc::Hlc;
 use crate::ids::TableId;
 use crate::shape::Shape;
@@ -86,6 +86,7 @@ impl Revisions {
         if self.discarded_ms.get(&id).is_some_and(|time_ms| *time_ms >= ts.ms()) {
             return None;
         }
+        table.definitions.remove(TABLE, MARK);
         // A change takes effect after its time, so one in the millisecond of `ts` is later.
         let own = self.kept.iter().rev().filter(|revision| revision.table == id);
         for revision in own.take_while(|revision| revision.until_ms >= ts.ms()).cloned() {

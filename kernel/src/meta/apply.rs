@@ -19,6 +19,7 @@ use super::issuer::Issuer;
 use super::job;
 use super::keys;
 use super::left_journals;
+use super::marks;
 use super::master_steps;
 use super::memory_reset;
 use super::merge;
@@ -184,6 +185,13 @@ pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes
                     reconfigure::forget_dropped(state, &mut changes);
                 }
             })
+        }
+        Command::PrepareTables { commit, edits, time_ms } => {
+            marks::prepare(state, (commit, edits), time_ms, &mut changes)
+        }
+        Command::ResolveTables { commit, outcome, time_ms } => {
+            marks::resolve(state, (commit, outcome), time_ms, &mut changes)
+                .inspect(|_| reconfigure::forget_dropped(state, &mut changes))
         }
         Command::ChangeKeep { table, change } => change_keep(state, table, change, &mut changes),
         Command::SetLeaderZone { table, zone } => set_leader_zone(state, table, zone, &mut changes),

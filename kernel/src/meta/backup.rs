@@ -321,6 +321,12 @@ impl State {
         tables.into_iter().collect()
     }
 
+    /// Whether the running backup is of the whole cluster.
+    #[must_use]
+    pub fn backs_up_all(&self) -> bool {
+        self.backs_up_all
+    }
+
     /// All but system tables and unfinished restores.
     pub fn tables_for_backups(&self) -> impl Iterator<Item = &Table> {
         self.tables().filter(|table| !is_system_name(&table.name) && table.restoring.is_none())

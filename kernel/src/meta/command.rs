@@ -22,6 +22,7 @@ use super::state::{ClusterId, Duty, State};
 use super::succession::SuccessionCommit;
 use super::tablet_changes::{Appointment, InSyncChange, NewBeginning, NewTablet, ReplicaChange};
 use super::unclean::UncleanRecovery;
+use crate::ddl::{DdlCommit, Outcome};
 use crate::definition::{Definition, Definitions};
 use crate::ids::{Attempt, DiskGeneration, Epoch, Incarnation, JobId, ServerId, TableId, TabletId};
 use crate::mutated;
@@ -443,6 +444,24 @@ pub enum Command {
         /// It has no effect unless the token still has this URL.
         is_refresh: bool,
     },
+    /// Checks edits as `EditTables` does, and only marks their tables. Since format 16.
+    PrepareTables {
+        /// Whose.
+        commit: DdlCommit,
+        /// One for each table.
+        edits: Vec<super::revisions::TableEdit>,
+        /// When, milliseconds since 1970.
+        time_ms: u64,
+    },
+    /// Applies or discards the marked edits of a commit. Since format 16.
+    ResolveTables {
+        /// Whose.
+        commit: DdlCommit,
+        /// What its decision row says, if it has one.
+        outcome: Outcome,
+        /// When, milliseconds since 1970.
+        time_ms: u64,
+    },
 }
 
 /// How a server process presents itself.
@@ -539,6 +558,7 @@ impl Command {
             {
                 ClusterVersion::FOURTH
             }
+            Self::PrepareTables { .. } | Self::ResolveTables { .. } => ClusterVersion::FIFTH,
             Self::AlterTable { .. }
             | Self::EditTables { .. }
             | Self::StartJob { wish: Wish::BackupAll(_), .. }

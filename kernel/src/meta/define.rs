@@ -4,7 +4,9 @@ use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
 use super::spec::Eviction;
 use super::state::{State, Table};
-use crate::definition::{DIALECT, Definition, Definitions, GROUPS, HASHED, LEASE, PENDING, TABLE};
+use crate::definition::{
+    DIALECT, Definition, Definitions, GROUPS, HASHED, HOLD, LEASE, PENDING, STALE_ENTRIES, TABLE,
+};
 use crate::ids::TableId;
 use crate::limits::{DEFINITION_BYTES_MAX, DEFINITION_NAME_BYTES_MAX, DEFINITIONS_BYTES_MAX};
 use crate::shape::{BadShape, Shape};
@@ -68,15 +70,26 @@ pub(super) fn define(
     check_change(table, &wanted)?;
     let present = table.definitions.get(&wanted.kind, &wanted.name);
     check_room(state, if removes { 0 } else { wanted.size() }, present.map_or(0, Definition::size))?;
-    let version = state.applied;
-    let table = state.tables.get_mut(&id).ok_or(Rejection::NoTable(id))?;
-    if removes {
-        table.definitions.remove(&wanted.kind, &wanted.name);
-    } else {
-        table.definitions.set(Definition { version, ..wanted });
+    state.store_definition(id, (wanted, removes), changes);
+    Ok(Reply::Changed(state.tables[&id].clone()))
+}
+
+impl State {
+    /// Sets or removes a definition without any check.
+    pub(super) fn store_definition(
+        &mut self,
+        id: TableId,
+        (wanted, removes): (Definition, bool),
+        changes: &mut Changes,
+    ) {
+        let Some(table) = self.tables.get_mut(&id) else { return };
+        if removes {
+            table.definitions.remove(&wanted.kind, &wanted.name);
+        } else {
+            table.definitions.set(Definition { version: self.applied, ..wanted });
+        }
+        changes.tables.insert(id);
     }
-    changes.tables.insert(id);
-    Ok(Reply::Changed(table.clone()))
 }
 
 pub(super) fn check_change(table: &Table, wanted: &Definition) -> Result<(), Rejection> {
@@ -89,6 +102,12 @@ pub(super) fn check_change(table: &Table, wanted: &Definition) -> Result<(), Rej
         let why =
             "the row groups and the dialect of a table are fixed: create another table, and load the rows";
         return Err(Rejection::BadDefinition(why));
+    }
+    // Holds and renewals say nothing about the rows, and a loss cannot wait.
+    let passes_mark = wanted.kind == TABLE
+        && ([HOLD, STALE_ENTRIES].contains(&&*wanted.name) || wanted.name == LEASE && wanted.version > 0);
+    if table.definitions.is_marked() && !passes_mark {
+        return Err(Rejection::StaleDefinition);
     }
     let is_current = match table.definitions.get(&wanted.kind, &wanted.name) {
         // Its holder may not know the version of its last renewal.

@@ -9,16 +9,26 @@ use super::schedule;
 use super::spec::{check_table_name, draft_of, is_system_name, retired_of};
 use super::state::{State, Table};
 use super::tables::drop_table;
-use crate::definition::{LEASE, PENDING, PROTECTED, RETIRED, TABLE};
+use crate::definition::{LEASE, MARK, PENDING, PROTECTED, RETIRED, TABLE};
 use std::collections::BTreeSet;
 
 pub(super) fn edit_tables(
+    state: &mut State,
+    edits: Vec<TableEdit>,
+    time_ms: u64,
+    changes: &mut Changes,
+) -> Result<Reply, Rejection> {
+    check(state, &edits)?;
+    apply_edits(state, edits, time_ms, changes)
+}
+
+/// The edits have passed [`check`].
+pub(super) fn apply_edits(
     state: &mut State,
     mut edits: Vec<TableEdit>,
     time_ms: u64,
     changes: &mut Changes,
 ) -> Result<Reply, Rejection> {
-    check(state, &edits)?;
     // A drop frees its name first.
     edits.sort_by_key(|edit| edit.name.is_some());
     let kept = edits.iter().filter(|edit| edit.name.is_some()).filter_map(|edit| state.table(edit.table));
@@ -76,9 +86,15 @@ fn rename(state: &mut State, old: &Table, (name, time_ms): (String, u64), change
 }
 
 impl TableEdit {
-    /// Whether another transaction has yet to write its table, or holds a lease that would refuse the writes of this one.
+    /// Whether another transaction has the lease of its table, has marked it, or has yet to write it.
     #[must_use]
-    pub fn is_blocked(&self, state: &State) -> bool {
+    pub fn must_wait(&self, state: &State) -> bool {
+        let has_lease = self.definitions.iter().any(|(it, _)| it.kind == TABLE && it.name == LEASE);
+        self.is_blocked(state) || !has_lease && state.table(self.table).is_some_and(Table::is_being_altered)
+    }
+
+    /// The part of that for which masters of every release refuse the command.
+    fn is_blocked(&self, state: &State) -> bool {
         let has = |name: &str, removal| {
             self.definitions
                 .iter()
@@ -88,22 +104,24 @@ impl TableEdit {
             state.table(self.table).is_some_and(|table| table.definitions.get(TABLE, name).is_some())
                 && !has(name, true)
         };
-        stays(PENDING) || stays(LEASE) && has(PENDING, false)
+        stays(MARK) || stays(PENDING) || stays(LEASE) && has(PENDING, false)
     }
 }
 
-fn check(state: &State, edits: &[TableEdit]) -> Result<(), Rejection> {
+pub(super) fn check(state: &State, edits: &[TableEdit]) -> Result<(), Rejection> {
     const TWICE: Rejection =
         Rejection::BadDefinition("a table, a name or a definition appears twice: give each once");
     if edits.iter().any(|edit| edit.is_blocked(state)) {
         return Err(Rejection::StaleDefinition);
     }
     let (ids, mut names): (BTreeSet<_>, _) = (edits.iter().map(|edit| edit.table).collect(), BTreeSet::new());
+    let reserved = state.reserved_names();
     for TableEdit { table, name, definitions } in edits {
         let table = state.table(*table).ok_or(Rejection::NoTable(*table))?;
         if table.restoring.is_some() {
             return Err(Rejection::TableRestoring(Box::new(table.clone())));
         }
+        state.check_no_decisions_in(table)?;
         let distinct: BTreeSet<_> = definitions.iter().map(|(it, _)| (&it.kind, &it.name)).collect();
         if ids.len() < edits.len()
             || distinct.len() < definitions.len()
@@ -119,7 +137,8 @@ fn check(state: &State, edits: &[TableEdit]) -> Result<(), Rejection> {
             }
             Some(name) if *name != table.name => {
                 check_table_name(name).map_err(Rejection::BadTable)?;
-                if let Some(other) = state.table_named(name).filter(|other| !ids.contains(&other.id)) {
+                let other = state.table_named(name).filter(|other| !ids.contains(&other.id));
+                if let Some(other) = other.or(reserved.get(name).copied()) {
                     return Err(Rejection::TableExists(Box::new(other.clone())));
                 }
                 if state.is_of_version_5() && is_system_name(&table.name) {

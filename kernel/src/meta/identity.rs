@@ -12,8 +12,9 @@ use super::job::JobKind;
 use super::rejection::Rejection;
 use super::reply::Changes;
 use super::revisions::Revision;
-use super::spec::{TableKind, draft_of, is_system_name, retired_name, retired_of};
+use super::spec::{REDO_TABLES, TableKind, draft_of, is_system_name, retired_name, retired_of};
 use super::state::{Duty, State, Table};
+use crate::ddl::{DdlCommit, Mark};
 use crate::definition::{Definition, Definitions, NAMED, OID, REPLACES, RETIRED, Retirement, TABLE};
 use crate::hlc::Hlc;
 use crate::ids::TableId;
@@ -21,12 +22,19 @@ use crate::limits::{
     DEFINITIONS_BYTES_MAX, FREED_NAMES_MAX, KEYS_MAX, RETIRED_TABLES_MAX, TABLES_MAX, TABLETS_MAX,
 };
 use bytes::Bytes;
+use std::collections::BTreeMap;
 
 impl Table {
     /// The id of its first storage.
     #[must_use]
     pub fn oid(&self) -> TableId {
         self.definitions.oid().unwrap_or(self.id)
+    }
+
+    /// Whether a transaction has marked it, or has its lease. The lease of a draft does not count.
+    #[must_use]
+    pub fn is_being_altered(&self) -> bool {
+        self.definitions.is_marked() || self.definitions.lease().is_some() && draft_of(&self.name).is_none()
     }
 
     /// The retirement of storage that is dropped at `time_ms`. It lasts for the retention.
@@ -53,6 +61,31 @@ impl State {
     #[must_use]
     pub fn storage_at(&self, oid: TableId, ts: Hlc) -> Option<&Table> {
         self.tables().find(|table| table.oid() == oid && self.name_at(table, ts).is_some())
+    }
+
+    /// The tables that DDL commits have marked.
+    pub fn marks(&self) -> impl Iterator<Item = (&Table, Mark)> {
+        self.tables().filter_map(|table| Some((table, Mark::of(&table.definitions)?)))
+    }
+
+    /// Those of one commit.
+    pub fn marks_of(&self, commit: DdlCommit) -> impl Iterator<Item = (&Table, Mark)> {
+        self.marks().filter(move |(_, mark)| mark.commit == commit)
+    }
+
+    /// Refuses to take the decision rows away while marks need them (n11).
+    pub(super) fn check_no_decisions_in(&self, table: &Table) -> Result<(), Rejection> {
+        if table.name == REDO_TABLES[0] && self.marks().any(|(_, mark)| mark.needs_row()) {
+            return Err(Rejection::BadDefinition(
+                "this table decides a migration that is committing: try again later",
+            ));
+        }
+        Ok(())
+    }
+
+    /// The names that marked tables are to have (n8).
+    pub(super) fn reserved_names(&self) -> BTreeMap<String, &Table> {
+        self.marks().filter_map(|(table, mark)| Some((mark.name?, table))).collect()
     }
 
     /// The dropped table that had this name last.

@@ -32,6 +32,7 @@
 //! | `define.rs` | the definitions of tables |
 //! | `alter.rs`, `revisions.rs` | changes of a table at a known time; what it had before them |
 //! | `edit_tables.rs` | renames, defines and drops several tables at once |
+//! | `marks.rs` | the same in two steps, for a commit that also writes rows |
 //! | `identity.rs` | the oid of a table, its retired storage, and names that are used again |
 //! | `registration.rs`, `duty.rs` | runs of servers; servers that are drained, decommissioned, forgotten |
 //! | `dead_servers.rs`, `left_journals.rs` | servers that are declared dead; servers that may hold undelivered `crdt` writes |
@@ -80,6 +81,7 @@ mod journal;
 mod keys;
 mod left_journals;
 mod losses;
+mod marks;
 mod master_steps;
 mod masters;
 mod memory_reset;

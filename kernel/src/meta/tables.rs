@@ -35,6 +35,7 @@ pub(super) fn new_tables_fit<'a>(
     tables: impl Iterator<Item = (&'a str, &'a TableSpec, &'a [NewTablet])>,
 ) -> Result<(), Rejection> {
     let (mut count, mut tablet_count) = (state.tables.len(), state.tablets.len());
+    let reserved = state.reserved_names();
     for (name, spec, tablets) in tables {
         let named = if SYSTEM_TABLES.contains(&name) || is_kept_by_clients(name) {
             Ok(())
@@ -42,7 +43,7 @@ pub(super) fn new_tables_fit<'a>(
             check_table_name(name)
         };
         named.and_then(|()| spec.check()).map_err(Rejection::BadTable)?;
-        if let Some(table) = state.table_named(name) {
+        if let Some(table) = state.table_named(name).or(reserved.get(name).copied()) {
             return Err(Rejection::TableExists(Box::new(table.clone())));
         }
         (count, tablet_count) = (count + 1, tablet_count + tablets.len());
@@ -201,7 +202,7 @@ pub(super) fn create_replica(state: &mut State, kind: TableKind, server: ServerI
     Replica { id, server, generation, lost: false }
 }
 
-/// Drops a table that is neither being restored nor protected, or purges retired storage. The running backup keeps a
+/// Drops a table that is not being restored, protected or marked, or purges retired storage. The running backup keeps a
 /// table until it ends.
 pub(super) fn drop_table(
     state: &mut State,
@@ -216,6 +217,10 @@ pub(super) fn drop_table(
     if table.definitions.is_protected() {
         return Err(Rejection::TableProtected(table.name));
     }
+    if table.definitions.is_marked() {
+        return Err(Rejection::StaleDefinition);
+    }
+    state.check_no_decisions_in(&table)?;
     if state.may_retire(&table) && state.is_in_backup(id) {
         state.retire_table(&table, Retirement { time_ms, until_ms: time_ms, is_replaced: false }, changes);
     } else {

@@ -141,6 +141,10 @@ impl Mutation {
             Self::ResultWithoutOffset => "g5",
             Self::GapUntold => "g2",
             Self::RejectBlamesFirst | Self::DeathBlamesFirst => "g6",
+            Self::ResolveRefuses => "n8",
+            Self::ReadPassesMark | Self::ParentCheckedInRetired => "n9",
+            Self::CommitBelowMark | Self::DefinitionBelowWrite => "n10",
+            Self::MarkExpires | Self::DecisionForgottenEarly => "n11",
             Self::Journal(bug) => bug.rule(),
             Self::Transaction(bug) => bug.rule(),
         }
@@ -282,6 +286,10 @@ impl Mutation {
             Self::ResultWithoutOffset => &["g5"],
             Self::GapUntold => &["g2"],
             Self::RejectBlamesFirst | Self::DeathBlamesFirst => &["g6"],
+            Self::ResolveRefuses => &["n8"],
+            Self::ReadPassesMark | Self::ParentCheckedInRetired => &["n9"],
+            Self::CommitBelowMark | Self::DefinitionBelowWrite => &["n10"],
+            Self::MarkExpires | Self::DecisionForgottenEarly => &["n11"],
             Self::Journal(_) | Self::Transaction(_) => &[],
         }
     }

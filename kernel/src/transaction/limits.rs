@@ -109,3 +109,9 @@ pub const PLAIN_WRITE_PATIENCE_MS: u64 = 1_000;
 
 /// Ranges whose earlier epochs a tablet remembers after merges. Reads of other ranges conflict once.
 pub const INHERITED_EPOCHS_MAX: usize = 8;
+
+/// How long the marks of a DDL commit outlast their last renewal. Readers wait for them, and time out after 10 s by default.
+pub const MARK_LEASE_MS: u64 = 7_000;
+
+/// How often their worker renews them, and the masters look for abandoned ones. A renewal is no command of the metadata.
+pub const MARK_RENEW_MS: u64 = 1_000;

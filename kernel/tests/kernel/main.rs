@@ -1,5 +1,6 @@
 //! The golden scripts of `tests/scripts`, and small simulations of the cores.
 
+mod ddl_world;
 mod group_scripts;
 mod journal_scripts;
 mod log_world;

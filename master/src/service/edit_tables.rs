@@ -2,11 +2,10 @@
 
 use super::Shared;
 use super::drain_table::{date_above, drain_table};
-use super::leases::check_unleased;
 use super::tables::{refuse_own_definition, refuse_system_table};
 use crate::limits::{PENDING_PATIENCE, PENDING_POLL};
 use crate::names::{Name, reserve};
-use ebla_kernel::definition::{Definitions, LEASE, REWRITTEN, TABLE};
+use ebla_kernel::definition::{Definitions, REWRITTEN};
 use ebla_kernel::ids::TableId;
 use ebla_kernel::limits::{TABLE_LEASE_MS, TABLE_LEASE_RENEW_MS};
 use ebla_kernel::meta::{Command, Rejection, State, Table, TableEdit, draft_of};
@@ -15,6 +14,7 @@ use ebla_proto::error::ApiError;
 use ebla_proto::v1;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
+use tokio::sync::MutexGuard;
 
 pub(super) async fn edit(
     shared: &Shared,
@@ -28,40 +28,44 @@ pub(super) async fn edit(
     {
         written_ms = written_ms.max(drain_table(shared, TableId(dropped.table_id)).await);
     }
+    let _reserved = await_turn(shared, &request, (&edits, &names)).await?;
+    shared.propose(Command::EditTables { edits, time_ms: date_above(shared, written_ms) }).await?;
+    Ok(v1::EditTablesResponse { version: shared.raft.view().state().version() })
+}
+
+/// Waits until no other transaction alters the tables of a request. Its new names are reserved while the guard lives.
+pub(super) async fn await_turn<'a>(
+    shared: &'a Shared,
+    request: &v1::EditTablesRequest,
+    (edits, names): (&[TableEdit], &[Name]),
+) -> Result<MutexGuard<'a, ()>, ApiError> {
     let began = Instant::now();
-    let _reserved = loop {
+    loop {
         let reserved =
-            reserve(shared, &names, |table, _| edits.iter().any(|edit| edit.table == table.id)).await?;
-        if !edits.iter().any(|edit| must_wait(&shared.raft.view().state(), edit)) {
-            break reserved;
+            reserve(shared, names, |table, _| edits.iter().any(|edit| edit.table == table.id)).await?;
+        if !edits.iter().any(|edit| edit.must_wait(&shared.raft.view().state())) {
+            // The caller's rights are those to the names, which cannot change from here on.
+            return resolve(&shared.raft.view().state(), request).map(|_| reserved);
         }
         if began.elapsed() > PENDING_PATIENCE {
             return Err(Rejection::StaleDefinition.into());
         }
         drop(reserved);
         tokio::time::sleep(PENDING_POLL).await;
-    };
-    // The caller's rights are those to the names, which cannot change from here on.
-    resolve(&shared.raft.view().state(), &request)?;
-    shared.propose(Command::EditTables { edits, time_ms: date_above(shared, written_ms) }).await?;
-    Ok(v1::EditTablesResponse { version: shared.raft.view().state().version() })
+    }
 }
 
 /// When the drafts among these tables had all their rows. No backup of an earlier time may have them.
-fn rows_written_ms(edits: &[TableEdit]) -> u64 {
+pub(super) fn rows_written_ms(edits: &[TableEdit]) -> u64 {
     let set = edits.iter().flat_map(|edit| &edit.definitions).filter(|(it, _)| it.name == REWRITTEN);
     set.map(|(it, _)| Definitions::from_iter([it.clone()]).rewritten_at().ms()).max().unwrap_or(0)
 }
 
-/// Whether another transaction has the lease of its table, or has yet to write it.
-fn must_wait(state: &State, edit: &TableEdit) -> bool {
-    let has_lease = edit.definitions.iter().any(|(it, _)| it.kind == TABLE && it.name == LEASE);
-    edit.is_blocked(state)
-        || !has_lease && state.table(edit.table).is_some_and(|it| check_unleased(it).is_err())
-}
-
 /// The edits, and the names that their tables newly take.
-fn resolve(state: &State, request: &v1::EditTablesRequest) -> Result<(Vec<TableEdit>, Vec<Name>), ApiError> {
+pub(super) fn resolve(
+    state: &State,
+    request: &v1::EditTablesRequest,
+) -> Result<(Vec<TableEdit>, Vec<Name>), ApiError> {
     let (mut edits, mut names) = (Vec::new(), Vec::new());
     for v1::TableEdit { name, table_id, new_name, set, remove } in &request.edits {
         refuse_system_table(name)?;
@@ -97,7 +101,8 @@ pub(crate) async fn expire_leases(shared: Shared) {
             let lease = table.definitions.lease()?;
             let since = earlier.remove(&(table.id, lease.version)).unwrap_or_else(Instant::now);
             first_seen.insert((table.id, lease.version), since);
-            (since.elapsed() >= Duration::from_millis(TABLE_LEASE_MS)).then(|| TableEdit {
+            let has_ended = since.elapsed() >= Duration::from_millis(TABLE_LEASE_MS);
+            (has_ended && !table.definitions.is_marked()).then(|| TableEdit {
                 table: table.id,
                 name: draft_of(&table.name).is_none().then(|| table.name.clone()),
                 definitions: vec![(lease.clone(), true)],

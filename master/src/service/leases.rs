@@ -1,8 +1,8 @@
-//! Refuses changes to a table while a transaction has its lease.
+//! Refuses changes to a table while a transaction has its lease, or has marked it.
 
 use super::Shared;
 use super::answers::no_table;
-use ebla_kernel::meta::{Table, draft_of};
+use ebla_kernel::meta::Table;
 use ebla_proto::error::{ApiError, Reason};
 use tokio::sync::MutexGuard;
 
@@ -18,7 +18,7 @@ pub(super) async fn unleased<'a>(
 
 /// A rewrite has copied the settings and definitions, so it would undo a change (n5). The client retries.
 pub(super) fn check_unleased(table: &Table) -> Result<(), ApiError> {
-    if table.definitions.lease().is_none() || draft_of(&table.name).is_some() {
+    if !table.is_being_altered() {
         return Ok(());
     }
     let hint = format!(

@@ -1,8 +1,9 @@
 //! The life of a table's storage, command by command.
 
 use super::*;
+use crate::ddl::Outcome;
 use crate::definition::PROTECTED;
-use crate::ids::ServerId;
+use crate::ids::{DdlId, ServerId};
 use crate::limits::RETENTION_MS_DEFAULT;
 use crate::meta::{
     BackupWish, ClusterId, ClusterVersion, Command, JobEnd, KeyChange, NewTablet, Origin, RegisterServer,
@@ -10,7 +11,6 @@ use crate::meta::{
 };
 use crate::range::KeyRange;
 use crate::shape::Shape;
-use std::collections::BTreeMap;
 
 struct Cluster(State);
 
@@ -157,4 +157,51 @@ fn a_cluster_of_version_4_keeps_nothing() {
         (cluster.0.table(first), cluster.0.tables[&second].oid(), cluster.named_ms(second)),
         (None, second, 0)
     );
+}
+
+#[test]
+fn a_mark_keeps_its_table_and_both_of_its_names() {
+    let mut cluster = Cluster::of(ClusterVersion::FIFTH);
+    let (table, other) = (cluster.create("a", 10, None), cluster.create("other", 10, None));
+    let (commit, stale) =
+        (DdlCommit { id: DdlId(1), opened: None }, Reply::Rejected(Rejection::StaleDefinition));
+    let prepare = |commit, table| {
+        let edits = vec![TableEdit { table, name: Some("b".to_owned()), definitions: Vec::new() }];
+        Command::PrepareTables { commit, edits, time_ms: 20 }
+    };
+    assert_eq!([(); 2].map(|()| cluster.run(prepare(commit, table))), [Reply::Done, Reply::Done]);
+    for command in [
+        prepare(DdlCommit { id: DdlId(2), ..commit }, table),
+        prepare(DdlCommit { opened: Some(Hlc(1)), ..commit }, other),
+        Command::DropTable { table, time_ms: 21 },
+        Command::Define { table, definition: Definition::new(TABLE, PROTECTED, ""), removes: false },
+    ] {
+        assert_eq!(cluster.run(command), stale);
+    }
+    assert_eq!(cluster.edit(&[(table, None)], 21), stale);
+    for name in ["a", "b"] {
+        assert!(matches!(
+            cluster.edit(&[(other, Some(name))], 21),
+            Reply::Rejected(Rejection::TableExists(_))
+        ));
+    }
+    let resolve =
+        Command::ResolveTables { commit, outcome: Outcome::Committed(Hlc::new(30, 0)), time_ms: 22 };
+    assert_eq!([(); 2].map(|()| cluster.run(resolve.clone())), [Reply::Done, stale]);
+    assert_eq!([30, 31].map(|ms| cluster.tables_at(ms)[0].1), ["a", "b"]);
+}
+
+#[test]
+fn the_decision_rows_stay_while_marks_need_them() {
+    let mut cluster = Cluster::of(ClusterVersion::FIFTH);
+    let (table, rows) = (cluster.create("t", 10, None), cluster.create(REDO_TABLES[0], 10, None));
+    let commit = DdlCommit { id: DdlId(1), opened: Some(Hlc(1)) };
+    let edits = vec![TableEdit { table, name: None, definitions: Vec::new() }];
+    cluster.run(Command::PrepareTables { commit, edits, time_ms: 20 });
+    let drop = Command::DropTable { table: rows, time_ms: 21 };
+    for refused in [cluster.run(drop.clone()), cluster.edit(&[(rows, Some("u"))], 21)] {
+        assert!(matches!(refused, Reply::Rejected(Rejection::BadDefinition(_))), "{refused:?}");
+    }
+    cluster.run(Command::ResolveTables { commit, outcome: Outcome::Aborted, time_ms: 22 });
+    assert!(matches!(cluster.run(drop), Reply::Dropped(_)));
 }

@@ -140,6 +140,8 @@ pub fn command_text(command: &Command) -> String {
         | Command::Define { .. }
         | Command::AlterTable { .. }
         | Command::EditTables { .. }
+        | Command::PrepareTables { .. }
+        | Command::ResolveTables { .. }
         | Command::StartReconfiguration { .. }
         | Command::CreateTable { .. }
         | Command::ChangeTable { .. }
