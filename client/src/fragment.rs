@@ -7,6 +7,7 @@ use crate::limits::{DEFINITION_PATIENCE, FRAGMENT_OUTPUT_BYTES_MAX};
 use crate::read::Consistency;
 use crate::retry::Deadline;
 use bytes::Bytes;
+use ebla_kernel::hlc::Hlc;
 use ebla_kernel::op::check_key;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::v1;
@@ -123,11 +124,22 @@ impl Client {
     /// # Errors
     /// `TIMED_OUT` if a tablet has no leader, or one that no master reaches.
     pub async fn confirm_definition(&self, table: &str, version: u64) -> Result<(), Error> {
-        let mut key = Bytes::new();
+        self.confirmed_clock(table, version).await.map(drop)
+    }
+
+    /// The same, and returns the latest clock of those leaders.
+    ///
+    /// # Errors
+    /// As [`Self::confirm_definition`].
+    #[doc(hidden)]
+    pub async fn confirmed_clock(&self, table: &str, version: u64) -> Result<Hlc, Error> {
+        let (mut key, mut latest) = (Bytes::new(), Hlc::MIN);
         loop {
-            key = self.confirm(&v1::ConfirmRequest { table: table.to_owned(), key, version }).await?;
+            let confirmed =
+                self.confirm(&v1::ConfirmRequest { table: table.to_owned(), key, version }).await?;
+            (key, latest) = (confirmed.end, latest.max(Hlc(confirmed.now_ts)));
             if key.is_empty() {
-                return Ok(());
+                return Ok(latest);
             }
         }
     }
@@ -146,12 +158,11 @@ impl Client {
         _ = tokio::time::timeout(DEFINITION_PATIENCE, Box::pin(all)).await;
     }
 
-    /// Gives the end of the tablet.
-    async fn confirm(&self, request: &v1::ConfirmRequest) -> Result<Bytes, Error> {
+    async fn confirm(&self, request: &v1::ConfirmRequest) -> Result<v1::ConfirmResponse, Error> {
         let call = |address: String| async move {
             let mut service = FragmentServiceClient::new(self.shared.channels.get(&address, Lane::Calls)?);
             Ok(service.confirm(request.clone()).await?.into_inner())
         };
-        Ok(self.at_leader(&request.table, &request.key, call).await?.end)
+        self.at_leader(&request.table, &request.key, call).await
     }
 }

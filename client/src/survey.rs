@@ -14,6 +14,7 @@ use crate::limits::{
 use crate::retry::Deadline;
 use crate::route::TableRoutes;
 use bytes::Bytes;
+use ebla_kernel::definition::MARK;
 use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
@@ -47,6 +48,8 @@ pub(crate) struct Survey<'a> {
     opinions_wanted: usize,
     old_opinions: usize,
     missing: Option<Error>,
+    /// A master says that a DDL commit may be creating the table.
+    awaited: Option<Error>,
     /// Why a source answers no question of this client.
     refused: Option<Error>,
     failed: Vec<String>,
@@ -65,6 +68,7 @@ impl<'a> Survey<'a> {
             opinions_wanted: ROUTE_OPINIONS,
             old_opinions: 0,
             missing: None,
+            awaited: None,
             refused: None,
             failed: Vec::new(),
         }
@@ -151,6 +155,10 @@ impl<'a> Survey<'a> {
                 self.missing = Some(error);
                 return false;
             }
+            Err(error) if error.fact(MARK).is_some() => {
+                self.awaited = Some(error);
+                return false;
+            }
             // All sources have the same rights.
             Err(error) if error.reason() == Reason::PermissionDenied => {
                 self.missing = Some(error);
@@ -194,7 +202,11 @@ impl<'a> Survey<'a> {
         match self.present.or(self.old) {
             Some(found) => Ok(Some(found)),
             None if has_answers => Ok(None),
-            None => Err(self.missing.or(self.refused).unwrap_or_else(|| unreachable(&self.failed))),
+            None => Err(self
+                .awaited
+                .or(self.missing)
+                .or(self.refused)
+                .unwrap_or_else(|| unreachable(&self.failed))),
         }
     }
 }

@@ -330,6 +330,12 @@ pub const PENDING_PATIENCE: Duration = Duration::from_secs(6);
 /// How often it checks. Usually they take one commit.
 pub const PENDING_POLL: Duration = Duration::from_millis(10);
 
+/// How long a list or a description of tables waits for DDL commits. A client waits 3 s for a master's answer.
+pub const LOOKUP_PATIENCE: Duration = Duration::from_secs(1);
+
+/// How long a master waits for the leader of a decision row, before it looks for another one.
+pub const SETTLE_DECISION_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// The size and the time of one download of an issuer's keys. A key with its certificates has a few KiB.
 pub const JWKS_BYTES_MAX: usize = 256 * 1024;
 /// See [`JWKS_BYTES_MAX`].

@@ -149,6 +149,7 @@ impl Master {
             protection: Arc::new(PeerProtection::default()),
             versions: Arc::default(),
             naming: Arc::default(),
+            renewals: Arc::default(),
             claims: Arc::new(watch::channel(String::new()).0),
             stopping: stop,
         };
@@ -297,6 +298,7 @@ async fn open(config: &Config, dir: &DataDir, transport: &Transport) -> Result<O
 fn start_keepers(tasks: &mut JoinSet<()>, shared: &Shared, directory_id: u64, failure: &FailureSender) {
     tasks.spawn(crate::system_tables::keep(shared.clone()));
     tasks.spawn(crate::service::edit_tables::expire_leases(shared.clone()));
+    tasks.spawn(crate::service::marks::recover(shared.clone()));
     tasks.spawn(crate::service::retired_tables::purge(shared.clone()));
     tasks.spawn(crate::service::key_refresh::run(shared.clone()));
     tasks.spawn(keep_wrapped(shared.clone()));

@@ -6,6 +6,7 @@
 use crate::service::Shared;
 use ebla_kernel::definition::{Definition, Definitions, FEED};
 use ebla_kernel::meta::{Table, retired_of};
+use ebla_proto::definition::marked;
 use ebla_proto::error::{ApiError, Reason};
 use serde_json::Value;
 use tokio::sync::MutexGuard;
@@ -88,6 +89,14 @@ pub(crate) async fn reserve<'a>(
     let guard = shared.naming.lock().await;
     shared.confirm_leading().await?;
     let state = shared.raft.view().state();
+    // These are taken or free once their commits are resolved (n8).
+    for (table, mark) in state.marks() {
+        let after = mark.name.iter().flat_map(|name| Name::all(name, &mark.preview(&table.definitions)));
+        let mut involved = after.chain(Name::all(&table.name, &table.definitions));
+        if let Some(name) = involved.find(|it| names.iter().any(|name| name.text == it.text)) {
+            return Err(marked(&name.text));
+        }
+    }
     let is_taken = |name: &&Name| {
         let clashes = |kind| {
             [kind, name.kind].contains(&Kind::Feed)

@@ -2,7 +2,10 @@
 
 use crate::error::{ApiError, Reason};
 use crate::v1;
-use ebla_kernel::definition::{Definition, Definitions, STALE_ENTRIES};
+use ebla_kernel::ddl::{DdlCommit, Outcome};
+use ebla_kernel::definition::{Definition, Definitions, MARK, STALE_ENTRIES};
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::DdlId;
 use ebla_kernel::shape::Shape;
 
 /// A definition for the wire.
@@ -55,4 +58,40 @@ pub fn stale_entries(table: &str) -> ApiError {
         "table {table:?} may have lost writes, so its constraints cannot be checked; nothing was written: run REINDEX TABLE {table:?}"
     );
     ApiError::new(Reason::ReadOnly, hint).with(STALE_ENTRIES, table)
+}
+
+/// The refusal of a call that must wait for a DDL commit. Its fact [`MARK`] names the table.
+#[must_use]
+pub fn marked(table: &str) -> ApiError {
+    let hint =
+        format!("a transaction is committing a change of table {table:?}; nothing was written: try again");
+    ApiError::new(Reason::Unavailable, hint).with(MARK, table)
+}
+
+/// A DDL commit from the wire.
+#[must_use]
+pub fn ddl_commit(wire: Option<v1::DdlCommit>) -> DdlCommit {
+    let v1::DdlCommit { id, opened_ts } = wire.unwrap_or_default();
+    DdlCommit { id: DdlId(id), opened: (opened_ts != 0).then_some(Hlc(opened_ts)) }
+}
+
+/// A DDL commit for the wire.
+#[must_use]
+pub fn ddl_commit_to_wire(commit: DdlCommit) -> v1::DdlCommit {
+    v1::DdlCommit { id: commit.id.0, opened_ts: commit.opened.map_or(0, |ts| ts.0) }
+}
+
+/// The outcome that a field `commit_ts` stands for.
+#[must_use]
+pub fn ddl_outcome(commit_ts: u64) -> Outcome {
+    if commit_ts == 0 { Outcome::Aborted } else { Outcome::Committed(Hlc(commit_ts)) }
+}
+
+/// The field `commit_ts` for an outcome.
+#[must_use]
+pub fn ddl_outcome_to_wire(outcome: Outcome) -> u64 {
+    match outcome {
+        Outcome::Committed(ts) => ts.0,
+        Outcome::Aborted => 0,
+    }
 }

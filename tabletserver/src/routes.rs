@@ -7,6 +7,7 @@
 use crate::checked::CheckedWrites;
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
+use ebla_kernel::ddl::{Gate, Mark};
 use ebla_kernel::definition::Definitions;
 use ebla_kernel::edit::{Counter, TableDialect};
 use ebla_kernel::hlc::Hlc;
@@ -57,6 +58,8 @@ pub struct TableInfo {
     pub shape: Shape,
     /// Its definitions.
     pub definitions: Definitions,
+    /// Which calls its leaders take.
+    pub gate: Gate,
     /// That of its schema definition; 0 for none.
     pub schema_version: u64,
     /// Its dialect, once an edit has needed it.
@@ -86,6 +89,15 @@ impl TableInfo {
     #[must_use]
     pub fn is_retired(&self) -> bool {
         retired_of(&self.table.name).is_some()
+    }
+
+    /// The table as the commit that decides its `mark` sees it. One that is to be dropped keeps its name.
+    #[must_use]
+    pub fn preview(&self, mark: &Mark) -> Self {
+        let name = mark.name.as_ref().unwrap_or(&self.table.name).clone();
+        let definitions =
+            mark.preview(&self.definitions).iter().map(ebla_proto::definition::to_wire).collect();
+        table_info(&v1::Table { name, definitions, ..self.table.clone() })
     }
 
     /// The garbage floor by its retention and its hold.
@@ -326,6 +338,7 @@ pub fn table_info(table: &v1::Table) -> TableInfo {
         eviction: ebla_proto::meta::eviction(spec.eviction).unwrap_or_default(),
         shape: ebla_proto::shape::shape(&spec),
         schema_version: ebla_proto::hooks::schema_of(&definitions).map_or(0, |schema| schema.version),
+        gate: Gate::of(&definitions),
         definitions,
         dialect: OnceLock::new(),
         check: OnceLock::new(),

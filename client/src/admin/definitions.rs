@@ -97,13 +97,18 @@ impl Admin {
         };
         let edited = self.call_leader(Kind::Change(CREATE_TABLE_TIMEOUT), &mut lost, call).await;
         let edited = edited.map_err(|error| if lost { error.indefinite() } else { error })?;
+        self.spread_edits(&edits, edited.version).await;
+        Ok(())
+    }
+
+    /// Waits briefly until the tablet servers know these edits, and forgets the routes of their tables.
+    pub(super) async fn spread_edits(&self, edits: &[v1::TableEdit], version: u64) {
         let names =
             || edits.iter().flat_map(|edit| [&edit.new_name, &edit.name]).filter(|name| !name.is_empty());
         if let Some(name) = names().next() {
-            tokio::time::timeout(DEFINITION_SPREADS_WITHIN, self.spread(name, edited.version)).await.ok();
+            tokio::time::timeout(DEFINITION_SPREADS_WITHIN, self.spread(name, version)).await.ok();
         }
         names().for_each(|name| self.client.shared.routes.forget(name));
-        Ok(())
     }
 
     /// Says whether dropping the table is refused.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `job.rs`, `merge.rs`, `moves.rs`, `balancer.rs` | jobs and splits; merges; moves; the balancer |
 //! | `definitions.rs` | tables with definitions: row groups, protection, the settings of layers |
+//! | `marks.rs` | the steps of a commit with definitions |
 //! | `masters.rs`, `upgrade.rs` | the masters' group; restarts and upgrades |
 //! | `backup.rs`, `verify.rs`, `recover.rs` | backups; comparison of copies; unclean recovery |
 //! | `access.rs`, `audit.rs` | access tokens; the audit logs of all servers |
@@ -26,6 +27,7 @@ pub(crate) mod lost;
 mod lost_commits;
 mod lost_messages;
 mod lost_points;
+mod marks;
 mod masters;
 mod merge;
 pub(crate) mod metadata;

@@ -244,6 +244,13 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
             v1::EditTablesRequest { edits: vec![v1::TableEdit { name, ..Default::default() }] }
                 .encode_to_vec()
         }
+        "DefinitionService.PrepareTables" => {
+            let edits = v1::EditTablesRequest { edits: vec![v1::TableEdit { name, ..Default::default() }] };
+            v1::PrepareTablesRequest { edits: Some(edits), commit: None }.encode_to_vec()
+        }
+        "DefinitionService.ResolveTables" => {
+            v1::ResolveTablesRequest { tables: vec![name], ..Default::default() }.encode_to_vec()
+        }
         "EditService.Edit" => {
             let request = v1::EditRequest { table: name, edits: vec![key], ..Default::default() }
                 .encode_to_vec()

@@ -4,6 +4,7 @@
 //! The modules test layers on an embedded database. A test of a layer belongs there unless it needs a command,
 //! a worker, several servers or the death of a process.
 
+mod ddl;
 mod feeds;
 mod files;
 mod fixture;

@@ -3,7 +3,7 @@
 use super::history::check_no_loss;
 use super::journals::deliver;
 use super::orders::{Heard, Orders};
-use super::revisions::table_at;
+use super::revisions::{check_no_gap, table_at};
 use super::servers::{Sight, cluster_id, connected, export, probe, release};
 use super::{Stop, keys, open, step};
 use crate::limits::{BACKUP_MANIFEST_TRIES, BACKUP_PLAN_EVERY, BACKUP_SIGN_TIMEOUT};
@@ -204,7 +204,9 @@ async fn check_tables(shared: &Shared, backup: &BackupJob, ts: Hlc) -> Result<()
     // A migration holds this lock from the choice of its time until its definitions are committed.
     let _no_migration = shared.naming.lock().await;
     let state = shared.raft.view().state();
-    let mut tables = state.backup_tables(backup, ts).into_iter().filter_map(|(id, _)| state.table(id));
+    let wanted = state.backup_tables(backup, ts);
+    check_no_gap(&state, ts, |table| state.backs_up_all() || wanted.iter().any(|(id, _)| *id == table))?;
+    let mut tables = wanted.iter().filter_map(|(id, _)| state.table(*id));
     tables.try_for_each(|table| table_at(shared, &state, table, ts).map(drop))
 }
 

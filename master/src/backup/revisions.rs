@@ -63,6 +63,17 @@ pub(super) fn table_at(shared: &Shared, state: &State, table: &Table, ts: Hlc) -
     })
 }
 
+/// Refuses a timestamp between the writes and the definitions of a DDL commit that has changed a `wanted` table (n10).
+pub(super) fn check_no_gap(state: &State, ts: Hlc, wanted: impl Fn(TableId) -> bool) -> Result<(), String> {
+    if state.tables_in_ddl_gap(ts).into_iter().any(wanted) {
+        return Err(format!(
+            "at {}, a migration was being committed: back up at a later time",
+            time_text(ts.ms())
+        ));
+    }
+    Ok(())
+}
+
 /// How long this master has led. The first call of a term notes its start.
 pub(super) fn led_for_ms(shared: &Shared) -> u64 {
     let role = shared.role();

@@ -1,7 +1,7 @@
 //! Which storage a new backup reads. For an earlier time that includes tables that were dropped or rewritten since.
 
 use super::history::{check_no_loss, incremental_tables};
-use super::revisions::table_at;
+use super::revisions::{check_no_gap, table_at};
 use crate::service::Shared;
 use ebla_backup::Manifest;
 use ebla_kernel::hlc::Hlc;
@@ -51,6 +51,8 @@ pub(super) fn choose(
             });
         }
         wanted.iter().copied().try_for_each(check)?;
+        check_no_gap(state, at, |id| names.is_empty() || wanted.iter().any(|table| table.id == id))
+            .map_err(|hint| ApiError::new(Reason::TimestampOutOfRange, hint))?;
         for table in &wanted {
             let known =
                 check_no_loss(state, table.id, &KeyRange::all(), at).and(table_at(shared, state, table, at));

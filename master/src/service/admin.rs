@@ -7,6 +7,7 @@ use super::check_job::check_job;
 use super::dead_servers;
 use super::job;
 use super::keys;
+use super::marks;
 use super::masters;
 use super::merge;
 use super::moves;
@@ -116,6 +117,9 @@ impl Admin {
     async fn describe_table(&self, caller: &Caller, name: &str) -> Result<DescribeTableResponse, ApiError> {
         caller.check_knows(name)?;
         self.shared.confirm_leading().await?;
+        if marks::is_awaited(&self.shared.raft.view().state(), name) {
+            marks::await_decided(&self.shared).await;
+        }
         let state = self.shared.raft.view().state();
         let table = state.table_named(name).ok_or_else(|| no_table(name))?;
         Ok(DescribeTableResponse {
@@ -141,6 +145,9 @@ impl Admin {
         request: &ListTablesRequest,
     ) -> Result<ListTablesResponse, ApiError> {
         self.shared.confirm_leading().await?;
+        if !request.system {
+            marks::await_decided(&self.shared).await;
+        }
         let state = self.shared.raft.view().state();
         let is_wanted = |table: &&Table| request.system || !is_system_name(&table.name);
         let is_known = |table: &&Table| caller.seen_of(&table.name, &KeyRange::all()).is_some();

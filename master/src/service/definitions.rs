@@ -1,10 +1,10 @@
 //! `DefinitionService`: creates tables with definitions, and changes these.
 
-use super::Shared;
 use super::answers::{no_table, within};
 use super::leases::check_unleased;
 use super::rights::admitted;
 use super::tables::{create_limit, create_table, propose_change, refuse_own_definition, refuse_system_table};
+use super::{Shared, marks};
 use crate::limits::ADMIN_TIMEOUT;
 use crate::names::{Kind, Name, replaces_view, reserve};
 use ebla_kernel::access::{Action, Keys, Object};
@@ -17,7 +17,8 @@ use ebla_proto::meta::table_to_wire;
 use ebla_proto::v1::definition_service_server::DefinitionService;
 use ebla_proto::v1::{
     CreateDefinedTableRequest, CreateDefinedTableResponse, DefineRequest, DefineResponse, EditTablesRequest,
-    EditTablesResponse,
+    EditTablesResponse, PrepareTablesRequest, PrepareTablesResponse, RenewMarksRequest, RenewMarksResponse,
+    ResolveTablesRequest, ResolveTablesResponse,
 };
 use tonic::{Request, Response, Status};
 
@@ -60,6 +61,29 @@ impl DefinitionService for Definitions {
         let edit =
             async { super::edit_tables::edit(&self.shared, admitted(&self.shared, request).await?).await };
         within(create_limit(0), edit).await
+    }
+
+    async fn prepare_tables(
+        &self,
+        request: Request<PrepareTablesRequest>,
+    ) -> Result<Response<PrepareTablesResponse>, Status> {
+        let prepare = async { marks::prepare(&self.shared, admitted(&self.shared, request).await?).await };
+        within(create_limit(0), prepare).await
+    }
+
+    async fn renew_marks(
+        &self,
+        request: Request<RenewMarksRequest>,
+    ) -> Result<Response<RenewMarksResponse>, Status> {
+        within(ADMIN_TIMEOUT, marks::renew(&self.shared, request.into_inner())).await
+    }
+
+    async fn resolve_tables(
+        &self,
+        request: Request<ResolveTablesRequest>,
+    ) -> Result<Response<ResolveTablesResponse>, Status> {
+        let resolve = async { marks::resolve(&self.shared, admitted(&self.shared, request).await?).await };
+        within(create_limit(0), resolve).await
     }
 
     async fn define(&self, request: Request<DefineRequest>) -> Result<Response<DefineResponse>, Status> {

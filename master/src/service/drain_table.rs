@@ -10,6 +10,7 @@ use ebla_kernel::ids::TableId;
 use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
 use ebla_kernel::meta::{ClusterVersion, Table, TableKind};
 use ebla_kernel::transaction::limits::{DROP_CALL_MS, DROP_PATIENCE_MS, RECOVERY_EVERY_MS};
+use ebla_proto::access::Line;
 use ebla_proto::v1::transaction_peer_service_client::TransactionPeerServiceClient;
 use ebla_proto::v1::{DrainTableRequest, DrainTableResponse};
 use ebla_tls::Transport;
@@ -76,7 +77,13 @@ fn addresses(shared: &Shared) -> Vec<String> {
 }
 
 async fn ask(transport: Transport, address: String, table: TableId) -> Option<DrainTableResponse> {
-    let endpoint = endpoint(&address).ok()?;
-    let mut server = TransactionPeerServiceClient::new(transport.connect(&endpoint).await.ok()?);
+    let mut server = connect(&transport, &address).await?;
     Some(server.drain_table(DrainTableRequest { table_id: table.0 }).await.ok()?.into_inner())
+}
+
+pub(super) async fn connect(
+    transport: &Transport,
+    address: &str,
+) -> Option<TransactionPeerServiceClient<Line>> {
+    Some(TransactionPeerServiceClient::new(transport.connect(&endpoint(address).ok()?).await.ok()?))
 }

@@ -8,6 +8,7 @@
 //! | `tables.rs`, `reconfigure.rs` | creates, changes and drops tables; gives them other copies, levels and retentions |
 //! | `drain_table.rs` | lets the transactions of a table end before it is dropped |
 //! | `edit_tables.rs` | changes several tables at once; ends abandoned leases |
+//! | `marks.rs`, `renewals.rs` | the same in two steps, for a commit that also writes rows; which of those are abandoned |
 //! | `leases.rs` | refuses changes to a table that a transaction is altering |
 //! | `retired_tables.rs` | purges dropped and replaced tables |
 //! | `rights.rs` | what a caller must be allowed, where that depends on what it names |
@@ -63,6 +64,7 @@ pub(crate) mod key_refresh;
 pub(crate) mod keys;
 mod leases;
 mod leaving_servers;
+pub(crate) mod marks;
 mod masters;
 mod merge;
 pub(crate) mod meta_raft;
@@ -70,6 +72,7 @@ mod moves;
 pub(crate) mod peer_reports;
 mod protection_warnings;
 mod reconfigure;
+mod renewals;
 pub(crate) mod retired_tables;
 mod rights;
 pub(crate) mod route;
@@ -89,6 +92,7 @@ pub(crate) mod warning_counts;
 pub(crate) mod workers;
 
 use self::peer_reports::{KnownVersions, PeerProtection};
+use self::renewals::Renewals;
 use crate::access::Access;
 use crate::backup::Backups;
 use crate::balancer::Balancer;
@@ -132,6 +136,7 @@ pub(crate) struct Shared {
     pub backups: Arc<Backups>,
     /// Held from the check of a new name until its command is applied.
     pub naming: Arc<tokio::sync::Mutex<()>>,
+    pub renewals: Arc<Renewals>,
     /// How other processes are reached, and how they reach this one.
     pub transport: Transport,
     /// What the other masters ask of their callers.

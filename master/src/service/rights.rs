@@ -9,7 +9,7 @@ use ebla_kernel::definition::{Definitions, FEED, PENDING, TABLE};
 use ebla_kernel::ids::{JobId, TabletId};
 use ebla_kernel::meta::{Job, State, draft_of};
 use ebla_proto::access::{Action, Caller, Keys, Object};
-use ebla_proto::definition::from_wire;
+use ebla_proto::definition::{ddl_commit, from_wire};
 use ebla_proto::error::ApiError;
 use ebla_proto::v1;
 use tonic::Request;
@@ -205,6 +205,30 @@ impl Named for v1::EditTablesRequest {
             }
         }
         needs
+    }
+}
+
+impl Named for v1::PrepareTablesRequest {
+    fn object(&self) -> String {
+        self.edits.as_ref().map_or_else(String::new, Named::object)
+    }
+
+    fn needs<'a>(&'a self, state: &'a State) -> Vec<(Action, Object<'a>)> {
+        let Some(request) = &self.edits else { return operate([Object::Cluster]) };
+        // A mark also keeps readers out.
+        [request.needs(state), operate(request.edits.iter().map(|edit| whole(&edit.name)))].concat()
+    }
+}
+
+impl Named for v1::ResolveTablesRequest {
+    fn object(&self) -> String {
+        let names: Vec<_> = self.tables.iter().map(|name| draft_of(name).unwrap_or(name)).collect();
+        format!("tables {}", names.join(", "))
+    }
+
+    fn needs<'a>(&'a self, state: &'a State) -> Vec<(Action, Object<'a>)> {
+        let marked = state.marks_of(ddl_commit(self.commit)).map(|(table, _)| whole(&table.name));
+        operate(all_of(&self.tables).into_iter().chain(marked))
     }
 }
 

@@ -4,6 +4,7 @@
 //! how old it is. It pushes no changes, so that clients turn to another master.
 
 use super::answers::no_table;
+use super::marks::is_awaited;
 use super::{Answers, Shared, stopped};
 use crate::clock;
 use crate::limits::ROUTE_QUEUE_MAX;
@@ -14,6 +15,7 @@ use ebla_kernel::meta::{Changes, Server, State, Table, Tablet};
 use ebla_kernel::old_map::LateAnswers;
 use ebla_proto::access::Caller;
 use ebla_proto::clock::whole_ms;
+use ebla_proto::definition::marked;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::listing::{route_messages, routes_answer};
 use ebla_proto::meta::{server_to_wire, table_to_wire, tablet_to_wire};
@@ -85,9 +87,12 @@ impl RouteService for Route {
             if self.shared.raft.view().state().table_named(name).is_none() && self.shared.role().leading {
                 self.shared.confirm_leading().await?;
             }
-            if self.shared.raft.view().state().table_named(name).is_none() {
-                let is_led = self.shared.role().leader.is_some();
-                return Err(if is_led { no_table(name) } else { cannot_say(name) }.into());
+            let (is_led, state) = (self.shared.role().leader.is_some(), self.shared.raft.view().state());
+            match state.table_named(name) {
+                Some(_) => {}
+                None if !is_led => return Err(cannot_say(name).into()),
+                None if is_awaited(&state, name) => return Err(marked(name).into()),
+                None => return Err(no_table(name).into()),
             }
             names.insert(name.clone());
         }

@@ -198,6 +198,9 @@ pub static CALLS: &[Call] = &[
         "as `Define`, for both names of each table; `read`, too, to rename it",
     )
     .act(),
+    Call::new("/ebla.v1.DefinitionService/PrepareTables", Named(Operate), "as `EditTables`").act(),
+    Call::new("/ebla.v1.DefinitionService/RenewMarks", Cluster(Admin), CLUSTER),
+    Call::new("/ebla.v1.DefinitionService/ResolveTables", Named(Operate), "the marked tables").act(),
     Call::between_servers("/ebla.v1.DigestService/CompareSoon"),
     Call::between_servers("/ebla.v1.DigestService/DigestRange"),
     Call::new(
@@ -298,6 +301,7 @@ pub static CALLS: &[Call] = &[
         .carrying_tokens(),
     Call::between_servers("/ebla.v1.TransactionPeerService/DrainTable"),
     Call::between_servers("/ebla.v1.TransactionPeerService/Relay").streaming(),
+    Call::between_servers("/ebla.v1.TransactionPeerService/SettleDecision"),
     Call::new(
         "/ebla.v1.TransactionService/Commit",
         Named(Write),

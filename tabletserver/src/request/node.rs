@@ -201,8 +201,17 @@ impl Node {
     /// The table of this name, for clients.
     ///
     /// # Errors
-    /// As [`Self::known_table`]; `TABLE_RESTORING` while its rows are brought back from a backup.
+    /// As [`Self::table_despite_mark`]; `UNAVAILABLE` while a DDL commit has marked it (n9).
     pub fn table(&self, name: &str) -> Result<Arc<TableInfo>, ApiError> {
+        let table = self.table_despite_mark(name)?;
+        if table.gate.admits(None) { Ok(table) } else { Err(ebla_proto::definition::marked(name)) }
+    }
+
+    /// The same for a call that neither reads nor writes.
+    ///
+    /// # Errors
+    /// As [`Self::known_table`]; `TABLE_RESTORING` while its rows are brought back from a backup.
+    pub fn table_despite_mark(&self, name: &str) -> Result<Arc<TableInfo>, ApiError> {
         let table = self.known_table(name)?;
         match table.table.restoring_job_id {
             0 => Ok(table),

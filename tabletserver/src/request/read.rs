@@ -93,14 +93,22 @@ impl Node {
     /// Reads the newest version of a row after that wait. It ignores later prepares, so a hot row cannot starve it.
     async fn get_newest_later(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, ApiError> {
         self.meters.get();
-        let table = self.table_for_read(request)?;
-        self.await_successor(&table, &request.key).await;
-        let tablet = self.locate(&table, &request.key)?;
-        if tablet.is_prepared(&request.key) {
-            self.reach(&tablet, &KeyRange::only(&request.key), self.present()?).await?;
+        self.get_newest_in(&*self.table_for_read(request)?, &request.key).await
+    }
+
+    /// The same in a table that the caller has looked up.
+    pub(crate) async fn get_newest_in(
+        &self,
+        table: &TableInfo,
+        key: &Bytes,
+    ) -> Result<v1::GetResponse, ApiError> {
+        self.await_successor(table, key).await;
+        let tablet = self.locate(table, key)?;
+        if tablet.is_prepared(key) {
+            self.reach(&tablet, &KeyRange::only(key), self.present()?).await?;
         }
-        let version = self.leader_version_at(&tablet, &request.key, Hlc::MAX).await?;
-        self.newest_response(&table, &tablet, &request.key, version)
+        let version = self.leader_version_at(&tablet, key, Hlc::MAX).await?;
+        self.newest_response(table, &tablet, key, version)
     }
 
     /// As [`Self::version_at`], but tries the row cache first. It adds no row, so a large lock evicts none.

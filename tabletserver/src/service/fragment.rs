@@ -216,12 +216,13 @@ impl FragmentService for Fragments {
             return Err(ApiError::new(Reason::Unavailable, hint).into());
         }
         node.routes.checked.drain().await;
-        let table = node.table(table)?;
+        let table = node.table_despite_mark(table)?;
         let tablet = node.locate(&table, key)?;
         node.barrier(&tablet).await?;
         // Open prepares were checked against the former definition.
         node.reach(&tablet, &tablet.range, node.present()?).await?;
         node.check_serving(&table, &tablet, key)?;
-        Ok(Response::new(ConfirmResponse { end: tablet.range.end().cloned().unwrap_or_default() }))
+        let end = tablet.range.end().cloned().unwrap_or_default();
+        Ok(Response::new(ConfirmResponse { end, now_ts: node.clock.now().0 }))
     }
 }

@@ -37,7 +37,7 @@ impl ReaderService for Readers {
         if !caller.may_with_some(Action::Read, table) {
             caller.check(Action::Read, Object::Table(table, Keys::All))?;
         }
-        let table = self.node.table(table)?;
+        let table = self.node.table_despite_mark(table)?;
         let pin = self.node.pin_shared(&table, Hlc(*at_ts))?;
         let (responses, stream) = mpsc::channel::<Result<PinResponse, Status>>(2);
         let (mut ended, pins) = (self.ended.clone(), self.pins.clone());
@@ -65,7 +65,7 @@ impl ReaderService for Readers {
         Caller::of(&request)?.check(Action::Read, Object::Table(table, Keys::One(key)))?;
         let hint = "the request has no position: give that of a page";
         let position = position.ok_or_else(|| ApiError::new(Reason::BadRequest, hint))?;
-        let table = self.node.table(table)?;
+        let table = self.node.table_despite_mark(table)?;
         let tablet = self.node.locate(&table, key)?;
         let replicated = self.node.confirm_position(&table, &tablet, position, *awaits_replication).await?;
         Ok(Response::new(CheckPositionResponse { replicated }))

@@ -1,11 +1,14 @@
 //! A client's commit: runs its coordinator, and puts the outcome into words of the wire.
 
 use super::Transactions;
-use super::message::Answered;
+use super::catalog::{Catalog, table_despite_mark};
+use super::constraints::violation;
+use super::message::{Answered, MapView};
 use super::request::{self, FIRST_CHECK};
 use super::rows::unread;
 use crate::request::{Node, check_not_leased, check_token, stopping, undecided, widen_session};
 use crate::routes::Routes;
+use ebla_kernel::definition::MARK;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, Lineage, Pos, TableId, TabletId, Tick};
 use ebla_kernel::limits::BATCH_OPS_MAX;
@@ -49,12 +52,19 @@ impl Transactions {
         request: v1::CommitRequest,
         slot: Option<SemaphorePermit<'_>>,
     ) -> Result<v1::CommitResponse, ApiError> {
-        let response = self.coordinate(request, slot.is_some()).await;
+        let nowait = request.nowait;
+        let response = self.coordinate(request, slot.is_some()).await.map_err(|error| {
+            if nowait && error.metadata.contains_key(MARK) {
+                ApiError { reason: Reason::Locked, ..error }
+            } else {
+                error
+            }
+        });
         self.state.usage.count(&response);
         self.node.meters.count_refusal(response)
     }
 
-    async fn coordinate(
+    pub(super) async fn coordinate(
         &self,
         request: v1::CommitRequest,
         is_admitted: bool,
@@ -65,7 +75,9 @@ impl Transactions {
         let ids: Vec<_> =
             parts.iter().filter(|part| part.table_id != 0).map(|part| TableId(part.table_id)).collect();
         let ops = parts.iter().map(|part| part.ops.len()).sum();
-        let schemas = request::check_schemas(node, &parts);
+        let mut catalog = Catalog::of(node);
+        let marks = parts.iter().find_map(request::decision).map_or(Ok(()), |marks| catalog.decide(marks));
+        let schemas = marks.clone().and_then(|()| request::check_schemas(&catalog, &parts));
         let (parts, level) = (request::parts(parts)?, convert::ack(ack.as_ref())?);
         let _buffered = (!is_admitted).then(|| self.state.usage.buffer(parts.values())).transpose()?;
         let given = convert::token(token.as_ref())?.map(|token| check_token(token, node)).transpose()?;
@@ -74,18 +86,20 @@ impl Transactions {
             Some(secret) => request::owner(Some(secret))?,
             None => Owner::coordinator((made.client as u64).wrapping_add(made.seq)),
         };
-        let (home, token, deadline) =
-            (home_of(node, &parts)?, given.unwrap_or(made), node.deadline(timeout_ms));
+        // A map without the marks may also lack a draft.
+        let home = home_of(node, &parts).map_err(|error| marks.err().unwrap_or(error))?;
+        let (token, deadline) = (given.unwrap_or(made), node.deadline(timeout_ms));
         let routes = node.routes.now();
         let mut commit = Commit {
             transactions: self,
             routes: &routes,
+            catalog: &catalog,
             token,
             deadline,
             written: Vec::new(),
             refused_by: TabletId(0),
         };
-        let outcome = match schemas.and_then(|()| request::place(node, parts, &ids, level)) {
+        let outcome = match schemas.and_then(|()| request::place(&catalog, parts, &ids, level)) {
             Ok(tables) => {
                 // Only the right to write allows that.
                 let may_break_locks = is_batch && tables.values().all(|part| part.checks.is_empty());
@@ -122,7 +136,7 @@ fn home_of(node: &Node, parts: &BTreeMap<String, Part>) -> Result<Option<Address
     let Some((name, part)) = parts.iter().find(|(_, part)| part.indexes.first() == Some(&0)) else {
         return Ok(None);
     };
-    Ok(Some(Address { table: request::table(node, name)?.id, key: part.key() }))
+    Ok(Some(Address { table: table_despite_mark(node, name)?.id, key: part.key() }))
 }
 
 /// A commit in progress.
@@ -130,6 +144,7 @@ struct Commit<'a> {
     transactions: &'a Transactions,
     /// The map whose constraints it keeps.
     routes: &'a Routes,
+    catalog: &'a Catalog<'a>,
     token: Token,
     deadline: Tick,
     /// The prepares of the present attempt that have changes, and then the home's write.
@@ -166,9 +181,9 @@ impl Commit<'_> {
         nowait: bool,
         coordinator: impl Fn(BTreeMap<TableId, Part>) -> Coordinator<ApiError>,
     ) -> Result<Answer, ApiError> {
-        let (transactions, mut tables) = (self.transactions, Vec::new());
+        let (transactions, catalog, mut tables) = (self.transactions, self.catalog, Vec::new());
         for (id, _) in parts.iter().filter(|(_, part)| !part.ops.is_empty()) {
-            let table = self.routes.table_of(*id).ok_or_else(unread)?;
+            let table = catalog.preview(*id).or(self.routes.table_of(*id)).ok_or_else(unread)?;
             check_not_leased(table, |mark| self.writes_redo_record(&parts, &mark.bytes))
                 .map_err(|error| if nowait { ApiError { reason: Reason::Locked, ..error } } else { error })?;
             tables.extend(table.definitions.constraints().next().map(|_| &**table));
@@ -177,13 +192,14 @@ impl Commit<'_> {
             return self.run(&mut coordinator(parts)).await;
         }
         while transactions.node.clock.tick() < self.deadline {
-            let derived = Box::pin(transactions.constrain(parts.clone(), &tables, self.deadline)).await?;
+            let derived =
+                Box::pin(transactions.constrain(parts.clone(), (catalog, &tables), self.deadline)).await?;
             let answer = Box::pin(self.run(&mut coordinator(derived.parts))).await?;
             let Answer::Refused(Refusal::Rejected(Reject::ConditionFailed { op, .. })) = &answer else {
                 return Ok(answer);
             };
             match derived.sources.get(op) {
-                Some(Some((table, claim))) => return Err(transactions.violation((table, claim))),
+                Some(Some((table, claim))) => return Err(violation(catalog, (table, claim))),
                 Some(None) => {}
                 None => return Ok(answer),
             }
@@ -215,7 +231,8 @@ impl Commit<'_> {
     }
 
     async fn send(&mut self, Round { calls, deadline, notices }: Round) -> Vec<Result<Answer, ApiError>> {
-        let (transactions, map_version) = (self.transactions, self.routes.version);
+        let (transactions, map) =
+            (self.transactions, MapView { version: self.routes.version, decides: self.catalog.decides });
         if !notices.is_empty() {
             // They abort the prepares.
             self.written.clear();
@@ -227,7 +244,7 @@ impl Commit<'_> {
                 let (table, span) = (call.to.table, written_span(&call));
                 return vec![
                     transactions
-                        .deliver(call, map_version, deadline)
+                        .deliver(call, map, deadline)
                         .await
                         .map(|answered| self.note(table, span, answered)),
                 ];
@@ -235,8 +252,7 @@ impl Commit<'_> {
             Err(calls) => calls,
         };
         let spans: Vec<_> = calls.iter().map(|call| (call.to.table, written_span(call))).collect();
-        let answers =
-            join_all(calls.into_iter().map(|call| transactions.deliver(call, map_version, deadline))).await;
+        let answers = join_all(calls.into_iter().map(|call| transactions.deliver(call, map, deadline))).await;
         spans
             .into_iter()
             .zip(answers)

@@ -1,7 +1,8 @@
 //! Adds the entries and checks of [constraints](ebla_kernel::constraint) to a commit. So no caller can bypass them.
 
 use super::Transactions;
-use super::request::{FIRST_CHECK, bad_request, check_size, table};
+use super::catalog::Catalog;
+use super::request::{FIRST_CHECK, bad_request, check_size};
 use crate::hooks::constraints_of;
 use crate::routes::TableInfo;
 use bytes::Bytes;
@@ -35,27 +36,25 @@ struct Effect {
     value: Option<Bytes>,
 }
 
-impl Transactions {
-    pub(super) fn violation(&self, (name, claim): Source<'_>) -> ApiError {
-        let violation =
-            |table: &TableInfo| Ok(constraints_of(&self.node.extensions, table)?.violation(claim));
-        table(&self.node, name).and_then(|table| violation(&table)).unwrap_or_else(|error| error)
-    }
+pub(super) fn violation(catalog: &Catalog<'_>, (name, claim): Source<'_>) -> ApiError {
+    let violation = |table: &TableInfo| Ok(constraints_of(&catalog.node.extensions, table)?.violation(claim));
+    catalog.named(name).and_then(|table| violation(&table)).unwrap_or_else(|error| error)
+}
 
+impl Transactions {
     /// `tables` are those of the parts that have constraints.
     pub(super) async fn constrain(
         &self,
         parts: BTreeMap<TableId, Part>,
-        tables: &[&TableInfo],
+        (catalog, tables): (&Catalog<'_>, &[&TableInfo]),
         deadline: Tick,
     ) -> Result<Constrained, ApiError> {
         let (mut commit, mut writes) = (Constrained { parts, sources: HashMap::new() }, BTreeMap::new());
         for table in tables {
             writes.insert(table.table.name.clone(), self.writes(table, &mut commit, deadline).await?);
         }
-        let derived = derive(&writes).map_err(|source| self.violation(source))?;
-        let routes = self.node.routes.now();
-        let is_stale = |name: &&str| routes.table(name).is_some_and(|it| it.definitions.has_stale_entries());
+        let derived = derive(&writes).map_err(|source| violation(catalog, source))?;
+        let is_stale = |name: &&str| catalog.named(name).is_ok_and(|it| it.definitions.has_stale_entries());
         if let Some(name) = derived.relies_on().find(is_stale) {
             return Err(stale_entries(name));
         }
@@ -64,14 +63,14 @@ impl Transactions {
             (|(name, claim): Source<'_>| Some((name.to_owned(), claim.clone())), commit.ops());
         for ((op, source), number) in ops.into_iter().zip(given..) {
             commit.sources.extend(op.condition.is_some().then(|| (number, owned(source))));
-            commit.part(table(&self.node, source.0)?.id).push(number, op);
+            commit.part(catalog.named(source.0)?.id).push(number, op);
         }
         for (name, span, test, source) in checks {
-            match table(&self.node, name) {
+            match catalog.named(name) {
                 Ok(table) => commit.check(table.id, span, test, owned(source)),
                 // A dropped table has neither parents nor children.
                 Err(error) if error.reason != Reason::TableNotFound => return Err(error),
-                Err(_) if test == Test::Exists => return Err(self.violation(source)),
+                Err(_) if test == Test::Exists => return Err(violation(catalog, source)),
                 Err(_) => {}
             }
         }

@@ -2,7 +2,7 @@
 
 use super::Transactions;
 use super::limits::READ_KEYS_MAX;
-use super::message::{Answered, Message};
+use super::message::{Answered, MapView, Message};
 use super::rows::{Rows, unread};
 use crate::pipeline::{Control, Outbox};
 use crate::tablets::TabletHandle;
@@ -61,15 +61,18 @@ impl Transactions {
     pub(super) async fn deliver(
         &self,
         call: Call,
-        map_version: u64,
+        map: MapView,
         deadline: Tick,
     ) -> Result<Answered, ApiError> {
         match self.leader(&call.to) {
-            Leader::Here(tablet) => self.lead(&tablet, &call, map_version, deadline).await,
+            Leader::Here(tablet) => self.lead(&tablet, &call, map, deadline).await,
             Leader::At(server) => {
                 let link = self.state.links.to(&self.node, server);
                 let timeout_ms = deadline.ms_since(self.node.clock.tick());
-                let message = |id| Message::Call { id, timeout_ms, call, map_version };
+                let message = |id| match map.decides {
+                    None => Message::Call { id, timeout_ms, call, map_version: map.version },
+                    Some(_) => Message::DecidingCall { id, timeout_ms, call, map },
+                };
                 Box::pin(link.ask(message, timeout_ms, [Answered::NO_LEADER, Answered::LOST])).await
             }
             Leader::Unknown => Ok(Answered::NO_LEADER),

@@ -1,9 +1,9 @@
 //! A coordinator's call at the leader of its key. A part gets the checks of every write, by this server's map.
 
 use super::Transactions;
+use super::catalog::check_shape;
 use super::evidence::Reads;
-use super::message::Answered;
-use super::request::check_shape;
+use super::message::{Answered, MapView};
 use crate::checked::Checked;
 use crate::hooks::check_values;
 use crate::pipeline::{Ask, CoreCall};
@@ -11,6 +11,7 @@ use crate::request::{CheckedWrite, check_not_leased, check_writable};
 use crate::routes::TableInfo;
 use crate::store::memory_tables::Reserved;
 use crate::tablets::TabletHandle;
+use ebla_kernel::ddl::Mark;
 use ebla_kernel::definition::{CONSTRAINTS, STALE_ENTRIES, TABLE};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Tick;
@@ -18,6 +19,7 @@ use ebla_kernel::meta::{ClusterVersion, TableKind};
 use ebla_kernel::sequence::Reject;
 use ebla_kernel::tablet::{Answer, Refusal};
 use ebla_kernel::transaction::{Address, AttemptId, Call, Lock, Method, Part, Test};
+use ebla_proto::definition::marked;
 use ebla_proto::error::{ApiError, Reason};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,19 +31,21 @@ impl Transactions {
         &self,
         tablet: &Arc<TabletHandle>,
         call: &Call,
-        map_version: u64,
+        map: MapView,
         deadline: Tick,
     ) -> Result<Answered, ApiError> {
         let _checked = self.node.routes.checked.enter();
-        let Some(table) = self.table_of(call).filter(|_| !self.node.stopping.load(Ordering::Relaxed)) else {
+        let Some(table) = self.table_of(call, map).filter(|_| !self.node.stopping.load(Ordering::Relaxed))
+        else {
             return Ok(Answered::NO_LEADER);
         };
         check_shape(&table)?;
         check_kind(&table, tablet, &call.method)?;
+        let table = if call.method.part().is_some() { pass_gate(table, map)? } else { table };
         if call.method.part().is_some_and(|part| !part.ops.is_empty()) {
-            // A coordinator that knows of the mark has checked it.
-            check_not_leased(&table, |mark| mark.version <= map_version)?;
-            check_derived(&table, map_version)?;
+            // A coordinator that knows of the redo record has checked it.
+            check_not_leased(&table, |pending| pending.version <= map.version)?;
+            check_derived(&table, map.version)?;
         }
         if let Method::Prepare(_, part) = &call.method {
             self.state.usage.hold_prepare(&self.node, part.bytes()).await?;
@@ -59,11 +63,13 @@ impl Transactions {
         Ok(Answered { answer, tablet: tablet.id, lineage: tablet.ancestry.lineage })
     }
 
-    /// The table of a call, once the map has every table that its record names. A missing one would count as dropped.
-    fn table_of(&self, call: &Call) -> Option<Arc<TableInfo>> {
+    /// The table of a call, once the map has the marks that it decides, and every table that its record names. A missing
+    /// one would count as dropped.
+    fn table_of(&self, call: &Call, map: MapView) -> Option<Arc<TableInfo>> {
         let routes = self.node.routes.look();
         let lacks = |address: &Address| routes.table_of(address.table).is_none();
-        let is_behind = matches!(&call.method, Method::Prepare(attempt, _) if lacks(&attempt.home))
+        let is_behind = map.decides.is_some_and(|version| routes.version < version)
+            || matches!(&call.method, Method::Prepare(attempt, _) if lacks(&attempt.home))
             || matches!(&call.method, Method::Commit { votes, .. } if votes.iter().any(|vote| lacks(&vote.prepare.address)));
         routes.table_of(call.to.table).filter(|_| !is_behind).cloned()
     }
@@ -138,6 +144,15 @@ impl Transactions {
             Box::pin(reads.catch_up()).await?;
         }
     }
+}
+
+/// The table by which a part is checked. A coordinator with an old map must not find a parent in retired storage (n9).
+fn pass_gate(table: Arc<TableInfo>, map: MapView) -> Result<Arc<TableInfo>, ApiError> {
+    if !table.gate.admits(map.decides) {
+        return Err(marked(&table.table.name));
+    }
+    let mark = map.decides.and_then(|_| Mark::of(&table.definitions));
+    Ok(mark.map(|mark| Arc::new(table.preview(&mark))).unwrap_or(table))
 }
 
 fn snapshots(part: &Part) -> impl Iterator<Item = Hlc> {

@@ -59,3 +59,6 @@ pub const GAUGES_EVERY: Duration = Duration::from_secs(1);
 
 /// Old rows that a coordinator asks a leader for at once. They are read one after the other.
 pub const READ_KEYS_MAX: usize = 1_000;
+
+/// How long a lock waits for a table that a DDL commit is renaming, before its client asks again.
+pub const MARK_PAUSE: Duration = Duration::from_millis(10);

@@ -1,18 +1,21 @@
 //! The row locks of clients. Unlike a commit, these calls must come to the leader.
 
 use super::Transactions;
-use super::limits::ANSWERED_BYTES_MAX;
+use super::catalog::table_despite_mark;
+use super::limits::{ANSWERED_BYTES_MAX, MARK_PAUSE};
 use super::message::encode;
 use super::request::{self, bad_request, check_limit, check_right};
 use crate::request::Node;
 use crate::routes::TableInfo;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
+use ebla_kernel::ddl::Mark;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::tablet::{Answer, Refusal};
 use ebla_kernel::transaction::limits::{CHECKS_BYTES_MAX, LOCKED_SPANS_MAX};
 use ebla_kernel::transaction::{Address, Call, Grant, Lock, Method, Mode, Owner, Reply};
 use ebla_proto::access::{Action, Caller, Keys, Object};
+use ebla_proto::definition::marked;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use prost::Message as _;
@@ -48,10 +51,19 @@ impl Node {
                 });
             }
             Reply::Locked { granted, ts, epoch, grants, unlocked } => {
-                // The last holder may have renamed the table. The client would never find this lock again.
-                if let Err(error) = self.check_name(&holder.table) {
+                // The last holder may be renaming the table. The client would never find this lock again.
+                let mark =
+                    self.routes.look().table_of(holder.table.id).and_then(|it| Mark::of(&it.definitions));
+                let loses_name = mark.as_ref().is_some_and(|mark| mark.name.as_ref() != Some(&request.table));
+                let named = self.check_name(&holder.table);
+                if loses_name || named.is_err() {
                     holder.call(Method::Unlock(Some(locks.clone()))).await?;
-                    return Err(error);
+                    named?;
+                    if request.skip_locked_limit > 0 {
+                        return Err(marked(&request.table));
+                    }
+                    tokio::time::sleep(MARK_PAUSE).await;
+                    return Ok(v1::LockResponse { wait: Some(v1::LockWait::default()), ..response });
                 }
                 if request.with_rows {
                     response.rows = holder.rows(&locks, &granted, ts).await?;
@@ -61,7 +73,8 @@ impl Node {
                 (response.ts, response.epoch, response.unlocked_ts) = (ts.0, epoch.0, unlocked.0);
                 let TableInfo { id, definitions, .. } = &*holder.table;
                 response.table_id = id.0;
-                response.is_leased = definitions.lease().or(definitions.pending()).is_some();
+                response.is_leased =
+                    mark.is_some() || definitions.lease().or(definitions.pending()).is_some();
             }
             Reply::Begun(_) | Reply::Prepared(_) | Reply::Valid(_) | Reply::Observed(..) | Reply::Done => {
                 return Err(unanswered());
@@ -115,7 +128,7 @@ struct Holder<'a> {
 impl<'a> Holder<'a> {
     fn at(node: &'a Node, table: &str, key: &'a Bytes, secret: Option<&v1::Token>) -> Result<Self, ApiError> {
         request::check_available(node)?;
-        let (owner, table) = (request::owner(secret)?, request::table(node, table)?);
+        let (owner, table) = (request::owner(secret)?, table_despite_mark(node, table)?);
         Ok(Self { node, owner, tablet: node.locate(&table, key)?, table, key })
     }
 

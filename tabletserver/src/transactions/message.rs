@@ -15,6 +15,16 @@ pub(super) enum Message {
     Call { id: u64, timeout_ms: u64, call: Call, map_version: u64 },
     Notice(Notice),
     Read { id: u64, table: TableId, keys: Vec<Bytes> },
+    // From cluster version 5 on.
+    DecidingCall { id: u64, timeout_ms: u64, call: Call, map: MapView },
+}
+
+/// The map by which a coordinator has derived its commit.
+#[derive(Clone, Copy, BorshSerialize, BorshDeserialize)]
+pub(super) struct MapView {
+    pub version: u64,
+    /// The version of the marks that the commit decides. It has seen their edits.
+    pub decides: Option<u64>,
 }
 
 /// The answer to a call, and the tablet that gave it.
@@ -44,7 +54,7 @@ impl Message {
     /// None for bytes that no server sends.
     pub fn decode(bytes: &[u8], now_ms: u64) -> Option<Self> {
         borsh::from_slice(bytes).ok().filter(|message| match message {
-            Self::Call { call, .. } => is_sound_call(call),
+            Self::Call { call, .. } | Self::DecidingCall { call, .. } => is_sound_call(call),
             Self::Read { keys, .. } => keys.len() <= READ_KEYS_MAX,
             Self::Notice(Notice { topic, .. }) => {
                 !matches!(topic, Topic::Resolve(Decision::Committed(ts)) if ts.ms() > now_ms + RESOLVE_AHEAD_MS_MAX)

@@ -1,18 +1,24 @@
-//! `TransactionPeerService`: the calls and notices of other servers, and the drain before a drop.
+//! `TransactionPeerService`: the calls and notices of other servers, and what the masters ask before they change tables.
 
 use super::Transactions;
 use super::limits::{FRAME, LINK_BYTES_MAX};
-use super::message::{Answered, Message, encode};
+use super::message::{Answered, MapView, Message, encode};
 use super::request::bad_request;
 use crate::mailbox::{Frames, Mailbox};
 use crate::pipeline::{Control, RecordsQuery};
 use borsh::BorshSerialize;
-use ebla_kernel::ids::{TableId, Tick};
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::{DdlId, TableId, Tick};
+use ebla_kernel::meta::REDO_TABLES;
 use ebla_kernel::transaction::Call;
 use ebla_kernel::transaction::limits::DROP_CLOSED_MS;
-use ebla_proto::error::ApiError;
+use ebla_proto::convert::op_to_wire;
+use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::transaction_peer_service_server::{TransactionPeerService, TransactionPeerServiceServer};
-use ebla_proto::v1::{DrainTableRequest, DrainTableResponse, RelayRequest, RelayResponse, RelayedAnswer};
+use ebla_proto::v1::{
+    self, DrainTableRequest, DrainTableResponse, RelayRequest, RelayResponse, RelayedAnswer,
+    SettleDecisionRequest, SettleDecisionResponse,
+};
 use futures::stream::BoxStream;
 use prost::Message as _;
 use std::sync::Arc;
@@ -50,6 +56,31 @@ impl TransactionPeerService for Transactions {
         let is_known = self.node.routes.look().table_of(table).is_some_and(|it| !it.is_retired());
         Ok(Response::new(DrainTableResponse { records, is_known, now_ts: self.node.clock.now().0 }))
     }
+
+    async fn settle_decision(
+        &self,
+        request: Request<SettleDecisionRequest>,
+    ) -> Result<Response<SettleDecisionResponse>, Status> {
+        let SettleDecisionRequest { id, opened_ts } = request.into_inner();
+        let ops = vec![op_to_wire(DdlId(id).abort(Hlc(opened_ts)))];
+        let parts = vec![v1::CommitPart { table: REDO_TABLES[0].to_owned(), ops, ..Default::default() }];
+        // Neither answer is given before it is safe.
+        let commit_ts = match self.coordinate(v1::CommitRequest { parts, ..Default::default() }, true).await {
+            Ok(v1::CommitResponse { write: Some(write), .. })
+                if write.outcome() == v1::WriteOutcome::Committed =>
+            {
+                0
+            }
+            Ok(_) => {
+                return Err(ApiError::new(Reason::Unavailable, "the abort is not safe: try again").into());
+            }
+            Err(error) if error.reason == Reason::ConditionFailed => {
+                error.metadata.get("actual_ts").and_then(|ts| ts.parse().ok()).unwrap_or(0)
+            }
+            Err(error) => return Err(error.into()),
+        };
+        Ok(Response::new(SettleDecisionResponse { commit_ts }))
+    }
 }
 
 impl Transactions {
@@ -70,7 +101,11 @@ impl Transactions {
                 let hint = "a message about a transaction is malformed: compare the releases of the servers";
                 match Message::decode(&bytes, now_ms).ok_or_else(|| bad_request(hint))? {
                     Message::Call { id, timeout_ms, call, map_version } => {
-                        calls.push((id, (call, map_version), self.node.deadline(timeout_ms.max(1))))
+                        let map = MapView { version: map_version, decides: None };
+                        calls.push((id, (call, map), self.node.deadline(timeout_ms.max(1))));
+                    }
+                    Message::DecidingCall { id, timeout_ms, call, map } => {
+                        calls.push((id, (call, map), self.node.deadline(timeout_ms.max(1))));
                     }
                     Message::Notice(notice) => notices.push(notice),
                     Message::Read { id, table, keys } => {
@@ -89,9 +124,9 @@ impl Transactions {
         Ok(())
     }
 
-    async fn answer(self, id: u64, (call, map_version): (Call, u64), deadline: Tick, answers: Answers) {
+    async fn answer(self, id: u64, (call, map): (Call, MapView), deadline: Tick, answers: Answers) {
         let answered = match self.served(call.to.table, &call.to.key) {
-            Some(tablet) => self.lead(&tablet, &call, map_version, deadline).await,
+            Some(tablet) => self.lead(&tablet, &call, map, deadline).await,
             None => Ok(Answered::NO_LEADER),
         };
         reply(&answers, id, answered);

@@ -1,12 +1,14 @@
 //! Requests of clients: their rights, their limits, and their kernel types.
 
+use super::catalog::Catalog;
 use super::limits::BOUND_BYTES_MAX;
 use crate::request::{Node, check_level, check_no_entries, check_not_large, stopping};
 use crate::routes::TableInfo;
+use ebla_kernel::definition::MARK;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::ids::{Epoch, TableId, TabletId};
+use ebla_kernel::ids::{DdlId, Epoch, TableId, TabletId};
 use ebla_kernel::limits::BATCH_OPS_MAX;
-use ebla_kernel::meta::{ClusterVersion, is_of_version_4, is_system_name};
+use ebla_kernel::meta::{ClusterVersion, REDO_TABLES};
 use ebla_kernel::op::{self, AckLevel, BadRequest, Condition, Op};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
@@ -45,27 +47,6 @@ pub(super) fn check_available(node: &Node) -> Result<(), ApiError> {
     Err(ApiError::new(reason, format!("transactions need cluster version 4, and {step}")))
 }
 
-/// The table of this name, if it has transactions.
-pub(super) fn table(node: &Node, name: &str) -> Result<Arc<TableInfo>, ApiError> {
-    if is_system_name(name) && !is_of_version_4(name) {
-        return Err(bad_request(format!("table {name} belongs to the system: use a table of yours")));
-    }
-    let table = node.table(name)?;
-    check_shape(&table)?;
-    Ok(table)
-}
-
-pub(super) fn check_shape(table: &TableInfo) -> Result<(), ApiError> {
-    if table.shape == Shape::Rows {
-        return Ok(());
-    }
-    let (name, shape) = (&table.table.name, table.definitions.dialect().unwrap_or(table.shape.name()));
-    let hint = format!(
-        "table {name:?} has the shape {shape}, which has no transactions: use a table with the shape rows"
-    );
-    Err(ApiError::new(Reason::WrongShape, hint).with("shape", shape))
-}
-
 pub(super) fn owner(secret: Option<&v1::Token>) -> Result<Owner, ApiError> {
     convert::token(secret)?
         .map(convert::lock_owner)
@@ -93,11 +74,22 @@ pub(super) fn check_right(
         .check(action, Object::Table(table, span.only_key().map_or(Keys::Range(span), |key| Keys::One(key))))
 }
 
+/// The DDL commit whose decision is all that a part contains, and the version of its marks.
+pub(super) fn decision(part: &v1::CommitPart) -> Option<(DdlId, u64)> {
+    let ([op], true) = (&part.ops[..], part.table == REDO_TABLES[0]) else { return None };
+    let is_bare = part.checks.is_empty()
+        && part.reads.is_empty()
+        && part.table_id == 0
+        && part.schema_version.is_none();
+    DdlId::decided_by(&operation(op.clone()).ok()?).filter(|_| is_bare)
+}
+
 /// Checks the rights to all parts, before an answer can tell anything about their tables.
 pub(super) fn check_rights(caller: &Caller, parts: &[v1::CommitPart]) -> Result<(), ApiError> {
     if caller.is_free() {
         return Ok(());
     }
+    let parts = parts.iter().filter(|part| decision(part).is_none());
     for v1::CommitPart { table, ops, checks, reads, table_id, schema_version } in parts {
         // A grant is a secret, and stands for the right with which its lock was taken.
         let mut others = reads.iter().filter(|read| convert::grant(read).is_none()).peekable();
@@ -180,10 +172,10 @@ pub(super) fn check_limit(count: usize, limit: usize, what: &str) -> Result<(), 
 }
 
 /// Whether each table still has the schema that its part was made for.
-pub(super) fn check_schemas(node: &Node, parts: &[v1::CommitPart]) -> Result<(), ApiError> {
+pub(super) fn check_schemas(catalog: &Catalog<'_>, parts: &[v1::CommitPart]) -> Result<(), ApiError> {
     for part in parts {
         if let Some(version) = part.schema_version
-            && table(node, &part.table)?.schema_version != version
+            && catalog.stored(&part.table)?.schema_version != version
         {
             let hint = "a table has another schema now; nothing was written: run the transaction again";
             return Err(ApiError::new(Reason::Conflict, hint));
@@ -194,14 +186,14 @@ pub(super) fn check_schemas(node: &Node, parts: &[v1::CommitPart]) -> Result<(),
 
 /// Gives each part its table and its level. The tables must include those of `ids`.
 pub(super) fn place(
-    node: &Node,
+    catalog: &Catalog<'_>,
     parts: BTreeMap<String, Part>,
     ids: &[TableId],
     asked: Option<AckLevel>,
 ) -> Result<BTreeMap<TableId, Part>, ApiError> {
     let writes = parts.values().any(|part| !part.ops.is_empty());
     let place = |(name, part): (String, Part)| {
-        let table = table_of_part(node, &name, &part, writes)?;
+        let table = table_of_part(catalog, &name, &part, writes)?;
         let level = match asked {
             _ if part.ops.is_empty() => Part::SAFE,
             Some(level) => check_level(level, &table)?,
@@ -217,10 +209,15 @@ pub(super) fn place(
     Err(ApiError::new(Reason::Conflict, hint))
 }
 
-/// Proofs need no right. So for a part that has nothing else, no error tells whether its table exists.
-fn table_of_part(node: &Node, name: &str, part: &Part, writes: bool) -> Result<Arc<TableInfo>, ApiError> {
-    let (found, reads) = (table(node, name), part.reads().count());
-    if reads == part.checks.len() {
+/// Proofs need no right. So for a part that has nothing else, no error but a mark tells whether its table exists.
+fn table_of_part(
+    catalog: &Catalog<'_>,
+    name: &str,
+    part: &Part,
+    writes: bool,
+) -> Result<Arc<TableInfo>, ApiError> {
+    let (node, found, reads) = (catalog.node, catalog.stored(name), part.reads().count());
+    if reads == part.checks.len() || found.as_ref().is_err_and(|error| error.metadata.contains_key(MARK)) {
         return found;
     }
     if !node.has_grants() {

@@ -1,6 +1,7 @@
 //! Reads for constraints: old rows for a coordinator, and entries for a client.
 
 use super::Transactions;
+use super::catalog::Catalog;
 use super::limits::ANSWERED_BYTES_MAX;
 use super::request::{self, bad_request, check_right};
 use crate::request::{Node, SCAN_PAGE, from_file, store_error};
@@ -28,19 +29,20 @@ pub(super) fn unread() -> ApiError {
 impl Transactions {
     /// The newest rows of the first of these keys, which this server leads.
     pub(super) async fn read_here(&self, table: TableId, keys: Vec<Bytes>) -> Result<Rows, ApiError> {
-        let name = self.node.routes.look().table_of(table).ok_or_else(unread)?.table.name.clone();
+        let table = Arc::clone(self.node.routes.look().table_of(table).ok_or_else(unread)?);
         let (mut request, mut rows, mut bytes) =
-            (v1::GetRequest { table: name, ..Default::default() }, Rows::new(), 0);
+            (v1::GetRequest { table: table.table.name.clone(), ..Default::default() }, Rows::new(), 0);
         for key in keys {
             request.key = key;
             // The route of another tablet would mislead the client.
             let is_misrouted =
                 |error: &ApiError| matches!(error.reason, Reason::NotLeader | Reason::StaleRoute);
-            let row = self
-                .node
-                .get(&request)
-                .await
-                .map_err(|error| if is_misrouted(&error) { unread() } else { error })?;
+            // The commit validates these rows, and only then meets the gate.
+            let row = match table.gate.admits(None) {
+                true => self.node.get(&request).await,
+                false => Box::pin(self.node.get_newest_in(&table, &request.key)).await,
+            };
+            let row = row.map_err(|error| if is_misrouted(&error) { unread() } else { error })?;
             bytes += row.value.len();
             rows.push(row.found.then_some((Hlc(row.ts), row.value)));
             if bytes > ANSWERED_BYTES_MAX {
@@ -66,7 +68,7 @@ impl Node {
         if id_of(span.start()).is_none_or(|id| !entries_of(id).covers(&span)) {
             return Err(bad_request("these keys are no entries of one constraint: use Scan"));
         }
-        let (table, at) = (request::table(self, &request.table)?, self.present()?);
+        let (table, at) = (Catalog::of(self).stored(&request.table)?, self.present()?);
         let (tablet, _pin) = (self.locate(&table, span.start())?, self.pin(&table, at)?);
         let range = span.intersect(&tablet.range).ok_or_else(unread)?;
         self.reach(&tablet, &range, at).await?;

@@ -1,0 +1,89 @@
+//! The masters' calls for a [DDL commit](ebla_kernel::ddl). Only the SQL layer makes them.
+
+use super::{Admin, Kind};
+use crate::error::Error;
+use crate::limits::CREATE_TABLE_TIMEOUT;
+use ebla_kernel::ddl::{DdlCommit, Outcome};
+use ebla_kernel::meta::ClusterVersion;
+use ebla_proto::definition::{ddl_commit_to_wire, ddl_outcome, ddl_outcome_to_wire};
+use ebla_proto::error::Reason;
+use ebla_proto::v1;
+use ebla_proto::v1::definition_service_client::DefinitionServiceClient;
+use std::sync::atomic::Ordering::Relaxed;
+
+impl Admin {
+    /// Whether the cluster has this version or a later one; false if the caller may not know. Only a "no" costs a call.
+    ///
+    /// # Errors
+    /// As [`Self::status`].
+    #[doc(hidden)]
+    pub async fn has_version(&self, wanted: ClusterVersion) -> Result<bool, Error> {
+        let known = &self.client.shared.cluster_version;
+        if known.load(Relaxed) < wanted.0 {
+            match self.status().await {
+                Err(error) if error.reason() == Reason::PermissionDenied => {}
+                status => _ = known.fetch_max(status?.cluster_version, Relaxed),
+            }
+        }
+        Ok(known.load(Relaxed) >= wanted.0)
+    }
+
+    /// Checks edits, and marks their tables.
+    ///
+    /// # Errors
+    /// As [`Self::edit_tables`], but always definite. Marks that a lost try has left commit nothing.
+    #[doc(hidden)]
+    pub async fn prepare_tables(
+        &self,
+        commit: DdlCommit,
+        edits: &[v1::TableEdit],
+    ) -> Result<v1::PrepareTablesResponse, Error> {
+        let call = |line| {
+            let edits = Some(v1::EditTablesRequest { edits: edits.to_vec() });
+            let request = v1::PrepareTablesRequest { commit: Some(ddl_commit_to_wire(commit)), edits };
+            async move { DefinitionServiceClient::new(line).prepare_tables(request).await }
+        };
+        self.call_leader(Kind::Change(CREATE_TABLE_TIMEOUT), &mut false, call).await.map_err(Error::definite)
+    }
+
+    /// Tells the masters that a commit is still running.
+    ///
+    /// # Errors
+    /// As [`Self::status`].
+    #[doc(hidden)]
+    pub async fn renew_marks(&self, commit: DdlCommit) -> Result<(), Error> {
+        let request = v1::RenewMarksRequest { commit: Some(ddl_commit_to_wire(commit)) };
+        let call = |line| async move { DefinitionServiceClient::new(line).renew_marks(request).await };
+        self.call_leader(Kind::Question, &mut false, call).await.map(drop)
+    }
+
+    /// Applies or discards the prepared `edits`, as the decision row says, or else as `requested`. Returns when the tablet
+    /// servers that answer know the change.
+    ///
+    /// # Errors
+    /// As [`Self::edit_tables`].
+    #[doc(hidden)]
+    pub async fn resolve_tables(
+        &self,
+        commit: DdlCommit,
+        edits: &[v1::TableEdit],
+        requested: Outcome,
+    ) -> Result<Outcome, Error> {
+        let mut lost = false;
+        let call = |line| {
+            let request = v1::ResolveTablesRequest {
+                commit: Some(ddl_commit_to_wire(commit)),
+                tables: edits.iter().map(|edit| edit.name.clone()).collect(),
+                commit_ts: ddl_outcome_to_wire(requested),
+            };
+            async move { DefinitionServiceClient::new(line).resolve_tables(request).await }
+        };
+        let resolved = self.call_leader(Kind::Change(CREATE_TABLE_TIMEOUT), &mut lost, call).await;
+        let resolved = resolved.map_err(|error| if lost { error.indefinite() } else { error })?;
+        let outcome = ddl_outcome(resolved.commit_ts);
+        if outcome != Outcome::Aborted {
+            self.spread_edits(edits, resolved.version).await;
+        }
+        Ok(outcome)
+    }
+}
