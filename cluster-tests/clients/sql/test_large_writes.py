@@ -85,7 +85,7 @@ def test_a_crash_between_the_prepares_of_an_encrypted_table():
         end(ebla.process)
     ebla.start()
     assert wait(lambda: ebla.rows(SUMMARY)) in ([[0, 0]], [[ROWS, 1]])
-    # With a definition, the rows pass through an encrypted redo record.
+    # With a definition, the same commit also writes a decision row, which is not encrypted.
     connect(ebla).execute(f"BEGIN; CREATE TABLE beside (id int); DELETE FROM wide; {FILL}; COMMIT")
     assert ebla.rows(f"{SUMMARY} WHERE length(body) = 200000") == [[ROWS, 1]]
 

@@ -4,6 +4,7 @@ import itertools
 import os
 import random
 import re
+from concurrent import futures
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -209,26 +210,46 @@ def test_a_backup_has_whole_migrations():
     assert set(tables) == {"versions", f"head{len(versions)}", *(f"t{n}" for n in versions)}
 
 
-def test_another_worker_completes_the_writes_of_committed_definitions():
+def test_a_worker_that_dies_in_its_commit_leaves_all_or_nothing():
     ebla = Cluster(servers=1)
+
+    def tables():
+        return [table["name"] for table in ebla.ebla("table", "list", "--system")]
+
     db = owned(ebla.connect())
     db.execute("CREATE TABLE versions (id int PRIMARY KEY, n int UNIQUE)")
     # So many rows take long enough for the kill to meet their commit.
     db.execute("BEGIN; CREATE TABLE made (id int); INSERT INTO versions SELECT n, n FROM generate_series(1, 15000) n")
     db.pgconn.send_query(b"COMMIT")
-    wait(lambda: any(table["name"] == "made" for table in ebla.ebla("table", "list")))
+    wait(lambda: ebla.http("transactions")["prepared"] or "made" in tables())
     ebla.kill(ebla.workers[0])
+    wait(lambda: not any("draft" in name for name in tables()))
+    assert wait(lambda: ebla.rows("SELECT count(*) FROM versions")) == [[15000 if "made" in tables() else 0]]
+
+
+def test_no_backup_lies_between_the_writes_and_the_definitions(ebla, both):
+    both[0].execute("CREATE TABLE applied (id int PRIMARY KEY)")
+    both[0].execute("ALTER TABLE applied ADD n int; INSERT INTO applied VALUES (1)")
+    [[written]] = ebla.rows("SELECT _ts FROM applied")
+    backup = "backup", "create", "--to", f"file://{directory()}", "--table", "applied", "--at", written
+    assert "a migration was being committed" in ebla.refusal(*backup)["message"]
+
+
+def test_a_plain_write_never_tears_a_migration(ebla, both):
+    db, refused = both[0], []
+    db.execute("CREATE TABLE torn (name text PRIMARY KEY, n int); CREATE TABLE noted (id int PRIMARY KEY)")
+    db.execute("INSERT INTO torn VALUES ('hot', 0)")
     with ThreadPoolExecutor() as pool:
-        backup = pool.submit(ebla.ebla, "backup", "create", "--to", target := f"file://{directory()}", "--wait")
-        assert wait(lambda: ebla.rows("SELECT count(*) FROM versions")) == [[15000]]
-        backup.result()
-    ebla.ebla("backup", "restore", "--from", target, "--table", "versions", "--as", "restored")
-    assert ebla.rows("SELECT count(*) FROM restored") == [[15000]]
-    [[written]] = ebla.rows("SELECT min(_ts) FROM versions")
-    refusal = ebla.refusal("backup", "create", "--to", target, "--table", "versions", "--at", int(written) - 1)
-    assert "lacked the writes of a committed migration" in refusal["message"]
-    assert "versions_n_key" in ebla.refusal("sql", "INSERT INTO versions VALUES (0, 1)")["message"]
-    assert ebla.rows("INSERT INTO versions VALUES (0, 0) RETURNING id") == [[0]]
+        for n in range(size(3, 30)):
+            db.execute(f"BEGIN; CREATE TABLE tear{n} (id int); UPDATE torn SET n = {n}; INSERT INTO noted VALUES ({n})")
+            write = pool.submit(ebla.ebla, "set", "torn", "hot", '{"n": -1}')
+            # A plain write breaks the lock after a second.
+            futures.wait([write], timeout=[0, 1, None][n % 3])
+            if outcome(db, "COMMIT") == Failure("40001"):
+                refused.append(n)
+            write.result()
+    tables = {int(name[4:]) for (name,) in db.execute("SELECT tablename FROM pg_tables WHERE tablename LIKE 'tear%'")}
+    assert 2 in refused and tables == {n for (n,) in db.execute("TABLE noted")} == set(range(size(3, 30))) - set(refused)
 
 
 def test_concurrent_migrations_write_the_same_table(ebla, both):

@@ -21,9 +21,15 @@ mod set;
 
 use anyhow::{Context as _, Result, ensure};
 use contents::{compare_answers, compare_crdt, compare_rows, compare_tokens, consume};
+use ebla_client::{Action, Client, v1};
 use ebla_cluster_tests::cli::{Cli, exit};
-use ebla_cluster_tests::cluster::eventually;
+use ebla_cluster_tests::cluster::{Dev, eventually};
+use ebla_kernel::definition::{Definition, PENDING, TABLE};
+use ebla_kernel::op::Op;
+use ebla_proto::convert::op_to_wire;
+use ebla_proto::definition::to_wire;
 use ebla_tiers::DEADLINE;
+use prost::Message as _;
 use set::{Opened, Release, releases, sample, text};
 use std::collections::BTreeSet;
 use std::fs;
@@ -193,6 +199,47 @@ fn a_cluster_of_every_release_restores_its_backup_before_finalize() -> Result<()
         finalize(cli)?;
         compare(release, &cluster, "backup").context("after finalize")
     })
+}
+
+#[test]
+fn a_redo_record_commits_a_migration_until_finalize() -> Result<()> {
+    let release =
+        releases()?.into_iter().find(|it| it.folder.ends_with("0.4.0")).context("no release 0.4.0")?;
+    let cluster = release.open("stopped")?;
+    let cli = &cluster.cli;
+    let migrate = |sql: &str| cli.run(&["sql", &format!("BEGIN; {sql}; COMMIT")]).expect(exit::OK);
+    let _ = migrate("CREATE TABLE applied (id int PRIMARY KEY)");
+    let _ = migrate("CREATE TABLE made (id int); INSERT INTO applied VALUES (1)");
+    finalize(cli)?;
+    let _ = migrate("DROP TABLE made; INSERT INTO applied VALUES (2)");
+    assert_eq!(
+        cli.json(&["sql", "SELECT id FROM applied ORDER BY id"])["rows"],
+        serde_json::json!([[1], [2]])
+    );
+    Ok(())
+}
+
+/// A worker has died between the definitions and the writes, and the upgrade was finalized since.
+#[tokio::test]
+async fn a_worker_applies_an_abandoned_redo_record() -> Result<()> {
+    const ID: &str = "01900000-0000-7000-8000-000000000000";
+    let dev = Dev::start(&[])?;
+    let client = Client::builder().endpoints([&dev.node.address]).timeout(DEADLINE).connect().await?;
+    let table = |name: &str| v1::CreateTableRequest { name: name.to_owned(), ..Default::default() };
+    client.admin().create_table_together(table("ebla.redo"), 0, "").await?;
+    let v1::Table { name, id: table_id, .. } = client.admin().create_table(table("applied")).await?;
+    let action = Action::Set { key: "k".into(), value: "v".into(), ttl_ms: None };
+    let ops = vec![op_to_wire(Op { condition: None, action })];
+    let parts = vec![v1::CommitPart { table: name.clone(), table_id, ops, ..Default::default() }];
+    let record = v1::CommitRequest { parts, ..Default::default() }.encode_to_vec();
+    client.set("ebla.redo", format!("{ID}.0000"), record).await?.committed()?;
+    let set = vec![to_wire(&Definition::new(TABLE, PENDING, ID))];
+    let edit = v1::TableEdit { name: name.clone(), table_id, new_name: name, set, remove: Vec::new() };
+    client.admin().edit_tables(vec![edit]).await?;
+    // A pending table makes this write wait.
+    client.set("applied", "later", "v").await?.committed()?;
+    ensure!(client.get("applied", "k").await?.is_some());
+    Ok(())
 }
 
 #[test]

@@ -4,7 +4,7 @@ use crate::error::Result;
 use crate::parse::definitions::OnCommit;
 use bytes::Bytes;
 use ebla_client::{Error, Hlc, Shape, WriteOptions, v1};
-use ebla_kernel::definition::{PENDING, REWRITTEN, STALE_ENTRIES, TABLE};
+use ebla_kernel::definition::{MARK, PENDING, REWRITTEN, STALE_ENTRIES, TABLE};
 use ebla_kernel::op::AckLevel;
 use ebla_proto::definition::{definitions, stale_entries};
 
@@ -41,6 +41,11 @@ fn mark<'a>(table: &'a v1::Table, name: &str) -> Option<&'a Bytes> {
 /// The id of the redo record that a table is waiting for.
 pub(crate) fn pending(table: &v1::Table) -> Option<&Bytes> {
     mark(table, PENDING)
+}
+
+/// Whether a commit is changing both the definitions and the rows of a table.
+pub(crate) fn is_committing(table: &v1::Table) -> bool {
+    mark(table, MARK).or(pending(table)).is_some()
 }
 
 /// Whether a table may have lost writes since its entries were built.

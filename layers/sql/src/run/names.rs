@@ -6,7 +6,7 @@ use super::read::Reading;
 use super::transaction::draft::missing;
 use super::{Relation, Run, no_relation};
 use crate::catalog::enums;
-use crate::catalog::record::pending;
+use crate::catalog::record::is_committing;
 use crate::catalog::system;
 use crate::catalog::table::Table;
 use crate::catalog::view::View;
@@ -243,7 +243,7 @@ impl Run {
 }
 
 impl Reading {
-    /// A table as the transaction sees it. It waits for the writes that belong to its definitions.
+    /// A table as the transaction sees it. It waits for a commit that is changing it.
     pub(crate) async fn stored(&self, name: &str) -> Result<Arc<v1::Table>> {
         let draft = &self.uncommitted.draft;
         match draft.tables().find(|table| table.name == name) {
@@ -254,7 +254,7 @@ impl Reading {
             None if draft.has(name) || draft_of(name).is_some() => Err(missing(name)),
             None => loop {
                 let table = self.client.current_table(name).await?;
-                if pending(&table).is_none() {
+                if !is_committing(&table) {
                     break Ok(table);
                 }
                 tokio::time::sleep(PENDING_POLL).await;

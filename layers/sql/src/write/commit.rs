@@ -66,7 +66,7 @@ impl<'a> Commit<'a> {
         })
     }
 
-    /// The servers check them too, but after the definitions, and they know neither the snapshot nor `FOR KEY SHARE`.
+    /// The servers check them too, but they know neither the snapshot nor `FOR KEY SHARE`.
     async fn check_deferred(&self) -> Result<()> {
         let &Self { changes, reading, locker, .. } = self;
         let (of_parents, mut due): (Vec<_>, Vec<_>) =
@@ -87,7 +87,7 @@ impl<'a> Commit<'a> {
     }
 
     /// A table of the changes. Locks do not keep it from being dropped, so the servers compare its id again.
-    async fn table(&self, name: &str) -> Result<Arc<v1::Table>> {
+    pub(super) async fn table(&self, name: &str) -> Result<Arc<v1::Table>> {
         let (client, id) = (&self.reading.client, self.changes.table_ids.get(name));
         let mut table = client.cached_table(name).await?;
         if id != Some(&table.id) {
@@ -137,8 +137,10 @@ impl<'a> Commit<'a> {
             is_on_disk = false;
         }
         let mut proofs = self.proofs(held).await;
-        // Only a write to disk can prepare in the tablets of the locks.
-        if !is_on_disk || request.parts.iter().all(|part| part.ops.is_empty()) {
+        // Only a write to disk can prepare in the tablets of the locks. A draft writes its decision.
+        if !is_on_disk
+            || self.changes.draft.is_empty() && request.parts.iter().all(|part| part.ops.is_empty())
+        {
             self.prove(std::mem::take(&mut proofs)).await?;
         }
         let reads = if let Some(reads) = read_set { reads.take().await? } else { ReadSet::default() };
@@ -165,7 +167,7 @@ impl<'a> Commit<'a> {
     }
 
     /// Checks proofs outside of the commit. Only the worker has the routes of all their tables.
-    async fn prove(&self, proofs: Vec<v1::CommitPart>) -> Result<()> {
+    pub(super) async fn prove(&self, proofs: Vec<v1::CommitPart>) -> Result<()> {
         if proofs.is_empty() {
             return Ok(());
         }
@@ -205,7 +207,7 @@ impl<'a> Commit<'a> {
         Ok(resolve(client, outcome).await)
     }
 
-    fn failure(&self, error: Error) -> Failure {
+    pub(super) fn failure(&self, error: Error) -> Failure {
         let mut changes = self.changes.tables.values().flat_map(TableChanges::by_operation);
         match failed_operation(&error).and_then(|place| changes.nth(place)?) {
             // Only the run with locks can tell whether a duplicate key is newer than the snapshot.

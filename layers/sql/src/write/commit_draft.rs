@@ -1,18 +1,16 @@
-//! Commits a transaction that has definitions. Its writes to existing tables follow from a [redo record](Redo).
+//! Commits a transaction that has definitions. One ordinary commit decides them together with its writes.
 
 use super::commit::Commit;
-use super::draft::publish::overtaken;
-use super::draft::redo::Redo;
-use crate::catalog::record::{check_entries, has_rows_on_disk};
-use crate::catalog::rules::Rules;
-use crate::error::{Result, refuse_if};
-use crate::limits::{LARGE_COMMIT_TIMEOUT, REDO_KEYS_BYTES_MAX, REDO_ROWS_MAX};
-use crate::run::transaction::changes::{Changes, Progress, resolve};
+use super::draft::marks::Marks;
+use super::draft::publish::edit_tables;
+use crate::catalog::record::has_rows_on_disk;
+use crate::error::{CONFLICT, Result, failure, refuse_if};
+use crate::limits::LARGE_COMMIT_TIMEOUT;
+use crate::run::transaction::changes::{Changes, Progress, failed_operation};
 use crate::run::transaction::locks::Held;
-use ebla_client::v1;
-use ebla_proto::convert::op_to_wire;
-use ebla_proto::definition::definitions;
-use std::collections::BTreeSet;
+use ebla_client::{Reason, v1};
+use ebla_kernel::ddl::Outcome;
+use ebla_kernel::meta::{ClusterVersion, draft_of};
 use std::sync::Arc;
 
 impl Commit<'_> {
@@ -40,96 +38,92 @@ impl Commit<'_> {
     }
 
     pub(super) async fn run_with_draft(&self, mut held: Held, progress: &mut Progress) -> Result<()> {
-        let (client, mut rest) = (&self.reading.client, self.changes.clone());
-        rest.flush(client, &mut held).await?;
-        let draft = Arc::clone(&rest.draft);
-        let (writes, pending) = self.writes(&rest).await?;
-        let is_encrypted = pending.iter().any(|table| table.spec.is_some_and(|spec| spec.encrypted));
-        let redo = match rest.is_empty() {
-            true => None,
-            false => Some(Redo::store(self.reading.feeds.client().await?, &writes, is_encrypted).await?),
-        };
-        let publish = async {
-            self.validate(&mut held).await?;
-            for table in rest.tables.keys() {
-                rest.check_conditions(self.reading.feeds.client().await?, table).await?;
-            }
-            progress.may_have_defined = true;
-            let published = draft.publish(client, redo.as_ref(), &pending).await;
-            published.inspect_err(|failure| progress.may_have_defined = !failure.error.is_definite())
-        };
-        if let Err(failure) = publish.await {
-            if let Some(redo) = redo.filter(|_| !progress.may_have_defined) {
-                redo.discard().await;
-            }
-            return Err(failure);
+        let mut rest = self.changes.clone();
+        rest.flush(&self.reading.client, &mut held).await?;
+        let commit = Commit { changes: &rest, ..*self };
+        match self.reading.feeds.client().await?.admin().has_version(ClusterVersion::FIFTH).await? {
+            true => Box::pin(commit.run_with_marks(held, progress)).await?,
+            false => Box::pin(commit.run_with_redo(held, progress)).await?,
         }
-        let mut owner = held.owner.unwrap_or_else(|| client.row_locks());
-        let renames: Vec<_> = draft.outcomes().map(|(old, new)| (old, new.map(|it| &*it.name))).collect();
-        owner.follow_renames(&renames).await;
-        if let Some(redo) = redo {
-            let own = self.reading.feeds.client().await?;
-            owner.set_client(own.with_timeout(LARGE_COMMIT_TIMEOUT));
-            let written =
-                async { resolve(own, owner.commit(redo.applying(writes.parts)).await?).await.committed() };
-            match written.await {
-                Ok(committed) => _ = self.locker.clock.observe(committed.ts),
-                Err(_) if redo.is_applied().await => {}
-                Err(error) => return Err(error.into()),
-            }
-            // Recovery removes a mark that stays.
-            _ = redo.unmark(&pending).await;
+        rest.draft.complete(self.reading).await;
+        Ok(())
+    }
+
+    async fn run_with_marks(&self, mut held: Held, progress: &mut Progress) -> Result<()> {
+        let (client, worker, draft) =
+            (&self.reading.client, self.reading.feeds.client().await?, &self.changes.draft);
+        let (request, edits) = (self.request_on_disk(&mut held).await?, draft.edits(client).await?);
+        if !request.parts.is_empty() {
+            return self
+                .decide(Marks::with_row(client, worker, edits).await?, (request, held), progress)
+                .await;
+        }
+        // A leader that is behind would still serve the old storage under its name.
+        if edits.iter().any(|edit| edit.name != edit.new_name && draft_of(&edit.name).is_none()) {
+            let marks = Marks::without_row(client, worker, edits);
+            let floor = marks.prepare().await?.floor;
+            progress.define(marks.resolve(Outcome::Committed(floor))).await?;
         } else {
-            owner.release().await;
+            progress.define(edit_tables(client, edits)).await?;
         }
-        draft.complete(self.reading).await;
+        draft.unlock(held).await;
         Ok(())
     }
 
-    /// Validates the reads and the locked rows. The locks cover the time until the tables are marked.
-    async fn validate(&self, held: &mut Held) -> Result<()> {
-        let validation = Commit { changes: &Changes::default(), ..*self }.request(held).await?;
-        if !validation.parts.is_empty() {
-            self.reading.client.commit(validation).await?.committed()?;
-        }
-        Ok(())
-    }
-
-    /// The writes under the new names of their tables, and all tables on which their success depends.
-    async fn writes(&self, rest: &Changes) -> Result<(v1::CommitRequest, Vec<Arc<v1::Table>>)> {
-        rest.check_room(REDO_ROWS_MAX, REDO_KEYS_BYTES_MAX)?;
-        let client = &self.reading.client;
-        let (mut request, mut tables, mut linked) =
-            (v1::CommitRequest::default(), Vec::new(), BTreeSet::new());
-        for (name, rows) in &rest.tables {
-            let table = rest.draft.outcome(client, name).await?;
-            if rest.table_ids.get(name) != Some(&table.id) {
-                return Err(overtaken());
-            }
+    /// The writes, reads and proofs. A table in memory cannot prepare, so its parts are validated now.
+    async fn request_on_disk(&self, held: &mut Held) -> Result<v1::CommitRequest> {
+        for name in self.changes.tables.keys() {
+            let table = self.table(name).await?;
             refuse_if(
-                !has_rows_on_disk(&table) || definitions(&table).read_only().is_some(),
-                "together with definitions, a write to anything but a writable table of rows on disk",
+                !has_rows_on_disk(&table),
+                "together with definitions, a write to anything but a table of rows on disk",
             )?;
-            let ops = rows.operations(client, name).await?.into_iter().map(op_to_wire).collect();
-            request.parts.push(v1::CommitPart {
-                table: table.name.clone(),
-                table_id: table.id,
-                ops,
-                ..Default::default()
-            });
-            linked.extend(
-                Rules::of(&table)?.for_name(&table.name).links().into_iter().flat_map(<[_; 2]>::from),
-            );
-            tables.push(table);
         }
-        linked.retain(|name| tables.iter().all(|table| table.name != *name));
-        for name in linked {
-            match rest.draft.outcome(client, rest.draft.stored_name(&name)).await {
-                Err(failure) if failure.error.reason() == ebla_client::Reason::TableNotFound => {}
-                table => tables.push(table?),
+        let mut request = v1::CommitRequest { ack: None, ..self.request(held).await? };
+        let is_in_memory = |part: &mut v1::CommitPart| {
+            self.reading.client.known_table(&part.table).is_some_and(|table| !has_rows_on_disk(&table))
+        };
+        let in_memory = request.parts.extract_if(.., is_in_memory).collect();
+        self.prove(in_memory).await.map(|()| request)
+    }
+
+    /// Prepares the marks, commits the request together with their decision, and resolves them.
+    async fn decide(
+        &self,
+        marks: Marks,
+        (mut request, held): (v1::CommitRequest, Held),
+        progress: &mut Progress,
+    ) -> Result<()> {
+        let prepared = marks.prepare().await?;
+        let writes: usize = request.parts.iter().map(|part| part.ops.len()).sum();
+        request.parts.extend(marks.decision(prepared));
+        let mut owner = held.owner.unwrap_or_else(|| self.reading.client.row_locks());
+        if writes == 0 {
+            // The row is the home then, and the caller has no route to it.
+            owner.set_client(self.reading.feeds.client().await?.clone());
+        } else if self.changes.exceed_batch() {
+            owner.set_timeout(LARGE_COMMIT_TIMEOUT);
+        }
+        let abandoned = || {
+            let hint = "the commit was interrupted, and nothing was written: run the transaction again";
+            failure(Reason::ConditionFailed, CONFLICT, hint)
+        };
+        let commit = async {
+            match owner.commit(request).await.and_then(ebla_client::Outcome::committed) {
+                Ok(committed) => {
+                    // The row has decided. If this fails, the masters resolve the marks themselves.
+                    _ = marks.resolve(Outcome::Committed(committed.ts)).await;
+                    Ok(committed.ts)
+                }
+                Err(error) if failed_operation(&error) == Some(writes) => Err(abandoned()),
+                Err(error) if error.is_definite() => Err(self.failure(error)),
+                Err(error) => match marks.resolve(Outcome::Aborted).await.map_err(|_| error)? {
+                    Outcome::Committed(ts) => Ok(ts),
+                    Outcome::Aborted => Err(abandoned()),
+                },
             }
-        }
-        tables.iter().try_for_each(|table| check_entries(table))?;
-        Ok((request, tables))
+        };
+        self.locker.clock.observe(progress.define(commit).await?);
+        Ok(())
     }
 }

@@ -304,6 +304,12 @@ impl Progress {
         }
     }
 
+    /// Runs the step that commits its draft.
+    pub(crate) async fn define<T>(&mut self, commit: impl Future<Output = Result<T>>) -> Result<T> {
+        self.may_have_defined = true;
+        commit.await.inspect_err(|failure| self.may_have_defined = !failure.error.is_definite())
+    }
+
     /// Adds it to the error of a statement that may have had an effect.
     pub(crate) fn explain(self, failure: Failure) -> Failure {
         let Self { changed, unknown, may_have_defined } = self;

@@ -15,6 +15,7 @@ use crate::run::Run;
 use crate::run::engine::Engine;
 use crate::run::read::Reading;
 use crate::run::transaction::lease::delete_entries;
+use crate::write::draft::publish::edit_tables;
 use ebla_client::{Client, Error, v1};
 use ebla_feed::{Feed, Feeds};
 use ebla_kernel::meta::check_table_name;
@@ -54,7 +55,7 @@ impl Run {
             return Err(failure.into());
         }
         if !draft.is_empty() {
-            draft.publish(client, None, &[]).await?;
+            edit_tables(client, draft.edits(client).await?).await?;
             draft.complete(&self.reading).await;
         }
         Ok(std::mem::take(&mut self.reading.summary().notes))

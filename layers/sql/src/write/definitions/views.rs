@@ -99,10 +99,7 @@ fn check_clauses(create: &CreateView) -> Result<()> {
 /// Lets the view of a lenient session fall back, once no worker of release 0.4.0 can read it. Tells whether it may.
 pub(super) async fn allow_fallback(run: &mut Run) -> Result<bool> {
     let is_allowed = run.reading.settings.is_on(LENIENT)
-        && match run.engine.feeds.client().await?.admin().status().await {
-            Err(error) if error.reason() == Reason::PermissionDenied => false,
-            status => status?.cluster_version >= ClusterVersion::FIFTH.0,
-        };
+        && run.engine.feeds.client().await?.admin().has_version(ClusterVersion::FIFTH).await?;
     run.parameters.fallback = if is_allowed { Fallback::Forms } else { Fallback::Never };
     Ok(is_allowed)
 }

@@ -3,12 +3,14 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `loader.rs` | writes rows and entries outside of the commit |
-//! | `publish.rs` | the command for the masters |
+//! | `marks.rs` | the decision row and the marks of its commit |
+//! | `publish.rs` | the edits for the masters, and what follows them |
 //! | `receipts.rs` | the receipts of offline replicas in a rewrite |
-//! | `redo.rs` | the writes that follow that command, and their recovery |
+//! | `redo.rs` | the redo records of cluster version 4, and their recovery |
 //! | `temporary.rs` | temporary tables |
 
 pub(crate) mod loader;
+pub(crate) mod marks;
 pub(crate) mod publish;
 pub(crate) mod receipts;
 pub(crate) mod redo;
@@ -25,7 +27,9 @@ use crate::run::transaction::changes::Changes;
 use crate::run::transaction::lease::Lease;
 use bytes::Bytes;
 use ebla_client::v1;
-use ebla_kernel::definition::{CONSTRAINTS, HOLD, LEASE, OID, PENDING, REWRITTEN, SET_BY_MASTERS, TABLE};
+use ebla_kernel::definition::{
+    CONSTRAINTS, HOLD, LEASE, MARK, OID, PENDING, REWRITTEN, SET_BY_MASTERS, TABLE,
+};
 use ebla_proto::definition::{definitions, to_wire};
 use std::sync::Arc;
 
@@ -140,7 +144,7 @@ impl Run {
 /// A table without the definitions that change while a transaction has it.
 fn settled(table: &v1::Table) -> v1::Table {
     let mut table = table.clone();
-    table.definitions.retain(|it| it.kind != TABLE || ![LEASE, HOLD, CONSTRAINTS].contains(&&*it.name));
+    table.definitions.retain(|it| it.kind != TABLE || ![LEASE, HOLD, CONSTRAINTS, MARK].contains(&&*it.name));
     table.definitions.sort_by(|a, b| (&a.kind, &a.name).cmp(&(&b.kind, &b.name)));
     table
 }

@@ -1,8 +1,7 @@
-//! Commits a draft: one command renames, defines and drops all of its tables.
+//! The edits with which the masters rename, define and drop all tables of a draft.
 
 use super::loader::write;
-use super::redo::Redo;
-use crate::catalog::record::{editing, set_rewritten};
+use crate::catalog::record::set_rewritten;
 use crate::catalog::rules::Rules;
 use crate::error::{CONFLICT, Failure, Result, changed, failure};
 use crate::limits::{CONDITIONS_AT_ONCE, VIEW_BUILD_PATIENCE};
@@ -12,7 +11,7 @@ use crate::run::transaction::draft::{Draft, Drafted};
 use crate::run::transaction::lease::delete_entries;
 use crate::run::transaction::locks::Held;
 use ebla_client::v1::span_check::Test;
-use ebla_client::{Client, Reason, v1};
+use ebla_client::{Client, Error, Reason, v1};
 use ebla_feed::{Feed, Kind, control};
 use ebla_kernel::definition::{CONSTRAINTS, Definition, FEED, LEASE, PROTECTED, SET_BY_MASTERS, TABLE};
 use ebla_kernel::meta::draft_of;
@@ -87,32 +86,34 @@ pub(crate) fn overtaken() -> Failure {
 }
 
 pub(crate) async fn edit_tables(client: &Client, edits: Vec<v1::TableEdit>) -> Result<()> {
-    client.admin().edit_tables(edits).await.map_err(|error| match error.reason() {
-        Reason::ConditionFailed if error.is_definite() => overtaken(),
-        _ => error.into(),
-    })
+    client.admin().edit_tables(edits).await.map_err(refusal)
+}
+
+/// Why the masters have not taken some edits.
+pub(super) fn refusal(error: Error) -> Failure {
+    if error.reason() == Reason::ConditionFailed && error.is_definite() { overtaken() } else { error.into() }
 }
 
 impl Draft {
-    /// With a redo record, it marks the tables that must wait for it.
-    pub(crate) async fn publish(
-        &self,
-        client: &Client,
-        redo: Option<&Redo<'_>>,
-        pending: &[Arc<v1::Table>],
-    ) -> Result<()> {
+    pub(crate) async fn edits(&self, client: &Client) -> Result<Vec<v1::TableEdit>> {
         let mut edits = Vec::new();
         for drafted in self.0.values() {
             edits.push(drafted.edit(client).await?);
         }
-        for table in pending {
-            let edit = match edits.iter_mut().find(|edit| edit.table_id == table.id) {
-                Some(edit) => edit,
-                None => edits.push_mut(editing(table)),
-            };
-            edit.set.extend(redo.map(Redo::mark));
+        Ok(edits)
+    }
+
+    /// Releases the locks of its transaction, after its commit.
+    pub(crate) async fn unlock(&self, held: Held) {
+        if let Some(mut owner) = held.owner {
+            owner.follow_renames(&self.renames()).await;
+            owner.release().await;
         }
-        edit_tables(client, edits).await
+    }
+
+    /// The stored name of each table, and its name after the commit.
+    pub(crate) fn renames(&self) -> Vec<(&str, Option<&str>)> {
+        self.outcomes().map(|(old, new)| (old, new.map(|it| &*it.name))).collect()
     }
 
     /// What follows its commit. None of it can fail the transaction.

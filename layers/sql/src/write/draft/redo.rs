@@ -1,6 +1,6 @@
-//! The redo record of a transaction that has both definitions and writes.
+//! The redo record of a transaction that has both definitions and writes, before cluster version 5.
 //!
-//! The masters take no part in two-phase commit. So the writes are stored first, and the command that commits the
+//! Such masters take no part in two-phase commit. So the writes are stored first, and the command that commits the
 //! definitions marks their tables as *pending*. That command is the decision. A pending table takes only the commit
 //! that deletes the record. So the writes apply exactly once, and any worker can complete them.
 //!
@@ -15,10 +15,11 @@ use crate::run::system_tables::{create_redo_table, request};
 use bytes::Bytes;
 use ebla_client::{Action, Cause, Client, Condition, Error, Hlc, Outcome, Reason, Row, Scan, v1};
 use ebla_feed::Feeds;
+use ebla_kernel::ddl::Mark;
 use ebla_kernel::definition::{Definition, PENDING, TABLE};
 use ebla_kernel::meta::REDO_TABLES;
 use ebla_kernel::op::Op;
-use ebla_proto::definition::to_wire;
+use ebla_proto::definition::{definitions, to_wire};
 use futures::TryStreamExt as _;
 use prost::Message as _;
 use std::collections::BTreeSet;
@@ -67,8 +68,18 @@ impl<'a> Redo<'a> {
         Ok(Self { client, table, id: id.into(), chunks })
     }
 
-    /// The definition that marks a table.
-    pub(crate) fn mark(&self) -> v1::Definition {
+    /// Makes the edits mark these tables.
+    pub(crate) fn mark_in(&self, edits: &mut Vec<v1::TableEdit>, tables: &[Arc<v1::Table>]) {
+        for table in tables {
+            let edit = match edits.iter_mut().find(|edit| edit.table_id == table.id) {
+                Some(edit) => edit,
+                None => edits.push_mut(editing(table)),
+            };
+            edit.set.push(self.mark());
+        }
+    }
+
+    fn mark(&self) -> v1::Definition {
         to_wire(&Definition::new(TABLE, PENDING, self.id.clone()))
     }
 
@@ -151,10 +162,13 @@ async fn complete(feeds: &Feeds, id: &Bytes) -> Result<(), Error> {
     redo.unmark(&tables).await
 }
 
-/// Deletes old records that no table is waiting for.
+/// Deletes old records and decision rows, if no table is waiting for one.
 async fn sweep(feeds: &Feeds) -> Result<(), Error> {
     let client = feeds.client().await?;
-    if !marks(&client.admin().list_all_tables().await?).is_empty() {
+    let tables = client.admin().list_all_tables().await?;
+    let mut prepared =
+        tables.iter().flat_map(|it| &it.table).filter_map(|table| Mark::of(&definitions(table)));
+    if !marks(&tables).is_empty() || prepared.any(|mark| mark.needs_row()) {
         return Ok(());
     }
     let oldest_ms = feeds.now().await?.ms().saturating_sub(ebla_proto::clock::whole_ms(REDO_KEPT));
