@@ -23,7 +23,7 @@ use anyhow::{Context as _, Result, ensure};
 use contents::{compare_answers, compare_crdt, compare_rows, compare_tokens, consume};
 use ebla_client::{Action, Client, v1};
 use ebla_cluster_tests::cli::{Cli, exit};
-use ebla_cluster_tests::cluster::{Dev, eventually};
+use ebla_cluster_tests::cluster::{Dev, eventually, free_addresses};
 use ebla_kernel::definition::{Definition, PENDING, TABLE};
 use ebla_kernel::op::Op;
 use ebla_proto::convert::op_to_wire;
@@ -34,6 +34,7 @@ use set::{Opened, Release, releases, sample, text};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 /// Commands, each with the cluster version that it needs.
 const FEATURES: [(u64, &[&str]); 3] = [
@@ -205,13 +206,20 @@ fn a_cluster_of_every_release_restores_its_backup_before_finalize() -> Result<()
 fn a_redo_record_commits_a_migration_until_finalize() -> Result<()> {
     let release =
         releases()?.into_iter().find(|it| it.folder.ends_with("0.4.0")).context("no release 0.4.0")?;
-    let cluster = release.open("stopped")?;
-    let cli = &cluster.cli;
-    let migrate = |sql: &str| cli.run(&["sql", &format!("BEGIN; {sql}; COMMIT")]).expect(exit::OK);
-    let _ = migrate("CREATE TABLE applied (id int PRIMARY KEY)");
-    let _ = migrate("CREATE TABLE made (id int); INSERT INTO applied VALUES (1)");
+    let (mut cluster, postgres) = (release.open("stopped")?, free_addresses(1).remove(0));
+    cluster.node.add_flags(&["--postgres", &postgres]);
+    cluster.restart()?;
+    let (cli, url) = (&cluster.cli, format!("postgresql://{postgres}"));
+    let migrate = |sql: &str| {
+        let done =
+            Command::new("psql").args(["-X", "-c", sql, &url]).env("PGPASSWORD", &cluster.token).output()?;
+        ensure!(done.status.success(), "{sql}: {}", String::from_utf8_lossy(&done.stderr));
+        Ok(())
+    };
+    migrate("CREATE TABLE applied (id int PRIMARY KEY)")?;
+    migrate("BEGIN; CREATE TABLE made (id int); INSERT INTO applied VALUES (1); COMMIT")?;
     finalize(cli)?;
-    let _ = migrate("DROP TABLE made; INSERT INTO applied VALUES (2)");
+    migrate("BEGIN; DROP TABLE made; INSERT INTO applied VALUES (2); COMMIT")?;
     assert_eq!(
         cli.json(&["sql", "SELECT id FROM applied ORDER BY id"])["rows"],
         serde_json::json!([[1], [2]])
@@ -228,11 +236,14 @@ async fn a_worker_applies_an_abandoned_redo_record() -> Result<()> {
     let table = |name: &str| v1::CreateTableRequest { name: name.to_owned(), ..Default::default() };
     client.admin().create_table_together(table("ebla.redo"), 0, "").await?;
     let v1::Table { name, id: table_id, .. } = client.admin().create_table(table("applied")).await?;
-    let action = Action::Set { key: "k".into(), value: "v".into(), ttl_ms: None };
-    let ops = vec![op_to_wire(Op { condition: None, action })];
-    let parts = vec![v1::CommitPart { table: name.clone(), table_id, ops, ..Default::default() }];
-    let record = v1::CommitRequest { parts, ..Default::default() }.encode_to_vec();
-    client.set("ebla.redo", format!("{ID}.0000"), record).await?.committed()?;
+    let write = |table: &str, key: String, value: Vec<u8>, table_id| {
+        let action = Action::Set { key: key.into(), value: value.into(), ttl_ms: None };
+        let ops = vec![op_to_wire(Op { condition: None, action })];
+        let parts = vec![v1::CommitPart { table: table.to_owned(), table_id, ops, ..Default::default() }];
+        v1::CommitRequest { parts, ..Default::default() }
+    };
+    let record = write(&name, "k".into(), "v".into(), table_id).encode_to_vec();
+    client.commit(write("ebla.redo", format!("{ID}.0000"), record, 0)).await?.committed()?;
     let set = vec![to_wire(&Definition::new(TABLE, PENDING, ID))];
     let edit = v1::TableEdit { name: name.clone(), table_id, new_name: name, set, remove: Vec::new() };
     client.admin().edit_tables(vec![edit]).await?;
