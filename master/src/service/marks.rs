@@ -48,12 +48,23 @@ pub(super) async fn resolve(
     shared: &Shared,
     request: v1::ResolveTablesRequest,
 ) -> Result<v1::ResolveTablesResponse, ApiError> {
+    let commit = ddl_commit(request.commit);
     shared.confirm_leading().await?;
+    // With another version, the request would pass the rights to these marks, and could delete their committed row.
+    if shared
+        .raft
+        .view()
+        .state()
+        .marks()
+        .any(|(_, mark)| mark.commit.id == commit.id && mark.commit != commit)
+    {
+        return Err(Rejection::StaleDefinition.into());
+    }
     let requested = match ddl_outcome(request.commit_ts) {
         Outcome::Committed(ts) => Outcome::Committed(Hlc::new(date_above(shared, ts.ms()), 0)),
         Outcome::Aborted => Outcome::Aborted,
     };
-    let commit_ts = ddl_outcome_to_wire(settle(shared, ddl_commit(request.commit), requested).await?);
+    let commit_ts = ddl_outcome_to_wire(settle(shared, commit, requested).await?);
     Ok(v1::ResolveTablesResponse { version: shared.raft.view().state().version(), commit_ts })
 }
 
