@@ -54,6 +54,10 @@ impl<'a> Catalog<'a> {
         match self.preview(table.id) {
             Some(preview) => Ok(Arc::clone(preview)),
             None if table.gate.admits(None) => Ok(table),
+            // Two DDL commits could wait for each other. So one waits only for earlier marks.
+            None if matches!((self.decides, table.gate), (Some(own), Gate::Marked(other)) if own < other) => {
+                Err(ApiError { reason: Reason::Conflict, ..marked(name) })
+            }
             None => Err(marked(name)),
         }
     }

@@ -7,9 +7,11 @@ use ebla_kernel::ddl::{DdlCommit, Outcome, Secret};
 use ebla_kernel::ids::DdlId;
 use ebla_kernel::meta::REDO_TABLES;
 use ebla_kernel::op::Op;
+use ebla_kernel::transaction::limits::MARK_RENEW_MS;
 use ebla_proto::convert::op_to_wire;
+use futures::future::join_all;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 const SECRET: Secret = [7; 16];
 
@@ -57,16 +59,37 @@ async fn the_masters_resolve_abandoned_marks_as_their_rows_say() -> Result<()> {
     for name in ["open", "decided", "rowless"] {
         admin.create_table(v1::CreateTableRequest { name: name.to_owned(), ..Default::default() }).await?;
     }
-    let with_row = async |name: &str, id: DdlId| {
-        let opened = Some(commit(client, &[(REDO_TABLES[0], id.open(SECRET))]).await?);
-        anyhow::Ok((id, prepare(client, name, DdlCommit { id, opened }).await?.1))
+    let with_row = async |id| {
+        let opened = Some(commit(client, &[(REDO_TABLES[0], DdlId(id).open(SECRET))]).await?);
+        anyhow::Ok(DdlCommit { id: DdlId(id), opened })
     };
-    let (open, rowless) = (with_row("open", DdlId(1)).await?, DdlCommit { id: DdlId(2), opened: None });
-    let ((edits, _), decided) =
-        (prepare(client, "rowless", rowless).await?, with_row("decided", DdlId(3)).await?);
+    let (open, decided, rowless) =
+        (with_row(1).await?, with_row(2).await?, DdlCommit { id: DdlId(3), opened: None });
+    let work = async {
+        let earlier = (open.id, prepare(client, "open", open).await?.1);
+        let (edits, _) = prepare(client, "rowless", rowless).await?;
+        let later = (decided.id, prepare(client, "decided", decided).await?.1);
+        // It must not wait for a later mark.
+        assert_eq!(decide(&app, "decided", earlier, SECRET).await, Err(Reason::Conflict));
+        assert_eq!(decide(&app, "decided", later, [8; 16]).await, Err(Reason::ConditionFailed));
+        let ts = decide(&app, "decided", later, SECRET).await.unwrap();
+        // No request deletes a committed row that has marks.
+        let forged =
+            admin.resolve_tables(DdlCommit { opened: Some(ts), ..decided }, &edits, Outcome::Aborted).await;
+        assert_eq!(forged.map_err(|error| error.reason()), Err(Reason::ConditionFailed));
+        anyhow::Ok((earlier, edits, ts))
+    };
+    let renew = async {
+        loop {
+            _ = join_all([open, decided, rowless].map(|commit| admin.renew_marks(commit))).await;
+            sleep(Duration::from_millis(MARK_RENEW_MS)).await;
+        }
+    };
+    let (open, edits, ts) = tokio::select! {
+        done = work => done?,
+        never = renew => never,
+    };
 
-    assert_eq!(decide(&app, "decided", decided, [8; 16]).await, Err(Reason::ConditionFailed));
-    let ts = decide(&app, "decided", decided, SECRET).await.unwrap();
     // The row must not appear under the old name.
     let early = timeout(Duration::from_millis(300), client.get("decided", "k")).await;
     assert!(!matches!(early, Ok(Ok(_))), "{early:?}");
