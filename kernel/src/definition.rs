@@ -247,6 +247,20 @@ impl Definitions {
         self.leading_bytes(NAMED).map_or(Hlc::MIN, |ts| Hlc(u64::from_be_bytes(ts)))
     }
 
+    /// Whether the table's name may serve a read at `at` (n3). `now` has passed the date of the name, unless a wrong clock
+    /// has given that.
+    #[must_use]
+    pub fn is_named_at(&self, at: Hlc, now: impl FnOnce() -> Hlc) -> bool {
+        let named = self.named_at();
+        at >= named || named > now()
+    }
+
+    /// The newest version of those that a leader must know. Holds move often, and no call depends on them.
+    #[must_use]
+    pub fn version(&self) -> u64 {
+        self.iter().filter(|it| it.kind != TABLE || it.name != HOLD).map(|it| it.version).max().unwrap_or(0)
+    }
+
     /// The oid of the table; none for its first storage.
     #[must_use]
     pub fn oid(&self) -> Option<TableId> {

@@ -303,6 +303,16 @@ pub enum Mutation {
     RejectBlamesFirst,
     /// A consumer that dies with several messages makes a dead letter of the first one.
     DeathBlamesFirst,
+    /// A draft gets a key of its own.
+    RewriteGetsNewKey,
+    /// Storage that is dropped or replaced is purged at once.
+    DropAtOnce,
+    /// Storage that takes a used name answers reads of the time before.
+    ReplacedReadsEmpty,
+    /// A stream goes on when its storage loses the name.
+    StreamKeepsOldTable,
+    /// The masters change the settings of a table while a rewrite has its lease.
+    SettingDuringLease,
     /// The resolve of a DDL commit checks its edits again.
     ResolveRefuses,
     /// A leader serves a marked table.
@@ -494,6 +504,15 @@ impl Mutation {
         Self::GapUntold,
         Self::RejectBlamesFirst,
         Self::DeathBlamesFirst,
+    ];
+
+    /// Those of a table's identity. `kernel/tests/kernel/identity_world.rs` finds them.
+    pub const OF_IDENTITY: [Self; 5] = [
+        Self::RewriteGetsNewKey,
+        Self::DropAtOnce,
+        Self::ReplacedReadsEmpty,
+        Self::StreamKeepsOldTable,
+        Self::SettingDuringLease,
     ];
 
     /// Those of DDL commits. `kernel/tests/kernel/ddl_world.rs` finds them.

@@ -8,7 +8,7 @@ use super::define::define;
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
 use super::revisions::{Alteration, Revision, Revisions};
-use super::spec::{TableSpec, is_system_name, retired_of};
+use super::spec::TableSpec;
 use super::state::{State, Table};
 use super::tables::{change_keep, change_table, set_leader_zone};
 use crate::definition::{Definition, HOLD, LEASE, MARK, TABLE};
@@ -69,9 +69,7 @@ impl Revisions {
         let held_ms = state.safe_ts(now_ms).map_or(now_ms, Hlc::ms);
         self.kept.push(revision);
         self.trim(|revision| {
-            let is_of_users =
-                |table: &&Table| !is_system_name(&table.name) || retired_of(&table.name).is_some();
-            let table = state.table(revision.table).filter(is_of_users);
+            let table = state.table(revision.table).filter(|table| table.role().has_history());
             table.is_some_and(|table| {
                 revision.until_ms >= now_ms.saturating_sub(table.spec.retention_ms).min(held_ms)
             })
@@ -126,13 +124,23 @@ pub(super) fn alter_table(
     (alteration, time_ms): (Alteration, u64),
     changes: &mut Changes,
 ) -> Result<Reply, Rejection> {
-    let revision = state.table(id).and_then(|table| alteration.revision(table, time_ms));
-    let reply = match alteration {
+    revise(state, id, (alteration, time_ms), |state, alteration| match alteration {
         Alteration::Settings(change) => change_table(state, id, &change, changes),
         Alteration::Keep(change) => change_keep(state, id, change, changes),
         Alteration::LeaderZone(zone) => set_leader_zone(state, id, zone, changes),
         Alteration::Define { definition, removes } => define(state, id, (definition, removes), changes),
-    }?;
+    })
+}
+
+/// Keeps what a table had before `change` carries an alteration out.
+pub(super) fn revise<T>(
+    state: &mut State,
+    id: TableId,
+    (alteration, time_ms): (Alteration, u64),
+    change: impl FnOnce(&mut State, Alteration) -> Result<T, Rejection>,
+) -> Result<T, Rejection> {
+    let revision = state.table(id).and_then(|table| alteration.revision(table, time_ms));
+    let reply = change(state, alteration)?;
     if let Some(revision) = revision {
         state.add_revision(revision);
     }

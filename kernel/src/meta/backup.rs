@@ -23,8 +23,9 @@ use super::job::{Job, JobKind, JobState};
 use super::keys::{self, WrappedKey};
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
+use super::role::TableRole;
 use super::schedule;
-use super::spec::{TableSpec, check_table_name, is_system_name, retired_of};
+use super::spec::{TableSpec, check_table_name};
 use super::state::{State, Table};
 use super::tables::{Opens, drop_tables, insert_new, new_tables_fit};
 use super::tablet_changes::NewTablet;
@@ -302,7 +303,7 @@ impl State {
     #[must_use]
     pub fn backup_tables(&self, backup: &BackupJob, ts: Hlc) -> Vec<(TableId, Hlc)> {
         let is_retired =
-            |table: &Table| retired_of(&table.name).is_some() && self.name_at(table, ts).is_none();
+            |table: &Table| table.role() == TableRole::Retired && self.name_at(table, ts).is_none();
         if !self.backs_up_all {
             // A table that was rewritten meanwhile is exported in full. A schedule skips one that was dropped.
             let follow = |&(id, since): &(TableId, Hlc)| {
@@ -329,7 +330,7 @@ impl State {
 
     /// All but system tables and unfinished restores.
     pub fn tables_for_backups(&self) -> impl Iterator<Item = &Table> {
-        self.tables().filter(|table| !is_system_name(&table.name) && table.restoring.is_none())
+        self.tables().filter(|table| table.role() == TableRole::User && table.restoring.is_none())
     }
 
     /// Backups and restores that ended, oldest first; the last some.

@@ -7,7 +7,8 @@
 
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
-use super::spec::{SYSTEM_TABLES, retired_of};
+use super::role::TableRole;
+use super::spec::SYSTEM_TABLES;
 use super::state::{Duty, Server, State, Table, Tablet};
 use crate::ids::{ServerId, TableId};
 use std::collections::BTreeSet;
@@ -75,7 +76,7 @@ impl State {
             true => table.spec.min_in_sync,
             false => u8::try_from(self.replicas_wanted(table.id)).unwrap_or(u8::MAX),
         };
-        tables.filter(|table| retired_of(&table.name).is_none()).map(replicas).max().unwrap_or(0)
+        tables.filter(|table| table.role() != TableRole::Retired).map(replicas).max().unwrap_or(0)
     }
 
     /// Tables that hold a server which is to leave until people help. Each of their copies wants a zone of

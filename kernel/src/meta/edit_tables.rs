@@ -5,8 +5,9 @@ use super::define::{check_change, check_room};
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
 use super::revisions::{Alteration, Revision, TableEdit};
+use super::role::TableRole;
 use super::schedule;
-use super::spec::{check_table_name, draft_of, is_system_name, retired_of};
+use super::spec::check_table_name;
 use super::state::{State, Table};
 use super::tables::drop_table;
 use crate::definition::{LEASE, MARK, PENDING, PROTECTED, RETIRED, TABLE};
@@ -44,9 +45,9 @@ pub(super) fn apply_edits(
                 state.retire_table(&table, retirement, changes);
             }
             // Only `DropTable` purges what a backup reads.
-            None if retired_of(&table.name).is_some() && state.is_in_backup(id) => {}
+            None if table.role() == TableRole::Retired && state.is_in_backup(id) => {}
             // No backup has a draft.
-            None if draft_of(&table.name).is_some() => drop(drop_table(state, id, 0, changes)?),
+            None if table.role() == TableRole::Draft => drop(drop_table(state, id, 0, changes)?),
             None => drop(drop_table(state, id, time_ms, changes)?),
             Some(name) if name != table.name => {
                 rename(state, &table, (name, time_ms), changes);
@@ -64,7 +65,7 @@ pub(super) fn apply_edits(
 
 /// Also publishes a draft, or brings retired storage back.
 fn rename(state: &mut State, old: &Table, (name, time_ms): (String, u64), changes: &mut Changes) {
-    let is_draft = draft_of(&old.name).is_some();
+    let is_draft = old.role() == TableRole::Draft;
     if !is_draft {
         state.add_revision(Revision { name: Some(old.name.clone()), ..Revision::of_settings(old, time_ms) });
     }
@@ -75,7 +76,7 @@ fn rename(state: &mut State, old: &Table, (name, time_ms): (String, u64), change
     if let Some(table) = state.tables.get_mut(&old.id) {
         if is_draft {
             table.created_ms = time_ms;
-        } else if retired_of(&old.name).is_some() {
+        } else if old.role() == TableRole::Retired {
             table.definitions.remove(TABLE, RETIRED);
         }
     }
@@ -141,7 +142,7 @@ pub(super) fn check(state: &State, edits: &[TableEdit]) -> Result<(), Rejection>
                 if let Some(other) = other.or(reserved.get(name).copied()) {
                     return Err(Rejection::TableExists(Box::new(other.clone())));
                 }
-                if state.is_of_version_5() && is_system_name(&table.name) {
+                if state.is_of_version_5() && table.role() != TableRole::User {
                     check_only_storage(state, table, edits)?;
                 }
             }
@@ -155,8 +156,8 @@ pub(super) fn check(state: &State, edits: &[TableEdit]) -> Result<(), Rejection>
 /// Hidden storage gets a name only if its table has no other storage afterwards.
 fn check_only_storage(state: &State, table: &Table, edits: &[TableEdit]) -> Result<(), Rejection> {
     let has_name = |other: &Table| match edits.iter().find(|edit| edit.table == other.id) {
-        Some(edit) => edit.name.as_deref().is_some_and(|name| !is_system_name(name)),
-        None => !is_system_name(&other.name),
+        Some(edit) => edit.name.as_deref().is_some_and(|name| TableRole::of(name) == TableRole::User),
+        None => other.role() == TableRole::User,
     };
     match state.tables().find(|other| other.id != table.id && other.oid() == table.oid() && has_name(other)) {
         Some(other) => Err(Rejection::TableExists(Box::new(other.clone()))),

@@ -12,7 +12,8 @@ use super::job::JobKind;
 use super::rejection::Rejection;
 use super::reply::Changes;
 use super::revisions::Revision;
-use super::spec::{REDO_TABLES, TableKind, draft_of, is_system_name, retired_name, retired_of};
+use super::role::TableRole;
+use super::spec::{REDO_TABLES, TableKind, retired_name, retired_of};
 use super::state::{Duty, State, Table};
 use crate::ddl::{DdlCommit, Mark};
 use crate::definition::{Definition, Definitions, NAMED, OID, REPLACES, RETIRED, Retirement, TABLE};
@@ -21,10 +22,26 @@ use crate::ids::TableId;
 use crate::limits::{
     DEFINITIONS_BYTES_MAX, FREED_NAMES_MAX, KEYS_MAX, RETIRED_TABLES_MAX, TABLES_MAX, TABLETS_MAX,
 };
+use crate::mutated;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
+impl TableId {
+    /// Whether a stream that was opened on this storage may go on, now that its name means `named` (n4).
+    #[inline]
+    #[must_use]
+    pub fn is_still_named(self, named: Option<Self>) -> bool {
+        named == Some(self) || mutated!(StreamKeepsOldTable)
+    }
+}
+
 impl Table {
+    /// What it is for.
+    #[must_use]
+    pub fn role(&self) -> TableRole {
+        TableRole::of(&self.name)
+    }
+
     /// The id of its first storage.
     #[must_use]
     pub fn oid(&self) -> TableId {
@@ -34,7 +51,8 @@ impl Table {
     /// Whether a transaction has marked it, or has its lease. The lease of a draft does not count.
     #[must_use]
     pub fn is_being_altered(&self) -> bool {
-        self.definitions.is_marked() || self.definitions.lease().is_some() && draft_of(&self.name).is_none()
+        let is_leased = self.definitions.lease().is_some() && !mutated!(SettingDuringLease);
+        self.definitions.is_marked() || is_leased && self.role() != TableRole::Draft
     }
 
     /// The retirement of storage that is dropped at `time_ms`. It lasts for the retention.
@@ -50,10 +68,10 @@ impl State {
     pub fn name_at<'a>(&'a self, table: &'a Table, ts: Hlc) -> Option<&'a str> {
         let last = match table.definitions.retirement().zip(retired_of(&table.name)) {
             Some((retirement, name)) => (retirement.time_ms >= ts.ms()).then_some(name)?,
-            None => (!is_system_name(&table.name)).then_some(&*table.name)?,
+            None => (table.role() == TableRole::User).then_some(&*table.name)?,
         };
         let name = self.revisions.name_at(table.id, ts).unwrap_or(last);
-        (table.created_ms < ts.ms() && table.restoring.is_none() && retired_of(name).is_none())
+        (table.created_ms < ts.ms() && table.restoring.is_none() && TableRole::of(name) != TableRole::Retired)
             .then_some(name)
     }
 
@@ -112,7 +130,7 @@ impl State {
     }
 
     fn retired_tables(&self) -> impl Iterator<Item = (&Table, Retirement)> {
-        let hidden = self.tables().filter(|table| retired_of(&table.name).is_some());
+        let hidden = self.tables().filter(|table| table.role() == TableRole::Retired);
         hidden.filter_map(|table| Some((table, table.definitions.retirement()?)))
     }
 
@@ -136,7 +154,7 @@ impl State {
 
     /// Whether a drop of this table can retire it.
     pub(super) fn may_retire(&self, table: &Table) -> bool {
-        self.is_of_version_5() && !is_system_name(&table.name)
+        self.is_of_version_5() && table.role() == TableRole::User && !mutated!(DropAtOnce)
     }
 
     /// Gives storage its hidden name.
@@ -155,7 +173,7 @@ impl State {
 
     /// Remembers that a table has given up its name.
     pub(super) fn free_name(&mut self, table: &Table, time_ms: u64) {
-        if !self.may_retire(table) {
+        if !self.may_retire(table) || mutated!(ReplacedReadsEmpty) {
             return;
         }
         self.freed_names.insert(table.name.clone(), (time_ms, table.id));
@@ -181,7 +199,7 @@ impl State {
     /// The storage that a new draft with these definitions replaces.
     pub(super) fn replaced_by(&self, name: &str, first: &Definitions) -> Result<Option<Table>, Rejection> {
         let Some(id) = first.replaces().filter(|_| self.is_of_version_5()) else { return Ok(None) };
-        if draft_of(name).is_none() {
+        if TableRole::of(name) != TableRole::Draft {
             return Err(Rejection::BadDefinition("only a draft replaces a table: leave the definition out"));
         }
         self.keys.check_room(self.keys.of(id).map_or(0, <[_]>::len) + 1)?;
@@ -193,7 +211,9 @@ impl State {
         self.set_own(id, OID, replaced.oid().0.to_be_bytes().to_vec());
         let Some(table) = self.tables.get_mut(&id) else { return };
         table.definitions.remove(TABLE, REPLACES);
-        if let Some(keys) = self.keys.of(replaced.id).map(<[_]>::to_vec) {
+        if let Some(keys) =
+            self.keys.of(replaced.id).filter(|_| !mutated!(RewriteGetsNewKey)).map(<[_]>::to_vec)
+        {
             table.encrypted = true;
             self.keys.set(id, keys, self.applied);
         }

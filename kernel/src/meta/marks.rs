@@ -2,11 +2,11 @@
 //!
 //! The prepare makes every check. Until the resolve, nothing may change that one of them relied on (n8).
 
+use super::alter::revise;
 use super::edit_tables::{apply_edits, check};
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
 use super::revisions::{Alteration, Revision, TableEdit};
-use super::spec::{draft_of, is_system_name};
 use super::state::State;
 use crate::ddl::{DdlCommit, Mark, Outcome};
 use crate::definition::{Definition, MARK, TABLE};
@@ -22,16 +22,15 @@ pub(super) fn prepare(
     marked_ms: u64,
     changes: &mut Changes,
 ) -> Result<Reply, Rejection> {
-    if let Some((_, mark)) = state.marks().find(|(_, mark)| mark.commit.id == commit.id) {
-        return if mark.commit == commit { Ok(Reply::Done) } else { Err(Rejection::StaleDefinition) };
+    if state.has_marks_of(commit)? {
+        return Ok(Reply::Done);
     }
     if edits.iter().any(|edit| edit.must_wait(state)) {
         return Err(Rejection::StaleDefinition);
     }
     check(state, &edits)?;
     // A mark on the table of the decision rows could never be resolved.
-    let mut names = edits.iter().map(|edit| state.name_of_table(edit.table));
-    if edits.is_empty() || names.any(|name| is_system_name(name) && draft_of(name).is_none()) {
+    if edits.is_empty() || edits.iter().any(|edit| !state.tables[&edit.table].role().takes_user_writes()) {
         return Err(Rejection::BadDefinition("only the tables of users take marks: name some of those"));
     }
     let version = state.applied;
@@ -61,7 +60,13 @@ pub(super) fn resolve(
     }
     let time_ms = time_ms.max(marked_ms).max(if mutated!(DefinitionBelowWrite) { 0 } else { ts.ms() });
     for (table, mark) in &marks {
-        define_all(state, (*table, mark), time_ms, changes);
+        for (definition, removes) in mark.changes(&state.tables[table].definitions).cloned() {
+            let alteration = Alteration::Define { definition: definition.clone(), removes };
+            revise(state, *table, (alteration, time_ms), |state, _| {
+                state.store_definition(*table, (definition, removes), changes);
+                Ok(())
+            })?;
+        }
     }
     let tables: Vec<_> = marks.iter().map(|(table, _)| *table).collect();
     let renames =
@@ -71,17 +76,6 @@ pub(super) fn resolve(
         tables.into_iter().for_each(|table| record_gap(state, table, ts, time_ms));
     }
     Ok(Reply::Done)
-}
-
-fn define_all(state: &mut State, (id, mark): (TableId, &Mark), time_ms: u64, changes: &mut Changes) {
-    for (definition, removes) in mark.changes(&state.tables[&id].definitions).cloned() {
-        let alteration = Alteration::Define { definition: definition.clone(), removes };
-        let revision = alteration.revision(&state.tables[&id], time_ms);
-        state.store_definition(id, (definition, removes), changes);
-        if let Some(revision) = revision {
-            state.add_revision(revision);
-        }
-    }
 }
 
 /// The gap is a revision of the table. Its definition has the start, and no version.
@@ -94,6 +88,18 @@ fn record_gap(state: &mut State, id: TableId, start: Hlc, end_ms: u64) {
 }
 
 impl State {
+    /// Whether a commit has marks.
+    ///
+    /// # Errors
+    /// `StaleDefinition` if they have its id and another row. That request would pass the rights to them, and could delete
+    /// their committed row.
+    pub fn has_marks_of(&self, commit: DdlCommit) -> Result<bool, Rejection> {
+        match self.marks().find(|(_, mark)| mark.commit.id == commit.id) {
+            Some((_, mark)) if mark.commit != commit => Err(Rejection::StaleDefinition),
+            found => Ok(found.is_some()),
+        }
+    }
+
     /// The tables whose definitions at `ts` may lack the edits of a DDL commit whose writes lie below it (n10). No backup
     /// of one of them, or of the whole cluster, has that timestamp.
     #[must_use]

@@ -33,7 +33,7 @@
 //! | `alter.rs`, `revisions.rs` | changes of a table at a known time; what it had before them |
 //! | `edit_tables.rs` | renames, defines and drops several tables at once |
 //! | `marks.rs` | the same in two steps, for a commit that also writes rows |
-//! | `identity.rs` | the oid of a table, its retired storage, and names that are used again |
+//! | `identity.rs`, `role.rs` | the oid of a table, its retired storage, and names that are used again; what storage is for |
 //! | `registration.rs`, `duty.rs` | runs of servers; servers that are drained, decommissioned, forgotten |
 //! | `dead_servers.rs`, `left_journals.rs` | servers that are declared dead; servers that may hold undelivered `crdt` writes |
 //! | `in_sync.rs`, `replicas.rs` | who joins and leaves an in-sync set; copies that come and go |
@@ -95,6 +95,7 @@ mod rejection;
 mod replicas;
 mod reply;
 mod revisions;
+mod role;
 mod schedule;
 mod snapshot;
 mod spec;
@@ -140,6 +141,7 @@ pub use registration::Runs;
 pub use rejection::Rejection;
 pub use reply::{Changes, Comparison, Registered, Reply};
 pub use revisions::{Alteration, Revision, Revisions, TableEdit};
+pub use role::TableRole;
 pub use schedule::{Schedule, SchedulePast};
 pub use snapshot::{
     SnapshotError, decode_snapshot, encode_snapshot, encode_snapshot_without_keys, state_hash,

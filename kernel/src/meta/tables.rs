@@ -3,9 +3,8 @@
 use super::job::{self, Origin};
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
-use super::spec::{
-    SYSTEM_TABLES, TableChange, TableKind, TableSpec, check_table_name, is_kept_by_clients, retired_of,
-};
+use super::role::TableRole;
+use super::spec::{SYSTEM_TABLES, TableChange, TableKind, TableSpec, check_table_name, is_kept_by_clients};
 use super::state::{Replica, State, Table, Tablet};
 use super::tablet_changes::NewTablet;
 use crate::definition::{Definitions, Retirement};
@@ -226,7 +225,7 @@ pub(super) fn drop_table(
     } else {
         state.free_name(&table, time_ms);
         drop_tables(state, &[id], changes);
-        let retirement = table.definitions.retirement().filter(|_| retired_of(&table.name).is_some());
+        let retirement = table.definitions.retirement().filter(|_| table.role() == TableRole::Retired);
         state.table_dropped_ms = state.table_dropped_ms.max(retirement.map_or(time_ms, |it| it.time_ms));
     }
     Ok(Reply::Dropped(table))

@@ -27,13 +27,6 @@ fn definitions_and_writes_commit_together() {
 #[cfg(feature = "mutations")]
 #[test]
 fn every_seeded_bug_is_found() {
-    use ebla_kernel::mutation::{Mutation, seed_bug};
-    for mutation in Mutation::OF_DDL {
-        seed_bug(Some(mutation));
-        let rule = format!("{}: ", mutation.rule());
-        let found = (1..=2_000).find(|seed| World::new(*seed).run().is_err_and(|it| it.starts_with(&rule)));
-        seed_bug(None);
-        println!("{mutation:?}, which breaks {}: {found:?}", mutation.rule());
-        assert!(found.is_some(), "{mutation:?} was not found by {}", mutation.rule());
-    }
+    use ebla_kernel::mutation::Mutation;
+    crate::seeds::find_each(&Mutation::OF_DDL, |seed| World::new(seed).run().err());
 }

@@ -2,6 +2,7 @@
 
 mod ddl_world;
 mod group_scripts;
+mod identity_world;
 mod journal_scripts;
 mod log_world;
 mod meta_scripts;
