@@ -5,7 +5,7 @@
 
 use crate::service::Shared;
 use ebla_kernel::definition::{Definition, Definitions, FEED};
-use ebla_kernel::meta::{Table, retired_of};
+use ebla_kernel::meta::{Table, TableRole};
 use ebla_proto::definition::marked;
 use ebla_proto::error::{ApiError, Reason};
 use serde_json::Value;
@@ -102,7 +102,7 @@ pub(crate) async fn reserve<'a>(
             [kind, name.kind].contains(&Kind::Feed)
                 || (kind == Kind::Suffixed) == (name.kind == Kind::Suffixed)
         };
-        let mut tables = state.tables().filter(|table| retired_of(&table.name).is_none());
+        let mut tables = state.tables().filter(|table| table.role() != TableRole::Retired);
         tables.any(|table| name.owners(table).any(|kind| clashes(kind) && !may_share(table, kind)))
     };
     let Some(Name { text, .. }) = names.iter().find(is_taken) else { return Ok(guard) };

@@ -13,7 +13,7 @@ use ebla_kernel::ids::{
 use ebla_kernel::limits::DIALECT_RETENTION_MS_DEFAULT;
 use ebla_kernel::meta::{
     AutoMerge, BadTable, Duty, Eviction, Fence, FenceAnswer, GaveUp, InSyncChange, Owed, Policy, Rejection,
-    Replica, Server, State, Table, TableChange, TableKind, TableSpec, Tablet, TransferRefusal,
+    Replica, Server, State, Table, TableChange, TableKind, TableRole, TableSpec, Tablet, TransferRefusal,
     UncleanRefusal,
 };
 use ebla_kernel::op::AckLevel;
@@ -317,7 +317,7 @@ pub fn table_to_wire(table: &Table) -> v1::Table {
         ..v1::TableSpec::default()
     };
     // Workers stop the feeds of retired storage.
-    let is_retired = ebla_kernel::meta::retired_of(&table.name).is_some();
+    let is_retired = table.role() == TableRole::Retired;
     let is_active =
         |it: &&ebla_kernel::definition::Definition| !is_retired || it.kind != ebla_kernel::definition::FEED;
     v1::Table {

@@ -35,6 +35,19 @@ pub const ALL: &[&str] = &[
     // A prepare that aborts after an unclean election.
     "abort.ledger",
     "abort.recorded",
+    // A commit with definitions, on its worker.
+    "ddl.open",
+    "ddl.prepare",
+    "ddl.confirm",
+    "ddl.decide",
+    "ddl.resolve",
+    "ddl.forget",
+    // Its marks, on every master, and its decision row, on the leading one.
+    "marks.set",
+    "marks.stored",
+    "decision.asked",
+    "marks.resolve",
+    "marks.resolved",
     // A split, on every server that has a copy; the middle two on masters.
     "split.seal",
     "split.sealed",

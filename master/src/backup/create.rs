@@ -22,8 +22,7 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::limits::{BACKUP_PATIENCE_MS, CLOCK_OFFSET_MS_MAX};
 use ebla_kernel::meta::{
-    BackupJob, BackupStep, Command, Job, JobKind, TableKind, Totals, encode_snapshot_without_keys,
-    is_system_name,
+    BackupJob, BackupStep, Command, Job, JobKind, TableKind, TableRole, Totals, encode_snapshot_without_keys,
 };
 use ebla_kernel::plan::Size;
 use ebla_kernel::range::KeyRange;
@@ -347,7 +346,7 @@ fn manifest(
     for (id, since) in &wish.tables {
         let table = state.table(*id).ok_or_else(|| keys::dropped(*id))?;
         let table = table_at(shared, &state, table, ts).map_err(Stop::Failed)?;
-        if is_system_name(&table.name) {
+        if table.role() != TableRole::User {
             return Err(keys::dropped(*id));
         }
         tables.push(TableEntry {

@@ -538,10 +538,16 @@ impl Node {
         let data = change.as_ref().map_or(&entry.data, |change| &change.context);
         let command = Command::decode(data).map_err(|error| Error::Corrupt(error.to_string()))?;
         let commits = matches!(command, Command::CommitSuccession { .. });
+        let marks = matches!(command, Command::PrepareTables { .. });
+        let resolves = matches!(command, Command::ResolveTables { .. });
         failpoint!("master.apply");
+        failpoint!("marks.set", if marks);
+        failpoint!("marks.resolve", if resolves);
         failpoint!("split.commit", if commits);
         let (reply, changes) = self.view.apply(entry.index, data, command);
         failpoint!("split.committed", if commits);
+        failpoint!("marks.stored", if marks);
+        failpoint!("marks.resolved", if resolves);
         failpoint!("master.applied");
         if changes.masters {
             self.follow_group(change.as_ref())?;

@@ -24,7 +24,7 @@ use crate::limits::{
 };
 use bytes::Bytes;
 use ebla_kernel::ids::TabletId;
-use ebla_kernel::meta::{Table, Tablet, is_system_name};
+use ebla_kernel::meta::{Table, TableRole, Tablet};
 use ebla_kernel::range::KeyRange;
 use ebla_proto::access::{Action, Caller};
 use ebla_proto::error::ApiError;
@@ -89,7 +89,7 @@ impl Admin {
         let state = self.shared.raft.view().state();
         let is_seen = |tablet: &&Tablet| may_see_tablet(caller, &state, tablet.id);
         let mut tables: Vec<&Table> = match request.table.as_str() {
-            "" => state.tables().filter(|table| !is_system_name(&table.name)).collect(),
+            "" => state.tables().filter(|table| table.role() == TableRole::User).collect(),
             name => vec![state.table_named(name).ok_or_else(|| no_table(name))?],
         };
         tables.sort_by(|a, b| a.name.cmp(&b.name));
@@ -149,7 +149,7 @@ impl Admin {
             marks::await_decided(&self.shared).await;
         }
         let state = self.shared.raft.view().state();
-        let is_wanted = |table: &&Table| request.system || !is_system_name(&table.name);
+        let is_wanted = |table: &&Table| request.system || table.role() == TableRole::User;
         let is_known = |table: &&Table| caller.seen_of(&table.name, &KeyRange::all()).is_some();
         let mut tables: Vec<&Table> = state.tables().filter(is_wanted).filter(is_known).collect();
         tables.sort_by(|a, b| a.name.cmp(&b.name));

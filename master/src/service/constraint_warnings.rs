@@ -4,14 +4,14 @@ use super::Shared;
 use super::warning::{Warning, WarningId};
 use ebla_kernel::definition::{ORPHANS, TABLE};
 use ebla_kernel::ids::ServerId;
-use ebla_kernel::meta::{Command, State, Table, retired_of};
+use ebla_kernel::meta::{Command, State, Table, TableRole};
 use ebla_proto::error::{ApiError, Reason};
 use std::collections::BTreeMap;
 
 /// One for each table.
 pub(super) fn warnings(state: &State) -> impl Iterator<Item = Warning> {
-    state.tables().filter_map(|Table { name, definitions, .. }| {
-        definitions.constraints().next().filter(|_| retired_of(name).is_none())?;
+    state.tables().filter_map(|table @ Table { name, definitions, .. }| {
+        definitions.constraints().next().filter(|_| table.role() != TableRole::Retired)?;
         let text = if definitions.has_stale_entries() {
             format!("table {name} may have lost writes, so its constraints may not hold: run REINDEX TABLE {name:?}")
         } else {

@@ -8,7 +8,7 @@ use crate::names::{Name, reserve};
 use ebla_kernel::definition::{Definitions, REWRITTEN};
 use ebla_kernel::ids::TableId;
 use ebla_kernel::limits::{TABLE_LEASE_MS, TABLE_LEASE_RENEW_MS};
-use ebla_kernel::meta::{Command, Rejection, State, Table, TableEdit, draft_of};
+use ebla_kernel::meta::{Command, Rejection, State, Table, TableEdit, TableRole, draft_of};
 use ebla_proto::definition::from_wire;
 use ebla_proto::error::ApiError;
 use ebla_proto::v1;
@@ -104,7 +104,7 @@ pub(crate) async fn expire_leases(shared: Shared) {
             let has_ended = since.elapsed() >= Duration::from_millis(TABLE_LEASE_MS);
             (has_ended && !table.definitions.is_marked()).then(|| TableEdit {
                 table: table.id,
-                name: draft_of(&table.name).is_none().then(|| table.name.clone()),
+                name: (table.role() != TableRole::Draft).then(|| table.name.clone()),
                 definitions: vec![(lease.clone(), true)],
             })
         };

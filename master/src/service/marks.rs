@@ -4,16 +4,18 @@ use super::Shared;
 use super::drain_table::{connect, date_above, drain_table};
 use super::edit_tables::{self, await_turn, rows_written_ms};
 use crate::limits::{LOOKUP_PATIENCE, PENDING_POLL, SETTLE_DECISION_TIMEOUT};
+use ebla_failpoints::{Failed, failpoint};
 use ebla_kernel::ddl::{DdlCommit, Mark, Outcome};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::DdlId;
-use ebla_kernel::meta::{Command, REDO_TABLES, Rejection, State, Table, draft_of};
+use ebla_kernel::meta::{Command, REDO_TABLES, Rejection, State, Table, TableRole};
 use ebla_kernel::transaction::limits::MARK_RENEW_MS;
 use ebla_proto::definition::{ddl_commit, ddl_outcome, ddl_outcome_to_wire};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 pub(super) async fn prepare(
@@ -50,16 +52,7 @@ pub(super) async fn resolve(
 ) -> Result<v1::ResolveTablesResponse, ApiError> {
     let commit = ddl_commit(request.commit);
     shared.confirm_leading().await?;
-    // With another version, the request would pass the rights to these marks, and could delete their committed row.
-    if shared
-        .raft
-        .view()
-        .state()
-        .marks()
-        .any(|(_, mark)| mark.commit.id == commit.id && mark.commit != commit)
-    {
-        return Err(Rejection::StaleDefinition.into());
-    }
+    shared.raft.view().state().has_marks_of(commit)?;
     let requested = match ddl_outcome(request.commit_ts) {
         Outcome::Committed(ts) => Outcome::Committed(Hlc::new(date_above(shared, ts.ms()), 0)),
         Outcome::Aborted => Outcome::Aborted,
@@ -74,8 +67,9 @@ async fn settle(shared: &Shared, commit: DdlCommit, requested: Outcome) -> Resul
         Some(opened) => ask_row(shared, commit.id, opened).await?,
         None => requested,
     };
+    note_asked().map_err(|failed| ApiError::new(Reason::Unavailable, failed.to_string()))?;
     let is_dropped = |(table, mark): &(&Table, Mark)| {
-        outcome != Outcome::Aborted && mark.name.is_none() && draft_of(&table.name).is_none()
+        outcome != Outcome::Aborted && mark.name.is_none() && table.role() != TableRole::Draft
     };
     let dropped: Vec<_> =
         shared.raft.view().state().marks_of(commit).filter(is_dropped).map(|(table, _)| table.id).collect();
@@ -84,7 +78,7 @@ async fn settle(shared: &Shared, commit: DdlCommit, requested: Outcome) -> Resul
         written_ms = written_ms.max(drain_table(shared, table).await);
     }
     let _names_stay = shared.naming.lock().await;
-    let has_marks = shared.raft.view().state().marks_of(commit).next().is_some();
+    let has_marks = shared.raft.view().state().has_marks_of(commit)?;
     if has_marks {
         shared
             .propose(Command::ResolveTables { commit, outcome, time_ms: date_above(shared, written_ms) })
@@ -93,6 +87,11 @@ async fn settle(shared: &Shared, commit: DdlCommit, requested: Outcome) -> Resul
         return Err(Rejection::StaleDefinition.into());
     }
     Ok(outcome)
+}
+
+fn note_asked() -> Result<(), Failed> {
+    failpoint!("decision.asked");
+    Ok(())
 }
 
 /// Aborts a commit unless its row is decided.
@@ -138,13 +137,14 @@ pub(crate) async fn recover(shared: Shared) {
             true => shared.raft.view().state().marks().map(|(_, mark)| mark.commit).collect(),
             false => BTreeSet::new(),
         };
-        for commit in shared.renewals.overdue(marked) {
-            match settle(&shared, commit, Outcome::Aborted).await {
-                Ok(outcome) => {
-                    tracing::info!(id = %commit.id, ?outcome, "resolved an abandoned change of tables")
-                }
-                Err(error) => tracing::warn!(id = %commit.id, "{}", error.message),
-            }
-        }
+        let overdue = shared.renewals.overdue(marked).into_iter();
+        overdue.map(|commit| abandon(shared.clone(), commit)).collect::<JoinSet<_>>().join_all().await;
+    }
+}
+
+async fn abandon(shared: Shared, commit: DdlCommit) {
+    match settle(&shared, commit, Outcome::Aborted).await {
+        Ok(outcome) => tracing::info!(id = %commit.id, ?outcome, "resolved an abandoned change of tables"),
+        Err(error) => tracing::warn!(id = %commit.id, "{}", error.message),
     }
 }

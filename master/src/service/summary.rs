@@ -7,7 +7,7 @@ use super::tablet_faults::{TabletFaults, awaited};
 use super::warning::{Warning, WarningId};
 use crate::liveness::Unfolded;
 use ebla_kernel::ids::{ServerId, TabletId};
-use ebla_kernel::meta::{JobKind, Origin, Server, State, Table, Tablet, is_system_name};
+use ebla_kernel::meta::{JobKind, Origin, Server, State, Table, TableRole, Tablet};
 use ebla_proto::access::{Caller, Keys, Object};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert::time_text;
@@ -162,7 +162,7 @@ pub(super) fn server(shared: &Shared, state: &State, server: &Server) -> v1::Ser
 
 /// Whether a tablet belongs to a table of users, not of the system.
 fn is_users(state: &State, tablet: &Tablet) -> bool {
-    state.table(tablet.table).is_some_and(|table| !is_system_name(&table.name))
+    state.table(tablet.table).is_some_and(|table| table.role() == TableRole::User)
 }
 
 pub(super) fn status(shared: &Shared, state: &State) -> v1::GetStatusResponse {
@@ -173,7 +173,7 @@ pub(super) fn status(shared: &Shared, state: &State) -> v1::GetStatusResponse {
     v1::GetStatusResponse {
         cluster_id: state.cluster_id().map(|id| id.to_string()).unwrap_or_default(),
         masters: shared.masters(),
-        tables: state.tables().filter(|table| !is_system_name(&table.name)).count() as u64,
+        tables: state.tables().filter(|table| table.role() == TableRole::User).count() as u64,
         tablets: tablets as u64,
         tablets_serving: serving as u64,
         version: state.version(),
@@ -312,7 +312,7 @@ fn down_warning(shared: &Shared, state: &State, server: ServerId) -> (WarningId,
     }
     let mut tables = undelivered(shared, state, server);
     tables.extend(state.owed_by(server, None).iter().map(|(_, owed)| owed.table));
-    tables.retain(|table| !is_system_name(state.name_of_table(*table)));
+    tables.retain(|table| TableRole::of(state.name_of_table(*table)) == TableRole::User);
     let holds = if !tables.is_empty() {
         format!("may hold the only copy of acknowledged writes to {}", names(state, &tables))
     } else if shared.liveness.health(server).lost_writes > 0 {

@@ -12,9 +12,8 @@ use ebla_kernel::definition::{Definition, Definitions, SET_BY_MASTERS, TABLE};
 use ebla_kernel::ids::{ServerId, TableId, TabletId};
 use ebla_kernel::limits::REPLICAS_DEFAULT;
 use ebla_kernel::meta::{
-    Alteration, Command, Duty, NewTablet, Rejection, Reply, Server, Table, TableChange, TableSpec,
+    Alteration, Command, Duty, NewTablet, Rejection, Reply, Server, Table, TableChange, TableRole, TableSpec,
     WrappedKey, check_first_definitions, check_table_name, cut_ranges, is_kept_by_clients, is_system_name,
-    retired_of,
 };
 use ebla_kernel::op::AckLevel;
 use ebla_kernel::range::KeyRange;
@@ -319,7 +318,7 @@ pub(super) fn refuse_own_definition(Definition { kind, name, .. }: &Definition) 
 }
 
 pub(super) fn refuse_system_table(name: &str) -> Result<(), ApiError> {
-    if !is_system_name(name) || is_kept_by_clients(name) || retired_of(name).is_some() {
+    if TableRole::of(name) != TableRole::System || is_kept_by_clients(name) {
         return Ok(());
     }
     let hint = format!("table {name} belongs to the system: name one of your tables");
