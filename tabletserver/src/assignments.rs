@@ -167,6 +167,7 @@ impl AssignedReplicas {
         self.removals.until_left(&tablets).await;
         let _changing = self.changing.lock().await;
         self.create(&assigned).await?;
+        self.node.require_definitions(&assignments.assignments);
         self.attach_journals(&assigned);
         self.meet_servers(&assigned);
         let leaders: Vec<_> = assigned.iter().filter_map(Assigned::sole_epoch).collect();

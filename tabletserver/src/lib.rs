@@ -34,7 +34,7 @@
 //! | `transactions/` | commits across tablets, and row locks |
 //! | `edits/` | reads and writes of tables with a dialect |
 //! | `series/` | queries of series where the points lie, and packing |
-//! | `tablets.rs`, `routes.rs` | the tablets here as readers see them; the cached map of the cluster |
+//! | `tablets.rs`, `serving.rs`, `routes.rs` | the tablets here as readers see them; whether one takes requests; the cached map of the cluster |
 //! | `extensions.rs` | state that a feature keeps for a tablet or for the server |
 //! | `accepted_loss.rs` | the time of the last start with `--accept-loss` |
 //! | `watch/`, `rooms/`, `logs/`, `backup/` | watches; pub/sub; topics and consumer groups; exports and imports |
@@ -121,6 +121,7 @@ mod sealed;
 mod series;
 mod server;
 mod service;
+mod serving;
 #[cfg(test)]
 mod shared_by_tests;
 pub mod slow_log;

@@ -12,7 +12,7 @@ use ebla_kernel::definition::Definitions;
 use ebla_kernel::edit::{Counter, TableDialect};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, TabletId};
-use ebla_kernel::meta::{Eviction, is_system_name, retired_of};
+use ebla_kernel::meta::{Eviction, TableRole};
 use ebla_kernel::op::AckLevel;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
@@ -36,6 +36,10 @@ pub struct TableInfo {
     pub id: TableId,
     /// As metadata states it.
     pub table: v1::Table,
+    /// What its storage is for.
+    pub role: TableRole,
+    /// The version of the map that has brought these settings.
+    pub map_version: u64,
     /// Level of a write that names none.
     pub ack: AckLevel,
     /// Replication factor R.
@@ -85,10 +89,10 @@ pub struct OpenDialect {
 pub type Counters = Arc<[AtomicU64; Counter::COUNT]>;
 
 impl TableInfo {
-    /// Whether it was dropped or replaced. It then serves only backups and open prepares.
+    /// The prepared edit of a DDL commit.
     #[must_use]
-    pub fn is_retired(&self) -> bool {
-        retired_of(&self.table.name).is_some()
+    pub fn mark(&self) -> Option<Mark> {
+        if self.gate == Gate::Open { None } else { Mark::of(&self.definitions) }
     }
 
     /// The table as the commit that decides its `mark` sees it. One that is to be dropped keeps its name.
@@ -97,7 +101,10 @@ impl TableInfo {
         let name = mark.name.as_ref().unwrap_or(&self.table.name).clone();
         let definitions =
             mark.preview(&self.definitions).iter().map(ebla_proto::definition::to_wire).collect();
-        table_info(&v1::Table { name, definitions, ..self.table.clone() })
+        Self {
+            map_version: self.map_version,
+            ..table_info(&v1::Table { name, definitions, ..self.table.clone() })
+        }
     }
 
     /// The garbage floor by its retention and its hold.
@@ -138,7 +145,7 @@ impl Routes {
     /// Whether the name that this table had still means its storage.
     #[must_use]
     pub fn keeps_name(&self, table: &TableInfo) -> bool {
-        self.by_name.get(&table.table.name) == Some(&table.id.0)
+        table.id.is_still_named(self.by_name.get(&table.table.name).copied().map(TableId))
     }
 
     /// The table of this id.
@@ -163,10 +170,10 @@ impl Routes {
     }
 
     fn holds_of(&self, table: &TableInfo) -> impl Iterator<Item = &v1::BackupHold> {
-        let (id, is_system) = (table.id.0, is_system_name(&table.table.name) && !table.is_retired());
+        let (id, has_history) = (table.id.0, table.role.has_history());
         self.backup_holds
             .iter()
-            .filter(move |hold| hold.all_tables && !is_system || hold.table_ids.contains(&id))
+            .filter(move |hold| hold.all_tables && has_history || hold.table_ids.contains(&id))
     }
 
     /// Every table.
@@ -284,10 +291,11 @@ impl Routes {
         }
         for table in &routes.tables {
             self.remove_table(table.id);
-            if retired_of(&table.name).is_none() {
+            let info = TableInfo { map_version: routes.version, ..table_info(table) };
+            if info.role != TableRole::Retired {
                 self.by_name.insert(table.name.clone(), table.id);
             }
-            self.tables.insert(table.id, Arc::new(table_info(table)));
+            self.tables.insert(table.id, Arc::new(info));
         }
         for tablet in &routes.tablets {
             self.remove_tablet(tablet.id);
@@ -326,6 +334,8 @@ pub fn table_info(table: &v1::Table) -> TableInfo {
     let definitions = ebla_proto::definition::definitions(table);
     TableInfo {
         id: TableId(table.id),
+        role: TableRole::of(&table.name),
+        map_version: 0,
         ack: ack.unwrap_or(AckLevel::Leader),
         replicas: spec.replicas,
         min_in_sync: spec.min_in_sync,

@@ -43,6 +43,7 @@ use crate::extensions::Extensions;
 use crate::id_map::IdMap;
 use crate::journal_state::CopyJournal;
 use crate::leases::Leases;
+use crate::serving::Serving;
 use crate::store::cache::Owner;
 use arc_swap::ArcSwap;
 use ebla_kernel::ancestry::Ancestry;
@@ -104,7 +105,7 @@ pub struct TabletHandle {
     lease: ArcSwap<LeaseConditions>,
     leading: AtomicU64,
     is_cached: AtomicBool,
-    serving: AtomicU64,
+    serving: Serving,
     gave_up: Mutex<(Epoch, Option<ReplicaId>)>,
     safe_seq: AtomicU64,
     held_by_survivors: AtomicU64,
@@ -210,7 +211,7 @@ impl TabletHandle {
             lease: ArcSwap::default(),
             leading: AtomicU64::new(0),
             is_cached: AtomicBool::new(false),
-            serving: AtomicU64::new(0),
+            serving: Serving::default(),
             gave_up: Mutex::default(),
             safe_seq: AtomicU64::new(0),
             held_by_survivors: AtomicU64::new(0),
@@ -342,12 +343,23 @@ impl TabletHandle {
     /// The epoch that this copy leads and serves.
     #[must_use]
     pub fn serving(&self) -> Option<Epoch> {
-        Some(Epoch(self.serving.load(Ordering::Acquire))).filter(|epoch| epoch.0 > 0)
+        self.serving.epoch()
+    }
+
+    /// Whether it serves a call that knows its table from a map of this version.
+    #[must_use]
+    pub fn serves_by(&self, map_version: u64) -> bool {
+        self.serving.admits(map_version)
+    }
+
+    /// Takes the version of its table's definitions from an assignment.
+    pub fn require_definitions(&self, version: u64) {
+        self.serving.require_definitions(version);
     }
 
     /// Opens or closes the copy to requests.
     pub fn set_serving(&self, epoch: Option<Epoch>) {
-        self.serving.store(epoch.map_or(0, |epoch| epoch.0), Ordering::Release);
+        self.serving.set_epoch(epoch);
         self.note_news();
         self.progress.moved();
     }

@@ -61,7 +61,8 @@ impl<'a> EditTarget<'a> {
         {
             return Some(Err(Unread::Failed(denied)));
         }
-        let tablet = directory.table(table.id)?.find(key).filter(|tablet| tablet.serving().is_some())?;
+        let tablet =
+            directory.table(table.id)?.find(key).filter(|tablet| tablet.serves_by(table.map_version))?;
         node.keys.check(table).ok()?;
         let at = tablet.applied_ts();
         let mut rows = TabletRows::new(node, tablet, at, Files::NotRead);

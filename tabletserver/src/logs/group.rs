@@ -323,7 +323,8 @@ impl Task {
     fn look(&mut self) -> Result<(), ApiError> {
         let (node, tablet) = (self.node(), &self.tablet);
         node.check_name(&self.table.table)?;
-        let LogTable { keep_ms, new_keep_ms, .. } = node.log_table(&self.table.table.table.name)?;
+        let LogTable { keep_ms, new_keep_ms, .. } =
+            node.log_of(node.table_despite_mark(&self.table.table.table.name)?)?;
         if (keep_ms, new_keep_ms) != (self.table.keep_ms, self.table.new_keep_ms) {
             let hint = "the retention of the log has changed: join the consumer group again";
             return Err(ApiError::new(Reason::Unavailable, hint));

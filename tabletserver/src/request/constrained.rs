@@ -2,9 +2,9 @@
 
 use crate::routes::TableInfo;
 use ebla_kernel::constraint::{entries_of, id_of};
-use ebla_kernel::definition::Definition;
+use ebla_kernel::definition::{Definition, LEASE};
 use ebla_kernel::key::is_entry;
-use ebla_kernel::meta::draft_of;
+use ebla_kernel::meta::TableRole;
 use ebla_kernel::op::{Action, Op};
 use ebla_proto::error::{ApiError, Reason};
 
@@ -18,7 +18,7 @@ pub(super) fn check_plain(table: &TableInfo, ops: &[Op]) -> Result<(), ApiError>
                 && (definitions.lease().is_some() || matches!(action, Action::DeleteRange { .. }))
         })
     };
-    if draft_of(&table.table.name).is_some() || ops.iter().all(is_spare) {
+    if table.role == TableRole::Draft || ops.iter().all(is_spare) {
         return Ok(());
     }
     check_no_entries(ops)?;
@@ -54,5 +54,5 @@ pub fn check_not_leased(
     }
     let hint =
         format!("a transaction is altering table {:?}; nothing was written: try again", table.table.name);
-    Err(ApiError::new(Reason::Unavailable, hint))
+    Err(ApiError::new(Reason::Unavailable, hint).with(LEASE, &table.table.name))
 }

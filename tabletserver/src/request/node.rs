@@ -255,7 +255,14 @@ impl Node {
     /// # Errors
     /// As [`Self::table`]; `WRONG_SHAPE` if it is no log.
     pub fn log_table(&self, name: &str) -> Result<LogTable, ApiError> {
-        let table = self.table(name)?;
+        self.log_of(self.table(name)?)
+    }
+
+    /// The same for a table that was looked up.
+    ///
+    /// # Errors
+    /// `WRONG_SHAPE` if it is no log.
+    pub fn log_of(&self, table: Arc<TableInfo>) -> Result<LogTable, ApiError> {
         match table.shape {
             log @ Shape::Log { lanes, keep_ms: new_keep_ms, .. } => {
                 Ok(LogTable { table, lanes, keep_ms: log.least_keep_ms(), new_keep_ms })
@@ -306,6 +313,16 @@ impl Node {
         Err(ApiError::new(Reason::Unavailable, hint))
     }
 
+    /// Tells the copies which definitions they need before they serve.
+    pub fn require_definitions(&self, assignments: &[ebla_proto::v1::Assignment]) {
+        let directory = self.directory.load();
+        for (tablet, table) in assignments.iter().filter_map(|it| it.tablet.as_ref().zip(it.table.as_ref())) {
+            if let Some(copy) = directory.tablet(TabletId(tablet.id)) {
+                copy.require_definitions(ebla_proto::definition::definitions(table).version());
+            }
+        }
+    }
+
     /// The tablet of `key`, if this server serves it.
     ///
     /// # Errors
@@ -314,7 +331,7 @@ impl Node {
         let directory = self.directory.load();
         let handle = directory.table(table.id).and_then(|tablets| tablets.find(key));
         match handle {
-            Some(handle) if handle.serving().is_some() => Ok(Arc::clone(handle)),
+            Some(handle) if handle.serves_by(table.map_version) => Ok(Arc::clone(handle)),
             Some(_) | None => Err(self.elsewhere(table, key)),
         }
     }

@@ -199,11 +199,10 @@ impl Node {
     /// # Errors
     /// `TIMESTAMP_OUT_OF_RANGE`.
     pub fn check_named(&self, table: &TableInfo, at: Hlc) -> Result<(), ApiError> {
-        let named = table.definitions.named_at();
-        // The clock has passed the date, unless a wrong clock has given it.
-        if at >= named || named > self.clock.now() {
+        if table.definitions.is_named_at(at, || self.clock.now()) {
             return Ok(());
         }
+        let named = table.definitions.named_at();
         let hint = format!(
             "table {:?} was rewritten or replaced after timestamp {}: read again at {} or later, or get the old rows with `ebla backup create --at`",
             table.table.name, at.0, named.0

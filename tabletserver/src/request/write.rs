@@ -24,7 +24,7 @@ use crate::tablets::TabletHandle;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Tick;
 use ebla_kernel::limits::TOKEN_CLOCK_SLACK_MS;
-use ebla_kernel::meta::{ClusterVersion, draft_of, is_system_name};
+use ebla_kernel::meta::{ClusterVersion, TableRole};
 use ebla_kernel::op::{self, AckLevel, Action, Op, Token};
 use ebla_kernel::sealing::Sealer;
 use ebla_kernel::sequence::{Evidence, Reject};
@@ -135,7 +135,7 @@ impl Node {
     /// # Errors
     /// As the API says of `Write`; nothing was written.
     pub fn check_write(&self, request: v1::WriteRequest) -> Result<CheckedWrite, Refused> {
-        if is_system_name(&request.table) && draft_of(&request.table).is_none() {
+        if !TableRole::of(&request.table).takes_user_writes() {
             let hint = format!("table {} belongs to the system: write to a table of yours", request.table);
             return Err(ApiError::new(Reason::BadRequest, hint).into());
         }

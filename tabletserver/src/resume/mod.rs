@@ -3,8 +3,9 @@
 //! - every copy shows its rows as of a position that was safe;
 //! - the sole copy of a tablet continues its epoch (`kernel/src/tablet/resume.rs`).
 //!
-//! An old record is safe, with two exceptions, which reach the disk before the server acts: that a copy is no
-//! longer the sole one, and the keys of encrypted tables. Everything else is written in the background.
+//! An old record is safe, with three exceptions, which reach the disk before the server acts: that a copy is no
+//! longer the sole one, the keys of encrypted tables, and the marks and leases that a sole copy confirms. Everything
+//! else is written in the background.
 //!
 //! | File | What it holds |
 //! |---|---|
@@ -56,8 +57,6 @@ struct State {
     is_dirty: bool,
     /// The masters have refused this directory: nothing is written any more.
     is_refused: bool,
-    /// Version and checksum of the map that was stored last.
-    map: (u64, u64),
     map_rests_until: Option<Instant>,
     /// The copies with which all of `record` was compared. While they stay, only those that move are looked at.
     compared: Weak<Directory>,
@@ -231,18 +230,13 @@ impl Resumption {
             self.note_safe(&mut state);
             self.store_record(&mut state)?;
         }
-        let routes = self.node.routes.now();
-        let rests = state.map_rests_until.is_some_and(|until| Instant::now() < until);
-        if routes.version == 0 || routes.version == state.map.0 || rests {
+        if state.map_rests_until.is_some_and(|until| Instant::now() < until) {
             return Ok(());
         }
-        let stored = state.map.1;
         // Appointments do not wait for a long map.
         drop(state);
-        let (sum, tablets) = map::store(&self.data_dir, &routes, stored)?;
-        let mut state = self.state();
-        state.map = (routes.version, sum);
-        state.map_rests_until = Some(Instant::now() + times(limits::PAUSE_PER_TABLET, tablets));
+        let tablets = map::store(&self.node)?;
+        self.state().map_rests_until = Some(Instant::now() + times(limits::PAUSE_PER_TABLET, tablets));
         Ok(())
     }
 

@@ -9,6 +9,7 @@ use super::scan::{Scan, resume};
 use crate::backlog::Backlog;
 use crate::edits::CheckedEdits;
 use crate::request::{Node, store_error};
+use crate::resume::map::outdate_stored;
 use crate::routes::TableInfo;
 use crate::store::page_rows::LentRows;
 use crate::store::scan::{ScanSpec, Scanner};
@@ -218,6 +219,15 @@ impl FragmentService for Fragments {
         node.routes.checked.drain().await;
         let table = node.table_despite_mark(table)?;
         let tablet = node.locate(&table, key)?;
+        let is_sole = node.routes.look().tablet(tablet.id).is_some_and(|it| it.replicas.len() == 1);
+        if is_sole && (table.definitions.is_marked() || table.definitions.lease().is_some()) {
+            outdate_stored(Arc::clone(node)).await.map_err(|error| {
+                ApiError::new(
+                    Reason::Unavailable,
+                    format!("cannot update the file MAP ({error}): check the disk"),
+                )
+            })?;
+        }
         node.barrier(&tablet).await?;
         // Open prepares were checked against the former definition.
         node.reach(&tablet, &tablet.range, node.present()?).await?;

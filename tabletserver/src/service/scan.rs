@@ -294,7 +294,9 @@ impl Scan {
         let handle =
             directory.table(self.table.id).and_then(|t| t.find_below(range.end().map(|end| &end[..])));
         match handle {
-            Some(handle) if handle.serving().is_some() || self.node.serves_past(handle, self.at) => {
+            Some(handle)
+                if handle.serves_by(self.table.map_version) || self.node.serves_past(handle, self.at) =>
+            {
                 Ok(Arc::clone(handle))
             }
             Some(_) | None => {

@@ -2,7 +2,7 @@
 
 use crate::request::Node;
 use crate::routes::TableInfo;
-use ebla_kernel::ddl::{Gate, Mark};
+use ebla_kernel::ddl::Gate;
 use ebla_kernel::ids::{DdlId, TableId};
 use ebla_kernel::meta::{is_of_version_4, is_system_name};
 use ebla_kernel::shape::Shape;
@@ -38,7 +38,7 @@ impl<'a> Catalog<'a> {
             return Err(ApiError::new(Reason::Unavailable, hint));
         }
         for table in routes.tables().filter(|table| table.gate == Gate::Marked(version)) {
-            if let Some(mark) = Mark::of(&table.definitions).filter(|mark| mark.commit.id == id) {
+            if let Some(mark) = table.mark().filter(|mark| mark.commit.id == id) {
                 let (stored_name, preview) = (table.table.name.clone(), Arc::new(table.preview(&mark)));
                 self.edited.push(Edited { stored_name, is_dropped: mark.name.is_none(), preview });
                 self.decides = Some(version);

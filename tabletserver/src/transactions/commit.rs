@@ -8,7 +8,7 @@ use super::request::{self, FIRST_CHECK};
 use super::rows::unread;
 use crate::request::{Node, check_not_leased, check_token, stopping, undecided, widen_session};
 use crate::routes::Routes;
-use ebla_kernel::definition::MARK;
+use ebla_kernel::definition::{LEASE, MARK};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, Lineage, Pos, TableId, TabletId, Tick};
 use ebla_kernel::limits::BATCH_OPS_MAX;
@@ -54,7 +54,7 @@ impl Transactions {
     ) -> Result<v1::CommitResponse, ApiError> {
         let nowait = request.nowait;
         let response = self.coordinate(request, slot.is_some()).await.map_err(|error| {
-            if nowait && error.metadata.contains_key(MARK) {
+            if nowait && [MARK, LEASE].into_iter().any(|fact| error.metadata.contains_key(fact)) {
                 ApiError { reason: Reason::Locked, ..error }
             } else {
                 error
@@ -108,7 +108,7 @@ impl Transactions {
                         Coordinator::new(Transaction { token, owner, tables }, deadline).with_nowait(nowait);
                     if may_break_locks { coordinator.for_batch(node.clock.tick()) } else { coordinator }
                 };
-                commit.run_constrained(tables, nowait, coordinator).await
+                commit.run_constrained(tables, coordinator).await
             }
             Err(error) => Err(error),
         };
@@ -178,14 +178,12 @@ impl Commit<'_> {
     async fn run_constrained(
         &mut self,
         parts: BTreeMap<TableId, Part>,
-        nowait: bool,
         coordinator: impl Fn(BTreeMap<TableId, Part>) -> Coordinator<ApiError>,
     ) -> Result<Answer, ApiError> {
         let (transactions, catalog, mut tables) = (self.transactions, self.catalog, Vec::new());
         for (id, _) in parts.iter().filter(|(_, part)| !part.ops.is_empty()) {
             let table = catalog.preview(*id).or(self.routes.table_of(*id)).ok_or_else(unread)?;
-            check_not_leased(table, |mark| self.writes_redo_record(&parts, &mark.bytes))
-                .map_err(|error| if nowait { ApiError { reason: Reason::Locked, ..error } } else { error })?;
+            check_not_leased(table, |mark| self.writes_redo_record(&parts, &mark.bytes))?;
             tables.extend(table.definitions.constraints().next().map(|_| &**table));
         }
         if tables.is_empty() {

@@ -11,7 +11,6 @@ use crate::request::{CheckedWrite, check_not_leased, check_writable};
 use crate::routes::TableInfo;
 use crate::store::memory_tables::Reserved;
 use crate::tablets::TabletHandle;
-use ebla_kernel::ddl::Mark;
 use ebla_kernel::definition::{CONSTRAINTS, STALE_ENTRIES, TABLE};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Tick;
@@ -35,8 +34,8 @@ impl Transactions {
         deadline: Tick,
     ) -> Result<Answered, ApiError> {
         let _checked = self.node.routes.checked.enter();
-        let Some(table) = self.table_of(call, map).filter(|_| !self.node.stopping.load(Ordering::Relaxed))
-        else {
+        let table = self.table_of(call, map).filter(|table| tablet.serves_by(table.map_version));
+        let Some(table) = table.filter(|_| !self.node.stopping.load(Ordering::Relaxed)) else {
             return Ok(Answered::NO_LEADER);
         };
         check_shape(&table)?;
@@ -151,7 +150,7 @@ fn pass_gate(table: Arc<TableInfo>, map: MapView) -> Result<Arc<TableInfo>, ApiE
     if !table.gate.admits(map.decides) {
         return Err(marked(&table.table.name));
     }
-    let mark = map.decides.and_then(|_| Mark::of(&table.definitions));
+    let mark = map.decides.and_then(|_| table.mark());
     Ok(mark.map(|mark| Arc::new(table.preview(&mark))).unwrap_or(table))
 }
 

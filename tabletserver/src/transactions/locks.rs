@@ -9,7 +9,6 @@ use crate::request::Node;
 use crate::routes::TableInfo;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
-use ebla_kernel::ddl::Mark;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::tablet::{Answer, Refusal};
 use ebla_kernel::transaction::limits::{CHECKS_BYTES_MAX, LOCKED_SPANS_MAX};
@@ -52,8 +51,7 @@ impl Node {
             }
             Reply::Locked { granted, ts, epoch, grants, unlocked } => {
                 // The last holder may be renaming the table. The client would never find this lock again.
-                let mark =
-                    self.routes.look().table_of(holder.table.id).and_then(|it| Mark::of(&it.definitions));
+                let mark = self.routes.look().table_of(holder.table.id).and_then(|it| it.mark());
                 let loses_name = mark.as_ref().is_some_and(|mark| mark.name.as_ref() != Some(&request.table));
                 let named = self.check_name(&holder.table);
                 if loses_name || named.is_err() {

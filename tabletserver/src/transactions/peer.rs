@@ -9,7 +9,7 @@ use crate::pipeline::{Control, RecordsQuery};
 use borsh::BorshSerialize;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{DdlId, TableId, Tick};
-use ebla_kernel::meta::REDO_TABLES;
+use ebla_kernel::meta::{REDO_TABLES, TableRole};
 use ebla_kernel::transaction::Call;
 use ebla_kernel::transaction::limits::DROP_CLOSED_MS;
 use ebla_proto::convert::op_to_wire;
@@ -53,7 +53,8 @@ impl TransactionPeerService for Transactions {
             (TableId(request.get_ref().table_id), self.node.clock.tick().plus_ms(DROP_CLOSED_MS));
         let drain = |answer| Control::Records(RecordsQuery::Drain(table, until, answer));
         let records = self.node.sequencers.ask_all(drain).await.into_iter().flatten().sum();
-        let is_known = self.node.routes.look().table_of(table).is_some_and(|it| !it.is_retired());
+        let is_known =
+            self.node.routes.look().table_of(table).is_some_and(|it| it.role != TableRole::Retired);
         Ok(Response::new(DrainTableResponse { records, is_known, now_ts: self.node.clock.now().0 }))
     }
 

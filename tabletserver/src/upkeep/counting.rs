@@ -16,7 +16,7 @@ use crate::store::scan::{Order, PageLimits, Projection, ScanSpec, Scanner};
 use crate::store::{Store, StoreError};
 use crate::tablets::TabletHandle;
 use ebla_kernel::ids::TabletId;
-use ebla_kernel::meta::{TableKind, draft_of};
+use ebla_kernel::meta::{TableKind, TableRole};
 use ebla_kernel::op::Body;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstones;
@@ -110,7 +110,7 @@ impl Counter {
         });
         let routes = node.routes.now();
         let is_loading = |handle: &TabletHandle| {
-            routes.table_of(handle.table).is_some_and(|it| draft_of(&it.table.name).is_some())
+            routes.table_of(handle.table).is_some_and(|it| it.role == TableRole::Draft)
                 && !handle.size.has_rested()
         };
         let mut due: VecDeque<&TabletHandle> = directory

@@ -31,7 +31,7 @@ use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, TabletId};
-use ebla_kernel::meta::is_system_name;
+use ebla_kernel::meta::TableRole;
 use ebla_kernel::op::{AckLevel, Action, Cause, Condition, Op};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
@@ -137,7 +137,7 @@ impl MemoryKeeper {
     fn pace(&self) -> Duration {
         let routes = self.node.routes.now();
         let is_unused = |(id, table): (&TableId, &Arc<MemoryTable>)| {
-            table.used() == 0 && routes.table_of(*id).is_some_and(|info| is_system_name(&info.table.name))
+            table.used() == 0 && routes.table_of(*id).is_some_and(|info| info.role != TableRole::User)
         };
         let is_idle = self.node.memory.tables().known().iter().all(is_unused);
         if is_idle { limits::MEMORY_KEEPER_IDLE_PACE } else { limits::MEMORY_KEEPER_PACE }
