@@ -49,6 +49,8 @@ pub(crate) enum Cause {
     InvalidDefinition,
     InvalidRecursion,
     InvalidWindow,
+    /// A dump would lack some data.
+    IncompleteDump,
     Other,
 }
 
@@ -150,6 +152,15 @@ pub(crate) fn read_only() -> Failure {
     )
 }
 
+pub(crate) fn incomplete_dump(table: &str, why: &str) -> Failure {
+    let hint = format!(
+        "table {table:?} {why}, so a dump would lose data: save it with `ebla backup create`, and give \
+         pg_dump --exclude-table-data. To accept any such loss, give \
+         --enable-row-security, or SET row_security = on"
+    );
+    Failure { cause: Cause::IncompleteDump, ..failed("55000", hint) }
+}
+
 pub(crate) fn panicked() -> Failure {
     failure(
         Reason::SqlUnsupported,
@@ -249,6 +260,12 @@ impl From<ebla_pgtypes::Error> for Failure {
             _ => Reason::QueryFailed,
         };
         failure(reason, error.state, error.message)
+    }
+}
+
+impl From<ebla_failpoints::Failed> for Failure {
+    fn from(failed: ebla_failpoints::Failed) -> Self {
+        Error::new(Reason::Unavailable, failed.to_string()).into()
     }
 }
 

@@ -143,6 +143,8 @@ pub struct Relations {
     pub enums: BTreeMap<String, Enum>,
     /// Those and their array types, by OID.
     pub types: BTreeMap<u32, TypeRow>,
+    /// The OIDs of the tables that only a dump sees, and cannot read.
+    pub placeholders: Vec<u32>,
 }
 
 impl Relations {

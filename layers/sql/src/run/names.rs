@@ -7,10 +7,10 @@ use super::transaction::draft::missing;
 use super::{Relation, Run, no_relation};
 use crate::catalog::enums;
 use crate::catalog::record::is_committing;
-use crate::catalog::system;
+use crate::catalog::system::{self, dump};
 use crate::catalog::table::Table;
 use crate::catalog::view::View;
-use crate::error::{Cause, Result, at_most, refuse_if, unsupported};
+use crate::error::{Cause, Result, at_most, incomplete_dump, refuse_if, unsupported};
 use crate::expr::parameters::Parameters;
 use crate::governor::lock;
 use crate::limits::{PENDING_POLL, RELATIONS_MAX};
@@ -37,6 +37,7 @@ impl Run {
             let name = reference.table();
             if system::has(&reference) {
                 needs_relations |= system::lists_relations(&reference);
+                needs_relations |= name == "pg_extension" && self.reading.settings.is_dump();
                 self.copy_session_objects(name);
             } else if self.reading.fast_path.is_none() || enums::of_tables(&self.relations, name).is_none() {
                 match self.relation(name).await {
@@ -50,11 +51,17 @@ impl Run {
         needs_relations |=
             self.tables().flat_map(|table| &table.columns).any(|it| system::load::names_relations(&it.kind));
         if needs_relations && self.catalog.relations.is_none() {
-            self.catalog = match self.reading.settings.searches_public() {
-                true => system::load::catalog(Some(self.listed().await?)),
-                false => system::load::qualified_catalog(self.listed().await?),
-            };
+            Box::pin(self.load_catalog()).await?;
         }
+        Ok(())
+    }
+
+    async fn load_catalog(&mut self) -> Result<()> {
+        let reading = Arc::clone(&self.reading);
+        let rights = if reading.settings.is_dump() { Some(reading.client.rights().await?) } else { None };
+        let listed = self.listed().await?;
+        let placeholders = rights.map(|rights| dump::placeholders(listed, &rights)).unwrap_or_default();
+        self.catalog = system::load::session_catalog(listed, &reading.settings, placeholders);
         Ok(())
     }
 
@@ -62,6 +69,9 @@ impl Run {
     pub(crate) async fn relation(&mut self, name: &str) -> Result<Relation> {
         if let Some(known) = self.relations.get(name) {
             return known.clone();
+        }
+        if name == dump::OTHER_TABLES && self.reading.settings.is_dump() {
+            return Err(dump::limited_token());
         }
         let found = match self.reading.stored(name).await {
             Ok(table) => match self.reading.decode(table) {
@@ -73,6 +83,11 @@ impl Run {
                 }
                 // The binder looks for other enums in the list.
                 Ok(table) if table.rules.is_type => self.listed().await.map(|_| Err(no_relation(name)))?,
+                Err(why)
+                    if why.error.reason() == Reason::SqlUnsupported && self.reading.settings.is_dump() =>
+                {
+                    Err(incomplete_dump(name, "is a bucket or a Redis table, which SQL does not show"))
+                }
                 table => table.map(|table| Relation::Table(self.reading.confined(table))),
             },
             Err(failure) => match failure.error.reason() {

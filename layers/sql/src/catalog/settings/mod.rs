@@ -135,6 +135,11 @@ impl Settings {
         self.value(ISOLATION) == "repeatable read" || self.is_serializable()
     }
 
+    /// Whether they are those of `pg_dump`. A restore also turns `row_security` off, but it writes.
+    pub(crate) fn is_dump(&self) -> bool {
+        !self.is_on(ROW_SECURITY) && self.is_on(READ_ONLY)
+    }
+
     pub(crate) fn is_serializable(&self) -> bool {
         self.value(ISOLATION) == "serializable"
     }

@@ -1,7 +1,7 @@
 //! The rows about objects that every cluster has.
 
-use super::Sources;
 use super::facts::{Facts, Objects, facts};
+use super::{Sources, dump};
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::routines::{self, Routine};
 use ebla_pgtypes::objects::types::{C_COLLATION, DEFAULT_COLLATION, TypeRow};
@@ -48,6 +48,9 @@ pub(super) fn rows<'a>(table: &str, sources: Sources<'a>) -> Objects<'a> {
         "pg_operator" => Box::new(routines::all().iter().filter(move |it| is_operator(it)).map(operator)),
         "pg_cursors" => Box::new(session.cursors.iter().cloned()),
         "pg_stat_activity" => Box::new(session.activities.iter().cloned()),
+        "pg_extension" => {
+            Box::new(sources.context.catalog.relations.as_ref().and_then(dump::extension).into_iter())
+        }
         "pg_cast" => Box::new(casts()),
         _ => Box::new(std::iter::empty()),
     }

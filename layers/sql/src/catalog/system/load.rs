@@ -7,6 +7,7 @@ use crate::catalog::derived::index;
 use crate::catalog::derived::materialized::Materialized;
 use crate::catalog::rules::expressions::with_qualified_types;
 use crate::catalog::rules::{self, Rules};
+use crate::catalog::settings::Settings;
 use crate::catalog::table::Table;
 use crate::catalog::view::{Inputs, View};
 use crate::governor::interrupt;
@@ -46,9 +47,20 @@ pub(crate) fn catalog(tables: Option<&[v1::TableSummary]>) -> Arc<Catalog> {
     Arc::new(Catalog { relations: tables.map(|all| relations(all, false)), parse_type: Some(parse_type) })
 }
 
-/// The same for a session whose `search_path` lacks `public`.
-pub(crate) fn qualified_catalog(tables: &[v1::TableSummary]) -> Arc<Catalog> {
-    Arc::new(Catalog { relations: Some(relations(tables, true)), parse_type: Some(parse_type) })
+/// The same for a session, whose `search_path` may lack `public`. Only a dump has placeholders.
+pub(crate) fn session_catalog(
+    tables: &[v1::TableSummary],
+    settings: &Settings,
+    placeholders: Vec<String>,
+) -> Arc<Catalog> {
+    let mut all = relations(tables, !settings.searches_public());
+    for name in placeholders {
+        let oid = free_oid(&name, |oid| all.get(oid).is_some());
+        let kind = Kind::Table { rows: 0, bytes: 0, has_index: false };
+        all.insert(Relation { oid, schema: Namespace::PUBLIC, name, columns: Vec::new(), kind });
+        all.placeholders.push(oid);
+    }
+    Arc::new(Catalog { relations: Some(all), parse_type: Some(parse_type) })
 }
 
 /// The context of a query outside of a session.

@@ -10,11 +10,13 @@
 //! | `relations.rs`, `columns.rs` | rows about tables, views and indexes; about their columns |
 //! | `constraints.rs` | constraints, defaults, sequences and comments |
 //! | `views.rs` | the dependencies of views, and their text for `pg_dump` |
+//! | `dump.rs` | placeholders for the tables that a dump would omit |
 //! | `types.rs` | reads the names of types |
 
 mod built_in;
 mod columns;
 mod constraints;
+pub(crate) mod dump;
 pub(crate) mod facts;
 pub(crate) mod load;
 mod relations;

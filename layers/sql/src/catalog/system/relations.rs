@@ -3,7 +3,7 @@
 use super::built_in::{BTREE, GIN, data_type};
 use super::constraints::{self, AllRules};
 use super::facts::{Facts, Objects, facts};
-use super::{columns, views};
+use super::{columns, dump, views};
 use crate::catalog::enums;
 use crate::catalog::rules::{Rule, Rules};
 use ebla_pgtypes::objects::names::Namespace;
@@ -32,7 +32,8 @@ pub(super) fn rows<'a>(table: &str, relations: &'a Relations, rules: &'a AllRule
         "pg_depend" => Box::new(
             of_kinds("vm")
                 .flat_map(|view| views::dependencies(view, relations))
-                .chain(constraints::dependencies(relations, rules)),
+                .chain(constraints::dependencies(relations, rules))
+                .chain(dump::dependencies(relations)),
         ),
         "tables" => Box::new(of_kinds("rv").map(summary)),
         "columns" => Box::new(of_kinds("rv").flat_map(|it| columns::standard(it, relations, rules))),

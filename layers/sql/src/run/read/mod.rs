@@ -31,7 +31,7 @@ use super::transaction::read_set::Reads;
 use crate::catalog::layout::Layout;
 use crate::catalog::settings::{BOUNDED, PUSHDOWN, READ_ONLY, ROW_SECURITY, Settings};
 use crate::catalog::table::{Content, Table};
-use crate::error::{CONFLICT, Result, failure, read_only};
+use crate::error::{CONFLICT, Result, failure, incomplete_dump, read_only};
 use crate::governor::lock;
 use crate::limits::{FAST_KEYS_AT_ONCE, GETS_AT_ONCE};
 use crate::plan::fragment::Fragment;
@@ -52,6 +52,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
+use uuid::Uuid;
 
 /// Sorted and disjoint ranges, by table.
 pub type Confinement = Arc<HashMap<String, Vec<KeyRange>>>;
@@ -227,10 +228,30 @@ impl Scan {
         if rows == 0 || self.reading.settings.is_on(ROW_SECURITY) {
             return Ok(());
         }
-        let hint = format!(
-            "table {name:?} {why}, so a dump would lose data: save it with `ebla backup create`, and give pg_dump --exclude-table-data, or SET row_security = on"
-        );
-        Err(failure(Reason::QueryFailed, "55000", hint))
+        Err(incomplete_dump(name, why))
+    }
+
+    /// Whether it is a dump of ordinary rows. It fetches them, because leaders do not check hidden columns.
+    fn checks_hidden(&self) -> bool {
+        self.table.has_rows() && self.reading.settings.is_dump()
+    }
+
+    /// Fails if a dump would lack the expiry or the key of one of these rows.
+    fn check_hidden(&self, rows: &[v1::Row]) -> Result<()> {
+        let Table { name, schema, rules, .. } = &*self.table;
+        if !self.checks_hidden() {
+            return Ok(());
+        }
+        if rows.iter().any(|row| row.expires_ms > 0) {
+            return Err(incomplete_dump(name, "has rows with a time to live, which is in no column"));
+        }
+        let hides_keys = rules.sequence.is_none() && schema.as_ref().is_some_and(|it| it.key().is_none());
+        // The keys that SQL generates are no data.
+        let is_generated = |key: &[u8]| Uuid::try_parse_ascii(key).is_ok_and(|id| id.get_version_num() == 7);
+        if hides_keys && !rows.iter().all(|row| is_generated(&row.key)) {
+            return Err(incomplete_dump(name, "has row keys that its schema does not declare"));
+        }
+        Ok(())
     }
 
     /// The same for a zero byte in its output, at which PostgreSQL's text ends.

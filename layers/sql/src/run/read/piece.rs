@@ -102,7 +102,10 @@ impl Job {
     /// One row is cheaper to fetch, and the leader does not know uncommitted writes.
     pub(super) fn is_remote(&self, piece: &Piece) -> bool {
         let Scan { table, reading, .. } = &*self.scan;
-        reading.pushes_down && piece.range.only_key().is_none() && !reading.uncommitted.touch(&table.name)
+        reading.pushes_down
+            && piece.range.only_key().is_none()
+            && !reading.uncommitted.touch(&table.name)
+            && !self.scan.checks_hidden()
     }
 
     /// The outputs of a piece, in its order.
@@ -332,6 +335,7 @@ impl Job {
         if self.may_be_replaced {
             self.scan.check_identity().await?;
         }
+        self.scan.check_hidden(rows)?;
         self.run_on_own(rows).await
     }
 
