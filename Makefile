@@ -194,10 +194,11 @@ sql-mutants: test-deps ## inject one known bug per invariant of schemas, SQL and
 	for pair in CheckedByOldSchema:races PartialCountedTwice:in_parts TiesDropped:each_row_once UpdateUnconditional:increments \
 		StaleHitShown:stale_rows ExpiredCounted:stale_rows PartLeftOut:without_a_part StatisticsOfAllKeys:other_keys \
 		CommitUnsealed:encrypted_index RecentWritesMissed:generated_conditions CheckpointAfterQuery:of_the_past \
-		FinishBeforeReadOnly:acknowledged_write; do \
-		sh scripts/clients.sh sql -n0 -k "$${pair#*:}" || exit 1; \
-		COLUMNS=500 EBLA_SEEDED_BUG=$${pair%:*} sh scripts/clients.sh sql -n0 -k "$${pair#*:}" 2>&1 \
-			| grep -E '^(SUB)?FAILED.*AssertionError' || { echo "missed $$pair"; exit 1; }; \
+		FinishBeforeReadOnly:acknowledged_write DropWithoutLease:behind_a_drop RewriteDropsConditions:conditions_of_writes \
+		ReceiptsLeftBehind:rewrite_loses_no_write RestoreUnlinked:restore_is_linked AlterDropsInactiveKey:an_altered_copy; do \
+		sh scripts/clients.sh sql replicas -n0 -k "$${pair#*:}" || exit 1; \
+		COLUMNS=500 EBLA_SEEDED_BUG=$${pair%:*} sh scripts/clients.sh sql replicas -n0 -k "$${pair#*:}" 2>&1 \
+			| grep -E '^(SUB)?FAILED.*([Aa]ssert|psycopg.errors)' || { echo "missed $$pair"; exit 1; }; \
 		echo "found $${pair%:*}"; \
 	done
 

@@ -1,5 +1,6 @@
 """A table stays itself through rewrites, renames and drops."""
 
+import concurrent.futures
 import os
 import re
 import subprocess
@@ -46,7 +47,7 @@ def test_a_write_behind_a_drop_reaches_the_copy(ebla, db):
     db.execute("BEGIN; " + SWAP.format("swapped"))
     with ThreadPoolExecutor() as pool:
         insert = pool.submit(owned(ebla.connect()).execute, "INSERT INTO swapped VALUES (2)")
-        wait(lambda: ebla.http("transactions")["waiters"])
+        wait(lambda: insert.done() or ebla.http("transactions")["waiters"])
         db.execute("COMMIT")
         insert.result()
     assert ebla.rows("TABLE swapped ORDER BY id") == [[1], [2]]
@@ -75,15 +76,28 @@ def test_an_earlier_read_of_a_reused_name_fails(ebla, db, change):
     assert ebla.refusal("watch", name, "--since", then)["reason"] == "WATCH_TOO_OLD"
 
 
-@pytest.mark.parametrize("definition", ["ALTER TABLE {0} ADD price int DEFAULT 0", "CREATE TABLE {0}_more (id int)"])
+@pytest.mark.parametrize("definition", ["ALTER TABLE {0} ADD n int DEFAULT 0", "CREATE TABLE {0}_more (n int); COMMIT"])
 def test_definitions_keep_the_conditions_of_writes(ebla, db, definition):
+    """A rewrite fails by itself. Before cluster version 5, its commit would not notice the lost lock."""
     name = f"seat{len(definition)}"
     db.execute(f"CREATE TABLE {name} (name text PRIMARY KEY, guest text)")
     db.execute(f"BEGIN; INSERT INTO {name} VALUES ('front', 'ann')")
     ebla.ebla("set", name, "front", '{"guest": "bob"}', "--if-absent")
-    assert outcome(db, definition.format(name) + "; COMMIT") == Failure("40001")
+    assert outcome(db, definition.format(name)) == Failure("40001")
     assert ebla.rows(f"TABLE {name}") == [["front", "bob"]]
     assert ebla.refusal("table", "describe", f"{name}_more")["reason"] == "TABLE_NOT_FOUND"
+
+
+def test_a_rewrite_keeps_the_snapshot_of_a_table_that_was_read(ebla, db):
+    db.execute("CREATE TABLE seen (id int PRIMARY KEY, n int); INSERT INTO seen VALUES (1, 1)")
+    for read, expected in ("TABLE seen", Failure("40001")), ("SELECT 1", [(3,)]):
+        db.execute(f"BEGIN ISOLATION LEVEL REPEATABLE READ; {read}")
+        ebla.rows("UPDATE seen SET n = n + 1")
+        failed = outcome(db, "ALTER TABLE seen ALTER n TYPE bigint")
+        assert (failed if isinstance(failed, Failure) else db.execute("SELECT n FROM seen").fetchall()) == expected
+        db.execute("ROLLBACK")
+    db.execute("""BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE seen; ALTER TABLE seen ADD UNIQUE (n);
+        ALTER TABLE seen ALTER n TYPE bigint; COMMIT""")
 
 
 def test_a_rewrite_undoes_no_setting(ebla, db):
@@ -94,6 +108,43 @@ def test_a_rewrite_undoes_no_setting(ebla, db):
     db.execute("COMMIT; BEGIN; ALTER TABLE tuned ADD b int")
     ebla.ebla("table", "set", "tuned", "--split-load", 77)
     assert outcome(db, "ALTER TABLE tuned ADD c int DEFAULT 1") == Failure("40001")
+
+
+def test_a_drop_of_several_tables_is_atomic(ebla, db):
+    db.execute("CREATE TABLE one (id int PRIMARY KEY); CREATE TABLE two (id int PRIMARY KEY)")
+    db.execute("BEGIN; ALTER TABLE two ADD v int DEFAULT 0")
+    other = owned(ebla.connect())
+    other.execute("SET statement_timeout = 1000")
+    assert outcome(other, "DROP TABLE one, two") == Failure("57014")
+    assert ebla.rows("TABLE one") == []
+
+
+@pytest.mark.parametrize("begin", ["", "BEGIN; "])
+def test_a_drop_that_has_waited_keeps_a_new_parent(ebla, db, begin):
+    name, other = f"parent{len(begin)}", owned(ebla.connect())
+    db.execute(f"CREATE TABLE {name} (id int PRIMARY KEY)")
+    db.execute(f"BEGIN; CREATE TABLE of_{name} (id int PRIMARY KEY, parent int REFERENCES {name})")
+    with ThreadPoolExecutor() as pool:
+        drop = pool.submit(outcome, other, f"{begin}DROP TABLE {name}")
+        assert not concurrent.futures.wait([drop], timeout=0.5).done
+        db.execute("COMMIT")
+        assert drop.result() == Failure("2BP01")
+
+
+@pytest.mark.parametrize(
+    ("name", "first", "second"),
+    [
+        ("unindexed", "ALTER TABLE {0} DROP v", "CREATE INDEX ON {0} (v)"),
+        ("unviewed", "ALTER TABLE {0} DROP v", "CREATE VIEW {0}_v AS SELECT v FROM {0}"),
+        ("narrowed", "CREATE VIEW {0}_v AS SELECT v FROM {0}", "ALTER TABLE {0} DROP v"),
+        ("unjoined", "CREATE VIEW {0}_v AS SELECT v, w FROM {0}, {0}_w", "DROP TABLE {0}_w"),
+    ],
+)
+def test_no_view_or_index_commits_without_its_columns(ebla, db, name, first, second):
+    db.execute(f"CREATE TABLE {name} (id int PRIMARY KEY, v int); CREATE TABLE {name}_w (w int)")
+    db.execute("BEGIN; " + first.format(name))
+    ebla.rows(second.format(name))
+    assert outcome(db, "COMMIT") == Failure("40001")
 
 
 def test_a_watch_ends_with_its_name(ebla):

@@ -51,8 +51,9 @@ use engine::Engine;
 use read::Reading;
 use statement::Idle;
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use transaction::locks::Locker;
+use transaction::snapshot::Snapshot;
 
 pub(crate) struct Run {
     pub(crate) engine: Arc<Engine>,
@@ -76,7 +77,9 @@ pub(crate) struct Run {
     /// Whether its definitions go into a draft, and not to the masters at once.
     pub(crate) drafts: bool,
     /// That of its transaction, if all reads of that have one timestamp.
-    pub(crate) snapshot: Option<Arc<OnceLock<Hlc>>>,
+    pub(crate) snapshot: Option<Arc<Snapshot>>,
+    /// The same, once it has changed a definition and reads the newest rows.
+    pub(crate) former_snapshot: Option<Arc<Snapshot>>,
 }
 
 impl Run {
@@ -101,6 +104,7 @@ impl Run {
             slots: BTreeMap::new(),
             drafts: false,
             snapshot: None,
+            former_snapshot: None,
         }
     }
 

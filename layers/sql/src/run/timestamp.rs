@@ -43,13 +43,14 @@ impl Run {
 
     fn offer_snapshot(&self, ts: Hlc) {
         if let Some(snapshot) = self.snapshot.as_ref().filter(|_| ts > Hlc::MIN) {
-            snapshot.get_or_init(|| ts);
+            snapshot.offer(ts);
+            snapshot.note_tables(self.tables().filter_map(|table| Some(table.stored.as_ref()?.id)));
         }
     }
 
     /// Gives its transaction a snapshot, if that needs one. If the statement has no table, any may follow.
     pub(crate) async fn ensure_snapshot(&self) -> Result<()> {
-        if self.snapshot.as_ref().is_none_or(|snapshot| snapshot.get().is_some()) {
+        if self.snapshot.as_ref().is_none_or(|snapshot| snapshot.ts().is_some()) {
             return Ok(());
         }
         self.choose_time().await?;
@@ -67,7 +68,7 @@ impl Run {
     pub(crate) async fn export_snapshot(&self) -> Result<Hlc> {
         let ts =
             if self.reading.at() == Hlc::MIN { self.time_of_cluster().await? } else { self.reading.at() };
-        Ok(self.snapshot.as_ref().map_or(ts, |snapshot| *snapshot.get_or_init(|| ts)))
+        Ok(self.snapshot.as_ref().map_or(ts, |snapshot| snapshot.offer(ts)))
     }
 
     /// Without any table, that is the wall clock.

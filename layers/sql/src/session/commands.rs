@@ -5,7 +5,7 @@ use super::prepared::Prepared;
 use super::transaction::{in_transaction, no_transaction};
 use crate::bind::Purpose;
 use crate::catalog::derived::materialized::Materialized;
-use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
+use crate::error::{Cause, Failure, Result, bad_query, refuse_if, unsupported};
 use crate::expr::text::DEFAULTS;
 use crate::parse::commands::Declaration;
 use crate::parse::{Command, Maintenance, select, table_name};
@@ -152,7 +152,11 @@ impl Session {
         let mut run = self.begin();
         let find = async {
             for table in tables {
-                run.relation(&table_name(table)?).await?;
+                match run.relation(&table_name(table)?).await {
+                    Err(failure) if !failure.is(Cause::IncompleteDump) => return Err(failure),
+                    // `pg_dump --jobs` hides the message of a failed `LOCK`, but shows that of the read.
+                    Ok(_) | Err(_) => {}
+                }
             }
             Ok(Answer::done(tag))
         };

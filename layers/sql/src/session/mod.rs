@@ -350,7 +350,7 @@ impl Session {
         let settings = self.state.settings();
         let ts = Some(settings.at())
             .filter(|at| *at > 0)
-            .or(self.state.snapshot().and_then(|snapshot| snapshot.get()).map(|ts| ts.0))
+            .or(self.state.snapshot().and_then(|snapshot| snapshot.ts()).map(|ts| ts.0))
             .unwrap_or(0);
         let mut parameters = self.current.parameters.clone();
         if settings.is_on(LENIENT) {

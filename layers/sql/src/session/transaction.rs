@@ -18,10 +18,11 @@ use crate::run::transaction::changes::Changes;
 use crate::run::transaction::locks::Locks;
 use crate::run::transaction::memory::WriteMemory;
 use crate::run::transaction::read_set::Reads;
+use crate::run::transaction::snapshot::Snapshot;
 use datafusion::sql::sqlparser::ast::{DiscardObject, Ident};
 use ebla_client::{Hlc, Reason};
 use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Instant;
 
 /// What has begun a transaction. It can only advance.
@@ -50,7 +51,7 @@ pub(crate) struct Transaction {
     /// Whether a statement has run outside of the fast path.
     pub(crate) has_planned: bool,
     /// The timestamp of its first query, even if that fails.
-    snapshot: Arc<OnceLock<Hlc>>,
+    snapshot: Arc<Snapshot>,
     pub(super) savepoints: Vec<Savepoint>,
 }
 
@@ -98,7 +99,7 @@ impl State {
     }
 
     /// That of the open transaction, if all of its reads have one timestamp.
-    pub(crate) fn snapshot(&self) -> Option<&Arc<OnceLock<Hlc>>> {
+    pub(crate) fn snapshot(&self) -> Option<&Arc<Snapshot>> {
         self.transaction.as_ref().filter(|_| self.settings().is_repeatable()).map(|open| &open.snapshot)
     }
 
@@ -170,7 +171,7 @@ impl State {
     /// `SET TRANSACTION SNAPSHOT`, at this time of the cluster.
     pub(crate) fn import_snapshot(&mut self, name: &str, now: Hlc) -> Result<()> {
         if self.transaction.as_ref().is_some_and(|open| {
-            open.statements > 0 || !open.savepoints.is_empty() || open.snapshot.get().is_some()
+            open.statements > 0 || !open.savepoints.is_empty() || open.snapshot.ts().is_some()
         }) {
             return Err(bad_query("25001", "the transaction has begun to read: set its snapshot first"));
         }
@@ -184,7 +185,7 @@ impl State {
         let Some(ts) = name.parse().ok().map(Hlc).filter(is_past) else {
             return Err(bad_query("22023", "this is no snapshot: give a result of pg_export_snapshot()"));
         };
-        snapshot.get_or_init(|| ts);
+        snapshot.offer(ts);
         self.note_query();
         // `now()` is not the time of the export.
         self.caller.began_us(now.ms().cast_signed() * 1_000);
@@ -270,7 +271,7 @@ impl State {
 impl Transaction {
     /// Whether it has neither a snapshot nor a row lock.
     pub(crate) async fn holds_nothing(&self) -> bool {
-        self.snapshot.get().is_none() && self.locks.held().await.tables().is_empty()
+        self.snapshot.ts().is_none() && self.locks.held().await.tables().is_empty()
     }
 
     /// The last statement whose locks it still needs. An error releases those since the last savepoint.

@@ -9,6 +9,7 @@ use crate::limits::LARGE_COMMIT_TIMEOUT;
 use crate::run::transaction::changes::{Changes, Progress, failed_operation};
 use crate::run::transaction::locks::Held;
 use ebla_client::{Reason, v1};
+use ebla_failpoints::failpoint;
 use ebla_kernel::ddl::Outcome;
 use ebla_kernel::meta::{ClusterVersion, draft_of};
 use std::sync::Arc;
@@ -95,6 +96,7 @@ impl Commit<'_> {
         progress: &mut Progress,
     ) -> Result<()> {
         let prepared = marks.prepare().await?;
+        failpoint!("ddl.decide");
         let writes: usize = request.parts.iter().map(|part| part.ops.len()).sum();
         request.parts.extend(marks.decision(prepared));
         let mut owner = held.owner.unwrap_or_else(|| self.reading.client.row_locks());

@@ -18,7 +18,7 @@ use std::sync::Arc;
 impl Commit<'_> {
     pub(super) async fn run_with_redo(&self, mut held: Held, progress: &mut Progress) -> Result<()> {
         let (client, draft) = (&self.reading.client, &self.changes.draft);
-        let (writes, pending) = self.writes(self.changes).await?;
+        let (writes, pending) = self.writes().await?;
         let is_encrypted = pending.iter().any(|table| table.spec.is_some_and(|spec| spec.encrypted));
         let redo = match self.changes.is_empty() {
             true => None,
@@ -69,9 +69,9 @@ impl Commit<'_> {
     }
 
     /// The writes under the new names of their tables, and all tables on which their success depends.
-    async fn writes(&self, rest: &Changes) -> Result<(v1::CommitRequest, Vec<Arc<v1::Table>>)> {
+    async fn writes(&self) -> Result<(v1::CommitRequest, Vec<Arc<v1::Table>>)> {
+        let (client, rest) = (&self.reading.client, self.changes);
         rest.check_room(REDO_ROWS_MAX, REDO_KEYS_BYTES_MAX)?;
-        let client = &self.reading.client;
         let (mut request, mut tables, mut linked) =
             (v1::CommitRequest::default(), Vec::new(), BTreeSet::new());
         for (name, rows) in &rest.tables {

@@ -182,7 +182,8 @@ impl Rules {
     pub(crate) fn for_name(mut self, name: &str) -> Self {
         if self.table != name {
             let keys = self.constraints.extract_if(.., |constraint| constraint.foreign_key().is_some());
-            self.inactive.extend(keys.map(|key| (self.table.clone(), key)));
+            let kept = keys.filter(|_| !ebla_schema::is_seeded("AlterDropsInactiveKey"));
+            self.inactive.extend(kept.map(|key| (self.table.clone(), key)));
             self.referrers.clear();
             self.sequence.iter_mut().for_each(|sequence| sequence.owner = None);
             (self.table, self.key_name) = (name.to_owned(), None);

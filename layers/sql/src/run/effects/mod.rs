@@ -17,13 +17,14 @@ use super::engine::Engine;
 use super::read::Reading;
 use super::statement::Idle;
 use super::transaction::locks::{Clock, Locker, Locks};
+use super::transaction::snapshot::Snapshot;
 use crate::catalog::settings::LOCK_TIMEOUT;
 use crate::error::{Result, panicked, refuse_if, sqlstate};
 use crate::governor::lock;
 use crate::limits::TURN;
 use crate::parse::locking::Wait;
 use datafusion::common::runtime::SpawnedTask;
-use ebla_client::{Hlc, LockOwner};
+use ebla_client::LockOwner;
 use ebla_pgtypes::effects::{Effect, Effects};
 use ebla_pgtypes::{Interrupt, Value};
 use ebla_schema::Datum;
@@ -143,7 +144,7 @@ pub(crate) struct Actor {
     pub(crate) backend: Arc<Backend>,
     pub(crate) idle: Idle,
     pub(crate) clock: Clock,
-    pub(crate) snapshot: Option<Arc<OnceLock<Hlc>>>,
+    pub(crate) snapshot: Option<Arc<Snapshot>>,
 }
 
 impl Actor {

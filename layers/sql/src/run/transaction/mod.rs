@@ -6,6 +6,7 @@
 //! | `locks.rs`, `read_set.rs` | its locks; the ranges that it has read, if it is serializable |
 //! | `draft.rs`, `lease.rs` | the tables that it has created, altered or dropped; keeps other writers out of them |
 //! | `receipt.rs` | makes it idempotent |
+//! | `snapshot.rs` | the timestamp of its reads, if they have one |
 
 pub(crate) mod changes;
 pub(crate) mod deferred;
@@ -15,3 +16,4 @@ pub(crate) mod locks;
 pub(crate) mod memory;
 pub(crate) mod read_set;
 pub(crate) mod receipt;
+pub(crate) mod snapshot;

@@ -33,7 +33,7 @@ use ebla_kernel::key::is_entry;
 use ebla_kernel::range::KeyRange;
 use ebla_proto::definition::definitions;
 use ebla_proto::hooks::SCHEMA;
-use ebla_schema::{Column, Schema, State, Type};
+use ebla_schema::{Column, Schema, State, Type, is_seeded};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -236,7 +236,12 @@ impl Alteration {
             "`ebla schema migrate` converts any rows, but a rewrite with an open schema or misfits",
         )?;
         // The copy takes the buffered rows without their conditions (n7).
-        run.reading.uncommitted.check_conditions(&run.reading.client, &old.name).await?;
+        if !is_seeded("RewriteDropsConditions") {
+            run.reading.uncommitted.check_conditions(&run.reading.client, &old.name).await?;
+        }
+        if let Some(snapshot) = &run.former_snapshot {
+            snapshot.check_unchanged(&run.reading.client, old.record()).await?;
+        }
         let (columns, items) = self.conversion(old);
         let query = select(
             items,
@@ -273,6 +278,7 @@ impl Alteration {
         run.discard(old.record(), true);
         let new = run.stage(model, splits).await?;
         if keeps_keys
+            && !is_seeded("ReceiptsLeftBehind")
             && definitions(old.record()).groups().is_some()
             && !self.key.iter().any(|name| self.sources.contains_key(name))
         {

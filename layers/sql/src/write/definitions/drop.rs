@@ -14,6 +14,9 @@ use crate::write::locking::is_denied;
 use datafusion::sql::sqlparser::ast::DropBehavior;
 use ebla_client::v1;
 use ebla_feed::{Feed, Kind, control};
+use ebla_kernel::definition::Definition;
+use ebla_proto::definition::{definitions, to_wire};
+use ebla_schema::RULES;
 use std::collections::BTreeSet;
 
 /// The views and feeds that go with a table, a view or a column.
@@ -90,6 +93,8 @@ pub(super) async fn all(
     behavior: Option<DropBehavior>,
 ) -> Result<()> {
     let (mut named, cascades) = (BTreeSet::new(), behavior == Some(DropBehavior::Cascade));
+    // One edit drops several tables, but feeds and views go one by one.
+    run.drafts = run.drafts || names.len() > 1 && kind != Object::Table && is_finalized(run).await?;
     for name in names {
         let found = match object(run, &name).await {
             // The rights to a feed are those to its table.
@@ -161,22 +166,35 @@ async fn tables(run: &mut Run, names: &BTreeSet<String>, cascades: bool) -> Resu
         let table = tables.push_mut(run.table(name).await?);
         run.drafts |= !table.rules.is_empty() || !owned.is_empty();
     }
-    for table in &tables {
+    let mut edits = Vec::new();
+    for table in &mut tables {
         match table.rules.sequence {
             Some(_) => owned.push(table.title().to_owned()),
             None if run.drafts => {
                 // No write may be acknowledged that a copy of the table lacks (n5).
-                run.freeze(table.title()).await?;
-                let frozen = run.table(table.title()).await?;
-                run.discard(frozen.record(), false);
+                if !ebla_schema::is_seeded("DropWithoutLease") {
+                    run.freeze(table.title()).await?;
+                }
+                // It may have got a child during that wait.
+                *table = run.table(table.title()).await?;
+                run.discard(table.record(), false);
             }
             // Unlike `DropTable`, an edit keeps the rows for the retention.
             None if is_finalized(run).await? => {
-                let edit = v1::TableEdit { new_name: String::new(), ..editing(table.record()) };
-                edit_tables(&run.reading.client, vec![edit]).await?;
+                // It conflicts if the table has got rules, and so perhaps a child.
+                let has_rules = definitions(table.record()).get(RULES, RULES).is_some();
+                let remove = (!has_rules).then(|| to_wire(&Definition::new(RULES, RULES, "")));
+                edits.push(v1::TableEdit {
+                    new_name: String::new(),
+                    remove: Vec::from_iter(remove),
+                    ..editing(table.record())
+                });
             }
             None => run.reading.client.admin().drop_table(table.title()).await?,
         }
+    }
+    if !edits.is_empty() {
+        edit_tables(&run.reading.client, edits).await?;
     }
     tables.retain(|table| table.rules.are_enforced());
     for table in tables {

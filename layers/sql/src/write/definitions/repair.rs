@@ -121,7 +121,8 @@ async fn reindex(run: &mut Run, names: &[String]) -> Result<()> {
 
 async fn relink(run: &mut Run, name: &str) -> Result<()> {
     let table = run.reading.stored(name).await?;
-    let links = Rules::links_of(run.listed().await?, name);
+    let mut links = Rules::links_of(run.listed().await?, name);
+    links.retain(|_| !ebla_schema::is_seeded("RestoreUnlinked"));
     if links.is_empty() && !definitions(&table).is_unlinked() {
         return Ok(());
     }

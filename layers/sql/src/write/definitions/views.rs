@@ -124,7 +124,10 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
     view.sources = view.columns.iter().map(|column| column.name.clone()).collect();
     view.inputs = inputs(run);
     (view.style, view.created_us) = (StoredStyle::of(&run.reading.settings), run.context().transaction_us);
-    if !is_finalized(run).await? {
+    if is_finalized(run).await? {
+        // Only a commit notices that a table was altered while the statement waited for it.
+        run.drafts = true;
+    } else {
         view.name_items()?;
     }
     rename_columns(&mut view.columns, &create.columns)?;

@@ -3,7 +3,8 @@
 use super::publish::refusal;
 use crate::error::Result;
 use crate::run::system_tables::{create_redo_table, request};
-use ebla_client::{Client, Hlc, v1};
+use ebla_client::{Client, Error, Hlc, Reason, v1};
+use ebla_failpoints::failpoint;
 use ebla_kernel::ddl::{DdlCommit, Outcome, Secret, commit_floor};
 use ebla_kernel::ids::DdlId;
 use ebla_kernel::meta::{REDO_TABLES, draft_of};
@@ -55,6 +56,7 @@ impl Marks {
     ) -> Result<Self> {
         let (table, id, secret) =
             (create_redo_table(worker, false).await?, DdlId(rand::random()), rand::random());
+        failpoint!("ddl.open");
         let opened = worker.commit(request(table, [id.open(secret)])).await?.committed()?.ts;
         let commit = DdlCommit { id, opened: Some(opened) };
         Ok(Self::start(Keeper { caller: caller.clone(), worker: worker.clone(), commit, edits }, secret))
@@ -69,7 +71,18 @@ impl Marks {
     /// Marks the tables, and waits until their leaders take no other call.
     pub(crate) async fn prepare(&self) -> Result<Prepared> {
         let Keeper { caller, worker, commit, edits } = &*self.keeper;
-        let prepared = caller.admin().prepare_tables(*commit, edits).await.map_err(refusal)?;
+        failpoint!("ddl.prepare");
+        // The abort of a cancelled statement must not overtake its prepare. It waits for this sender.
+        let (keeper, is_resolved) = (Arc::clone(&self.keeper), self.is_resolved.clone());
+        let prepare = tokio::spawn(async move {
+            let _in_flight = is_resolved;
+            keeper.caller.admin().prepare_tables(keeper.commit, &keeper.edits).await
+        });
+        let prepared = prepare
+            .await
+            .map_err(|error| Error::new(Reason::Internal, error.to_string()))?
+            .map_err(refusal)?;
+        failpoint!("ddl.confirm");
         // No other transaction knows a draft.
         let existing = edits.iter().filter(|edit| draft_of(&edit.name).is_none());
         let confirms: Vec<_> =
@@ -90,6 +103,7 @@ impl Marks {
     /// Applies or discards the edits, as the row says, or else as `requested`.
     pub(crate) async fn resolve(self, requested: Outcome) -> Result<Outcome> {
         let Keeper { caller, commit, edits, .. } = &*self.keeper;
+        failpoint!("ddl.resolve");
         let outcome = caller.admin().resolve_tables(*commit, edits, requested).await.map_err(refusal)?;
         self.is_resolved.send_replace(true);
         Ok(outcome)
@@ -108,7 +122,12 @@ impl Keeper {
             has_marks = worker.admin().resolve_tables(*commit, edits, Outcome::Aborted).await.is_err();
         }
         if !has_marks && commit.opened.is_some() {
-            _ = worker.commit(request(REDO_TABLES[0], [commit.id.forget()])).await;
+            _ = self.forget().await;
         }
+    }
+
+    async fn forget(&self) -> Result<()> {
+        failpoint!("ddl.forget");
+        Ok(self.worker.commit(request(REDO_TABLES[0], [self.commit.id.forget()])).await.map(drop)?)
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! | File | What it holds |
 //! |---|---|
+//! | `dependents.rs` | views and feeds that have come or lost their tables meanwhile |
 //! | `loader.rs` | writes rows and entries outside of the commit |
 //! | `marks.rs` | the decision row and the marks of its commit |
 //! | `publish.rs` | the edits for the masters, and what follows them |
@@ -9,6 +10,7 @@
 //! | `redo.rs` | the redo records of cluster version 4, and their recovery |
 //! | `temporary.rs` | temporary tables |
 
+mod dependents;
 pub(crate) mod loader;
 pub(crate) mod marks;
 pub(crate) mod publish;
@@ -44,8 +46,8 @@ impl Run {
             ..Reading::new(old.client.clone(), &old.feeds, old.settings.clone())
         };
         reading.summary().notes.clone_from(&old.summary().notes);
-        (self.reading, self.snapshot, self.catalog) =
-            (Arc::new(reading), None, crate::catalog::system::load::catalog(None));
+        (self.reading, self.catalog) = (Arc::new(reading), crate::catalog::system::load::catalog(None));
+        self.former_snapshot = self.snapshot.take().or(self.former_snapshot.take());
         self.relations.clear();
         self.drafts = true;
     }

@@ -96,6 +96,7 @@ pub(super) fn refusal(error: Error) -> Failure {
 
 impl Draft {
     pub(crate) async fn edits(&self, client: &Client) -> Result<Vec<v1::TableEdit>> {
+        self.check_dependents(client).await?;
         let mut edits = Vec::new();
         for drafted in self.0.values() {
             edits.push(drafted.edit(client).await?);
