@@ -10,6 +10,7 @@
 //! | [`preload`] | libraries that shift a server's clock, move its ports or hold its compactions |
 //! | [`backups`] | steps that tests of backups share |
 //! | [`load`], [`writers`], [`history`] | clients that know which rows must be there |
+//! | [`migrations`] | a client that knows which migrations must be there |
 //! | [`chaos`] | the crash matrix and the storm: `make matrix`, `make storm` |
 //! | [`soak`] | ages a cluster and watches its resources: `make soak` |
 //!
@@ -31,6 +32,7 @@ pub mod cli;
 pub mod cluster;
 pub mod history;
 pub mod load;
+pub mod migrations;
 pub mod observe;
 pub mod preload;
 pub mod privilege;

@@ -39,7 +39,13 @@ pub(super) fn back_up(rig: &mut Rig, case: &Case, role: Role) -> Result<Orders> 
     match role {
         Role::MasterLeader => arm_master(rig, case, role)?,
         Role::Follower => arm_asked(rig, case)?,
-        Role::Leader | Role::Target | Role::Source | Role::Wiped | Role::Deposed | Role::MasterFollower => {
+        Role::Leader
+        | Role::Target
+        | Role::Source
+        | Role::Wiped
+        | Role::Deposed
+        | Role::MasterFollower
+        | Role::Worker => {
             bail!("a backup has no {role:?}")
         }
     }
@@ -65,7 +71,13 @@ pub(super) fn restore(rig: &mut Rig, case: &Case, role: Role) -> Result<Orders> 
     match role {
         Role::MasterLeader => arm_master(rig, case, role)?,
         Role::Follower => drop(arm_copy(rig, case, role)?),
-        Role::Leader | Role::Target | Role::Source | Role::Wiped | Role::Deposed | Role::MasterFollower => {
+        Role::Leader
+        | Role::Target
+        | Role::Source
+        | Role::Wiped
+        | Role::Deposed
+        | Role::MasterFollower
+        | Role::Worker => {
             bail!("a restore has no {role:?}")
         }
     }
@@ -90,6 +102,7 @@ pub(super) fn check(rig: &mut Rig, case: &Case) -> Result<()> {
         | Workflow::Metadata
         | Workflow::CatchUp
         | Workflow::Orphan
+        | Workflow::Migration
         | Workflow::Replace => Ok(()),
     }
 }

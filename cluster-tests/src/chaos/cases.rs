@@ -44,6 +44,8 @@ pub enum Workflow {
     Restore,
     /// The home of a prepared transaction dies, and its table is dropped.
     Orphan,
+    /// A transaction rewrites one table and writes another.
+    Migration,
 }
 
 /// Whose process it is.
@@ -65,6 +67,8 @@ pub enum Role {
     MasterLeader,
     /// Another master.
     MasterFollower,
+    /// The worker that runs the transaction.
+    Worker,
 }
 
 /// How a process reaches a failpoint: what the cluster does, and the role of the process.
@@ -94,12 +98,15 @@ const BY_COMMANDS: [Way; 4] = [
 ];
 
 /// The ways to all failpoints whose names begin like this; the first row that fits counts.
-const WAYS: [(&str, &[Way]); 19] = [
+const WAYS: [(&str, &[Way]); 22] = [
     ("log.", &BY_WRITES),
     ("flush.", &BY_WRITES),
     ("transaction.", &BY_WRITES),
     ("checkpoint.", &BY_WRITES),
     ("abort.", &[(Workflow::Orphan, Role::Leader)]),
+    ("ddl.", &[(Workflow::Migration, Role::Worker)]),
+    ("marks.", &[(Workflow::Migration, Role::MasterLeader), (Workflow::Migration, Role::MasterFollower)]),
+    ("decision.", &[(Workflow::Migration, Role::MasterLeader)]),
     ("split.commit", &BY_MASTERS),
     ("split.", &BY_COPIES),
     ("retired.", &BY_COPIES),

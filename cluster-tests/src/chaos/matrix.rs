@@ -75,6 +75,7 @@ pub fn run(rig: &mut Rig, case: &Case, number: u64) -> Result<Report> {
     let acted = rig.acted();
     ensure!(acted > 0, "{} was never hit: the way does not lead there", case.point);
     rig.disarm()?;
+    rig.worker = None;
     let summary = known.summary();
     ensure!(summary.errors == 0, "clients saw {} errors: {:#?}", summary.errors, summary.in_words);
     let told = |output: &Output| format!("{} -> {}", output.command(), output.code);

@@ -10,6 +10,7 @@
 //! | `cases.rs`, `workflow.rs` | which workflow leads to each failpoint; the workflows |
 //! | `matrix.rs`, `rig.rs` | runs a case and checks what is left; its cluster with one armed process |
 //! | `backup.rs`, `orphan.rs` | backups and restores in the matrix; a prepare that has lost its home |
+//! | `migration.rs` | commits with definitions in the matrix |
 //! | `storm.rs` | the storm |
 //! | `renewal.rs` | masters that are replaced and processes that are upgraded, in the storm |
 //!
@@ -18,6 +19,7 @@
 mod backup;
 pub mod cases;
 pub mod matrix;
+mod migration;
 mod orphan;
 pub mod renewal;
 pub mod rig;

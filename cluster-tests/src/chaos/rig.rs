@@ -31,6 +31,8 @@ pub enum At {
     Server(usize),
     /// The master at this place.
     Master(usize),
+    /// The worker, in the cases that start one.
+    Worker,
 }
 
 /// The process that is armed.
@@ -50,6 +52,8 @@ pub struct Rig {
     pub client: Client,
     /// Runs the load.
     pub runtime: Runtime,
+    /// Only a case that needs one has it.
+    pub worker: Option<Node>,
     armed: Option<Armed>,
 }
 
@@ -62,14 +66,18 @@ impl Rig {
         let cluster = Cluster::start_all_with(3, 4, &OF_MASTERS, &["--flush-interval", "1s"])?;
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
         let client = runtime.block_on(cluster.connect(DEADLINE))?;
-        Ok(Self { cluster, client, runtime, armed: None })
+        Ok(Self { cluster, client, runtime, worker: None, armed: None })
     }
 
     /// A process.
+    ///
+    /// # Panics
+    /// If it is the worker, and none was started.
     pub fn node(&mut self, at: At) -> &mut Node {
         match at {
             At::Server(at) => &mut self.cluster.servers[at],
             At::Master(at) => &mut self.cluster.masters[at],
+            At::Worker => self.worker.as_mut().expect("the case has started a worker"),
         }
     }
 
@@ -118,7 +126,8 @@ impl Rig {
     /// When another process has died, or the armed one without its failpoint.
     pub fn supervise(&mut self) -> Result<()> {
         let armed = self.armed;
-        let all = (0..self.cluster.masters.len()).map(At::Master);
+        let all =
+            (0..self.cluster.masters.len()).map(At::Master).chain(self.worker.as_ref().map(|_| At::Worker));
         let all: Vec<At> = all.chain((0..self.cluster.servers.len()).map(At::Server)).collect();
         for at in all {
             let Some(status) = self.node(at).process().exit_status()? else { continue };
@@ -187,6 +196,18 @@ impl Rig {
         Ok(self.runtime.block_on(task)?)
     }
 
+    /// The same for a function that blocks.
+    ///
+    /// # Errors
+    /// As [`Self::run`].
+    pub fn run_blocking<T: Send + 'static>(
+        &mut self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T> {
+        let task = self.runtime.spawn_blocking(work);
+        Ok(self.run(task)??)
+    }
+
     /// Supervises until some commands have been given, one after the other; gives what they said.
     ///
     /// # Errors
@@ -195,10 +216,7 @@ impl Rig {
         let cli = self.cluster.cli();
         let give =
             move |command: &Vec<String>| cli.run(&command.iter().map(String::as_str).collect::<Vec<_>>());
-        self.run(async move {
-            let given = move || commands.iter().map(give).collect::<Vec<_>>();
-            tokio::task::spawn_blocking(given).await.expect("the CLI does not panic")
-        })
+        self.run_blocking(move || commands.iter().map(give).collect())
     }
 
     /// Supervises until every server is up and every tablet serves with all its copies.

@@ -38,6 +38,7 @@ impl Workflow {
             | Self::Metadata
             | Self::CatchUp
             | Self::Orphan
+            | Self::Migration
             | Self::Replace => 3,
         }
     }
@@ -64,6 +65,7 @@ pub fn prepare(rig: &mut Rig, case: &Case) -> Result<Orders> {
         Workflow::Replace => replace_master(rig, case, role),
         Workflow::Backup => super::backup::back_up(rig, case, role),
         Workflow::Restore => super::backup::restore(rig, case, role),
+        Workflow::Migration => super::migration::migrate(rig, case, role).map(|()| Vec::new()),
         Workflow::Orphan => super::orphan::lose_home(rig, case).map(|()| Vec::new()),
     }
 }
@@ -109,7 +111,9 @@ fn arm_succession(rig: &mut Rig, case: &Case, role: Role) -> Result<()> {
     match role {
         Role::Leader | Role::Follower => arm_copy(rig, case, role).map(drop),
         Role::MasterLeader | Role::MasterFollower => arm_master(rig, case, role),
-        Role::Target | Role::Source | Role::Wiped | Role::Deposed => bail!("{case} has no {role:?}"),
+        Role::Target | Role::Source | Role::Wiped | Role::Deposed | Role::Worker => {
+            bail!("{case} has no {role:?}")
+        }
     }
 }
 
@@ -164,7 +168,8 @@ fn move_copy(rig: &mut Rig, case: &Case, role: Role) -> Result<Orders> {
         | Role::Wiped
         | Role::Deposed
         | Role::MasterLeader
-        | Role::MasterFollower => bail!("a move has no {role:?}"),
+        | Role::MasterFollower
+        | Role::Worker => bail!("a move has no {role:?}"),
     }
     let tablet = id_in(&tablet)?.to_string();
     let (from, to) = (rig.cluster.id_of(source)?.to_string(), rig.cluster.id_of(target)?.to_string());

@@ -78,8 +78,12 @@ impl Gateways {
         Files::entry(key, &content)
     }
 
+    pub fn postgres_url(&self) -> String {
+        format!("postgresql://admin:{ADMIN_SECRET}@{}/ebla", self.ports.postgres)
+    }
+
     fn select(&self, table: &str) -> Result<Vec<Entry>> {
-        let url = format!("postgresql://admin:{ADMIN_SECRET}@{}/ebla", self.ports.postgres);
+        let url = self.postgres_url();
         let query = format!(r#"SELECT id, n FROM "{table}" WHERE n > 0 ORDER BY id"#);
         let rows = output(Command::new("psql").args(["-XAt", "-c", &query, &url]))?;
         let entry = |row: &str| -> Result<Entry> {

@@ -9,10 +9,18 @@ use crate::subject::Subject;
 use crate::world::World;
 use anyhow::{Context as _, Result, ensure};
 use ebla_cluster_tests::binary;
+use ebla_cluster_tests::migrations::Migrations;
 use ebla_kernel::meta::ClusterVersion;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+/// Between two migrations. Each leaves retired storage.
+const MIGRATION_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Role {
@@ -46,8 +54,8 @@ impl Release {
     }
 }
 
-/// The cluster is upgraded, rolled back, upgraded again and finalized, all while clients write. Every read equals
-/// the model.
+/// The cluster is upgraded, rolled back, upgraded again and finalized, all while clients write and migrate. Every read
+/// equals the model.
 pub fn upgrade(world: &mut World) -> Result<()> {
     let (old, new) = (Release::of(&previous_release()?)?, Release::of(binary::ebla())?);
     ensure!(old.version != new.version, "both programs are {}: start from an earlier release", new.version);
@@ -56,19 +64,45 @@ pub fn upgrade(world: &mut World) -> Result<()> {
         ebla!(world.rig, "table set typed --ack copies=2")?;
     }
     let gateways = Gateways::new(&world.rig)?;
+    if old.version == "0.3.0" {
+        // It has no transactions.
+        return steps(world, &gateways, (&old, &new));
+    }
+    let (mut migrations, is_over) = (Migrations::create(gateways.postgres_url())?, AtomicBool::new(false));
+    let (upgraded, migrated) = thread::scope(|scope| {
+        let migrating = scope.spawn(|| {
+            while !is_over.load(Ordering::Relaxed) {
+                migrations.migrate()?;
+                thread::sleep(MIGRATION_PAUSE);
+            }
+            anyhow::Ok(())
+        });
+        let upgraded = catch_unwind(AssertUnwindSafe(|| steps(world, &gateways, (&old, &new))));
+        is_over.store(true, Ordering::Relaxed);
+        (upgraded, migrating.join())
+    });
+    for outcome in [upgraded, migrated] {
+        outcome.unwrap_or_else(|panic| resume_unwind(panic))?;
+    }
+    println!("{} migrations were acknowledged", migrations.acknowledged);
+    ensure!(migrations.acknowledged > 0 && migrations.migrate()?, "migrations fail");
+    Ok(())
+}
+
+fn steps(world: &mut World, gateways: &Gateways, (old, new): (&Release, &Release)) -> Result<()> {
     let mut bigtable = gateways.start_bigtable(&world.rig, &old.program)?;
     world.each("change a definition", Subject::redefine)?;
     world.each("write with the previous release", Subject::advance)?;
     world.each("read through the gateways", |subject| gateways.check(subject))?;
 
     world.rig.shell.cli = world.rig.cluster.cli();
-    roll(world, &gateways, &new, ORDER.into_iter())?;
+    roll(world, gateways, new, ORDER.into_iter())?;
     world.each("change a definition before the rollback", Subject::redefine)?;
-    roll(world, &gateways, &old, ORDER.into_iter().rev())?;
-    roll(world, &gateways, &new, ORDER.into_iter())?;
+    roll(world, gateways, old, ORDER.into_iter().rev())?;
+    roll(world, gateways, new, ORDER.into_iter())?;
     bigtable.stop()?;
     bigtable = gateways.start_bigtable(&world.rig, &new.program)?;
-    under_load(world, &gateways, "finalize", |rig| finalize(rig))?;
+    under_load(world, gateways, "finalize", |rig| finalize(rig))?;
 
     world.add_unreleased()?;
     let shell = world.rig.shell.clone();
@@ -78,7 +112,7 @@ pub fn upgrade(world: &mut World) -> Result<()> {
         subject.redefine()
     })?;
     // Each process must open files that have the formats of both cluster versions.
-    roll(world, &gateways, &new, ORDER.into_iter())?;
+    roll(world, gateways, new, ORDER.into_iter())?;
     bigtable.stop()
 }
 
