@@ -29,6 +29,7 @@ use crate::route::TabletRoute;
 use crate::row::Row;
 use crate::silence::Sent;
 use bytes::Bytes;
+use ebla_kernel::constraint::id_of;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::key::successor;
 use ebla_kernel::op::BadRequest;
@@ -438,7 +439,8 @@ impl Job {
             table: self.table.clone(),
             from: clip.start().clone(),
             to: clip.end().cloned().unwrap_or_default(),
-            prefix: Bytes::new(),
+            // The bounds say the rest, but only this prefix asks for entries.
+            prefix: id_of(&self.scan.prefix).map(|_| self.scan.prefix.clone()).unwrap_or_default(),
             limit: left.unwrap_or(0),
             reverse: self.scan.reverse,
             keys_only: self.scan.keys_only,

@@ -7,7 +7,7 @@
 //! - u2: no two rows claim the same unique entry.
 //! - u3: the parent of each reference exists.
 
-use crate::key::ENTRY_MARK;
+use crate::key::{ENTRY_MARK, is_entry};
 use crate::op::{Action, Cause, Condition, Op};
 use crate::range::KeyRange;
 use crate::transaction::Test;
@@ -18,6 +18,12 @@ use std::collections::{BTreeMap, BTreeSet};
 #[must_use]
 pub fn entries_of(id: u64) -> KeyRange {
     KeyRange::prefix([ENTRY_MARK, &id.to_be_bytes()].concat().into())
+}
+
+/// Whether a range has no keys but those of entries.
+#[must_use]
+pub fn has_only_entries(range: &KeyRange) -> bool {
+    is_entry(range.start()) && range.end().is_some_and(|end| is_entry(end))
 }
 
 /// The constraint of an entry.

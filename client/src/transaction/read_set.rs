@@ -5,6 +5,7 @@ use crate::error::Error;
 use crate::limits::READ_SET_BYTES_MAX;
 use crate::retry::Deadline;
 use bytes::Bytes;
+use ebla_kernel::constraint::has_only_entries;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::transaction::limits::READ_SPANS_MAX;
@@ -76,6 +77,18 @@ impl ReadSet {
         Ok(())
     }
 
+    /// Notes the parts of these ranges that `noted` has. That lets a read learn its extent while it runs.
+    #[doc(hidden)]
+    pub fn note_parts(&mut self, noted: &Self, ranges: &[KeyRange]) {
+        for (table, reads) in &noted.tables {
+            for read in reads {
+                for span in ranges.iter().filter_map(|range| range.intersect(&read.span)) {
+                    self.note(table, Read { span, ..read.clone() });
+                }
+            }
+        }
+    }
+
     pub(super) fn note(&mut self, table: &str, read: Read) {
         self.tables.entry(table.to_owned()).or_default().insert(read);
     }
@@ -110,8 +123,11 @@ impl ReadSet {
 async fn join(client: &Client, table: &str, reads: &BTreeSet<Read>) -> Vec<Read> {
     let (joinable, mut joined): (Vec<_>, Vec<_>) =
         reads.iter().cloned().partition(|read| read.snapshot.is_some());
-    let tablet = |read: &Read| client.shared.routes.tablet_id(table, read.span.start());
-    let mut groups: Vec<&[Read]> = joinable.chunk_by(|a, b| tablet(a) == tablet(b)).collect();
+    // A leader ignores the entries in a range that also has rows.
+    let group = |read: &Read| {
+        (client.shared.routes.tablet_id(table, read.span.start()), has_only_entries(&read.span))
+    };
+    let mut groups: Vec<&[Read]> = joinable.chunk_by(|a, b| group(a) == group(b)).collect();
     while let Some(group) = groups.pop() {
         let Some(all) = Read::covering(group).filter(|_| group.len() > 1) else {
             joined.extend_from_slice(group);

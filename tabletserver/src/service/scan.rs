@@ -24,6 +24,7 @@ use crate::store::short_scan::ShortScan;
 use crate::tablets::TabletHandle;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
+use ebla_kernel::constraint::id_of;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, Seq};
 use ebla_kernel::key::successor;
@@ -110,6 +111,8 @@ pub(super) struct Scan {
     has_waited: bool,
     order: Order,
     projection: Projection,
+    /// Whether its prefix is that of a constraint's entries. No other scan shows those.
+    reads_entries: bool,
     /// Rows that may still be given; none without limit.
     left: Option<u64>,
     given: u64,
@@ -249,6 +252,7 @@ impl Scan {
             has_waited: false,
             order,
             projection,
+            reads_entries: id_of(&request.prefix).is_some(),
             left,
             given,
             reader,
@@ -381,7 +385,7 @@ impl Scan {
             at,
             order: self.order,
             projection: self.projection,
-            skips_hidden: self.table.definitions.hides_rows(),
+            skips_hidden: self.table.definitions.hides_rows() && !self.reads_entries,
         })
     }
 

@@ -5,6 +5,7 @@ use super::dead::walk::Walk;
 use super::scan_spec::{Files, Order};
 use super::value::Head;
 use super::{Store, StoreError, pass_row, split_stored, user_key};
+use ebla_kernel::constraint::has_only_entries;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::key::is_entry;
@@ -40,8 +41,8 @@ pub fn summarize(
     let mut newest = tombstones.overlapping(spec.range).map(|deleted| deleted.ts).max().unwrap_or_default();
     let (mut is_empty, mut expires_ms, mut last) = (true, None, Vec::<u8>::new());
     let needs_keys = spec.skips_hidden || !tombstones.is_empty();
-    // Only the check of a foreign key asks for entries, and its range lies among them.
-    let has_rows = !is_entry(spec.range.start()) || spec.snapshot.is_some();
+    // Only the check of a foreign key and a read by index ask for entries.
+    let has_rows = !has_only_entries(spec.range);
     let is_skipped = |key: &[u8]| spec.skips_hidden && (is_hidden(key) || has_rows && is_entry(key));
     let (table, at) = (spec.table, spec.snapshot.unwrap_or(spec.now));
     let survey = Survey { store, tombstones, table, at, order: Order::Forward, files: Files::Read };

@@ -1,7 +1,7 @@
 //! When a plain write waits for a transaction: for a prepare until it is resolved (x5), for a row lock only briefly.
 
+use crate::constraint::has_only_entries;
 use crate::ids::Tick;
-use crate::key::is_entry;
 use crate::mutated;
 use crate::range::RangeSet;
 use crate::tablet::{Patience, Refusal, Tablet, WriteRequest};
@@ -43,9 +43,7 @@ impl Tablet {
             .find_map(|lock| self.blocker(lock))
             .filter(|_| !mutated!(transaction SetIgnoresPrepare));
         // These are the entries of a constraint that is being built or was dropped. The builder holds the table lock.
-        needed.retain(|Lock { span, .. }| {
-            !(is_entry(span.start()) && span.end().is_some_and(|end| is_entry(end)))
-        });
+        needed.retain(|lock| !has_only_entries(&lock.span));
         let locks = &mut self.led().transactions.locks;
         if prepare.is_none() && is_overdue(since, now) {
             needed.iter().for_each(|lock| locks.break_for(lock));
