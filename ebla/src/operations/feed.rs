@@ -197,8 +197,18 @@ pub async fn describe(context: &Context, args: &OneFeed) -> anyhow::Result<Descr
 
 /// `ebla feed wait`.
 pub async fn wait(context: &Context, args: &AwaitedFeed) -> anyhow::Result<Feed> {
-    control::wait(&context.client, &args.name, args.patience.timeout.unwrap_or(control::FOREVER)).await?;
-    Ok(control::describe(&context.client, &args.name).await?.into())
+    let (client, name) = (&context.client, &args.name);
+    match control::wait(client, name, args.patience.timeout.unwrap_or(control::FOREVER)).await {
+        Ok(_) => Ok(control::describe(client, name).await?.into()),
+        // A synchronous index is always up to date.
+        Err(error) if error.reason() == ebla_client::Reason::FeedNotFound => {
+            let listed = client.admin().list_tables().await?;
+            let table = ebla_sql::table_of_index(&listed, name).ok_or(error)?.to_owned();
+            let (sink, state) = ("index".to_owned(), "live".to_owned());
+            Ok(v1::Feed { name: name.clone(), table, sink, state, ..Default::default() }.into())
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// `ebla feed verify`.

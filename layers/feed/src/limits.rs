@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Feeds of a table. Each reads all changes.
-pub const TABLE_FEEDS_MAX: usize = 16;
+pub const TABLE_FEEDS_MAX: usize = 64;
 
 /// Feeds of a cluster. One tablet holds the progress of all.
 pub const FEEDS_MAX: usize = 1_000;

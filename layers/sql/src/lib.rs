@@ -36,7 +36,7 @@ mod session;
 mod traversal;
 mod write;
 
-pub use catalog::outline::{ForeignKey, Outline};
+pub use catalog::outline::{ForeignKey, Outline, table_of_index};
 pub use catalog::settings::check_default_settings;
 pub use error::{SQLSTATE, sqlstate};
 pub use expr::arrays::Row;

@@ -49,6 +49,14 @@ pub struct ForeignKey {
     pub is_unique: bool,
 }
 
+/// The table with an index of this name that is no feed.
+#[must_use]
+pub fn table_of_index<'a>(listed: &'a [v1::TableSummary], name: &str) -> Option<&'a str> {
+    let has_it = |rules: Rules| rules.constraints.iter().any(|it| it.index().is_some() && it.name == name);
+    let mut tables = listed.iter().flat_map(|summary| &summary.table);
+    tables.find(|table| Rules::of(table).is_ok_and(has_it)).map(|table| table.name.as_str())
+}
+
 impl Outline {
     /// Those in a list of tables.
     #[must_use]

@@ -41,6 +41,8 @@ pub(crate) struct Table {
     pub(crate) rules: Arc<Rules>,
     /// Its compiled rules, once a write has needed them. Only the stage that writes knows their type.
     pub(crate) compiled: OnceLock<Arc<dyn Any + Send + Sync>>,
+    /// The same for the keys of its indexes, and the stage that plans.
+    pub(crate) index_keys: OnceLock<Arc<dyn Any + Send + Sync>>,
     pub(crate) content: Content,
     pub(crate) layout: Layout,
     /// They include the hidden ones.

@@ -46,6 +46,7 @@ const SYNONYMS: &[(&str, &str, &str, &str)] = &[
     ("with (", "security_barrier", ")", "security_barrier = TRUE"),
     ("with (", "security_invoker", ")", "security_invoker = TRUE"),
     ("with (", "reveal_equal", ")", "reveal_equal = TRUE"),
+    ("with (", "sync", ")", "sync = TRUE"),
 ];
 
 /// Statements that are not offered, each with its alternative.

@@ -152,7 +152,9 @@ impl Arbiters {
             || table.rules.constraints.iter().any(|it| matches!(it.rule, Rule::Check(_)))
         {
             for (keys, claims) in all.iter_mut().zip(table.enforcer()?.claims_of(&rows, true)?) {
-                let arbiters = claims.iter().filter(|claim| self.uniques.contains(&claim.id()));
+                let arbiters = claims
+                    .iter()
+                    .filter(|claim| matches!(claim, Claim::Unique(_)) && self.uniques.contains(&claim.id()));
                 keys.extend(arbiters.filter_map(Claim::entry).cloned());
             }
         }

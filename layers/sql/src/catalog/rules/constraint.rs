@@ -1,5 +1,6 @@
 //! The stored form of constraints. Expressions are text, so no plan is ever stored.
 
+use super::entries::Entries;
 use crate::catalog::settings::StoredStyle;
 use crate::parse::definitions::{Actions, Index};
 use ebla_schema::Column;
@@ -17,6 +18,9 @@ pub(crate) struct Constraint {
     pub(crate) is_valid: bool,
     /// The timestamp from which each row has its entry.
     pub(crate) built_at: u64,
+    /// Whether it has [ordered entries](super::entries).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_ordered: bool,
     /// Decides what its literals mean.
     pub(crate) style: StoredStyle,
     pub(crate) comment: String,
@@ -41,6 +45,9 @@ pub(crate) struct ForeignKey {
     pub(crate) actions: Actions,
     /// None until it is linked with its parent.
     pub(crate) target: Option<Target>,
+    /// Whether that has ordered entries.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_target_ordered: bool,
 }
 
 /// How the values of a reference become a key of the parent.
@@ -64,9 +71,34 @@ pub(crate) struct Referrer {
     /// The constraint that it refers to; none for the primary key.
     pub(crate) unique: Option<u64>,
     pub(crate) actions: Actions,
+    /// Whether the child has ordered entries for it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_ordered: bool,
+}
+
+impl Referrer {
+    pub(crate) fn entries(&self) -> Entries {
+        Entries { id: self.id, is_ordered: self.is_ordered }
+    }
 }
 
 impl Constraint {
+    /// A valid one without a name.
+    pub(crate) fn new(columns: Vec<String>, rule: Rule, style: StoredStyle) -> Self {
+        let (name, comment) = Default::default();
+        Self {
+            id: rand::random(),
+            name,
+            columns,
+            rule,
+            is_valid: true,
+            built_at: 0,
+            is_ordered: false,
+            style,
+            comment,
+        }
+    }
+
     pub(crate) fn index(&self) -> Option<&Index> {
         if let Rule::Index(index) = &self.rule { Some(index) } else { None }
     }
@@ -95,6 +127,28 @@ impl Constraint {
     }
 
     pub(crate) fn has_entries(&self) -> bool {
-        self.foreign_key().is_some() || self.index().is_some_and(|index| index.is_unique)
+        self.is_ordered || self.foreign_key().is_some() || self.index().is_some_and(|index| index.is_unique)
+    }
+
+    pub(crate) fn entries(&self) -> Entries {
+        Entries { id: self.id, is_ordered: self.is_ordered }
+    }
+
+    /// Whether writes must keep it.
+    pub(crate) fn is_enforced(&self) -> bool {
+        self.index().is_none() || self.has_entries()
+    }
+
+    /// Whether its entries serve all reads that those of an index would.
+    pub(crate) fn serves(&self, index: &Self) -> bool {
+        fn keys(it: &Constraint) -> (&[String], &[String], Option<&String>) {
+            let index = it.index();
+            (
+                &it.columns,
+                index.map_or(&[][..], |it| &it.expressions[..]),
+                index.and_then(|it| it.predicate.as_ref()),
+            )
+        }
+        self.is_ordered && keys(self) == keys(index)
     }
 }

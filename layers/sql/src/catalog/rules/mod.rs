@@ -22,6 +22,7 @@ use ebla_kernel::definition::{CONSTRAINTS, TABLE};
 use ebla_proto::definition::definitions;
 use ebla_schema::RULES;
 use sequence::Sequence;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,6 +51,9 @@ pub(crate) struct Rules {
     pub(crate) sequence: Option<Sequence>,
     /// Whether it stands for the enum of its column.
     pub(crate) is_type: bool,
+    /// Stored only with ordered entries, so that release 0.4.0 refuses those.
+    #[serde(skip_serializing)]
+    pub(crate) ordered: IgnoredAny,
     /// The foreign keys of a copy that was altered under another name, each with the name that it waits for.
     #[serde(skip)]
     pub(crate) inactive: Vec<(String, Constraint)>,
@@ -103,8 +107,11 @@ impl Rules {
 
     /// Puts them among the definitions of a table.
     pub(crate) fn store(&self, table: &mut v1::Table) {
-        let json = (!self.is_empty()).then(|| serde_json::json!(self).to_string().into());
-        set_definition(table, (RULES, RULES), json);
+        let mut json = serde_json::json!(self);
+        if self.constraints.iter().any(|it| it.is_ordered) || self.referrers.iter().any(|it| it.is_ordered) {
+            json["ordered"] = true.into();
+        }
+        set_definition(table, (RULES, RULES), (!self.is_empty()).then(|| json.to_string().into()));
         let inactive =
             (!self.inactive.is_empty()).then(|| serde_json::json!(self.inactive).to_string().into());
         set_definition(table, (INACTIVE, INACTIVE), inactive);
@@ -124,13 +131,25 @@ impl Rules {
     }
 
     fn enforced(&self) -> impl Iterator<Item = u64> {
-        let own = self.constraints.iter().filter(|it| it.index().is_none_or(|index| index.is_unique));
+        let own = self.constraints.iter().filter(|it| it.is_enforced());
         own.map(|constraint| constraint.id).chain(self.referrers.iter().map(|referrer| referrer.id))
     }
 
     /// Whether writes must keep a constraint.
     pub(crate) fn are_enforced(&self) -> bool {
         self.enforced().next().is_some()
+    }
+
+    /// Gives entries to each synchronous index that no others serve. Its new id makes a statement build them.
+    pub(crate) fn share_entries(&mut self) {
+        for place in 0..self.constraints.len() {
+            let own = &self.constraints[place];
+            if own.index().is_some_and(|index| index.is_sync)
+                && !self.constraints.iter().any(|it| it.serves(own))
+            {
+                (self.constraints[place].id, self.constraints[place].is_ordered) = (rand::random(), true);
+            }
+        }
     }
 
     /// Servers count entries as rows.

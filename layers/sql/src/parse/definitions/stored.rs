@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A unique index, or one that no feed can maintain. The latter has no effect.
+/// An index that is no feed. One that is neither unique nor synchronous has no effect.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Index {
     pub(crate) is_unique: bool,
@@ -17,6 +17,9 @@ pub(crate) struct Index {
     /// `USING gin`.
     #[serde(default)]
     pub(crate) is_gin: bool,
+    /// Whether commits maintain it although it is not unique. It has entries, or reads use equal ones of another.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_sync: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]

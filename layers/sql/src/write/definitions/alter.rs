@@ -224,6 +224,7 @@ impl Alteration {
             }
         }
         self.rules.check_generations(&self.key)?;
+        self.rules.share_entries();
         if self.temporary.is_some() { Ok(()) } else { super::sequences::check_permanent(run, &self.rules) }
     }
 

@@ -26,7 +26,7 @@ use crate::write::migration::{is_source, split_keys};
 use crate::write::path::build_rows;
 use crate::write::target::NewRow;
 use datafusion::sql::sqlparser::ast::{Expr, Ident, SelectItem, Value};
-use ebla_client::{Reason, Scan, ScanStream, v1};
+use ebla_client::{Hlc, Reason, Scan, ScanStream, v1};
 use ebla_feed::Feed;
 use ebla_kernel::constraint::Claim;
 use ebla_kernel::key::is_entry;
@@ -111,9 +111,7 @@ impl Alteration {
         );
         link(run, &links).await?;
         let table = run.table(&self.name).await?;
-        for constraint in
-            table.rules.constraints.iter().filter(|it| it.index().is_some_and(|index| !index.is_unique))
-        {
+        for constraint in table.rules.constraints.iter().filter(|it| !it.is_enforced()) {
             plan(&table, constraint)?;
         }
         table.enforcer()?;
@@ -147,9 +145,7 @@ impl Alteration {
             (self.schema(run).await?, self.rules.constraints.iter().filter(|it| self.is_new(it)));
         let parents = added.clone().filter_map(Constraint::foreign_key);
         let mut links: Links = parents.map(|key| (self.name.clone(), key.parent.clone())).collect();
-        let reads_rows = self.rewrites
-            || self.rechecks
-            || added.clone().any(|it| it.index().is_none_or(|index| index.is_unique));
+        let reads_rows = self.rewrites || self.rechecks || added.clone().any(Constraint::is_enforced);
         let old = self.current(run, reads_rows).await?;
         let has_writes = run.reading.uncommitted.has_rows_of(&old.name);
         let rewrites = self.rewrites || reads_rows && has_writes;
@@ -165,6 +161,12 @@ impl Alteration {
         let table = self.linked(run).await?;
         if reads_rows && !is_empty(run, &table).await? {
             self.check_rows(run, &table, &schema).await?;
+        } else if added.clone().any(Constraint::has_entries)
+            && !run.reading.uncommitted.draft.is_private(&self.name)
+        {
+            // An earlier snapshot may have rows.
+            let now = run.reading.client.now(&table.name).await?;
+            self.note_built(run, now).await?;
         }
         Ok(links)
     }
@@ -208,6 +210,10 @@ impl Alteration {
             loader.push(rows).await?;
         }
         let now = loader.finish(run).await?;
+        self.note_built(run, now).await
+    }
+
+    async fn note_built(&self, run: &mut Run, now: Hlc) -> Result<()> {
         run.edit_rules(&self.name, |rules| {
             rules.constraints.iter_mut().filter(|it| self.is_new(it)).for_each(|it| it.built_at = now.0)
         })

@@ -113,7 +113,15 @@ impl Alteration {
             }
             NewRule::Foreign { parent, columns: given, is_full, actions } => {
                 let parent_columns = self.parent_columns(run, &parent, given).await?;
-                (Rule::Foreign(ForeignKey { parent, parent_columns, is_full, actions, target: None }), "fkey")
+                let key = ForeignKey {
+                    parent,
+                    parent_columns,
+                    is_full,
+                    actions,
+                    target: None,
+                    is_target_ordered: false,
+                };
+                (Rule::Foreign(key), "fkey")
             }
         };
         refuse_if(
@@ -129,16 +137,9 @@ impl Alteration {
             .await?;
         let (style, is_valid) = (StoredStyle::of(&run.reading.settings), is_valid || self.old.is_none());
         self.rules.inactive.retain(|(_, key)| key.name != name);
-        self.rules.constraints.push(Constraint {
-            id: rand::random(),
-            name,
-            columns,
-            rule,
-            is_valid,
-            built_at: 0,
-            comment: String::new(),
-            style,
-        });
+        let mut constraint = Constraint { name, is_valid, ..Constraint::new(columns, rule, style) };
+        constraint.is_ordered = constraint.has_entries() && super::tables::has_fifth_version(run).await?;
+        self.rules.constraints.push(constraint);
         Ok(())
     }
 
@@ -244,13 +245,15 @@ async fn link_pair(run: &mut Run, (child, parent): &(String, String)) -> Result<
     };
     if let Some(table) = run.table_if_any(child).await?.filter(|table| table.rules.table == *child) {
         let mut rules = Rules::clone(&table.rules);
-        for Constraint { id, name, columns, rule, .. } in &mut rules.constraints {
+        for Constraint { id, name, columns, rule, is_ordered, .. } in &mut rules.constraints {
             if let Rule::Foreign(key) = rule
                 && key.parent == *parent
             {
                 check_persistence(&table, &referred, key)?;
                 let target = key.target.insert(target((&table, columns), (&referred, &key.parent_columns))?);
                 let unique = if let Target::Unique(id, _) = target { Some(*id) } else { None };
+                key.is_target_ordered =
+                    unique.and_then(|id| referred.rules.constraint(id)).is_some_and(|it| it.is_ordered);
                 let (name, columns) = (name.clone(), key.parent_columns.clone());
                 referrers.push(Referrer {
                     child: child.clone(),
@@ -259,6 +262,7 @@ async fn link_pair(run: &mut Run, (child, parent): &(String, String)) -> Result<
                     columns,
                     unique,
                     actions: key.actions,
+                    is_ordered: *is_ordered,
                 });
             }
         }

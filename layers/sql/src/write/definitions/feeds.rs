@@ -110,7 +110,7 @@ fn reveals_equal<'a>(mut options: impl Iterator<Item = Option<(&'a Ident, &'a Ex
         {
             Ok(true)
         }
-        _ => Err(unsupported("an option other than reveal_equal")),
+        _ => Err(unsupported("an option other than reveal_equal, or sync for an index")),
     })
 }
 

@@ -1,14 +1,19 @@
-//! `CREATE INDEX`. A unique index is a constraint, and one on plain columns is a feed. Any other has no effect.
+//! `CREATE INDEX`. An index has entries if it is unique or synchronous. Otherwise one on plain columns is a feed, and
+//! any other has no effect.
 
+use super::tables::has_fifth_version;
 use super::{alter, feeds, free_name, is_taken, joined_name};
-use crate::catalog::rules::Index;
 use crate::catalog::rules::expressions::Printer;
+use crate::catalog::rules::{Constraint, Index, Rule};
+use crate::catalog::settings::StoredStyle;
+use crate::catalog::table::Table;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::limits::RETRY_PAUSE_MAX;
 use crate::parse::definitions::{NewConstraint, NewRule, Step};
 use crate::parse::{bare, folded, table_name, unqualified};
 use crate::run::{Relation, Run};
-use datafusion::sql::sqlparser::ast::{CreateIndex, Expr, IndexColumn, IndexType};
+use crate::write::enforcer::can_have_entries;
+use datafusion::sql::sqlparser::ast::{BinaryOperator, CreateIndex, Expr, IndexColumn, IndexType, Value};
 use ebla_proto::definition::definitions;
 use ebla_schema::Type;
 
@@ -70,7 +75,11 @@ pub(super) async fn create(run: &mut Run, create: CreateIndex) -> Result<()> {
         is_gin && !(is_plain && labels.iter().zip(&options).all(is_container)),
         "`ebla search set` indexes text, but a GIN index on anything other than jsonb and array columns",
     )?;
-    if is_plain && !create.unique && !is_gin {
+    let (mut index, columns) = rule(&table, &create, options.clone(), is_plain.then_some(&labels))?;
+    let unnamed =
+        Constraint::new(columns.clone(), Rule::Index(index.clone()), StoredStyle::of(&run.reading.settings));
+    index.is_sync = !create.unique && is_sync(run, &table, &create, (&unnamed, is_plain)).await?;
+    if is_plain && !create.unique && !is_gin && !index.is_sync {
         let index = crate::catalog::derived::index::Index { columns: labels, options };
         return feeds::build_index(run, &table, index, Some(&create)).await;
     }
@@ -80,28 +89,63 @@ pub(super) async fn create(run: &mut Run, create: CreateIndex) -> Result<()> {
         Some(name) => table_name(name)?,
         None => free_name(run, &[], named).await?,
     };
-    let visible: Vec<_> = table.visible().cloned().collect();
-    let mut printer = Printer::new(table.title(), &visible);
-    let index = Index {
-        is_unique: create.unique,
-        is_constraint: false,
-        nulls_are_equal: create.nulls_distinct == Some(false),
-        expressions: create
-            .columns
-            .iter()
-            .filter(|_| !is_plain)
-            .map(|key| printer.print(&key.column.expr))
-            .collect::<Result<_>>()?,
-        predicate: create.predicate.map(|predicate| printer.print(&predicate)).transpose()?,
-        options,
-        is_gin,
-    };
-    if !create.unique {
-        run.reading.note(format!(
-            "the index {name} speeds up no query, because it is a GIN index, or has an expression or a predicate"
-        ));
+    if !create.unique && !index.is_sync {
+        let why = if is_gin {
+            "it is a GIN index"
+        } else {
+            "it has an expression or a predicate, and is not synchronous"
+        };
+        run.reading.note(format!("the index {name} speeds up no query, because {why}"));
     }
-    let columns = if is_plain { labels } else { printer.used };
     let constraint = NewConstraint { name: Some(name), columns, rule: NewRule::Index(index), is_valid: true };
     alter::table(run, table.title(), vec![Step::AddConstraint(constraint)]).await
+}
+
+/// The index as a rule of its table, and the columns that it reads. It has these `plain` columns, or else expressions.
+fn rule(
+    table: &Table,
+    create: &CreateIndex,
+    options: Vec<String>,
+    plain: Option<&Vec<String>>,
+) -> Result<(Index, Vec<String>)> {
+    let visible: Vec<_> = table.visible().cloned().collect();
+    let (mut printer, computed) =
+        (Printer::new(table.title(), &visible), create.columns.iter().filter(|_| plain.is_none()));
+    let index = Index {
+        is_unique: create.unique,
+        nulls_are_equal: create.nulls_distinct == Some(false),
+        expressions: computed.map(|key| printer.print(&key.column.expr)).collect::<Result<_>>()?,
+        predicate: create.predicate.as_ref().map(|predicate| printer.print(predicate)).transpose()?,
+        options,
+        is_gin: create.using == Some(IndexType::GIN),
+        ..Index::default()
+    };
+    Ok((index, plain.cloned().unwrap_or(printer.used)))
+}
+
+/// Whether commits are to maintain an index. Its entries exclude some writes, as constraints do. So a table without
+/// constraints must ask for them.
+async fn is_sync(
+    run: &Run,
+    table: &Table,
+    create: &CreateIndex,
+    (index, is_plain): (&Constraint, bool),
+) -> Result<bool> {
+    let is_asked = matches!(&create.with[..], [Expr::BinaryOp { left, op: BinaryOperator::Eq, right }]
+        if matches!(&**left, Expr::Identifier(name) if folded(name) == "sync")
+            && matches!(&**right, Expr::Value(given) if given.value == Value::Boolean(true)));
+    // Only a feed is built while writers go on. It also takes what no constraint does.
+    let has_each_once = |name: &String| {
+        table.visible().any(|it| it.name == *name)
+            && index.columns.iter().filter(|other| *other == name).count() == 1
+    };
+    let suits_feed = is_plain
+        && (create.concurrently || !create.with.is_empty() || !index.columns.iter().all(has_each_once));
+    let is_wanted = is_asked || table.rules.are_enforced() && !suits_feed;
+    let is_possible = is_wanted && has_fifth_version(run).await? && can_have_entries(table, index)?;
+    refuse_if(
+        is_asked && !is_possible,
+        "WITH (sync) before `ebla upgrade finalize`, on this kind of table, or on keys of this type",
+    )?;
+    Ok(is_possible)
 }

@@ -6,16 +6,17 @@
 use super::alter::Alteration;
 use super::build::{Links, orphans};
 use super::constraints::link;
+use super::tables::has_fifth_version;
 use super::{Object, index_table, object};
 use crate::bind::Purpose;
 use crate::catalog::record::{has_stale_entries, set_definition};
-use crate::catalog::rules::{Constraint, Index, Rules};
+use crate::catalog::rules::{Constraint, Index, Rule, Rules};
 use crate::catalog::table::Table;
 use crate::catalog::view::View;
 use crate::error::{Cause, Failure, Result, bad_query, failure, unsupported};
 use crate::limits::{RELINK_EVERY, VIOLATIONS_NAMED};
 use crate::run::{Run, no_relation};
-use crate::write::enforcer::CONSTRAINT;
+use crate::write::enforcer::{CONSTRAINT, can_have_entries};
 use bytes::Bytes;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_feed::Feeds;
@@ -25,6 +26,7 @@ use ebla_proto::definition::definitions;
 use ebla_schema::Type;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::sync::Arc;
 
 /// `REINDEX TABLE` without a worker. Gives its warnings.
 ///
@@ -172,15 +174,24 @@ async fn rebuild_entries(run: &mut Run, name: &str) -> Result<()> {
     let stored = run.reading.stored(name).await?;
     run.edit(&stored, |table| set_definition(table, (TABLE, STALE_ENTRIES), None));
     let table = run.table(name).await?;
-    if table.rules.constraints.iter().any(Constraint::has_entries) {
-        let now = run.reading.client.now(&table.name).await?;
-        let mut table = Alteration::of(table)?;
-        for constraint in table.rules.constraints.iter_mut().filter(|it| it.has_entries()) {
-            (constraint.id, constraint.built_at) = (rand::random(), now.0);
-        }
-        table.change_table(run).await?;
+    if table.rules.constraints.iter().all(|it| it.index().is_none() && !it.has_entries()) {
+        return Ok(());
     }
-    Ok(())
+    let (now, is_ordered) = (run.reading.client.now(&table.name).await?, has_fifth_version(run).await?);
+    let mut rebuilt = Alteration::of(Arc::clone(&table))?;
+    for constraint in &mut rebuilt.rules.constraints {
+        if constraint.has_entries() {
+            (constraint.id, constraint.built_at) = (rand::random(), now.0);
+            constraint.is_ordered |= is_ordered;
+        } else if is_ordered
+            && can_have_entries(&table, constraint)?
+            && let Rule::Index(index) = &mut constraint.rule
+        {
+            index.is_sync = true;
+        }
+    }
+    rebuilt.rules.share_entries();
+    rebuilt.change_table(run).await.map(drop)
 }
 
 /// Names the missing parents of some foreign keys, and marks a table if there are any.

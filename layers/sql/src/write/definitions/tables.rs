@@ -8,6 +8,7 @@ use crate::run::Run;
 use crate::run::engine::Engine;
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, SqlOption, Value};
 use ebla_client::v1;
+use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_pgtypes::containers::dimension_count;
 use ebla_pgtypes::types::{array_of, base, sql_name};
@@ -85,6 +86,14 @@ pub(crate) async fn is_finalized(run: &Run) -> Result<bool> {
         finalized.get_or_init(|| ());
     }
     Ok(finalized.get().is_some())
+}
+
+/// Whether no worker or server of release 0.4.0 is left.
+pub(super) async fn has_fifth_version(run: &Run) -> Result<bool> {
+    // A session's token may lack the right to ask, and a command has no worker.
+    let feeds = &run.engine.feeds;
+    let client = if feeds.address.is_empty() { &run.reading.client } else { feeds.client().await? };
+    Ok(client.admin().has_version(ClusterVersion::FIFTH).await?)
 }
 
 /// Gives new columns the types that the cluster can store. Tells whether it has found an upgrade to be finalized.

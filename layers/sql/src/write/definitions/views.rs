@@ -13,7 +13,6 @@ use crate::run::{Relation, Run};
 use crate::write::locking::is_denied;
 use datafusion::sql::sqlparser::ast::{CreateTableOptions, CreateView, SqlOption, ViewColumnDef};
 use ebla_client::Reason;
-use ebla_kernel::meta::ClusterVersion;
 use ebla_pgtypes::strings::quote_ident;
 use ebla_pgtypes::types::base;
 use ebla_schema::Column;
@@ -98,8 +97,7 @@ fn check_clauses(create: &CreateView) -> Result<()> {
 
 /// Lets the view of a lenient session fall back, once no worker of release 0.4.0 can read it. Tells whether it may.
 pub(super) async fn allow_fallback(run: &mut Run) -> Result<bool> {
-    let is_allowed = run.reading.settings.is_on(LENIENT)
-        && run.engine.feeds.client().await?.admin().has_version(ClusterVersion::FIFTH).await?;
+    let is_allowed = run.reading.settings.is_on(LENIENT) && super::tables::has_fifth_version(run).await?;
     run.parameters.fallback = if is_allowed { Fallback::Forms } else { Fallback::Never };
     Ok(is_allowed)
 }

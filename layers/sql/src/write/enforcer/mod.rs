@@ -10,7 +10,8 @@ mod violation;
 use super::definitions::invalid;
 use super::target::Fields;
 use crate::bind::{Purpose, bind_stored};
-use crate::catalog::rules::entries::{encoded, prefix, reference_entry, unique_entry};
+use crate::catalog::record::has_rows_on_disk;
+use crate::catalog::rules::entries::{Entries, encoded};
 use crate::catalog::rules::{Constraint, Rule, Rules, Target};
 use crate::catalog::table::{Table, no_column};
 use crate::catalog::view::View;
@@ -77,10 +78,7 @@ impl Enforcer {
     pub(crate) fn new(table: &Table, wanted: impl Fn(&Constraint) -> bool) -> Result<Self> {
         let schema = table.schema.clone().ok_or_else(|| unsupported("a constraint without a schema"))?;
         let rules = Arc::clone(&table.rules);
-        let own = rules
-            .constraints
-            .iter()
-            .filter(|it| wanted(it) && it.index().is_none_or(|index| index.is_unique));
+        let own = rules.constraints.iter().filter(|it| wanted(it) && it.is_enforced());
         let (generated, own): (Vec<_>, Vec<_>) = own.partition(|it| it.generation().is_some());
         let referrers = rules.referrers.iter().filter(|_| rules.table == table.title());
         Ok(Self {
@@ -151,7 +149,7 @@ impl Enforcer {
             let values: Vec<_> = places.iter().map(value).collect::<Option<_>>()?;
             Some(Claim::Referred {
                 child: referrer.child.clone(),
-                prefix: prefix(referrer.id, &values).into(),
+                prefix: referrer.entries().prefix(&values).into(),
             })
         });
         claims.collect()
@@ -164,7 +162,8 @@ impl Enforcer {
         values: &[Datum<'_>],
         is_new: bool,
     ) -> Result<Option<Claim>> {
-        let (Constraint { id, name, rule, .. }, nulls) =
+        let entries = compiled.constraint.entries();
+        let (Constraint { name, rule, .. }, nulls) =
             (&compiled.constraint, values.iter().filter(|it| it.is_null()).count());
         let bytes: Vec<_> =
             values.iter().zip(&compiled.kinds).map(|(value, kind)| encoded(value, kind)).collect();
@@ -172,27 +171,30 @@ impl Enforcer {
             Rule::Check(_) if values == [Datum::Boolean(false)] => {
                 return Err(violated(&Violation::Check, (&self.table, name)));
             }
-            Rule::Index(index) if nulls == 0 || index.nulls_are_equal => {
-                Some(Claim::Unique(unique_entry(*id, &bytes)))
+            Rule::Index(index) if index.is_unique && (nulls == 0 || index.nulls_are_equal) => {
+                Some(Claim::Unique(entries.unique(&bytes)))
             }
             Rule::Foreign(reference) if nulls == 0 => {
                 let parent_key = match &reference.target {
-                    Some(Target::Unique(id, order)) => unique_entry(
-                        *id,
-                        &order.iter().filter_map(|place| bytes.get(*place).cloned()).collect::<Vec<_>>(),
-                    ),
+                    Some(Target::Unique(id, order)) => {
+                        Entries { id: *id, is_ordered: reference.is_target_ordered }.unique(
+                            &order.iter().filter_map(|place| bytes.get(*place).cloned()).collect::<Vec<_>>(),
+                        )
+                    }
                     // Keys of a pattern are UTF-8, so no row has the last one.
                     Some(Target::PrimaryKey(..)) | None => (compiled.parent.as_ref().and_then(Schema::key))
                         .and_then(|pattern| pattern.format(values).ok())
                         .map_or(Bytes::from_static(b"\xff"), Bytes::from),
                 };
                 let parent = (self.rules.table == self.table).then(|| (reference.parent.clone(), parent_key));
-                Some(Claim::Refers { entry: reference_entry(*id, &bytes, key), parent })
+                Some(Claim::Refers { entry: entries.of_row(&bytes, key), parent })
             }
             Rule::Foreign(reference) if reference.is_full && is_new && nulls < values.len() => {
                 return Err(violated(&Violation::Orphan, (&self.table, name)));
             }
-            Rule::Check(_) | Rule::Generated(_) | Rule::Index(_) | Rule::Foreign(_) => None,
+            Rule::Check(_) | Rule::Generated(_) | Rule::Index(_) | Rule::Foreign(_) => {
+                entries.is_ordered.then(|| Claim::Refers { entry: entries.of_row(&bytes, key), parent: None })
+            }
         })
     }
 
@@ -244,13 +246,26 @@ impl Constraints for Enforcer {
     fn all_references(&self) -> Vec<Claim> {
         let referrers = self.rules.referrers.iter().take(self.referred.len());
         referrers
-            .map(|it| Claim::Referred { child: it.child.clone(), prefix: prefix(it.id, &[]).into() })
+            .map(|it| Claim::Referred { child: it.child.clone(), prefix: it.entries().start() })
             .collect()
     }
 
     fn violation(&self, claim: &Claim) -> ApiError {
         self.failure(claim, None).into()
     }
+}
+
+fn is_key_type(kind: &Type) -> bool {
+    kind.is_ordered() && !kind.is_json()
+}
+
+/// Whether commits can maintain an index of a table.
+pub(crate) fn can_have_entries(table: &Table, index: &Constraint) -> Result<bool> {
+    let of_columns =
+        || index.columns.iter().filter_map(|name| Some(table.column(name)?.kind.clone())).collect();
+    let kinds: Vec<_> = plan(table, index)?.map_or_else(of_columns, |(_, kinds)| kinds);
+    let is_on_disk = has_rows_on_disk(table.record()) && !table.is_encrypted() && !table.is_temporary();
+    Ok(is_on_disk && kinds.iter().all(is_key_type) && index.index().is_some_and(|index| !index.is_gin))
 }
 
 fn places(schema: &Schema, columns: &[String]) -> Result<Vec<usize>> {
@@ -266,10 +281,7 @@ impl Compiled {
         if kinds.contains(&Type::Json) {
             return Err(bad_query("42704", "json has no equality, so it cannot be in a key: use text"));
         }
-        refuse_if(
-            kinds.iter().any(|kind| !kind.is_ordered() || kind.is_json()),
-            "a key of type jsonb, or of an array,",
-        )?;
+        refuse_if(!kinds.iter().all(is_key_type), "a key of type jsonb, or of an array,")?;
         if let Some(Target::PrimaryKey(pattern, columns)) =
             constraint.foreign_key().and_then(|key| key.target.as_ref())
         {
