@@ -134,6 +134,10 @@ impl Routine {
         Some((call.func.inner().downcast_ref()?, &call.args))
     }
 
+    pub(crate) fn may_read_style(&self) -> bool {
+        ebla_pgtypes::depends_on_style(self.types.iter().chain([&self.result]))
+    }
+
     /// The results of a set-returning function.
     pub(crate) fn rows(&self, arguments: &[Datum<'_>]) -> ebla_pgtypes::Result<Rows> {
         let Action::Call(function) = self.action else { return Err(ebla_pgtypes::Error::mistyped()) };

@@ -76,13 +76,16 @@ pub(crate) fn pattern_range(pattern: &KeyPattern, comparisons: &[Comparison<'_>]
     Some(range)
 }
 
+/// Whether a column has one value in all rows that meet the conditions.
+pub(super) fn is_fixed(table: &Table, conditions: &[Expr], name: &str) -> bool {
+    let column = table.column(name);
+    matches!(&alternatives(conditions, column.as_slice())[..], [only] if only.iter().any(|it| it.op == Operator::Eq))
+}
+
 /// If keys have this order among the rows that meet the conditions: whether they must be read in reverse.
 pub(crate) fn key_order(table: &Table, conditions: &[Expr], order: &[SortExpr]) -> Option<bool> {
     table.has_keys().then_some(())?;
-    let is_fixed = |name: &str| {
-        let column = table.column(name);
-        matches!(&alternatives(conditions, column.as_slice())[..], [only] if only.iter().any(|it| it.op == Operator::Eq))
-    };
+    let is_fixed = |name: &str| is_fixed(table, conditions, name);
     // The columns of a key that does not fit are NULL, wherever it lies.
     let pattern =
         table.schema.as_ref().filter(|schema| schema.state == State::Valid).and_then(|schema| schema.key());

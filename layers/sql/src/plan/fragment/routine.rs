@@ -4,7 +4,7 @@ use super::Term;
 use crate::expr::arrays::DIGITS_MAX;
 use crate::expr::typed::routine::{Action, Routine};
 use ebla_pgtypes::constructs::{ALL, ANY, GREATEST, LEAST, SUBSCRIPT};
-use ebla_pgtypes::{Body, Context, Function, Style, Volatility, coercion, depends_on_style, resolve};
+use ebla_pgtypes::{Body, Context, Function, Style, Volatility, coercion, resolve};
 use ebla_schema::Type;
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, LazyLock};
@@ -35,7 +35,7 @@ impl WireRoutine {
     pub(super) fn of(routine: &Routine) -> Option<Self> {
         let action = match routine.action {
             Action::Key => WireAction::Key,
-            _ if routine.context.style != Style::default() && may_read_style(routine) => return None,
+            _ if routine.context.style != Style::default() && routine.may_read_style() => return None,
             Action::Call(function) => WireAction::Call(function.signature.name.clone()),
             Action::Cast => WireAction::Cast(routine.context.transaction_us),
             Action::Modify(..) => return None,
@@ -113,8 +113,4 @@ fn is_portable(kind: &Type) -> bool {
         Type::Struct(fields) => fields.iter().all(|field| is_portable(&field.kind)),
         _ => true,
     }
-}
-
-fn may_read_style(routine: &Routine) -> bool {
-    depends_on_style(routine.types.iter().chain([&routine.result]))
 }

@@ -6,10 +6,10 @@
 
 use super::ordered::{Walk, open_keys};
 use super::piece::{Job, Outputs};
-use super::{Scan, Top};
+use super::{Reading, Scan, Top};
 use crate::catalog::derived::index::Index;
 use crate::catalog::settings::INDEX_SCAN;
-use crate::catalog::table::Content;
+use crate::catalog::table::{Content, Table};
 use crate::error::Failure;
 use crate::limits::{
     INDEX_CANDIDATES, INDEX_CANDIDATES_OF_PREFIX, INDEX_KEY_RANGES_MAX, INDEX_LAG_MS, INDEX_SHARE,
@@ -17,7 +17,10 @@ use crate::limits::{
 };
 use crate::plan::access::ranges::key_ranges;
 use crate::plan::access::seeks::{Seek, seeks};
+use crate::plan::fragment::{Fragment, Term};
 use bytes::Bytes;
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::logical_expr::Expr;
 use ebla_client::{Client, Error, Hlc, ScanStream};
 use ebla_feed::{Feed, Generation, Layout, Part};
 use ebla_kernel::range::KeyRange;
@@ -115,6 +118,26 @@ pub(super) fn read<'a>(scan: &'a Scan, job: &'a Arc<Job>) -> BoxFuture<'a, Optio
         }
         None
     })
+}
+
+/// The `output` columns of the stored rows that a feed names, for the fast path. None if no feed serves the conditions.
+pub(crate) async fn by_feed(
+    (table, reading): (&Arc<Table>, &Arc<Reading>),
+    output: &SchemaRef,
+    conditions: &[Expr],
+    top: Option<Top>,
+) -> Result<Option<Outputs>, Failure> {
+    let columns = output.fields().iter().map(|field| Term::Column(field.name().clone())).collect();
+    let fragment = Fragment {
+        revision: table.schema_version(),
+        layout: table.layout.clone(),
+        columns,
+        ..Fragment::default()
+    };
+    let (table, reading, conditions, output) =
+        (Arc::clone(table), Arc::clone(reading), conditions.to_vec(), Arc::clone(output));
+    let scan = Arc::new(Scan { table, reading, conditions, fragment, is_reverse: false, top, output });
+    Ok(read(&scan, &Job::new(&scan)?).await)
 }
 
 impl Choice<'_> {

@@ -4,14 +4,15 @@
 //! |---|---|
 //! | `source.rs`, `pushdown.rs` | a table and its scan as DataFusion sees them; moves aggregates and top rows into scans |
 //! | `computed.rs`, `deferred.rs` | materialized views and searches; views of release 0.3.0 until they are rebuilt |
-//! | `indexed.rs`, `ordered.rs` | the rows that an index names; the first rows in its order |
-//! | `unique.rs` | the rows that a unique constraint names |
+//! | `indexed.rs`, `ordered.rs` | the rows that a feed names; the first rows in its order |
+//! | `entries.rs` | the rows that the entries of a constraint or an index name |
 //! | `joined.rs` | conditions from the other side of a join |
 //! | `shapes.rs` | the pieces of tablets that a scan reads |
 //! | `piece.rs`, `rows.rs` | runs a fragment over one piece; over all of them |
 
 mod computed;
 mod deferred;
+mod entries;
 mod indexed;
 mod joined;
 mod ordered;
@@ -20,8 +21,8 @@ pub(crate) mod pushdown;
 mod rows;
 mod shapes;
 mod source;
-mod unique;
 
+pub(crate) use indexed::by_feed;
 pub(crate) use piece::wire_row;
 pub(crate) use source::Decided;
 
@@ -152,9 +153,9 @@ impl Reading {
         if let Some(change) = self.uncommitted.get(table, &key) {
             return Ok(change.written().cloned());
         }
-        let row = match &self.fast_path {
+        let row = match self.fast_path.as_ref().and_then(|path| path.cached(table)) {
             _ if self.uncommitted.is_truncated(table) => None,
-            Some(path) if path.gets_expiry() => path.get(&self.client, &key).await?,
+            Some(cached) if cached.gets_expiry() => cached.get(&self.client, &key).await?,
             _ => {
                 let only = ebla_client::Scan::range(key.clone(), successor(&key));
                 let row = self.client.scan(table, only)?.try_next().await?;

@@ -1,7 +1,7 @@
 //! Runs the pieces of a scan side by side, and joins their outputs.
 
 use super::piece::{Job, Output, Outputs, Piece, count};
-use super::{Scan, computed, indexed, shapes, unique};
+use super::{Scan, computed, entries, indexed, shapes};
 use crate::catalog::record::was_empty;
 use crate::catalog::table::Content;
 use crate::error::Result;
@@ -15,7 +15,7 @@ use datafusion::arrow::array::RecordBatch;
 use datafusion::common::runtime::SpawnedTask;
 use futures::future::ready;
 use futures::stream::{self, BoxStream};
-use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _};
+use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::mpsc;
@@ -68,8 +68,8 @@ async fn outputs(scan: Arc<Scan>, keeps_order: bool) -> Result<Outputs> {
     {
         return Ok(uncommitted);
     }
-    if let Some(keys) = Box::pin(unique::keys(&scan)).await {
-        return Ok(job.read_keys(keys).chain(uncommitted).boxed());
+    if let Some(stored) = entries::read(&scan, &job).boxed().await {
+        return Ok(stored.chain(uncommitted).boxed());
     }
     if let Some(stored) = indexed::read(&scan, &job).await {
         return Ok(first_rows(stored, fragment.first_rows().unwrap_or(usize::MAX))
@@ -149,7 +149,7 @@ pub(super) fn listed(Scan { table, output, .. }: &Scan, rows: &[Row]) -> Result<
 }
 
 /// Ends once it has brought `limit` rows.
-fn first_rows(outputs: Outputs, limit: usize) -> Outputs {
+pub(super) fn first_rows(outputs: Outputs, limit: usize) -> Outputs {
     let next = |(mut outputs, left): (Outputs, usize)| async move {
         let Some(batches) = (if left == 0 { None } else { outputs.try_next().await? }) else {
             return Ok(None);

@@ -104,8 +104,8 @@ impl DisplayAs for ScanExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Scan { table, conditions, fragment, is_reverse, .. } = &*self.scan;
         write!(f, "TabletScan: table={}{}", table.title(), if *is_reverse { ", reverse" } else { "" })?;
-        let unique = super::unique::choice(&self.scan).map(|(constraint, _)| constraint.name.clone());
-        let index = unique.or_else(|| Some(super::indexed::choices(&self.scan).first()?.feed.name()));
+        let entries = super::entries::choice(&self.scan).map(|constraint| constraint.name.clone());
+        let index = entries.or_else(|| Some(super::indexed::choices(&self.scan).first()?.feed.name()));
         index.iter().try_for_each(|index| write!(f, ", index={index}"))?;
         f.write_str(if self.joined.is_empty() { "" } else { ", narrowed by join" })?;
         let text = |term: &Term| term.expr().map(|expr| expr.human_display().to_string()).unwrap_or_default();
