@@ -84,10 +84,26 @@ pub(crate) const FAST_TEXT_BYTES: usize = 16 << 10;
 pub(crate) const FAST_PARAMETER_BYTES: usize = 64 << 10;
 pub(crate) const FAST_MEMORY_BYTES: usize = 2 << 20;
 
-/// The rows of a range that it reads. If there are more, it has wasted a fraction of the time of planning.
+/// How long it may compute without a pause. Unoptimized code is ten times slower.
+pub(crate) const FAST_TURN: Duration = if cfg!(debug_assertions) { TURN.saturating_mul(10) } else { TURN };
+
+/// The rows that it writes, or reads without being bound.
 pub(crate) const FAST_ROWS_MAX: usize = 200;
 
-/// The single keys that it reads or inserts, and those that it reads at once. Each value may have 8 MiB.
+/// The rows that it reads. If there are more, it has wasted about the time of planning.
+pub(crate) const FAST_READ_ROWS_MAX: usize = 2_000;
+
+/// Those that it tries of a narrow path without the wanted order, before it takes one with that order.
+pub(crate) const FAST_TRIED_ROWS: usize = 100;
+
+/// The tables that it names, and the instances of a subquery that it runs at once.
+pub(crate) const FAST_RELATIONS_MAX: usize = 16;
+pub(crate) const FAST_INSTANCES_AT_ONCE: usize = 32;
+
+/// By this factor it reads more when the filters have left too few rows for a limit.
+pub(crate) const FAST_GROWTH: usize = 4;
+
+/// The rows that it inserts, and those that it reads at once for a write. Each value may have 8 MiB.
 pub(crate) const FAST_KEYS_MAX: usize = 32;
 pub(crate) const FAST_KEYS_AT_ONCE: usize = 4;
 

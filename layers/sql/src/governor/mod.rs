@@ -24,7 +24,7 @@ mod watchdog;
 pub(crate) mod windows;
 
 use crate::error::Result;
-use crate::limits::TURN;
+use crate::limits::FAST_TURN;
 use ebla_pgtypes::{Interrupt, Supervisor};
 use memory::{Account, Charge};
 use std::sync::atomic::Ordering::Relaxed;
@@ -137,7 +137,7 @@ impl Activity {
         let is_over = match self.until {
             Until::Deadline(_) => false,
             Until::Steps(most) => steps >= most,
-            Until::EndOfTurn => lock(&self.turn_began).elapsed() > TURN,
+            Until::EndOfTurn => lock(&self.turn_began).elapsed() > FAST_TURN,
         };
         if is_over || self.parent.as_deref().is_some_and(has_stopped) {
             self.interrupt.raise();
@@ -162,6 +162,14 @@ impl Supervisor for Current {
 /// Waits while the current activity is paused, and fails once it is interrupted.
 pub(crate) fn checkpoint() -> Result<()> {
     Ok(CURRENT.try_with(|activity| activity.interrupt.check()).unwrap_or(Ok(()))?)
+}
+
+/// Lets other tasks run if a statement on the fast path has used a part of its turn. That begins a new one.
+pub(crate) async fn give_way() {
+    let is_due = |activity: &Arc<Activity>| lock(&activity.turn_began).elapsed() > FAST_TURN / 4;
+    while CURRENT.try_with(is_due).unwrap_or(false) {
+        tokio::task::yield_now().await;
+    }
 }
 
 /// The interrupt of the current activity.

@@ -145,7 +145,10 @@ impl Run {
                 }
             }
             let may_join = self.tables().chain(&self.reading.table_parameter).count() > 1;
-            if may_join && self.tables().all(|table| table.rows_estimate.is_none()) {
+            if may_join
+                && self.reading.fast_path.is_none()
+                && self.tables().all(|table| table.rows_estimate.is_none())
+            {
                 self.estimate_sizes().await;
             }
             Box::pin(self.choose_time()).await?;

@@ -10,6 +10,7 @@ use crate::expr::arrays::{Row, rows};
 use crate::expr::trees::any_node;
 use crate::governor::batching::Batching;
 use crate::governor::guard::guarded;
+use crate::governor::lock;
 use crate::plan::extensions::physical_planner;
 use chrono::DateTime;
 use datafusion::execution::memory_pool::MemoryConsumer;
@@ -132,17 +133,30 @@ impl Run {
 
     /// The text of `EXPLAIN`.
     pub(crate) async fn explain(&self, plan: LogicalPlan, analyzes: bool) -> Result<String> {
+        if let Some(path) = &self.reading.fast_path {
+            // Only a run shows whether a statement stays on this path. That has no effect, and reads little.
+            self.collect(plan).await?;
+            path.confirm(&self.reading.client, 0).await?;
+            let steps = path.steps.iter().flat_map(|steps| lock(steps).clone());
+            let steps: String =
+                steps.flat_map(|(step, details)| ["  ".to_owned(), step, details, "\n".to_owned()]).collect();
+            return Ok(format!(
+                "FastPath\n{steps}{}",
+                if analyzes { self.statistics() } else { String::new() }
+            ));
+        }
         if !analyzes {
             let plan = self.physical(&plan, None).await?.plan;
             return Ok(DisplayableExecutionPlan::new(&*plan).indent(false).to_string());
         }
         let (Executable { plan, .. }, mut batches) = self.start(plan).await?;
         while batches.try_next().await?.is_some() {}
+        Ok(format!("{}{}", DisplayableExecutionPlan::with_metrics(&*plan).indent(false), self.statistics()))
+    }
+
+    fn statistics(&self) -> String {
         let v1::QuerySummary { rows_read, rows_sent, notes, .. } = self.reading.summary().clone();
         let notes: String = notes.iter().flat_map(|note| ["\nNote: ", note]).collect();
-        Ok(format!(
-            "{}Tablets: rows_read={rows_read}, rows_sent={rows_sent}{notes}",
-            DisplayableExecutionPlan::with_metrics(&*plan).indent(false)
-        ))
+        format!("Tablets: rows_read={rows_read}, rows_sent={rows_sent}{notes}")
     }
 }

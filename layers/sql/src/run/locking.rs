@@ -75,9 +75,9 @@ impl Reading {
 
     /// None for a table that the transaction has made or altered itself.
     fn assumed(&self, table: &str) -> Option<Assumed> {
-        let table_id = match &self.fast_path {
-            Some(path) if path.table.name == table => Some(path.table.record().id),
-            _ => lock(&self.table_ids).get(table).copied(),
+        let table_id = match self.fast_path.as_ref().and_then(|path| path.cached(table)) {
+            Some(cached) => Some(cached.table.record().id),
+            None => lock(&self.table_ids).get(table).copied(),
         };
         let snapshot = Some(self.at()).filter(|at| *at > Hlc::MIN && !self.settings.is_repeatable());
         (!self.uncommitted.draft.has(table)).then_some(Assumed { table_id, snapshot })
@@ -107,7 +107,7 @@ impl Run {
         let (Some(locker), Some(assumed)) = (&self.locker, self.reading.assumed(table)) else {
             return Ok(());
         };
-        let key = key.or(self.reading.fast_path.as_ref().and_then(|path| path.key()));
+        let key = key.or(self.reading.fast_path.as_ref().and_then(|path| path.cached(table)?.key()));
         let key = key.map_or(&[][..], |key| key);
         Box::pin(locker.queue_for_table(&self.reading.client, (table, key), assumed)).await
     }

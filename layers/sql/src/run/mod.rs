@@ -87,7 +87,8 @@ impl Run {
         let cached = reading
             .fast_path
             .iter()
-            .map(|path| Arc::clone(&path.table))
+            .flat_map(|path| &path.tables)
+            .map(|cached| Arc::clone(&cached.table))
             .chain(reading.table_parameter.clone());
         let relations = cached.map(|table| (table.name.clone(), Ok(Relation::Table(table)))).collect();
         Self {

@@ -5,21 +5,22 @@ use super::prepared::Prepared;
 use crate::catalog::settings::{BOUNDED, FAST_PATH, PARTIAL, PUSHDOWN};
 use crate::error::Result;
 use crate::limits::{
-    FAST_PARAMETER_BYTES, FAST_ROWS_MAX, FAST_STATEMENTS_MAX, RECENT_KEYS_MAX, SCHEMA_PROBE_TIMEOUT,
+    FAST_PARAMETER_BYTES, FAST_ROWS_MAX, FAST_STATEMENTS_MAX, INLINE_VALUE_BYTES, RECENT_KEYS_MAX,
+    SCHEMA_PROBE_TIMEOUT,
 };
-use crate::parse::Statement;
+use crate::parse::{Command, Statement};
 use crate::run::Run;
 use crate::run::answer::Answer;
-use crate::run::fast_path::fetch::Fetch;
+use crate::run::fast_path::fetch::{Fetch, Reach};
 use crate::run::fast_path::lookup::{Arguments, Lookup};
-use crate::run::fast_path::{FastPath, candidates};
+use crate::run::fast_path::{FastPath, candidates, gives_up};
 use crate::run::statement::Idle;
 use ebla_client::Hlc;
 use ebla_pgtypes::Context;
 use ebla_schema::Type;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use tokio::time::timeout;
 
 impl Session {
@@ -37,16 +38,23 @@ impl Session {
 
     async fn fast_path_of(&self, statement: &Statement) -> Option<Arc<FastPath>> {
         let settings = self.state.settings();
-        let name = candidates::table_of(statement)
+        let names = candidates::tables_of(statement)
             .filter(|_| settings.is_on(PUSHDOWN) && !settings.is_on(PARTIAL))?;
-        // An idle user forgets its routes. The planner would fetch them from a master.
-        if self.client.known_table(&name).is_none() && self.engine.tables.has(&name) {
-            timeout(SCHEMA_PROBE_TIMEOUT, self.client.cached_table(&name)).boxed().await.ok()?.ok()?;
+        let mut tables = Vec::with_capacity(names.len());
+        for name in names {
+            // An idle user forgets its routes. The planner would fetch them from a master.
+            if self.client.known_table(&name).is_none() && self.engine.tables.has(&name) {
+                timeout(SCHEMA_PROBE_TIMEOUT, self.client.cached_table(&name)).boxed().await.ok()?.ok()?;
+            }
+            tables.push(self.engine.tables.get(&self.client, &name)?);
         }
-        Some(FastPath::new(self.engine.tables.get(&self.client, &name)?, self.current.reports_timestamp))
+        let mut path = FastPath::new(tables);
+        path.reports_timestamp = self.current.reports_timestamp;
+        path.steps = matches!(statement.command(), Command::Explain { .. }).then(Mutex::default);
+        Some(Arc::new(path))
     }
 
-    /// Describes a statement from its cached table. None after any error.
+    /// Describes a statement from its cached tables. None after any error.
     pub(super) async fn prepare_fast(
         &self,
         statement: &Statement,
@@ -56,11 +64,13 @@ impl Session {
             return None;
         }
         let path = self.fast_path_of(statement).await?;
-        self.recent_keys.get(&path.table.name).into_iter().for_each(|key| path.note_key(key));
+        for cached in &path.tables {
+            self.recent_keys.get(&cached.table.name).into_iter().for_each(|key| cached.note_key(key));
+        }
         let run = Run { caller: Some(self.state.caller.describing()), ..self.begin_on(Some(&path)) };
         let work = async {
             let prepared = Prepared::new(run, statement.clone(), types.to_vec()).await?;
-            path.confirm(&self.client).await.map(|()| prepared)
+            path.confirm(&self.client, 0).await.map(|()| prepared)
         };
         self.terms(true).inline(work.boxed()).await.ok()
     }
@@ -94,8 +104,8 @@ impl Session {
             return Ok(None);
         };
         if prepared.style.is_none()
-            && let Some(lookup) =
-                prepared.statement.command.query().and_then(|it| Lookup::of(it, &path.table))
+            && let Some(lookup) = candidates::plain_query(&prepared.statement)
+                .and_then(|it| Lookup::of(it, &path.first().table))
             && let Some(answer) = self.look_up(&lookup, &prepared.parameters, values).await?
         {
             return Ok(Some(answer));
@@ -147,17 +157,24 @@ impl Session {
         if changes.touch(table) && (range.only_key().is_none() || changes.is_truncated(table)) {
             return Ok(None);
         }
-        let path = FastPath::new(Arc::clone(&lookup.table), false);
+        let path = Arc::new(FastPath::new([Arc::clone(&lookup.table)]));
         let read = async {
             if range.only_key().is_some() {
-                let row = path.get(&self.client, range.start()).await?;
+                let row = path.first().get(&self.client, range.start()).await?;
                 self.state.caller.clock.observe(row.as_ref().map_or(Hlc::MIN, |row| Hlc(row.ts)));
                 let own = changes.get(table, range.start()).map(|it| (!it.deletes).then(|| it.row.clone()));
                 return lookup.result(own.unwrap_or(row).as_slice());
             }
             let run = &self.begin_on(Some(&path));
-            let fetch = Fetch { run, path: &path, ranges: vec![range], is_reverse: lookup.is_reverse };
-            lookup.result(&fetch.rows(count).boxed().await?.0)
+            let fetch = Fetch { run, path: &path, cached: path.first(), is_alone: true };
+            let rows = fetch
+                .scan(&range, Reach { entries: None, count, is_reverse: lookup.is_reverse })
+                .boxed()
+                .await?;
+            if rows.iter().map(|row| row.value.len()).sum::<usize>() > INLINE_VALUE_BYTES {
+                return Err(gives_up());
+            }
+            lookup.result(&rows)
         };
         let rows = match self.terms(true).wait_for(read).await {
             Err(failure) if path.is_inconclusive(&failure) => return Ok(None),
@@ -171,6 +188,7 @@ impl Session {
         if self.recent_keys.len() > RECENT_KEYS_MAX {
             self.recent_keys.clear();
         }
-        self.recent_keys.extend(path.key().map(|key| (path.table.name.clone(), key.clone())));
+        self.recent_keys
+            .extend(path.tables.iter().filter_map(|it| Some((it.table.name.clone(), it.key()?.clone()))));
     }
 }

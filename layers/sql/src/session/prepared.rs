@@ -130,9 +130,10 @@ impl Prepared {
             _ => kind.clone(),
         };
         let parameters = run.parameters.types.iter().map(described).collect();
-        let table = candidates::table_of(&statement).and_then(|name| run.tables().find(|it| it.name == name));
+        let name = candidates::tables_of(&statement).and_then(|mut names| names.pop());
+        let table = name.and_then(|name| run.tables().find(|it| it.name == name));
         Ok(Self {
-            lookup: table.and_then(|table| Lookup::of(statement.command.query()?, table)),
+            lookup: table.and_then(|table| Lookup::of(candidates::plain_query(&statement)?, table)),
             parameters,
             columns: columns.into(),
             statement,

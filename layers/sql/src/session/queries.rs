@@ -41,7 +41,10 @@ impl Session {
             Some(page) => return page.read(&run, planned).await,
             None if let Some(path) = &self.current.fast_path => {
                 let rows = run.collect(planned.plan).await?;
-                path.confirm(&self.client).await?;
+                path.confirm(&self.client, 0).await?;
+                if path.reports_timestamp {
+                    Box::pin(run.choose_time()).await?;
+                }
                 Answer::of("SELECT", planned.columns, rows)
             }
             // Constants need no optimizer.

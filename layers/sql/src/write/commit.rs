@@ -122,7 +122,7 @@ impl<'a> Commit<'a> {
             request.parts.push(v1::CommitPart {
                 table: table.clone(),
                 table_id,
-                schema_version: fast_path.as_ref().and_then(|path| path.unconfirmed_version()),
+                schema_version: fast_path.as_ref().and_then(|path| path.cached(table)?.unconfirmed_version()),
                 ops: ops.collect(),
                 ..Default::default()
             });
@@ -216,7 +216,7 @@ impl<'a> Commit<'a> {
             }
             Some(change) => {
                 // A leader compares the schema version first.
-                self.reading.fast_path.iter().for_each(|path| path.note_confirmed());
+                self.reading.fast_path.iter().for_each(|path| path.first().note_confirmed());
                 change.conflict()
             }
             None if !error.is_definite() => error.with_fact(SQLSTATE, "40003").into(),

@@ -44,9 +44,10 @@ use crate::catalog::table::Content;
 use crate::error::{Cause, Result, refuse_if, retry};
 use crate::expr::arrays::{Row, rows};
 use crate::governor::sizes;
-use crate::limits::{BATCH_ROWS, SCHEMA_PROBE_TIMEOUT};
+use crate::limits::{BATCH_ROWS, FAST_ROWS_MAX, SCHEMA_PROBE_TIMEOUT};
 use crate::run::Run;
 use crate::run::answer::Answer;
+use crate::run::fast_path::gives_up;
 use crate::run::read::Reading;
 use crate::run::transaction::changes::{
     Change, Changes, Expected, Progress, batch, check_size, failed_operation, operations,
@@ -72,7 +73,12 @@ use upsert::Written;
 /// The rows of a plan, batch by batch.
 async fn batches(run: &Run, plan: LogicalPlan) -> Result<BoxStream<'static, Result<Vec<Row>>>> {
     if run.reading.fast_path.is_some() {
-        return Ok(stream::iter([run.collect(plan).await]).boxed());
+        let rows = run.collect(plan).await?;
+        return if rows.len() > FAST_ROWS_MAX {
+            Err(gives_up())
+        } else {
+            Ok(stream::iter([Ok(rows)]).boxed())
+        };
     }
     Ok(run
         .stream(plan)
@@ -252,11 +258,9 @@ impl Write {
             refuse_if(interferes, with::INTERFERENCE)?;
             let pending = path::write_rows(run, &self.target, &mut all, locks, earlier).await;
             if let Some(path) = &run.reading.fast_path {
-                all.iter().take(1).for_each(|edit| path.note_key(edit.key()));
-                // Otherwise the commit follows at once, and names the version.
-                if locks || all.is_empty() {
-                    path.confirm(&run.reading.client).await?;
-                }
+                all.iter().take(1).for_each(|edit| path.first().note_key(edit.key()));
+                // Otherwise the commit follows at once, and names the version of the target.
+                path.confirm(&run.reading.client, usize::from(!locks && !all.is_empty())).await?;
             }
             let (pending, count) = (pending?, all.len());
             // A commit meets a table lock, but not one that has ended since the scan.

@@ -1,33 +1,59 @@
 //! Chooses the statements that try the fast path, by their syntax. Their plans and rows decide the rest.
 
 use crate::catalog::system;
-use crate::limits::{FAST_KEYS_MAX, FAST_TEXT_BYTES};
+use crate::limits::{FAST_KEYS_MAX, FAST_RELATIONS_MAX, FAST_TEXT_BYTES};
+use crate::parse::references::table_names;
 use crate::parse::walk::has_expression;
 use crate::parse::writes::{Action, Write};
 use crate::parse::{Command, Statement, is_subquery, table_name};
 use datafusion::common::TableReference;
-use datafusion::sql::sqlparser::ast::{GroupByExpr, ObjectName, Query, SetExpr, TableFactor, TableWithJoins};
+use datafusion::sql::sqlparser::ast::{
+    Expr, GroupByExpr, Query, Select, SetExpr, TableFactor, TableWithJoins,
+};
 
-/// The only table of a short statement that has no subquery.
-pub(crate) fn table_of(statement: &Statement) -> Option<String> {
-    let name = match statement.command() {
-        _ if statement.text_bytes > FAST_TEXT_BYTES => None,
-        Command::Query(query) => of_query(query).filter(|_| !has_expression(&**query, is_subquery)),
-        Command::Write(write) => {
-            (is_small(write) && !has_expression(&**write, is_subquery)).then_some(&write.table)
-        }
-        _ => None,
+/// The tables of a short statement that may need only a few rows. A write has its target first.
+pub(crate) fn tables_of(statement: &Statement) -> Option<Vec<String>> {
+    let mut names = match statement.command() {
+        _ if statement.text_bytes > FAST_TEXT_BYTES => return None,
+        Command::Query(query) | Command::Explain { query, .. } if may_be_small(query) => table_names(query),
+        Command::Write(write) if is_small(write) => statement.command().relations(),
+        _ => return None,
     };
-    table_name(name?).ok().filter(|name| !system::is_reserved(&TableReference::bare(name.as_str())))
+    names.reverse();
+    let mut tables = Vec::new();
+    for name in names {
+        let name = table_name(&name)
+            .ok()
+            .filter(|name| !system::is_reserved(&TableReference::bare(name.as_str())))?;
+        tables.extend(Some(name).filter(|name| !tables.contains(name)));
+    }
+    (1..=FAST_RELATIONS_MAX).contains(&tables.len()).then_some(tables)
 }
 
-fn of_query(query: &Query) -> Option<&ObjectName> {
+/// A query that reads one table, and has no subquery, `WITH`, `DISTINCT` or `GROUP BY`.
+pub(crate) fn plain_query(statement: &Statement) -> Option<&Query> {
+    let Command::Query(query) = statement.command() else { return None };
     let select = query.body.as_select().filter(|select| query.with.is_none() && select.distinct.is_none())?;
-    let is_narrowed = select.selection.is_some() || query.limit_clause.is_some() || query.fetch.is_some();
     let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
+    let has_one_table = matches!(&select.from[..], [TableWithJoins { relation: TableFactor::Table { args: None, .. }, joins }] if joins.is_empty());
+    let is_short = statement.text_bytes <= FAST_TEXT_BYTES;
+    (is_short && has_one_table && !is_grouped && !has_expression(&**query, is_subquery)).then_some(query)
+}
+
+fn may_be_small(query: &Query) -> bool {
+    let is_whole = |select: &Select| {
+        let has_only_tables = select
+            .from
+            .iter()
+            .all(|it| matches!(it.relation, TableFactor::Table { .. }) && it.joins.is_empty());
+        has_only_tables
+            && select.selection.is_none()
+            && !has_expression(select, |it| matches!(it, Expr::Function(_)) || is_subquery(it))
+    };
+    let is_limited = query.limit_clause.is_some() || query.fetch.is_some() || query.with.is_some();
     // The binder computes the count of `WITH TIES`, perhaps without a checkpoint.
     let has_ties = query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties);
-    only(&select.from).filter(|_| is_narrowed && !is_grouped && !has_ties)
+    query.body.as_select().is_some_and(|select| is_limited || !is_whole(select)) && !has_ties
 }
 
 fn is_small(write: &Write) -> bool {
@@ -37,13 +63,6 @@ fn is_small(write: &Write) -> bool {
             let rows_max = if insert.on_conflict.is_some() { 1 } else { FAST_KEYS_MAX };
             source.with.is_none() && matches!(&*source.body, SetExpr::Values(it) if it.rows.len() <= rows_max)
         }),
-        Action::Update(_) | Action::Delete => write.from.len() == 1 && write.condition.is_some(),
+        Action::Update(_) | Action::Delete => write.condition.is_some(),
     }
-}
-
-fn only(from: &[TableWithJoins]) -> Option<&ObjectName> {
-    let [TableWithJoins { relation: TableFactor::Table { name, args: None, .. }, joins }] = from else {
-        return None;
-    };
-    joins.is_empty().then_some(name)
 }

@@ -2,20 +2,26 @@
 
 use super::require;
 use crate::error::Result;
+use crate::expr::aggregates::own_aggregate;
 use crate::expr::functions::physical;
-use crate::expr::trees::contains;
+use crate::expr::trees::{contains, subquery_of};
 use crate::expr::typed::routine::Routine;
 use crate::governor::checkpoint;
 use crate::plan::optimizer::effects::{lazy_condition, lazy_value};
 use crate::traversal::Tree as _;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
+use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{Case, Expr, Operator};
 use datafusion::physical_expr::PhysicalExpr;
 use std::sync::Arc;
 
 /// Other functions than these and the listed ones have no checkpoints.
-const KERNELS: [&str; 6] = ["add", "subtract", "multiply", "divide", "mod", "coalesce"];
+const KERNELS: [&str; 8] =
+    ["add", "subtract", "multiply", "divide", "mod", "coalesce", "summand", "wide_product"];
+
+/// The aggregates of DataFusion that the binder calls with their own types.
+const AGGREGATES: [&str; 7] = ["count", "sum", "min", "max", "bool_and", "bool_or", "array_agg"];
 
 pub(super) type Compiled = Arc<dyn PhysicalExpr>;
 
@@ -33,7 +39,6 @@ pub(super) fn condition(expr: &Expr, input: &DFSchema) -> Result<Compiled> {
 
 /// DataFusion runs `coalesce` only as a `CASE`.
 fn lowered(expr: &Expr) -> Result<Expr> {
-    require(!contains(expr, |node| !is_supported(node)))?;
     let lowered = expr.clone().transform_up(|node| match node {
         Expr::ScalarFunction(call) if call.name() == "coalesce" => {
             checkpoint()?;
@@ -46,12 +51,23 @@ fn lowered(expr: &Expr) -> Result<Expr> {
     Ok(lowered?.data)
 }
 
+/// Gives up unless the fast path can run the root of an expression.
+pub(super) fn check_supported(node: &Expr) -> Result<()> {
+    require(is_supported(node))
+}
+
 fn is_supported(node: &Expr) -> bool {
     use Operator::{And, Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq, Or};
     match node {
         Expr::Column(_) | Expr::Literal(..) | Expr::Cast(_) | Expr::Case(_) | Expr::InList(_) => true,
         Expr::Not(_) | Expr::IsNull(_) | Expr::IsNotNull(_) | Expr::Like(_) => true,
         Expr::IsTrue(_) | Expr::IsNotTrue(_) | Expr::IsFalse(_) | Expr::IsNotFalse(_) => true,
+        Expr::Alias(_) | Expr::OuterReferenceColumn(..) => true,
+        Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_) => true,
+        Expr::AggregateFunction(AggregateFunction { func, params }) => {
+            let is_known = own_aggregate(func).is_some() || AGGREGATES.contains(&func.name());
+            is_known && params.order_by.is_empty() && params.null_treatment.is_none()
+        }
         Expr::BinaryExpr(both) => {
             matches!(
                 both.op,
@@ -62,7 +78,11 @@ fn is_supported(node: &Expr) -> bool {
         Expr::ScalarFunction(call) if node.is_volatile_node() => call.name() == "gen_random_uuid",
         // The binder leaves a constant that fails. The optimizer decides whether that counts without any row.
         Expr::ScalarFunction(call) => {
-            node.any_column_refs() && (Routine::of(node).is_some() || KERNELS.contains(&call.name()))
+            let is_input = |part: &Expr| {
+                matches!(part, Expr::Column(_) | Expr::OuterReferenceColumn(..))
+                    || subquery_of(part).is_some()
+            };
+            contains(node, is_input) && (Routine::of(node).is_some() || KERNELS.contains(&call.name()))
         }
         _ => false,
     }

@@ -1,99 +1,128 @@
-//! Reads a few keys or one range. A single read needs no call for its timestamp: its leader chooses that.
+//! Reads spans and keys of one table. The first read needs no call for its timestamp if its leader can choose that.
 
-use super::{FastPath, require};
+use super::{Cached, FastPath, require};
+use crate::catalog::rules::entries::Entries;
 use crate::error::Result;
-use crate::limits::{FAST_KEYS_AT_ONCE, FAST_KEYS_MAX, INLINE_VALUE_BYTES};
+use crate::limits::{GETS_AT_ONCE, INDEX_GETS_FIRST};
 use crate::run::Run;
 use crate::run::read::{scan_of, wire_row};
+use bytes::Bytes;
 use ebla_client::{Hlc, Scan, v1};
 use ebla_kernel::range::KeyRange;
 use futures::TryStreamExt as _;
 use futures::future::try_join_all;
-use std::sync::atomic::Ordering::Relaxed;
 
 pub(crate) struct Fetch<'a> {
     pub(crate) run: &'a Run,
     pub(crate) path: &'a FastPath,
-    /// In order and disjoint.
-    pub(crate) ranges: Vec<KeyRange>,
+    pub(crate) cached: &'a Cached,
+    /// Whether the statement makes no other read.
+    pub(crate) is_alone: bool,
+}
+
+/// How to read each span.
+#[derive(Clone, Copy)]
+pub(crate) struct Reach {
+    /// None for rows.
+    pub(crate) entries: Option<Entries>,
+    pub(crate) count: usize,
     pub(crate) is_reverse: bool,
 }
 
 impl Fetch<'_> {
-    /// The rows as the transaction sees them, and whether these are all. Of a range, it reads the first `count`.
-    pub(crate) async fn rows(&self, count: usize) -> Result<(Vec<v1::Row>, bool)> {
-        let (reading, table) = (&self.run.reading, &self.path.table);
-        let are_keys = self.ranges.iter().all(|range| range.only_key().is_some());
-        require((1..=if are_keys { FAST_KEYS_MAX } else { 1 }).contains(&self.ranges.len()))?;
-        self.path.note_key(self.ranges[0].start());
-        reading.has_scanned.fetch_or(!are_keys || self.ranges.len() > 1, Relaxed);
-        if reading.read_set.is_some() {
-            // The read set outlasts an attempt that gives up.
-            self.path.confirm(&reading.client).await?;
-            reading.note_scan(table, &self.ranges).await?;
+    /// The first stored rows or entries of each span. A statement without a timestamp gets that of the first.
+    pub(super) async fn spans(
+        &self,
+        mut spans: &[KeyRange],
+        reach: Reach,
+        needs_expiry: bool,
+    ) -> Result<Vec<Vec<v1::Row>>> {
+        // Each value may have 8 MiB, so the first ones show how large they are.
+        let (mut all, mut at_once) = (Vec::with_capacity(spans.len()), INDEX_GETS_FIRST);
+        require(spans.len() <= self.path.rows_left())?;
+        while !spans.is_empty() {
+            let count = if self.run.reading.at() == Hlc::MIN { 1 } else { at_once.min(spans.len()) };
+            let (some, rest) = spans.split_at(count);
+            let reads: Vec<_> = some.iter().map(|span| self.span(span, reach, needs_expiry)).collect();
+            all.extend(try_join_all(reads).await?);
+            if count > 1 && rest.iter().all(|span| span.only_key().is_some()) {
+                at_once = GETS_AT_ONCE;
+            }
+            spans = rest;
         }
-        let mut rows = match &self.ranges[..] {
-            _ if reading.uncommitted.is_truncated(&table.name) => Vec::new(),
-            [key] if are_keys && self.may_get() => self.get(key).await?,
-            [range] => self.scan(range, count).await?,
-            _ => Box::pin(self.scan_keys()).await?,
+        Ok(all)
+    }
+
+    async fn span(&self, span: &KeyRange, reach: Reach, needs_expiry: bool) -> Result<Vec<v1::Row>> {
+        let (reading, Self { cached, path, .. }) = (&self.run.reading, self);
+        let row = match span.only_key() {
+            // Unlike a read at a timestamp, a get waits for no write of another row.
+            Some(key)
+                if self.is_alone
+                    && reading.at() == Hlc::MIN
+                    && !path.reports_timestamp
+                    && cached.gets_expiry() =>
+            {
+                let row = cached.get(&reading.client, key).await?;
+                self.run.observe(row.as_ref().map_or(Hlc::MIN, |row| Hlc(row.ts)));
+                row
+            }
+            // Servers of release 0.4.0 scan no entries.
+            Some(key) if reach.entries.is_some_and(|it| !it.is_ordered) => self.get_at(key).await?,
+            // Only a scan brings the expiry, a timestamp and the version of the schema.
+            Some(key)
+                if !needs_expiry && reading.at() > Hlc::MIN && cached.unconfirmed_version().is_none() =>
+            {
+                self.get_at(key).await?
+            }
+            Some(_) | None => return self.scan(span, reach).await,
         };
-        let is_complete = are_keys || rows.len() < count;
-        rows.retain(|row| reading.uncommitted.get(&table.name, &row.key).is_none());
-        rows.extend(self.ranges.iter().flat_map(|range| reading.uncommitted.rows_in(&table.name, range)));
-        Ok((rows, is_complete))
-    }
-
-    /// Unlike a read at a timestamp, a get waits for no write of another row.
-    fn may_get(&self) -> bool {
-        self.run.reading.at() == Hlc::MIN && !self.path.reports_timestamp && self.path.gets_expiry()
-    }
-
-    async fn get(&self, key: &KeyRange) -> Result<Vec<v1::Row>> {
-        let row = self.path.get(&self.run.reading.client, key.start()).await?;
-        self.run.observe(row.as_ref().map_or(Hlc::MIN, |row| Hlc(row.ts)));
+        path.count(usize::from(reach.entries.is_none()), row.as_ref().map_or(0, |row| row.value.len()))?;
         Ok(Vec::from_iter(row))
     }
 
-    async fn scan_keys(&self) -> Result<Vec<v1::Row>> {
-        self.run.choose_time().await?;
-        let mut rows = Vec::new();
-        for keys in self.ranges.chunks(FAST_KEYS_AT_ONCE) {
-            let scans: Vec<_> = keys.iter().map(|key| self.scan(key, 1)).collect();
-            rows.extend(try_join_all(scans).await?.into_iter().flatten());
-            require(rows.iter().map(|row| row.value.len()).sum::<usize>() <= INLINE_VALUE_BYTES)?;
-        }
-        Ok(rows)
+    async fn get_at(&self, key: &Bytes) -> Result<Option<v1::Row>> {
+        Box::pin(self.run.choose_time()).await?;
+        let reading = &self.run.reading;
+        let found =
+            reading.positions.get(&reading.client, &self.cached.table.name, key, reading.at()).await?;
+        Ok(found.map(|cell| wire_row(key.clone(), cell.value, cell.ts, None)))
     }
 
     /// It reads again if the leader's clock is behind what the session has seen.
-    async fn scan(&self, range: &KeyRange, count: usize) -> Result<Vec<v1::Row>> {
+    pub(crate) async fn scan(&self, span: &KeyRange, reach: Reach) -> Result<Vec<v1::Row>> {
         let reading = &self.run.reading;
+        if reach.entries.is_none() {
+            self.cached.note_key(span.start());
+        }
         if reading.at() == Hlc::MIN {
-            let (rows, ts) = self.scan_at(range, count, None).await?;
+            let (rows, ts) = self.scan_at(span, reach, None).await?;
             reading.summary().ts = self.run.observe(ts).0;
             if reading.at() == ts {
                 return Ok(rows);
             }
         }
-        Ok(self.scan_at(range, count, Some(reading.at())).await?.0)
+        Ok(self.scan_at(span, reach, Some(reading.at())).await?.0)
     }
 
-    async fn scan_at(&self, range: &KeyRange, count: usize, at: Option<Hlc>) -> Result<(Vec<v1::Row>, Hlc)> {
-        let scan =
-            Scan { at, limit: Some(count as u64), reverse: self.is_reverse, ..scan_of(range, Hlc::MIN) };
-        let mut stream = self.run.reading.client.scan(&self.path.table.name, scan)?;
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+    async fn scan_at(&self, span: &KeyRange, reach: Reach, at: Option<Hlc>) -> Result<(Vec<v1::Row>, Hlc)> {
+        let (reading, table, Reach { entries, count, is_reverse: reverse }) =
+            (&self.run.reading, &self.cached.table.name, reach);
+        let (prefix, limit) = (entries.map(Entries::start).unwrap_or_default(), Some(count as u64));
+        let mut stream =
+            reading.client.scan(table, Scan { at, prefix, limit, reverse, ..scan_of(span, Hlc::MIN) })?;
+        let mut rows = Vec::new();
         while let Some(row) = stream.try_next().await? {
-            bytes += rows.push_mut(wire_row(row.key, row.value, row.ts, row.expires_ms)).value.len();
-            require(bytes <= INLINE_VALUE_BYTES)?;
+            let row = rows.push_mut(wire_row(row.key, row.value, row.ts, row.expires_ms));
+            // An entry counts once its row is read.
+            self.path.count(usize::from(entries.is_none()), row.value.len())?;
         }
-        if let Some(at) = at.filter(|_| self.ranges.len() > 1) {
-            let (reading, table, position) =
-                (&self.run.reading, &self.path.table.name, stream.log_position());
-            Box::pin(reading.positions.add(&reading.client, table, range.start(), at, position)).await?;
+        let ts = stream.ts().unwrap_or_default();
+        if !self.is_alone {
+            let key = rows.last().map_or(span.start(), |row| &row.key);
+            Box::pin(reading.positions.add(&reading.client, table, key, ts, stream.log_position())).await?;
         }
-        self.path.compare(&self.run.reading.client, stream.schema_version())?;
-        Ok((rows, stream.ts().unwrap_or_default()))
+        self.cached.compare(&reading.client, stream.schema_version())?;
+        Ok((rows, ts))
     }
 }

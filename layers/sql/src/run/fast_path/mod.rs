@@ -1,4 +1,4 @@
-//! Runs a statement on a few rows of one table without a master, the optimizer or another thread.
+//! Runs a statement on a few rows without a master, the optimizer or another thread.
 //!
 //! It has the binder, expressions, locks and commit of any other statement. Only these parts differ:
 //!
@@ -7,28 +7,37 @@
 //! | `candidates.rs` | the statements that try this path |
 //! | `tables.rs`, `plans.rs` | cached tables; generic plans |
 //! | `lookup.rs` | reads of plain columns, which are not even bound |
-//! | `pipeline.rs`, `expressions.rs` | runs a bound plan on one batch; compiles its expressions |
-//! | `fetch.rs` | reads that batch |
+//! | `pipeline.rs`, `demand.rs` | runs a bound plan, one batch for each node; what a node needs of its input |
+//! | `joins.rs`, `subqueries.rs`, `aggregates.rs` | lookup joins; subqueries as constants or for each row; groups |
+//! | `rows.rs`, `expressions.rs` | such a batch; compiles expressions |
+//! | `scans.rs`, `fetch.rs` | reads a table by its best path; the calls for that |
 //!
 //! A statement [`gives_up`] wherever it meets something else, always before it has had an effect. It then runs again
-//! in the usual way. A leader must confirm the cached schema before the statement returns or commits.
+//! in the usual way. A leader must confirm each cached schema before the statement returns or commits.
 
+mod aggregates;
 pub(crate) mod candidates;
+mod demand;
 mod expressions;
 pub(crate) mod fetch;
+mod joins;
 pub(crate) mod lookup;
 pub(crate) mod pipeline;
 pub(crate) mod plans;
+mod rows;
+mod scans;
+mod subqueries;
 pub(crate) mod tables;
 
 use crate::catalog::table::Table;
 use crate::error::{Cause, Failure, Result, retry};
-use crate::limits::SCHEMA_PROBE_TIMEOUT;
+use crate::limits::{FAST_MEMORY_BYTES, FAST_READ_ROWS_MAX, SCHEMA_PROBE_TIMEOUT};
 use bytes::Bytes;
 use ebla_client::{Client, Reason, v1};
 use ebla_kernel::key::successor;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
+use futures::future::try_join_all;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, OnceLock};
 
 /// These errors may come from an old schema, or from a row that is not needed.
 const INCONCLUSIVE: &[Reason] = &[
@@ -58,21 +67,75 @@ fn require(holds: bool) -> Result<()> {
 }
 
 /// One statement on the fast path.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct FastPath {
-    pub(crate) table: Arc<Table>,
+    /// All that it names. A write has its target first.
+    pub(crate) tables: Vec<Cached>,
     /// Whether the caller is told the timestamp of its read. A get has none.
     pub(crate) reports_timestamp: bool,
+    /// For `EXPLAIN`: each table with its path, and what the first such read has covered.
+    pub(crate) steps: Option<Mutex<Vec<(String, String)>>>,
+    rows_read: AtomicUsize,
+    bytes_read: AtomicUsize,
+}
+
+/// A table of such a statement.
+#[derive(Debug)]
+pub(crate) struct Cached {
+    pub(crate) table: Arc<Table>,
     /// The first key that it has used.
     key: OnceLock<Bytes>,
     is_confirmed: AtomicBool,
 }
 
 impl FastPath {
-    pub(crate) fn new(table: Arc<Table>, reports_timestamp: bool) -> Arc<Self> {
-        Arc::new(Self { table, reports_timestamp, key: OnceLock::new(), is_confirmed: false.into() })
+    /// There is at least one table.
+    pub(crate) fn new(tables: impl IntoIterator<Item = Arc<Table>>) -> Self {
+        let cached = |table| Cached { table, key: OnceLock::new(), is_confirmed: false.into() };
+        Self { tables: tables.into_iter().map(cached).collect(), ..Self::default() }
     }
 
+    pub(crate) fn first(&self) -> &Cached {
+        &self.tables[0]
+    }
+
+    pub(crate) fn cached(&self, name: &str) -> Option<&Cached> {
+        self.tables.iter().find(|it| it.table.name == name)
+    }
+
+    /// Whether the usual way might not have this error.
+    pub(crate) fn is_inconclusive(&self, failure: &Failure) -> bool {
+        match failure.cause {
+            Cause::NeedsPlanner | Cause::OutOfMemory => true,
+            Cause::OutcomeUnknown => false,
+            Cause::UniqueViolation => self.first().unconfirmed_version().is_some(),
+            _ => INCONCLUSIVE.contains(&failure.error.reason()),
+        }
+    }
+
+    /// Asks leaders for the versions that no read has brought, from the table at `place` on.
+    pub(crate) async fn confirm(&self, client: &Client, place: usize) -> Result<()> {
+        let open = self.tables.iter().skip(place).filter(|it| it.unconfirmed_version().is_some());
+        let probes: Vec<_> = open.map(|it| it.confirm(client)).collect();
+        if probes.is_empty() { Ok(()) } else { Box::pin(try_join_all(probes)).await.map(drop) }
+    }
+
+    /// How many more rows it may read.
+    fn rows_left(&self) -> usize {
+        FAST_READ_ROWS_MAX.saturating_sub(self.rows_read.load(Relaxed))
+    }
+
+    /// Gives up once it has read too much.
+    fn count(&self, rows: usize, bytes: usize) -> Result<()> {
+        let (rows, bytes) = (
+            self.rows_read.fetch_add(rows, Relaxed) + rows,
+            self.bytes_read.fetch_add(bytes, Relaxed) + bytes,
+        );
+        require(rows <= FAST_READ_ROWS_MAX && bytes <= FAST_MEMORY_BYTES)
+    }
+}
+
+impl Cached {
     pub(crate) fn key(&self) -> Option<&Bytes> {
         self.key.get()
     }
@@ -99,18 +162,8 @@ impl FastPath {
         self.is_confirmed.store(true, Relaxed);
     }
 
-    /// Whether the usual way might not have this error.
-    pub(crate) fn is_inconclusive(&self, failure: &Failure) -> bool {
-        match failure.cause {
-            Cause::NeedsPlanner | Cause::OutOfMemory => true,
-            Cause::OutcomeUnknown => false,
-            Cause::UniqueViolation => self.unconfirmed_version().is_some(),
-            _ => INCONCLUSIVE.contains(&failure.error.reason()),
-        }
-    }
-
     /// Asks a leader for the version, unless a read has brought it. The probed key seldom has a row.
-    pub(crate) async fn confirm(&self, client: &Client) -> Result<()> {
+    async fn confirm(&self, client: &Client) -> Result<()> {
         if self.unconfirmed_version().is_none() {
             return Ok(());
         }

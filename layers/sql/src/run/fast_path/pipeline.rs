@@ -1,30 +1,27 @@
-//! Runs a bound plan on one batch: a source, and then filters, projections, a sort and a limit.
+//! Runs a bound plan. Each node asks its input for the rows that it [needs](Demand), and gets them as one batch.
+//!
+//! A limit asks for its count. If the filters and joins below it leave too few rows, it asks again for more.
 
-use super::expressions::{Compiled, condition, value};
-use super::fetch::Fetch;
+use super::demand::Demand;
+use super::expressions::check_supported;
+use super::rows::Rows;
 use super::{FastPath, gives_up, require};
-use crate::bind::source::Source;
-use crate::catalog::table::{Content, Table};
 use crate::error::Result;
-use crate::expr::arrays::{Row, batch, rows};
-use crate::expr::builder::array;
-use crate::governor::{checkpoint, sizes};
-use crate::limits::{FAST_MEMORY_BYTES, FAST_ROWS_MAX, INLINE_VALUE_BYTES};
-use crate::plan::access::ranges::{key_order, key_ranges};
-use crate::plan::fragment::decoder::{Counts, Decoder, Records};
+use crate::expr::arrays::{Row, rows};
+use crate::governor::{give_way, sizes};
+use crate::limits::{FAST_GROWTH, FAST_READ_ROWS_MAX, INLINE_VALUE_BYTES};
 use crate::run::Run;
-use crate::traversal::apply_expressions;
-use datafusion::arrow::array::{ArrayRef, RecordBatch};
-use datafusion::arrow::compute::{SortColumn, SortOptions, lexsort_to_indices, take_record_batch};
-use datafusion::arrow::datatypes::SchemaRef;
+use crate::traversal::{Tree as _, apply_expressions, apply_with_subqueries};
+use datafusion::arrow::array::{ArrayRef, new_empty_array};
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{Column, DFSchema, JoinType};
-use datafusion::logical_expr::{Expr, FetchType, LogicalPlan, SkipType, SortExpr, TableScan};
-use datafusion::physical_plan::filter::batch_filter;
-use ebla_client::v1;
+use datafusion::common::{Column, JoinType};
+use datafusion::logical_expr::{Expr, FetchType, Limit, LogicalPlan, Projection, SkipType};
+use ebla_client::Hlc;
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use std::collections::HashSet;
-use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, Mutex, OnceLock};
 
 /// All rows of a plan.
 pub(crate) fn collect<'a>(
@@ -33,258 +30,204 @@ pub(crate) fn collect<'a>(
     plan: &'a LogicalPlan,
 ) -> BoxFuture<'a, Result<Vec<Row>>> {
     Box::pin(async move {
-        let chain = Chain::of(plan)?;
-        match chain.source {
-            LogicalPlan::Values(node) if chain.nodes.is_empty() => {
-                node.values.iter().map(|row| constants(row)).collect()
-            }
-            LogicalPlan::TableScan(node) if matches!(table(node)?.content, Content::Tablets) => {
-                chain.on_stored(run, path, node).await
-            }
-            source => {
-                let mut counts = Counts::default();
-                let (schema, input) = chain.given(source, &mut counts)?;
-                run.reading.count(0, 0, counts.misfits);
-                Pipeline::new(&chain, &schema)?.run(input)
-            }
+        let executor = Executor::new(run, path, plan)?;
+        if let LogicalPlan::Values(node) = plan {
+            let unit = Rows::unit()?;
+            let row = |cells: &Vec<Expr>| {
+                let columns: Vec<_> = cells.iter().map(|cell| unit.evaluate(cell)).collect::<Result<_>>()?;
+                Ok(rows(&columns, 1)?.concat())
+            };
+            return node.values.iter().map(row).collect();
         }
+        let found = executor.rows(plan, Demand::default()).await?;
+        executor.check_time().await?;
+        let (columns, count) = (found.columns_of(plan)?, found.len());
+        require(sizes::of_rows(&columns, 0..count) <= 2 * INLINE_VALUE_BYTES)?;
+        rows(&columns, count)
     })
 }
 
-fn table(node: &TableScan) -> Result<Arc<Table>> {
-    Ok(Arc::clone(&Source::of(node).ok_or_else(gives_up)?.table))
-}
-
-fn one_row() -> Result<(DFSchema, RecordBatch)> {
-    let schema = DFSchema::empty();
-    batch(schema.inner(), Vec::new(), 1).map(|row| (schema, row))
-}
-
-fn constants(cells: &[Expr]) -> Result<Row> {
-    let (schema, input) = one_row()?;
-    let columns = cells.iter().map(|cell| evaluate(&value(cell, &schema)?, &input));
-    Ok(rows(&columns.collect::<Result<Vec<_>>>()?, 1)?.concat())
-}
-
-fn evaluate(expr: &Compiled, input: &RecordBatch) -> Result<ArrayRef> {
-    checkpoint()?;
-    Ok(expr.evaluate(input)?.into_array(input.num_rows())?)
-}
-
-fn decode(decoder: &Decoder, rows: &[v1::Row], counts: &mut Counts) -> Result<RecordBatch> {
-    require(rows.iter().map(|row| row.value.len()).sum::<usize>() <= INLINE_VALUE_BYTES)?;
-    decoder.batch(Records::Stored(&rows.iter().map(Into::into).collect::<Vec<_>>()), counts)
-}
-
-/// A plan whose operators apply in the order of `WHERE`, `ORDER BY` and `LIMIT`.
-struct Chain<'a> {
-    source: &'a LogicalPlan,
-    /// The operators above the source, from the top.
-    nodes: Vec<&'a LogicalPlan>,
-    /// All that they read.
-    columns: HashSet<&'a Column>,
-    conditions: &'a [Expr],
-    order: &'a [SortExpr],
-    offset: usize,
-    limit: Option<usize>,
-}
-
-impl<'a> Chain<'a> {
-    fn of(plan: &'a LogicalPlan) -> Result<Self> {
-        let (nodes, columns, conditions, order) = Default::default();
-        let mut chain = Self { source: plan, nodes, columns, conditions, order, offset: 0, limit: None };
-        loop {
-            let input = match chain.source {
-                _ if !chain.conditions.is_empty() => return Ok(chain),
-                LogicalPlan::Projection(node) => {
-                    node.expr.iter().for_each(|expr| expr.add_column_refs(&mut chain.columns));
-                    &node.input
-                }
-                LogicalPlan::Limit(node)
-                    if chain.nodes.iter().all(|above| matches!(above, LogicalPlan::Projection(_)))
-                        && let Ok(SkipType::Literal(offset)) = node.get_skip_type()
-                        && let Ok(FetchType::Literal(limit)) = node.get_fetch_type() =>
-                {
-                    (chain.offset, chain.limit) = (offset, limit);
-                    &node.input
-                }
-                LogicalPlan::Sort(node) if chain.order.is_empty() && node.fetch.is_none() => {
-                    node.expr.iter().for_each(|key| key.expr.add_column_refs(&mut chain.columns));
-                    chain.order = &node.expr;
-                    &node.input
-                }
-                LogicalPlan::Filter(node) => {
-                    node.predicate.add_column_refs(&mut chain.columns);
-                    chain.conditions = std::slice::from_ref(&node.predicate);
-                    &node.input
-                }
-                _ => return Ok(chain),
-            };
-            chain.nodes.push(std::mem::replace(&mut chain.source, input));
+impl Rows {
+    /// Those of the plan that has made them.
+    pub(super) fn columns_of(&self, plan: &LogicalPlan) -> Result<Vec<ArrayRef>> {
+        match Arc::ptr_eq(&self.schema, plan.schema()) {
+            true => Ok(self.batch.columns().to_vec()),
+            false => plan.schema().columns().iter().map(|column| self.column(column)).collect(),
         }
     }
-
-    /// For the columns of a scan that the operators read.
-    fn decoder(&self, node: &TableScan, table: &Table) -> Result<(DFSchema, Decoder)> {
-        let is_read = |name: &str| {
-            self.columns.iter().any(|it| it.name == name && it.relation.as_ref() == Some(&node.table_name))
-        };
-        let decoder = Decoder::new(table.layout.clone(), table.schema.clone(), is_read);
-        Ok((DFSchema::try_from_qualified_schema(node.table_name.clone(), &decoder.output)?, decoder))
-    }
-
-    /// The rows of a source that needs no server.
-    fn given(&self, source: &LogicalPlan, counts: &mut Counts) -> Result<(DFSchema, RecordBatch)> {
-        match source {
-            LogicalPlan::EmptyRelation(node) if node.produce_one_row => one_row(),
-            LogicalPlan::TableScan(node) => self.given_table(node, &*table(node)?, counts),
-            // The existing and the excluded row of `ON CONFLICT`.
-            LogicalPlan::Join(join)
-                if join.join_type == JoinType::Inner && join.on.is_empty() && join.filter.is_none() =>
-            {
-                let (left, right) = (self.given(&join.left, counts)?, self.given(&join.right, counts)?);
-                require(left.1.num_rows() == 1 && right.1.num_rows() == 1)?;
-                let schema = left.0.join(&right.0)?;
-                batch(schema.inner(), [left.1.columns(), right.1.columns()].concat(), 1)
-                    .map(|row| (schema, row))
-            }
-            _ => Err(gives_up()),
-        }
-    }
-
-    fn given_table(
-        &self,
-        node: &TableScan,
-        table: &Table,
-        counts: &mut Counts,
-    ) -> Result<(DFSchema, RecordBatch)> {
-        match &table.content {
-            Content::Given(rows) => {
-                let (schema, decoder) = self.decoder(node, table)?;
-                Ok((schema, decode(&decoder, rows, counts)?))
-            }
-            // The result of a locking query, or the rows of a default.
-            Content::Listed(rows) if table.columns.len() == node.projected_schema.fields().len() => {
-                let schema = DFSchema::clone(&node.projected_schema);
-                let columns = schema.fields().iter().enumerate().map(|(place, field)| {
-                    array(rows.iter().map(|row| row[place].clone()).collect(), field.data_type())
-                });
-                let input = batch(schema.inner(), columns.collect::<Result<_>>()?, rows.len())?;
-                Ok((schema, input))
-            }
-            _ => Err(gives_up()),
-        }
-    }
-
-    /// If the first rows of the keys can fill the limit: whether those are read in reverse.
-    fn direction(&self, table: &Table) -> Option<bool> {
-        // A computed column has no qualifier.
-        let is_stored = |key: &SortExpr| key.expr.column_refs().iter().all(|it| it.relation.is_some());
-        self.limit.filter(|_| self.order.iter().all(is_stored))?;
-        key_order(table, self.conditions, self.order)
-    }
-
-    /// With a limit, it reads only that many rows at first. It reads more if the filter has dropped some.
-    async fn on_stored(&self, run: &Run, path: &FastPath, node: &TableScan) -> Result<Vec<Row>> {
-        let table = table(node)?;
-        let ranges = key_ranges(&table, self.conditions);
-        let direction = self.direction(&table).filter(|_| !run.reading.uncommitted.touch(&table.name));
-        let is_narrowed =
-            ranges != key_ranges(&table, &[]) || direction.is_some() && self.conditions.is_empty();
-        require(is_narrowed && self.limit != Some(0) && Arc::ptr_eq(&table, &path.table))?;
-        let (schema, decoder) = self.decoder(node, &table)?;
-        let pipeline = Pipeline::new(self, &schema)?;
-        let fetch = Fetch { run, path, ranges, is_reverse: direction == Some(true) };
-        let wanted = direction.and(self.limit).map(|limit| limit.saturating_add(self.offset));
-        let first = wanted.filter(|wanted| (1..=FAST_ROWS_MAX).contains(wanted));
-        for count in first.into_iter().chain([FAST_ROWS_MAX + 1]) {
-            let ((stored, is_complete), mut counts) = (fetch.rows(count).await?, Counts::default());
-            require(is_complete || first.is_some())?;
-            let result = pipeline.run(decode(&decoder, &stored, &mut counts)?)?;
-            if is_complete || Some(result.len()) == self.limit {
-                run.reading.count(counts.rows as u64, counts.rows as u64, counts.misfits);
-                return Ok(result);
-            }
-        }
-        Err(gives_up())
-    }
 }
 
-enum Operator {
-    Filter(Compiled),
-    Project(Vec<Compiled>, SchemaRef),
-    Sort(Vec<(Compiled, SortOptions)>),
-    Limit { offset: usize, limit: usize },
+/// One run of a plan.
+pub(super) struct Executor<'a> {
+    pub(super) run: &'a Run,
+    pub(super) path: &'a FastPath,
+    /// All that the plan reads.
+    columns: HashSet<Column>,
+    /// Whether the statement is one scan, with filters, projections, a sort and a limit.
+    pub(super) is_chain: bool,
+    /// The server whose clock has chosen the timestamp for all tables, if one has.
+    pub(super) timekeeper: OnceLock<String>,
+    /// The first rows of the subqueries that are not correlated.
+    pub(super) constants: Mutex<Vec<(Arc<LogicalPlan>, Rows)>>,
+    /// Numbers the columns that it adds.
+    pub(super) added: AtomicUsize,
 }
 
-/// The compiled operators of a chain, from the bottom.
-struct Pipeline {
-    operators: Vec<Operator>,
-    /// An operator may repeat its constants for each row.
-    constant_bytes: usize,
-}
-
-impl Pipeline {
-    fn new<'a>(chain: &Chain<'a>, mut schema: &'a DFSchema) -> Result<Self> {
-        let compile = |node: &&'a LogicalPlan| {
-            Ok(match node {
-                LogicalPlan::Filter(node) => Operator::Filter(condition(&node.predicate, schema)?),
-                LogicalPlan::Projection(node) => {
-                    let values = node.expr.iter().map(|expr| value(expr, schema)).collect::<Result<_>>()?;
-                    schema = &node.schema;
-                    Operator::Project(values, Arc::clone(schema.inner()))
+impl<'a> Executor<'a> {
+    /// Gives up at once if the plan has a node or an expression that it cannot run.
+    fn new(run: &'a Run, path: &'a FastPath, plan: &LogicalPlan) -> Result<Self> {
+        use LogicalPlan::{Aggregate, EmptyRelation, Filter, Join, Sort, Subquery, TableScan, Values};
+        let (mut columns, mut is_chain) =
+            (HashSet::from_iter(plan.schema().columns()), path.tables.len() == 1);
+        apply_with_subqueries(plan, |node| {
+            match node {
+                TableScan(_) | Filter(_) | Sort(_) | EmptyRelation(_) | Values(_) => {}
+                LogicalPlan::Projection(_) | LogicalPlan::Limit(_) => {}
+                Join(join) if !matches!(join.join_type, JoinType::Inner | JoinType::Left) => {
+                    return Err(gives_up().into());
                 }
-                LogicalPlan::Sort(node) => {
-                    let key = |key: &SortExpr| {
-                        Ok((value(&key.expr, schema)?, SortOptions::new(!key.asc, key.nulls_first)))
-                    };
-                    Operator::Sort(node.expr.iter().map(key).collect::<Result<_>>()?)
-                }
-                _ => Operator::Limit { offset: chain.offset, limit: chain.limit.unwrap_or(usize::MAX) },
-            })
-        };
-        let operators = chain.nodes.iter().rev().map(compile).collect::<Result<_>>()?;
-        let mut constant_bytes = 0;
-        for node in &chain.nodes {
+                Join(_) | Aggregate(_) | Subquery(_) => is_chain = false,
+                _ => return Err(gives_up().into()),
+            }
             apply_expressions(node, |expr| {
-                constant_bytes += sizes::of_expr(expr);
-                Ok(TreeNodeRecursion::Continue)
-            })?;
-        }
-        Ok(Self { operators, constant_bytes })
+                expr.apply(|part| {
+                    check_supported(part)?;
+                    if let Expr::Column(column) | Expr::OuterReferenceColumn(_, column) = part {
+                        columns.insert(column.clone());
+                    }
+                    Ok(TreeNodeRecursion::Continue)
+                })
+            })
+        })
+        .map_err(|_| gives_up())?;
+        let (timekeeper, constants, added) = Default::default();
+        Ok(Self { run, path, columns, is_chain, timekeeper, constants, added })
     }
 
-    fn run(&self, mut input: RecordBatch) -> Result<Vec<Row>> {
-        require(self.constant_bytes * input.num_rows() <= FAST_MEMORY_BYTES)?;
-        for operator in &self.operators {
-            if input.num_rows() == 0 {
-                return Ok(Vec::new());
-            }
-            input = operator.apply(&input)?;
-            require(sizes::of_rows(input.columns(), 0..input.num_rows()) <= 2 * INLINE_VALUE_BYTES)?;
-        }
-        rows(input.columns(), input.num_rows())
+    pub(super) fn reads(&self, column: &Column) -> bool {
+        self.columns.contains(column)
     }
-}
 
-impl Operator {
-    fn apply(&self, input: &RecordBatch) -> Result<RecordBatch> {
-        let count = input.num_rows();
-        match self {
-            Self::Filter(condition) => Ok(batch_filter(input, condition)?),
-            Self::Project(values, schema) => {
-                batch(schema, values.iter().map(|expr| evaluate(expr, input)).collect::<Result<_>>()?, count)
+    /// No rows, with the columns of a plan.
+    pub(super) fn empty(&self, plan: &LogicalPlan) -> Result<Rows> {
+        let columns = plan.schema().iter().map(|it| (Column::from(it), new_empty_array(it.1.data_type())));
+        Rows::named(columns.filter(|(column, _)| self.reads(column)), 0)
+    }
+
+    pub(super) fn rows<'b>(&'b self, plan: &'b LogicalPlan, demand: Demand) -> BoxFuture<'b, Result<Rows>> {
+        match plan {
+            LogicalPlan::TableScan(node) => self.scan(node, demand).boxed(),
+            LogicalPlan::Filter(node) => self.filter(node, demand).boxed(),
+            LogicalPlan::Projection(node) => self.project(node, demand).boxed(),
+            LogicalPlan::Limit(node) => self.limit(node).boxed(),
+            LogicalPlan::Join(node) => self.join(node, demand).boxed(),
+            LogicalPlan::Aggregate(node) => self.aggregate(node, demand).boxed(),
+            LogicalPlan::Sort(node) if node.fetch.is_none() => Box::pin(async move {
+                let input = self.rows(&node.input, demand.below_sort(&node.expr)).await?;
+                give_way().await;
+                input.sort(&node.expr)
+            }),
+            LogicalPlan::EmptyRelation(node) if node.produce_one_row => {
+                std::future::ready(Rows::unit()).boxed()
             }
-            Self::Sort(keys) => {
-                let column = |(key, options): &(Compiled, SortOptions)| {
-                    Ok(SortColumn { values: evaluate(key, input)?, options: Some(*options) })
-                };
-                let columns: Vec<_> = keys.iter().map(column).collect::<Result<_>>()?;
-                Ok(take_record_batch(input, &lexsort_to_indices(&columns, None)?)?)
+            _ => std::future::ready(Err(gives_up())).boxed(),
+        }
+    }
+
+    async fn project(&self, node: &Projection, demand: Demand) -> Result<Rows> {
+        let input = self.rows(&node.input, demand.below_projection(&node.schema, &node.expr)).await?;
+        let (exprs, input) = self.with_subqueries(&node.expr, input).await?;
+        let mut columns = Vec::with_capacity(exprs.len());
+        for expr in &*exprs {
+            give_way().await;
+            columns.push(input.evaluate(expr)?);
+        }
+        Ok(Rows {
+            is_complete: input.is_complete,
+            ..Rows::new(Arc::clone(&node.schema), columns, input.len())?
+        })
+    }
+
+    async fn limit(&self, node: &Limit) -> Result<Rows> {
+        let (Ok(SkipType::Literal(offset)), Ok(FetchType::Literal(count))) =
+            (node.get_skip_type(), node.get_fetch_type())
+        else {
+            return Err(gives_up());
+        };
+        let found = match count {
+            // The optimizer would evaluate nothing.
+            Some(0) => return Err(gives_up()),
+            Some(count) => self.first(&node.input, Demand::first(count.saturating_add(offset))).await?,
+            None => self.rows(&node.input, Demand::default()).await?,
+        };
+        Ok(Rows { is_complete: true, ..found.slice(offset, count.unwrap_or(usize::MAX)) })
+    }
+
+    /// At least the demanded count of rows, or else all. The demand has no conditions.
+    pub(super) async fn first(&self, plan: &LogicalPlan, demand: Demand) -> Result<Rows> {
+        let wanted = demand.count.unwrap_or(usize::MAX);
+        let mut count = wanted.min(FAST_READ_ROWS_MAX + 1);
+        loop {
+            let found = self.rows(plan, Demand { count: Some(count), ..demand.clone() }).await?;
+            if found.is_complete || found.len() >= wanted {
+                return Ok(found);
             }
-            &Self::Limit { offset, limit } => {
-                Ok(input.slice(offset.min(count), limit.min(count.saturating_sub(offset))))
+            require(count < self.path.rows_left())?;
+            count = FAST_GROWTH * count.max(FAST_GROWTH);
+        }
+    }
+
+    /// All rows that meet the conditions; none if a plan must read more than `most` for that.
+    pub(super) async fn few(&self, plan: &LogicalPlan, demand: &Demand, most: usize) -> Result<Option<Rows>> {
+        let found = self.rows(plan, Demand { count: Some(most), ..demand.whole() }).await?;
+        Ok(found.is_complete.then_some(found))
+    }
+
+    /// The rows that meet a demand. If `needs_ties`, no missing row has the same place in its order as one of them.
+    pub(super) async fn meeting(
+        &self,
+        plan: &LogicalPlan,
+        demand: &Demand,
+        needs_ties: bool,
+    ) -> Result<Rows> {
+        let count = demand.count.map(|count| count + usize::from(needs_ties));
+        let found = self.rows(plan, Demand { count, ..demand.clone() }).await?;
+        give_way().await;
+        let found = found.filter(&demand.conditions)?;
+        if found.is_complete || !needs_ties {
+            return Ok(found);
+        }
+        let keys = found.sort_keys(&demand.order)?;
+        let last = keys.iter().max();
+        found.keep(keys.iter().map(|key| Some(key) < last))
+    }
+
+    /// Gives up if a table has moved to another server than the one whose clock has chosen the timestamp.
+    async fn check_time(&self) -> Result<()> {
+        if let Some(server) = self.timekeeper.get() {
+            require(self.only_leader().await?.as_ref() == Some(server))?;
+        }
+        Ok(())
+    }
+
+    /// Chooses the timestamp, unless the next scan can do that.
+    pub(super) async fn prepare_time(&self) -> Result<()> {
+        if self.run.reading.at() == Hlc::MIN {
+            match self.only_leader().await? {
+                Some(server) => _ = self.timekeeper.set(server),
+                None => Box::pin(self.run.choose_time()).await?,
             }
         }
+        Ok(())
+    }
+
+    /// The server that leads all tables, if each has one tablet.
+    async fn only_leader(&self) -> Result<Option<String>> {
+        let mut leaders = HashSet::new();
+        for cached in &self.path.tables {
+            let route = self.run.reading.client.route(&cached.table.name, &bytes::Bytes::new()).await?;
+            leaders.insert(route.leader.filter(|_| route.end.is_empty()));
+        }
+        Ok(if leaders.len() == 1 { leaders.into_iter().flatten().next() } else { None })
     }
 }

@@ -15,6 +15,7 @@ use crate::expr::typed::routine::Routine;
 use crate::expr::typed::{Typed, Typer};
 use crate::governor::sizes;
 use crate::limits::{PLAN_CACHE_BYTES, PLAN_NODE_BYTES};
+use crate::parse::is_subquery;
 use crate::parse::walk::{has_expression, visit_expressions};
 use crate::run::Run;
 use crate::traversal::{Tree as _, map_expressions};
@@ -42,7 +43,7 @@ struct Entries {
 /// All that binding depends on, and its result.
 struct Entry<T, B> {
     tree: T,
-    table: Arc<Table>,
+    tables: Vec<Arc<Table>>,
     types: Vec<Type>,
     hints: Vec<Type>,
     style: Style,
@@ -79,7 +80,8 @@ pub(crate) fn bind<T: Visit + Hash + PartialEq + Clone + Send + Sync + 'static, 
     bind: impl Fn(&Environment<'_>) -> Result<Analysis<B>>,
 ) -> Result<Analysis<B>> {
     let Run { engine, reading, .. } = run;
-    let Some(FastPath { table, .. }) = reading.fast_path.as_deref().filter(|_| is_reusable(run, tree)) else {
+    let Some(FastPath { tables, .. }) = reading.fast_path.as_deref().filter(|_| is_reusable(run, tree))
+    else {
         return bind(&run.environment());
     };
     let (types, hints, style) = (&run.parameters.types, &run.parameters.hints, reading.settings.style());
@@ -91,7 +93,7 @@ pub(crate) fn bind<T: Visit + Hash + PartialEq + Clone + Send + Sync + 'static, 
         (hash, all.get(&hash).cloned())
     };
     if let Some(entry) = known.and_then(|it| it.downcast::<Entry<T, B>>().ok())
-        && Arc::ptr_eq(&entry.table, table)
+        && entry.tables.iter().map(Arc::as_ptr).eq(tables.iter().map(|it| Arc::as_ptr(&it.table)))
         && (&entry.tree, &entry.types, &entry.hints) == (tree, types, hints)
     {
         let generic = entry.generic.as_ref().filter(|_| entry.style == *style);
@@ -106,13 +108,14 @@ pub(crate) fn bind<T: Visit + Hash + PartialEq + Clone + Send + Sync + 'static, 
     // An interrupt is no reason against a generic plan.
     crate::governor::checkpoint()?;
     let (types, hints, style) = (types.clone(), hints.clone(), style.clone());
-    let mut entry = Entry { tree: tree.clone(), table: Arc::clone(table), types, hints, style, generic };
+    let tables = tables.iter().map(|it| Arc::clone(&it.table)).collect();
+    let mut entry = Entry { tree: tree.clone(), tables, types, hints, style, generic };
     engine.plans.insert(hash, entry.bytes(), Arc::new(entry));
     Ok(custom)
 }
 
 /// The literals of a statement without parameters seldom repeat. The value of an array decides its dimensions.
-/// The key of an entry lacks the clauses beside the tree.
+/// The key of an entry lacks the clauses beside the tree. An instance fills no subquery.
 fn is_reusable(run: &Run, tree: &impl Visit) -> bool {
     let (settings, given) = (&run.reading.settings, &run.parameters);
     let is_literal = |expr: &ast::Expr| matches!(expr, ast::Expr::Value(it) if it.value != Value::Null);
@@ -121,6 +124,7 @@ fn is_reusable(run: &Run, tree: &impl Visit) -> bool {
         && given.literal_style.as_ref().is_none_or(|style| style == settings.style())
         && given.clauses.is_empty()
         && run.listed.is_none()
+        && !has_expression(tree, is_subquery)
         && !settings.is_on(LENIENT)
 }
 
@@ -141,7 +145,8 @@ impl<T: Visit, B: Steps> Entry<T, B> {
     fn bytes(&mut self) -> usize {
         let steps = self.generic.iter_mut().flat_map(|generic| generic.bound.steps());
         let exprs: Vec<_> = steps.flat_map(|step| expressions(&step.plan)).collect();
-        let mut nodes = self.table.columns.len() + self.types.len() + exprs.len();
+        let mut nodes =
+            self.tables.iter().map(|it| it.columns.len()).sum::<usize>() + self.types.len() + exprs.len();
         visit_expressions(&self.tree, |_| nodes += 1);
         nodes * PLAN_NODE_BYTES + exprs.iter().map(sizes::of_expr).sum::<usize>()
     }

@@ -4,6 +4,7 @@ use crate::catalog::record::has_stale_entries;
 use crate::catalog::table::Table;
 use crate::limits::FAST_TABLES_MAX;
 use ebla_client::{Client, Shape, v1};
+use ebla_kernel::definition::FEED;
 use ebla_proto::hooks::SCHEMA;
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -39,10 +40,15 @@ impl Tables {
     }
 }
 
-/// Whether both have the same identity and schema, and agree on whether the entries are stale.
+/// Whether both have the same identity, schema and feeds, and agree on whether the entries are stale.
 pub(super) fn is_same(decoded: &Table, stored: &v1::Table) -> bool {
     let version = stored.definitions.iter().find(|it| it.kind == SCHEMA).map_or(0, |it| it.version);
     decoded.schema_version() == version
+        && decoded.stored.as_deref().is_some_and(|own| feed_versions(own).eq(feed_versions(stored)))
         && decoded.stored.as_deref().is_some_and(has_stale_entries) == has_stale_entries(stored)
         && decoded.stored.as_ref().is_some_and(|own| (own.id, &own.name) == (stored.id, &stored.name))
+}
+
+fn feed_versions(table: &v1::Table) -> impl Iterator<Item = u64> {
+    table.definitions.iter().filter(|it| it.kind == FEED).map(|it| it.version)
 }

@@ -1,8 +1,10 @@
 //! What a serializable transaction has read. Its commit fails if any of that has changed.
 
+use crate::catalog::table::Table;
 use crate::error::{Result, unsupported};
 use bytes::Bytes;
 use ebla_client::{Client, Hlc, ReadSet, v1};
+use ebla_kernel::constraint::has_only_entries;
 use ebla_kernel::range::KeyRange;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -13,6 +15,8 @@ pub(crate) struct Reads {
     spans: Mutex<ReadSet>,
     /// The id that each table had at its first scan.
     table_ids: Mutex<BTreeMap<String, u32>>,
+    /// The version of each schema whose entries were read. Writers under a later one may keep other entries.
+    schema_versions: Mutex<BTreeMap<String, u64>>,
     /// A relation that was read, and that no commit can validate.
     unsupported: OnceLock<String>,
 }
@@ -32,10 +36,20 @@ impl Reads {
         Ok(())
     }
 
-    /// Makes the commit conflict if a scanned table was dropped and created again.
+    /// The same after the scan, which has read these parts of what was `noted` before it.
+    pub(crate) async fn note_parts(&self, table: &Table, noted: &ReadSet, ranges: &[KeyRange]) {
+        self.table_ids.lock().await.entry(table.name.clone()).or_insert(table.record().id);
+        if ranges.iter().any(has_only_entries) {
+            self.schema_versions.lock().await.entry(table.name.clone()).or_insert(table.schema_version());
+        }
+        self.spans.lock().await.note_parts(noted, ranges);
+    }
+
+    /// Makes the commit conflict if a scanned table was dropped and created again, or if it may have other indexes.
     pub(crate) async fn identify_tables(&self, parts: &mut [v1::CommitPart]) {
-        let ids = self.table_ids.lock().await;
+        let (ids, versions) = (self.table_ids.lock().await, self.schema_versions.lock().await);
         for part in parts {
+            part.schema_version = versions.get(&part.table).copied();
             part.table_id = ids.get(&part.table).copied().unwrap_or_default();
         }
     }
