@@ -60,5 +60,9 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/ebla_de
 /// With this gRPC header, `DropTable` drops only the table with this id, and no later one of the same name.
 pub const TABLE_ID_HEADER: &str = "ebla-table-id";
 
+/// With this gRPC header, `ListTables` may leave out the tables that lack its value in their names and definitions.
+#[doc(hidden)]
+pub const MENTIONING_HEADER: &str = "ebla-mentioning";
+
 /// The header with which a client of `WaitEdit` says that it answers probes.
 pub const PROBES_HEADER: &str = "ebla-probes";

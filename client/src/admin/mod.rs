@@ -232,6 +232,22 @@ impl Admin {
         self.list(v1::ListTablesRequest { system: true }).await
     }
 
+    /// At least those tables of users that have this text in their names or definitions.
+    ///
+    /// # Errors
+    /// As [`Self::list_tables`].
+    #[doc(hidden)]
+    pub async fn list_tables_mentioning(&self, text: &str) -> Result<Vec<v1::TableSummary>, Error> {
+        let call = |mut admin: AdminClient| {
+            let mut request = tonic::Request::new(v1::ListTablesRequest { system: false });
+            if let Ok(text) = text.parse() {
+                request.metadata_mut().insert(ebla_proto::MENTIONING_HEADER, text);
+            }
+            async move { admin.list_tables(request).await }
+        };
+        Ok(self.ask(call).await?.tables)
+    }
+
     async fn list(&self, request: v1::ListTablesRequest) -> Result<Vec<v1::TableSummary>, Error> {
         let call = |mut admin: AdminClient| async move { admin.list_tables(request).await };
         Ok(self.ask(call).await?.tables)

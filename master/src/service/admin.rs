@@ -142,8 +142,16 @@ impl Admin {
     async fn list_tables(
         &self,
         caller: &Caller,
-        request: &ListTablesRequest,
+        request: &Request<ListTablesRequest>,
     ) -> Result<ListTablesResponse, ApiError> {
+        let text =
+            request.metadata().get(ebla_proto::MENTIONING_HEADER).map_or(&[][..], |text| text.as_bytes());
+        let (finder, request) = (memchr::memmem::Finder::new(text), request.get_ref());
+        let has_text = |bytes: &[u8]| finder.find(bytes).is_some();
+        let mentions = |table: &&Table| {
+            has_text(table.name.as_bytes())
+                || table.definitions.iter().any(|it| has_text(it.name.as_bytes()) || has_text(&it.bytes))
+        };
         self.shared.confirm_leading().await?;
         if !request.system {
             marks::await_decided(&self.shared).await;
@@ -151,7 +159,8 @@ impl Admin {
         let state = self.shared.raft.view().state();
         let is_wanted = |table: &&Table| request.system || table.role() == TableRole::User;
         let is_known = |table: &&Table| caller.seen_of(&table.name, &KeyRange::all()).is_some();
-        let mut tables: Vec<&Table> = state.tables().filter(is_wanted).filter(is_known).collect();
+        let mut tables: Vec<&Table> =
+            state.tables().filter(is_wanted).filter(mentions).filter(is_known).collect();
         tables.sort_by(|a, b| a.name.cmp(&b.name));
         let tables =
             tables.into_iter().map(|table| summary::table(&self.shared, &state, table, caller)).collect();
@@ -196,7 +205,7 @@ impl AdminService for Admin {
         &self,
         request: Request<ListTablesRequest>,
     ) -> Result<Response<ListTablesResponse>, Status> {
-        within(ADMIN_TIMEOUT, self.list_tables(&Caller::of(&request)?, request.get_ref())).await
+        within(ADMIN_TIMEOUT, self.list_tables(&Caller::of(&request)?, &request)).await
     }
 
     async fn describe_table(
