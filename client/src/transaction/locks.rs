@@ -68,6 +68,10 @@ pub struct LockedTable {
     pub unlocked: Hlc,
     /// Whether a transaction is altering it.
     pub is_leased: bool,
+    /// The highest version of its schema. None unless the last leader has told one.
+    pub schema_version: Option<u64>,
+    /// Whether one of the locked rows may have a time to live.
+    pub may_expire: bool,
 }
 
 /// Row locks, for layers that assemble their own commits. They are renewed until this is dropped.
@@ -235,6 +239,7 @@ impl RowLocks {
                     return Ok(Grant {
                         rows: (0..spans.len()).map(|index| (index, None)).collect(),
                         is_escalated: true,
+                        table: LockedTable { may_expire: true, ..grant.table },
                         ..grant
                     });
                 }
@@ -466,6 +471,13 @@ impl<'a> Acquisition<'a> {
                 id: Some(response.table_id).filter(|id| *id != 0).or(grant.table.id),
                 unlocked: grant.table.unlocked.max(Hlc(response.unlocked_ts)),
                 is_leased: grant.table.is_leased || response.is_leased,
+                schema_version: response
+                    .schema_version
+                    .and(grant.table.schema_version.max(response.schema_version)),
+                may_expire: grant.table.may_expire
+                    || response.schema_version.is_none()
+                    || response.rows.len() < response.granted.len()
+                    || response.rows.iter().any(|row| row.expires_ms > 0),
             };
             let (mut rows, mut grants) = (response.rows.into_iter(), response.grants.into_iter());
             for place in response.granted {

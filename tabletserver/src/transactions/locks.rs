@@ -73,6 +73,8 @@ impl Node {
                 response.table_id = id.0;
                 response.is_leased =
                     mark.is_some() || definitions.lease().or(definitions.pending()).is_some();
+                let version = self.routes.look().table_of(*id).map(|table| table.schema_version);
+                response.schema_version = version.filter(|_| request.with_rows && !response.is_leased);
             }
             Reply::Begun(_) | Reply::Prepared(_) | Reply::Valid(_) | Reply::Observed(..) | Reply::Done => {
                 return Err(unanswered());
@@ -157,7 +159,9 @@ impl<'a> Holder<'a> {
             if let Some(key) = locks[*index].span.only_key() {
                 let version = node.leader_version_at(tablet, key, at).await?;
                 node.note_read(tablet, key, version.as_ref());
+                let expires_ms = version.as_ref().and_then(|version| version.expires_ms);
                 row = node.get_response(tablet, key, version, at)?;
+                row.expires_ms = expires_ms.filter(|_| row.found).unwrap_or(0);
             }
             bytes += row.encoded_len();
             if bytes > ANSWERED_BYTES_MAX {
