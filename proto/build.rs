@@ -14,6 +14,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "edit",
         "transaction",
         "transaction_peer",
+        "spans",
         "route",
         "admin",
         "definition",

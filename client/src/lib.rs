@@ -80,6 +80,7 @@ mod scan;
 mod series;
 mod session;
 mod silence;
+mod spans;
 mod split;
 mod spreads;
 mod subscriptions;

@@ -106,6 +106,7 @@ pub(crate) enum Service {
     Kv,
     Edit,
     Transaction,
+    Span,
 }
 
 impl Service {
@@ -114,12 +115,13 @@ impl Service {
             Self::Kv => "/ebla.v1.KvService/Pipe",
             Self::Edit => "/ebla.v1.EditService/Edit",
             Self::Transaction => "/ebla.v1.TransactionService/Pipe",
+            Self::Span => "/ebla.v1.SpanService/Pipe",
         }
     }
 
     /// What a server has said instead of taking any call.
     pub(crate) fn refusal(self, status: &Status) -> Option<Error> {
-        if self == Self::Transaction && status.code() == Code::Unimplemented {
+        if matches!(self, Self::Transaction | Self::Span) && status.code() == Code::Unimplemented {
             let hint =
                 "transactions need release 0.4.0: upgrade all servers, then run `ebla upgrade finalize`";
             return Some(Error::new(Reason::NotFinalized, hint));
@@ -180,6 +182,7 @@ impl Pipes {
         }
         let channel = channels.get(address, Lane::Calls)?;
         let pipe = Arc::new(Pipe::new(Arc::clone(&self.is_crowded)));
+        pipe.is_doubtful.store(self.service == Service::Span, Ordering::Relaxed);
         let entrance = Arc::new(Entrance(Arc::clone(&pipe)));
         let (transport, uri) = channels.way_to(address)?;
         let opening = line::Opening { client: KvServiceClient::new(channel.clone()), transport, uri };
@@ -230,6 +233,8 @@ struct Pipe {
     is_crowded: Arc<AtomicBool>,
     /// The server is of an older release, which knows no scans in frames.
     lacks_scans: AtomicBool,
+    /// The server may not know its calls. On a line, it would never answer them.
+    is_doubtful: AtomicBool,
     /// None on a stream of gRPC.
     driver: Option<Arc<Driver>>,
 }
@@ -277,6 +282,7 @@ impl Pipe {
             runtime: runtime::Handle::current().id(),
             is_crowded,
             lacks_scans: AtomicBool::new(false),
+            is_doubtful: AtomicBool::new(false),
             driver: None,
         }
     }
@@ -409,7 +415,8 @@ async fn change_to_line(
             return;
         }
     };
-    let (Some(open), Some(stream)) = (open.upgrade(), wanted()) else { return };
+    let accepted = wanted().filter(|stream| !stream.is_doubtful.load(Ordering::Relaxed));
+    let (Some(open), Some(stream)) = (open.upgrade(), accepted) else { return };
     let driver = Arc::<Driver>::default();
     let pipe =
         Arc::new(Pipe { driver: Some(Arc::clone(&driver)), ..Pipe::new(Arc::clone(&stream.is_crowded)) });
@@ -427,7 +434,10 @@ async fn change_to_line(
 /// Drives one stream from its opening to its end.
 async fn run(channel: Line, service: Service, mut answers: Answers) {
     let end = match open_stream(channel, service.path(), frames::Frames::new(&answers.pipe)).await {
-        Ok(stream) => answers.deliver(stream).await,
+        Ok(stream) => {
+            answers.pipe.is_doubtful.store(false, Ordering::Relaxed);
+            answers.deliver(stream).await
+        }
         Err(status) => {
             answers.refusal = service.refusal(&status);
             status
@@ -533,7 +543,7 @@ pub(crate) fn expect_write(answer: Answer) -> Result<v1::CommitResponse, Error> 
 }
 
 /// The answer to a scan. Its caller reads the page, not the task that takes all answers.
-fn expect_scan(told: Told) -> Result<v1::ScanResponse, Error> {
+pub(crate) fn expect_scan(told: Told) -> Result<v1::ScanResponse, Error> {
     match told.map_err(Failure::of_read)? {
         Answer::Scan(page) => ebla_proto::page::read(page).map_err(|error| {
             let hint = format!("the server sent a malformed page: {error}: report this as a bug");

@@ -49,6 +49,7 @@ impl Client {
     ) -> Result<Told, Unanswered> {
         let pipes = match call {
             Call::Get(..) | Call::Write(_) | Call::Scan(_) => &self.shared.pipes,
+            Call::Spans(_) => &self.shared.spans.pipes,
             Call::Edit(_) => &self.shared.edit_pipes,
             Call::Commit(_) | Call::Lock(_) => &self.shared.transaction_pipes,
         };

@@ -28,10 +28,11 @@ use smallvec::{SmallVec, smallvec};
 use std::hash::BuildHasher as _;
 use std::sync::{Arc, LazyLock};
 
-// Fields of `TransactionFrame` and its calls.
+// Fields of `SpanFrame` and its calls.
 const CALLS: u32 = 1;
 const EDITS: u32 = 3;
 const TRANSACTIONS: u32 = 4;
+const SPANS: u32 = 5;
 const COMMIT: u32 = 2;
 const LOCK: u32 = 3;
 const REQUEST: u32 = 2;
@@ -73,6 +74,7 @@ pub(crate) enum Call {
     Edit(SmallVec<[u8; EDIT_INLINE_BYTES]>),
     Commit(Vec<u8>),
     Lock(Vec<u8>),
+    Spans(Vec<u8>),
 }
 
 /// Where the rows of a write may lie.
@@ -265,16 +267,21 @@ impl Call {
         match self {
             Self::Get(get, _) => get.len(),
             Self::Write(call) => call.write.bytes.len() + WRITE_END_BYTES_MAX,
-            Self::Scan(request) | Self::Commit(request) | Self::Lock(request) => request.len(),
+            Self::Scan(request) | Self::Commit(request) | Self::Lock(request) | Self::Spans(request) => {
+                request.len()
+            }
             Self::Edit(edit) => edit.len(),
         }
     }
 
     fn request_bytes(&self) -> usize {
         match self {
-            Self::Get(..) | Self::Scan(_) | Self::Edit(_) | Self::Commit(_) | Self::Lock(_) => {
-                self.bytes_max()
-            }
+            Self::Get(..)
+            | Self::Scan(_)
+            | Self::Edit(_)
+            | Self::Commit(_)
+            | Self::Lock(_)
+            | Self::Spans(_) => self.bytes_max(),
             Self::Write(call) => call.pieces().map(<[u8]>::len).sum::<usize>() + call.end().encoded_len(),
         }
     }
@@ -286,6 +293,7 @@ impl Call {
             Self::Get(..) | Self::Write(_) | Self::Scan(_) => CALLS,
             Self::Edit(_) => EDITS,
             Self::Commit(_) | Self::Lock(_) => TRANSACTIONS,
+            Self::Spans(_) => SPANS,
         };
         put_head(list, call_bytes(id, request_bytes), frame);
         encoding::uint64::encode(ID, &id, frame);
@@ -293,6 +301,7 @@ impl Call {
             Self::Get(get, _) => put_field(GET, get, frame),
             Self::Scan(scan) => put_field(SCAN, scan, frame),
             Self::Edit(edit) => put_field(REQUEST, edit, frame),
+            Self::Spans(spans) => put_field(REQUEST, spans, frame),
             Self::Commit(commit) => put_field(COMMIT, commit, frame),
             Self::Lock(lock) => put_field(LOCK, lock, frame),
             Self::Write(call) => {
@@ -304,7 +313,7 @@ impl Call {
     }
 }
 
-/// Calls with their numbers. They travel as a `PipeRequest`, an `EditFrame` or a `TransactionFrame`.
+/// Calls with their numbers. They travel as a `SpanFrame`, or as one of the narrower frames.
 #[derive(Default, Debug)]
 pub(super) struct Frame(pub(super) Vec<(u64, Call)>);
 

@@ -227,7 +227,12 @@ impl Frames {
                 joiner.note_get(*key);
                 return Place::Own(None);
             }
-            Call::Write(_) | Call::Scan(_) | Call::Edit(_) | Call::Commit(_) | Call::Lock(_) => {
+            Call::Write(_)
+            | Call::Scan(_)
+            | Call::Edit(_)
+            | Call::Commit(_)
+            | Call::Lock(_)
+            | Call::Spans(_) => {
                 joiner.close();
                 return Place::Own(None);
             }
@@ -246,7 +251,9 @@ impl Frames {
 fn write_of((_, call): &mut (u64, Call)) -> Option<&mut WriteCall> {
     match call {
         Call::Write(write) => Some(write),
-        Call::Get(..) | Call::Scan(_) | Call::Edit(_) | Call::Commit(_) | Call::Lock(_) => None,
+        Call::Get(..) | Call::Scan(_) | Call::Edit(_) | Call::Commit(_) | Call::Lock(_) | Call::Spans(_) => {
+            None
+        }
     }
 }
 

@@ -277,6 +277,15 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
         _ if call.starts_with("FileService.") => {
             v1::DeleteFileRequest { bucket: name, path: "a".into(), ..Default::default() }.encode_to_vec()
         }
+        "SpanService.Pipe" => {
+            let request = Some(v1::SpansRequest {
+                table: name,
+                spans: vec![v1::Span { key, to: None }],
+                ..Default::default()
+            });
+            v1::SpanFrame { spans: vec![v1::SpansCall { id: 1, request }], ..Default::default() }
+                .encode_to_vec()
+        }
         "TransactionService.Commit" => commit.encode_to_vec(),
         "TransactionService.CommitStream" => {
             v1::CommitChunk { request: Some(commit), is_last: true }.encode_to_vec()

@@ -295,6 +295,9 @@ pub static CALLS: &[Call] = &[
     Call::between_servers("/ebla.v1.ServerControlService/FollowMetadata").streaming(),
     Call::between_servers("/ebla.v1.ServerControlService/MayBeginAnew"),
     Call::between_servers("/ebla.v1.ServerControlService/Session").streaming(),
+    Call::new("/ebla.v1.SpanService/Pipe", EachNamed(Read), "each span; the table to follow entries")
+        .streaming()
+        .carrying_calls(),
     Call::new("/ebla.v1.SplitService/SuggestSplit", Named(Operate), TABLETS),
     Call::new("/ebla.v1.SubscriptionService/Multiplex", Token, "each subscription has its own token")
         .streaming()

@@ -5,6 +5,7 @@ use super::connections;
 use super::edit::Edit;
 use super::fragment::Fragments;
 use super::reader::Readers;
+use super::spans::Spans;
 use super::subscription::Subscriptions;
 use super::transaction::Transaction;
 use super::{
@@ -45,6 +46,7 @@ use ebla_proto::v1::room_peer_service_server::RoomPeerServiceServer;
 use ebla_proto::v1::room_service_server::RoomServiceServer;
 use ebla_proto::v1::route_service_server::RouteServiceServer;
 use ebla_proto::v1::series_service_server::SeriesServiceServer;
+use ebla_proto::v1::span_service_server::SpanServiceServer;
 use ebla_proto::v1::split_service_server::SplitServiceServer;
 use ebla_proto::v1::subscription_service_server::SubscriptionServiceServer;
 use ebla_proto::v1::transaction_service_server::TransactionServiceServer;
@@ -113,6 +115,8 @@ impl Services {
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
         let transaction = TransactionServiceServer::new(Transaction { node: Arc::clone(&node) })
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX);
+        let spans = SpanServiceServer::new(Spans(Arc::clone(&node)))
+            .max_decoding_message_size(limits::MESSAGE_BYTES_MAX);
         let transaction_peer = Transactions::of(&node).peer_service();
         let changes =
             ChangeServiceServer::new(Changes { node: Arc::clone(&node), watches: Arc::clone(&watches) })
@@ -157,6 +161,7 @@ impl Services {
             .add_service(wait)
             .add_service(transaction)
             .add_service(transaction_peer)
+            .add_service(spans)
             .add_service(changes)
             .add_service(fragments)
             .add_service(readers)

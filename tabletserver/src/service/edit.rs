@@ -10,9 +10,7 @@ use ebla_proto::access::Caller;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::edit_service_server::EditService;
 use ebla_proto::v1::wait_service_server::WaitService;
-use ebla_proto::v1::{
-    EditFrame, EditRequest, EditResponse, TransactionFrame, WatchEditsRequest, WatchResponse,
-};
+use ebla_proto::v1::{EditFrame, EditRequest, EditResponse, SpanFrame, WatchEditsRequest, WatchResponse};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use std::sync::Arc;
@@ -35,14 +33,14 @@ impl EditService for Edit {
 
     async fn edit(&self, request: Request<Streaming<EditFrame>>) -> Result<Response<Pipe>, Status> {
         let caller = Caller::of(&request)?;
-        let widen = |EditFrame { calls, message_bytes_max, edits }| TransactionFrame {
+        let widen = |EditFrame { calls, message_bytes_max, edits }| SpanFrame {
             calls,
             message_bytes_max,
             edits,
-            transactions: Vec::new(),
+            ..SpanFrame::default()
         };
         let frames = request.into_inner().map(move |frame| frame.map(widen));
-        Ok(Response::new(Pipe::with_transactions(Arc::clone(&self.node), caller, frames)))
+        Ok(Response::new(Pipe::with_spans(Arc::clone(&self.node), caller, frames)))
     }
 
     async fn watch_edits(

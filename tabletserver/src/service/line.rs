@@ -18,7 +18,7 @@ use bytes::Bytes;
 use ebla_proto::access::Caller;
 use ebla_proto::line::{self, Incoming, Outgoing};
 use ebla_proto::page;
-use ebla_proto::v1::{PipeResponse, TransactionFrame};
+use ebla_proto::v1::{PipeResponse, SpanFrame};
 use ebla_tls::Connection;
 use futures::{StreamExt as _, stream};
 use prost::Message as _;
@@ -65,7 +65,7 @@ impl Lines {
         let mut outgoing =
             Outgoing::new(ProgressWriter { to, account: Arc::clone(&account) }, LINE_SILENCE_MAX);
         let calls = stream::try_unfold(incoming, next_frame);
-        let mut answers = Pipe::with_transactions(Arc::clone(&self.node), caller.clone(), calls);
+        let mut answers = Pipe::with_spans(Arc::clone(&self.node), caller.clone(), calls);
         let mut ended = pin!(caller.clone().line_ended());
         let mut beat = line::beat();
         loop {
@@ -150,13 +150,13 @@ impl AsyncWrite for ProgressWriter {
 }
 
 /// The next frame of calls; none when the client sends no more.
-async fn next_frame(mut incoming: Calls) -> Result<Option<(TransactionFrame, Calls)>, Status> {
+async fn next_frame(mut incoming: Calls) -> Result<Option<(SpanFrame, Calls)>, Status> {
     let Some(frame) = incoming.next().await.map_err(broken)? else { return Ok(None) };
     Ok(Some((decode(frame)?, incoming)))
 }
 
-pub(super) fn decode(frame: Bytes) -> Result<TransactionFrame, Status> {
-    TransactionFrame::decode(frame)
+pub(super) fn decode(frame: Bytes) -> Result<SpanFrame, Status> {
+    SpanFrame::decode(frame)
         .map_err(|error| Status::invalid_argument(format!("a frame is malformed: {error}")))
 }
 
@@ -267,7 +267,7 @@ mod tests {
             let get = GetRequest { table: table.to_owned(), key: "k".into(), ..GetRequest::default() };
             PipeCall { id: table.len() as u64, call: Some(Call::Get(get)) }
         };
-        let frame = TransactionFrame { calls: vec![get("own"), get("other")], ..TransactionFrame::default() };
+        let frame = SpanFrame { calls: vec![get("own"), get("other")], ..SpanFrame::default() };
         Outgoing::new(to, DEADLINE).send(&frame).await.unwrap();
         let mut reasons = Vec::new();
         while reasons.len() < 2 {

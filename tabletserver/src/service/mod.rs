@@ -11,6 +11,7 @@
 //! | `line.rs`, `local_line.rs` | the same without gRPC; the same without a socket |
 //! | `scan.rs`, `scan_call.rs`, `scan_messages.rs` | its scans: streams of pages; one page as a call; messages that fit |
 //! | `scan_alone.rs` | scans of what the copy here shows alone |
+//! | `spans.rs` | `SpanService`: several keys and ranges in one call |
 //! | `reader.rs` | `ReaderService`: pins and positions of long reads |
 //! | `transaction.rs` | `TransactionService`; the work is in `transactions/` |
 //! | `route.rs` | `RouteService` from the cached map |
@@ -56,6 +57,7 @@ mod scan_alone;
 mod scan_call;
 mod scan_messages;
 mod series;
+mod spans;
 mod split;
 mod subscription;
 mod transaction;

@@ -14,11 +14,12 @@
 //! taken. The connection asks for a frame of answers once the one before has space to leave, so none of them
 //! waits here.
 //!
-//! `pipe/edits.rs` takes the edits of a frame, and `pipe/transactions.rs` its commits and locks. `pipe/reads.rs` has
-//! the reads that wait.
+//! `pipe/edits.rs` takes the edits of a frame, and `pipe/transactions.rs` its commits and locks. `pipe/spans.rs` takes
+//! its reads of spans, and `pipe/reads.rs` has the reads that wait.
 
 mod edits;
 mod reads;
+mod spans;
 mod transactions;
 
 use self::reads::{Held, Read, Share};
@@ -41,7 +42,7 @@ use ebla_proto::v1::pipe_answer::Answer as WireAnswer;
 use ebla_proto::v1::pipe_call::Call;
 use ebla_proto::v1::{
     Consistency, EditCall, GetRequest, PipeAnswer, PipeCall, PipeRequest, PipeResponse, ScanRequest,
-    TransactionCall, TransactionFrame, WriteRequest,
+    SpanFrame, SpansCall, TransactionCall, WriteRequest,
 };
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};
@@ -57,7 +58,7 @@ use tonic::Status;
 pub struct Pipe {
     node: Arc<Node>,
     caller: Caller,
-    frames: BoxStream<'static, Result<TransactionFrame, Status>>,
+    frames: BoxStream<'static, Result<SpanFrame, Status>>,
     /// No frame follows.
     has_ended: bool,
     /// Why there will be no more answers.
@@ -66,6 +67,7 @@ pub struct Pipe {
     calls: std::vec::IntoIter<PipeCall>,
     edits: std::vec::IntoIter<EditCall>,
     transactions: std::vec::IntoIter<TransactionCall>,
+    spans: std::vec::IntoIter<SpansCall>,
     /// What scans may still do here, before a frame comes or leaves.
     at_once: AtOnce,
     /// The time for the edits that read meanwhile. The clock has a lock, which all connections share.
@@ -183,19 +185,19 @@ impl Pipe {
         caller: Caller,
         frames: impl Stream<Item = Result<PipeRequest, Status>> + Send + 'static,
     ) -> Self {
-        let widen = |PipeRequest { calls, message_bytes_max }| TransactionFrame {
+        let widen = |PipeRequest { calls, message_bytes_max }| SpanFrame {
             calls,
             message_bytes_max,
-            ..TransactionFrame::default()
+            ..SpanFrame::default()
         };
-        Self::with_transactions(node, caller, frames.map(move |frame| frame.map(widen)))
+        Self::with_spans(node, caller, frames.map(move |frame| frame.map(widen)))
     }
 
-    /// The same for frames that can carry edits, commits and locks.
-    pub fn with_transactions(
+    /// The same for frames that can carry all kinds of calls.
+    pub fn with_spans(
         node: Arc<Node>,
         caller: Caller,
-        frames: impl Stream<Item = Result<TransactionFrame, Status>> + Send + 'static,
+        frames: impl Stream<Item = Result<SpanFrame, Status>> + Send + 'static,
     ) -> Self {
         Self {
             share: Arc::new(Share::new(&node)),
@@ -207,6 +209,7 @@ impl Pipe {
             calls: Vec::new().into_iter(),
             edits: Vec::new().into_iter(),
             transactions: Vec::new().into_iter(),
+            spans: Vec::new().into_iter(),
             at_once: AtOnce::default(),
             now_ms: None,
             waiting: 0,
@@ -228,7 +231,7 @@ impl Pipe {
     }
 
     fn has_calls(&self) -> bool {
-        self.calls.len() + self.edits.len() + self.transactions.len() > 0
+        self.calls.len() + self.edits.len() + self.transactions.len() + self.spans.len() > 0
     }
 
     fn is_full(&self, frame: &Frame) -> bool {
@@ -284,6 +287,8 @@ impl Pipe {
                     self.take_edits(call)
                 } else if let Some(call) = self.transactions.next() {
                     self.take_transaction(call)
+                } else if let Some(call) = self.spans.next() {
+                    self.take_spans(call)
                 } else {
                     break;
                 };
@@ -321,7 +326,7 @@ impl Pipe {
         self.submit_gathered();
     }
 
-    fn begin(&mut self, frame: TransactionFrame) -> Result<(), Status> {
+    fn begin(&mut self, frame: SpanFrame) -> Result<(), Status> {
         if frame.message_bytes_max != 0 {
             self.frame_bytes_max = ReaderLimit::new(frame.message_bytes_max)?.together;
             self.message_bytes_max = frame.message_bytes_max;
@@ -337,7 +342,7 @@ impl Pipe {
             self.node.prefetch(targets.map(|target| (target.table, target.key)));
         }
         (self.calls, self.edits) = (frame.calls.into_iter(), frame.edits.into_iter());
-        self.transactions = frame.transactions.into_iter();
+        (self.transactions, self.spans) = (frame.transactions.into_iter(), frame.spans.into_iter());
         (self.at_once, self.now_ms) = (AtOnce::default(), None);
         Ok(())
     }

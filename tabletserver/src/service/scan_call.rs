@@ -39,6 +39,15 @@ impl Default for PageTurns {
     }
 }
 
+/// Reads a page from memory once it is its turn.
+pub(super) async fn in_turn<T>(node: &Node, read: impl FnOnce() -> T) -> T {
+    let turns = node.extensions.get::<PageTurns>();
+    let _turn = turns.0.acquire().await;
+    // Sockets and timers come first. They may also tell that the client has left.
+    tokio::task::yield_now().await;
+    read()
+}
+
 /// What scans may still do in the task that reads a frame.
 pub(super) struct AtOnce {
     versions_left: usize,
@@ -121,14 +130,19 @@ impl AtOnce {
         self.versions_left < limits::FRAME_VERSIONS
     }
 
+    /// The versions at which a read may still look. None if it must leave this task.
+    pub(super) fn budget(&mut self, node: &Node) -> Option<&mut usize> {
+        // After a pause the clock has to sync its next bound first.
+        (self.versions_left > 0 && node.clock.restarts_above(node.clock.now()))
+            .then_some(&mut self.versions_left)
+    }
+
     /// Reads a page, unless something has to be waited for.
     ///
     /// # Errors
     /// As the API says of `Scan`.
     pub(super) fn page(&mut self, node: &Arc<Node>, request: &v1::ScanRequest) -> Result<Taken, ApiError> {
-        // After a pause the clock has to sync its next bound first.
-        let is_late = self.versions_left == 0 || !node.clock.restarts_above(node.clock.now());
-        if is_late || is_alone(node, request) {
+        if self.budget(node).is_none() || is_alone(node, request) {
             return Ok(Taken::Waits(None));
         }
         let Some(prepared) = Prepared::new(node, request)? else {
@@ -189,11 +203,7 @@ pub(super) async fn page(
     let in_memory = if prepared.needs_file {
         None
     } else {
-        let turns = node.extensions.get::<PageTurns>();
-        let _turn = turns.0.acquire().await;
-        // Sockets and timers come first. They may also tell that the client has left.
-        tokio::task::yield_now().await;
-        prepared.read(&*node.reader.store, Files::NotRead).ok()
+        in_turn(node, || prepared.read(&*node.reader.store, Files::NotRead).ok()).await
     };
     let (page, prepared) = if let Some(page) = in_memory {
         (page, prepared)

@@ -9,7 +9,7 @@ use ebla_proto::v1::transaction_service_server::TransactionService;
 use ebla_proto::v1::{
     CommitChunk, CommitRequest, CommitResponse, CommitStreamResponse, ListTransactionsRequest,
     ListTransactionsResponse, LockRequest, LockResponse, ReadEntriesRequest, ReadEntriesResponse,
-    RenewRequest, RenewResponse, TransactionFrame, UnlockRequest, UnlockResponse,
+    RenewRequest, RenewResponse, SpanFrame, TransactionFrame, UnlockRequest, UnlockResponse,
 };
 use futures::TryStreamExt as _;
 use std::sync::Arc;
@@ -42,7 +42,18 @@ impl TransactionService for Transaction {
 
     async fn pipe(&self, request: Request<Streaming<TransactionFrame>>) -> Result<Response<Pipe>, Status> {
         let caller = Caller::of(&request)?;
-        Ok(Response::new(Pipe::with_transactions(Arc::clone(&self.node), caller, request.into_inner())))
+        let widen = |TransactionFrame { calls, message_bytes_max, edits, transactions }| SpanFrame {
+            calls,
+            message_bytes_max,
+            edits,
+            transactions,
+            spans: Vec::new(),
+        };
+        Ok(Response::new(Pipe::with_spans(
+            Arc::clone(&self.node),
+            caller,
+            request.into_inner().map_ok(widen),
+        )))
     }
 
     async fn commit(&self, request: Request<CommitRequest>) -> Result<Response<CommitResponse>, Status> {

@@ -53,7 +53,7 @@ pub(super) fn owner(secret: Option<&v1::Token>) -> Result<Owner, ApiError> {
         .ok_or_else(|| bad_request("the locks have no owner: give a token"))
 }
 
-pub(super) fn span(wire: &v1::Span) -> Result<KeyRange, ApiError> {
+pub(crate) fn span(wire: &v1::Span) -> Result<KeyRange, ApiError> {
     let Some(to) = &wire.to else {
         op::check_key(&wire.key)?;
         return Ok(KeyRange::only(&wire.key));
@@ -64,7 +64,7 @@ pub(super) fn span(wire: &v1::Span) -> Result<KeyRange, ApiError> {
     }
 }
 
-pub(super) fn check_right(
+pub(crate) fn check_right(
     caller: &Caller,
     action: Action,
     table: &str,

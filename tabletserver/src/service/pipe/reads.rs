@@ -2,6 +2,7 @@
 
 use super::super::limits::PIPES_PER_BACKLOG;
 use super::super::scan_call::{self, Prepared};
+use super::super::spans::CheckedSpans;
 use super::{Done, Pipe, answer, transactions};
 use crate::backlog::{Account, Charge};
 use crate::edits::CheckedEdits;
@@ -25,6 +26,7 @@ pub(super) enum Read {
     /// A get whose row is not in memory.
     GetFromFile(GetRequest),
     Scan(ScanRequest, Option<Box<Prepared>>),
+    Spans(Arc<CheckedSpans>),
     Edits(Arc<CheckedEdits>),
     Lock(Caller, LockRequest),
 }
@@ -38,6 +40,7 @@ impl Read {
             Self::Lock(caller, lock) => {
                 return Box::pin(node.lock(caller, lock.clone())).await.map(transactions::encoded);
             }
+            Self::Spans(spans) => Box::pin(spans.read(node)).await.map(WireAnswer::Scan),
             Self::Edits(edits) => edits.read(node).await.map(WireAnswer::Edit),
             Self::Scan(scan, prepared) => {
                 scan_call::page(node, scan, prepared.take()).await.map(WireAnswer::Scan)

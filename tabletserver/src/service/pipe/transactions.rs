@@ -7,7 +7,7 @@ use ebla_proto::error::{ApiError, EMPTY_CALL, Reason};
 use ebla_proto::v1::pipe_answer::Answer as WireAnswer;
 use ebla_proto::v1::transaction_call::Call;
 use ebla_proto::v1::write_op::Op;
-use ebla_proto::v1::{CommitPart, CommitRequest, PipeAnswer, TransactionCall, TransactionFrame, WriteOp};
+use ebla_proto::v1::{CommitPart, CommitRequest, PipeAnswer, SpanFrame, TransactionCall, WriteOp};
 use futures::{Stream, StreamExt as _};
 use prost::Message;
 use std::sync::Arc;
@@ -18,9 +18,9 @@ impl Pipe {
     pub fn local(
         node: Arc<Node>,
         caller: Caller,
-        frames: impl Stream<Item = Result<TransactionFrame, Status>> + Send + 'static,
+        frames: impl Stream<Item = Result<SpanFrame, Status>> + Send + 'static,
     ) -> Self {
-        Self { is_local: true, ..Self::with_transactions(node, caller, frames) }
+        Self { is_local: true, ..Self::with_spans(node, caller, frames) }
     }
 
     /// Takes out the commits that have no task. They may hold locks, so they must run to their end.
