@@ -123,9 +123,34 @@ impl Run {
         Ok(self.listed.as_deref().unwrap_or_default())
     }
 
+    /// At least those of them that have this name, or hold or refer to something of this name.
+    pub(crate) async fn listed_about(&mut self, name: &str) -> Result<&[v1::TableSummary]> {
+        if self.listed.is_some() {
+            return self.listed().await;
+        }
+        // JSON escapes other characters. The name of a key or a feed may derive from that of its table.
+        let words = name
+            .strip_suffix("_pkey")
+            .unwrap_or(name)
+            .split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+        let word = words.max_by_key(|word| word.len()).unwrap_or_default();
+        let known = match self.mentioning.take().filter(|(known, _)| word.contains(known)) {
+            Some(known) => known,
+            None => (word.to_owned(), self.reading.client.admin().list_tables_mentioning(word).await?),
+        };
+        let (_, listed) = self.mentioning.insert(known);
+        self.reading.uncommitted.draft.show_in(listed);
+        Ok(listed)
+    }
+
     /// Whether a table of this name is among those.
     pub(crate) async fn is_listed(&mut self, name: &str) -> Result<bool> {
-        Ok(self.listed().await?.iter().flat_map(|summary| &summary.table).any(|table| table.name == name))
+        Ok(self
+            .listed_about(name)
+            .await?
+            .iter()
+            .flat_map(|summary| &summary.table)
+            .any(|table| table.name == name))
     }
 
     pub(crate) async fn view(&mut self, name: &str) -> Result<Option<View>> {

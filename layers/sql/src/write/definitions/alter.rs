@@ -161,7 +161,7 @@ impl Alteration {
             )?;
             return if if_not_exists { Ok(None) } else { Err(exists(&name)) };
         }
-        if let Some(child) = Rules::children(run.listed().await?, &name).next() {
+        if let Some(child) = Rules::children(run.listed_about(&name).await?, &name).next() {
             return Err(bad_query(
                 "2BP01",
                 format!(

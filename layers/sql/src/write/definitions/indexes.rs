@@ -135,12 +135,8 @@ async fn is_sync(
         if matches!(&**left, Expr::Identifier(name) if folded(name) == "sync")
             && matches!(&**right, Expr::Value(given) if given.value == Value::Boolean(true)));
     // Only a feed is built while writers go on. It also takes what no constraint does.
-    let has_each_once = |name: &String| {
-        table.visible().any(|it| it.name == *name)
-            && index.columns.iter().filter(|other| *other == name).count() == 1
-    };
-    let suits_feed = is_plain
-        && (create.concurrently || !create.with.is_empty() || !index.columns.iter().all(has_each_once));
+    let suits_feed =
+        is_plain && (create.concurrently || !create.with.is_empty() || !has_each_column_once(table, index));
     let is_wanted = is_asked || table.rules.are_enforced() && !suits_feed;
     let is_possible = is_wanted && has_fifth_version(run).await? && can_have_entries(table, index)?;
     refuse_if(
@@ -148,4 +144,12 @@ async fn is_sync(
         "WITH (sync) before `ebla upgrade finalize`, on this kind of table, or on keys of this type",
     )?;
     Ok(is_possible)
+}
+
+/// Whether its columns are visible and distinct, as those of a constraint are.
+pub(super) fn has_each_column_once(table: &Table, index: &Constraint) -> bool {
+    index.columns.iter().all(|name| {
+        table.visible().any(|it| it.name == *name)
+            && index.columns.iter().filter(|other| *other == name).count() == 1
+    })
 }

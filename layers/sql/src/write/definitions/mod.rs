@@ -227,7 +227,7 @@ impl Object {
 }
 
 async fn feed(run: &mut Run, name: &str) -> Result<Option<Feed>> {
-    Ok(Feed::listed(run.listed().await?).into_iter().find(|feed| feed.is_called(name)))
+    Ok(Feed::listed(run.listed_about(name).await?).into_iter().find(|feed| feed.is_called(name)))
 }
 
 /// What has this name.
@@ -249,7 +249,7 @@ async fn object(run: &mut Run, name: &str) -> Result<Option<Object>> {
 
 /// The table of an [`Object::Key`].
 async fn index_table(run: &mut Run, name: &str) -> Result<Option<String>> {
-    let listed = run.listed().await?;
+    let listed = run.listed_about(name).await?;
     let tables = listed.iter().flat_map(|summary| &summary.table);
     let usual = tables.filter(|table| key_name(&table.name, &Rules::default()) == name).cloned();
     let named = Rules::mentioning(listed, name).into_iter().filter(|(it, rules)| it.name == rules.table);
@@ -259,7 +259,7 @@ async fn index_table(run: &mut Run, name: &str) -> Result<Option<String>> {
 
 /// Whether a relation that the caller may know has this name. The masters check all others.
 async fn is_taken(run: &mut Run, name: &str) -> Result<bool> {
-    let listed = run.listed().await?;
+    let listed = run.listed_about(name).await?;
     Ok(View::all(listed).any(|view| view.name == name)
         || Feed::listed(listed).iter().any(|feed| feed.spec.sink != Kind::Search && feed.name() == name)
         || run.is_listed(name).await?

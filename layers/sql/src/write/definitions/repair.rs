@@ -6,15 +6,18 @@
 use super::alter::Alteration;
 use super::build::{Links, orphans};
 use super::constraints::link;
+use super::indexes::has_each_column_once;
 use super::tables::has_fifth_version;
 use super::{Object, index_table, object};
 use crate::bind::Purpose;
+use crate::catalog::derived::index;
 use crate::catalog::record::{has_stale_entries, set_definition};
 use crate::catalog::rules::{Constraint, Index, Rule, Rules};
+use crate::catalog::settings::StoredStyle;
 use crate::catalog::table::Table;
 use crate::catalog::view::View;
 use crate::error::{Cause, Failure, Result, bad_query, failure, unsupported};
-use crate::limits::{RELINK_EVERY, VIOLATIONS_NAMED};
+use crate::limits::{CONSTRAINTS_MAX, RELINK_EVERY, VIOLATIONS_NAMED};
 use crate::run::{Run, no_relation};
 use crate::write::enforcer::{CONSTRAINT, can_have_entries};
 use bytes::Bytes;
@@ -174,11 +177,18 @@ async fn rebuild_entries(run: &mut Run, name: &str) -> Result<()> {
     let stored = run.reading.stored(name).await?;
     run.edit(&stored, |table| set_definition(table, (TABLE, STALE_ENTRIES), None));
     let table = run.table(name).await?;
-    if table.rules.constraints.iter().all(|it| it.index().is_none() && !it.has_entries()) {
+    let (is_ordered, mut converted) = (has_fifth_version(run).await?, Vec::new());
+    if is_ordered && table.rules.are_enforced() {
+        converted = convert_feeds(run, &table).await?;
+    }
+    if converted.is_empty()
+        && table.rules.constraints.iter().all(|it| it.index().is_none() && !it.has_entries())
+    {
         return Ok(());
     }
-    let (now, is_ordered) = (run.reading.client.now(&table.name).await?, has_fifth_version(run).await?);
-    let mut rebuilt = Alteration::of(Arc::clone(&table))?;
+    let (now, mut rebuilt) =
+        (run.reading.client.now(&table.name).await?, Alteration::of(Arc::clone(&table))?);
+    rebuilt.rules.constraints.extend(converted);
     for constraint in &mut rebuilt.rules.constraints {
         if constraint.has_entries() {
             (constraint.id, constraint.built_at) = (rand::random(), now.0);
@@ -192,6 +202,26 @@ async fn rebuild_entries(run: &mut Run, name: &str) -> Result<()> {
     }
     rebuilt.rules.share_entries();
     rebuilt.change_table(run).await.map(drop)
+}
+
+/// Drops those feeds of a table's indexes that entries can replace, and gives them as rules.
+async fn convert_feeds(run: &mut Run, table: &Table) -> Result<Vec<Constraint>> {
+    let mut converted = Vec::new();
+    for (feed, index::Index { columns, mut options }) in index::Index::all(table) {
+        options.resize(columns.len(), String::new());
+        let (rule, style) =
+            (Rule::Index(Index { options, ..Index::default() }), StoredStyle::of(&run.reading.settings));
+        let index = Constraint { name: feed.name(), is_valid: true, ..Constraint::new(columns, rule, style) };
+        if table.rules.constraints.len() + converted.len() < CONSTRAINTS_MAX
+            && table.rules.constraints.iter().all(|it| it.name != index.name)
+            && has_each_column_once(table, &index)
+            && can_have_entries(table, &index)?
+        {
+            run.define(feed.request(true)).await?;
+            converted.push(index);
+        }
+    }
+    Ok(converted)
 }
 
 /// Names the missing parents of some foreign keys, and marks a table if there are any.

@@ -85,7 +85,7 @@ pub(crate) async fn alter(run: &mut Run, name: &str, options: &[SequenceOption])
 /// The sequences of a table, or of one of its columns.
 pub(crate) async fn owned(run: &mut Run, table: &str, column: Option<&str>) -> Result<Vec<String>> {
     let is_owner = |(name, own): (String, String)| name == table && column.is_none_or(|column| own == column);
-    let all = Rules::mentioning(run.listed().await?, table).into_iter();
+    let all = Rules::mentioning(run.listed_about(table).await?, table).into_iter();
     Ok(all
         .filter_map(|(stored, rules)| {
             is_owner(rules.for_name(&stored.name).sequence?.owner?).then_some(stored.name)
