@@ -4,8 +4,7 @@ use super::definitions::Ddl;
 use super::writes::{Action, Write};
 use super::{ChannelRequest, Command, Control, Setting, folded, string_of};
 use datafusion::sql::sqlparser::ast::{
-    CloseCursor, Delete, DropBehavior, FromTable, Query, Set, Statement, Update, UpdateTableFromKind,
-    UtilityOption,
+    CloseCursor, Delete, DropBehavior, FromTable, Set, Statement, Update, UpdateTableFromKind, UtilityOption,
 };
 use ebla_pgtypes::strings::parse_boolean;
 
@@ -16,11 +15,10 @@ pub(super) fn classify(statement: Statement) -> Command {
         Statement::Query(query) => Command::Query(query),
         Statement::Update(statement) => update(statement),
         Statement::Delete(statement) => delete(statement),
-        Statement::Explain { analyze, statement, format, options, .. } => match (*statement, format) {
-            (Statement::Query(query), None) => explain(query, analyze, &options.unwrap_or_default()),
-            (Statement::Query(_), Some(_)) => Command::UnsupportedForm("this form of EXPLAIN".into()),
-            _ => Command::UnsupportedForm("EXPLAIN of anything but a query".into()),
-        },
+        Statement::Explain { format: Some(_), .. } => Command::UnsupportedForm("this form of EXPLAIN".into()),
+        Statement::Explain { analyze, statement, options, .. } => {
+            explain(classify(*statement), analyze, &options.unwrap_or_default())
+        }
         Statement::Truncate(truncate) => Command::Truncate(Box::new(truncate)),
         Statement::CreateIndex(index) => Ddl::CreateIndex(Box::new(index)).into(),
         Statement::CreateView(view) => Ddl::CreateView(Box::new(view)).into(),
@@ -90,7 +88,7 @@ fn delete(delete: Delete) -> Command {
     Write::of_rows(Action::Delete, from, delete.selection, delete.returning)
 }
 
-fn explain(query: Box<Query>, mut analyzes: bool, options: &[UtilityOption]) -> Command {
+fn explain(command: Command, mut analyzes: bool, options: &[UtilityOption]) -> Command {
     for UtilityOption { name, arg } in options {
         let value =
             arg.as_ref().map_or("on".to_owned(), |it| string_of(it).unwrap_or_else(|| it.to_string()));
@@ -102,5 +100,11 @@ fn explain(query: Box<Query>, mut analyzes: bool, options: &[UtilityOption]) -> 
             _ => return Command::UnsupportedForm(format!("the option {name} {value} of EXPLAIN")),
         }
     }
-    Command::Explain { query, analyzes }
+    match command {
+        Command::Query(query) => Command::Explain { query, analyzes },
+        Command::Write(_) if analyzes => Command::UnsupportedForm("EXPLAIN ANALYZE of a write".into()),
+        Command::Write(write) => Command::ExplainWrite(write),
+        Command::UnsupportedForm(_) => command,
+        _ => Command::UnsupportedForm("EXPLAIN of anything but SELECT, UPDATE and DELETE".into()),
+    }
 }

@@ -98,7 +98,10 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("update ... set|,|( NAME [", "an assignment to an element"),
     ("into NAME ( NAMES [", "an assignment to an element"),
     ("on conflict ( NAMES NAME", "an operator class in a conflict target"),
-    ("EDGE explain ... insert into ... overriding|conflict", "EXPLAIN of anything but a query"),
+    (
+        "EDGE explain ... insert into ... overriding|conflict",
+        "EXPLAIN of anything but SELECT, UPDATE and DELETE",
+    ),
     ("EDGE create|declare|select ... (|) insert into ... overriding|conflict", "a write within a query"),
     (") search depth|breadth first", "SEARCH"),
     (") cycle NAME set|,", "CYCLE"),

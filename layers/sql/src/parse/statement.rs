@@ -42,6 +42,8 @@ pub enum Command {
     Compound(Box<Compound>),
     /// `EXPLAIN`, which runs the query if it `analyzes`.
     Explain { query: Box<Query>, analyzes: bool },
+    /// `EXPLAIN` of an `UPDATE` or `DELETE`.
+    ExplainWrite(Box<Write>),
     /// `COPY FROM STDIN`. No columns stand for all.
     CopyFrom { table: ObjectName, columns: Vec<String>, options: CopyOptions },
     /// `COPY TO STDOUT` of a query or a write.
@@ -167,7 +169,7 @@ impl Command {
     }
 
     pub(crate) fn only_reads(&self) -> bool {
-        matches!(self, Self::Query(_) | Self::Explain { .. } | Self::Declare(..))
+        matches!(self, Self::Query(_) | Self::Explain { .. } | Self::ExplainWrite(_) | Self::Declare(..))
     }
 
     /// Whether it reads, writes or locks. All others need no slot, and do not count as a query of their transaction.
@@ -206,6 +208,7 @@ impl Command {
         match self {
             Self::Query(_)
             | Self::Explain { .. }
+            | Self::ExplainWrite(_)
             | Self::Declare(..)
             | Self::Lock { is_exclusive: false, .. }
             | Self::Transaction(Control::ImportSnapshot(_)) => Grouping::Reads,
@@ -247,7 +250,9 @@ impl Command {
     pub(crate) fn relations(&self) -> Vec<ObjectName> {
         match self {
             Self::Query(query) | Self::Explain { query, .. } | Self::Declare(_, query) => table_names(query),
-            Self::Write(write) => [write.table_names(), vec![write.table.clone()]].concat(),
+            Self::Write(write) | Self::ExplainWrite(write) => {
+                [write.table_names(), vec![write.table.clone()]].concat()
+            }
             Self::Compound(compound) => compound.relations(),
             Self::CopyFrom { table, .. } => vec![table.clone()],
             Self::Truncate(truncate) => truncate.table_names.iter().map(|it| it.name.clone()).collect(),

@@ -67,7 +67,7 @@ impl Run {
         let reads_time = has_expression(parsed, suggests_time) || has_expression(&defaults, suggests_time);
         let timing = match &self.locker {
             None => Timing::Never,
-            _ if reads_time => Timing::First,
+            _ if reads_time && !self.knows_now() => Timing::First,
             _ if self.may_defer_time() => Timing::Deferred,
             _ if parsed.as_insert().is_some() && parsed.table_names().is_empty() => Timing::Deferred,
             _ => Timing::First,
@@ -140,7 +140,7 @@ impl Run {
             }
             if timing == Timing::Deferred && self.reading.at() == Hlc::MIN {
                 let analysis = bind(&*self)?;
-                if analysis.volatility == Volatility::Immutable {
+                if analysis.volatility == Volatility::Immutable || self.knows_now() {
                     return Ok(analysis.bound);
                 }
             }

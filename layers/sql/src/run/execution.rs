@@ -1,7 +1,7 @@
 //! Optimizes and executes the plans of a statement. A plan reads with the [`Reading`] that the run has when the plan starts.
 
 use super::Run;
-use super::fast_path::pipeline;
+use super::fast_path::{gives_up, pipeline};
 use super::read::pushdown::{push_down, sees_order};
 use super::read::{AnyOrder, Reading};
 use crate::catalog::table::Content;
@@ -131,11 +131,18 @@ impl Run {
         Ok(all)
     }
 
-    /// The text of `EXPLAIN`.
-    pub(crate) async fn explain(&self, plan: LogicalPlan, analyzes: bool) -> Result<String> {
+    /// The text of `EXPLAIN`. With more than `fast_rows`, the statement leaves the fast path.
+    pub(crate) async fn explain(
+        &self,
+        plan: LogicalPlan,
+        analyzes: bool,
+        fast_rows: usize,
+    ) -> Result<String> {
         if let Some(path) = &self.reading.fast_path {
             // Only a run shows whether a statement stays on this path. That has no effect, and reads little.
-            self.collect(plan).await?;
+            if self.collect(plan).await?.len() > fast_rows {
+                return Err(gives_up());
+            }
             path.confirm(&self.reading.client, 0).await?;
             let steps = path.steps.iter().flat_map(|steps| lock(steps).clone());
             let steps: String =

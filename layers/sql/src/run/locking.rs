@@ -65,12 +65,17 @@ impl Reading {
         let Some(locker) = locker else { return Ok(None) };
         // The transaction holds the whole table, and has written all of its rows.
         if self.uncommitted.is_truncated(request.table) {
-            let granted = |(place, key)| Granted { place, key, row: None, is_new: false };
+            let granted =
+                |(place, key)| Granted { place, key, row: None, is_new: false, table: Default::default() };
             return Ok(Some(
                 request.keys.iter().take(request.limit).cloned().enumerate().map(granted).collect(),
             ));
         }
-        locker.lock(&self.client, request, self.assumed(request.table)).await
+        let granted = locker.lock(&self.client, request, self.assumed(request.table)).await?;
+        if let Some(cached) = self.fast_path.as_ref().and_then(|path| path.cached(request.table)) {
+            cached.note_locks(&self.client, request.mode, granted.as_deref().unwrap_or_default())?;
+        }
+        Ok(granted)
     }
 
     /// None for a table that the transaction has made or altered itself.

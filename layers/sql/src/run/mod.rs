@@ -63,6 +63,8 @@ pub(crate) struct Run {
     pub(crate) relations: Resolved,
     /// All tables that the caller may know, once a view or the catalog has needed them.
     pub(crate) listed: Option<Vec<v1::TableSummary>>,
+    /// Those that mention a word, if it has needed only these.
+    pub(crate) mentioning: Option<(String, Vec<v1::TableSummary>)>,
     /// It has relations once a query has needed them.
     pub(crate) catalog: Arc<ebla_pgtypes::objects::Catalog>,
     /// Those that its queries of the catalog need.
@@ -97,6 +99,7 @@ impl Run {
             ago_ms: 0,
             relations,
             listed: None,
+            mentioning: None,
             catalog: system::load::catalog(None),
             session: SessionObjects::default(),
             parameters: Parameters::default(),

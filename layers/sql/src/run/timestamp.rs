@@ -36,6 +36,18 @@ impl Run {
         reading.fast_path.is_some() && reading.at() == Hlc::MIN && !reading.settings.is_repeatable()
     }
 
+    /// Fixes `now()` by the timestamp of an answer that has come without a wait, unless it is fixed.
+    pub(crate) fn begin_clock(&self) {
+        if let Some(caller) = &self.caller {
+            caller.began_us(caller.clock.observe(Hlc::MIN).ms().cast_signed() * 1_000);
+        }
+    }
+
+    /// Whether it needs no timestamp for `now()`.
+    pub(super) fn knows_now(&self) -> bool {
+        self.may_defer_time() && self.caller.as_ref().is_some_and(|it| it.transaction_us.get().is_some())
+    }
+
     /// Gives the latest timestamp that the session has seen.
     pub(super) fn observe(&self, ts: Hlc) -> Hlc {
         self.caller.as_ref().map_or(ts, |caller| caller.clock.observe(ts))

@@ -134,6 +134,7 @@ impl Session {
                 self.select(prepared, query, locker).boxed()
             }
             Command::Explain { query, analyzes } => self.explain(query, *analyzes, locker).boxed(),
+            Command::ExplainWrite(write) => self.explain_write(write).boxed(),
             Command::Write(write) => self.write(prepared, write, locker).boxed(),
             Command::Compound(compound) => self.write_parts(prepared, compound, locker).boxed(),
             Command::CopyFrom { table, columns, .. } => self.copy(table, columns, locker).boxed(),

@@ -15,7 +15,8 @@ use crate::run::fast_path::fetch::{Fetch, Reach};
 use crate::run::fast_path::lookup::{Arguments, Lookup};
 use crate::run::fast_path::{FastPath, candidates, gives_up};
 use crate::run::statement::Idle;
-use ebla_client::Hlc;
+use crate::run::transaction::changes::Expected;
+use ebla_client::{Hlc, Reason};
 use ebla_pgtypes::Context;
 use ebla_schema::Type;
 use futures::FutureExt as _;
@@ -42,15 +43,20 @@ impl Session {
             .filter(|_| settings.is_on(PUSHDOWN) && !settings.is_on(PARTIAL))?;
         let mut tables = Vec::with_capacity(names.len());
         for name in names {
-            // An idle user forgets its routes. The planner would fetch them from a master.
-            if self.client.known_table(&name).is_none() && self.engine.tables.has(&name) {
-                timeout(SCHEMA_PROBE_TIMEOUT, self.client.cached_table(&name)).boxed().await.ok()?.ok()?;
+            // The planner would fetch its routes from a master.
+            if self.client.known_table(&name).is_none() && !self.engine.tables.was_missing(&name) {
+                let fetched =
+                    timeout(SCHEMA_PROBE_TIMEOUT, self.client.cached_table(&name)).boxed().await.ok()?;
+                if fetched.is_err_and(|error| error.reason() == Reason::TableNotFound) {
+                    self.engine.tables.note_missing(&name);
+                }
             }
             tables.push(self.engine.tables.get(&self.client, &name)?);
         }
         let mut path = FastPath::new(tables);
         path.reports_timestamp = self.current.reports_timestamp;
-        path.steps = matches!(statement.command(), Command::Explain { .. }).then(Mutex::default);
+        path.steps = matches!(statement.command(), Command::Explain { .. } | Command::ExplainWrite(_))
+            .then(Mutex::default);
         Some(Arc::new(path))
     }
 
@@ -160,17 +166,19 @@ impl Session {
         let path = Arc::new(FastPath::new([Arc::clone(&lookup.table)]));
         let read = async {
             if range.only_key().is_some() {
-                let row = path.first().get(&self.client, range.start()).await?;
-                self.state.caller.clock.observe(row.as_ref().map_or(Hlc::MIN, |row| Hlc(row.ts)));
-                let own = changes.get(table, range.start()).map(|it| (!it.deletes).then(|| it.row.clone()));
-                return lookup.result(own.unwrap_or(row).as_slice());
+                let own = changes.get(table, range.start());
+                // The change of a stored row has shown the right to read it, and has brought the current table.
+                let was_read = own.is_some_and(|it| matches!(it.expected, Expected::Version(_)));
+                let mut row = None;
+                if !(was_read && path.first().is_current(&self.client)) {
+                    row = path.first().get(&self.client, range.start()).await?;
+                    self.state.caller.clock.observe(row.as_ref().map_or(Hlc::MIN, |row| Hlc(row.ts)));
+                }
+                return lookup.result(own.map_or(row, |it| it.written().cloned()).as_slice());
             }
             let run = &self.begin_on(Some(&path));
-            let fetch = Fetch { run, path: &path, cached: path.first(), is_alone: true };
-            let rows = fetch
-                .scan(&range, Reach { entries: None, count, is_reverse: lookup.is_reverse })
-                .boxed()
-                .await?;
+            let fetch = Fetch::new(run, &path, path.first(), true);
+            let rows = fetch.scan(&range, Reach::rows(count, lookup.is_reverse)).boxed().await?;
             if rows.iter().map(|row| row.value.len()).sum::<usize>() > INLINE_VALUE_BYTES {
                 return Err(gives_up());
             }

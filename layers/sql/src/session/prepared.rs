@@ -116,6 +116,9 @@ impl Prepared {
             Command::Explain { query, .. } => {
                 run.describe(query, Purpose::Result).await.map(|_| vec![plan_column()])?
             }
+            Command::ExplainWrite(write) => {
+                run.bind_write(write, false).await.map(|_| vec![plan_column()])?
+            }
             Command::Setting(Setting::Show(name)) => {
                 run.caller.clone().unwrap_or_default().settings.show(name)?.columns.to_vec()
             }

@@ -2,13 +2,14 @@
 
 use super::Session;
 use super::prepared::{Prepared, plan_column};
+use crate::bind::write::Kind;
 use crate::bind::{Planned, Purpose};
 use crate::error::Result;
 use crate::expr::trees::{any_node, contains, has_expr, runs_effects};
 use crate::governor::memory;
 use crate::governor::memory::Charge;
-use crate::limits::{HELD_BACK_BYTES, HELD_BACK_TIME};
-use crate::parse::Command;
+use crate::limits::{FAST_ROWS_MAX, HELD_BACK_BYTES, HELD_BACK_TIME};
+use crate::parse::{Command, writes};
 use crate::run::Run;
 use crate::run::answer::Answer;
 use crate::run::transaction::locks::Locker;
@@ -71,14 +72,28 @@ impl Session {
         let mut run = Run { locker: analyzes.then(|| locker.clone()), ..self.begin() };
         let plan = run.plan(query, Purpose::Result).await?.plan;
         run.ensure_snapshot().await?;
-        let lines = run
-            .explain(plan, analyzes)
-            .await?
-            .lines()
-            .map(|line| vec![Datum::Text(line.to_owned().into())])
-            .collect();
-        Ok(Answer::of("EXPLAIN", [plan_column()], lines).with_statistics(&run.reading))
+        Ok(explained(&run, &run.explain(plan, analyzes, usize::MAX).await?))
     }
+
+    /// Shows how a write finds its rows. It takes no lock.
+    pub(super) async fn explain_write(&self, parsed: &writes::Write) -> Result<Answer> {
+        let mut run = Run { locker: None, ..self.begin() };
+        let write = run.bind_write(parsed, self.state.transaction.is_some()).await?;
+        let plan = run.ready(&write.source).await?;
+        run.ensure_snapshot().await?;
+        let mut text = format!(
+            "{}: table={}",
+            if matches!(write.kind, Kind::Delete { .. }) { "Delete" } else { "Update" },
+            write.target.0.title()
+        );
+        text.extend(run.explain(plan, false, FAST_ROWS_MAX).await?.lines().flat_map(|line| ["\n  ", line]));
+        Ok(explained(&run, &text))
+    }
+}
+
+fn explained(run: &Run, text: &str) -> Answer {
+    let lines = text.lines().map(|line| vec![Datum::Text(line.to_owned().into())]).collect();
+    Answer::of("EXPLAIN", [plan_column()], lines).with_statistics(&run.reading)
 }
 
 /// Whether it has a sum, a difference or a product with a literal that was a `bigint` in release 0.3.0.

@@ -58,8 +58,12 @@ impl Session {
         self.current.attempt.locks = locks;
         let written = write.at_once(&mut run, locks).await;
         let cause = written.as_ref().err().map(|failure| failure.cause);
+        let is_confirmed =
+            run.reading.fast_path.as_ref().is_some_and(|path| path.first().is_confirmed_by_lock());
         let may_be_altered = cause == Some(Cause::SnapshotTooOld)
-            || locks && (cause == Some(Cause::Conflict) || began.elapsed() > SCHEMA_RECHECK_AFTER);
+            || locks
+                && (cause == Some(Cause::Conflict)
+                    || !is_confirmed && began.elapsed() > SCHEMA_RECHECK_AFTER);
         if may_be_altered
             && write.is_altered(&run, written.as_ref().ok().map(|(changes, _)| changes)).boxed().await
         {

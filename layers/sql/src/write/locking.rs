@@ -89,6 +89,14 @@ impl<'a> View<'a> {
         }
     }
 
+    /// Locks nothing if another transaction holds the key, or its table.
+    pub(super) async fn lock_if_free(self, table: &str, key: Bytes, mode: LockMode) -> Result<Locked> {
+        match self.acquire(table, vec![key], mode, Wait::Skip).await {
+            Err(why) if why.error.reason() == Reason::Locked => Ok(Locked::default()),
+            locked => locked,
+        }
+    }
+
     /// Fails unless the caller may write these keys.
     pub(super) async fn authorize(self, table: &str, keys: Vec<Bytes>) -> Result<()> {
         let locked = self.acquire(table, keys, LockMode::NoKeyUpdate, Wait::Skip).await?;

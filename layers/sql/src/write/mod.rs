@@ -11,12 +11,13 @@
 //! | `references.rs` | the parents and children of foreign keys |
 //! | `copy.rs`, `truncate.rs` | `COPY FROM`; `TRUNCATE` |
 //! | `loading.rs` | the rows of `COPY`, for a client that writes them itself |
-//! | `locking.rs` | locks and reads the newest rows |
+//! | `locking.rs`, `by_key.rs` | locks and reads the newest rows; one row with one call |
 //! | `commit.rs`, `commit_draft.rs`, `commit_redo.rs` | commits changes; the same with definitions; the same before cluster version 5 |
 //! | `enforcer/` | what constraints need for a row; tablet servers run it too |
 //! | `definitions/`, `draft/` | `CREATE`, `ALTER` and `DROP`; changes and commits the draft of a transaction |
 //! | `sinks.rs`, `migration.rs` | opens the sinks of feeds; fills a new table with converted rows |
 
+mod by_key;
 pub(crate) mod commit;
 mod commit_draft;
 mod commit_redo;
@@ -172,6 +173,9 @@ impl Write {
 
     /// The edits that remain after [`Self::resolve`] and [`Self::lock_rows`], if they fit one commit.
     async fn resolved_edits(&self, run: &mut Run, locks: bool) -> Result<Vec<Edit>> {
+        if locks && let Some(edits) = Box::pin(self.lock_first(run)).await? {
+            return reserve(run, edits.len(), size(&edits)).map(|()| edits);
+        }
         let (mut all, mut written, mut bytes) = (Vec::new(), Written::default(), 0);
         let (mut chunks, rechecks) =
             (self.chunks(run).await?, locks && !matches!(self.kind, Kind::Insert(_)));

@@ -34,11 +34,7 @@ impl Table {
     /// Those of its indexes and constraints whose entries can serve reads. They are bound once.
     pub(super) fn index_keys(&self) -> &[IndexKeys] {
         let bound = self.index_keys.get_or_init(|| {
-            let readable = self
-                .rules
-                .constraints
-                .iter()
-                .filter(|it| it.is_ordered || it.has_entries() && it.index().is_some());
+            let readable = self.rules.constraints.iter().filter(|it| it.is_ordered || it.has_entries());
             Arc::new(readable.filter_map(|it| IndexKeys::of(self, it)).collect::<Vec<_>>())
         });
         bound.downcast_ref::<Vec<IndexKeys>>().expect("only this function sets it")

@@ -209,7 +209,8 @@ impl<'t> Chooser<'t, '_> {
         let columns: Vec<_> = keys.columns.iter().collect();
         let seeks = seeks(&columns, conditions, index.is_ordered);
         let is_unique = seeks.iter().all(|seek| names_one_row(index, &columns, seek));
-        (index.is_ordered || is_unique).then_some(())?;
+        // The older form finds only whole values, and has no order.
+        (index.is_ordered || seeks.iter().all(|seek| is_whole(&columns, seek))).then_some(())?;
         let merit =
             least_merit(&seeks, &columns) + if keys.predicate.is_empty() { 0 } else { PREDICATE_MERIT };
         let orders: Vec<_> = seeks.iter().map(|seek| self.served(order, (index, &columns), seek)).collect();
@@ -218,7 +219,8 @@ impl<'t> Chooser<'t, '_> {
             seeks.iter().flat_map(|seek| spans_of(index, &columns, seek, order)).collect();
         spans.sort();
         spans.dedup();
-        let is_sound = orders.iter().all(|it| it.1 == is_reverse)
+        let is_sound = (index.is_ordered || is_unique)
+            && orders.iter().all(|it| it.1 == is_reverse)
             && !spans.windows(2).any(|pair| pair[0].overlaps(&pair[1]));
         let (spans, served) = if is_sound { (spans, served) } else { (disjoint(spans), 0) };
         let order = SpanOrder::of(self.wanted.order, served, is_reverse);
@@ -273,10 +275,12 @@ fn least_merit(seeks: &[Seek], columns: &[&Column]) -> usize {
     seeks.iter().map(|seek| seek.merit(columns)).min().unwrap_or(RANGE_MERIT)
 }
 
-fn names_one_row(index: &Constraint, columns: &[&Column], Seek { equal, .. }: &Seek) -> bool {
-    index.index().is_some_and(|it| it.is_unique)
-        && equal.len() == columns.len()
-        && !equal.iter().any(|value| nulls().contains(value))
+fn is_whole(columns: &[&Column], Seek { equal, .. }: &Seek) -> bool {
+    equal.len() == columns.len() && !equal.iter().any(|value| nulls().contains(value))
+}
+
+fn names_one_row(index: &Constraint, columns: &[&Column], seek: &Seek) -> bool {
+    index.index().is_some_and(|it| it.is_unique) && is_whole(columns, seek)
 }
 
 fn spans_of(index: &Constraint, columns: &[&Column], seek: &Seek, order: &[SortExpr]) -> Vec<KeyRange> {

@@ -16,7 +16,9 @@ pub(crate) fn tables_of(statement: &Statement) -> Option<Vec<String>> {
     let mut names = match statement.command() {
         _ if statement.text_bytes > FAST_TEXT_BYTES => return None,
         Command::Query(query) | Command::Explain { query, .. } if may_be_small(query) => table_names(query),
-        Command::Write(write) if is_small(write) => statement.command().relations(),
+        Command::Write(write) | Command::ExplainWrite(write) if is_small(write) => {
+            statement.command().relations()
+        }
         _ => return None,
     };
     names.reverse();

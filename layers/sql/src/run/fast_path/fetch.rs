@@ -1,16 +1,21 @@
 //! Reads spans and keys of one table. The first read needs no call for its timestamp if its leader can choose that.
 
-use super::{Cached, FastPath, require};
+use super::{Cached, FastPath, gives_up, require};
 use crate::catalog::rules::entries::Entries;
 use crate::error::Result;
+use crate::governor::lock;
 use crate::limits::{GETS_AT_ONCE, INDEX_GETS_FIRST};
 use crate::run::Run;
 use crate::run::read::{scan_of, wire_row};
 use bytes::Bytes;
 use ebla_client::{Hlc, Scan, v1};
+use ebla_kernel::key::is_entry;
 use ebla_kernel::range::KeyRange;
+use ebla_proto::convert::span_to_wire;
 use futures::TryStreamExt as _;
 use futures::future::try_join_all;
+use std::collections::HashMap;
+use std::sync::Mutex;
 
 pub(crate) struct Fetch<'a> {
     pub(crate) run: &'a Run,
@@ -18,6 +23,8 @@ pub(crate) struct Fetch<'a> {
     pub(crate) cached: &'a Cached,
     /// Whether the statement makes no other read.
     pub(crate) is_alone: bool,
+    /// The rows that have come along with their entries.
+    pub(crate) followed: Mutex<HashMap<Bytes, v1::Row>>,
 }
 
 /// How to read each span.
@@ -27,11 +34,103 @@ pub(crate) struct Reach {
     pub(crate) entries: Option<Entries>,
     pub(crate) count: usize,
     pub(crate) is_reverse: bool,
+    /// Whether the rows of its entries will probably be needed.
+    pub(crate) follows: bool,
 }
 
-impl Fetch<'_> {
+impl Reach {
+    /// For so many rows.
+    pub(crate) fn rows(count: usize, is_reverse: bool) -> Self {
+        Self { entries: None, count, is_reverse, follows: false }
+    }
+}
+
+impl<'a> Fetch<'a> {
+    pub(crate) fn new(run: &'a Run, path: &'a FastPath, cached: &'a Cached, is_alone: bool) -> Self {
+        Self { run, path, cached, is_alone, followed: Mutex::default() }
+    }
+
     /// The first stored rows or entries of each span. A statement without a timestamp gets that of the first.
     pub(super) async fn spans(
+        &self,
+        spans: &[KeyRange],
+        reach: Reach,
+        needs_expiry: bool,
+    ) -> Result<Vec<Vec<v1::Row>>> {
+        require(spans.len() <= self.path.rows_left())?;
+        // One scan takes a range of any length.
+        let is_one_range = reach.entries.is_none() && matches!(spans, [only] if only.only_key().is_none());
+        if self.is_alone || is_one_range {
+            return self.separately(spans, reach, needs_expiry).await;
+        }
+        let (reading, mut found) = (&self.run.reading, Vec::with_capacity(spans.len()));
+        let mut tablets = &reading.client.spans_by_tablet(&self.cached.table.name, spans)[..];
+        while !tablets.is_empty() {
+            let (some, rest) = tablets.split_at(self.at_once(INDEX_GETS_FIRST).min(tablets.len()));
+            let reads: Vec<_> = some.iter().map(|spans| self.in_tablet(spans, reach)).collect();
+            found.extend(try_join_all(reads).await?.into_iter().flatten());
+            tablets = rest;
+        }
+        let open: Vec<_> =
+            spans.iter().zip(&found).filter(|it| it.1.is_none()).map(|it| it.0.clone()).collect();
+        let mut others = Box::pin(self.separately(&open, reach, needs_expiry)).await?.into_iter();
+        Ok(found.into_iter().filter_map(|rows| rows.or_else(|| others.next())).collect())
+    }
+
+    /// Reads that run side by side must not choose a timestamp each.
+    fn at_once(&self, most: usize) -> usize {
+        if self.run.reading.at() == Hlc::MIN { 1 } else { most }
+    }
+
+    /// Reads the spans of one tablet together. None for those that need a call of their own.
+    async fn in_tablet(&self, spans: &[KeyRange], reach: Reach) -> Result<Vec<Option<Vec<v1::Row>>>> {
+        let (Self { cached, path, .. }, reading, mut all) = (self, &self.run.reading, Vec::new());
+        while let rest @ [first, ..] = &spans[all.len()..] {
+            let request = v1::SpansRequest {
+                table: cached.table.name.clone(),
+                spans: rest.iter().take(GETS_AT_ONCE).map(span_to_wire).collect(),
+                limit: reach.count as u64,
+                reverse: reach.is_reverse,
+                at_ts: reading.at().0,
+                follows_entries: reach.follows,
+            };
+            let Some(page) = reading.client.read_spans(&request).await? else { break };
+            if request.at_ts == 0 && !self.adopt(Hlc(page.ts)) {
+                continue;
+            }
+            cached.compare(&reading.client, Some(page.schema_version))?;
+            reading
+                .positions
+                .add(&reading.client, &request.table, first.start(), reading.at(), page.position)
+                .await?;
+            let mut rows = page.rows;
+            path.count(
+                if reach.entries.is_none() { rows.len() } else { 0 },
+                rows.iter().map(|row| row.value.len()).sum(),
+            )?;
+            if reach.entries.is_some() {
+                lock(&self.followed)
+                    .extend(rows.extract_if(.., |row| !is_entry(&row.key)).map(|row| (row.key.clone(), row)));
+            } else {
+                cached.note_key(first.start());
+            }
+            let mut rows = rows.into_iter().peekable();
+            for span in rest.iter().take(page.count as usize) {
+                all.push(Some(std::iter::from_fn(|| rows.next_if(|row| span.contains(&row.key))).collect()));
+            }
+        }
+        all.resize(spans.len(), None);
+        Ok(all)
+    }
+
+    /// Makes the timestamp of a first read that of the statement. False if the session has seen a later one.
+    fn adopt(&self, ts: Hlc) -> bool {
+        let at = self.run.observe(ts);
+        self.run.reading.summary().ts = at.0;
+        at == ts
+    }
+
+    async fn separately(
         &self,
         mut spans: &[KeyRange],
         reach: Reach,
@@ -39,9 +138,8 @@ impl Fetch<'_> {
     ) -> Result<Vec<Vec<v1::Row>>> {
         // Each value may have 8 MiB, so the first ones show how large they are.
         let (mut all, mut at_once) = (Vec::with_capacity(spans.len()), INDEX_GETS_FIRST);
-        require(spans.len() <= self.path.rows_left())?;
         while !spans.is_empty() {
-            let count = if self.run.reading.at() == Hlc::MIN { 1 } else { at_once.min(spans.len()) };
+            let count = self.at_once(at_once).min(spans.len());
             let (some, rest) = spans.split_at(count);
             let reads: Vec<_> = some.iter().map(|span| self.span(span, reach, needs_expiry)).collect();
             all.extend(try_join_all(reads).await?);
@@ -69,6 +167,7 @@ impl Fetch<'_> {
             }
             // Servers of release 0.4.0 scan no entries.
             Some(key) if reach.entries.is_some_and(|it| !it.is_ordered) => self.get_at(key).await?,
+            None if reach.entries.is_some_and(|it| !it.is_ordered) => return Err(gives_up()),
             // Only a scan brings the expiry, a timestamp and the version of the schema.
             Some(key)
                 if !needs_expiry && reading.at() > Hlc::MIN && cached.unconfirmed_version().is_none() =>
@@ -97,8 +196,7 @@ impl Fetch<'_> {
         }
         if reading.at() == Hlc::MIN {
             let (rows, ts) = self.scan_at(span, reach, None).await?;
-            reading.summary().ts = self.run.observe(ts).0;
-            if reading.at() == ts {
+            if self.adopt(ts) {
                 return Ok(rows);
             }
         }
@@ -106,7 +204,7 @@ impl Fetch<'_> {
     }
 
     async fn scan_at(&self, span: &KeyRange, reach: Reach, at: Option<Hlc>) -> Result<(Vec<v1::Row>, Hlc)> {
-        let (reading, table, Reach { entries, count, is_reverse: reverse }) =
+        let (reading, table, Reach { entries, count, is_reverse: reverse, .. }) =
             (&self.run.reading, &self.cached.table.name, reach);
         let (prefix, limit) = (entries.map(Entries::start).unwrap_or_default(), Some(count as u64));
         let mut stream =

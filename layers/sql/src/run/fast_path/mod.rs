@@ -31,11 +31,14 @@ pub(crate) mod tables;
 
 use crate::catalog::table::Table;
 use crate::error::{Cause, Failure, Result, retry};
+use crate::governor::lock;
 use crate::limits::{FAST_MEMORY_BYTES, FAST_READ_ROWS_MAX, SCHEMA_PROBE_TIMEOUT};
+use crate::run::transaction::locks::Granted;
 use bytes::Bytes;
-use ebla_client::{Client, Reason, v1};
+use ebla_client::{Client, LockMode, Reason, v1};
 use ebla_kernel::key::successor;
 use futures::future::try_join_all;
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -86,12 +89,19 @@ pub(crate) struct Cached {
     /// The first key that it has used.
     key: OnceLock<Bytes>,
     is_confirmed: AtomicBool,
+    /// Whether the answer to its last lock has confirmed it.
+    is_confirmed_by_lock: AtomicBool,
+    /// The rows that have come with locks which keep writers out. Each saves one get.
+    locked: Mutex<HashMap<Bytes, Option<v1::Row>>>,
 }
 
 impl FastPath {
     /// There is at least one table.
     pub(crate) fn new(tables: impl IntoIterator<Item = Arc<Table>>) -> Self {
-        let cached = |table| Cached { table, key: OnceLock::new(), is_confirmed: false.into() };
+        let cached = |table| {
+            let (key, is_confirmed, is_confirmed_by_lock, locked) = Default::default();
+            Cached { table, key, is_confirmed, is_confirmed_by_lock, locked }
+        };
         Self { tables: tables.into_iter().map(cached).collect(), ..Self::default() }
     }
 
@@ -151,11 +161,32 @@ impl Cached {
 
     /// Compares the version that a leader has reported. The routes may know more: a version 0 names no table.
     fn compare(&self, client: &Client, version: Option<u64>) -> Result<()> {
-        let is_current =
-            client.known_table(&self.table.name).is_some_and(|it| tables::is_same(&self.table, &it));
-        require(is_current && version == Some(self.table.schema_version()))?;
+        require(self.is_current(client) && version == Some(self.table.schema_version()))?;
         self.note_confirmed();
         Ok(())
+    }
+
+    /// Whether the client knows no other table of its name.
+    pub(crate) fn is_current(&self, client: &Client) -> bool {
+        client.known_table(&self.table.name).is_some_and(|it| tables::is_same(&self.table, &it))
+    }
+
+    /// Takes the version and the rows from the answer to a lock.
+    pub(crate) fn note_locks(&self, client: &Client, mode: LockMode, granted: &[Granted]) -> Result<()> {
+        let table = granted.first().map(|it| it.table).unwrap_or_default();
+        self.is_confirmed_by_lock.store(table.schema_version.is_some(), Relaxed);
+        let mut locked = lock(&self.locked);
+        for Granted { key, row, .. } in granted {
+            match mode == LockMode::KeyShare || table.may_expire {
+                true => locked.remove(key),
+                false => locked.insert(key.clone(), row.clone()),
+            };
+        }
+        table.schema_version.map_or(Ok(()), |version| self.compare(client, Some(version)))
+    }
+
+    pub(crate) fn is_confirmed_by_lock(&self) -> bool {
+        self.is_confirmed_by_lock.load(Relaxed)
     }
 
     pub(crate) fn note_confirmed(&self) {
@@ -175,6 +206,9 @@ impl Cached {
     /// The newest version of a row.
     pub(crate) async fn get(&self, client: &Client, key: &Bytes) -> Result<Option<v1::Row>> {
         self.note_key(key);
+        if let Some(row) = lock(&self.locked).remove(key) {
+            return Ok(row);
+        }
         let v1::GetResponse { found, value, ts, counter, expires_ms, schema_version, .. } =
             client.get_with_metadata(&self.table.name, key).await?;
         self.compare(client, Some(schema_version))?;

@@ -191,10 +191,9 @@ impl Scanning<'_> {
         }
         let first = demand.count.filter(|_| path.rank.stops_early && !path.rank.is_unique);
         let count = first.map_or(most, |count| count - usize::from(path.order.is_total)).min(most) + 1;
-        let (fetch, reach) = (
-            Fetch { run, path: fast, cached: self.cached()?, is_alone },
-            Reach { entries, count, is_reverse: path.order.is_reverse },
-        );
+        let follows = entries.is_some() && (first.is_some() || most > FAST_TRIED_ROWS);
+        let fetch = Fetch::new(run, fast, self.cached()?, is_alone);
+        let reach = Reach { entries, count, is_reverse: path.order.is_reverse, follows };
         let (changes, mut own) = (&run.reading.uncommitted, Vec::new());
         let spans = if changes.is_truncated(name) { &[][..] } else { &path.spans };
         let mut pages = self.pages(&fetch, spans, reach).await?;
@@ -256,11 +255,20 @@ impl Scanning<'_> {
                 require(!rows.is_empty())?;
             }
         }
-        let keys: Vec<_> =
-            pages.iter().flat_map(|page| &page.rows).map(|entry| KeyRange::only(&entry.value)).collect();
-        let found = fetch.spans(&keys, Reach { entries: None, count: 1, is_reverse: false }, false).await?;
-        for (entry, mut row) in pages.iter_mut().flat_map(|page| &mut page.rows).zip(found) {
-            *entry = row.pop().ok_or_else(gives_up)?;
+        let mut rows = std::mem::take(&mut *lock(&fetch.followed));
+        let (known, open): (Vec<_>, Vec<_>) = pages
+            .iter()
+            .flat_map(|page| &page.rows)
+            .map(|entry| &entry.value)
+            .partition(|key| rows.contains_key(*key));
+        fetch.path.count(known.len(), 0)?;
+        known.first().into_iter().for_each(|key| fetch.cached.note_key(key));
+        let mut open: Vec<_> = open.into_iter().map(|key| KeyRange::only(key)).collect();
+        open.sort_unstable();
+        let found = fetch.spans(&open, Reach::rows(1, false), false).await?;
+        rows.extend(found.into_iter().flatten().map(|row| (row.key.clone(), row)));
+        for entry in pages.iter_mut().flat_map(|page| &mut page.rows) {
+            *entry = rows.remove(&entry.value).ok_or_else(gives_up)?;
         }
         Ok(())
     }

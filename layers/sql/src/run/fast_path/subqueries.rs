@@ -17,9 +17,9 @@ use datafusion::arrow::array::{ArrayRef, new_empty_array};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, ScalarValue};
 use datafusion::logical_expr::expr::{Exists, InSubquery};
-use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::utils::{split_binary, split_conjunction};
 use datafusion::logical_expr::{
-    Expr, ExprSchemable as _, FetchType, Filter, LogicalPlan, SkipType, Subquery, lit,
+    Expr, ExprSchemable as _, FetchType, Filter, LogicalPlan, Operator, SkipType, Subquery, lit,
 };
 use futures::FutureExt as _;
 use futures::future::try_join_all;
@@ -174,7 +174,7 @@ impl Executor<'_> {
         }
         let (mut demand, mut open) = (demand.and(&plain), Vec::new());
         for condition in nested {
-            match self.short_list(&condition, (&node.input, &demand)).boxed().await? {
+            match self.short_lists(&condition, (&node.input, &demand)).boxed().await? {
                 Some(list) => demand = demand.and([&*plain.push_mut(list)]),
                 None => open.push(condition),
             }
@@ -197,6 +197,17 @@ impl Executor<'_> {
             }
         }
         Ok(condition)
+    }
+
+    /// A condition without subqueries, if each arm of its `OR` that has one is a [short list](Self::short_list).
+    async fn short_lists(&self, condition: &Expr, below: (&LogicalPlan, &Demand)) -> Result<Option<Expr>> {
+        let mut arms = Vec::new();
+        for arm in split_binary(condition, Operator::Or) {
+            let arm = if has_subquery(arm) { self.short_list(arm, below).await? } else { Some(arm.clone()) };
+            let Some(arm) = arm else { return Ok(None) };
+            arms.push(arm);
+        }
+        Ok(Some(trees::connect(arms, false)))
     }
 
     /// A condition as a list of values, if that is short, and if it may be a better start than the `input` has.

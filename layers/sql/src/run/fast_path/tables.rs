@@ -2,21 +2,33 @@
 
 use crate::catalog::record::has_stale_entries;
 use crate::catalog::table::Table;
+use crate::governor::lock;
 use crate::limits::FAST_TABLES_MAX;
 use ebla_client::{Client, Shape, v1};
 use ebla_kernel::definition::FEED;
 use ebla_proto::hooks::SCHEMA;
-use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-/// By id. A caller finds only those that are among its own routes.
 #[derive(Debug, Default)]
-pub(crate) struct Tables(RwLock<HashMap<u32, Arc<Table>>>);
+pub(crate) struct Tables {
+    /// A caller finds only those that are among its own routes.
+    by_id: RwLock<HashMap<u32, Arc<Table>>>,
+    /// Names that no table had, such as those of views.
+    missing: Mutex<HashSet<String>>,
+}
 
 impl Tables {
-    /// Whether some caller has used a table of this name.
-    pub(crate) fn has(&self, name: &str) -> bool {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).values().any(|table| table.name == name)
+    pub(crate) fn was_missing(&self, name: &str) -> bool {
+        lock(&self.missing).contains(name)
+    }
+
+    pub(crate) fn note_missing(&self, name: &str) {
+        let mut missing = lock(&self.missing);
+        if missing.len() >= FAST_TABLES_MAX {
+            missing.clear();
+        }
+        missing.insert(name.to_owned());
     }
 
     /// A table of ordinary rows, as the client last saw it.
@@ -26,12 +38,13 @@ impl Tables {
             return None;
         }
         let id = stored.id;
-        let known = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned();
+        let known = self.by_id.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned();
         if let Some(table) = known.filter(|table| is_same(table, &stored)) {
             return Some(table);
         }
         let table = Arc::new(Table::of(stored).ok()?);
-        let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        lock(&self.missing).remove(name);
+        let mut all = self.by_id.write().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= FAST_TABLES_MAX {
             all.clear();
         }

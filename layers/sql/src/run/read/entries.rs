@@ -14,7 +14,7 @@ use crate::limits::{
 use crate::plan::access::paths::{Path, Via, Wanted, paths};
 use crate::plan::access::ranges::key_ranges;
 use bytes::Bytes;
-use ebla_client::{Client, Reason};
+use ebla_client::{Client, ReadSet, Reason};
 use ebla_kernel::range::KeyRange;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -28,7 +28,10 @@ fn all_paths(scan @ Scan { table, conditions, reading, top, fragment, .. }: &Sca
     let (order, uses_indexes) =
         (top.as_ref().map_or(&[][..], |top| &top.order), reading.settings.is_on(INDEX_SCAN));
     let is_limited = top.is_some() || fragment.first_rows().is_some();
-    paths(table, Wanted { conditions, order, is_limited, at: scan.at(), uses_indexes })
+    let mut all = paths(table, Wanted { conditions, order, is_limited, at: scan.at(), uses_indexes });
+    // Servers of release 0.4.0 scan no entries.
+    all.retain(|path| !matches!(path.via, Via::Entries(index) if !index.is_ordered && !path.rank.is_unique));
+    all
 }
 
 /// The index that a scan tries first, unless that is a feed.
@@ -36,7 +39,7 @@ pub(super) fn choice(scan: &Scan) -> Option<&Constraint> {
     if let Via::Entries(index) = all_paths(scan).first()?.via { Some(index) } else { None }
 }
 
-/// The stored rows of a scan; none if it has to read a feed or its ranges.
+/// The stored rows of a scan; none if it has to read a feed or its ranges. Only these rows and their entries join the read set.
 pub(super) async fn read(scan @ Scan { table, reading, .. }: &Scan, job: &Arc<Job>) -> Option<Outputs> {
     let paths = all_paths(scan);
     let (best, others) = paths.split_first()?;
@@ -47,11 +50,19 @@ pub(super) async fn read(scan @ Scan { table, reading, .. }: &Scan, job: &Arc<Jo
         let Via::Entries(index) = path.via else { return None };
         let first = path.spans.first().map_or_else(|| index.entries().start(), |span| span.start().clone());
         let mut reader = Reader::new(scan, (index, path), is_brief).await.ok()?;
+        let mut noted = ReadSet::default();
+        if reading.read_set.is_some() {
+            noted.note_range(&reading.client, &table.name, KeyRange::all(), reading.at()).await.ok()?;
+        }
         let Some(outputs) = reader.outputs(job).await.ok()? else { continue };
         // A later schema may have dropped the index, and the reads may have waited for an unclean election.
         let probe = reader.client.get_with_metadata(&table.name, &first).await.ok()?;
         let is_stale = reading.client.known_table(&table.name).is_some_and(|it| has_stale_entries(&it));
-        return (probe.schema_version <= table.schema_version() && !is_stale).then_some(outputs);
+        (probe.schema_version <= table.schema_version() && !is_stale).then_some(())?;
+        if let Some(reads) = &reading.read_set {
+            reads.note_parts(table, &noted, &reader.read.unwrap_or(reader.ranges)).await;
+        }
+        return Some(outputs);
     }
     None
 }
@@ -68,6 +79,8 @@ struct Reader<'a> {
     /// The entries that are worth reading. None while that may still depend on the size of the table.
     most: Option<usize>,
     taken: usize,
+    /// What a serializable transaction has read. None if its commit must validate the `ranges`.
+    read: Option<Vec<KeyRange>>,
 }
 
 impl<'a> Reader<'a> {
@@ -82,6 +95,9 @@ impl<'a> Reader<'a> {
         // With many matches, a scan finds its first rows sooner.
         let mut most =
             is_brief.then_some(few).or(fragment.first_rows().map(|rows| rows.saturating_mul(few).max(few)));
+        let is_narrow =
+            reading.read_set.is_some() && index.is_ordered && !reading.uncommitted.draft.has(&table.name);
+        let mut read = is_narrow.then(|| path.spans.clone());
         match client.check_read(&table.name, &KeyRange::all(), false).await {
             Err(error)
                 if error.reason() == Reason::PermissionDenied && ranges.len() <= INDEX_KEY_RANGES_MAX =>
@@ -91,6 +107,7 @@ impl<'a> Reader<'a> {
                 }
                 // The choice must not tell how many other rows there are.
                 (client, most) = (reading.feeds.client().await?.clone(), Some(INDEX_CANDIDATES_OF_PREFIX));
+                read = None;
             }
             checked => checked?,
         }
@@ -102,6 +119,7 @@ impl<'a> Reader<'a> {
             ranges,
             most: if path.rank.is_unique { Some(usize::MAX) } else { most },
             taken: 0,
+            read,
         })
     }
 
@@ -171,7 +189,6 @@ impl<'a> Reader<'a> {
     /// The entries of a span, each with the key of its row.
     fn entries(&self, span: &KeyRange, reverse: bool) -> BoxStream<'a, Result<(Bytes, Bytes)>> {
         let (Scan { table, reading, .. }, client, at) = (self.scan, self.client.clone(), self.scan.at());
-        // Servers of release 0.4.0 scan no entries.
         if let Some(entry) = span.only_key().cloned() {
             let get = async move {
                 let found = reading.positions.get(&client, &table.name, &entry, at).await?;
@@ -202,6 +219,7 @@ impl<'a> Reader<'a> {
         if self.ranges.iter().any(|range| range.contains(&key)) {
             keys.push(Bytes::copy_from_slice(&key));
             self.taken += 1;
+            self.read.iter_mut().for_each(|read| read.push(KeyRange::only(&key)));
         }
         if self.most.is_none() && self.taken > FAST_READ_ROWS_MAX {
             let table = &self.scan.table;

@@ -36,7 +36,7 @@ pub(super) fn batches(scan: Arc<Scan>, keeps_order: bool) -> BoxStream<'static, 
         .boxed()
 }
 
-/// A scan counts with all of its ranges, also if an index or a limit lets it read less.
+/// A scan counts with all of its ranges, also if a feed or a limit lets it read less.
 async fn note_in_read_set(Scan { table, reading, conditions, .. }: &Scan) -> Result<()> {
     let Some(reads) = &reading.read_set else { return Ok(()) };
     match table.content {
@@ -52,7 +52,9 @@ async fn note_in_read_set(Scan { table, reading, conditions, .. }: &Scan) -> Res
 async fn outputs(scan: Arc<Scan>, keeps_order: bool) -> Result<Outputs> {
     let Scan { table, reading, fragment, .. } = &*scan;
     reading.has_scanned.store(true, Relaxed);
-    note_in_read_set(&scan).await?;
+    if !matches!(table.content, Content::Tablets) {
+        note_in_read_set(&scan).await?;
+    }
     let job = match &table.content {
         Content::Listed(rows) => return Ok(stream::iter([listed(&scan, rows)]).boxed()),
         Content::Given(rows) => return Ok(stream::iter([Job::new(&scan)?.run_on(rows).await]).boxed()),
@@ -63,13 +65,14 @@ async fn outputs(scan: Arc<Scan>, keeps_order: bool) -> Result<Outputs> {
         Content::Tablets => Job::new(&scan)?,
     };
     let uncommitted = uncommitted(&scan, &job);
-    if reading.uncommitted.is_truncated(&table.name)
-        || table.stored.as_ref().is_some_and(|it| was_empty(it, scan.at()))
-    {
-        return Ok(uncommitted);
-    }
-    if let Some(stored) = entries::read(&scan, &job).boxed().await {
+    let is_empty = reading.uncommitted.is_truncated(&table.name)
+        || table.stored.as_ref().is_some_and(|it| was_empty(it, scan.at()));
+    if !is_empty && let Some(stored) = entries::read(&scan, &job).boxed().await {
         return Ok(stored.chain(uncommitted).boxed());
+    }
+    note_in_read_set(&scan).await?;
+    if is_empty {
+        return Ok(uncommitted);
     }
     if let Some(stored) = indexed::read(&scan, &job).await {
         return Ok(first_rows(stored, fragment.first_rows().unwrap_or(usize::MAX))

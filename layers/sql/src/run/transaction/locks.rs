@@ -16,7 +16,7 @@ use crate::run::read::wire_row;
 use bytes::Bytes;
 use ebla_client::v1::span_check::Test;
 use ebla_client::v1::{self, LockMode};
-use ebla_client::{Client, Error, Hlc, LockOwner, LockWait, Locked, ReadSet, Reason, RowLocks};
+use ebla_client::{Client, Error, Hlc, LockOwner, LockWait, Locked, LockedTable, ReadSet, Reason, RowLocks};
 use ebla_kernel::key::{is_entry, successor};
 use ebla_kernel::limits::KEY_BYTES_MAX;
 use ebla_kernel::meta::draft_of;
@@ -89,6 +89,8 @@ pub(crate) struct Granted {
     pub(crate) row: Option<v1::Row>,
     /// Whether the transaction did not have this lock yet.
     pub(crate) is_new: bool,
+    /// What its leader has said of the table.
+    pub(crate) table: LockedTable,
 }
 
 /// Whether a refusal says that the cluster or the table has no transactions.
@@ -366,7 +368,7 @@ impl Locker {
             let (version, is_new) = (row.as_ref().map(|row| Hlc(row.ts)), !locks.contains_key(key));
             let lock = Lock { statement: self.statement, ts: locked.ts, version, is_explicit };
             locks.entry(key.clone()).or_insert(lock).is_explicit |= is_explicit;
-            Some(Granted { place, key: key.clone(), row, is_new })
+            Some(Granted { place, key: key.clone(), row, is_new, table: locked.table })
         });
         let granted = granted.take(limit).collect();
         if is_outdated { Err(retry(Cause::Altered)) } else { Ok(Some(granted)) }

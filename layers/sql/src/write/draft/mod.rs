@@ -118,7 +118,7 @@ impl Run {
         let Reading { client, uncommitted, .. } = &*self.reading;
         if let Some(locker) = self.locker.as_ref().filter(|_| !uncommitted.draft.is_private(name)) {
             locker.lock_table(client, uncommitted.draft.stored_name(name)).await?;
-            self.listed = None;
+            (self.listed, self.mentioning) = (None, None);
         }
         self.change(|_| ());
         Ok(())
