@@ -3,6 +3,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `statements.rs` | reads and writes by key |
+//! | `shop.rs` | the everyday statements of an application |
 //! | `applications.rs` | `pgbench`, `COPY` and migrations |
 //! | `graphql.rs` | GraphQL beside the same join |
 //! | `tpch.rs` | the tables and the queries |
@@ -11,6 +12,7 @@
 mod applications;
 mod graphql;
 pub(super) mod postgres;
+mod shop;
 mod statements;
 mod tpch;
 
@@ -57,6 +59,12 @@ pub struct Args {
     /// Measure only GraphQL beside SQL; scale 1 has 100,000 orders
     #[arg(long, conflicts_with_all = ["statements", "applications"])]
     graphql: bool,
+    /// Measure the everyday statements of a shop instead; scale 1 has 10,000 orders, beside one with 100,000
+    #[arg(long, conflicts_with_all = ["statements", "applications", "graphql"])]
+    shop: bool,
+    /// The `--memory` of Ebla. A small value measures data beyond its caches
+    #[arg(long)]
+    memory: Option<String>,
     /// Store JSON with decimals, instead of protobuf with doubles
     #[arg(long)]
     json: bool,
@@ -80,12 +88,10 @@ struct Bench<'a> {
 /// Loads both databases, and prints the tables. It fails if their answers differ.
 pub async fn run(args: Args) -> Result<()> {
     let (place, (address, _), (web, _)) = (scratch(&args.dir)?, free_port()?, free_port()?);
-    let dev = Dev::start_with(
-        &args.ebla,
-        &place.path().join("cluster"),
-        &["--servers", if args.applications { "3" } else { "1" }, "--postgres", &address, "--http", &web],
-    )
-    .await?;
+    let mut flags =
+        vec!["--servers", if args.applications { "3" } else { "1" }, "--postgres", &address, "--http", &web];
+    flags.extend(args.memory.iter().flat_map(|memory| ["--memory", memory]));
+    let dev = Dev::start_with(&args.ebla, &place.path().join("cluster"), &flags).await?;
     let bench = Bench { args: &args, place: place.path(), dev, address, postgres: Postgres::start()? };
     println!("Scale {}, {}\n", args.scale, machine(place.path())?);
     if args.applications {
@@ -93,6 +99,9 @@ pub async fn run(args: Args) -> Result<()> {
     }
     if args.statements {
         return bench.statements().await;
+    }
+    if args.shop {
+        return bench.shop().await;
     }
     if args.graphql {
         return bench.graphql(&web).await;
