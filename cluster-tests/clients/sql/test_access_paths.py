@@ -44,34 +44,36 @@ def open_shop(db, name, users):
         db.execute(sql.format(s=name, n=users))
 
 
-# Each with the most rows that it may read.
+# Each with the most rows that it may read, and the most calls.
 EVERYDAY = [
-    ("SELECT * FROM {s}_users WHERE email = 'u7'", 1),
-    ("SELECT id FROM {s}_users WHERE email > 'u9' ORDER BY email LIMIT 3", 3),
-    ("SELECT id FROM {s}_users WHERE lower(name) = 'name4'", 2),
-    ("SELECT id FROM {s}_users WHERE email = 'u7' OR lower(name) = 'name4' OR id = 9", 4),
-    ("SELECT min(id), max(email) FROM {s}_users", 2),
-    ("SELECT count(*), sum(total) FROM {s}_orders WHERE owner = 8", 2),
-    ("SELECT * FROM {s}_orders WHERE id = (SELECT max(id) FROM {s}_orders)", 2),
-    ("SELECT id FROM {s}_orders WHERE state = 'paid' ORDER BY total DESC, id DESC LIMIT 5", 12),
-    ("SELECT id FROM {s}_orders WHERE state = 'new' AND total < 9", 4),
-    ("SELECT * FROM {s}_lines WHERE sale = 5 ORDER BY place, id", 3),
-    ("SELECT o.id, email FROM {s}_orders o JOIN {s}_users u ON u.id = owner WHERE o.id = 5", 2),
-    ("SELECT o.id FROM {s}_orders o JOIN {s}_users u ON u.id = owner WHERE email = 'u8'", 3),
-    ("SELECT o.id, email FROM {s}_orders o LEFT JOIN {s}_users u ON u.id = owner ORDER BY o.id DESC LIMIT 5", 10),
-    ("SELECT l.id, total FROM {s}_lines l JOIN {s}_orders o ON o.id = sale WHERE sale IN (2, 4, 6, 8)", 16),
-    ("SELECT id, (SELECT count(*) FROM {s}_lines WHERE sale = o.id) FROM {s}_orders o ORDER BY id LIMIT 5", 20),
+    ("SELECT * FROM {s}_users WHERE email = 'u7'", 1, 1),
+    ("SELECT id FROM {s}_users WHERE email > 'u9' ORDER BY email LIMIT 3", 3, 1),
+    ("SELECT id FROM {s}_users WHERE lower(name) = 'name4'", 2, 1),
+    ("SELECT id FROM {s}_users WHERE email = 'u7' OR lower(name) = 'name4' OR id = 9", 4, 3),
+    ("SELECT min(id), max(email) FROM {s}_users", 2, 2),
+    ("SELECT count(*), sum(total) FROM {s}_orders WHERE owner = 8", 2, 1),
+    ("SELECT * FROM {s}_orders WHERE id = (SELECT max(id) FROM {s}_orders)", 2, 2),
+    ("SELECT id FROM {s}_orders WHERE state = 'paid' ORDER BY total DESC, id DESC LIMIT 5", 12, 1),
+    ("SELECT id FROM {s}_orders WHERE state = 'new' AND total < 9", 4, 1),
+    ("SELECT * FROM {s}_lines WHERE sale = 5 ORDER BY place, id", 3, 1),
+    ("SELECT o.id, email FROM {s}_orders o JOIN {s}_users u ON u.id = owner WHERE o.id = 5", 2, 2),
+    ("SELECT o.id FROM {s}_orders o JOIN {s}_users u ON u.id = owner WHERE email = 'u8'", 3, 2),
+    ("SELECT o.id, email FROM {s}_orders o LEFT JOIN {s}_users u ON u.id = owner ORDER BY o.id DESC LIMIT 5", 10, 2),
+    ("SELECT l.id, total FROM {s}_lines l JOIN {s}_orders o ON o.id = sale WHERE sale IN (2, 4, 6, 8)", 16, 2),
+    ("SELECT id, (SELECT count(*) FROM {s}_lines WHERE sale = o.id) FROM {s}_orders o ORDER BY id LIMIT 5", 20, 6),
     (
         "SELECT u.id, count(o.id) FROM {s}_users u LEFT JOIN {s}_orders o ON owner = u.id GROUP BY 1 ORDER BY 1 LIMIT 5",
-        80,
+        80, 4,
     ),
-    ("SELECT id FROM {s}_users u WHERE EXISTS (SELECT FROM {s}_orders WHERE owner = u.id) ORDER BY id LIMIT 3", 140),
-    ("SELECT id FROM {s}_orders WHERE owner IN (SELECT id FROM {s}_users WHERE email = 'u8')", 3),
+    ("SELECT id FROM {s}_users u WHERE EXISTS (SELECT FROM {s}_orders WHERE owner = u.id) ORDER BY id LIMIT 3", 140, 40),
+    ("SELECT id FROM {s}_orders WHERE owner IN (SELECT id FROM {s}_users WHERE email = 'u8')", 3, 2),
+    ("SELECT id FROM {s}_orders WHERE id = 3 OR owner IN (SELECT id FROM {s}_users WHERE email = 'u8')", 4, 3),
+    ("SELECT * FROM {s}_orders WHERE id IN (1, 3, 5, 7, 9, 11, 13, 15, 17, 19)", 10, 1),
 ]
 
 
 def few_rows(ebla, sql, most):
-    """The first statement on a table at each worker needs the planner."""
+    """On a busy machine, a statement can use up its turn."""
     count = ebla.ebla("sql", sql)["stats"]["rows_read"]
     assert count <= most, sql
     return count
@@ -83,7 +85,7 @@ def test_everyday_statements_read_few_rows_at_any_size(ebla):
         for side in db, theirs:
             open_shop(side, name, users)
         counts.append([])
-        for template, most in EVERYDAY:
+        for template, most, _ in EVERYDAY:
             sql = template.format(s=name)
             assert outcome(db, sql) == outcome(theirs, sql), sql
             assert outcome(db, f"EXPLAIN {sql}", ordered=True).rows[0] == ["FastPath"], sql
@@ -94,7 +96,7 @@ def test_everyday_statements_read_few_rows_at_any_size(ebla):
 def test_joins_and_indexes_need_no_master(ebla):
     db, master = owned(ebla.connect()), ebla.processes[ebla.master]
     open_shop(db, "alone", 12)
-    expected = {sql: outcome(db, sql) for sql in (template.format(s="alone") for template, _ in EVERYDAY)}
+    expected = {sql: outcome(db, sql) for sql in (template.format(s="alone") for template, *_ in EVERYDAY)}
     db.execute("SET statement_timeout = '2s'")
     master.send_signal(signal.SIGSTOP)
     try:
@@ -167,6 +169,7 @@ def query(rng):
                 f"WHERE {of_user} {by_user}"
             ),
             f"SELECT u.id FROM {users} WHERE u.id {no} IN (SELECT owner FROM {orders} WHERE {of_order}) {by_user}",
+            f"SELECT u.id FROM {users} WHERE {of_user} OR u.id IN (SELECT owner FROM {orders} WHERE {of_order}) {by_user}",
             f"SELECT o.id FROM {orders} WHERE owner = (SELECT max(u.id) FROM {users} WHERE {of_user}) {by_order}",
         ]
     )
@@ -221,6 +224,51 @@ def test_generated_joins_and_subqueries(ebla):
 
 def plan(db, sql):
     return " ".join(line for (line,) in db.execute(f"EXPLAIN {sql}"))
+
+
+def test_explain_shows_how_a_write_finds_its_rows(ebla):
+    db, other = owned(ebla.connect()), owned(ebla.connect())
+    open_shop(db, "shown", 120)
+    job = "UPDATE shown_orders SET state = 'paid' WHERE id = (SELECT id FROM shown_orders WHERE state = 'new' ORDER BY total LIMIT 1 FOR UPDATE)"
+    before = outcome(db, "TABLE shown_orders")
+    db.execute("BEGIN")
+    wait(lambda: plan(db, job).split()[:3] == ["Update:", "table=shown_orders", "FastPath"])
+    wait(lambda: "index=shown_lines_sale" in plan(db, "DELETE FROM shown_lines WHERE sale = 5"))
+    assert "FastPath" not in plan(db, "DELETE FROM shown_lines WHERE id < 300")
+    other.execute("SELECT FROM shown_orders FOR UPDATE NOWAIT")
+    assert outcome(db, "TABLE shown_orders") == before
+    assert outcome(db, f"EXPLAIN ANALYZE {job}") == Failure("0A000")
+
+
+def test_reindex_makes_the_feeds_of_a_table_with_constraints_synchronous(ebla):
+    db = owned(ebla.connect())
+    db.execute("CREATE TABLE grown (id int PRIMARY KEY, n int); INSERT INTO grown VALUES (1, 5), (2, 6), (3, NULL)")
+    db.execute("CREATE INDEX grown_n ON grown (n DESC)")
+    listed, feeds = "SELECT indexdef FROM pg_indexes WHERE tablename = 'grown'", partial(ebla.ebla, "feed", "list")
+    before = outcome(db, listed)
+    db.execute("REINDEX TABLE grown")
+    assert "grown_n" in [feed["name"] for feed in feeds()]
+    db.execute("ALTER TABLE grown ADD CHECK (n > 0)")
+    db.execute("REINDEX TABLE grown")
+    assert "grown_n" not in [feed["name"] for feed in feeds()]
+    db.execute("INSERT INTO grown VALUES (4, 6)")
+    sql = "SELECT id FROM grown WHERE n = 6 ORDER BY id"
+    assert (db.execute(sql).fetchall(), "index=grown_n" in plan(db, sql)) == ([(2,), (4,)], True)
+    assert outcome(db, listed) == before
+
+
+def test_long_rows_and_long_spans_continue_in_calls_of_their_own(ebla):
+    db = owned(ebla.connect())
+    db.execute("CREATE TABLE bulky (id int PRIMARY KEY, kind int CHECK (kind >= 0), body text)")
+    db.execute("CREATE INDEX ON bulky (kind)")
+    db.execute("INSERT INTO bulky SELECT i, least(i, 7) / 3, repeat('x', i % 2 * 300000) FROM generate_series(1, 6) i")
+    db.execute("INSERT INTO bulky SELECT i, 3, 'y' FROM generate_series(10, 1209) i")
+    for test, expected in [
+        ("id IN (2, 3, 4, 5, 8)", (4, 600_000)),
+        ("kind IN (0, 1, 2)", (6, 900_000)),
+        ("kind IN (0, 3, 4)", (1_202, 301_200)),
+    ]:
+        assert db.execute(f"SELECT count(*), sum(length(body)) FROM bulky WHERE {test}").fetchall() == [expected], test
 
 
 def test_an_index_shares_entries_until_the_last_is_dropped(ebla):
@@ -318,6 +366,9 @@ def test_entries_follow_key_value_writes_and_rewrites(ebla):
         ("lower(name) = 'name2'", "UPDATE {s}_users SET name = 'NAME2' WHERE id = 11", True),
         ("lower(name) = 'name2'", "UPDATE {s}_users SET name = 'NAME3' WHERE id = 11", False),
         ("lower(name) = 'name2'", "REINDEX TABLE {s}_users", True),
+        ("/* planned */ lower(name) = 'name2'", "UPDATE {s}_users SET rank = 9 WHERE id = 4", True),
+        ("/* planned */ lower(name) = 'name2'", "UPDATE {s}_users SET name = 'NAME2' WHERE id = 11", True),
+        ("/* planned */ lower(name) = 'name2'", "UPDATE {s}_users SET name = 'NAME3' WHERE id = 11", False),
         ("id > 2 ORDER BY id LIMIT 2", "DELETE FROM {s}_users WHERE id = 4", True),
         ("id > 2 ORDER BY id LIMIT 2", "DELETE FROM {s}_users WHERE id = 6", False),
         ("email > 'u' ORDER BY email DESC LIMIT 2", "INSERT INTO {s}_users VALUES (99, 'u85')", True),
@@ -327,6 +378,8 @@ def test_entries_follow_key_value_writes_and_rewrites(ebla):
 def test_a_serializable_read_by_index_conflicts_with_what_it_has_read(ebla, read, write, conflicts, request):
     reader, writer, name = owned(ebla.connect()), owned(ebla.connect()), f"ser{request.node.callspec.indices['read']}"
     open_shop(writer, name, 12)
+    if read.startswith("/* planned */"):
+        reader.execute("SET ebla.fast_path = off")
     reader.execute(f"SELECT * FROM {name}_users WHERE id = 1")
     reader.execute("BEGIN ISOLATION LEVEL SERIALIZABLE")
     reader.execute(f"SELECT * FROM {name}_users WHERE {read}")
