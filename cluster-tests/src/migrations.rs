@@ -1,4 +1,4 @@
-//! Migrations through `psql`, whatever happens to the cluster. Each rewrites one table and counts itself in another.
+//! Migrations through `psql`, during faults and upgrades. Each rewrites one table and counts itself in another.
 
 use crate::cluster::eventually;
 use anyhow::{Context as _, Result, ensure};

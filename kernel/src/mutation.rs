@@ -309,7 +309,7 @@ pub enum Mutation {
     DropAtOnce,
     /// Storage that takes a used name answers reads of the time before.
     ReplacedReadsEmpty,
-    /// A stream goes on when its storage loses the name.
+    /// A stream continues after its storage loses the name.
     StreamKeepsOldTable,
     /// The masters change the settings of a table while a rewrite has its lease.
     SettingDuringLease,
