@@ -30,6 +30,7 @@
 // - `workers.rs`, `changes.rs`: searches and other calls of workers; what feeds read and write
 // - `pipe.rs`, `silence.rs`, `retry.rs`: calls in frames, servers that do not answer, pauses
 // - `scan.rs`, `first_page.rs`: scans over tablets, and scans that one call answers
+// - `spans.rs`: several keys and ranges of one tablet in one call
 // - `common_time.rs`: the timestamp of a read over several leaders
 // - `pin.rs`, `position.rs`: how a long read keeps its versions, and notices a failover that drops its rows
 // - `route.rs`, `route_source.rs`, `survey.rs`: the map of tablets, its sources, what they agree on

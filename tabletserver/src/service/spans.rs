@@ -134,6 +134,11 @@ fn wire_bytes(row: &v1::Row) -> usize {
     FRAMING_BYTES + row.encoded_len()
 }
 
+/// It is no failure of the store, so it is not logged. The read runs again with files.
+fn not_in_memory() -> ApiError {
+    ApiError::new(Reason::Unavailable, "the rows are not in memory: try again")
+}
+
 impl SpansRead {
     fn new(node: &Arc<Node>, call: &Arc<CheckedSpans>) -> Result<Self, ApiError> {
         let table = node.table(&call.request.table)?;
@@ -226,8 +231,7 @@ impl SpansRead {
         let version = match (node.reader.newest_in_memory(tablet, key), files) {
             (Ok(Some(newest)), _) if newest.ts <= *at => Some(newest),
             (_, Files::Read) => node.reader.at(tablet, key, *at).map_err(store_error)?,
-            (_, Files::NotRead) => (node.reader.at_in_memory(tablet, key, *at))
-                .map_err(|_| ApiError::new(Reason::Unavailable, "the row is not in memory: try again"))?,
+            (_, Files::NotRead) => node.reader.at_in_memory(tablet, key, *at).map_err(|_| not_in_memory())?,
         };
         node.note_read(tablet, key, version.as_ref());
         let Some(version) = version.filter(|version| version.is_live(*at)) else { return Ok(None) };
@@ -260,7 +264,10 @@ impl SpansRead {
         let found = ShortScan { store: &*node.reader.store, tombstones, spec, files }.page(&limits);
         // How far a page came that failed is not known. An empty range costs a seek.
         page.work += found.as_ref().map_or(limits.work_max, |found| found.work.max(1));
-        let mut found = found.map_err(store_error)?;
+        let mut found = found.map_err(|error| match files {
+            Files::Read => store_error(error),
+            Files::NotRead => not_in_memory(),
+        })?;
         if found.next.is_some() && found.count < limit {
             return Ok(None);
         }
