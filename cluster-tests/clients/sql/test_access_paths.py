@@ -4,6 +4,7 @@ import os
 import random
 import signal
 from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -63,9 +64,14 @@ EVERYDAY = [
     ("SELECT id, (SELECT count(*) FROM {s}_lines WHERE sale = o.id) FROM {s}_orders o ORDER BY id LIMIT 5", 20, 6),
     (
         "SELECT u.id, count(o.id) FROM {s}_users u LEFT JOIN {s}_orders o ON owner = u.id GROUP BY 1 ORDER BY 1 LIMIT 5",
-        80, 4,
+        80,
+        4,
     ),
-    ("SELECT id FROM {s}_users u WHERE EXISTS (SELECT FROM {s}_orders WHERE owner = u.id) ORDER BY id LIMIT 3", 140, 40),
+    (
+        "SELECT id FROM {s}_users u WHERE EXISTS (SELECT FROM {s}_orders WHERE owner = u.id) ORDER BY id LIMIT 3",
+        140,
+        40,
+    ),
     ("SELECT id FROM {s}_orders WHERE owner IN (SELECT id FROM {s}_users WHERE email = 'u8')", 3, 2),
     ("SELECT id FROM {s}_orders WHERE id = 3 OR owner IN (SELECT id FROM {s}_users WHERE email = 'u8')", 4, 3),
     ("SELECT * FROM {s}_orders WHERE id IN (1, 3, 5, 7, 9, 11, 13, 15, 17, 19)", 10, 1),
@@ -220,6 +226,8 @@ def test_generated_joins_and_subqueries(ebla):
                 fast += outcome(ours, f"EXPLAIN {sql.format(s='mix')}", ordered=True).rows[0] == ["FastPath"]
         compare(rng.choice(["COMMIT", "ROLLBACK"]))
     assert fast > turns * 2
+    # After the splits, the rows are in files.
+    assert [log for log in Path(ebla.place).glob("tabletserver-*.log") if "a read failed" in log.read_text()] == []
 
 
 def plan(db, sql):
@@ -247,10 +255,10 @@ def test_reindex_makes_the_feeds_of_a_table_with_constraints_synchronous(ebla):
     listed, feeds = "SELECT indexdef FROM pg_indexes WHERE tablename = 'grown'", partial(ebla.ebla, "feed", "list")
     before = outcome(db, listed)
     db.execute("REINDEX TABLE grown")
-    assert "grown_n" in [feed["name"] for feed in feeds()]
+    assert "grown_n" in [feed["feed"] for feed in feeds()]
     db.execute("ALTER TABLE grown ADD CHECK (n > 0)")
     db.execute("REINDEX TABLE grown")
-    assert "grown_n" not in [feed["name"] for feed in feeds()]
+    assert "grown_n" not in [feed["feed"] for feed in feeds()]
     db.execute("INSERT INTO grown VALUES (4, 6)")
     sql = "SELECT id FROM grown WHERE n = 6 ORDER BY id"
     assert (db.execute(sql).fetchall(), "index=grown_n" in plan(db, sql)) == ([(2,), (4,)], True)

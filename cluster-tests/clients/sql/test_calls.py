@@ -57,7 +57,9 @@ def test_a_transaction_by_key_reads_with_its_locks(ebla):
     ]
     assert_calls(ebla, db, transfer, 0)
     recent = "SELECT count(*) FROM paid WHERE at BETWEEN now() - interval '1 minute' AND now()"
-    assert db.execute(f"SELECT n = ({recent}), (SELECT sum(n) FROM purse) FROM purse WHERE id = 1").fetchall() == [(True, 0)]
+    assert db.execute(f"SELECT n = ({recent}), (SELECT sum(n) FROM purse) FROM purse WHERE id = 1").fetchall() == [
+        (True, 0)
+    ]
 
 
 def test_a_write_that_locks_first_keeps_the_expiry_and_sees_a_new_schema(ebla):
