@@ -1,6 +1,8 @@
 //! Computes expressions of stored rows, as a query would. A row on which one fails does not fail the others.
 
+use super::access::indexes::IndexKeys;
 use super::fragment::decoder::{Counts, Decoder, Records};
+use super::optimizer::effects::lazy_value;
 use crate::bind::materialized::Parts;
 use crate::catalog::derived::index::Index;
 use crate::catalog::derived::totals::contribution;
@@ -21,8 +23,8 @@ use datafusion::arrow::compute::filter_record_batch;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::simplify::SimplifyContext;
-use datafusion::logical_expr::utils::split_conjunction_owned;
-use datafusion::logical_expr::{Expr, Volatility, ident};
+use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
+use datafusion::logical_expr::{Expr, Volatility};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr_common::utils::evaluate_expressions_to_arrays;
@@ -124,18 +126,25 @@ impl Evaluator {
     }
 }
 
-impl Index {
+impl IndexKeys {
     pub(crate) fn evaluator(&self, table: &Table) -> Result<Evaluator> {
-        Evaluator::new(table, None, self.columns.iter().map(ident).collect())
+        let filter = conjunction(self.predicate.clone()).map(lazy_value).transpose()?;
+        Evaluator::new(table, filter, self.expressions().map(lazy_value).collect::<Result<_, _>>()?)
+    }
+}
+
+impl Index {
+    pub(crate) fn keys(&self, table: &Table) -> Result<IndexKeys> {
+        IndexKeys::of(table, &self.rule).ok_or_else(|| unsupported("an index with these keys"))
     }
 
     pub(crate) fn sink(&self, table: &Table, layout: Arc<Layout>) -> Result<Mapped> {
-        let keys = Arc::clone(&layout);
-        let columns = self.columns.iter().filter_map(|name| table.column(name));
-        let kinds: Vec<_> = columns.map(|column| column.kind.clone()).collect();
-        let derive = self.evaluator(table)?.derive(move |row, values, _| {
-            let values: Vec<_> = values.iter().zip(&kinds).map(|(value, kind)| value.ordered(kind)).collect();
-            Ok((keys.entry(&values, &row.key), row.key.clone()))
+        let (keys, entries) = (self.keys(table)?, Arc::clone(&layout));
+        let (evaluator, columns) = (keys.evaluator(table)?, keys.columns);
+        let derive = evaluator.derive(move |row, values, _| {
+            let values: Vec<_> =
+                values.iter().zip(&columns).map(|(value, it)| value.ordered(&it.kind)).collect();
+            Ok((entries.entry(&values, &row.key), row.key.clone()))
         });
         Ok(Mapped::index(&layout, derive))
     }

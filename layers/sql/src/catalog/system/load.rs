@@ -129,14 +129,10 @@ fn add_table(all: &mut Relations, summary: &v1::TableSummary, qualifies: bool) {
     let key: Vec<_> = table.key_columns().into_iter().map(str::to_owned).collect();
     let unique = rules::Index { is_unique: true, ..Default::default() };
     let primary = (!key.is_empty()).then(|| (oid + 1, table.key_name(), key, unique));
-    let feeds = index::Index::all(&table).map(|(feed, it)| {
-        (NO_OID, feed.name(), it.columns, rules::Index { options: it.options, ..Default::default() })
-    });
-    let others = table
-        .rules
-        .constraints
-        .iter()
-        .filter_map(|it| Some((NO_OID, it.name.clone(), it.columns.clone(), it.index()?.clone())));
+    let of_rule =
+        |name, it: &rules::Constraint| Some((NO_OID, name, it.columns.clone(), it.index()?.clone()));
+    let feeds = index::Index::all(&table).filter_map(|(feed, it)| of_rule(feed.name(), &it.rule));
+    let others = table.rules.constraints.iter().filter_map(|it| of_rule(it.name.clone(), it));
     let indexes: Vec<_> = primary.into_iter().chain(feeds).chain(others).collect();
     let kind = match table.rules.sequence {
         Some(_) => Kind::Sequence,

@@ -1,6 +1,7 @@
-//! The keys of an index that has entries. Its expressions count as columns, where a scan spells them alike.
+//! The keys of an index. Its expressions count as columns, where a scan spells them alike.
 
 use crate::bind::{Purpose, bind_stored};
+use crate::catalog::derived::index::Index;
 use crate::catalog::rules::Constraint;
 use crate::catalog::table::Table;
 use crate::catalog::view::View;
@@ -11,38 +12,60 @@ use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::utils::split_conjunction_owned;
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, ident};
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, SortExpr, ident};
+use ebla_feed::Feed;
 use ebla_pgtypes::{Context, Style};
 use ebla_schema::Column;
+use std::borrow::Cow;
 use std::cmp::Ordering::{Equal, Greater, Less};
 use std::sync::Arc;
 
+/// What a predicate adds to [`Seek::merit`](super::seeks::Seek::merit).
+const PREDICATE_MERIT: usize = 3;
+
 #[derive(Debug)]
-pub(super) struct IndexKeys {
+pub(crate) struct IndexKeys {
     /// That of its constraint.
     pub(super) id: u64,
-    pub(super) columns: Vec<Column>,
+    pub(crate) columns: Vec<Column>,
     /// Each with the name of its column. They have no qualifiers.
     computed: Vec<(Expr, String)>,
     /// Only the rows that meet all of these have entries.
-    pub(super) predicate: Vec<Expr>,
+    pub(crate) predicate: Vec<Expr>,
     /// The settings under which its expressions are computed, if they may depend on them.
     style: Option<Style>,
 }
 
+/// The indexes and constraints of a table that can serve reads.
+pub(crate) struct Indexes {
+    pub(super) entries: Vec<IndexKeys>,
+    pub(crate) feeds: Vec<(Feed, IndexKeys)>,
+}
+
+/// The conditions and the order of a scan, with the columns of an index for its expressions.
+pub(crate) struct Spelled<'a> {
+    pub(crate) conditions: Cow<'a, [Expr]>,
+    pub(crate) order: Cow<'a, [SortExpr]>,
+}
+
 impl Table {
-    /// Those of its indexes and constraints whose entries can serve reads. They are bound once.
-    pub(super) fn index_keys(&self) -> &[IndexKeys] {
+    /// They are bound once.
+    pub(crate) fn indexes(&self) -> &Indexes {
         let bound = self.index_keys.get_or_init(|| {
-            let readable = self.rules.constraints.iter().filter(|it| it.is_ordered || it.has_entries());
-            Arc::new(readable.filter_map(|it| IndexKeys::of(self, it)).collect::<Vec<_>>())
+            let readable = self.rules.constraints.iter().filter(|it| it.has_entries());
+            let feeds =
+                Index::all(self).filter_map(|(feed, it)| Some((feed, IndexKeys::of(self, &it.rule)?)));
+            Arc::new(Indexes {
+                entries: readable.filter_map(|it| IndexKeys::of(self, it)).collect(),
+                feeds: feeds.collect(),
+            })
         });
-        bound.downcast_ref::<Vec<IndexKeys>>().expect("only this function sets it")
+        bound.downcast_ref().expect("only this function sets it")
     }
 }
 
 impl IndexKeys {
-    fn of(table: &Table, constraint: &Constraint) -> Option<Self> {
+    pub(crate) fn of(table: &Table, constraint: &Constraint) -> Option<Self> {
         let mut keys = Self {
             id: constraint.id,
             columns: Vec::new(),
@@ -77,18 +100,38 @@ impl IndexKeys {
         Some(keys)
     }
 
+    /// The expression of each column.
+    pub(crate) fn expressions(&self) -> impl Iterator<Item = Expr> {
+        self.columns.iter().map(|column| match self.computed.iter().find(|(_, name)| *name == column.name) {
+            Some((expr, _)) => expr.clone(),
+            None => ident(&column.name),
+        })
+    }
+
+    /// How much its predicate narrows.
+    pub(crate) fn merit(&self) -> usize {
+        if self.predicate.is_empty() { 0 } else { PREDICATE_MERIT }
+    }
+
+    /// None if the index cannot serve the scan.
+    pub(crate) fn spell<'a>(&self, conditions: &'a [Expr], order: &'a [SortExpr]) -> Option<Spelled<'a>> {
+        if self.computed.is_empty() && self.predicate.is_empty() {
+            return Some(Spelled { conditions: conditions.into(), order: order.into() });
+        }
+        let mut all = conditions.iter().chain(order.iter().map(|key| &key.expr));
+        (self.covers(conditions) && !all.any(|it| self.may_differ(it))).then(|| Spelled {
+            conditions: conditions.iter().map(|it| self.spelled(it)).collect(),
+            order: order.iter().map(|key| key.with_expr(self.spelled(&key.expr))).collect(),
+        })
+    }
+
     /// Whether an expression that is spelled like one of its own may have other values, as in another time zone.
-    pub(super) fn may_differ(&self, expr: &Expr) -> bool {
+    fn may_differ(&self, expr: &Expr) -> bool {
         self.style.as_ref().is_some_and(|own| reads_style(expr, |style| style != own))
     }
 
-    /// Whether a scan must be [spelled](Self::spelled) for it.
-    pub(super) fn has_expressions(&self) -> bool {
-        !self.computed.is_empty() || !self.predicate.is_empty()
-    }
-
     /// An expression without qualifiers, and with the columns of the index for its keys.
-    pub(super) fn spelled(&self, expr: &Expr) -> Expr {
+    fn spelled(&self, expr: &Expr) -> Expr {
         let replaced = unnormalize_col(expr.clone()).transform_down(|part| {
             Ok(match self.computed.iter().find(|(key, _)| *key == part) {
                 Some((_, name)) => Transformed::new(ident(name), true, TreeNodeRecursion::Jump),
@@ -99,7 +142,7 @@ impl IndexKeys {
     }
 
     /// Whether each row that meets the conditions has an entry.
-    pub(super) fn covers(&self, conditions: &[Expr]) -> bool {
+    fn covers(&self, conditions: &[Expr]) -> bool {
         let given: Vec<_> =
             conditions.iter().cloned().map(unnormalize_col).flat_map(split_conjunction_owned).collect();
         self.predicate.iter().all(|wanted| given.iter().any(|condition| implies(condition, wanted)))

@@ -9,7 +9,7 @@
 //! | `seeks.rs` | conditions as ranges of an index |
 
 pub(crate) mod conditions;
-mod indexes;
+pub(crate) mod indexes;
 pub(crate) mod operands;
 pub(crate) mod paths;
 pub(crate) mod ranges;

@@ -7,11 +7,10 @@
 //! A path may bring rows that do not meet the conditions, so its reader applies them again.
 
 use super::conditions::alternatives;
-use super::indexes::IndexKeys;
+use super::indexes::{IndexKeys, Spelled};
 use super::operands::sorted_column;
 use super::ranges::{disjoint, is_fixed, key_order, key_ranges};
 use super::seeks::{Seek, not_nulls, nulls, seeks};
-use crate::catalog::derived::index::Index;
 use crate::catalog::record::has_stale_entries;
 use crate::catalog::rules::Constraint;
 use crate::catalog::table::Table;
@@ -23,9 +22,8 @@ use ebla_kernel::range::KeyRange;
 use ebla_schema::Column;
 use std::cmp::Reverse;
 
-/// What a range of keys, and the predicate of an index, add to [`Seek::merit`].
+/// What a range of keys adds to [`Seek::merit`].
 const RANGE_MERIT: usize = 2;
-const PREDICATE_MERIT: usize = 3;
 
 /// What a scan wants of its table. All expressions are on the columns of that.
 #[derive(Clone, Copy)]
@@ -105,11 +103,11 @@ pub(crate) fn paths<'t>(table: &'t Table, wanted: Wanted<'_>) -> Vec<Path<'t>> {
     let mut all = vec![chooser.keys()];
     if !all[0].rank.is_unique && wanted.uses_indexes && (!wanted.conditions.is_empty() || !open.is_empty()) {
         if !table.stored.as_deref().is_some_and(has_stale_entries) {
-            all.extend(table.index_keys().iter().filter_map(|keys| chooser.entries(keys)));
+            all.extend(table.indexes().entries.iter().filter_map(|keys| chooser.entries(keys)));
         }
-        let running = Index::all(table).filter(|(feed, _)| !feed.spec.paused);
+        let running = table.indexes().feeds.iter().filter(|(feed, _)| !feed.spec.paused);
         all.extend(
-            running.filter_map(|(feed, index)| chooser.feed(feed.name(), &index)).max_by_key(|it| it.rank),
+            running.filter_map(|(feed, keys)| chooser.feed(feed.name(), keys)).max_by_key(|it| it.rank),
         );
     }
     let serves_order = |path: &Path<'_>| matches!(path.via, Via::Keys) || !open.is_empty();
@@ -174,10 +172,10 @@ impl<'t> Chooser<'t, '_> {
         self.path(Via::Keys, Rank { is_unique, merit, stops_early: false }, (spans, &columns), order)
     }
 
-    fn feed(&self, name: String, index: &Index) -> Option<Path<'t>> {
-        let (table, Wanted { conditions, order, .. }) = (self.table, self.wanted);
-        let columns: Vec<_> = index.columns.iter().map(|name| table.column(name)).collect::<Option<_>>()?;
-        let seeks = seeks(&columns, conditions, !table.is_encrypted());
+    fn feed(&self, name: String, keys: &IndexKeys) -> Option<Path<'t>> {
+        let Spelled { conditions, order } = keys.spell(self.wanted.conditions, self.wanted.order)?;
+        let (table, columns) = (self.table, Vec::from_iter(&keys.columns));
+        let seeks = seeks(&columns, &conditions, !table.is_encrypted());
         let is_next = |seek: &Seek, key: &SortExpr| {
             columns.get(seek.equal.len()).is_some_and(|next| sorted_column(&key.expr) == Some(&next.name))
         };
@@ -187,32 +185,23 @@ impl<'t> Chooser<'t, '_> {
                 && seeks.iter().all(|seek| is_next(seek, key))
         });
         let (rank, order) = (
-            Rank { merit: least_merit(&seeks, &columns), ..Rank::default() },
-            SpanOrder::of(order, if has_order { order.len() } else { 0 }, false),
+            Rank { merit: least_merit(&seeks, &columns) + keys.merit(), ..Rank::default() },
+            SpanOrder::of(self.wanted.order, if has_order { order.len() } else { 0 }, false),
         );
         Some(self.path(Via::Feed(name), rank, (Vec::new(), &columns), order))
     }
 
     fn entries(&self, keys: &IndexKeys) -> Option<Path<'t>> {
-        let Wanted { mut conditions, mut order, at, .. } = self.wanted;
+        let Wanted { conditions, order, at, .. } = self.wanted;
         let index =
             self.table.rules.constraint(keys.id).filter(|it| at == Hlc::MIN || it.built_at <= at.0)?;
-        let spelled: (Vec<_>, Vec<_>);
-        if keys.has_expressions() {
-            let mut all = conditions.iter().chain(order.iter().map(|key| &key.expr));
-            (keys.covers(conditions) && !all.any(|it| keys.may_differ(it))).then_some(())?;
-            let sort = |key: &SortExpr| key.with_expr(keys.spelled(&key.expr));
-            spelled =
-                (conditions.iter().map(|it| keys.spelled(it)).collect(), order.iter().map(sort).collect());
-            (conditions, order) = (&spelled.0, &spelled.1);
-        }
+        let Spelled { conditions, order } = &keys.spell(conditions, order)?;
         let columns: Vec<_> = keys.columns.iter().collect();
         let seeks = seeks(&columns, conditions, index.is_ordered);
         let is_unique = seeks.iter().all(|seek| names_one_row(index, &columns, seek));
         // The older form finds only whole values, and has no order.
         (index.is_ordered || seeks.iter().all(|seek| is_whole(&columns, seek))).then_some(())?;
-        let merit =
-            least_merit(&seeks, &columns) + if keys.predicate.is_empty() { 0 } else { PREDICATE_MERIT };
+        let merit = least_merit(&seeks, &columns) + keys.merit();
         let orders: Vec<_> = seeks.iter().map(|seek| self.served(order, (index, &columns), seek)).collect();
         let (served, is_reverse) = orders.iter().copied().min().unwrap_or((order.len(), false));
         let mut spans: Vec<_> =

@@ -7,7 +7,6 @@
 use super::ordered::{Walk, open_keys};
 use super::piece::{Job, Outputs};
 use super::{Reading, Scan, Top};
-use crate::catalog::derived::index::Index;
 use crate::catalog::settings::INDEX_SCAN;
 use crate::catalog::table::{Content, Table};
 use crate::error::Failure;
@@ -15,6 +14,7 @@ use crate::limits::{
     INDEX_CANDIDATES, INDEX_CANDIDATES_OF_PREFIX, INDEX_KEY_RANGES_MAX, INDEX_LAG_MS, INDEX_SHARE,
     INDEX_TIMEOUT, INDEX_WRITTEN_MAX, PIECES_AGGREGATING,
 };
+use crate::plan::access::indexes::{IndexKeys, Spelled};
 use crate::plan::access::ranges::key_ranges;
 use crate::plan::access::seeks::{Seek, seeks};
 use crate::plan::fragment::{Fragment, Term};
@@ -25,7 +25,6 @@ use ebla_client::{Client, Error, Hlc, ScanStream};
 use ebla_feed::{Feed, Generation, Layout, Part};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::watch::{Place, Token};
-use ebla_schema::Column;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::cmp::Reverse;
@@ -35,13 +34,13 @@ use std::time::Instant;
 
 /// An index that suits a scan.
 pub(super) struct Choice<'a> {
-    pub feed: Feed,
-    columns: Vec<&'a Column>,
+    pub feed: &'a Feed,
+    keys: &'a IndexKeys,
     seeks: Vec<Seek>,
     /// How much the seeks narrow.
     merit: usize,
-    /// Set if the index has its order.
-    top: Option<&'a Top>,
+    /// Set if the index has its order. It is spelled for the index.
+    top: Option<Top>,
     /// What the scan would read without it.
     ranges: Vec<KeyRange>,
 }
@@ -70,7 +69,7 @@ pub(super) fn choices(Scan { table, conditions, reading, top, .. }: &Scan) -> Ve
         || !matches!(table.content, Content::Tablets)
         || !reading.settings.is_on(INDEX_SCAN)
         || reading.uncommitted.draft.has(&table.name)
-        || Index::all(table).next().is_none()
+        || table.indexes().feeds.is_empty()
     {
         return Vec::new();
     }
@@ -79,16 +78,17 @@ pub(super) fn choices(Scan { table, conditions, reading, top, .. }: &Scan) -> Ve
         return Vec::new();
     }
     let (parts, _) = reading.feeds.recent_parts();
-    let usable = Index::all(table).filter_map(|(feed, index)| {
-        let columns: Vec<_> = index.columns.iter().map(|name| table.column(name)).collect::<Option<_>>()?;
-        let seeks = seeks(&columns, conditions, has_order);
-        let merit = seeks.iter().map(|seek| seek.merit(&columns)).min()?;
-        let top = top.as_ref().filter(|_| has_order && seeks.len() <= INDEX_KEY_RANGES_MAX);
-        let served =
-            top.and_then(|top| seeks.iter().map(|seek| open_keys(top, &columns, seek).1).max()).unwrap_or(0);
-        let is_ready = !feed.spec.paused && Generation::serving(&feed, &parts).is_some();
-        let choice =
-            Choice { feed, columns, seeks, merit, top: top.filter(|_| served > 0), ranges: ranges.clone() };
+    let usable = table.indexes().feeds.iter().filter_map(|(feed, keys)| {
+        let Spelled { conditions, order } =
+            keys.spell(conditions, top.as_ref().map_or(&[], |top| &top.order))?;
+        let columns = Vec::from_iter(&keys.columns);
+        let seeks = seeks(&columns, &conditions, has_order);
+        let merit = seeks.iter().map(|seek| seek.merit(&columns)).min()? + keys.merit();
+        let ordered = seeks.iter().filter(|_| has_order && seeks.len() <= INDEX_KEY_RANGES_MAX);
+        let served = ordered.map(|seek| open_keys(&order, &keys.columns, seek).1).max().unwrap_or(0);
+        let top = top.as_ref().filter(|_| served > 0).map(|top| Top { order: order.to_vec(), ..top.clone() });
+        let is_ready = !feed.spec.paused && Generation::serving(feed, &parts).is_some();
+        let choice = Choice { feed, keys, seeks, merit, top, ranges: ranges.clone() };
         (merit + served > 0).then_some(((is_ready, merit, served), choice))
     });
     let mut usable: Vec<_> = usable.collect();
@@ -156,13 +156,16 @@ impl Choice<'_> {
         let (at, slow) = (scan.reading.at(), |_| Unused("its feed does not answer"));
         let (parts, mut read_at) =
             tokio::time::timeout(INDEX_TIMEOUT, self.parts(scan)).await.map_err(slow)??;
-        let serving = Generation::serving(&self.feed, &parts)
+        let serving = Generation::serving(self.feed, &parts)
             .ok_or(Unused("it was not built at the timestamp of the query"))?;
         if self.feed.spec.paused
             || serving.is_broken()
             || serving.checkpoint().ms() + INDEX_LAG_MS < at.max(read_at).ms()
         {
             return Err(BEHIND);
+        }
+        if serving.copies().iter().any(|part| part.skipped.count > 0) {
+            return Err(Unused("its feed has skipped rows"));
         }
         let mut behind = serving.copies();
         if let [only] = behind
@@ -173,7 +176,7 @@ impl Choice<'_> {
         let written =
             async { tokio::time::timeout(INDEX_TIMEOUT, self.written(scan, behind)).await.map_err(slow)? };
         let mut entries = self.entries(scan, serving, read_at).await?;
-        let Some(top) = self.top.filter(|top| top.rows <= entries.most) else {
+        let Some(top) = self.top.as_ref().filter(|top| top.rows <= entries.most) else {
             if self.merit == 0 {
                 return Err(TOO_MANY);
             }
@@ -185,7 +188,7 @@ impl Choice<'_> {
         if self.merit == 0 && written.len() > entries.most {
             return Err(BEHIND);
         }
-        let mut walk = Walk::new(scan, job, top, &self.columns, entries)?;
+        let mut walk = Walk::new(scan, job, top, self.keys, entries)?;
         for seek in &self.seeks {
             walk.follow(seek.clone()).await?;
         }
@@ -199,12 +202,12 @@ impl Choice<'_> {
         let is_before = |part: &Part| {
             part.progress.checkpoint <= reading.at() || ebla_schema::is_seeded("CheckpointAfterQuery")
         };
-        if Generation::newest(&self.feed, &recent.0)
+        if Generation::newest(self.feed, &recent.0)
             .is_some_and(|newest| newest.has_reached(Hlc::MIN) && newest.copies().iter().all(is_before))
         {
             return Ok(recent);
         }
-        reading.feeds.parts_at(&self.feed, Some(reading.at())).await.map(|(parts, at)| (parts.into(), at))
+        reading.feeds.parts_at(self.feed, Some(reading.at())).await.map(|(parts, at)| (parts.into(), at))
     }
 
     async fn entries(
@@ -213,7 +216,7 @@ impl Choice<'_> {
         serving: Generation<'_>,
         at: Hlc,
     ) -> Result<Entries<'_>, Unused> {
-        let layout = Layout::new(serving.first().id, reading.feeds.key(&self.feed).await?)?;
+        let layout = Layout::new(serving.first().id, reading.feeds.key(self.feed).await?)?;
         let client = reading.feeds.client().await?.with_timeout(INDEX_TIMEOUT);
         let rows: usize = serving.copies().iter().map(|part| part.progress.rows as usize).sum();
         // With so many matches, a scan finds its first rows sooner.
@@ -238,7 +241,7 @@ impl Choice<'_> {
         for part in parts {
             for range in &self.ranges {
                 let Some(range) = range.intersect(&part.range) else { continue };
-                let mut pages = reading.feeds.written_since(&self.feed, part, range, reading.at()).await?;
+                let mut pages = reading.feeds.written_since(self.feed, part, range, reading.at()).await?;
                 while let Some((page, seen)) = pages.try_next().await? {
                     note_epoch(scan, seen.as_ref()).await?;
                     keys.extend(page);

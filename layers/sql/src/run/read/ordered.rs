@@ -10,8 +10,10 @@ use super::{Scan, Top};
 use crate::catalog::layout::KEY_BYTES;
 use crate::expr::arrays::{bytes, rows};
 use crate::limits::{GETS_AT_ONCE, INDEX_GETS_BYTES};
+use crate::plan::access::indexes::IndexKeys;
 use crate::plan::access::operands::sorted_column;
 use crate::plan::access::seeks::{Nans, Seek, not_nulls, nulls};
+use crate::plan::evaluator::Evaluator;
 use crate::plan::fragment::decoder::{Counts, Records};
 use crate::plan::fragment::{Fragment, Program, Term};
 use bytes::Bytes;
@@ -23,11 +25,14 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 /// The sort keys that a seek leaves open, and how many of them are the next columns of the index.
-pub(super) fn open_keys<'a>(top: &'a Top, columns: &[&Column], seek: &Seek) -> (Vec<&'a SortExpr>, usize) {
+pub(super) fn open_keys<'a>(
+    order: &'a [SortExpr],
+    columns: &[Column],
+    seek: &Seek,
+) -> (Vec<&'a SortExpr>, usize) {
     let (fixed, next) = columns.split_at(seek.equal.len());
     let sorts = |key: &SortExpr, column: &Column| sorted_column(&key.expr) == Some(&column.name);
-    let keys: Vec<_> =
-        top.order.iter().filter(|key| !fixed.iter().any(|column| sorts(key, column))).collect();
+    let keys: Vec<_> = order.iter().filter(|key| !fixed.iter().any(|column| sorts(key, column))).collect();
     let served = keys.iter().zip(next).take_while(|(key, column)| sorts(key, column)).count();
     (keys, served)
 }
@@ -36,9 +41,11 @@ pub(super) fn open_keys<'a>(top: &'a Top, columns: &[&Column], seek: &Seek) -> (
 pub(super) struct Walk<'a> {
     job: Arc<Job>,
     top: &'a Top,
-    columns: &'a [&'a Column],
+    columns: &'a [Column],
+    /// Gives a row's values of those.
+    evaluator: Evaluator,
     entries: Entries<'a>,
-    /// It appends the key and the columns of the index to the columns of the scan.
+    /// It appends the key to the columns of the scan.
     probe: Program,
     fetched: HashSet<Bytes>,
     /// The encoded values of the rows that have passed the filters.
@@ -53,20 +60,20 @@ impl<'a> Walk<'a> {
         Scan { table, fragment, .. }: &Scan,
         job: Arc<Job>,
         top: &'a Top,
-        columns: &'a [&'a Column],
+        keys: &'a IndexKeys,
         entries: Entries<'a>,
     ) -> Result<Self, Unused> {
         let mut probe = Fragment { order: Vec::new(), ..fragment.clone() };
         probe.columns.push(Term::Column(KEY_BYTES.to_owned()));
-        probe.columns.extend(columns.iter().map(|column| Term::Column(column.name.clone())));
         let probe = Program::new(&probe, table.schema.clone())?;
+        let (columns, evaluator) = (&keys.columns[..], keys.evaluator(table)?);
         let (fetched, passed, output) = Default::default();
-        Ok(Self { job, top, columns, entries, probe, fetched, passed, held_bytes: 0, output })
+        Ok(Self { job, top, columns, evaluator, entries, probe, fetched, passed, held_bytes: 0, output })
     }
 
     /// Fetches at least the first rows of a seek.
     pub(super) async fn follow(&mut self, mut seek: Seek) -> Result<(), Unused> {
-        let ((keys, served), mut wanted) = (open_keys(self.top, self.columns, &seek), self.top.rows);
+        let ((keys, served), mut wanted) = (open_keys(&self.top.order, self.columns, &seek), self.top.rows);
         for key in &keys[..served] {
             let (nans, mut values) = (Nans::of(&self.columns[seek.equal.len()].kind), not_nulls());
             if let Some(Nans { below, .. }) = &nans {
@@ -140,12 +147,15 @@ impl<'a> Walk<'a> {
             let records: Vec<_> = stored.iter().map(Into::into).collect();
             let passed =
                 self.top.kept(self.probe.compute(Records::Stored(&records), &mut Counts::default())?)?;
-            let appended = &passed.columns()[passed.num_columns() - self.columns.len() - 1..];
-            for row in rows(appended, passed.num_rows())? {
-                let pairs = row[1..].iter().zip(self.columns);
+            let appended = rows(&passed.columns()[passed.num_columns() - 1..], passed.num_rows())?;
+            let passed: HashSet<_> = appended.iter().filter_map(|row| bytes(&row[0])).collect();
+            let passed: Vec<_> = stored.iter().filter(|row| passed.contains(&row.key)).collect();
+            for (row, values) in passed.iter().zip(self.evaluator.values(&passed)?) {
+                let Some(values) = values else { continue };
+                let pairs = values.iter().zip(self.columns);
                 let values: Vec<_> = pairs.map(|(value, column)| value.ordered(&column.kind)).collect();
                 self.held_bytes += values.iter().map(Vec::len).sum::<usize>();
-                self.passed.extend(bytes(&row[0]).zip(Some(values)));
+                self.passed.insert(row.key.clone(), values);
             }
             for batch in self.job.run_on(&stored).await? {
                 self.held_bytes += batch.get_array_memory_size();

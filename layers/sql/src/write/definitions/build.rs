@@ -8,6 +8,7 @@ use super::require_finalized;
 use crate::bind::Purpose;
 use crate::bind::write::Target;
 use crate::bind::write::defaults::Needed;
+use crate::catalog::derived::index::Index;
 use crate::catalog::layout::KEY_BYTES;
 use crate::catalog::record::{has_rows_on_disk, has_stale_entries, set_definition};
 use crate::catalog::rules::Constraint;
@@ -113,6 +114,9 @@ impl Alteration {
         let table = run.table(&self.name).await?;
         for constraint in table.rules.constraints.iter().filter(|it| !it.is_enforced()) {
             plan(&table, constraint)?;
+        }
+        for (_, index) in Index::all(&table) {
+            plan(&table, &index.rule)?;
         }
         table.enforcer()?;
         Ok(table)

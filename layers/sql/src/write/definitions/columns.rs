@@ -2,6 +2,7 @@
 
 use super::alter::{Alteration, Source};
 use super::drop::{Dependents, readers};
+use super::feeds::redefine;
 use super::tables::{column_type, stored_column};
 use super::views::reads_column;
 use super::{check_column_name, check_distinct, free_name, invalid, joined_name, read_by, sequences};
@@ -253,7 +254,10 @@ impl Alteration {
             names.iter_mut().filter(|name| *name == old).for_each(|name| new.clone_into(name))
         };
         let mut printer = Printer { renamed: Some((old, new)), ..Printer::new(&table, &self.columns) };
-        for constraint in &mut self.rules.constraints {
+        let mut indexes: Vec<_> = self.old.iter().flat_map(|table| Index::all(table)).collect();
+        for constraint in
+            self.rules.constraints.iter_mut().chain(indexes.iter_mut().map(|(_, it)| &mut it.rule))
+        {
             rename(&mut constraint.columns);
             for text in constraint.texts() {
                 *text = printer.print(&expressions::parse(text)?)?;
@@ -287,12 +291,9 @@ impl Alteration {
             })
             .await?;
         }
-        let indexes: Vec<_> = self.old.iter().flat_map(|table| Index::all(table)).collect();
-        for (mut feed, mut index) in indexes {
-            rename(&mut index.columns);
+        for (mut feed, index) in indexes {
             rename(&mut feed.spec.fields);
-            feed.spec.settings = serde_json::json!(index).to_string();
-            run.define(feed.request(false)).await?;
+            redefine(run, feed, &index).await?;
         }
         self.sources.insert(new.to_owned(), Source::Computed(reference(old)));
         (self.columns[place].name, self.rewrites) = (new.to_owned(), true);

@@ -3,7 +3,9 @@
 use super::alter::{self, Alteration, Source};
 use super::constraints::{link, needed_by};
 use super::drop::{Dependents, readers};
+use super::feeds::redefine;
 use super::{check_name, is_taken, read_by, require_finalized};
+use crate::catalog::derived::index::Index;
 use crate::catalog::enums::{all, is_type, uses};
 use crate::catalog::rules::Rules;
 use crate::catalog::rules::expressions::{names_type, parse, with_type_names};
@@ -188,13 +190,24 @@ impl Alteration {
             }
             *self.columns[place].kind.element_mut() = Type::Enum(new.clone());
         }
-        for text in self.rules.texts() {
+        let follow = |text: &mut String| -> Result<()> {
             if let EnumChange::RenameLabel(from, _) = change {
                 refuse_if(text.contains(&*quote_literal(from)) && names_type(text, name), USED_LABEL)?;
             }
             *text = with_type_names(text, |used| {
                 quote_ident(if used == name { new.name() } else { used }).into()
             });
+            Ok(())
+        };
+        self.rules.texts().try_for_each(follow)?;
+        let indexes: Vec<_> = self.old.iter().flat_map(|table| Index::all(table)).collect();
+        for (mut feed, mut index) in indexes {
+            let before = index.rule.clone();
+            index.rule.texts().into_iter().try_for_each(follow)?;
+            if index.rule != before {
+                feed.spec.rebuild();
+                redefine(run, feed, &index).await?;
+            }
         }
         Ok(())
     }
@@ -204,7 +217,10 @@ impl Alteration {
         let (Column { name, kind, .. }, rules) = (&self.columns[place], &mut self.rules);
         let (column, [old, new]) = (quote_ident(name), [from, to].map(quote_literal));
         let mentions = |text: &mut String| text.contains(from) || from.contains(['\'', '"', '\\']);
-        let mut constraints = rules.constraints.iter_mut().filter(|it| it.columns.contains(name));
+        let mut indexes: Vec<_> =
+            self.old.iter().flat_map(|old| Index::all(old)).map(|(_, it)| it.rule).collect();
+        let mut constraints =
+            rules.constraints.iter_mut().chain(&mut indexes).filter(|it| it.columns.contains(name));
         let mut is_needed =
             constraints.any(|it| it.foreign_key().is_some() || it.texts().into_iter().any(mentions));
         if let Some(default) = rules.defaults.get_mut(name) {

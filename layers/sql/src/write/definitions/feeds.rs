@@ -1,5 +1,6 @@
 //! `CREATE` of indexes and materialized views.
 
+use super::tables::has_fifth_version;
 use super::views::{allow_fallback, check_text, rename_columns};
 use super::{free_name, is_finalized, is_taken};
 use crate::bind::Purpose;
@@ -11,15 +12,16 @@ use crate::error::{Result, bad_query, failure, refuse_if, unsupported};
 use crate::limits::INDEX_COLUMNS_MAX;
 use crate::parse::{folded, table_name};
 use crate::run::Run;
+use crate::write::enforcer::has_key_types;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, CreateIndex, CreateTableOptions, CreateView, Expr, Ident, SqlOption, Value,
 };
 use ebla_client::Reason;
-use ebla_feed::{Kind, Spec, control};
+use ebla_feed::{Feed, Kind, Spec, control};
 use ebla_kernel::meta::check_table_name;
 use std::sync::Arc;
 
-fn check_index(table: &Table, index: &Index, create: &CreateIndex) -> Result<()> {
+fn check_form(table: &Table, create: &CreateIndex) -> Result<()> {
     refuse_if(
         create.columns.len() > INDEX_COLUMNS_MAX,
         &format!("an index with more than {INDEX_COLUMNS_MAX} columns"),
@@ -30,8 +32,12 @@ fn check_index(table: &Table, index: &Index, create: &CreateIndex) -> Result<()>
         }
         _ => None,
     });
-    check_source(table, Kind::Index, reveals_equal(options)?)?;
-    for name in &index.columns {
+    check_source(table, Kind::Index, reveals_equal(options)?)
+}
+
+fn check_index(table: &Table, index: &Index, create: &CreateIndex) -> Result<()> {
+    check_form(table, create)?;
+    for name in &index.rule.columns {
         let column = table.column(name).ok_or_else(|| no_column(name))?;
         // Any other `json` may have been declared as `jsonb`.
         if column.is_verbatim && column.kind.is_json() {
@@ -53,14 +59,53 @@ pub(super) async fn build_index(
     create: Option<&CreateIndex>,
 ) -> Result<()> {
     create.map_or(Ok(()), |create| check_index(table, &index, create))?;
-    let stem = format!("{}_{}_idx", table.title(), index.columns.join("_"))
+    let stem = format!("{}_{}_idx", table.title(), index.rule.columns.join("_"))
         .replace(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '.'), "_");
     let name = match create.and_then(|create| create.name.as_ref()) {
         Some(name) => table_name(name)?,
         None => free_name(run, &[], |number| format!("{stem}{number}")).await?,
     };
-    let spec = Spec::new(Kind::Index, &index, index.evaluator(table)?.fields);
-    build(run, table, &name, spec, create.is_some_and(|create| create.if_not_exists)).await
+    build(run, table, &name, spec_of(table, &index)?, create.is_some_and(|create| create.if_not_exists)).await
+}
+
+fn spec_of(table: &Table, index: &Index) -> Result<Spec> {
+    Ok(Spec::new(Kind::Index, index, index.keys(table)?.evaluator(table)?.fields))
+}
+
+/// Builds an index with expressions or a predicate. Release 0.4.0 accepts every such index, so it is no error if there
+/// can be no feed. It then returns the reason.
+pub(super) async fn build_computed(
+    run: &mut Run,
+    (table, name): (&Table, &str),
+    index: Index,
+    create: &CreateIndex,
+) -> Result<Option<String>> {
+    let Some(stored) = table.stored.as_ref().filter(|_| !table.is_temporary()) else {
+        return Ok(Some("its table is temporary".to_owned()));
+    };
+    if !has_key_types(table, &index.rule)? || index.rule.columns.is_empty() {
+        return Ok(Some("its keys have no order".to_owned()));
+    }
+    if !has_fifth_version(run).await? {
+        return Ok(Some("`ebla upgrade finalize` has not run".to_owned()));
+    }
+    let spec = spec_of(table, &index)?;
+    let feed = control::describe_new(run.listed().await?, stored, name, spec.clone());
+    if let Err(why) =
+        check_form(table, create).and(check_feed_name(name, Kind::Index)).and_then(|()| Ok(feed?))
+    {
+        return Ok(Some(why.error.message().to_owned()));
+    }
+    match build(run, table, name, spec, create.if_not_exists).await {
+        Err(why) if why.error.reason() == Reason::NoWorker => Ok(Some(why.error.message().to_owned())),
+        built => built.map(|()| None),
+    }
+}
+
+/// Gives other settings to the feed of an index.
+pub(super) async fn redefine(run: &mut Run, mut feed: Feed, index: &Index) -> Result<()> {
+    feed.spec.settings = serde_json::json!(index).to_string();
+    run.define(feed.request(false)).await
 }
 
 pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()> {
@@ -126,13 +171,16 @@ fn check_source(table: &Table, sink: Kind, reveals_equal: bool) -> Result<()> {
     Ok(())
 }
 
+fn check_feed_name(name: &str, sink: Kind) -> Result<()> {
+    // Frameworks name an index after its columns. No right names an index, so it can have their characters.
+    let is_free = |c: char| sink == Kind::Index && !matches!(c, '.' | '/') && !c.is_control();
+    check_table_name(&name.replace(|c: char| !c.is_ascii_alphanumeric() && is_free(c), "_"))
+        .map_err(|bad| bad_query("42602", format!("{name:?} must follow the rules for table names: {bad}")))
+}
+
 /// Creates a feed, and waits until it is built. If the statement is cancelled, the build continues.
 async fn build(run: &mut Run, table: &Table, name: &str, spec: Spec, if_not_exists: bool) -> Result<()> {
-    // Frameworks name an index after its columns. No right names an index, so it can have their characters.
-    let is_free = |c: char| spec.sink == Kind::Index && !matches!(c, '.' | '/') && !c.is_control();
-    check_table_name(&name.replace(|c: char| !c.is_ascii_alphanumeric() && is_free(c), "_")).map_err(
-        |bad| bad_query("42602", format!("{name:?} must follow the rules for table names: {bad}")),
-    )?;
+    check_feed_name(name, spec.sink)?;
     let (client, feeds) = (run.reading.client.clone(), Arc::clone(&run.engine.feeds));
     if is_taken(run, name).await? {
         let hint = format!("a table, view or index {name:?} exists: choose another name");

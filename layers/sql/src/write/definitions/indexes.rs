@@ -1,8 +1,9 @@
-//! `CREATE INDEX`. An index has entries if it is unique or synchronous. Otherwise one on plain columns is a feed, and
-//! any other has no effect.
+//! `CREATE INDEX`. An index has entries if it is unique or synchronous. Otherwise it is a feed. A GIN
+//! index has no effect.
 
 use super::tables::has_fifth_version;
 use super::{alter, feeds, free_name, is_taken, joined_name};
+use crate::catalog::derived::index::Index as Feed;
 use crate::catalog::rules::expressions::Printer;
 use crate::catalog::rules::{Constraint, Index, Rule};
 use crate::catalog::settings::StoredStyle;
@@ -75,13 +76,24 @@ pub(super) async fn create(run: &mut Run, create: CreateIndex) -> Result<()> {
         is_gin && !(is_plain && labels.iter().zip(&options).all(is_container)),
         "`ebla search set` indexes text, but a GIN index on anything other than jsonb and array columns",
     )?;
-    let (mut index, columns) = rule(&table, &create, options.clone(), is_plain.then_some(&labels))?;
-    let unnamed =
+    let (index, columns) = rule(&table, &create, options, is_plain.then_some(&labels))?;
+    add(run, &table, &create, &labels, (index, columns)).await
+}
+
+/// Chooses what maintains an index, and builds it.
+async fn add(
+    run: &mut Run,
+    table: &Table,
+    create: &CreateIndex,
+    labels: &[String],
+    (mut index, columns): (Index, Vec<String>),
+) -> Result<()> {
+    let rule =
         Constraint::new(columns.clone(), Rule::Index(index.clone()), StoredStyle::of(&run.reading.settings));
-    index.is_sync = !create.unique && is_sync(run, &table, &create, (&unnamed, is_plain)).await?;
-    if is_plain && !create.unique && !is_gin && !index.is_sync {
-        let index = crate::catalog::derived::index::Index { columns: labels, options };
-        return feeds::build_index(run, &table, index, Some(&create)).await;
+    index.is_sync = !index.is_unique && is_sync(run, table, create, &rule).await?;
+    let is_feed = !index.is_unique && !index.is_gin && !index.is_sync;
+    if is_feed && index.expressions.is_empty() {
+        return feeds::build_index(run, table, Feed { rule }, Some(create)).await;
     }
     let named = |number: &str| joined_name(table.title(), &labels.join("_"), &format!("idx{number}"));
     let name = match &create.name {
@@ -89,13 +101,15 @@ pub(super) async fn create(run: &mut Run, create: CreateIndex) -> Result<()> {
         Some(name) => table_name(name)?,
         None => free_name(run, &[], named).await?,
     };
-    if !create.unique && !index.is_sync {
-        let why = if is_gin {
-            "it is a GIN index"
-        } else {
-            "it has an expression or a predicate, and is not synchronous"
-        };
-        run.reading.note(format!("the index {name} speeds up no query, because {why}"));
+    if is_feed {
+        let built = feeds::build_computed(run, (table, &name), Feed { rule: rule.clone() }, create);
+        let Some(why) = Box::pin(built).await? else { return Ok(()) };
+        index.is_sync = table.rules.are_enforced() && can_be_sync(run, table, &rule).await?;
+        if !index.is_sync {
+            run.reading.note(format!("the index {name} speeds up no query, because {why}"));
+        }
+    } else if index.is_gin {
+        run.reading.note(format!("the index {name} speeds up no query, because it is a GIN index"));
     }
     let constraint = NewConstraint { name: Some(name), columns, rule: NewRule::Index(index), is_valid: true };
     alter::table(run, table.title(), vec![Step::AddConstraint(constraint)]).await
@@ -125,25 +139,23 @@ fn rule(
 
 /// Whether commits are to maintain an index. Its entries exclude some writes, as constraints do. So a table without
 /// constraints must ask for them.
-async fn is_sync(
-    run: &Run,
-    table: &Table,
-    create: &CreateIndex,
-    (index, is_plain): (&Constraint, bool),
-) -> Result<bool> {
+async fn is_sync(run: &Run, table: &Table, create: &CreateIndex, index: &Constraint) -> Result<bool> {
     let is_asked = matches!(&create.with[..], [Expr::BinaryOp { left, op: BinaryOperator::Eq, right }]
         if matches!(&**left, Expr::Identifier(name) if folded(name) == "sync")
             && matches!(&**right, Expr::Value(given) if given.value == Value::Boolean(true)));
     // Only a feed is built while writers go on. It also takes what no constraint does.
-    let suits_feed =
-        is_plain && (create.concurrently || !create.with.is_empty() || !has_each_column_once(table, index));
+    let suits_feed = create.concurrently || !create.with.is_empty() || !has_each_column_once(table, index);
     let is_wanted = is_asked || table.rules.are_enforced() && !suits_feed;
-    let is_possible = is_wanted && has_fifth_version(run).await? && can_have_entries(table, index)?;
+    let is_possible = is_wanted && can_be_sync(run, table, index).await?;
     refuse_if(
         is_asked && !is_possible,
         "WITH (sync) before `ebla upgrade finalize`, on this kind of table, or on keys of this type",
     )?;
     Ok(is_possible)
+}
+
+async fn can_be_sync(run: &Run, table: &Table, index: &Constraint) -> Result<bool> {
+    Ok(has_fifth_version(run).await? && can_have_entries(table, index)?)
 }
 
 /// Whether its columns are visible and distinct, as those of a constraint are.

@@ -10,10 +10,9 @@ use super::indexes::has_each_column_once;
 use super::tables::has_fifth_version;
 use super::{Object, index_table, object};
 use crate::bind::Purpose;
-use crate::catalog::derived::index;
+use crate::catalog::derived::index::Index;
 use crate::catalog::record::{has_stale_entries, set_definition};
-use crate::catalog::rules::{Constraint, Index, Rule, Rules};
-use crate::catalog::settings::StoredStyle;
+use crate::catalog::rules::{self, Constraint, Rule, Rules};
 use crate::catalog::table::Table;
 use crate::catalog::view::View;
 use crate::error::{Cause, Failure, Result, bad_query, failure, unsupported};
@@ -207,11 +206,8 @@ async fn rebuild_entries(run: &mut Run, name: &str) -> Result<()> {
 /// Drops those feeds of a table's indexes that entries can replace, and gives them as rules.
 async fn convert_feeds(run: &mut Run, table: &Table) -> Result<Vec<Constraint>> {
     let mut converted = Vec::new();
-    for (feed, index::Index { columns, mut options }) in index::Index::all(table) {
-        options.resize(columns.len(), String::new());
-        let (rule, style) =
-            (Rule::Index(Index { options, ..Index::default() }), StoredStyle::of(&run.reading.settings));
-        let index = Constraint { name: feed.name(), is_valid: true, ..Constraint::new(columns, rule, style) };
+    for (feed, index) in Index::all(table) {
+        let index = Constraint { name: feed.name(), ..index.rule };
         if table.rules.constraints.len() + converted.len() < CONSTRAINTS_MAX
             && table.rules.constraints.iter().all(|it| it.name != index.name)
             && has_each_column_once(table, &index)
@@ -268,7 +264,7 @@ async fn duplicate_keys(run: &mut Run, table: &str, name: &str) -> Result<Vec<St
 }
 
 /// The names of a key, and the query for the text of its duplicate values.
-fn duplicates_query(table: &Table, unique: &Constraint, index: &Index) -> (String, String) {
+fn duplicates_query(table: &Table, unique: &Constraint, index: &rules::Index) -> (String, String) {
     let keys = match &index.expressions[..] {
         [] => unique.columns.iter().map(|name| quote_ident(name).into_owned()).collect(),
         expressions => expressions.to_vec(),

@@ -261,11 +261,16 @@ fn is_key_type(kind: &Type) -> bool {
 
 /// Whether commits can maintain an index of a table.
 pub(crate) fn can_have_entries(table: &Table, index: &Constraint) -> Result<bool> {
+    let is_on_disk = has_rows_on_disk(table.record()) && !table.is_encrypted() && !table.is_temporary();
+    Ok(has_key_types(table, index)? && is_on_disk && index.index().is_some_and(|index| !index.is_gin))
+}
+
+/// Whether entries can hold all keys of an index.
+pub(crate) fn has_key_types(table: &Table, index: &Constraint) -> Result<bool> {
     let of_columns =
         || index.columns.iter().filter_map(|name| Some(table.column(name)?.kind.clone())).collect();
     let kinds: Vec<_> = plan(table, index)?.map_or_else(of_columns, |(_, kinds)| kinds);
-    let is_on_disk = has_rows_on_disk(table.record()) && !table.is_encrypted() && !table.is_temporary();
-    Ok(is_on_disk && kinds.iter().all(is_key_type) && index.index().is_some_and(|index| !index.is_gin))
+    Ok(kinds.iter().all(is_key_type))
 }
 
 fn places(schema: &Schema, columns: &[String]) -> Result<Vec<usize>> {
