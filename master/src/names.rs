@@ -60,6 +60,19 @@ impl Name {
         Some(Self { text, kind })
     }
 
+    /// Whether an object of this kind must have another name.
+    fn excludes(&self, kind: Kind) -> bool {
+        [kind, self.kind].contains(&Kind::Feed) || (kind == Kind::Suffixed) == (self.kind == Kind::Suffixed)
+    }
+
+    fn taken(&self) -> ApiError {
+        let hint = format!(
+            "a table, view or index {:?} already exists: drop it first or choose another name",
+            self.text
+        );
+        ApiError::new(Reason::TableExists, hint)
+    }
+
     /// The objects of `table` that have this name.
     fn owners(&self, table: &Table) -> impl Iterator<Item = Kind> {
         // This saves parsing the other definitions.
@@ -98,15 +111,18 @@ pub(crate) async fn reserve<'a>(
         }
     }
     let is_taken = |name: &&Name| {
-        let clashes = |kind| {
-            [kind, name.kind].contains(&Kind::Feed)
-                || (kind == Kind::Suffixed) == (name.kind == Kind::Suffixed)
-        };
         let mut tables = state.tables().filter(|table| table.role() != TableRole::Retired);
-        tables.any(|table| name.owners(table).any(|kind| clashes(kind) && !may_share(table, kind)))
+        tables.any(|table| name.owners(table).any(|kind| name.excludes(kind) && !may_share(table, kind)))
     };
-    let Some(Name { text, .. }) = names.iter().find(is_taken) else { return Ok(guard) };
-    let hint =
-        format!("a table, view or index {text:?} already exists: drop it first or choose another name");
-    Err(ApiError::new(Reason::TableExists, hint))
+    names.iter().find(is_taken).map_or(Ok(guard), |name| Err(name.taken()))
+}
+
+/// Checks the `new` names of a command against those that its own tables have `before` and `after` it.
+pub(crate) fn check_distinct(new: &[Name], before: &[Name], after: &[Name]) -> Result<(), ApiError> {
+    let is_taken = |name: &&Name| {
+        let owners =
+            |all: &[Name]| all.iter().filter(|it| it.text == name.text && name.excludes(it.kind)).count();
+        owners(after) > owners(before).max(1)
+    };
+    new.iter().find(is_taken).map_or(Ok(()), |name| Err(name.taken()))
 }

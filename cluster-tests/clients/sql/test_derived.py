@@ -211,6 +211,9 @@ class Definitions(unittest.TestCase):
         ebla.ebla(*restore, "--as", "east")
         self.addCleanup(ebla.run, "table", "drop", "east", "--yes")
         self.assertEqual(ebla.refusal("table", "create", "east.one_index")["reason"], "TABLE_EXISTS")
+        self.db.execute("BEGIN; CREATE VIEW late AS SELECT n FROM south")
+        ebla.rows("CREATE INDEX late ON south (n)")
+        self.assertRaises(errors.DuplicateTable, self.db.execute, "COMMIT")
         forms = "CREATE VIEW raced AS SELECT n FROM {}", "CREATE INDEX raced ON {} (n)"
         racers = [form.format(table) for form in forms for table in ("south", "east")]
         with ThreadPoolExecutor() as pool:

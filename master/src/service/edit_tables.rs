@@ -4,7 +4,7 @@ use super::Shared;
 use super::drain_table::{date_above, drain_table};
 use super::tables::{refuse_own_definition, refuse_system_table};
 use crate::limits::{PENDING_PATIENCE, PENDING_POLL};
-use crate::names::{Name, reserve};
+use crate::names::{Name, check_distinct, reserve};
 use ebla_kernel::definition::{Definitions, REWRITTEN};
 use ebla_kernel::ids::TableId;
 use ebla_kernel::limits::{TABLE_LEASE_MS, TABLE_LEASE_RENEW_MS};
@@ -66,7 +66,7 @@ pub(super) fn resolve(
     state: &State,
     request: &v1::EditTablesRequest,
 ) -> Result<(Vec<TableEdit>, Vec<Name>), ApiError> {
-    let (mut edits, mut names) = (Vec::new(), Vec::new());
+    let (mut edits, mut names, mut before, mut after) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for v1::TableEdit { name, table_id, new_name, set, remove } in &request.edits {
         refuse_system_table(name)?;
         set.iter().chain(remove).try_for_each(|definition| refuse_own_definition(&from_wire(definition)))?;
@@ -78,13 +78,15 @@ pub(super) fn resolve(
         remove.iter().for_each(|definition| wanted.remove(&definition.kind, &definition.name));
         set.iter().for_each(|definition| wanted.set(from_wire(definition)));
         let name = Some(new_name.clone()).filter(|name| !name.is_empty());
-        names.extend(
-            name.iter().flat_map(|name| Name::all(name, &wanted)).filter(|name| !present.contains(name)),
-        );
+        let all: Vec<_> = name.iter().flat_map(|name| Name::all(name, &wanted)).collect();
+        names.extend(all.iter().filter(|name| !present.contains(name)).cloned());
+        before.extend(present);
+        after.extend(all);
         let definitions =
             set.iter().map(|it| (from_wire(it), false)).chain(remove.iter().map(|it| (from_wire(it), true)));
         edits.push(TableEdit { table: table.id, name, definitions: definitions.collect() });
     }
+    check_distinct(&names, &before, &after)?;
     Ok((edits, names))
 }
 
