@@ -4,6 +4,8 @@
 use anyhow::{Context as _, Result};
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
+use ebla_proto::v1;
+use ebla_proto::v1::kv_service_client::KvServiceClient;
 use ebla_tiers::DEADLINE;
 use serde_json::{Value, json};
 
@@ -124,6 +126,20 @@ fn both_sides_of_a_cut_write_and_agree_afterwards() -> Result<()> {
     Ok(())
 }
 
+/// Whether this very copy answers a bounded read. A client would ask another copy when the nearest one is late.
+fn has_folded(address: &str, key: &'static str) -> Result<bool> {
+    let get = v1::GetRequest {
+        table: "carts".into(),
+        key: key.into(),
+        consistency: v1::Consistency::Bounded as i32,
+        staleness_ms: 3_600_000,
+        ..Default::default()
+    };
+    tokio::runtime::Runtime::new()?.block_on(async {
+        Ok(KvServiceClient::connect(format!("http://{address}")).await?.get(get).await?.into_inner().found)
+    })
+}
+
 #[test]
 fn bounded_reads_need_no_copy_but_the_nearest() -> Result<()> {
     let mut cluster = start()?;
@@ -132,7 +148,9 @@ fn bounded_reads_need_no_copy_but_the_nearest() -> Result<()> {
     let here = near(&cluster, 0);
     let _ = here.run(&["set", "carts", "apple", "1"]).expect(exit::OK);
     let read = ["get", "carts", "apple", "--bounded", "1h"];
-    eventually("the copy here has the folded row", DEADLINE, || here.run(&read).code == exit::OK)?;
+    eventually("the copy here has the folded row", DEADLINE, || {
+        has_folded(&cluster.servers[0].address, "apple").unwrap_or(false)
+    })?;
     cluster.masters[0].process().kill()?;
     cluster.servers[1].process().kill()?;
     cluster.servers[2].process().kill()?;
