@@ -164,23 +164,20 @@ impl Shared {
             tokio::pin!(changed);
             changed.as_mut().enable();
             self.seek(copies);
+            // Before the nearest one is chosen, because a copy that is found in between would count as neither.
+            let sought =
+                |is_new| copies.iter().filter(move |it| self.distances.is_sought(&it.address, is_new));
+            let (new, is_any_sought) = (Vec::from_iter(sought(true)), sought(false).next().is_some());
             let nearest = self.distances.nearest(tablet, copies, self.zone.as_deref());
             let is_own = |copy: &Holder| self.zone.as_ref() == Some(&copy.zone);
-            let may_be_nearer = |copy: &Holder| {
-                (is_own(copy) || !nearest.is_some_and(is_own))
-                    && self.distances.is_sought(&copy.address, true)
-            };
+            let may_be_nearer = |copy: &Holder| is_own(copy) || !nearest.is_some_and(is_own);
             let wait_until = match nearest {
                 // A nearer one may answer any moment.
-                Some(_) if copies.iter().any(may_be_nearer) && Instant::now() < patient_until => {
+                Some(_) if new.into_iter().any(may_be_nearer) && Instant::now() < patient_until => {
                     patient_until
                 }
                 Some(copy) => return Ok(copy.address.clone()),
-                None if copies.iter().any(|copy| self.distances.is_sought(&copy.address, false))
-                    && !deadline.has_passed() =>
-                {
-                    deadline.at
-                }
+                None if is_any_sought && !deadline.has_passed() => deadline.at,
                 None => {
                     let hint = "no copy of the tablet answers: check the network, and `ebla server list`";
                     return Err(Error::new(Reason::Unavailable, hint));

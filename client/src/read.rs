@@ -84,7 +84,7 @@ impl Client {
         // Whole seconds, because an error names the timeout.
         let spent = Duration::from_secs(began.elapsed().as_secs()).min(self.timeout / 2);
         let client = self.with_timeout(self.timeout.saturating_sub(spent));
-        client.get_response(row, taker, how).await
+        Box::pin(client.get_or_ask_copies(row, taker, how)).await
     }
 
     /// The newest version of a row of a table with the shape `crdt`, as `copies` of its copies together know
@@ -112,19 +112,29 @@ impl Client {
         key: &Bytes,
         request: &v1::GetRequest,
     ) -> Result<v1::GetResponse, Error> {
+        self.get_or_ask_copies((table, key), Taker::Leader, request).await
+    }
+
+    /// Asks all copies again and again while the `taker` does not answer.
+    async fn get_or_ask_copies(
+        &self,
+        row: (&str, &Bytes),
+        taker: Taker,
+        request: &v1::GetRequest,
+    ) -> Result<v1::GetResponse, Error> {
         let from_copy = async {
             loop {
                 tokio::time::sleep(COPY_READ_TIMEOUT).await;
-                // Healthy followers refuse such a read, so other reads must not learn from it.
+                // Healthy followers may refuse such a read, so other reads must not learn from it.
                 let hedging = Hedging::default();
-                if let Some(Ok(answer)) = Box::pin(self.ask_copies((table, key), request, &hedging)).await {
+                if let Some(Ok(answer)) = Box::pin(self.ask_copies(row, request, &hedging)).await {
                     return answer;
                 }
             }
         };
         tokio::select! {
             biased;
-            answer = self.get_response((table, key), Taker::Leader, request) => answer,
+            answer = self.get_response(row, taker, request) => answer,
             answer = from_copy => Ok(answer),
         }
     }
