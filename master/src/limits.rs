@@ -118,6 +118,9 @@ pub const HELLO_RETRY: Duration = Duration::from_millis(150);
 /// Changes that a slow watcher may lag behind before it gets the whole map again.
 pub const CHANGES_KEPT_MAX: usize = 256;
 
+/// The same for the watcher of one table. Each watched table reserves memory for so many.
+pub const TABLE_CHANGES_KEPT_MAX: usize = 64;
+
 /// Bytes of the last commands that a master keeps for tablet servers, whose connections to it may break for a
 /// moment. Those that lack more get the whole metadata again.
 pub const JOURNAL_BYTES_MAX: usize = 16 * 1024 * 1024;

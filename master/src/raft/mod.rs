@@ -13,6 +13,7 @@
 //! | `transport.rs` | messages to and from other masters |
 //! | `pending.rs` | callers that wait for a commit or for an index |
 //! | `view.rs` | the applied state and the leader, for the rest of the process |
+//! | `table_watches.rs` | the changes of single tables |
 //! | `journal.rs` | the last commands, for tablet servers that keep the metadata |
 //! | `logging.rs` | the library's log lines as those of this program |
 
@@ -22,6 +23,7 @@ pub(crate) mod node;
 mod pending;
 mod reached;
 pub(crate) mod storage;
+mod table_watches;
 pub(crate) mod transport;
 pub(crate) mod view;
 mod voters;

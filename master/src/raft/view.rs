@@ -1,6 +1,7 @@
 //! The view of the Raft thread for the rest of the process: the leader, the applied state, and its changes.
 
 use super::journal::{Beginning, Journal};
+use super::table_watches::TableWatches;
 use crate::limits::CHANGES_KEPT_MAX;
 use ebla_kernel::meta::{Changes, Command, Reply, State, apply, encode_snapshot, journal_with};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -34,6 +35,7 @@ pub(crate) struct View {
     committed: AtomicU64,
     role: watch::Sender<Role>,
     changes: broadcast::Sender<Arc<Changes>>,
+    table_watches: Mutex<TableWatches>,
     /// Set when the thread is to end.
     is_over: AtomicBool,
 }
@@ -49,6 +51,7 @@ impl View {
             committed: AtomicU64::new(0),
             role: watch::Sender::new(Role { leaderless_since: Some(Instant::now()), ..Role::default() }),
             changes: broadcast::Sender::new(CHANGES_KEPT_MAX),
+            table_watches: Mutex::default(),
             is_over: AtomicBool::new(false),
         }
     }
@@ -78,6 +81,15 @@ impl View {
     /// Changes from now on: subscribe before reading the state.
     pub fn watch_changes(&self) -> broadcast::Receiver<Arc<Changes>> {
         self.changes.subscribe()
+    }
+
+    /// The same, without most of those that only concern other tables.
+    pub fn watch_table(&self, name: &str) -> broadcast::Receiver<Arc<Changes>> {
+        self.table_watches().subscribe(name)
+    }
+
+    fn table_watches(&self) -> MutexGuard<'_, TableWatches> {
+        self.table_watches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Index of the last command that was applied, and every later one.
@@ -153,8 +165,10 @@ impl View {
     }
 
     pub(super) fn publish_changes(&self, changes: Changes) {
+        let changes = Arc::new(changes);
+        self.table_watches().publish(&changes, &self.state());
         // An error only says that no task listens.
-        let _ = self.changes.send(Arc::new(changes));
+        let _ = self.changes.send(changes);
     }
 
     /// Publishes who leads, and notes since when no master does.

@@ -177,7 +177,10 @@ struct Watcher {
 impl Watcher {
     async fn run(self) {
         let mut stop = std::pin::pin!(stopped(self.shared.stopping.clone()));
-        let mut changes = self.shared.raft.view().watch_changes();
+        let mut changes = match self.names.first().filter(|_| self.names.len() == 1) {
+            Some(name) => self.shared.raft.view().watch_table(name),
+            None => self.shared.raft.view().watch_changes(),
+        };
         let mut role = self.shared.raft.view().watch_role();
         let mut cut_off_now = std::pin::pin!(until_cut_off(self.shared.raft.view().watch_role()));
         let (mut next, mut last) = (self.full(), None);
@@ -311,8 +314,8 @@ fn empty_map(shared: &Shared, state: &State) -> RouteMap {
 fn whole_map(shared: &Shared, names: &Names) -> RouteMap {
     let state = shared.raft.view().state();
     let mut map = empty_map(shared, &state);
-    let wanted: Vec<&Table> =
-        state.tables().filter(|table| names.is_empty() || names.contains(&table.name)).collect();
+    let mut wanted: Vec<&Table> = names.iter().filter_map(|name| state.table_named(name)).collect();
+    wanted.extend(names.is_empty().then(|| state.tables()).into_iter().flatten());
     map.tables = wanted.iter().map(|table| table_to_wire(table)).collect();
     let tablets = wanted.iter().flat_map(|table| state.tablets_of(table.id));
     map.tablets = tablets.map(|tablet: &Tablet| tablet_to_wire(&state, tablet)).collect();
