@@ -221,7 +221,7 @@ impl Admin {
     /// # Errors
     /// `UNAVAILABLE` and what a master reports.
     pub async fn list_tables(&self) -> Result<Vec<v1::TableSummary>, Error> {
-        self.list(v1::ListTablesRequest { system: false }).await
+        self.list(false, "").await
     }
 
     /// All tables, those that the cluster keeps for itself included.
@@ -229,7 +229,7 @@ impl Admin {
     /// # Errors
     /// As [`Self::list_tables`].
     pub async fn list_all_tables(&self) -> Result<Vec<v1::TableSummary>, Error> {
-        self.list(v1::ListTablesRequest { system: true }).await
+        self.list(true, "").await
     }
 
     /// At least those tables of users that have this text in their names or definitions.
@@ -238,18 +238,17 @@ impl Admin {
     /// As [`Self::list_tables`].
     #[doc(hidden)]
     pub async fn list_tables_mentioning(&self, text: &str) -> Result<Vec<v1::TableSummary>, Error> {
+        self.list(false, text).await
+    }
+
+    async fn list(&self, system: bool, mentioning: &str) -> Result<Vec<v1::TableSummary>, Error> {
         let call = |mut admin: AdminClient| {
-            let mut request = tonic::Request::new(v1::ListTablesRequest { system: false });
-            if let Ok(text) = text.parse() {
+            let mut request = tonic::Request::new(v1::ListTablesRequest { system });
+            if let Some(text) = mentioning.parse().ok().filter(|_| !mentioning.is_empty()) {
                 request.metadata_mut().insert(ebla_proto::MENTIONING_HEADER, text);
             }
             async move { admin.list_tables(request).await }
         };
-        Ok(self.ask(call).await?.tables)
-    }
-
-    async fn list(&self, request: v1::ListTablesRequest) -> Result<Vec<v1::TableSummary>, Error> {
-        let call = |mut admin: AdminClient| async move { admin.list_tables(request).await };
         Ok(self.ask(call).await?.tables)
     }
 

@@ -20,9 +20,17 @@ pub const FOREVER: Duration = Duration::from_secs(365 * 86_400);
 /// `WRONG_SHAPE`, `LIMIT_REACHED`, `TABLE_EXISTS` if the name is taken, and what a master reports.
 pub async fn create(client: &Client, table: &Arc<v1::Table>, name: &str, spec: Spec) -> Result<Feed> {
     let feed = describe_new(&client.admin().list_tables().await?, table, name, spec)?;
+    start(client, &feed).await.map(|()| feed)
+}
+
+/// Defines a feed that [`describe_among`] has given.
+///
+/// # Errors
+/// What a master reports.
+pub async fn start(client: &Client, feed: &Feed) -> Result<()> {
     client.admin().define(feed.request(false)).await?;
     tell_workers(client).await;
-    Ok(feed)
+    Ok(())
 }
 
 /// The feed that [`create`] would define, if a master has `listed` these tables.
@@ -35,10 +43,17 @@ pub fn describe_new(
     name: &str,
     spec: Spec,
 ) -> Result<Feed> {
+    describe_among(Feed::listed(listed), table, name, spec)
+}
+
+/// The same, beside these `others`.
+///
+/// # Errors
+/// As [`create`].
+pub fn describe_among(mut others: Vec<Feed>, table: &Arc<v1::Table>, name: &str, spec: Spec) -> Result<Feed> {
     check_table(table, spec.sink)?;
     let spec = Spec { table: table.name.clone(), ..spec };
     let mut feed = Feed { table: Arc::clone(table), spec, key: name.to_owned(), version: 0 };
-    let mut others = Feed::listed(listed);
     if let Some(old) = others.iter().position(|other| other.name() == feed.name()).map(|at| others.remove(at))
     {
         if (old.spec.sink, feed.spec.sink) != (Kind::Search, Kind::Search) {
@@ -137,7 +152,16 @@ pub fn is_outdated(worker: &v1::Worker) -> bool {
 /// # Errors
 /// `FEED_NOT_FOUND`, and what a master reports.
 pub async fn find(client: &Client, name: &str) -> Result<Feed> {
-    pick(&Feed::listed(&client.admin().list_tables().await?), name)
+    pick(&Feed::listed(&client.admin().list_tables_mentioning(longest_word(name)).await?), name)
+}
+
+/// A part of a name that occurs in the name or the definitions of each table that has something of this name.
+/// JSON escapes other characters, and the name of a feed may begin with that of its table.
+#[must_use]
+pub fn longest_word(name: &str) -> &str {
+    name.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+        .max_by_key(|word| word.len())
+        .unwrap_or_default()
 }
 
 /// Two feeds that release 0.3.0 created can have one name.

@@ -128,12 +128,8 @@ impl Run {
         if self.listed.is_some() {
             return self.listed().await;
         }
-        // JSON escapes other characters. The name of a key or a feed may derive from that of its table.
-        let words = name
-            .strip_suffix("_pkey")
-            .unwrap_or(name)
-            .split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-        let word = words.max_by_key(|word| word.len()).unwrap_or_default();
+        // The name of a key may derive from that of its table.
+        let word = ebla_feed::control::longest_word(name.strip_suffix("_pkey").unwrap_or(name));
         let known = match self.mentioning.take().filter(|(known, _)| word.contains(known)) {
             Some(known) => known,
             None => (word.to_owned(), self.reading.client.admin().list_tables_mentioning(word).await?),

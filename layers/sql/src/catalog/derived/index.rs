@@ -47,7 +47,7 @@ impl From<Stored> for Index {
 impl From<Index> for Stored {
     fn from(Index { rule }: Index) -> Self {
         let index = rule.index().cloned().unwrap_or_default();
-        match index.expressions.is_empty() {
+        match index.expressions.is_empty() && index.predicate.is_none() {
             true => Self::Plain { columns: rule.columns, options: index.options },
             false => Self::Computed { reads: rule.columns, index, style: rule.style },
         }

@@ -12,6 +12,7 @@ use crate::parse::definitions::{ColumnChange, NewConstraint, NewRule, OnCommit, 
 use crate::run::Run;
 use datafusion::sql::sqlparser::ast::{Expr, SqlOption};
 use ebla_client::{Reason, v1};
+use ebla_feed::Feed;
 use ebla_kernel::definition::GROUPS;
 use ebla_pgtypes::strings::quote_ident;
 use ebla_proto::definition::definitions;
@@ -144,6 +145,11 @@ pub(super) async fn table(run: &mut Run, name: &str, steps: Vec<Step>) -> Result
 }
 
 impl Alteration {
+    /// Those of the stored table.
+    pub(super) fn feed_indexes(&self) -> Vec<(Feed, Index)> {
+        self.old.iter().flat_map(|table| Index::all(table)).collect()
+    }
+
     /// A table without columns yet. None if it exists and may.
     pub(super) async fn of_new(
         run: &mut Run,

@@ -7,7 +7,6 @@ use super::tables::{column_type, stored_column};
 use super::views::reads_column;
 use super::{check_column_name, check_distinct, free_name, invalid, joined_name, read_by, sequences};
 use crate::bind::Purpose;
-use crate::catalog::derived::index::Index;
 use crate::catalog::rules::expressions::{self, Printer, next_value, sequence_of};
 use crate::catalog::rules::{Constraint, Rule, Rules};
 use crate::catalog::table::no_column;
@@ -254,7 +253,7 @@ impl Alteration {
             names.iter_mut().filter(|name| *name == old).for_each(|name| new.clone_into(name))
         };
         let mut printer = Printer { renamed: Some((old, new)), ..Printer::new(&table, &self.columns) };
-        let mut indexes: Vec<_> = self.old.iter().flat_map(|table| Index::all(table)).collect();
+        let mut indexes = self.feed_indexes();
         for constraint in
             self.rules.constraints.iter_mut().chain(indexes.iter_mut().map(|(_, it)| &mut it.rule))
         {

@@ -5,7 +5,6 @@ use super::constraints::{link, needed_by};
 use super::drop::{Dependents, readers};
 use super::feeds::redefine;
 use super::{check_name, is_taken, read_by, require_finalized};
-use crate::catalog::derived::index::Index;
 use crate::catalog::enums::{all, is_type, uses};
 use crate::catalog::rules::Rules;
 use crate::catalog::rules::expressions::{names_type, parse, with_type_names};
@@ -200,8 +199,7 @@ impl Alteration {
             Ok(())
         };
         self.rules.texts().try_for_each(follow)?;
-        let indexes: Vec<_> = self.old.iter().flat_map(|table| Index::all(table)).collect();
-        for (mut feed, mut index) in indexes {
+        for (mut feed, mut index) in self.feed_indexes() {
             let before = index.rule.clone();
             index.rule.texts().into_iter().try_for_each(follow)?;
             if index.rule != before {
@@ -214,11 +212,10 @@ impl Alteration {
 
     /// Rows store labels, so this is a rewrite.
     fn rename_label(&mut self, place: usize, from: &str, to: &str) -> Result<()> {
+        let mut indexes: Vec<_> = self.feed_indexes().into_iter().map(|(_, it)| it.rule).collect();
         let (Column { name, kind, .. }, rules) = (&self.columns[place], &mut self.rules);
         let (column, [old, new]) = (quote_ident(name), [from, to].map(quote_literal));
         let mentions = |text: &mut String| text.contains(from) || from.contains(['\'', '"', '\\']);
-        let mut indexes: Vec<_> =
-            self.old.iter().flat_map(|old| Index::all(old)).map(|(_, it)| it.rule).collect();
         let mut constraints =
             rules.constraints.iter_mut().chain(&mut indexes).filter(|it| it.columns.contains(name));
         let mut is_needed =

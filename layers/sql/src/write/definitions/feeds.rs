@@ -16,9 +16,10 @@ use crate::write::enforcer::has_key_types;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, CreateIndex, CreateTableOptions, CreateView, Expr, Ident, SqlOption, Value,
 };
-use ebla_client::Reason;
+use ebla_client::{Reason, v1};
 use ebla_feed::{Feed, Kind, Spec, control};
 use ebla_kernel::meta::check_table_name;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 fn check_form(table: &Table, create: &CreateIndex) -> Result<()> {
@@ -89,14 +90,15 @@ pub(super) async fn build_computed(
     if !has_fifth_version(run).await? {
         return Ok(Some("`ebla upgrade finalize` has not run".to_owned()));
     }
-    let spec = spec_of(table, &index)?;
-    let feed = control::describe_new(run.listed().await?, stored, name, spec.clone());
-    if let Err(why) =
-        check_form(table, create).and(check_feed_name(name, Kind::Index)).and_then(|()| Ok(feed?))
-    {
-        return Ok(Some(why.error.message().to_owned()));
+    let (spec, others) = (spec_of(table, &index)?, other_feeds(run, stored, name).await?);
+    let feed = match check_form(table, create).and_then(|()| describe(others, stored, name, spec)) {
+        Ok(feed) => feed,
+        Err(why) => return Ok(Some(why.error.message().to_owned())),
+    };
+    if !is_free(run, name, create.if_not_exists).await? {
+        return Ok(None);
     }
-    match build(run, table, name, spec, create.if_not_exists).await {
+    match start(run, feed, create.if_not_exists).await {
         Err(why) if why.error.reason() == Reason::NoWorker => Ok(Some(why.error.message().to_owned())),
         built => built.map(|()| None),
     }
@@ -173,29 +175,57 @@ fn check_source(table: &Table, sink: Kind, reveals_equal: bool) -> Result<()> {
 
 fn check_feed_name(name: &str, sink: Kind) -> Result<()> {
     // Frameworks name an index after its columns. No right names an index, so it can have their characters.
-    let is_free = |c: char| sink == Kind::Index && !matches!(c, '.' | '/') && !c.is_control();
-    check_table_name(&name.replace(|c: char| !c.is_ascii_alphanumeric() && is_free(c), "_"))
+    let is_allowed = |c: char| sink == Kind::Index && !matches!(c, '.' | '/') && !c.is_control();
+    check_table_name(&name.replace(|c: char| !c.is_ascii_alphanumeric() && is_allowed(c), "_"))
         .map_err(|bad| bad_query("42602", format!("{name:?} must follow the rules for table names: {bad}")))
 }
 
-/// Creates a feed, and waits until it is built. If the statement is cancelled, the build continues.
-async fn build(run: &mut Run, table: &Table, name: &str, spec: Spec, if_not_exists: bool) -> Result<()> {
+/// The feeds that may have the name, and those of the table. The worker's copy gives the rest, which only counts for a limit.
+async fn other_feeds(run: &mut Run, table: &Arc<v1::Table>, name: &str) -> Result<Vec<Feed>> {
+    let mut feeds = Feed::listed(run.listed_about(name).await?);
+    feeds.retain(|feed| feed.table.id != table.id);
+    let listed: HashSet<_> = feeds.iter().map(|feed| feed.table.id).chain([table.id]).collect();
+    let is_missing = |feed: &&Feed| !listed.contains(&feed.table.id) && feed.name() != name;
+    feeds.extend(Feed::all(table).chain(run.engine.feeds.known().iter().filter(is_missing).cloned()));
+    Ok(feeds)
+}
+
+fn describe(others: Vec<Feed>, table: &Arc<v1::Table>, name: &str, spec: Spec) -> Result<Feed> {
     check_feed_name(name, spec.sink)?;
-    let (client, feeds) = (run.reading.client.clone(), Arc::clone(&run.engine.feeds));
-    if is_taken(run, name).await? {
-        let hint = format!("a table, view or index {name:?} exists: choose another name");
-        return if if_not_exists { Ok(()) } else { Err(failure(Reason::TableExists, "42P07", hint)) };
+    Ok(control::describe_among(others, table, name, spec)?)
+}
+
+/// A name that is taken is an error, unless the statement has `IF NOT EXISTS`.
+async fn is_free(run: &mut Run, name: &str, if_not_exists: bool) -> Result<bool> {
+    match is_taken(run, name).await? {
+        true if !if_not_exists => {
+            let hint = format!("a table, view or index {name:?} exists: choose another name");
+            Err(failure(Reason::TableExists, "42P07", hint))
+        }
+        is_taken => Ok(!is_taken),
     }
-    control::check_worker(&client, spec.sink).await?;
+}
+
+async fn build(run: &mut Run, table: &Table, name: &str, spec: Spec, if_not_exists: bool) -> Result<()> {
+    if !is_free(run, name, if_not_exists).await? {
+        return Ok(());
+    }
     let stored = table.stored.as_ref().ok_or_else(|| unsupported("a feed of this table"))?;
+    let feed = describe(other_feeds(run, stored, name).await?, stored, name, spec)?;
+    start(run, feed, if_not_exists).await
+}
+
+/// Creates a feed, and waits until it is built. If the statement is cancelled, the build continues.
+async fn start(run: &mut Run, feed: Feed, if_not_exists: bool) -> Result<()> {
+    let (client, feeds) = (run.reading.client.clone(), Arc::clone(&run.engine.feeds));
+    control::check_worker(&client, feed.spec.sink).await?;
     if run.drafts {
-        let feed = control::describe_new(run.listed().await?, stored, name, spec)?;
         return run.define(feed.request(false)).await;
     }
-    match control::create(&client, stored, name, spec).await {
+    match control::start(&client, &feed).await {
         Err(error) if if_not_exists && error.reason() == Reason::TableExists => Ok(()),
         Err(error) => Err(error.into()),
-        Ok(feed) if Materialized::is_deferred(&feed) => Ok(()),
-        Ok(_) => Ok(feeds.wait(&client, name, control::FOREVER).await.map(drop)?),
+        Ok(()) if Materialized::is_deferred(&feed) => Ok(()),
+        Ok(()) => Ok(feeds.wait(&client, &feed.name(), control::FOREVER).await.map(drop)?),
     }
 }
