@@ -71,7 +71,14 @@ pub fn resolve(name: &str, types: &[Type], names: &[String]) -> Result<Resolved>
     if let Some(exact) = likely.find(|candidate| candidate.count(assumed, Pattern::is) == types.len()) {
         return exact.resolved(types);
     }
-    let mut candidates: Vec<_> = all.iter().filter_map(candidate).filter(|it| it.accepts(&bases)).collect();
+    let may_convert = |function: &&Function| {
+        function.signature.parameters.iter().zip(&bases[..positional.len()]).all(|(parameter, kind)| {
+            let Pattern::Exact(wanted) = &parameter.pattern else { return true };
+            *kind == Type::Unknown || coercion(kind, wanted) == Some(Coercion::Implicit)
+        })
+    };
+    let possible = all.iter().filter(may_convert).filter_map(candidate);
+    let mut candidates: Vec<_> = possible.filter(|it| it.accepts(&bases)).collect();
     narrow(&mut candidates, &bases);
     match &candidates[..] {
         [only] => only.resolved(types),
