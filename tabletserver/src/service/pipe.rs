@@ -83,7 +83,7 @@ pub struct Pipe {
     answers: Ends<Answered>,
     /// The last of them that came, as far as they are in no frame.
     arrived: std::vec::IntoIter<(u64, Answer)>,
-    /// Calls that wait for an editor, and local commits of one row. They do too little to be worth a task each.
+    /// Calls that wait for an editor, and local locks and commits of few rows. They do too little to be worth a task each.
     editing: FuturesUnordered<BoxFuture<'static, PipeAnswer>>,
     /// Calls that had a task of their own.
     done: Ends<Done>,

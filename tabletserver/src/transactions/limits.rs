@@ -62,3 +62,6 @@ pub const READ_KEYS_MAX: usize = 1_000;
 
 /// How long a lock waits for a table that a DDL commit is renaming, before its client asks again.
 pub const MARK_PAUSE: Duration = Duration::from_millis(10);
+
+/// The spans of a lock that a caller in this process takes on its own thread.
+pub const LOCKS_WITHOUT_TASK: usize = 32;

@@ -26,7 +26,7 @@ mod constraints;
 mod delivery;
 mod evidence;
 mod leader;
-mod limits;
+pub(crate) mod limits;
 mod link;
 mod listing;
 mod locks;

@@ -2,12 +2,14 @@
 
 use super::{Done, Pipe, Read, answer};
 use crate::request::Node;
+use crate::transactions::limits::LOCKS_WITHOUT_TASK;
 use ebla_proto::access::Caller;
 use ebla_proto::error::{ApiError, EMPTY_CALL, Reason};
 use ebla_proto::v1::pipe_answer::Answer as WireAnswer;
 use ebla_proto::v1::transaction_call::Call;
 use ebla_proto::v1::write_op::Op;
 use ebla_proto::v1::{CommitPart, CommitRequest, PipeAnswer, SpanFrame, TransactionCall, WriteOp};
+use futures::future::BoxFuture;
 use futures::{Stream, StreamExt as _};
 use prost::Message;
 use std::sync::Arc;
@@ -23,7 +25,7 @@ impl Pipe {
         Self { is_local: true, ..Self::with_spans(node, caller, frames) }
     }
 
-    /// Takes out the commits that have no task. They may hold locks, so they must run to their end.
+    /// Takes out the calls that have no task. A commit may hold locks, so it must run to its end.
     pub fn take_unfinished(&mut self) -> impl Future<Output = usize> + use<> {
         std::mem::take(&mut self.editing).count()
     }
@@ -42,17 +44,27 @@ impl Pipe {
                 // Boxed, because each future around it would copy it.
                 let commit =
                     Box::pin(async move { answer(id, node.commit(&caller, commit).await.map(encoded)) });
-                if needs_task {
-                    self.spawn(async { Done::Answer(commit.await, None) });
-                } else {
-                    self.waiting += 1;
-                    self.editing.push(Box::pin(tokio::task::coop::unconstrained(commit)));
+                if !needs_task {
+                    return self.run_here(commit);
                 }
+                self.spawn(async { Done::Answer(commit.await, None) });
                 None
+            }
+            // A task would run on another runtime, which costs two wake-ups of threads.
+            Ok(Call::Lock(lock)) if self.is_local && lock.spans.len() <= LOCKS_WITHOUT_TASK => {
+                let node = Arc::clone(&self.node);
+                let lock = Box::pin(async move { answer(id, node.lock(&caller, lock).await.map(encoded)) });
+                self.run_here(lock)
             }
             Ok(Call::Lock(lock)) => self.read_later(id, Read::Lock(caller, lock)),
             Err(error) => Some(answer(id, Err(error))),
         }
+    }
+
+    fn run_here(&mut self, call: BoxFuture<'static, PipeAnswer>) -> Option<PipeAnswer> {
+        self.waiting += 1;
+        self.editing.push(Box::pin(tokio::task::coop::unconstrained(call)));
+        None
     }
 }
 
