@@ -257,7 +257,7 @@ pub(crate) const GETS_AT_ONCE: usize = 256;
 pub(crate) const IDLE_LOCKS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Rows beyond its limit that a locking query reads at first, because other transactions take some.
-pub(crate) const CANDIDATES_SPARE: usize = 64;
+pub(crate) const CANDIDATES_SPARE: usize = 16;
 
 /// If those do not suffice, it reads so many times more. Each round runs the whole query.
 pub(crate) const CANDIDATES_GROWTH: usize = 16;
