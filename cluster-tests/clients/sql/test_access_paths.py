@@ -24,7 +24,8 @@ CREATE INDEX ON {s}_orders (owner);
 CREATE INDEX ON {s}_orders (state, total);
 CREATE INDEX ON {s}_orders (total) WHERE state = 'new';
 CREATE INDEX ON {s}_lines (place) WHERE id <= 12;
-CREATE INDEX ON {s}_lines (note)
+CREATE INDEX ON {s}_lines (note);
+CREATE VIEW {s}_sales AS SELECT o.*, email FROM {s}_orders o LEFT JOIN {s}_users u ON u.id = owner
 """
 ROWS = [
     "INSERT INTO {s}_users SELECT i, nullif('u' || i, 'u3'), 'Name' || i / 2, i % 5 FROM generate_series(1, {n}) i",
@@ -61,7 +62,8 @@ EVERYDAY = [
     ("SELECT o.id FROM {s}_orders o JOIN {s}_users u ON u.id = owner WHERE email = 'u8'", 3, 2),
     ("SELECT o.id, email FROM {s}_orders o LEFT JOIN {s}_users u ON u.id = owner ORDER BY o.id DESC LIMIT 5", 10, 2),
     ("SELECT l.id, total FROM {s}_lines l JOIN {s}_orders o ON o.id = sale WHERE sale IN (2, 4, 6, 8)", 16, 2),
-    ("SELECT id, (SELECT count(*) FROM {s}_lines WHERE sale = o.id) FROM {s}_orders o ORDER BY id LIMIT 5", 20, 6),
+    ("SELECT id, (SELECT count(*) FROM {s}_lines WHERE sale = o.id) FROM {s}_orders o ORDER BY id LIMIT 5", 20, 2),
+    ("SELECT id, (SELECT email FROM {s}_users WHERE id = owner) FROM {s}_orders ORDER BY id LIMIT 5", 10, 2),
     (
         "SELECT u.id, count(o.id) FROM {s}_users u LEFT JOIN {s}_orders o ON owner = u.id GROUP BY 1 ORDER BY 1 LIMIT 5",
         80,
@@ -69,13 +71,27 @@ EVERYDAY = [
     ),
     (
         "SELECT id FROM {s}_users u WHERE EXISTS (SELECT FROM {s}_orders WHERE owner = u.id) ORDER BY id LIMIT 3",
-        140,
         40,
+        6,
     ),
+    ("SELECT id FROM {s}_orders o WHERE NOT EXISTS (SELECT FROM {s}_lines WHERE sale = o.id AND place = 2) AND id < 9", 32, 2),
+    ("SELECT id FROM {s}_orders WHERE owner = ANY (ARRAY(SELECT id FROM {s}_users WHERE email = 'u8'))", 3, 2),
+    (
+        "SELECT id FROM {s}_lines WHERE sale IN "
+        "(SELECT id FROM {s}_orders WHERE id < 9 AND owner IN (SELECT id FROM {s}_users WHERE email = 'u8'))",
+        12,
+        3,
+    ),
+    ("SELECT id FROM {s}_users WHERE email = 'u7' UNION SELECT sale FROM {s}_lines WHERE sale = 7", 4, 2),
+    ("SELECT o.id, v.n FROM {s}_orders o RIGHT JOIN (VALUES (1, 'a'), (0, 'b')) v (id, n) USING (id)", 1, 1),
     ("SELECT id FROM {s}_orders WHERE owner IN (SELECT id FROM {s}_users WHERE email = 'u8')", 3, 2),
     ("SELECT id FROM {s}_orders WHERE id = 3 OR owner IN (SELECT id FROM {s}_users WHERE email = 'u8')", 4, 3),
     ("SELECT * FROM {s}_orders WHERE id IN (1, 3, 5, 7, 9, 11, 13, 15, 17, 19)", 10, 1),
 ]
+
+
+# A master tells the definition of a view.
+THROUGH_VIEW = [("SELECT * FROM {s}_sales ORDER BY id DESC LIMIT 5", 10, 2)]
 
 
 def few_rows(ebla, sql, most):
@@ -91,7 +107,7 @@ def test_everyday_statements_read_few_rows_at_any_size(ebla):
         for side in db, theirs:
             open_shop(side, name, users)
         counts.append([])
-        for template, most, _ in EVERYDAY:
+        for template, most, _ in EVERYDAY + THROUGH_VIEW:
             sql = template.format(s=name)
             assert outcome(db, sql) == outcome(theirs, sql), sql
             assert outcome(db, f"EXPLAIN {sql}", ordered=True).rows[0] == ["FastPath"], sql
@@ -176,6 +192,17 @@ def query(rng):
             ),
             f"SELECT u.id FROM {users} WHERE u.id {no} IN (SELECT owner FROM {orders} WHERE {of_order}) {by_user}",
             f"SELECT u.id FROM {users} WHERE {of_user} OR u.id IN (SELECT owner FROM {orders} WHERE {of_order}) {by_user}",
+            f"SELECT o.id, u.id FROM {users} RIGHT JOIN {orders} ON u.id = owner AND {of_user} WHERE {of_order} {by_order}",
+            f"SELECT o.id, email FROM {{s}}_sales o WHERE {of_order} {by_order}",
+            f"SELECT o.id, n FROM {orders} {join} (VALUES ({n()}, 1), ({n()}, 2), (NULL, 3)) v (k, n) ON k = owner WHERE {of_order}",
+            (
+                f"SELECT * FROM (SELECT u.id, email FROM {users} WHERE {of_user} UNION {pick(['', 'ALL'])} "
+                f"SELECT owner, state FROM {orders} WHERE {of_order}) t WHERE id {pick(['<', '=', '<>'])} {n()} {page(last='1 2')}"
+            ),
+            (
+                f"SELECT l.id FROM {lines} WHERE {no} sale = ANY (ARRAY(SELECT nullif(o.id, {n()}) FROM {orders} WHERE owner IN "
+                f"(SELECT u.id FROM {users} WHERE {of_user}) AND {of_order}))"
+            ),
             f"SELECT o.id FROM {orders} WHERE owner = (SELECT max(u.id) FROM {users} WHERE {of_user}) {by_order}",
         ]
     )
@@ -190,6 +217,12 @@ def change(rng):
             f"UPDATE {{s}}_orders SET owner = (SELECT id FROM {{s}}_users WHERE email = 'u{n()}') WHERE id = {n()}",
             f"UPDATE {{s}}_orders o SET total = rank FROM {{s}}_users u WHERE u.id = owner AND email = 'u{n()}'",
             f"DELETE FROM {{s}}_lines WHERE sale IN (SELECT id FROM {{s}}_orders WHERE owner = {n()}) AND place = 1",
+            f"UPDATE {{s}}_orders o SET total = v.n FROM (VALUES ({n()}, 1), (30, 2)) v (id, n) WHERE o.id = v.id",
+            (
+                f"WITH job AS (SELECT id FROM {{s}}_orders WHERE state = 'new' ORDER BY total, id LIMIT 2 FOR UPDATE SKIP LOCKED) "
+                f"UPDATE {{s}}_orders o SET total = {n()} FROM job WHERE o.id = job.id RETURNING o.id"
+            ),
+            f"INSERT INTO {{s}}_lines SELECT id + {n() * 100}, id, NULL, state FROM {{s}}_orders WHERE owner = {n()} RETURNING id",
             f"DELETE FROM {{s}}_orders WHERE state = 'paid' AND total = {n()}",
             f"INSERT INTO {{s}}_orders VALUES ({n() + 50}, NULL, 'paid', {n()}) ON CONFLICT DO NOTHING",
         ]
@@ -394,3 +427,29 @@ def test_a_serializable_read_by_index_conflicts_with_what_it_has_read(ebla, read
     writer.execute(write.format(s=name))
     reader.execute(f"UPDATE {name}_users SET rank = 0 WHERE id = 1")
     assert (outcome(reader, "COMMIT") == Failure("40001")) == conflicts
+
+
+def test_a_view_on_the_fast_path_has_its_newest_definition(ebla):
+    db, other = owned(ebla.connect()), owned(ebla.connect())
+    db.execute("CREATE TABLE seen (id int PRIMARY KEY, n int); INSERT INTO seen VALUES (1, 5), (2, 6)")
+    sql = "SELECT n FROM lens WHERE id = %s"
+    for factor in 1, 2:
+        other.execute(f"CREATE OR REPLACE VIEW lens AS SELECT id, n * {factor} AS n FROM seen")
+        assert [db.execute(sql, [1], prepare=True).fetchall() for _ in range(3)] == [[(5 * factor,)]] * 3
+        wait(lambda: "FastPath" in plan(db, sql % 1))
+    assert isinstance(outcome(db, "UPDATE lens SET n = 0 WHERE id = 1"), Failure)
+    other.execute("DROP VIEW lens")
+    assert outcome(db, sql % 1) == Failure("42P01")
+    other.execute("CREATE TABLE lens (id int PRIMARY KEY, n int); INSERT INTO lens VALUES (1, 7)")
+    assert db.execute(sql % 1).fetchall() == [(7,)]
+
+
+def test_exists_reads_few_children_of_a_large_parent(ebla):
+    db = owned(ebla.connect())
+    db.execute("CREATE TABLE hub (id int PRIMARY KEY); INSERT INTO hub SELECT generate_series(1, 4)")
+    db.execute("CREATE TABLE spoke (id int PRIMARY KEY, hub int REFERENCES hub, n int)")
+    db.execute("INSERT INTO spoke SELECT i, i % 3 + 1, i FROM generate_series(1, 2400) i")
+    for test, ids, most in ("true", [1, 2, 3], 20), ("n > 90", [1, 2, 3], 300):
+        sql = f"SELECT id FROM hub WHERE id < 9 AND EXISTS (SELECT FROM spoke WHERE hub = hub.id AND {test}) ORDER BY id"
+        assert [id for (id,) in db.execute(sql)] == ids
+        wait(partial(few_rows, ebla, sql, most))

@@ -7,9 +7,9 @@ use crate::expr::trees::connect;
 use crate::expr::typed::Typed;
 use crate::governor::scratch;
 use crate::limits::ORDERED_FIELDS_MAX;
-use crate::parse::bare;
+use crate::parse::{bare, unqualified};
 use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
-use datafusion::sql::sqlparser::ast;
+use datafusion::sql::sqlparser::ast::{self, FunctionArguments};
 use ebla_pgtypes::containers::with_dimensions;
 use ebla_pgtypes::types::base;
 use ebla_pgtypes::{Coercion, common_type, constructs, resolve};
@@ -190,6 +190,15 @@ impl Binder<'_> {
     ) -> Result<Expr> {
         if let ast::Expr::Subquery(query) = bare(right) {
             return self.quantified_subquery(left, symbol, query, is_all);
+        }
+        if let ast::Expr::Function(ast::Function { name, args: FunctionArguments::Subquery(query), .. }) =
+            bare(right)
+            && matches!(left, ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_))
+            && (symbol, is_all, self.is_stored) == ("=", false, false)
+            && name.0.len() == 1
+            && unqualified(name) == "array"
+        {
+            return self.any_of_array_subquery(left, query);
         }
         let mut operands = [self.expr(left)?, self.expr(right)?];
         self.typer.hint_operands(&mut operands, |types| {

@@ -129,12 +129,7 @@ impl Binder<'_> {
         let mut rows = self.project(rows)?;
         let column = rows.items[0].value.clone();
         if let ("=", false) | ("<>", true) = (symbol, is_all) {
-            let (key, column) = self.equality_keys(value, column)?;
-            return Ok(Expr::InSubquery(InSubquery::new(
-                Box::new(key),
-                self.selecting(rows.plan, column)?,
-                is_all,
-            )));
+            return self.membership(value, rows, is_all);
         }
         let column = self.typer.bind(symbol, vec![value.clone(), column], &[])?.arguments.remove(1);
         refuse_if(matches!(column.kind, Type::Array(_)), "this comparison with a subquery of arrays")?;
@@ -158,6 +153,27 @@ impl Binder<'_> {
         }
         let array = self.collected(rows)?;
         self.quantified_array(value, symbol, array, is_all)
+    }
+
+    /// `IN` with the only column of some projected rows.
+    fn membership(&mut self, value: Typed, mut rows: Rows, is_negated: bool) -> Result<Expr> {
+        let (key, column) = self.equality_keys(value, rows.items.remove(0).value)?;
+        Ok(Expr::InSubquery(InSubquery::new(Box::new(key), self.selecting(rows.plan, column)?, is_negated)))
+    }
+
+    /// `name = ANY (ARRAY(query))`. Between scalars of one kind it is an `IN`, which can look its rows up.
+    pub(super) fn any_of_array_subquery(&mut self, name: &ast::Expr, query: &Query) -> Result<Expr> {
+        let (value, rows) = (self.expr(name)?, self.one_column(query)?);
+        let kinds = [&value.kind, &rows.items[0].value.kind];
+        let are_alike = kinds.iter().all(|it| matches!(it, Type::Smallint | Type::Integer | Type::Bigint))
+            || kinds.iter().all(|it| matches!(it, Type::Text | Type::Varchar))
+            || kinds == [&Type::Uuid; 2];
+        if are_alike && nodes::stands_alone(&rows.plan)? && !trees::runs_effects(&rows.plan) {
+            let rows = self.project(rows)?;
+            return self.membership(value, rows, false);
+        }
+        let array = self.collected(rows)?;
+        self.quantified_array(value, "=", array, false)
     }
 
     /// Whether the query has a row whose comparison with `row` has a certain outcome.

@@ -92,7 +92,10 @@ impl Run {
             .flat_map(|path| &path.tables)
             .map(|cached| Arc::clone(&cached.table))
             .chain(reading.table_parameter.clone());
-        let relations = cached.map(|table| (table.name.clone(), Ok(Relation::Table(table)))).collect();
+        let views = reading.fast_path.iter().flat_map(|path| &path.views);
+        let relations = (cached.map(|table| (table.name.clone(), Ok(Relation::Table(table)))))
+            .chain(views.map(|view| (view.name.clone(), Ok(Relation::View(Box::new(view.clone()))))))
+            .collect();
         Self {
             engine: Arc::clone(engine),
             reading,

@@ -3,11 +3,13 @@
 use super::Session;
 use super::prepared::Prepared;
 use crate::catalog::settings::{BOUNDED, FAST_PATH, PARTIAL, PUSHDOWN};
+use crate::catalog::view::View;
 use crate::error::Result;
 use crate::limits::{
-    FAST_PARAMETER_BYTES, FAST_ROWS_MAX, FAST_STATEMENTS_MAX, INLINE_VALUE_BYTES, RECENT_KEYS_MAX,
-    SCHEMA_PROBE_TIMEOUT,
+    FAST_PARAMETER_BYTES, FAST_ROWS_MAX, FAST_STATEMENTS_MAX, FAST_TEXT_BYTES, INLINE_VALUE_BYTES,
+    RECENT_KEYS_MAX, SCHEMA_PROBE_TIMEOUT,
 };
+use crate::parse::references::table_names;
 use crate::parse::{Command, Statement};
 use crate::run::Run;
 use crate::run::answer::Answer;
@@ -17,6 +19,7 @@ use crate::run::fast_path::{FastPath, candidates, gives_up};
 use crate::run::statement::Idle;
 use crate::run::transaction::changes::Expected;
 use ebla_client::{Hlc, Reason};
+use ebla_feed::control::longest_word;
 use ebla_pgtypes::Context;
 use ebla_schema::Type;
 use futures::FutureExt as _;
@@ -39,25 +42,44 @@ impl Session {
 
     async fn fast_path_of(&self, statement: &Statement) -> Option<Arc<FastPath>> {
         let settings = self.state.settings();
-        let names = candidates::tables_of(statement)
+        let mut names = candidates::tables_of(statement)
             .filter(|_| settings.is_on(PUSHDOWN) && !settings.is_on(PARTIAL))?;
-        let mut tables = Vec::with_capacity(names.len());
-        for name in names {
+        let (mut tables, mut views) = (Vec::with_capacity(names.len()), Vec::new());
+        while let Some(name) = names.get(tables.len() + views.len()) {
             // The planner would fetch its routes from a master.
-            if self.client.known_table(&name).is_none() && !self.engine.tables.was_missing(&name) {
+            if self.client.known_table(name).is_none() && !self.engine.tables.was_missing(name) {
                 let fetched =
-                    timeout(SCHEMA_PROBE_TIMEOUT, self.client.cached_table(&name)).boxed().await.ok()?;
+                    timeout(SCHEMA_PROBE_TIMEOUT, self.client.cached_table(name)).boxed().await.ok()?;
                 if fetched.is_err_and(|error| error.reason() == Reason::TableNotFound) {
-                    self.engine.tables.note_missing(&name);
+                    self.engine.tables.note_missing(name);
                 }
             }
-            tables.push(self.engine.tables.get(&self.client, &name)?);
+            if let Some(table) = self.engine.tables.get(&self.client, name) {
+                tables.push(table);
+                continue;
+            }
+            let is_target = tables.is_empty()
+                && !matches!(statement.command(), Command::Query(_) | Command::Explain { .. });
+            let view = self.view(Some(name).filter(|_| !is_target)?).boxed().await?;
+            names = candidates::with_names(names, &table_names(&*view.query().ok()?))?;
+            views.push(view);
         }
-        let mut path = FastPath::new(tables);
-        path.reports_timestamp = self.current.reports_timestamp;
+        let mut path = FastPath::new(Some(tables).filter(|it| !it.is_empty())?);
+        (path.views, path.reports_timestamp) = (views, self.current.reports_timestamp);
         path.steps = matches!(statement.command(), Command::Explain { .. } | Command::ExplainWrite(_))
             .then(Mutex::default);
         Some(Arc::new(path))
+    }
+
+    /// No leader vouches for the definition of a view, so a master tells it each time. A materialized one needs no master.
+    async fn view(&self, name: &str) -> Option<View> {
+        let is_feed = || self.engine.feeds.known().iter().any(|feed| feed.name() == name);
+        if !self.engine.tables.was_missing(name) || is_feed() {
+            return None;
+        }
+        let admin = self.client.admin();
+        let listed = timeout(SCHEMA_PROBE_TIMEOUT, admin.list_tables_mentioning(longest_word(name))).await;
+        View::all(&listed.ok()?.ok()?).find(|view| view.name == name && view.sql.len() <= FAST_TEXT_BYTES)
     }
 
     /// Describes a statement from its cached tables. None after any error.
@@ -110,6 +132,7 @@ impl Session {
             return Ok(None);
         };
         if prepared.style.is_none()
+            && path.views.is_empty()
             && let Some(lookup) = candidates::plain_query(&prepared.statement)
                 .and_then(|it| Lookup::of(it, &path.first().table))
             && let Some(answer) = self.look_up(&lookup, &prepared.parameters, values).await?

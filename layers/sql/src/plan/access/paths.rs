@@ -59,6 +59,9 @@ impl Rank {
     /// That of a few known rows.
     pub(crate) const BEST: Self = Self { is_unique: true, merit: usize::MAX, stops_early: true };
 
+    /// That of a path which narrows by an unknown amount.
+    pub(crate) const UNKNOWN: Self = Self { is_unique: false, merit: 1, stops_early: false };
+
     pub(crate) fn narrows(self) -> bool {
         self.is_unique || self.merit > 0
     }

@@ -5,6 +5,7 @@ use super::pipeline::Executor;
 use super::rows::{Rows, grouped};
 use super::{gives_up, require};
 use crate::error::Result;
+use crate::expr::aggregates::own_aggregate;
 use crate::governor::give_way;
 use datafusion::arrow::array::{ArrayRef, UInt32Array, new_empty_array};
 use datafusion::arrow::compute::take;
@@ -15,6 +16,7 @@ use datafusion::logical_expr::{Aggregate, Expr, SortExpr};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::aggregate::AggregateExprBuilder;
 use datafusion::physical_expr::expressions::Column;
+use ebla_pgtypes::aggregates::ANY_VALUE;
 use std::sync::Arc;
 
 fn call(expr: &Expr) -> Result<&AggregateFunction> {
@@ -33,18 +35,27 @@ fn extreme(AggregateFunction { func, params }: &AggregateFunction) -> Option<Sor
         .then(|| argument.clone().sort(func.name() == "min", false))
 }
 
+/// The same for all calls, if the whole input is one group.
+pub(super) fn extreme_orders(node: &Aggregate) -> Option<Vec<SortExpr>> {
+    node.group_expr.is_empty().then(|| node.aggr_expr.iter().map(|it| extreme(call(it).ok()?)).collect())?
+}
+
 impl Executor<'_> {
     pub(super) async fn aggregate(&self, node: &Aggregate, demand: Demand) -> Result<Rows> {
-        let calls: Vec<_> = node.aggr_expr.iter().map(call).collect::<Result<_>>()?;
-        let input = match calls.iter().map(|it| extreme(it)).collect::<Option<Vec<_>>>() {
-            Some(orders) if node.group_expr.is_empty() => self.extremes(node, orders).await?,
-            Some(_) | None => {
+        let input = match extreme_orders(node) {
+            Some(orders) => self.extremes(node, orders).await?,
+            None => {
                 let below = demand.below_aggregate(node);
-                let needs_ties =
-                    below.count.is_some() && (!calls.is_empty() || below.order.len() < demand.order.len());
+                let needs_ties = below.count.is_some()
+                    && (!node.aggr_expr.is_empty() || below.order.len() < demand.order.len());
                 self.meeting(&node.input, &below, needs_ties).await?
             }
         };
+        self.group(node, input).await
+    }
+
+    pub(super) async fn group(&self, node: &Aggregate, input: Rows) -> Result<Rows> {
+        let calls: Vec<_> = node.aggr_expr.iter().map(call).collect::<Result<_>>()?;
         let mut groups: Vec<_> =
             grouped(input.tuples(&node.group_expr)?).into_iter().map(|(_, places)| places).collect();
         if node.group_expr.is_empty() && groups.is_empty() {
@@ -60,8 +71,16 @@ impl Executor<'_> {
             let passes =
                 call.params.filter.as_deref().map(|it| input.meet(std::slice::from_ref(it))).transpose()?;
             let kind = node.schema.field(columns.len()).data_type();
+            // The binder keeps each column that depends on the key of a group in this way.
+            let is_first =
+                passes.is_none() && own_aggregate(&call.func).is_some_and(|it| it.name == ANY_VALUE);
+            let first = is_first.then(|| take(&arguments[0], &firsts, None)).transpose()?;
             columns.push(if groups.is_empty() {
                 new_empty_array(kind)
+            } else if let Some(first) =
+                first.filter(|it| it.logical_null_count() == 0 && it.data_type() == kind)
+            {
+                first
             } else {
                 accumulate(call, &arguments, passes, &groups).await?
             });

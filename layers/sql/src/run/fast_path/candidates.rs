@@ -8,7 +8,7 @@ use crate::parse::writes::{Action, Write};
 use crate::parse::{Command, Statement, is_subquery, table_name};
 use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast::{
-    Expr, GroupByExpr, Query, Select, SetExpr, TableFactor, TableWithJoins,
+    Expr, GroupByExpr, ObjectName, Query, Select, SetExpr, SetOperator, TableFactor, TableWithJoins,
 };
 
 /// The tables of a short statement that may need only a few rows. A write has its target first.
@@ -22,14 +22,18 @@ pub(crate) fn tables_of(statement: &Statement) -> Option<Vec<String>> {
         _ => return None,
     };
     names.reverse();
-    let mut tables = Vec::new();
+    with_names(Vec::new(), &names)
+}
+
+/// Adds the names that are not yet among some. None if one is no user's, or if there are too many.
+pub(crate) fn with_names(mut all: Vec<String>, names: &[ObjectName]) -> Option<Vec<String>> {
     for name in names {
-        let name = table_name(&name)
+        let name = table_name(name)
             .ok()
             .filter(|name| !system::is_reserved(&TableReference::bare(name.as_str())))?;
-        tables.extend(Some(name).filter(|name| !tables.contains(name)));
+        all.extend(Some(name).filter(|name| !all.contains(name)));
     }
-    (1..=FAST_RELATIONS_MAX).contains(&tables.len()).then_some(tables)
+    (1..=FAST_RELATIONS_MAX).contains(&all.len()).then_some(all)
 }
 
 /// A query that reads one table, and has no subquery, `WITH`, `DISTINCT` or `GROUP BY`.
@@ -43,27 +47,40 @@ pub(crate) fn plain_query(statement: &Statement) -> Option<&Query> {
 }
 
 fn may_be_small(query: &Query) -> bool {
-    let is_whole = |select: &Select| {
-        let has_only_tables = select
-            .from
-            .iter()
-            .all(|it| matches!(it.relation, TableFactor::Table { .. }) && it.joins.is_empty());
-        has_only_tables
-            && select.selection.is_none()
-            && !has_expression(select, |it| matches!(it, Expr::Function(_)) || is_subquery(it))
-    };
     let is_limited = query.limit_clause.is_some() || query.fetch.is_some() || query.with.is_some();
     // The binder computes the count of `WITH TIES`, perhaps without a checkpoint.
     let has_ties = query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties);
-    query.body.as_select().is_some_and(|select| is_limited || !is_whole(select)) && !has_ties
+    !has_ties
+        && query.body.as_select().map_or_else(|| are_small(&query.body), |it| is_limited || !is_whole(it))
+}
+
+/// For the arms of a `UNION`. Its own limit does not reach them.
+fn are_small(arms: &SetExpr) -> bool {
+    match arms {
+        SetExpr::Select(select) => select.from.is_empty() || !is_whole(select),
+        SetExpr::Query(query) => may_be_small(query),
+        SetExpr::SetOperation { op: SetOperator::Union, left, right, .. } => {
+            are_small(left) && are_small(right)
+        }
+        _ => false,
+    }
+}
+
+fn is_whole(select: &Select) -> bool {
+    let has_only_tables =
+        select.from.iter().all(|it| matches!(it.relation, TableFactor::Table { .. }) && it.joins.is_empty());
+    has_only_tables
+        && select.selection.is_none()
+        && !has_expression(select, |it| matches!(it, Expr::Function(_)) || is_subquery(it))
 }
 
 fn is_small(write: &Write) -> bool {
     match &write.action {
-        _ if write.with.is_some() => false,
-        Action::Insert(insert) => insert.source.as_ref().is_some_and(|source| {
-            let rows_max = if insert.on_conflict.is_some() { 1 } else { FAST_KEYS_MAX };
-            source.with.is_none() && matches!(&*source.body, SetExpr::Values(it) if it.rows.len() <= rows_max)
+        Action::Insert(insert) => insert.source.as_ref().is_some_and(|source| match &*source.body {
+            SetExpr::Values(it) => {
+                it.rows.len() <= if insert.on_conflict.is_some() { 1 } else { FAST_KEYS_MAX }
+            }
+            _ => insert.on_conflict.is_none() && may_be_small(source),
         }),
         Action::Update(_) | Action::Delete => write.condition.is_some(),
     }

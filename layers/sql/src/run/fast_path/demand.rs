@@ -8,7 +8,7 @@ use crate::expr::trees::{self, has_subquery, is_on, substitute};
 use crate::plan::access::paths::{Rank, paths, union};
 use datafusion::common::{DFSchema, JoinType};
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Aggregate, BinaryExpr, Expr, Join, LogicalPlan, Operator, SortExpr};
+use datafusion::logical_expr::{Aggregate, BinaryExpr, Expr, Join, LogicalPlan, Operator, SortExpr, Union};
 use ebla_pgtypes::aggregates::ANY_VALUE;
 
 /// A node may leave out the rows that do not meet the conditions. With a count, it may also stop early: no row that meets
@@ -19,9 +19,11 @@ pub(super) struct Demand {
     pub(super) conditions: Vec<Expr>,
     pub(super) order: Vec<SortExpr>,
     pub(super) count: Option<usize>,
+    /// Whether the count is for each value of a list. Without an order, a scan otherwise stops at the first one that has more.
+    pub(super) is_per_value: bool,
 }
 
-fn is_plain(expr: &Expr) -> bool {
+pub(super) fn is_plain(expr: &Expr) -> bool {
     !has_subquery(expr) && !expr.is_volatile()
 }
 
@@ -45,7 +47,7 @@ impl Demand {
         let key = |key: &SortExpr| Some(key.with_expr(translate(&key.expr)?));
         let order: Vec<_> = self.order.iter().map_while(key).collect();
         let count = self.count.filter(|_| !order.is_empty() || self.order.is_empty());
-        Self { conditions: self.conditions.iter().filter_map(translate).collect(), order, count }
+        Self { conditions: self.conditions.iter().filter_map(translate).collect(), order, count, ..*self }
     }
 
     /// For the input of a node whose columns have these definitions.
@@ -56,6 +58,10 @@ impl Demand {
     pub(super) fn below_projection(&self, schema: &DFSchema, exprs: &[Expr]) -> Self {
         let below = self.defined(schema, exprs);
         if below.order.len() == self.order.len() { below } else { below.whole() }
+    }
+
+    pub(super) fn below_union(&self, node: &Union, input: &LogicalPlan) -> Self {
+        self.whole().defined(&node.schema, &trees::columns(input.schema()))
     }
 
     pub(super) fn below_sort(&self, order: &[SortExpr]) -> Self {
@@ -104,9 +110,11 @@ pub(super) struct Side<'a> {
     pub(super) demand: Demand,
 }
 
-/// The left and the right side of a join, and whether a left row without a partner stays.
+/// The sides of a join, and whether a row of the first stays without a partner.
 pub(super) fn sides<'a>(join: &'a Join, demand: &Demand) -> ([Side<'a>; 2], bool) {
-    let (on, right) = (trees::conditions(join), join.right.schema());
+    let (first, second) =
+        if join.join_type == JoinType::Right { (&join.right, &join.left) } else { (&join.left, &join.right) };
+    let (on, right) = (trees::conditions(join), second.schema());
     let rejects_null = |condition: &Expr| {
         let operand = match condition {
             Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, .. }) => left,
@@ -117,11 +125,11 @@ pub(super) fn sides<'a>(join: &'a Join, demand: &Demand) -> ([Side<'a>; 2], bool
     };
     let is_outer = join.join_type != JoinType::Inner && !demand.conditions.iter().any(rejects_null);
     let demands = match is_outer {
-        true => [demand.on(join.left.schema(), &[]), Demand::default().on(right, &on)],
-        false => [demand.on(join.left.schema(), &on), demand.on(right, &on)],
+        true => [demand.on(first.schema(), &[]), Demand::default().on(right, &on)],
+        false => [demand.on(first.schema(), &on), demand.on(right, &on)],
     };
-    let [first, second] = demands;
-    ([Side { plan: &join.left, demand: first }, Side { plan: &join.right, demand: second }], is_outer)
+    let [of_first, of_second] = demands;
+    ([Side { plan: first, demand: of_first }, Side { plan: second, demand: of_second }], is_outer)
 }
 
 impl Executor<'_> {
@@ -133,12 +141,19 @@ impl Executor<'_> {
                 if !matches!(table.content, Content::Tablets) {
                     return Some(Rank::BEST);
                 }
-                let (wanted, of_arms) = (self.wanted(demand), Rank { merit: 1, ..Rank::default() });
+                let wanted = self.wanted(demand);
                 let best = paths(table, wanted).first().map(|path| path.rank);
-                best.filter(|rank| rank.narrows()).or_else(|| union(table, wanted).map(|_| of_arms)).or(best)
+                best.filter(|rank| rank.narrows())
+                    .or_else(|| union(table, wanted).map(|_| Rank::UNKNOWN))
+                    .or(best)
             }
             LogicalPlan::Filter(node) => {
-                self.rank(&node.input, &demand.clone().and(split_conjunction(&node.predicate)))
+                let rank = self.rank(&node.input, &demand.clone().and(split_conjunction(&node.predicate)));
+                // A subquery may become a constant or a list.
+                rank.or_else(|| has_subquery(&node.predicate).then_some(Rank::UNKNOWN))
+            }
+            LogicalPlan::Union(node) => {
+                node.inputs.iter().map(|input| self.rank(input, &demand.below_union(node, input))).min()?
             }
             LogicalPlan::Projection(node) => {
                 self.rank(&node.input, &demand.below_projection(&node.schema, &node.expr))
@@ -151,7 +166,7 @@ impl Executor<'_> {
                 let of_right = if is_outer { None } else { self.rank(right.plan, &right.demand) };
                 self.rank(left.plan, &left.demand).max(of_right)
             }
-            LogicalPlan::EmptyRelation(_) => Some(Rank::BEST),
+            LogicalPlan::EmptyRelation(_) | LogicalPlan::Values(_) => Some(Rank::BEST),
             _ => None,
         }
     }

@@ -14,9 +14,9 @@ use datafusion::logical_expr::{Expr, Join, LogicalPlan, Subquery, lit};
 use std::collections::{HashMap, HashSet};
 
 /// The rows of the side that was read second, and the places of the possible partners of each row of the first.
-struct Partners {
-    rows: Rows,
-    places: Vec<Vec<u32>>,
+pub(super) struct Partners {
+    pub(super) rows: Rows,
+    pub(super) places: Vec<Vec<u32>>,
 }
 
 /// `key IN (values)`, without repetitions. `nothing` is the NULL of their type.
@@ -94,7 +94,12 @@ impl Executor<'_> {
     }
 
     /// Reads the other side once, for the values that the equalities compare with it.
-    async fn look_up(&self, rows: &Rows, equalities: Vec<&Expr>, other: Side<'_>) -> Result<Partners> {
+    pub(super) async fn look_up(
+        &self,
+        rows: &Rows,
+        equalities: Vec<&Expr>,
+        other: Side<'_>,
+    ) -> Result<Partners> {
         let is_of = |expr: &Expr, schema: &DFSchema| {
             expr.any_column_refs() && !expr.is_volatile() && is_on(expr, schema)
         };

@@ -9,6 +9,7 @@
 //! | `lookup.rs` | reads of plain columns, which are not even bound |
 //! | `pipeline.rs`, `demand.rs` | runs a bound plan, one batch for each node; what a node needs of its input |
 //! | `joins.rs`, `subqueries.rs`, `aggregates.rs` | lookup joins; subqueries as constants or for each row; groups |
+//! | `correlated.rs` | one read for all instances of a subquery |
 //! | `rows.rs`, `expressions.rs` | such a batch; compiles expressions |
 //! | `scans.rs`, `fetch.rs` | reads a table by its best path; the calls for that |
 //!
@@ -17,6 +18,7 @@
 
 mod aggregates;
 pub(crate) mod candidates;
+mod correlated;
 mod demand;
 mod expressions;
 pub(crate) mod fetch;
@@ -30,6 +32,7 @@ mod subqueries;
 pub(crate) mod tables;
 
 use crate::catalog::table::Table;
+use crate::catalog::view::View;
 use crate::error::{Cause, Failure, Result, retry};
 use crate::governor::lock;
 use crate::limits::{FAST_MEMORY_BYTES, FAST_READ_ROWS_MAX, SCHEMA_PROBE_TIMEOUT};
@@ -72,8 +75,10 @@ fn require(holds: bool) -> Result<()> {
 /// One statement on the fast path.
 #[derive(Debug, Default)]
 pub(crate) struct FastPath {
-    /// All that it names. A write has its target first.
+    /// All that it names, also through views. A write has its target first.
     pub(crate) tables: Vec<Cached>,
+    /// The views among its names, as a master has just told them.
+    pub(crate) views: Vec<View>,
     /// Whether the caller is told the timestamp of its read. A get has none.
     pub(crate) reports_timestamp: bool,
     /// For `EXPLAIN`: each table with its path, and what the first such read has covered.

@@ -8,14 +8,16 @@ use super::rows::Rows;
 use super::{FastPath, gives_up, require};
 use crate::error::Result;
 use crate::expr::arrays::{Row, rows};
+use crate::expr::trees::has_subquery;
 use crate::governor::{give_way, sizes};
 use crate::limits::{FAST_GROWTH, FAST_READ_ROWS_MAX, INLINE_VALUE_BYTES};
 use crate::run::Run;
 use crate::traversal::{Tree as _, apply_expressions, apply_with_subqueries};
 use datafusion::arrow::array::{ArrayRef, new_empty_array};
+use datafusion::arrow::compute::concat;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, JoinType};
-use datafusion::logical_expr::{Expr, FetchType, Limit, LogicalPlan, Projection, SkipType};
+use datafusion::logical_expr::{Expr, FetchType, Limit, LogicalPlan, Projection, SkipType, Union, Values};
 use ebla_client::Hlc;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -47,6 +49,31 @@ pub(crate) fn collect<'a>(
     })
 }
 
+/// The offset and the count of a limit.
+pub(super) fn bounds(node: &Limit) -> Result<(usize, Option<usize>)> {
+    match (node.get_skip_type(), node.get_fetch_type()) {
+        // With a count of 0, the optimizer would evaluate nothing.
+        (Ok(SkipType::Literal(offset)), Ok(FetchType::Literal(count))) if count != Some(0) => {
+            Ok((offset, count))
+        }
+        _ => Err(gives_up()),
+    }
+}
+
+/// The rows of `VALUES`.
+fn listed(node: &Values) -> Result<Rows> {
+    let unit = Rows::unit()?;
+    let column = |(place, name): (usize, Column)| {
+        require(!node.values.iter().any(|row| has_subquery(&row[place])))?;
+        let cells: Vec<_> =
+            node.values.iter().map(|row| unit.evaluate(&row[place])).collect::<Result<_>>()?;
+        require(cells.iter().all(|cell| cell.data_type() == node.schema.field(place).data_type()))?;
+        Ok((name, concat(&cells.iter().map(AsRef::as_ref).collect::<Vec<_>>())?))
+    };
+    let columns: Vec<_> = node.schema.columns().into_iter().enumerate().map(column).collect::<Result<_>>()?;
+    Rows::named(columns, node.values.len())
+}
+
 impl Rows {
     /// Those of the plan that has made them.
     pub(super) fn columns_of(&self, plan: &LogicalPlan) -> Result<Vec<ArrayRef>> {
@@ -76,17 +103,19 @@ pub(super) struct Executor<'a> {
 impl<'a> Executor<'a> {
     /// Gives up at once if the plan has a node or an expression that it cannot run.
     fn new(run: &'a Run, path: &'a FastPath, plan: &LogicalPlan) -> Result<Self> {
-        use LogicalPlan::{Aggregate, EmptyRelation, Filter, Join, Sort, Subquery, TableScan, Values};
+        use LogicalPlan::{Aggregate, EmptyRelation, Filter, Join, Sort, Subquery, TableScan};
         let (mut columns, mut is_chain) =
             (HashSet::from_iter(plan.schema().columns()), path.tables.len() == 1);
         apply_with_subqueries(plan, |node| {
             match node {
-                TableScan(_) | Filter(_) | Sort(_) | EmptyRelation(_) | Values(_) => {}
+                TableScan(_) | Filter(_) | Sort(_) | EmptyRelation(_) | LogicalPlan::Values(_) => {}
                 LogicalPlan::Projection(_) | LogicalPlan::Limit(_) => {}
-                Join(join) if !matches!(join.join_type, JoinType::Inner | JoinType::Left) => {
+                Join(join)
+                    if !matches!(join.join_type, JoinType::Inner | JoinType::Left | JoinType::Right) =>
+                {
                     return Err(gives_up().into());
                 }
-                Join(_) | Aggregate(_) | Subquery(_) => is_chain = false,
+                Join(_) | Aggregate(_) | Subquery(_) | LogicalPlan::Union(_) => is_chain = false,
                 _ => return Err(gives_up().into()),
             }
             apply_expressions(node, |expr| {
@@ -118,7 +147,12 @@ impl<'a> Executor<'a> {
         match plan {
             LogicalPlan::TableScan(node) => self.scan(node, demand).boxed(),
             LogicalPlan::Filter(node) => self.filter(node, demand).boxed(),
-            LogicalPlan::Projection(node) => self.project(node, demand).boxed(),
+            LogicalPlan::Projection(node) => Box::pin(async move {
+                let input = self.rows(&node.input, demand.below_projection(&node.schema, &node.expr)).await?;
+                self.project(node, input).await
+            }),
+            LogicalPlan::Union(node) => self.union(node, demand).boxed(),
+            LogicalPlan::Values(node) => std::future::ready(listed(node)).boxed(),
             LogicalPlan::Limit(node) => self.limit(node).boxed(),
             LogicalPlan::Join(node) => self.join(node, demand).boxed(),
             LogicalPlan::Aggregate(node) => self.aggregate(node, demand).boxed(),
@@ -134,8 +168,19 @@ impl<'a> Executor<'a> {
         }
     }
 
-    async fn project(&self, node: &Projection, demand: Demand) -> Result<Rows> {
-        let input = self.rows(&node.input, demand.below_projection(&node.schema, &node.expr)).await?;
+    async fn union(&self, node: &Union, demand: Demand) -> Result<Rows> {
+        let mut parts = Vec::new();
+        for input in &node.inputs {
+            let found = self.rows(input, demand.below_union(node, input)).await?;
+            parts.push(Rows::named(
+                node.schema.columns().into_iter().zip(found.columns_of(input)?),
+                found.len(),
+            )?);
+        }
+        Rows::concat(&parts)
+    }
+
+    pub(super) async fn project(&self, node: &Projection, input: Rows) -> Result<Rows> {
         let (exprs, input) = self.with_subqueries(&node.expr, input).await?;
         let mut columns = Vec::with_capacity(exprs.len());
         for expr in &*exprs {
@@ -149,14 +194,8 @@ impl<'a> Executor<'a> {
     }
 
     async fn limit(&self, node: &Limit) -> Result<Rows> {
-        let (Ok(SkipType::Literal(offset)), Ok(FetchType::Literal(count))) =
-            (node.get_skip_type(), node.get_fetch_type())
-        else {
-            return Err(gives_up());
-        };
+        let (offset, count) = bounds(node)?;
         let found = match count {
-            // The optimizer would evaluate nothing.
-            Some(0) => return Err(gives_up()),
             Some(count) => self.first(&node.input, Demand::first(count.saturating_add(offset))).await?,
             None => self.rows(&node.input, Demand::default()).await?,
         };

@@ -124,6 +124,7 @@ fn is_reusable(run: &Run, tree: &impl Visit) -> bool {
         && given.literal_style.as_ref().is_none_or(|style| style == settings.style())
         && given.clauses.is_empty()
         && run.listed.is_none()
+        && run.reading.fast_path.as_ref().is_some_and(|path| path.views.is_empty())
         && !has_expression(tree, is_subquery)
         && !settings.is_on(LENIENT)
 }

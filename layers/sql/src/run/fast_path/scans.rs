@@ -48,7 +48,7 @@ struct Scanning<'a> {
 
 impl Executor<'_> {
     pub(super) fn wanted<'d>(&self, demand: &'d Demand) -> Wanted<'d> {
-        let (Demand { conditions, order, count }, reading) = (demand, &self.run.reading);
+        let (Demand { conditions, order, count, .. }, reading) = (demand, &self.run.reading);
         Wanted {
             conditions,
             order,
@@ -213,6 +213,12 @@ impl Scanning<'_> {
             own.extend(path.spans.iter().flat_map(|range| changes.rows_in(name, range)));
         }
         give_way().await;
+        let unfinished = pages.iter().position(|page| !page.is_complete);
+        if let Some(place) = unfinished.filter(|_| path.order.keys.is_empty() && !demand.is_per_value) {
+            // Then pages without an order still follow each other.
+            pages.truncate(place + 1);
+            own.clear();
+        }
         self.merged(pages, own, path).map(Some)
     }
 
@@ -274,19 +280,8 @@ impl Scanning<'_> {
     }
 
     /// The stored rows with the transaction's `own`, as far as no unread row can come before them.
-    fn merged(
-        &self,
-        mut pages: Vec<Page>,
-        mut own: Vec<v1::Row>,
-        Path { order, .. }: &Path<'_>,
-    ) -> Result<Rows> {
-        let (changes, unfinished) =
-            (&self.executor.run.reading.uncommitted, pages.iter().position(|page| !page.is_complete));
-        if let Some(place) = unfinished.filter(|_| order.keys.is_empty()) {
-            // Then pages without an order still follow each other.
-            pages.truncate(place + 1);
-            own.clear();
-        }
+    fn merged(&self, pages: Vec<Page>, own: Vec<v1::Row>, Path { order, .. }: &Path<'_>) -> Result<Rows> {
+        let changes = &self.executor.run.reading.uncommitted;
         self.executor.path.count(own.len(), own.iter().map(|row| row.value.len()).sum())?;
         let (mut all, mut lasts) = (Vec::new(), Vec::new());
         for Page { rows, is_complete } in pages {
@@ -298,7 +293,7 @@ impl Scanning<'_> {
         let fetched = all.len();
         all.extend(own);
         kept.resize(all.len(), true);
-        let found = Rows { is_complete: unfinished.is_none(), ..self.decode(&all, fetched)? };
+        let found = Rows { is_complete: lasts.is_empty(), ..self.decode(&all, fetched)? };
         if !lasts.is_empty() && !order.keys.is_empty() {
             let keys = found.sort_keys(&order.keys)?;
             let bound = lasts.into_iter().map(|place| keys.row(place)).min();

@@ -1,26 +1,25 @@
 //! Subqueries, and the filters that they can narrow.
 //!
-//! One that is not correlated runs first, and becomes a constant or a list. Any other runs once for each distinct value of
-//! its outer columns. Its errors may be those of a branch that no row takes, so the planner decides about them.
+//! One that is not correlated runs first, and becomes a constant or a list. `IN` and `EXISTS` are looked up for all rows
+//! together. Any other has an *instance* for each distinct value of its outer columns.
+//! Its errors may be those of a branch that no row takes, so the planner decides about them.
 
-use super::demand::Demand;
+use super::demand::{Demand, is_plain};
 use super::joins::among;
-use super::pipeline::Executor;
+use super::pipeline::{Executor, bounds};
 use super::rows::{Rows, grouped};
 use super::{gives_up, require};
 use crate::error::{Failure, Result};
-use crate::expr::trees::{self, contains, equality, has_subquery, replace, subquery_of};
+use crate::expr::trees::{self, any_node, contains, equality, has_subquery, replace, subquery_of};
 use crate::governor::{give_way, lock};
-use crate::limits::{FAST_INSTANCES_AT_ONCE, FAST_TRIED_ROWS};
+use crate::limits::{FAST_GROWTH, FAST_INSTANCES_AT_ONCE, FAST_TRIED_ROWS};
 use crate::traversal::{Tree as _, apply_with_subqueries, map_expressions, transform_up_with_subqueries};
-use datafusion::arrow::array::{ArrayRef, new_empty_array};
+use datafusion::arrow::array::{ArrayRef, BooleanArray, new_empty_array};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, ScalarValue};
 use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::utils::{split_binary, split_conjunction};
-use datafusion::logical_expr::{
-    Expr, ExprSchemable as _, FetchType, Filter, LogicalPlan, Operator, SkipType, Subquery, lit,
-};
+use datafusion::logical_expr::{Expr, ExprSchemable as _, Filter, LogicalPlan, Operator, Subquery, lit};
 use futures::FutureExt as _;
 use futures::future::try_join_all;
 use std::borrow::Cow;
@@ -28,13 +27,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A condition that holds where `key` equals `value` in some row of a plan that is not correlated.
-struct Membership {
-    key: Expr,
-    plan: Arc<LogicalPlan>,
-    value: Expr,
+pub(super) struct Membership {
+    pub(super) key: Expr,
+    pub(super) plan: Arc<LogicalPlan>,
+    pub(super) value: Expr,
 }
 
-fn is_outer(expr: &Expr) -> bool {
+pub(super) fn is_outer(expr: &Expr) -> bool {
     matches!(expr, Expr::OuterReferenceColumn(..))
 }
 
@@ -59,29 +58,26 @@ impl Membership {
             Expr::Exists(Exists { subquery, negated: false }) => Self::of_exists(&subquery.subquery),
             _ => None,
         }
-        .filter(|it| !has_subquery(&it.key) && !it.key.is_volatile())
+        .filter(|it| is_plain(&it.key))
+    }
+
+    fn of_exists(plan: &LogicalPlan) -> Option<Self> {
+        match plan {
+            LogicalPlan::Projection(node) => Self::of_exists(&node.input),
+            LogicalPlan::Limit(node) if matches!(bounds(node), Ok((0, _))) => Self::of_exists(&node.input),
+            LogicalPlan::Filter(node) => Self::of_filter(node),
+            _ => None,
+        }
     }
 
     /// Its only outer references are in one equality.
-    fn of_exists(plan: &LogicalPlan) -> Option<Self> {
-        let filter = match plan {
-            LogicalPlan::Projection(node) => return Self::of_exists(&node.input),
-            LogicalPlan::Limit(node) => {
-                let keeps_first = matches!(
-                    (node.get_skip_type(), node.get_fetch_type()),
-                    (Ok(SkipType::Literal(0)), Ok(FetchType::Literal(Some(1..))))
-                );
-                return keeps_first.then(|| Self::of_exists(&node.input))?;
-            }
-            LogicalPlan::Filter(node) => node,
-            _ => return None,
-        };
+    pub(super) fn of_filter(filter: &Filter) -> Option<Self> {
         let (correlated, own): (Vec<_>, Vec<_>) =
             split_conjunction(&filter.predicate).into_iter().partition(|it| contains(it, is_outer));
         let [only] = correlated[..] else { return None };
         let (key, value) = equality(
             only,
-            |key| !key.any_column_refs(),
+            |key| !key.any_column_refs() && is_plain(key),
             |value| !contains(value, is_outer) && !has_subquery(value),
         )?;
         let plan = trees::filter(LogicalPlan::clone(&filter.input), own.into_iter().cloned()).ok()?;
@@ -231,16 +227,38 @@ impl Executor<'_> {
         if rows.len() == 0 {
             return Ok(rows);
         }
-        // `EXISTS` stops at the first row for each value.
-        if let Some(test) = Membership::of(&condition).filter(|_| matches!(condition, Expr::InSubquery(_))) {
-            let nothing = ScalarValue::try_from(test.key.get_type(&*rows.schema)?)?;
-            let lookup = among(test.value.clone(), rows.tuples([&test.key])?.concat(), nothing);
-            let found = self.rows(&test.plan, Demand::default().and([&lookup])).await?.filter(&[lookup])?;
-            return rows.filter(&[test.as_list(&found)?]);
+        if let Some(test) = Membership::of(&condition) {
+            let are_members = self.members(&test, &rows).await?;
+            return rows.keep(are_members);
         }
         let conditions = [condition];
         let (conditions, extended) = self.with_subqueries(&conditions, rows.clone()).await?;
         rows.keep(extended.meet(&conditions)?)
+    }
+
+    /// Whether a test holds for each row. It reads a few rows for each key, and more only for the keys without a match.
+    async fn members(&self, test: &Membership, rows: &Rows) -> Result<Vec<bool>> {
+        let nothing = ScalarValue::try_from(test.key.get_type(&*rows.schema)?)?;
+        let (keys, mut are_members) = (rows.tuples([&test.key])?.concat(), vec![false; rows.len()]);
+        let mut count =
+            if any_node(&test.plan, |node| matches!(node, LogicalPlan::Filter(_))) { FAST_GROWTH } else { 1 };
+        loop {
+            let open: Vec<_> =
+                keys.iter().zip(&are_members).filter(|it| !it.1).map(|it| it.0.clone()).collect();
+            // Many keys must not use up the limit before their first rows are tried.
+            count = count.min(self.path.rows_left() / (2 * open.len())).max(1);
+            let lookup = among(test.value.clone(), open, nothing.clone());
+            let demand = Demand { is_per_value: true, ..Demand::first(count) }.and([&lookup]);
+            let found = self.rows(&test.plan, demand).await?.filter(&[lookup])?;
+            let matches = rows.meet(&[test.as_list(&found)?])?;
+            are_members.iter_mut().zip(matches).for_each(|(is_member, matches)| *is_member |= matches);
+            if found.is_complete || !are_members.contains(&false) {
+                return Ok(are_members);
+            }
+            // A round counts even if it finds nothing.
+            self.path.count(count, 0)?;
+            count *= FAST_GROWTH;
+        }
     }
 
     /// Adds a column for each subquery of some expressions, and gives those in terms of the new columns.
@@ -267,6 +285,12 @@ impl Executor<'_> {
     async fn results(&self, test: &Expr, rows: &Rows) -> Result<ArrayRef> {
         if rows.len() == 0 {
             return Ok(new_empty_array(&test.get_type(&*rows.schema)?));
+        }
+        if let Expr::Exists(Exists { subquery, negated }) = test
+            && let Some(test) = Membership::of_exists(&subquery.subquery)
+        {
+            let are_members = self.members(&test, rows).await?;
+            return Ok(Arc::new(BooleanArray::from_iter(are_members.into_iter().map(|it| it != *negated))));
         }
         let key = if let Expr::InSubquery(it) = test { Some(&*it.expr) } else { None };
         let (keys, mut results) = (rows.tuples(key)?, vec![ScalarValue::Null; rows.len()]);
@@ -299,6 +323,11 @@ impl Executor<'_> {
         require(outer.is_empty() || !has_part(&subquery.subquery, Expr::is_volatile_node))?;
         let groups = grouped(rows.tuples(&columns)?);
         if groups.len() > 1 {
+            if let Some(all) =
+                self.instances_together(&subquery.subquery, (rows, &groups), count).boxed().await?
+            {
+                return Ok(all);
+            }
             // Reads that run side by side must not choose a timestamp each.
             self.run.choose_time().await?;
         }
