@@ -39,3 +39,30 @@ fn tables_of<'a>(changes: &Changes, state: &'a State) -> Option<BTreeSet<&'a str
     let ids = changes.tables.iter().copied().chain(of_tablets);
     Some(ids.filter_map(|id| Some(state.table(id)?.name.as_str())).collect())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ebla_kernel::ids::TableId;
+
+    #[test]
+    fn a_watch_sleeps_through_the_changes_of_other_tables() {
+        let (mut watches, other) = (TableWatches::default(), BTreeSet::from([TableId(7)]));
+        let mut watch = watches.subscribe("t");
+        for (changes, wakes) in [
+            (Changes { tables: other.clone(), ..Changes::default() }, false),
+            (Changes { removed_tables: other, ..Changes::default() }, true),
+            (Changes::everything(), true),
+        ] {
+            watches.publish(&Arc::new(changes), &State::default());
+            assert_eq!(watch.try_recv().is_ok(), wakes);
+        }
+    }
+
+    #[test]
+    fn ended_watches_are_forgotten() {
+        let mut watches = TableWatches::default();
+        (0..1_000).for_each(|number| drop(watches.subscribe(&number.to_string())));
+        assert!(watches.0.len() < 10);
+    }
+}
