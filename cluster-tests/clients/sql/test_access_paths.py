@@ -155,7 +155,7 @@ def query(rng):
 
     users, orders, lines = "{s}_users u", "{s}_orders o", "{s}_lines l"
     join, no = pick(["JOIN", "LEFT JOIN"]), pick(["", "", "NOT"])
-    own = f"FROM {orders} WHERE owner = u.id AND {of_order}"
+    own = f"FROM {orders} WHERE {pick(['owner = u.id'] * 3 + ['o.id = rank', 'o.id = 3 AND rank = 1'])} AND {of_order}"
     by_user, by_order = page("email", "lower(name)", last="u.id"), page("total", "owner", "state total", last="o.id")
     return pick(
         [
@@ -453,3 +453,29 @@ def test_exists_reads_few_children_of_a_large_parent(ebla):
         sql = f"SELECT id FROM hub WHERE id < 9 AND EXISTS (SELECT FROM spoke WHERE hub = hub.id AND {test}) ORDER BY id"
         assert [id for (id,) in db.execute(sql)] == ids
         wait(partial(few_rows, ebla, sql, most))
+
+
+def test_a_subquery_that_compares_an_outer_column_with_a_constant(ebla):
+    db = owned(ebla.connect())
+    db.execute("CREATE TABLE flags (id int PRIMARY KEY, kind int); INSERT INTO flags VALUES (1, 1), (2, 2)")
+    sql = "SELECT (SELECT id FROM flags WHERE id = 2 AND o.kind = 1) FROM flags o WHERE id IN (1, 2) ORDER BY id"
+    assert db.execute(sql).fetchall() == [(2,), (None,)]
+
+
+@pytest.mark.parametrize(
+    ("kind", "values"),
+    [
+        ("float8", "'NaN', '-Infinity', 0, 1.5"),
+        ("real", "-2, 0, 1.5, 'Infinity'"),
+        ("numeric", "-10, 9.5, 10, 'NaN'"),
+        ("interval", "'1 day', '23 hours', '-1 month', '31 days'"),
+    ],
+)
+def test_min_and_max_read_one_entry_of_any_type(ebla, kind, values):
+    db, theirs, name = owned(ebla.connect()), postgres(), f"ends_{kind}"
+    for side in db, theirs:
+        side.execute(f"CREATE TABLE {name} (id serial PRIMARY KEY, v {kind} UNIQUE)")
+        side.execute(f"INSERT INTO {name} (v) SELECT unnest(ARRAY[NULL::{kind}, {values}])")
+    sql = f"SELECT min(v), max(v) FROM {name}"
+    assert outcome(db, sql) == outcome(theirs, sql)
+    wait(lambda: plan(db, sql).count("index=") == 2)

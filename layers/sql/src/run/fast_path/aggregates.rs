@@ -1,11 +1,12 @@
 //! Groups, with the accumulators of the planner. `min` and `max` of a whole input read only its first rows in their order.
 
-use super::demand::Demand;
+use super::demand::{Demand, is_plain};
 use super::pipeline::Executor;
 use super::rows::{Rows, grouped};
 use super::{gives_up, require};
 use crate::error::Result;
 use crate::expr::aggregates::own_aggregate;
+use crate::expr::typed::{Typed, Typer};
 use crate::governor::give_way;
 use datafusion::arrow::array::{ArrayRef, UInt32Array, new_empty_array};
 use datafusion::arrow::compute::take;
@@ -30,9 +31,19 @@ fn call(expr: &Expr) -> Result<&AggregateFunction> {
 /// The order whose first row decides a call.
 fn extreme(AggregateFunction { func, params }: &AggregateFunction) -> Option<SortExpr> {
     let ([argument], None) = (&params.args[..], &params.filter) else { return None };
-    let is_plain = !crate::expr::trees::has_subquery(argument) && !argument.is_volatile();
-    (is_plain && matches!(func.name(), "min" | "max"))
-        .then(|| argument.clone().sort(func.name() == "min", false))
+    let own = own_aggregate(func);
+    let name = own.map_or(func.name(), |it| &it.name);
+    if !matches!(name, "min" | "max") || !is_plain(argument) {
+        return None;
+    }
+    let key = match own {
+        Some(it) => {
+            let value = Typed::new(argument.clone(), it.types.first()?.clone());
+            Typer::new(Arc::clone(&it.context), Vec::new()).key(value).ok()?
+        }
+        None => argument.clone(),
+    };
+    Some(key.sort(name == "min", false))
 }
 
 /// The same for all calls, if the whole input is one group.

@@ -12,7 +12,7 @@ use crate::expr::trees::{contains, has_expr, is_on};
 use crate::governor::give_way;
 use datafusion::arrow::array::UInt32Array;
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::LogicalPlan;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 
@@ -54,10 +54,11 @@ impl Executor<'_> {
         (outer, groups): (&Rows, &[(Tuple, Vec<u32>)]),
         count: Option<usize>,
     ) -> Result<Option<Vec<(Rows, Vec<u32>)>>> {
-        let is_of_outer = |key: &Expr| key.any_column_refs() && is_on(key, &outer.schema);
-        let Some((filter, above)) = split(plan).filter(|(filter, _)| is_of_outer(&filter.key)) else {
-            return Ok(None);
+        // A lookup ignores an equality with a constant.
+        let joins = |Membership { key, value, .. }: &Membership| {
+            key.any_column_refs() && is_on(key, &outer.schema) && value.any_column_refs()
         };
+        let Some((filter, above)) = split(plan).filter(|(filter, _)| joins(filter)) else { return Ok(None) };
         let firsts = UInt32Array::from_iter_values(groups.iter().map(|(_, places)| places[0]));
         let keys = Rows::named(outer.take(&firsts)?, groups.len())?;
         let sample = keys.tuples([&filter.key])?.into_iter().flatten().find(|it| !it.is_null());
