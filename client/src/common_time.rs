@@ -43,6 +43,18 @@ impl Client {
         }
     }
 
+    /// The server that leads all tablets of a table, as far as the client knows.
+    ///
+    /// # Errors
+    /// As [`Self::route`].
+    #[doc(hidden)]
+    pub async fn only_leader(&self, table: &str) -> Result<Option<String>, Error> {
+        let first = self.route(table, &Bytes::new()).await?;
+        let is_alone =
+            first.end.is_empty() || self.shared.routes.key_per_leader(table, &KeyRange::all()).len() == 1;
+        Ok(first.leader.filter(|_| is_alone))
+    }
+
     /// A time above all that the leaders of `keys` have acknowledged: the latest of their clocks. One that is too far
     /// ahead is left out, because the others would refuse its time.
     ///

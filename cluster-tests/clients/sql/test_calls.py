@@ -43,6 +43,15 @@ def test_everyday_statements_make_few_calls_at_any_size(ebla):
             assert_calls(ebla, db, [template.format(s=name)], most)
 
 
+def test_split_tables_of_one_leader_need_no_call_for_the_timestamp(ebla):
+    db = owned(ebla.connect())
+    open_shop(db, "cut", 120)
+    for table in "users", "orders":
+        (key,) = ebla.rows(f"SELECT _key FROM cut_{table} ORDER BY id LIMIT 1 OFFSET 60")[0]
+        wait(lambda table=table, key=key: ebla.split(f"cut_{table}", key))
+    assert_calls(ebla, db, ["SELECT email FROM cut_orders o JOIN cut_users u ON u.id = owner WHERE o.id = 5"], 2)
+
+
 def test_a_transaction_by_key_reads_with_its_locks(ebla):
     db = owned(ebla.connect())
     db.execute("CREATE TABLE purse (id int PRIMARY KEY, n int); CREATE TABLE paid (id int, at timestamptz)")

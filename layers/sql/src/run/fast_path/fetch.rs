@@ -2,6 +2,7 @@
 
 use super::{Cached, FastPath, gives_up, require};
 use crate::catalog::rules::entries::Entries;
+use crate::catalog::table::Table;
 use crate::error::Result;
 use crate::governor::lock;
 use crate::limits::{GETS_AT_ONCE, INDEX_GETS_FIRST};
@@ -9,9 +10,10 @@ use crate::run::Run;
 use crate::run::read::{scan_of, wire_row};
 use bytes::Bytes;
 use ebla_client::{Hlc, Scan, v1};
-use ebla_kernel::key::is_entry;
+use ebla_kernel::key::{ENTRY_MARK, is_entry};
 use ebla_kernel::range::KeyRange;
 use ebla_proto::convert::span_to_wire;
+use ebla_schema::State;
 use futures::TryStreamExt as _;
 use futures::future::try_join_all;
 use std::collections::HashMap;
@@ -191,9 +193,12 @@ impl<'a> Fetch<'a> {
     /// It reads again if the leader's clock is behind what the session has seen.
     pub(crate) async fn scan(&self, span: &KeyRange, reach: Reach) -> Result<Vec<v1::Row>> {
         let reading = &self.run.reading;
-        if reach.entries.is_none() {
+        let span = &if reach.entries.is_none() {
             self.cached.note_key(span.start());
-        }
+            self.before_entries(span)
+        } else {
+            span.clone()
+        };
         if reading.at() == Hlc::MIN {
             let (rows, ts) = self.scan_at(span, reach, None).await?;
             if self.adopt(ts) {
@@ -201,6 +206,16 @@ impl<'a> Fetch<'a> {
             }
         }
         Ok(self.scan_at(span, reach, Some(reading.at())).await?.0)
+    }
+
+    /// The last tablets may hold only entries, and a reverse scan must not begin there. Keys that fit a pattern are
+    /// UTF-8, so they sort before all entries.
+    fn before_entries(&self, span: &KeyRange) -> KeyRange {
+        let Table { schema, rules, .. } = &*self.cached.table;
+        let has_text_keys = schema.as_ref().is_some_and(|it| it.state == State::Valid && it.key().is_some());
+        let rows = KeyRange::new(Bytes::new(), Some(Bytes::from_static(ENTRY_MARK))).ok();
+        let rows = rows.filter(|_| has_text_keys && rules.are_enforced());
+        rows.and_then(|rows| rows.intersect(span)).unwrap_or_else(|| span.clone())
     }
 
     async fn scan_at(&self, span: &KeyRange, reach: Reach, at: Option<Hlc>) -> Result<(Vec<v1::Row>, Hlc)> {

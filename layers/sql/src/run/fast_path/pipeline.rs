@@ -260,12 +260,11 @@ impl<'a> Executor<'a> {
         Ok(())
     }
 
-    /// The server that leads all tables, if each has one tablet.
+    /// The server that leads all tablets of its tables.
     async fn only_leader(&self) -> Result<Option<String>> {
         let mut leaders = HashSet::new();
         for cached in &self.path.tables {
-            let route = self.run.reading.client.route(&cached.table.name, &bytes::Bytes::new()).await?;
-            leaders.insert(route.leader.filter(|_| route.end.is_empty()));
+            leaders.insert(self.run.reading.client.only_leader(&cached.table.name).await?);
         }
         Ok(if leaders.len() == 1 { leaders.into_iter().flatten().next() } else { None })
     }
