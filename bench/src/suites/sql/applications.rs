@@ -109,7 +109,7 @@ impl Bench<'_> {
     }
 
     async fn large_schema(&self) -> Result<()> {
-        let (before, mut script) = (self.idle_percent().await?, "BEGIN;".to_owned());
+        let (before, mut script) = (self.idle_percent(2).await?, "BEGIN;".to_owned());
         for number in 0..TABLES {
             write!(
                 script,
@@ -125,15 +125,19 @@ impl Bench<'_> {
         }
         println!(
             "\nIdle CPU: {before:.1} % of a core without those tables, and {:.1} % with them.",
-            self.idle_percent().await?
+            self.idle_percent(5).await?
         );
         Ok(())
     }
 
-    async fn idle_percent(&self) -> Result<f64> {
-        tokio::time::sleep(IDLE).await;
-        let before = cpu_time(self.dev.id())?;
-        tokio::time::sleep(IDLE).await;
-        Ok(100.0 * cpu_time(self.dev.id())?.saturating_sub(before).div_duration_f64(IDLE))
+    /// The lowest of some periods, because compactions reclaim the space of earlier tables for a minute or two.
+    async fn idle_percent(&self, periods: usize) -> Result<f64> {
+        let mut lowest = Duration::MAX;
+        for _ in 0..periods {
+            let before = cpu_time(self.dev.id())?;
+            tokio::time::sleep(IDLE).await;
+            lowest = lowest.min(cpu_time(self.dev.id())?.saturating_sub(before));
+        }
+        Ok(100.0 * lowest.div_duration_f64(IDLE))
     }
 }
