@@ -77,8 +77,10 @@ EVERYDAY = [
     ("SELECT id FROM {s}_orders o WHERE NOT EXISTS (SELECT FROM {s}_lines WHERE sale = o.id AND place = 2) AND id < 9", 32, 2),
     ("SELECT id FROM {s}_orders WHERE owner = ANY (ARRAY(SELECT id FROM {s}_users WHERE email = 'u8'))", 3, 2),
     (
-        "SELECT id FROM {s}_lines WHERE sale IN "
-        "(SELECT id FROM {s}_orders WHERE id < 9 AND owner IN (SELECT id FROM {s}_users WHERE email = 'u8'))",
+        (
+            "SELECT id FROM {s}_lines WHERE sale IN "
+            "(SELECT id FROM {s}_orders WHERE id < 9 AND owner IN (SELECT id FROM {s}_users WHERE email = 'u8'))"
+        ),
         12,
         3,
     ),
@@ -453,6 +455,8 @@ def test_exists_reads_few_children_of_a_large_parent(ebla):
         sql = f"SELECT id FROM hub WHERE id < 9 AND EXISTS (SELECT FROM spoke WHERE hub = hub.id AND {test}) ORDER BY id"
         assert [id for (id,) in db.execute(sql)] == ids
         wait(partial(few_rows, ebla, sql, most))
+    db.execute("CREATE TABLE loose AS SELECT i * 3 AS n FROM generate_series(1, 200) i")
+    wait(lambda: "FastPath" in plan(db, "SELECT id FROM spoke WHERE id < 40 AND id IN (SELECT n FROM loose)"))
 
 
 def test_a_subquery_that_compares_an_outer_column_with_a_constant(ebla):

@@ -43,13 +43,27 @@ def test_everyday_statements_make_few_calls_at_any_size(ebla):
             assert_calls(ebla, db, [template.format(s=name)], most)
 
 
+def split(ebla, table, key):
+    (tablet,) = ebla.ebla("tablet", "list", table)
+    wait(lambda: ebla.ebla("tablet", "split", tablet["id"], "--hex", "--at", key.hex()))
+
+
 def test_split_tables_of_one_leader_need_no_call_for_the_timestamp(ebla):
     db = owned(ebla.connect())
     open_shop(db, "cut", 120)
-    for table in "users", "orders":
-        (key,) = ebla.rows(f"SELECT _key FROM cut_{table} ORDER BY id LIMIT 1 OFFSET 60")[0]
-        wait(lambda table=table, key=key: ebla.split(f"cut_{table}", key))
-    assert_calls(ebla, db, ["SELECT email FROM cut_orders o JOIN cut_users u ON u.id = owner WHERE o.id = 5"], 2)
+    for table in "cut_users", "cut_orders":
+        split(ebla, table, b"0000000060")
+    # The first ones may still have the routes from before the split.
+    joins = ["SELECT email FROM cut_orders o JOIN cut_users u ON u.id = owner WHERE o.id = 5"] * 10
+    assert_calls(ebla, db, joins, 2 * len(joins))
+
+
+def test_a_reverse_scan_skips_the_tablets_of_entries(ebla):
+    db = owned(ebla.connect())
+    open_shop(db, "ends", 120)
+    split(ebla, "ends_orders", b"\xffebla.entry\xff\x00\x01")
+    assert db.execute("SELECT max(id) FROM ends_orders").fetchall() == [(240,)]
+    assert_calls(ebla, db, ["SELECT max(id) FROM ends_orders"], 1)
 
 
 def test_a_transaction_by_key_reads_with_its_locks(ebla):

@@ -240,13 +240,12 @@ impl Executor<'_> {
     async fn members(&self, test: &Membership, rows: &Rows) -> Result<Vec<bool>> {
         let nothing = ScalarValue::try_from(test.key.get_type(&*rows.schema)?)?;
         let (keys, mut are_members) = (rows.tuples([&test.key])?.concat(), vec![false; rows.len()]);
-        let mut count =
-            if any_node(&test.plan, |node| matches!(node, LogicalPlan::Filter(_))) { FAST_GROWTH } else { 1 };
+        let is_filtered = any_node(&test.plan, |node| matches!(node, LogicalPlan::Filter(_)));
+        // Many keys must not use up the limit before their first rows are tried.
+        let has_room = 2 * FAST_GROWTH * keys.len() <= self.path.rows_left();
+        let mut count = if is_filtered && has_room { FAST_GROWTH } else { 1 };
         loop {
-            let open: Vec<_> =
-                keys.iter().zip(&are_members).filter(|it| !it.1).map(|it| it.0.clone()).collect();
-            // Many keys must not use up the limit before their first rows are tried.
-            count = count.min(self.path.rows_left() / (2 * open.len())).max(1);
+            let open = keys.iter().zip(&are_members).filter(|it| !it.1).map(|it| it.0.clone());
             let lookup = among(test.value.clone(), open, nothing.clone());
             let demand = Demand { is_per_value: true, ..Demand::first(count) }.and([&lookup]);
             let found = self.rows(&test.plan, demand).await?.filter(&[lookup])?;
@@ -255,8 +254,7 @@ impl Executor<'_> {
             if found.is_complete || !are_members.contains(&false) {
                 return Ok(are_members);
             }
-            // A round counts even if it finds nothing.
-            self.path.count(count, 0)?;
+            require(count < self.path.rows_left())?;
             count *= FAST_GROWTH;
         }
     }
