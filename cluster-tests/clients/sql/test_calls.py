@@ -53,9 +53,9 @@ def test_split_tables_of_one_leader_need_no_call_for_the_timestamp(ebla):
     open_shop(db, "cut", 120)
     for table in "cut_users", "cut_orders":
         split(ebla, table, b"0000000060")
-    # The first ones may still have the routes from before the split.
-    joins = ["SELECT email FROM cut_orders o JOIN cut_users u ON u.id = owner WHERE o.id = 5"] * 10
-    assert_calls(ebla, db, joins, 2 * len(joins))
+        # The planner fetches the new routes.
+        db.execute(f"TABLE {table}")
+    assert_calls(ebla, db, ["SELECT email FROM cut_orders o JOIN cut_users u ON u.id = owner WHERE o.id = 5"], 2)
 
 
 def test_a_reverse_scan_skips_the_tablets_of_entries(ebla):
