@@ -64,5 +64,9 @@ pub const TABLE_ID_HEADER: &str = "ebla-table-id";
 #[doc(hidden)]
 pub const MENTIONING_HEADER: &str = "ebla-mentioning";
 
+/// With this gRPC header, `Hurry` reads only the new indexes of this table.
+#[doc(hidden)]
+pub const TABLE_HEADER: &str = "ebla-table";
+
 /// The header with which a client of `WaitEdit` says that it answers probes.
 pub const PROBES_HEADER: &str = "ebla-probes";

@@ -38,9 +38,12 @@ impl FeedService for Services {
 
     async fn hurry(&self, request: Request<v1::HurryRequest>) -> Answer<v1::HurryResponse> {
         self.caller(request.metadata()).await?.authenticate().await.map_err(status)?;
-        match request.get_ref().part.as_str() {
-            "" => self.feeds.reload().await.map_err(status)?,
-            part => self.feeds.hurry(part),
+        let table = request.metadata().get(ebla_proto::TABLE_HEADER).and_then(|name| name.to_str().ok());
+        match (request.get_ref().part.as_str(), table) {
+            // An error would tell the caller whether the table exists.
+            ("", Some(table)) => self.feeds.reload_table(table).await.unwrap_or(()),
+            ("", None) => self.feeds.reload().await.map_err(status)?,
+            (part, _) => self.feeds.hurry(part),
         }
         Ok(Response::new(v1::HurryResponse {}))
     }

@@ -29,7 +29,7 @@ pub async fn create(client: &Client, table: &Arc<v1::Table>, name: &str, spec: S
 /// What a master reports.
 pub async fn start(client: &Client, feed: &Feed) -> Result<()> {
     client.admin().define(feed.request(false)).await?;
-    tell_workers(client).await;
+    tell_workers_of(client, if feed.is_new_index() { &feed.table.name } else { "" }).await;
     Ok(())
 }
 
@@ -89,11 +89,17 @@ pub fn describe_among(mut others: Vec<Feed>, table: &Arc<v1::Table>, name: &str,
 
 /// Makes the workers read the definitions now. One that does not answer reads them at its next poll.
 pub async fn tell_workers(client: &Client) {
+    tell_workers_of(client, "").await;
+}
+
+/// The same for the new indexes of one table; empty for all definitions.
+pub(crate) async fn tell_workers_of(client: &Client, table: &str) {
     let tell = |worker: v1::Worker| async move {
-        FeedServiceClient::new(client.line_to(&worker.address).ok()?)
-            .hurry(v1::HurryRequest::default())
-            .await
-            .ok()
+        let mut request = tonic::Request::new(v1::HurryRequest::default());
+        if let Some(name) = table.parse().ok().filter(|_| !table.is_empty()) {
+            request.metadata_mut().insert(ebla_proto::TABLE_HEADER, name);
+        }
+        FeedServiceClient::new(client.line_to(&worker.address).ok()?).hurry(request).await.ok()
     };
     let all = async {
         futures::future::join_all(client.workers().await.unwrap_or_default().into_iter().map(tell)).await

@@ -172,6 +172,11 @@ impl Feed {
         self.spec.table == self.table.name
     }
 
+    /// Whether workers start it without reading all feeds. A schema has hundreds of indexes, and few other feeds.
+    pub(crate) fn is_new_index(&self) -> bool {
+        self.spec.sink == Kind::Index && self.spec.generation == 1
+    }
+
     pub(crate) fn table_spec(&self) -> v1::TableSpec {
         self.table.spec.unwrap_or_default()
     }

@@ -44,9 +44,14 @@ impl PartId {
             && text.chars().all(|c| c == '.' || c.is_ascii_hexdigit())
     }
 
+    /// How the keys of a table's feeds begin.
+    pub(crate) fn table_prefix(table: u32) -> String {
+        format!("{table:08x}.")
+    }
+
     /// How the keys of its feed begin.
     pub(crate) fn feed_prefix(self) -> String {
-        format!("{:08x}.{:016x}.", self.table, self.feed)
+        format!("{}{:016x}.", Self::table_prefix(self.table), self.feed)
     }
 
     /// The hidden table of its generation.

@@ -65,7 +65,9 @@ impl Feeds {
                 || Generation::newest(&feed, parts)
                     .is_some_and(|newest| newest.has_reached(ts) && !newest.copies().iter().any(lags))
         };
-        self.news.notify_waiters();
+        if !self.create_parts(&feed).await.unwrap_or(false) {
+            self.news.notify_waiters();
+        }
         self.wait_until(caller, &feed, (ts, patience), is_done).await?;
         self.current_parts().await.map(|_| ts)
     }

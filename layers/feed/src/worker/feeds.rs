@@ -11,7 +11,7 @@ use crate::{Result, lock};
 use bytes::Bytes;
 use ebla_client::{Client, Error, Hlc, Reason, v1};
 use ebla_keys::{Key, KeySource, Wrapped};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -36,12 +36,17 @@ pub struct Feeds {
     pub(super) deferred: Mutex<HashMap<u64, bool>>,
     /// Wakes the loops that claim parts and do chores.
     pub(super) news: Notify,
+    /// The tables whose parts are to be claimed before the next round, and what tells of one.
+    pub(super) changed_tables: Mutex<BTreeSet<u32>>,
+    pub(super) table_news: Notify,
+    /// Held while the catalog is replaced, so that an older list does not undo a newer one.
+    pub(super) listing: tokio::sync::Mutex<()>,
     /// Told after each step here.
     pub(super) stepped: Notify,
 }
 
 /// What masters have told.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Catalog {
     /// None before the first answer.
     pub version: Option<u64>,
@@ -90,6 +95,9 @@ impl Feeds {
             unclaimed,
             deferred,
             news,
+            changed_tables: Mutex::default(),
+            table_news: Notify::new(),
+            listing: tokio::sync::Mutex::default(),
             stepped,
         })
     }

@@ -9,6 +9,7 @@ use crate::limits::{
     STEP_EVERY_MIN, STEP_MS, STEP_TIME_PER_TABLET,
 };
 use crate::pure::{Part, PartId, Placement, describe, is_wanted, later, parts_of};
+use crate::remote::read_parts;
 use crate::sink::{Opener, Opening};
 use crate::{Result, lock};
 use ebla_client::{Error, Hlc, Reason, v1};
@@ -46,7 +47,13 @@ impl Feeds {
                 if let Err(error) = self.look(&openers, &mut claiming).await {
                     tracing::debug!(%error, "cannot read the parts of feeds");
                 }
-                timeout(self.look_interval(), news).await.ok();
+                let mut next_round = std::pin::pin!(timeout(self.look_interval(), news));
+                loop {
+                    tokio::select! {
+                        _ = &mut next_round => break,
+                        () = self.table_news.notified() => self.look_at_changed(&openers, &mut claiming).await.ok(),
+                    };
+                }
             }
         };
         tokio::select! {
@@ -71,51 +78,12 @@ impl Feeds {
             return Ok(());
         }
         let ((parts, now), catalog) = (self.current_parts().await?, self.catalog());
-        let began = *claiming.began.get_or_insert(now);
+        claiming.began.get_or_insert(now);
         let (mut unwanted, mut kept, mut lags) = (lock(&self.held).clone(), Vec::new(), BTreeMap::new());
         for feed in catalog.feeds.iter() {
             let lag_ms = if self.is_suspended(feed) { 0 } else { describe(feed, &parts, now).lag_ms };
             lags.insert(feed.name(), lag_ms);
-            let Some(opener) = openers.iter().find(|opener| opener.opens(feed.spec.sink)) else { continue };
-            if !catalog.is_finalized && self.is_deferred(&**opener, feed).await? {
-                continue;
-            }
-            let placement =
-                Placement { me: &self.address, workers: &catalog.workers, sink: feed.spec.sink, now };
-            let generations = parts_of(feed, &parts).chunk_by(|a, b| a.id.generation == b.id.generation);
-            let wanted = generations.filter(|copies| is_wanted(feed, &parts, copies[0].id.generation));
-            for copies in wanted.flat_map(|copies| copies.chunk_by(|a, b| a.id.part == b.id.part)) {
-                let (id, preferred) = (
-                    copies[0].id,
-                    placement.ranking(&copies[0]).first().map(|worker| worker.address.clone()),
-                );
-                if let Some(held) = unwanted.remove(&id) {
-                    kept.extend((!held.is_destroyed.load(Ordering::Relaxed)).then_some(id));
-                    // A worker has joined or left. Only a search index is expensive to move.
-                    let moves = feed.spec.sink != Kind::Search
-                        && preferred != held.preferred
-                        && preferred.is_some_and(|other| other != self.address);
-                    // A build is one step, so a pause has to interrupt it.
-                    let is_building =
-                        held.open.get().is_some_and(|(claim, _)| !claim.part().progress.is_live);
-                    if moves || (is_building && feed.spec.paused != held.was_paused) {
-                        held.stop.notify_one();
-                    }
-                } else if let Some(part) = placement.choose(copies, opener.has_files(id)) {
-                    let held = Arc::new(Held { preferred, was_paused: feed.spec.paused, ..Held::default() });
-                    lock(&self.held).insert(id, Arc::clone(&held));
-                    claiming.tasks.spawn(Arc::clone(self).hold(
-                        held,
-                        Arc::clone(opener),
-                        feed.clone(),
-                        part.clone(),
-                    ));
-                    kept.push(id);
-                } else if copies.iter().any(|copy| copy.ts <= began) {
-                    // Its claim may be this worker's own, from before a restart at another address.
-                    kept.push(id);
-                }
-            }
+            kept.extend(self.claim_feed(feed, (&parts, now), openers, claiming, &mut unwanted).await?);
         }
         unwanted.values().for_each(|held| held.stop.notify_one());
         kept.extend(unwanted.into_keys());
@@ -125,6 +93,76 @@ impl Feeds {
         claiming.publish(lags);
         claiming.keep_files(openers, kept).await;
         Ok(())
+    }
+
+    /// Claims the parts of the tables that have new feeds.
+    async fn look_at_changed(
+        self: &Arc<Self>,
+        openers: &[Arc<dyn Opener>],
+        claiming: &mut Claiming,
+    ) -> Result<()> {
+        let (tables, catalog) = (std::mem::take(&mut *lock(&self.changed_tables)), self.catalog());
+        for table in tables {
+            let (parts, now) = read_parts(self.client().await?, PartId::table_prefix(table), None).await?;
+            let of_table = |(id, _): &(&PartId, _)| id.table == table;
+            let mut held =
+                lock(&self.held).iter().filter(of_table).map(|(id, held)| (*id, Arc::clone(held))).collect();
+            for feed in catalog.feeds.iter().filter(|feed| feed.table.id == table) {
+                self.claim_feed(feed, (&parts, now), openers, claiming, &mut held).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts the tasks of one feed, and takes those that go on out of `unwanted`. Gives the parts whose files stay.
+    async fn claim_feed(
+        self: &Arc<Self>,
+        feed: &Feed,
+        (parts, now): (&[Part], Hlc),
+        openers: &[Arc<dyn Opener>],
+        claiming: &mut Claiming,
+        unwanted: &mut BTreeMap<PartId, Arc<Held>>,
+    ) -> Result<Vec<PartId>> {
+        let (catalog, mut kept) = (self.catalog(), Vec::new());
+        let Some(opener) = openers.iter().find(|opener| opener.opens(feed.spec.sink)) else {
+            return Ok(kept);
+        };
+        if !catalog.is_finalized && self.is_deferred(&**opener, feed).await? {
+            return Ok(kept);
+        }
+        let placement = Placement { me: &self.address, workers: &catalog.workers, sink: feed.spec.sink, now };
+        let generations = parts_of(feed, parts).chunk_by(|a, b| a.id.generation == b.id.generation);
+        let wanted = generations.filter(|copies| is_wanted(feed, parts, copies[0].id.generation));
+        for copies in wanted.flat_map(|copies| copies.chunk_by(|a, b| a.id.part == b.id.part)) {
+            let (id, preferred) =
+                (copies[0].id, placement.ranking(&copies[0]).first().map(|worker| worker.address.clone()));
+            if let Some(held) = unwanted.remove(&id) {
+                kept.extend((!held.is_destroyed.load(Ordering::Relaxed)).then_some(id));
+                // A worker has joined or left. Only a search index is expensive to move.
+                let moves = feed.spec.sink != Kind::Search
+                    && preferred != held.preferred
+                    && preferred.is_some_and(|other| other != self.address);
+                // A build is one step, so a pause has to interrupt it.
+                let is_building = held.open.get().is_some_and(|(claim, _)| !claim.part().progress.is_live);
+                if moves || (is_building && feed.spec.paused != held.was_paused) {
+                    held.stop.notify_one();
+                }
+            } else if let Some(part) = placement.choose(copies, opener.has_files(id)) {
+                let held = Arc::new(Held { preferred, was_paused: feed.spec.paused, ..Held::default() });
+                lock(&self.held).insert(id, Arc::clone(&held));
+                claiming.tasks.spawn(Arc::clone(self).hold(
+                    held,
+                    Arc::clone(opener),
+                    feed.clone(),
+                    part.clone(),
+                ));
+                kept.push(id);
+            } else if copies.iter().any(|copy| claiming.began.is_none_or(|began| copy.ts <= began)) {
+                // Its claim may be this worker's own, from before a restart at another address.
+                kept.push(id);
+            }
+        }
+        Ok(kept)
     }
 
     async fn is_deferred(&self, opener: &dyn Opener, feed: &Feed) -> Result<bool> {

@@ -39,7 +39,8 @@ impl Feeds {
 
     /// Lists the tables again if the metadata has changed, or if it `must`.
     pub(super) async fn refresh(&self, must: bool) -> Result<Arc<Catalog>> {
-        let (client, known) = (self.client().await?, self.catalog());
+        let (client, _listing) = (self.client().await?, self.listing.lock().await);
+        let known = self.catalog();
         let version = Some(client.metadata_version().await?);
         let (tables, feeds): (_, Arc<[Feed]>) = if must || version != known.version {
             let tables = client.admin().list_all_tables().await?;
@@ -115,7 +116,7 @@ impl Feeds {
         done
     }
 
-    async fn do_chore(&self, chore: Chore<'_>) -> Result<()> {
+    pub(super) async fn do_chore(&self, chore: Chore<'_>) -> Result<()> {
         let remote = self.remote().await?;
         let admin = remote.client.admin();
         match chore {
