@@ -69,8 +69,14 @@ pub const RETIRED: &str = "retired";
 /// The [`Mark`](crate::ddl::Mark) of a DDL commit that is not resolved yet.
 pub const MARK: &str = "mark";
 
+/// The [`Mirror`] of a table whose rows come from another cluster or from a continuous backup.
+pub const MIRROR: &str = "mirror";
+
+/// The timestamp up to which the table's logs may have replayed versions, in 8 bytes. Those are not in timestamp order.
+pub const REPLAYED: &str = "replayed";
+
 /// The definitions that only the masters set.
-pub const SET_BY_MASTERS: [&str; 4] = [OID, NAMED, RETIRED, MARK];
+pub const SET_BY_MASTERS: [&str; 6] = [OID, NAMED, RETIRED, MARK, MIRROR, REPLAYED];
 
 /// The kind of the definitions of feeds. The core does not read them, but only readers of the table may set one.
 pub const FEED: &str = "feed";
@@ -82,6 +88,38 @@ pub struct Hold {
     pub at: Hlc,
     /// ... until this time, in milliseconds since 1970.
     pub until_ms: u64,
+}
+
+/// Marks a table that clients cannot write, because it takes its rows from rounds, or is about to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub struct Mirror {
+    /// Its id in the rounds.
+    pub source: TableId,
+    /// Its definitions are those of this timestamp, and its rows are complete up to here.
+    pub since: Hlc,
+    /// What it is doing.
+    pub state: MirrorState,
+}
+
+/// What a [`Mirror`] is doing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub enum MirrorState {
+    /// Its copies import a backup.
+    Importing,
+    /// It takes rounds, and nobody reads it yet.
+    Filling,
+    /// Clients read it at the timestamp that the standby has published.
+    Following,
+    /// Its cluster is still the source, and is about to export its last round.
+    Demoting,
+    /// It has lost writes, and is closed until a new copy replaces it.
+    Damaged,
+}
+
+impl Mirror {
+    pub(crate) fn definition(self) -> Definition {
+        Definition::new(TABLE, MIRROR, borsh::to_vec(&self).expect("writing to a vector does not fail"))
+    }
 }
 
 /// When storage was retired, and why.
@@ -277,6 +315,18 @@ impl Definitions {
     #[must_use]
     pub fn retirement(&self) -> Option<Retirement> {
         borsh::from_slice(&self.get(TABLE, RETIRED)?.bytes).ok()
+    }
+
+    /// None unless the table takes its rows from rounds, or is about to.
+    #[must_use]
+    pub fn mirror(&self) -> Option<Mirror> {
+        borsh::from_slice(&self.get(TABLE, MIRROR)?.bytes).ok()
+    }
+
+    /// A reader of the logs must begin at or after this timestamp.
+    #[must_use]
+    pub fn replayed_until(&self) -> Hlc {
+        self.leading_bytes(REPLAYED).map_or(Hlc::MIN, |ts| Hlc(u64::from_be_bytes(ts)))
     }
 
     /// Whether the table must not be dropped.

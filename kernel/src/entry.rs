@@ -19,7 +19,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 /// Version of the record layout, the first byte of every record.
-pub const ENTRY_FORMAT: u8 = 4;
+pub const ENTRY_FORMAT: u8 = 5;
+
+/// That of a record with a word of transactions, which releases since 0.4.0 read. Format 5 only adds `Apply`.
+const ENTRY_FORMAT_ANNEXED: u8 = 4;
 
 /// That of a record without a word of transactions, which releases since 0.2.0 read.
 const ENTRY_FORMAT_SEALED: u8 = 3;
@@ -116,6 +119,19 @@ pub enum Payload {
     },
     /// A step of a transaction across tablets.
     Transaction(transaction::Record),
+    /// Versions from a round of a continuous backup, with the timestamps that their source gave them.
+    Apply(Replayed),
+}
+
+/// Versions that a standby or a restore takes from a round. The same ones may come again, in any order (y8).
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub struct Replayed {
+    /// Earlier entries have all versions up to here.
+    pub complete: Hlc,
+    /// What to put.
+    pub changes: Vec<Change>,
+    /// The timestamp of each change.
+    pub stamps: Vec<Hlc>,
 }
 
 /// The tablets that are to replace a sealed one.
@@ -351,8 +367,9 @@ impl Entry {
     #[must_use]
     pub fn encode_behind(&self, head: &[u8]) -> Vec<u8> {
         let format = match &self.payload {
-            _ if self.annex.is_some() => ENTRY_FORMAT,
-            Payload::Transaction(_) => ENTRY_FORMAT,
+            Payload::Apply(_) => ENTRY_FORMAT,
+            _ if self.annex.is_some() => ENTRY_FORMAT_ANNEXED,
+            Payload::Transaction(_) => ENTRY_FORMAT_ANNEXED,
             Payload::Journal { .. } => ENTRY_FORMAT_SEALED,
             Payload::Write(write) if is_sealed(write) => ENTRY_FORMAT_SEALED,
             Payload::Write(_)
@@ -368,7 +385,7 @@ impl Entry {
             Vec::with_capacity(head.len() + HEAD_BYTES + changes.sum::<usize>() + size_of_val(self.packed()));
         out.extend_from_slice(head);
         (format, self).serialize(&mut out).expect("writing to a vector does not fail");
-        if format == ENTRY_FORMAT {
+        if format >= ENTRY_FORMAT_ANNEXED {
             self.annex.serialize(&mut out).expect("writing to a vector does not fail");
         }
         out
@@ -380,6 +397,7 @@ impl Entry {
         match &self.payload {
             Payload::Write(write) => &write.changes,
             Payload::Journal { changes, .. }
+            | Payload::Apply(Replayed { changes, .. })
             | Payload::Transaction(transaction::Record::Resolve { changes, .. }) => changes,
             Payload::Transaction(_)
             | Payload::EpochStart { .. }
@@ -391,7 +409,7 @@ impl Entry {
         }
     }
 
-    /// Its changes, write by write. Only a pack has several writes.
+    /// Its changes, write by write. Only a pack has several writes. Replayed versions are no writes of this cluster.
     pub fn writes(&self) -> impl Iterator<Item = Written<'_>> {
         let (packed, ts) = (self.packed(), self.version_ts());
         let (earlier, changes) = self.changes().split_at(packed.len());
@@ -399,14 +417,23 @@ impl Entry {
         let earlier = (ts.0 - packed.len() as u64..ts.0).zip(packed).zip(earlier.chunks(1));
         earlier
             .map(|((ts, token), changes)| Written { ts: Hlc(ts), token: Some(*token), changes })
-            .chain([Written { ts, token, changes }])
+            .chain(self.replayed().is_none().then_some(Written { ts, token, changes }))
     }
 
     /// Its changes with their timestamps.
     pub fn versions(&self) -> impl Iterator<Item = (Hlc, &Change)> {
         let (packed, last) = (self.packed().len(), self.version_ts());
-        let ts_at = move |place| Hlc(last.0 - packed.saturating_sub(place) as u64);
+        let stamps = self.replayed().map_or(&[][..], |replayed| &replayed.stamps);
+        let ts_at = move |place: usize| {
+            stamps.get(place).copied().unwrap_or(Hlc(last.0 - packed.saturating_sub(place) as u64))
+        };
         self.changes().iter().enumerate().map(move |(place, change)| (ts_at(place), change))
+    }
+
+    /// Its content, if it is an `Apply` entry.
+    #[must_use]
+    pub fn replayed(&self) -> Option<&Replayed> {
+        if let Payload::Apply(replayed) = &self.payload { Some(replayed) } else { None }
     }
 
     fn packed(&self) -> &[Token] {
@@ -414,6 +441,9 @@ impl Entry {
     }
 
     fn check_pack(self) -> Result<Self, EntryError> {
+        if self.replayed().is_some_and(|replayed| replayed.stamps.len() != replayed.changes.len()) {
+            return Err(EntryError::Malformed("its timestamps do not match its changes".to_owned()));
+        }
         let packed = self.packed().len();
         if packed > 0 && (self.changes().len() != packed + 1 || self.version_ts().0 < packed as u64) {
             return Err(EntryError::Malformed("its tokens do not match its changes".to_owned()));
@@ -440,6 +470,7 @@ impl Entry {
             Payload::Transaction(_)
             | Payload::Write(_)
             | Payload::Journal { .. }
+            | Payload::Apply(_)
             | Payload::EpochStart { .. }
             | Payload::TokenFence { .. }
             | Payload::Seal(_)
@@ -455,7 +486,7 @@ impl Entry {
     pub fn decode(bytes: &[u8]) -> Result<Self, EntryError> {
         match bytes.split_first() {
             None => Err(EntryError::Empty),
-            Some((&ENTRY_FORMAT, body)) => match borsh::from_slice(body) {
+            Some((&(ENTRY_FORMAT_ANNEXED | ENTRY_FORMAT), body)) => match borsh::from_slice(body) {
                 Ok((entry, annex)) => Self { annex, ..entry }.check_pack(),
                 Err(error) => Err(EntryError::Malformed(error.to_string())),
             },

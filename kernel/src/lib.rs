@@ -115,6 +115,17 @@ macro_rules! mutated {
             false
         }
     }};
+    (archive $rule:ident) => {{
+        #[cfg(feature = "mutations")]
+        {
+            use $crate::backup::bug::ArchiveBug;
+            $crate::mutation::is_seeded($crate::mutation::Mutation::Archive(ArchiveBug::$rule))
+        }
+        #[cfg(not(feature = "mutations"))]
+        {
+            false
+        }
+    }};
     ($rule:ident) => {{
         #[cfg(feature = "mutations")]
         {

@@ -6,6 +6,7 @@
 
 mod rules;
 
+use crate::backup::bug::ArchiveBug;
 use crate::journal::bug::JournalBug;
 use crate::transaction::bug::TransactionBug;
 use std::cell::Cell;
@@ -331,6 +332,8 @@ pub enum Mutation {
     Journal(JournalBug),
     /// A rule of transactions.
     Transaction(TransactionBug),
+    /// A rule of continuous backups and standbys.
+    Archive(ArchiveBug),
 }
 
 impl Mutation {

@@ -12,6 +12,8 @@
 //! | `cover.rs` | whether parts cover every key once |
 //! | `import.rs` | which copies of a restored table still take their rows |
 //! | `schedule.rs`, `retention.rs` | when a backup is due, and of which kind; which backups may be deleted |
+//! | `round.rs` | which leaders a round of a continuous backup still asks, and what a leader answers |
+//! | `limits.rs`, `bug.rs` | the bounds and the seeded bugs of continuous backups and standbys |
 //! | `site.rs`, `effort.rs` | the map of tablets; limits for each server, pauses, and when to give up |
 //!
 //! - A *part* is a range of a table whose versions one server has put into files. The parts at the target
@@ -22,10 +24,14 @@
 //!   ([`import::RestoreRun`]).
 //! - A backup that a kept one rests on is never deleted ([`retention::deletable`]).
 
+#[cfg(feature = "mutations")]
+pub mod bug;
 pub mod cover;
 mod effort;
 pub mod import;
+pub mod limits;
 pub mod retention;
+pub mod round;
 pub mod run;
 pub mod schedule;
 pub mod site;

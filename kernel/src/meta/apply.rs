@@ -6,6 +6,7 @@
 
 use super::access;
 use super::alter::alter_table;
+use super::archive_guards;
 use super::backup;
 use super::cluster_version::ClusterVersion;
 use super::command::Command;
@@ -29,9 +30,11 @@ use super::registration::{Runs, register_server};
 use super::rejection::Rejection;
 use super::replicas::change_replica;
 use super::reply::{Changes, Comparison, Reply};
+use super::rounds;
 use super::schedule;
 use super::snapshot::state_hash;
 use super::spec::TableSpec;
+use super::standby;
 use super::state::{ClusterId, Leader, Replica, State, Tablet};
 use super::succession;
 use super::tables::{change_keep, change_table, create_table, drop_table, set_leader_zone};
@@ -42,7 +45,7 @@ use crate::mutated;
 use std::collections::BTreeMap;
 
 /// Applies the command at `index` of the log.
-pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes) {
+pub fn apply(state: &mut State, index: u64, mut command: Command) -> (Reply, Changes) {
     assert!(index > state.applied, "commands are applied once, in order");
     // A comparison is about the state before it.
     let comparison = if let Command::CompareState { applied, hash } = &command {
@@ -52,7 +55,13 @@ pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes
     };
     state.applied = index;
     let mut changes = Changes::default();
+    if state.is_refused_as_standby(&command) {
+        return (Reply::Rejected(Rejection::Standby), changes);
+    }
+    let dated_ms = archive_guards::date(state, &mut command);
     let reply = match command {
+        Command::ChangeSource { step, time_ms } => rounds::step(state, *step, time_ms, &mut changes),
+        Command::ChangeStandby { step, time_ms } => standby::step(state, *step, time_ms, &mut changes),
         Command::InitCluster { cluster_id, masters } => Ok(init(state, cluster_id, masters)),
         Command::RegisterServer(register) => register_server(state, register, &Runs::default(), &mut changes),
         Command::RegisterRun(register, runs) => register_server(state, register, &runs, &mut changes),
@@ -209,6 +218,7 @@ pub fn apply(state: &mut State, index: u64, command: Command) -> (Reply, Changes
     if !changes.is_empty() {
         left_journals::record_removed(state, &changes);
         dead_servers::remove_empty(state, &mut changes);
+        state.record_images(&changes, state.date(dated_ms));
         state.changed = index;
     }
     (reply.unwrap_or_else(Reply::Rejected), changes)

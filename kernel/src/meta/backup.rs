@@ -25,12 +25,13 @@ use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
 use super::role::TableRole;
 use super::schedule;
-use super::spec::{TableSpec, check_table_name};
+use super::spec::{TableSpec, check_table_name, is_hidden_mirror};
 use super::state::{State, Table};
 use super::tables::{Opens, drop_tables, insert_new, new_tables_fit};
 use super::tablet_changes::NewTablet;
 use crate::backup::import::is_whole;
 use crate::backup::site::map_of;
+use crate::definition::{Mirror, MirrorState};
 use crate::hlc::Hlc;
 use crate::ids::{Attempt, JobId, ReplicaId, ServerId, TableId, TabletId};
 use crate::limits::{BACKUP_ATTEMPTS_MAX, BACKUP_TEXT_BYTES_MAX};
@@ -243,6 +244,9 @@ pub enum RestoreStep {
         /// The keys of each, oldest first; none of one that is not encrypted.
         keys: Vec<Vec<WrappedKey>>,
     },
+    /// Every copy of a restore to a moment has the rows of the backup. Rounds follow, and no copy imports again. Since
+    /// format 16.
+    Imported,
 }
 
 impl RestoreStep {
@@ -361,6 +365,7 @@ impl State {
         }
         schedule::note(self, &job);
         self.ledgers.remove(&job.id);
+        self.archive.restores.remove(&job.id);
         self.attempts.insert(job.id, job);
         while self.attempts.len() > BACKUP_ATTEMPTS_MAX {
             self.attempts.pop_first();
@@ -411,6 +416,10 @@ pub(super) fn plan_backup(
     }
     schedule::note_start(state, &wish, time_ms);
     state.backs_up_all = backs_up_all;
+    if let Some(timeline) = &mut state.archive.timeline {
+        let is_base = backs_up_all && wish.scheduled && wish.url == timeline.url;
+        timeline.backup_since = is_base.then_some(timeline.since);
+    }
     let totals = Totals { tables: wish.tables.len() as u64, ..Totals::default() };
     let missing = MissingServers::new();
     Ok(JobKind::Backup(BackupJob { ts: wish.at, wish, committed: false, totals, missing }))
@@ -421,7 +430,9 @@ pub(super) fn plan_restore(state: &State, wish: RestoreWish) -> Result<JobKind, 
     wish.check()?;
     let mut names = BTreeSet::new();
     for (_, name) in &wish.tables {
-        check_table_name(name).map_err(Rejection::BadTable)?;
+        if !is_hidden_mirror(name) || state.archive.standby.is_none() {
+            check_table_name(name).map_err(Rejection::BadTable)?;
+        }
         if let Some(table) = state.table_named(name) {
             return Err(Rejection::TableExists(Box::new(table.clone())));
         }
@@ -535,6 +546,15 @@ pub(super) fn step_restore(
                 note_restored(state, id, restore, replica);
             }
         }
+        RestoreStep::Imported => {
+            check_imported(state, id, restore)?;
+            for table in &restore.tables {
+                let mirror = state.table(*table).and_then(|table| table.definitions.mirror());
+                if let Some(mirror) = mirror.filter(|mirror| mirror.state == MirrorState::Importing) {
+                    state.set_mirror(*table, Mirror { state: MirrorState::Filling, ..mirror }, changes);
+                }
+            }
+        }
         RestoreStep::Activate { time_ms } => {
             activate(state, id, restore, time_ms, changes)?;
             return finish(state, job, time_ms, changes);
@@ -570,6 +590,15 @@ fn create(
     for (new, keys) in restore.tables.iter().zip(keys).filter(|(_, keys)| !keys.is_empty()) {
         if let Some(table) = state.table(*new).cloned() {
             keys::encrypt(state, table, keys);
+        }
+    }
+    if state.archive.restores.contains_key(&id) {
+        for (table, (source, _)) in restore.tables.iter().zip(&restore.wish.tables) {
+            state.set_mirror(
+                *table,
+                Mirror { source: *source, since: Hlc::MIN, state: MirrorState::Importing },
+                changes,
+            );
         }
     }
     state.ledgers.insert(id, Ledger::default());
@@ -612,10 +641,11 @@ fn activate(
     time_ms: u64,
     changes: &mut Changes,
 ) -> Result<(), Rejection> {
-    let replicas = state.ledgers.get(&id).map(|ledger| &ledger.replicas);
-    let map = map_of(state, restore.tables.iter().copied(), &BTreeMap::new());
-    let is_whole = is_whole(&map, replicas.unwrap_or(&BTreeSet::new())) || mutated!(HalfRestoreOpens);
-    if restore.tables.is_empty() || !is_whole {
+    let states: Vec<_> =
+        restore.tables.iter().filter_map(|table| state.table(*table)?.mirror_state()).collect();
+    if states.is_empty() {
+        check_imported(state, id, restore)?;
+    } else if states.iter().any(|state| *state != MirrorState::Filling) {
         return Err(Rejection::NotRestored(id));
     }
     for table in &restore.tables {
@@ -623,8 +653,19 @@ fn activate(
             (table.restoring, table.created_ms) = (None, time_ms);
             changes.tables.insert(table.id);
         }
+        // A standby publishes its tables itself.
+        if !states.is_empty() && state.archive.standby.is_none() {
+            state.end_mirror(*table, time_ms, changes);
+        }
     }
     Ok(())
+}
+
+fn check_imported(state: &State, id: JobId, restore: &RestoreJob) -> Result<(), Rejection> {
+    let replicas = state.ledgers.get(&id).map(|ledger| &ledger.replicas);
+    let map = map_of(state, restore.tables.iter().copied(), &BTreeMap::new());
+    let is_whole = is_whole(&map, replicas.unwrap_or(&BTreeSet::new())) || mutated!(HalfRestoreOpens);
+    if restore.tables.is_empty() || !is_whole { Err(Rejection::NotRestored(id)) } else { Ok(()) }
 }
 
 /// What a restore that ends without its effect leaves: nothing.

@@ -2,6 +2,7 @@
 
 use super::job::JobKind;
 use super::schedule::Schedule;
+use super::spec::DRAFT_PREFIX;
 use super::state::State;
 use crate::backup::schedule::safe_point;
 use crate::hlc::Hlc;
@@ -40,7 +41,21 @@ impl State {
                 read_ts: None,
             })
         };
-        running.into_iter().chain(self.schedules.values().filter_map(hold)).collect()
+        running
+            .into_iter()
+            .chain(self.schedules.values().filter_map(hold))
+            .chain(self.holds_of_rounds())
+            .collect()
+    }
+
+    /// A draft has no history, but the round that publishes it needs its versions (y6).
+    fn holds_of_rounds(&self) -> Vec<BackupHold> {
+        let held = self.archive.timeline.as_ref().and_then(|timeline| timeline.held);
+        let Some(ts) = held.filter(|_| !crate::mutated!(archive NoHold)) else { return Vec::new() };
+        let names = self.index.table_names.range(DRAFT_PREFIX.to_owned()..);
+        let drafts =
+            names.take_while(|(name, _)| name.starts_with(DRAFT_PREFIX)).map(|(_, id)| *id).collect();
+        [None, Some(drafts)].map(|tables| BackupHold { ts, tables, read_ts: None }).into()
     }
 
     /// The oldest timestamp that any backup holds.

@@ -10,7 +10,7 @@
 //! | 2 | release 0.2.0 | reigns, runs, debts of deposed leaders, unclean recovery, tokens, keys, new masters, shapes |
 //! | 3 | release 0.3.0 | reconfigured tables, dead servers, undelivered journals, tries of groups, long series names, definitions |
 //! | 4 | release 0.4.0 | revisions of tables, records of degraded elections, arrived copies, migrations of keys, transactions, drafts |
-//! | 5 | release 0.5.0 | padded and exact placeholders, deferred removals in dialects, grants of locks, oids and retired storage |
+//! | 5 | release 0.5.0 | padded and exact placeholders, deferred removals in dialects, grants of locks, oids and retired storage, continuous backups and standbys |
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::fmt;

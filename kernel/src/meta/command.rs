@@ -462,6 +462,20 @@ pub enum Command {
         /// When, milliseconds since 1970.
         time_ms: u64,
     },
+    /// Takes the continuous backup a step further. Since format 16.
+    ChangeSource {
+        /// The step.
+        step: Box<super::archive::SourceStep>,
+        /// When, milliseconds since 1970.
+        time_ms: u64,
+    },
+    /// Takes a standby a step further. Since format 16.
+    ChangeStandby {
+        /// The step.
+        step: Box<super::archive::StandbyStep>,
+        /// When, milliseconds since 1970.
+        time_ms: u64,
+    },
 }
 
 /// How a server process presents itself.
@@ -558,7 +572,12 @@ impl Command {
             {
                 ClusterVersion::FOURTH
             }
-            Self::PrepareTables { .. } | Self::ResolveTables { .. } => ClusterVersion::FIFTH,
+            Self::PrepareTables { .. }
+            | Self::ResolveTables { .. }
+            | Self::ChangeSource { .. }
+            | Self::ChangeStandby { .. }
+            | Self::ChangeRestore { step: RestoreStep::Imported, .. }
+            | Self::StartJob { wish: Wish::RestoreMoment(..), .. } => ClusterVersion::FIFTH,
             Self::AlterTable { .. }
             | Self::EditTables { .. }
             | Self::StartJob { wish: Wish::BackupAll(_), .. }

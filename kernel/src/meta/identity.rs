@@ -145,8 +145,10 @@ impl State {
             .any(|(used, max)| used > max / 4 * 3)
     }
 
-    /// Whether the running backup reads this storage.
+    /// Whether the running backup or the next round reads this storage. A released hold lets it go (y6).
     pub(super) fn is_in_backup(&self, id: TableId) -> bool {
+        let timeline = self.archive.timeline.as_ref().filter(|_| !mutated!(archive PurgedBeforeExport));
+        timeline.is_some_and(|timeline| timeline.held.is_some() && timeline.needs(id)) ||
         self.backup_running().is_some_and(
             |job| matches!(&job.kind, JobKind::Backup(backup) if backup.wish.tables.iter().any(|(it, _)| *it == id)),
         )

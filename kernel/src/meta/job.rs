@@ -72,6 +72,8 @@ pub enum Wish {
     Restore(Box<RestoreWish>),
     /// As `Backup`, but of all tables that exist at its timestamp. Since format 15.
     BackupAll(Box<BackupWish>),
+    /// As `Restore`, and then applies the rounds of this timeline up to the timestamp of the wish. Since format 16.
+    RestoreMoment(Box<RestoreWish>, String),
 }
 
 impl Wish {
@@ -81,7 +83,7 @@ impl Wish {
         match self {
             Self::Split { tablet, .. } | Self::Move { tablet, .. } => vec![*tablet],
             Self::Merge { stays, comes } => vec![*stays, *comes],
-            Self::Backup(_) | Self::BackupAll(_) | Self::Restore(_) => Vec::new(),
+            Self::Backup(_) | Self::BackupAll(_) | Self::Restore(_) | Self::RestoreMoment(..) => Vec::new(),
         }
     }
 }
@@ -348,6 +350,11 @@ pub(super) fn start(
         Wish::Backup(wish) => backup::plan_backup(state, *wish, false, time_ms)?,
         Wish::BackupAll(wish) => backup::plan_backup(state, *wish, true, time_ms)?,
         Wish::Restore(wish) => backup::plan_restore(state, *wish)?,
+        Wish::RestoreMoment(wish, timeline) => {
+            let kind = backup::plan_restore(state, *wish)?;
+            state.archive.restores.insert(state.next.job, timeline);
+            kind
+        }
     };
     Ok(Reply::Job(Box::new(register(state, kind, origin, time_ms, changes))))
 }
@@ -356,7 +363,7 @@ pub(super) fn start(
 fn check_wish(state: &State, wish: &Wish, origin: Origin) -> Result<(), Rejection> {
     check_open(state, wish)?;
     match wish {
-        Wish::Backup(_) | Wish::BackupAll(_) | Wish::Restore(_) => Ok(()),
+        Wish::Backup(_) | Wish::BackupAll(_) | Wish::Restore(_) | Wish::RestoreMoment(..) => Ok(()),
         Wish::Split { tablet, at } => split::check(state, *tablet, at),
         Wish::Move { tablet, from, to } => replicas::check_move(state, *tablet, *from, *to),
         Wish::Merge { stays, comes } => {

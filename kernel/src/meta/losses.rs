@@ -64,6 +64,9 @@ impl State {
         if self.is_of_version_4() {
             self.unclean_epochs.insert(id, epoch);
         }
+        if let Some(table) = self.tablets.get(&id).map(|tablet| tablet.table) {
+            self.note_loss(table, changes);
+        }
         if let Some(tablet) = self.tablets.get(&id)
             && let Some(mark) = self.mark_of_loss(tablet.table)
             && let Some(table) = self.tables.get_mut(&tablet.table)
@@ -71,6 +74,12 @@ impl State {
             table.definitions.set(Definition { version: self.applied, ..mark });
             changes.tables.insert(table.id);
         }
+    }
+
+    /// Tells the continuous backup or the standby that a table may have lost writes.
+    pub(super) fn note_loss(&mut self, table: TableId, changes: &mut Changes) {
+        self.break_history(table, "continued without some of its copies, and may have lost writes");
+        self.damage_mirror(table, changes);
     }
 
     /// The definition that a table gets when it may have lost writes, with the version that it replaces. None unless the

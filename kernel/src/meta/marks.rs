@@ -74,6 +74,7 @@ pub(super) fn resolve(
     apply_edits(state, renames.collect(), time_ms, changes)?;
     if commit.opened.is_some() {
         tables.into_iter().for_each(|table| record_gap(state, table, ts, time_ms));
+        state.record_migration(ts, time_ms);
     }
     Ok(Reply::Done)
 }

@@ -42,6 +42,8 @@
 //! | `succession.rs` | the commit of a split or a merge |
 //! | `backup.rs`, `schedule.rs` | records of backups, restores and schedules |
 //! | `backup_holds.rs`, `losses.rs` | the old versions that backups need; when a table last lost writes |
+//! | `archive.rs`, `archive_guards.rs` | records of continuous backups and standbys; what these add to every command |
+//! | `rounds.rs`, `standby.rs` | the steps of a source; those of a standby |
 //! | `masters.rs`, `master_steps.rs` | the members of the metadata group; the steps in which they change |
 //! | `journal.rs`, `refound.rs` | metadata as tablet servers keep it; a new group on that |
 //! | `access_token.rs`, `access.rs` | access tokens; how masters create, change and revoke them |
@@ -61,6 +63,8 @@ mod access;
 mod access_token;
 mod alter;
 mod apply;
+mod archive;
+mod archive_guards;
 mod backup;
 mod backup_holds;
 mod cluster_version;
@@ -96,10 +100,12 @@ mod replicas;
 mod reply;
 mod revisions;
 mod role;
+mod rounds;
 mod schedule;
 mod snapshot;
 mod spec;
 mod split;
+mod standby;
 mod state;
 mod succession;
 mod tables;
@@ -110,6 +116,10 @@ pub use access_token::{
     AccessToken, AccessTokens, NewAccessToken, SecretHash, TokenLimits, TokenLimitsChange,
 };
 pub use apply::apply;
+pub use archive::{
+    Archive, Batch, DatedImage, Demotion, End, Fork, Gap, LostWrites, Round, RoundFile, SourceStep,
+    StagedFile, Standby, StandbyStep, TableImage, Timeline,
+};
 pub use backup::{
     BackupJob, BackupStep, BackupWish, Ledger, MissingServers, NewTable, RefusedWish, RestoreJob,
     RestoreStep, RestoreWish, RestoredReplica, Totals,
@@ -149,7 +159,7 @@ pub use snapshot::{
 pub use spec::{
     AutoMerge, BadTable, Eviction, FEEDS_TABLE, LOCKS_TABLE, Policy, REDO_TABLES, SECRETS_TABLE,
     SYSTEM_TABLES, TableChange, TableKind, TableSpec, check_table_name, cut_ranges, draft_name, draft_of,
-    is_feed_table, is_kept_by_clients, is_of_version_4, is_system_name, retired_of,
+    hidden_mirror_name, is_feed_table, is_kept_by_clients, is_of_version_4, is_system_name, retired_of,
 };
 pub use split::{BadSplitPoint, check_split_keys, split_keys};
 pub use state::{

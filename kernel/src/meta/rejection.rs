@@ -169,6 +169,12 @@ pub enum Rejection {
     StaleDefinition,
     /// The table of this name must not be dropped.
     TableProtected(String),
+    /// The cluster is a standby, or is demoting.
+    Standby,
+    /// Only the successor that a demotion has named may promote without force.
+    NotSuccessor,
+    /// A promotion would keep rows that the source never had together.
+    StandbyIncomplete,
 }
 
 impl fmt::Display for Rejection {
@@ -445,6 +451,15 @@ impl fmt::Display for Rejection {
             Self::TableProtected(name) => write!(
                 f,
                 "table {name} is protected against deletion: run `ebla table unprotect {name}` first"
+            ),
+            Self::Standby => f.write_str(
+                "this cluster is a standby, and only follows its source: use the source, or see `ebla standby status`",
+            ),
+            Self::NotSuccessor => f.write_str(
+                "no source has named this cluster as its successor: run `ebla standby demote` there first; if the source is lost, give --force",
+            ),
+            Self::StandbyIncomplete => f.write_str(
+                "the tables of this standby are incomplete, and `ebla standby status` tells why: bring the target back, or give --accept-loss",
             ),
             Self::NotGathered(job) => write!(f, "the copies of job {} are not on the same servers", job.id),
             Self::NeedsVersion(version) => write!(

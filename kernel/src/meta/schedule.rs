@@ -72,6 +72,9 @@ impl State {
     }
 }
 
+pub(super) const CONTINUOUS_HAS_ALL: Rejection =
+    Rejection::BadDefinition("a continuous schedule has all tables: leave --table out");
+
 /// Sets a schedule; of one that is there, its past stays.
 pub(super) fn set(
     state: &mut State,
@@ -87,6 +90,10 @@ pub(super) fn set(
         && (1..=BACKUP_KEEP_MAX).contains(&schedule.keep);
     if !is_sound {
         return Err(Rejection::BadSchedule);
+    }
+    if !schedule.tables.is_empty() && state.archive.timeline.as_ref().is_some_and(|it| it.url == schedule.url)
+    {
+        return Err(CONTINUOUS_HAS_ALL);
     }
     let known = state.schedules.get(&schedule.url);
     if known.is_none() && state.schedules.len() >= BACKUP_SCHEDULES_MAX {
@@ -126,10 +133,13 @@ pub(super) fn fail(
     Ok(Reply::Done)
 }
 
-/// Removes a schedule; its backups stay.
+/// Removes a schedule, and ends its timeline. Its backups and rounds stay.
 pub(super) fn remove(state: &mut State, url: &str, changes: &mut Changes) -> Result<Reply, Rejection> {
     match state.schedules.remove(url) {
         Some(_) => {
+            if state.archive.timeline.take_if(|timeline| timeline.url == url).is_some() {
+                state.archive.unsent = None;
+            }
             changes.schedules = true;
             Ok(Reply::Done)
         }

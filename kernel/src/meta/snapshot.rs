@@ -5,7 +5,7 @@
 //! the end, since format 11: a cluster that never had one stays at format 10. A cluster of version 3 writes
 //! format 12, which has all of these and then the records of that version. The definitions of tables and
 //! the issuers of tokens come last. A cluster of version 4 writes format 13, which release 0.3.0 refuses.
-//! Version 5 writes format 14, which adds the freed names.
+//! Version 5 writes format 14, which adds the freed names and the records of continuous backups.
 
 use super::access_token::AccessTokens;
 use super::cluster_version::ClusterVersion;
@@ -144,6 +144,7 @@ fn read(mut body: &[u8], format: u8) -> std::io::Result<State> {
         }
         if format > FORMAT_0_4 {
             state.freed_names = BTreeMap::deserialize(&mut body)?;
+            state.archive = BorshDeserialize::deserialize(&mut body)?;
         }
         while !body.is_empty() && !body.starts_with(&ISSUERS_MARK) {
             let (id, definitions) = BorshDeserialize::deserialize(&mut body)?;
@@ -206,6 +207,7 @@ fn body(state: &State, keys: &Keyring) -> Vec<u8> {
         }
         if state.is_of_version_5() {
             put(&state.freed_names, &mut body);
+            put(&state.archive, &mut body);
         }
         for table in state.tables().filter(|table| !table.definitions.is_empty()) {
             put(&(table.id, &table.definitions), &mut body);

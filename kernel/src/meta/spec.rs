@@ -47,7 +47,7 @@ pub const LOCKS_TABLE: &str = "ebla.locks";
 pub const REDO_TABLES: [&str; 2] = ["ebla.redo", "ebla.redo.encrypted"];
 
 /// A *draft* is a table that a transaction fills before it gives it a user's name. It has the rights of that name.
-const DRAFT_PREFIX: &str = "ebla.draft.";
+pub(super) const DRAFT_PREFIX: &str = "ebla.draft.";
 
 /// The name of a draft for `table`.
 #[must_use]
@@ -64,6 +64,19 @@ pub fn draft_of(name: &str) -> Option<&str> {
 
 /// *Retired* storage was dropped or replaced, and waits for its purge. It has the rights of its last name.
 const RETIRED_PREFIX: &str = "ebla.retired.";
+
+/// How the names of storage begin that a standby has not published yet.
+const HIDDEN_MIRROR_PREFIX: &str = "ebla.standby.";
+
+/// The name under which a standby fills the table that has this id in its rounds.
+#[must_use]
+pub fn hidden_mirror_name(source: crate::ids::TableId) -> String {
+    format!("{HIDDEN_MIRROR_PREFIX}{}", source.0)
+}
+
+pub(super) fn is_hidden_mirror(name: &str) -> bool {
+    name.starts_with(HIDDEN_MIRROR_PREFIX)
+}
 
 /// The name of retired storage whose last name was `table`.
 #[must_use]

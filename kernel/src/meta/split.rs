@@ -89,9 +89,12 @@ pub(super) fn fitting(state: &State, wish: Wish) -> Wish {
             let Some(known) = state.tablet(tablet) else { return Wish::Split { tablet, at } };
             Wish::Split { tablet, at: split_keys(rule_of(state, known), &known.range, at) }
         }
-        Wish::Backup(_) | Wish::BackupAll(_) | Wish::Restore(_) | Wish::Move { .. } | Wish::Merge { .. } => {
-            wish
-        }
+        Wish::Backup(_)
+        | Wish::BackupAll(_)
+        | Wish::Restore(_)
+        | Wish::RestoreMoment(..)
+        | Wish::Move { .. }
+        | Wish::Merge { .. } => wish,
     }
 }
 

@@ -411,6 +411,8 @@ pub struct State {
     #[borsh(skip)]
     pub(super) freed_names: BTreeMap<String, (u64, TableId)>,
     #[borsh(skip)]
+    pub(super) archive: super::archive::Archive,
+    #[borsh(skip)]
     pub(super) index: Indexes,
 }
 

@@ -4,7 +4,9 @@ use super::job::{self, Origin};
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
 use super::role::TableRole;
-use super::spec::{SYSTEM_TABLES, TableChange, TableKind, TableSpec, check_table_name, is_kept_by_clients};
+use super::spec::{
+    SYSTEM_TABLES, TableChange, TableKind, TableSpec, check_table_name, is_hidden_mirror, is_kept_by_clients,
+};
 use super::state::{Replica, State, Table, Tablet};
 use super::tablet_changes::NewTablet;
 use crate::definition::{Definitions, Retirement};
@@ -36,7 +38,7 @@ pub(super) fn new_tables_fit<'a>(
     let (mut count, mut tablet_count) = (state.tables.len(), state.tablets.len());
     let reserved = state.reserved_names();
     for (name, spec, tablets) in tables {
-        let named = if SYSTEM_TABLES.contains(&name) || is_kept_by_clients(name) {
+        let named = if SYSTEM_TABLES.contains(&name) || is_kept_by_clients(name) || is_hidden_mirror(name) {
             Ok(())
         } else {
             check_table_name(name)

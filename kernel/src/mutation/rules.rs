@@ -152,6 +152,7 @@ impl Mutation {
             Self::MarkExpires | Self::DecisionForgottenEarly => "n11",
             Self::Journal(bug) => bug.rule(),
             Self::Transaction(bug) => bug.rule(),
+            Self::Archive(bug) => bug.rule(),
         }
     }
     /// The rules that it breaks: those of `docs/protocol.md`, and bugs that other systems had.
@@ -300,7 +301,7 @@ impl Mutation {
             Self::ReadPassesMark | Self::ParentCheckedInRetired => &["n9"],
             Self::CommitBelowMark | Self::DefinitionBelowWrite => &["n10"],
             Self::MarkExpires | Self::DecisionForgottenEarly => &["n11"],
-            Self::Journal(_) | Self::Transaction(_) => &[],
+            Self::Journal(_) | Self::Transaction(_) | Self::Archive(_) => &[],
         }
     }
 }

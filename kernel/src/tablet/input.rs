@@ -114,6 +114,8 @@ pub enum Input {
     },
     /// The leader's server has folded operations of journals.
     Fold(FoldRequest),
+    /// Versions of a round are to be logged.
+    Replay(Box<ReplayRequest>),
     /// A reader wants to know that everything sequenced so far is applied. The shell has
     /// raised its clock to the reader's timestamp before.
     Barrier {
@@ -389,4 +391,17 @@ pub enum PeerMessage {
         /// The timestamp.
         ts: Hlc,
     },
+}
+
+/// Versions of a round for the log of a standby, or of a table that is being restored.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ReplayRequest {
+    /// Names the answer.
+    pub request: RequestId,
+    /// The epoch that the copy led when the request was checked.
+    pub epoch: Epoch,
+    /// All lie within the tablet.
+    pub versions: crate::entry::Replayed,
+    /// A fresh timestamp, above the end of the round.
+    pub ts: Hlc,
 }

@@ -32,7 +32,7 @@
 //! | `leader.rs` | one epoch from its start to its end |
 //! | `write.rs`, `outcome.rs` | what is checked before a write; how a write ended |
 //! | `pack.rs` | which writes share one entry |
-//! | `fold.rs` | what comes into the log out of the journals of all copies |
+//! | `fold.rs` | what comes into the log out of the journals of all copies, or out of a round |
 //! | `pending.rs` | writes that no reader may see yet, and how they are reverted |
 //! | `replicate.rs`, `follower.rs` | streaming: the leader's side; the follower's side, and where its log is cut |
 //! | `progress.rs`, `membership.rs` | which copy has which entries, and Q; who is in sync |
@@ -89,7 +89,7 @@ pub use effect::{Answer, ApplyWhen, Effect, FenceAnswer, Proposal, Refusal, Stre
 pub use footprint::Footprint;
 pub use input::{
     Appointment, CallRequest, FoldRequest, Input, Membership, Patience, PeerInput, PeerMessage, PeerRun,
-    WriteRequest,
+    ReplayRequest, WriteRequest,
 };
 pub use progress::Change;
 pub use quorum::Quorum;
@@ -283,6 +283,7 @@ impl Tablet {
             Input::Call(call) => self.call(context, call, effects),
             Input::Notice { notice, ts } => self.notice(context, *notice, ts, effects),
             Input::Fold(fold) => self.fold(context, fold, effects),
+            Input::Replay(replay) => self.replay(context, *replay, effects),
             Input::Barrier { request, ts, deadline } => self.barrier(request, ts, deadline, effects),
             Input::CloseWanted { ts, fresh } => self.close_wanted(context, ts, fresh, effects),
             Input::GetOutcome { request, token, wall_ms, ts, deadline } => {

@@ -72,6 +72,7 @@ impl Seals {
             | Payload::TokenFence { .. }
             | Payload::Revert { .. }
             | Payload::Journal { .. }
+            | Payload::Apply(_)
             | Payload::Transaction(_)
             | Payload::Close => return,
         };
@@ -191,6 +192,7 @@ impl Tablet {
             | Payload::Revert { .. }
             | Payload::Close
             | Payload::Journal { .. }
+            | Payload::Apply(_)
             | Payload::Transaction(_)
             | Payload::Seal(_) => mutated!(WritesAfterSeal),
         };

@@ -142,6 +142,7 @@ impl TokenTable {
             | Payload::Seal(_)
             | Payload::Unseal { .. }
             | Payload::Transaction(_)
+            | Payload::Apply(_)
             | Payload::Journal { .. } => {}
             Payload::Write(write) => {
                 let is_kept = |own: &Written<'_>| own.ts == entry.ts || !mutated!(PackedTokensForgotten);

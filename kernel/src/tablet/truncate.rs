@@ -28,6 +28,8 @@ impl Cut {
         let undo = tail
             .iter()
             .rev()
+            // An earlier entry may have put the same versions, and the round is applied again anyway (y8).
+            .filter(|entry| entry.replayed().is_none() || mutated!(archive CutRemovesVersions))
             .flat_map(|entry| entry.versions().map(|(ts, change)| (ts, RevertedRow::of(change))));
         Self { undo: undo.collect(), applied_max: targets.min().map_or(keep, |seq| seq.min(keep)) }
     }

@@ -72,6 +72,7 @@ fn is_as_told(entry: &Entry, token: Token, committed: &Committed) -> bool {
         | Payload::Close
         | Payload::Journal { .. }
         | Payload::Transaction(_)
+        | Payload::Apply(_)
         | Payload::Seal(_)
         | Payload::Unseal { .. } => false,
     };

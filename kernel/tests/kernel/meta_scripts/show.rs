@@ -77,6 +77,8 @@ pub fn succession_text(split: &Succession) -> String {
 pub fn command_text(command: &Command) -> String {
     match command {
         Command::AdvanceReconfiguration { job, .. } => format!("advance {job}"),
+        Command::ChangeSource { step, .. } => format!("source {step:?}"),
+        Command::ChangeStandby { step, .. } => format!("standby {step:?}"),
         Command::InitCluster { cluster_id, .. } => format!("init {}", cluster_id.0),
         Command::Recover { tablets } => format!("recover {tablets:?}"),
         Command::Empty { tablets, .. } => {

@@ -157,6 +157,7 @@ fn show_results(results: &[OpResult]) -> String {
 fn show_payload(payload: &Payload) -> String {
     match payload {
         Payload::EpochStart { replica, incarnation } => format!("epoch start by {replica} {incarnation}"),
+        Payload::Apply(replayed) => format!("apply {}", show_changes(&replayed.changes)),
         Payload::TokenFence { token } => format!("token fence {}", token.seq),
         Payload::Transaction(record) => match record {
             Record::Prepare(prepare) => format!("prepare {}", show_changes(&prepare.changes)),

@@ -715,7 +715,8 @@ fn open(
 ) -> Tablet {
     let epoch_start = |entry: &Entry| match entry.payload {
         Payload::EpochStart { .. } => Some((entry.pos.epoch, entry.seq())),
-        Payload::Write(_)
+        Payload::Apply(_)
+        | Payload::Write(_)
         | Payload::TokenFence { .. }
         | Payload::Revert { .. }
         | Payload::Close
