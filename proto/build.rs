@@ -19,6 +19,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "admin",
         "definition",
         "backup",
+        "standby",
         "control",
         "masters",
         "meta_raft",

@@ -1,8 +1,8 @@
 //! Backups and restores, to the wire.
 
 use crate::v1;
-use ebla_kernel::ids::ServerId;
-use ebla_kernel::meta::{BackupJob, JobKind, RestoreJob};
+use ebla_kernel::ids::{ServerId, TableId};
+use ebla_kernel::meta::{BackupJob, JobKind, RestoreJob, RoundFile};
 use std::collections::BTreeSet;
 
 /// What a job is about, if it is a backup or a restore.
@@ -37,6 +37,7 @@ fn backup_to_wire(backup: &BackupJob) -> v1::BackupWork {
         left_out: Vec::new(),
         cluster_id: String::new(),
         warnings: Vec::new(),
+        timeline: String::new(),
         missing_server_ids: missing.into_iter().map(|server| server.0).collect(),
     }
 }
@@ -58,6 +59,29 @@ fn restore_to_wire(restore: &RestoreJob) -> v1::BackupWork {
         left_out: Vec::new(),
         cluster_id: String::new(),
         warnings: Vec::new(),
+        timeline: String::new(),
         missing_server_ids: Vec::new(),
+    }
+}
+
+impl From<RoundFile> for v1::RoundFile {
+    fn from(RoundFile { name, stored_bytes, sha256, key_id, versions, tables }: RoundFile) -> Self {
+        let table_ids = tables.into_iter().map(|table| table.0).collect();
+        Self { name, stored_bytes, sha256, key_id, versions, table_ids }
+    }
+}
+
+impl From<v1::RoundFile> for RoundFile {
+    fn from(
+        v1::RoundFile { name, stored_bytes, sha256, key_id, versions, table_ids }: v1::RoundFile,
+    ) -> Self {
+        Self {
+            name,
+            stored_bytes,
+            sha256,
+            key_id,
+            versions,
+            tables: table_ids.into_iter().map(TableId).collect(),
+        }
     }
 }

@@ -57,7 +57,7 @@ pub fn said(wire: &v1::ServerClock) -> ClockReport {
 /// The time that the leading master reports, for the wire.
 #[must_use]
 pub fn word_to_wire(word: Word) -> v1::ClusterTime {
-    v1::ClusterTime { now_ms: word.now_ms, wall_ms: word.wall_ms, cluster_version: 0 }
+    v1::ClusterTime { now_ms: word.now_ms, wall_ms: word.wall_ms, cluster_version: 0, publication: None }
 }
 
 /// The time that the leading master reports.

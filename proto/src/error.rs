@@ -205,6 +205,8 @@ reasons! {
     ConstraintViolated = "CONSTRAINT_VIOLATED", FailedPrecondition;
     /// The table has constraints, so it takes commits and no plain writes; nothing was written.
     NeedsTransaction = "NEEDS_TRANSACTION", FailedPrecondition;
+    /// The cluster is a standby, and only serves reads; nothing was changed.
+    Standby = "STANDBY", FailedPrecondition;
 }
 
 /// An error of the API.

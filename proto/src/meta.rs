@@ -39,6 +39,7 @@ impl From<Rejection> for ApiError {
                 Reason::BadRequest
             }
             Rejection::StaleDefinition => Reason::ConditionFailed,
+            Rejection::Standby | Rejection::NotSuccessor | Rejection::StandbyIncomplete => Reason::Standby,
             Rejection::TableProtected(_) => Reason::TableProtected,
             Rejection::LimitReached(_) | Rejection::KeysFull(_) => Reason::LimitReached,
             Rejection::TableExists(_) => Reason::TableExists,

@@ -30,6 +30,16 @@ pub(crate) fn write<T: Serialize>(name: &str, content: &T) -> Vec<u8> {
 /// # Errors
 /// `Damaged` when it is not what was written, `NewerFormat`.
 pub(crate) fn read<T: DeserializeOwned>(name: &str, place: &str, bytes: &[u8]) -> Result<T, BackupError> {
+    read_upto(NEWEST_FORMAT, name, place, bytes)
+}
+
+/// The same for a kind of document whose formats end at `newest`.
+pub(crate) fn read_upto<T: DeserializeOwned>(
+    newest: u32,
+    name: &str,
+    place: &str,
+    bytes: &[u8],
+) -> Result<T, BackupError> {
     let damaged = |what: &str| BackupError::damaged(place, what);
     let fields: BTreeMap<String, &RawValue> =
         serde_json::from_slice(bytes).map_err(|_| damaged("is cut short or not JSON"))?;
@@ -42,9 +52,9 @@ pub(crate) fn read<T: DeserializeOwned>(name: &str, place: &str, bytes: &[u8]) -
         return Err(damaged("was changed after it was written: its sha256 differs"));
     }
     let versioned: Versioned = serde_json::from_str(content).map_err(|_| damaged("lacks its format"))?;
-    if versioned.format > NEWEST_FORMAT {
+    if versioned.format > newest {
         return Err(BackupError::NewerFormat(format!(
-            "{place} has format {}, but this release knows only formats up to {NEWEST_FORMAT}: use a newer release",
+            "{place} has format {}, but this release knows only formats up to {newest}: use a newer release",
             versioned.format
         )));
     }

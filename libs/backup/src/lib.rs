@@ -6,6 +6,9 @@
 //!   URL/backups/ID/sign.json              while it is being made: who does that
 //!   URL/backups/ID/parts/PART.json        a range that is done; a job resumes from these
 //!   URL/backups/ID/data/PART-NNNN.sst     versions in the order of keys
+//!   URL/timelines/ID/timeline.json        the head of a continuous backup
+//!   URL/timelines/ID/rounds/S.json        the manifest of the round that begins at S
+//!   URL/timelines/ID/data/S-NAME.rnd      its versions, from one server
 //!   URL/keys/CLUSTER-TABLE.json           wrapped keys of an encrypted table, for all its backups
 //!   URL/probes/...                        small files that show whether all servers see the same target
 //! ```
@@ -19,6 +22,7 @@
 //! | `repository.rs`, `names.rs`, `inventory.rs` | backups by name; names at a target; all backups there |
 //! | `location.rs`, `target/` | URLs of targets; directories and buckets behind one trait |
 //! | `manifest.rs`, `settings.rs`, `document.rs` | what is written down; a table's settings in words; JSON with a digest |
+//! | `timeline/` | continuous backups: their rounds, and what can be restored from them |
 //! | `sst.rs` | files of versions |
 //! | `encryption.rs`, `key.rs` | encrypted files and their keys |
 //! | `chain.rs`, `coverage.rs`, `check.rs` | whether backups fit each other, parts make a table, files are intact |
@@ -53,6 +57,7 @@ mod sign;
 mod sst;
 mod table_keys;
 mod target;
+pub mod timeline;
 
 pub use chain::{layers, retain_tables};
 pub use check::check_manifest;
@@ -64,8 +69,8 @@ pub use inventory::{Fault, Inventory};
 pub use key::{KEY_FILE_VARIABLE, KEY_VARIABLE};
 pub use location::{BadLocation, Bucket, Location};
 pub use manifest::{
-    CreatedBy, Encryption, FileEntry, MANIFEST_FORMAT, Manifest, Parent, Part, TableEntry, Tombstone, Totals,
-    format_of,
+    BaseOf, CreatedBy, Encryption, FileEntry, MANIFEST_FORMAT, Manifest, Parent, Part, TableEntry, Tombstone,
+    Totals, format_of,
 };
 pub use moved::Moved;
 pub use names::{PROBES, check_id, new_id};
@@ -77,4 +82,5 @@ pub use scratch::Scratch;
 pub use settings::{DefinitionEntry, ShapeSettings, TableSettings, UnknownWord};
 pub use sign::Sign;
 pub use sst::{FileReader, FileVersion, FileWriter, TABLE_ID_BYTES, Written, split_key};
-pub use target::{Content, Listed, Target, TargetError, Unfinished, open as open_target};
+pub use table_keys::KeyPlaces;
+pub use target::{Between, Content, Listed, Target, TargetError, Unfinished, open as open_target};

@@ -102,3 +102,21 @@ pub const SIGN_EVERY: Duration = Duration::from_secs(15);
 /// After so long without a sign of life a backup is taken for dead: a master that elects again, or
 /// whose target does not answer for a minute, is not.
 pub const SIGN_DEAD_AFTER: Duration = Duration::from_secs(120);
+
+/// A block of a round's file is closed at this size: large enough to compress, small enough for one log entry.
+pub const ROUND_BLOCK_BYTES: usize = 256 << 10;
+
+/// Longest block that is read: the size above, and the largest row.
+pub const ROUND_BLOCK_BYTES_MAX: usize = 64 << 20;
+
+/// A server begins another file of its round at this size.
+pub const ROUND_FILE_BYTES: u64 = 256 << 20;
+
+/// Longest manifest of a round, and longest head, that is read: it may have the definitions of all tables.
+pub const ROUND_MANIFEST_BYTES_MAX: u64 = 1 << 30;
+
+/// Manifests of rounds that are fetched at once. They are small, so the way there and back counts.
+pub const ROUND_READS_MAX: usize = 16;
+
+/// Gaps that the head of a timeline lists. Older ones are joined.
+pub const HEAD_GAPS_MAX: usize = 1_000;

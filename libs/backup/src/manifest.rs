@@ -41,6 +41,18 @@ pub struct Manifest {
     pub created: CreatedBy,
     /// The tables, by id.
     pub tables: Vec<TableEntry>,
+    /// Set if a restore to a moment can begin with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<BaseOf>,
+}
+
+/// The place of a backup in a timeline.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct BaseOf {
+    /// The timeline.
+    pub id: String,
+    /// The rounds from this one on have all that follows the backup.
+    pub since_ts: u64,
 }
 
 /// The backup that an incremental one adds to.

@@ -92,13 +92,23 @@ impl Repository {
         key: Option<&Key>,
         pace: &dyn Pace,
     ) -> Result<(u64, String), BackupError> {
-        let place = names::file(backup, name)?;
+        self.put_at(&names::file(backup, name)?, names::sealed(backup, name), from, key, pace).await
+    }
+
+    /// The same at any `place`. The encryption authenticates `name`.
+    pub(crate) async fn put_at(
+        &self,
+        place: &str,
+        name: String,
+        from: &Path,
+        key: Option<&Key>,
+        pace: &dyn Pace,
+    ) -> Result<(u64, String), BackupError> {
         let content = match key {
-            None => self.target.put_file(&place, from, pace).await?,
+            None => self.target.put_file(place, from, pace).await?,
             Some(key) => {
                 let sealed = Beside::new(from, "sealed");
                 let (key, from, to) = (key.clone(), from.to_owned(), sealed.0.clone());
-                let name = names::sealed(backup, name);
                 blocking(move || {
                     let local = |error| BackupError::local("encrypt a file of a backup", error);
                     let mut from = BufReader::new(File::open(from).map_err(local)?);
@@ -106,7 +116,7 @@ impl Repository {
                     encryption::seal(&key, &name, &mut from, &mut to).map_err(local)
                 })
                 .await?;
-                self.target.put_file(&place, &sealed.0, pace).await?
+                self.target.put_file(place, &sealed.0, pace).await?
             }
         };
         Ok((content.bytes, content.sha256))
@@ -124,16 +134,28 @@ impl Repository {
         to: &Path,
         pace: &dyn Pace,
     ) -> Result<(), BackupError> {
-        let place = names::file(backup, &file.name)?;
+        let (place, name) = (names::file(backup, &file.name)?, names::sealed(backup, &file.name));
+        let content = Content { bytes: file.stored_bytes, sha256: file.sha256.clone() };
+        self.get_at((&place, name), &content, key, to, pace).await
+    }
+
+    /// The same for a file that [`Self::put_at`] has put.
+    pub(crate) async fn get_at(
+        &self,
+        (place, name): (&str, String),
+        file: &Content,
+        key: Option<&Key>,
+        to: &Path,
+        pace: &dyn Pace,
+    ) -> Result<(), BackupError> {
         let Some(key) = key else {
-            let got = self.target.get_file(&place, to, pace).await;
-            return check_content(&place, file, found(&place, got)?);
+            let got = self.target.get_file(place, to, pace).await;
+            return check_content(place, file, found(place, got)?);
         };
         let sealed = Beside::new(to, "sealed");
-        let got = self.target.get_file(&place, &sealed.0, pace).await;
-        check_content(&place, file, found(&place, got)?)?;
+        let got = self.target.get_file(place, &sealed.0, pace).await;
+        check_content(place, file, found(place, got)?)?;
         let (key, from, to) = (key.clone(), sealed.0.clone(), to.to_owned());
-        let name = names::sealed(backup, &file.name);
         blocking(move || {
             let local = |error| BackupError::local("decrypt a file of a backup", error);
             let mut from = BufReader::new(File::open(from).map_err(local)?);
@@ -295,9 +317,9 @@ fn found(place: &str, got: Result<Content, TargetError>) -> Result<Content, Back
     }
 }
 
-fn check_content(place: &str, file: &FileEntry, content: Content) -> Result<(), BackupError> {
-    if content.bytes != file.stored_bytes {
-        let what = format!("has {} bytes, but had {} when it was written", content.bytes, file.stored_bytes);
+fn check_content(place: &str, file: &Content, content: Content) -> Result<(), BackupError> {
+    if content.bytes != file.bytes {
+        let what = format!("has {} bytes, but had {} when it was written", content.bytes, file.bytes);
         return Err(BackupError::damaged(place, what));
     }
     if content.sha256 != file.sha256 {

@@ -7,16 +7,28 @@
 use crate::document;
 use crate::error::BackupError;
 use crate::limits::KEYS_BYTES_MAX;
-use crate::manifest::MANIFEST_FORMAT;
+use crate::manifest::{MANIFEST_FORMAT, Manifest};
 use crate::names;
 use crate::repository::Repository;
 use crate::target::TargetError;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::WrappedKey;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 const KEYS: &str = "keys";
+
+/// For each encrypted table, the cluster and the oid that name its keys at the target.
+pub type KeyPlaces = BTreeMap<TableId, (String, TableId)>;
+
+impl Manifest {
+    /// Where the keys of its tables are.
+    #[must_use]
+    pub fn key_places(&self) -> KeyPlaces {
+        let encrypted = self.tables.iter().filter(|entry| entry.encrypted);
+        encrypted.map(|entry| (TableId(entry.id), (self.cluster_id.clone(), entry.oid()))).collect()
+    }
+}
 
 /// What the file of a table says.
 #[derive(Serialize, Deserialize)]
@@ -98,6 +110,18 @@ impl Repository {
     pub async fn tables_with_keys(&self, cluster_id: &str) -> Result<BTreeSet<TableId>, BackupError> {
         let listed = self.target().list(names::KEYS).await?;
         Ok(listed.iter().filter_map(|listed| names::table_of_keys(&listed.name, cluster_id)).collect())
+    }
+
+    /// Those of the places that have no keys.
+    ///
+    /// # Errors
+    /// As the target says.
+    pub async fn missing_keys(&self, mut places: KeyPlaces) -> Result<KeyPlaces, BackupError> {
+        for cluster_id in places.values().map(|(cluster_id, _)| cluster_id.clone()).collect::<BTreeSet<_>>() {
+            let there = self.tables_with_keys(&cluster_id).await?;
+            places.retain(|_, (of, oid)| *of != cluster_id || !there.contains(oid));
+        }
+        Ok(places)
     }
 
     /// The keys of a table, oldest first; none if they are not there.

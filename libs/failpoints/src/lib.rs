@@ -114,6 +114,13 @@ pub const ALL: &[&str] = &[
     "restore.ledger",
     "restore.activate",
     "restore.done",
+    // A round of a continuous backup: on a tablet server, and on the leading master.
+    "round.file",
+    "round.commit",
+    "round.manifest",
+    // A batch of a standby, on the leading master.
+    "batch.begin",
+    "batch.publish",
     // Rows made durable.
     "flush.store",
     "flush.record",

@@ -169,11 +169,15 @@ pub static CALLS: &[Call] = &[
     Call::new("/ebla.v1.AdminService/SplitTablet", Named(Operate), TABLETS).act(),
     Call::new("/ebla.v1.AdminService/TransferLeader", Named(Operate), TABLETS).act(),
     Call::new("/ebla.v1.AuditService/TailAudit", Cluster(Admin), CLUSTER).streaming(),
+    Call::between_servers("/ebla.v1.BackupService/Announce"),
+    Call::between_servers("/ebla.v1.BackupService/ApplyVersions"),
     Call::between_servers("/ebla.v1.BackupService/Export").streaming(),
+    Call::between_servers("/ebla.v1.BackupService/ExportRound").streaming(),
     Call::between_servers("/ebla.v1.BackupService/FoldJournals"),
     Call::between_servers("/ebla.v1.BackupService/Import").streaming(),
     Call::between_servers("/ebla.v1.BackupService/Probe"),
     Call::between_servers("/ebla.v1.BackupService/ReleaseTables"),
+    Call::between_servers("/ebla.v1.BackupService/Replay").streaming(),
     Call::between_servers("/ebla.v1.BootstrapService/Bootstrap").streaming(),
     Call::between_servers("/ebla.v1.BootstrapService/HandOver"),
     Call::new("/ebla.v1.ChangeService/GetWrappedKey", Cluster(Admin), CLUSTER),
@@ -299,6 +303,13 @@ pub static CALLS: &[Call] = &[
         .streaming()
         .carrying_calls(),
     Call::new("/ebla.v1.SplitService/SuggestSplit", Named(Operate), TABLETS),
+    Call::new("/ebla.v1.StandbyService/CreateStandby", Cluster(Admin), CLUSTER).act(),
+    Call::new("/ebla.v1.StandbyService/Demote", Cluster(Admin), CLUSTER).act(),
+    Call::new("/ebla.v1.StandbyService/GetStandby", Cluster(Operate), CLUSTER),
+    Call::new("/ebla.v1.StandbyService/Promote", Cluster(Admin), CLUSTER).act(),
+    Call::new("/ebla.v1.StandbyService/RestoreMoment", Named(Operate), "as `RestoreBackup`").act(),
+    Call::new("/ebla.v1.StandbyService/SetContinuousSchedule", Named(Operate), "as `SetBackupSchedule`")
+        .act(),
     Call::new("/ebla.v1.SubscriptionService/Multiplex", Token, "each subscription has its own token")
         .streaming()
         .carrying_tokens(),

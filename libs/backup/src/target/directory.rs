@@ -3,7 +3,7 @@
 //! A file is written beside its name, synced, renamed, and the directory synced. The names of unfinished
 //! files begin with [`UNFINISHED`], so that the leftovers of a crash are found.
 
-use super::{Content, Listed, Target, TargetError, Unfinished};
+use super::{Between, Content, Listed, Target, TargetError, Unfinished};
 use crate::Pace;
 use crate::hex::to_hex;
 use crate::limits::COPY_BYTES;
@@ -56,7 +56,7 @@ impl Directory {
     }
 
     /// Every file below `prefix`, with its name.
-    async fn walk(&self, prefix: &str) -> Result<Vec<(String, Metadata)>, TargetError> {
+    async fn walk(&self, prefix: &str, names: Between) -> Result<Vec<(String, Metadata)>, TargetError> {
         let (root, folder) = (self.root.clone(), self.folder(prefix)?);
         blocking(move || {
             let listed = |path: &Path, error| failed("list", path, &error);
@@ -71,6 +71,10 @@ impl Directory {
                 };
                 for entry in entries {
                     let path = entry.map_err(|error| listed(&folder, error))?.path();
+                    let name = path.strip_prefix(&root).ok().and_then(Path::to_str);
+                    if name.is_some_and(|name| !names.has(name)) {
+                        continue;
+                    }
                     let metadata = match about(&path) {
                         Ok(metadata) => metadata,
                         // Another process has removed or finished it since.
@@ -79,7 +83,7 @@ impl Directory {
                     };
                     if metadata.is_dir() {
                         folders.push(path);
-                    } else if let Some(name) = path.strip_prefix(&root).ok().and_then(Path::to_str) {
+                    } else if let Some(name) = name {
                         found.push((name.to_owned(), metadata));
                     }
                 }
@@ -167,8 +171,9 @@ impl Target for Directory {
         blocking(move || Ok(disk_ms(&root).unwrap_or_else(|_| millis(SystemTime::now())))).await
     }
 
-    async fn list(&self, prefix: &str) -> Result<Vec<Listed>, TargetError> {
-        let finished = self.walk(prefix).await?.into_iter().filter(|(name, _)| !is_unfinished(name));
+    async fn list_between(&self, prefix: &str, names: &Between) -> Result<Vec<Listed>, TargetError> {
+        let finished =
+            self.walk(prefix, names.clone()).await?.into_iter().filter(|(name, _)| !is_unfinished(name));
         let listed = |(name, metadata): (String, Metadata)| Listed {
             name,
             bytes: metadata.len(),
@@ -206,7 +211,8 @@ impl Target for Directory {
     }
 
     async fn list_unfinished(&self, prefix: &str) -> Result<Vec<Unfinished>, TargetError> {
-        let unfinished = self.walk(prefix).await?.into_iter().filter(|(name, _)| is_unfinished(name));
+        let unfinished =
+            self.walk(prefix, Between::default()).await?.into_iter().filter(|(name, _)| is_unfinished(name));
         let described = |(upload, metadata): (String, Metadata)| {
             let (folder, file) = upload.rsplit_once('/').unwrap_or(("", &upload));
             let file = file.strip_prefix(UNFINISHED).and_then(|rest| rest.splitn(3, '-').nth(2));

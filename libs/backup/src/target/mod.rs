@@ -43,6 +43,25 @@ pub enum TargetError {
     Unavailable(String),
 }
 
+/// Bounds of names. Neither belongs to them.
+#[derive(Clone, Debug, Default)]
+pub struct Between {
+    /// The lower one.
+    pub after: Option<String>,
+    /// The upper one.
+    pub before: Option<String>,
+}
+
+impl Between {
+    fn is_past(&self, name: &str) -> bool {
+        self.before.as_deref().is_some_and(|before| name >= before)
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.after.as_deref().is_none_or(|after| name > after) && !self.is_past(name)
+    }
+}
+
 /// Length and digest of a file, taken while its bytes went by.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Content {
@@ -88,7 +107,12 @@ pub trait Target: Send + Sync {
 
     /// Everything whose name begins with `prefix`, which ends with a slash or is empty, by name.
     /// Unfinished uploads are none of it.
-    async fn list(&self, prefix: &str) -> Result<Vec<Listed>, TargetError>;
+    async fn list(&self, prefix: &str) -> Result<Vec<Listed>, TargetError> {
+        self.list_between(prefix, &Between::default()).await
+    }
+
+    /// The same for some of the names. Its cost at a bucket does not depend on the others.
+    async fn list_between(&self, prefix: &str, names: &Between) -> Result<Vec<Listed>, TargetError>;
 
     /// Names of the directories directly under `prefix`, which ends with a slash.
     async fn list_directories(&self, prefix: &str) -> Result<Vec<String>, TargetError>;

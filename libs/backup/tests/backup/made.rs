@@ -83,6 +83,7 @@ pub async fn make(repository: &Repository, wish: &Wish) -> Result<Manifest, ebla
         scheduled: false,
     };
     let manifest = Manifest {
+        timeline: None,
         format: MANIFEST_FORMAT,
         id: wish.id.to_owned(),
         cluster_id: wish.cluster.to_owned(),

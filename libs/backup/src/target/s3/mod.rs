@@ -23,7 +23,7 @@ mod route;
 mod upload;
 
 use super::directory::too_long;
-use super::{Content, Listed, Target, TargetError, Unfinished};
+use super::{Between, Content, Listed, Target, TargetError, Unfinished};
 use crate::Pace;
 use crate::hex::to_hex;
 use crate::limits::{S3_PART_BYTES, S3_REMOVALS_MAX, S3_TRANSFERS_MAX, S3_TRIES};
@@ -126,8 +126,14 @@ impl S3 {
     }
 
     /// Names with a prefix, of one level only or of all.
-    async fn pages(&self, prefix: &str, delimiter: Option<&str>) -> Result<Page, TargetError> {
+    async fn pages(
+        &self,
+        prefix: &str,
+        delimiter: Option<&str>,
+        names: &Between,
+    ) -> Result<Page, TargetError> {
         let request = self.client.list_objects_v2().bucket(&self.bucket).prefix(self.key(prefix));
+        let request = request.set_start_after(names.after.as_ref().map(|after| self.key(after)));
         let mut pages = request.set_delimiter(delimiter.map(str::to_owned)).into_paginator().send();
         let mut all = Page::default();
         while let Some(page) = pages.next().await {
@@ -147,7 +153,11 @@ impl S3 {
             all.folders.extend(
                 folders.filter_map(|name| Some(name.strip_prefix(prefix)?.trim_end_matches('/').to_owned())),
             );
+            if all.listed.last().is_some_and(|last| names.is_past(&last.name)) {
+                break;
+            }
         }
+        all.listed.retain(|listed| names.has(&listed.name));
         all.listed.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         all.folders.sort_unstable();
         Ok(all)
@@ -215,12 +225,12 @@ impl Target for S3 {
         })
     }
 
-    async fn list(&self, prefix: &str) -> Result<Vec<Listed>, TargetError> {
-        Ok(self.pages(prefix, None).await?.listed)
+    async fn list_between(&self, prefix: &str, names: &Between) -> Result<Vec<Listed>, TargetError> {
+        Ok(self.pages(prefix, None, names).await?.listed)
     }
 
     async fn list_directories(&self, prefix: &str) -> Result<Vec<String>, TargetError> {
-        Ok(self.pages(prefix, Some("/")).await?.folders)
+        Ok(self.pages(prefix, Some("/"), &Between::default()).await?.folders)
     }
 
     async fn delete(&self, names: &[String]) -> Result<(), TargetError> {

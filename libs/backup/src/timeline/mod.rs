@@ -1,0 +1,78 @@
+//! Timelines at a target. A timeline is a head and a chain of rounds. The manifest of each round names the next one.
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `head.rs` | whose timeline it is, and where it has left its parent |
+//! | `round.rs` | manifests of rounds |
+//! | `file.rs` | the files with their versions |
+//! | `summary.rs` | which timestamps can be restored |
+//! | `choice.rs` | which timeline a command takes; where two have forked |
+//! | `moment.rs` | the backup and the files that make up one timestamp |
+//! | `upkeep.rs` | checks and deletes rounds |
+
+mod choice;
+mod file;
+mod head;
+mod moment;
+mod round;
+mod summary;
+mod upkeep;
+
+pub use choice::Heads;
+pub use file::{Block, RoundReader, RoundWriter, file_name, since_of};
+pub use head::{GapEntry, Head, ScheduleEntry};
+pub use moment::{Moment, MomentFile, MomentTable, table_entry};
+pub use summary::Summary;
+pub use upkeep::Checked;
+
+use crate::document;
+use crate::error::BackupError;
+use crate::limits::ROUND_MANIFEST_BYTES_MAX;
+use crate::names;
+use crate::repository::Repository;
+use crate::target::{Between, TargetError};
+use ebla_kernel::hlc::Hlc;
+use serde::de::DeserializeOwned;
+
+/// Version of heads and of the manifests of rounds.
+const FORMAT: u32 = 1;
+
+const TIMELINES: &str = "timelines/";
+const ROUNDS: &str = "rounds/";
+const DATA: &str = "data/";
+
+/// The directory of a timeline, with a slash at its end.
+fn directory(id: &str) -> Result<String, BackupError> {
+    names::check_id(id).map_err(|_| no_timeline(id))?;
+    Ok(format!("{TIMELINES}{id}/"))
+}
+
+/// The error for a name that no timeline has.
+#[must_use]
+pub fn no_timeline(id: &str) -> BackupError {
+    BackupError::NoBackup(format!(
+        "there is no timeline {id:?} here: `ebla backup timelines` shows all timelines"
+    ))
+}
+
+/// The names in `folder` of the rounds that begin from `from` on, and before `until`. Timestamps of this era have 18
+/// digits, so they sort as text.
+fn between(folder: &str, from: Option<Hlc>, until: Option<Hlc>) -> Between {
+    let name = |ts: Hlc| format!("{folder}{}", ts.0);
+    Between { after: from.map(name), before: until.map(name) }
+}
+
+impl Repository {
+    /// A head or a manifest; none if it is not there.
+    async fn timeline_document<T: DeserializeOwned>(
+        &self,
+        kind: &str,
+        place: &str,
+    ) -> Result<Option<T>, BackupError> {
+        match self.target().get(place, ROUND_MANIFEST_BYTES_MAX).await {
+            Ok(bytes) => document::read_upto(FORMAT, kind, place, &bytes).map(Some),
+            Err(TargetError::NotFound(_)) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
