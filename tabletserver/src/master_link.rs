@@ -146,6 +146,7 @@ impl Introduction {
         let registered = &session.registered;
         self.node.witness.check(Incarnation(registered.incarnation), registered.files)?;
         note_version(&self.node, registered.time.map_or(0, |time| time.cluster_version));
+        self.node.published().begin(registered.time.and_then(|time| time.publication));
         self.node.clock.begin(session.registered.time.as_ref().map(word)).await;
         remember(&self.dir, &session.registered, self.registration.boot_id)?;
         crate::accepted_loss::note_reported(self.node.disk.path());
@@ -398,6 +399,8 @@ impl Link {
                 if let Err(error) = self.node.clock.observe(clock_floor(&assignments)) {
                     warn!(?error, "ignored the masters' clock: it is far ahead of this server's");
                 }
+                // Even if it is far ahead: a round would lack what a new leader writes below it (y1).
+                self.node.clock.pass(ebla_kernel::hlc::Hlc(assignments.round_ts));
                 self.set.assign(assignments).await
             }
             Some(Down::InSyncAnswers(answers)) => {
@@ -436,6 +439,7 @@ impl Link {
             Some(Down::Time(time)) => {
                 self.node.clock.hear(Some(word(&time)));
                 note_version(&self.node, time.cluster_version);
+                self.node.published().hear(time.publication);
                 Ok(())
             }
             Some(Down::Access(list)) => {

@@ -8,7 +8,7 @@ use crate::checked::CheckedWrites;
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
 use ebla_kernel::ddl::{Gate, Mark};
-use ebla_kernel::definition::Definitions;
+use ebla_kernel::definition::{Definitions, Mirror, MirrorState};
 use ebla_kernel::edit::{Counter, TableDialect};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, TabletId};
@@ -62,6 +62,8 @@ pub struct TableInfo {
     pub shape: Shape,
     /// Its definitions.
     pub definitions: Definitions,
+    /// Set if clients cannot write it, because it takes its rows from rounds or is about to.
+    pub mirror: Option<Mirror>,
     /// Which calls its leaders take.
     pub gate: Gate,
     /// That of its schema definition; 0 for none.
@@ -107,6 +109,12 @@ impl TableInfo {
         }
     }
 
+    /// Whether its rows come from rounds. Its log then closes no timestamp.
+    #[must_use]
+    pub fn is_replayed(&self) -> bool {
+        self.mirror.is_some_and(|mirror| mirror.state != MirrorState::Demoting)
+    }
+
     /// The garbage floor by its retention and its hold.
     #[must_use]
     pub fn kept_from(&self, now: Hlc) -> Hlc {
@@ -133,6 +141,10 @@ pub struct Routes {
     pub safe_ts: Hlc,
     /// If there are any, they replace `safe_ts`. Masters before release 0.4.0 send none.
     backup_holds: Vec<v1::BackupHold>,
+    /// None without mirrors. Otherwise the last publication that has changed a table of this map.
+    pub mirrored: Option<Hlc>,
+    /// The clock has passed this before the map is used (y5).
+    defined: Hlc,
 }
 
 impl Routes {
@@ -142,10 +154,12 @@ impl Routes {
         self.by_name.get(name).and_then(|id| self.tables.get(id))
     }
 
-    /// Whether the name that this table had still means its storage.
+    /// Whether the name that this table had still means its storage, and no demotion has come in between.
     #[must_use]
     pub fn keeps_name(&self, table: &TableInfo) -> bool {
         table.id.is_still_named(self.by_name.get(&table.table.name).copied().map(TableId))
+            && (self.mirrored.is_none()
+                || self.table_of(table.id).is_none_or(|now| now.mirror.is_some() == table.mirror.is_some()))
     }
 
     /// The table of this id.
@@ -254,6 +268,7 @@ impl Routes {
             safe_ts: self.safe_ts.0,
             backup_holds: self.backup_holds.clone(),
             old_ms: 0,
+            defined_ts: self.defined.0,
         }
     }
 
@@ -281,7 +296,7 @@ impl Routes {
         }
         let Some(routes) = &change.routes else { return };
         self.version = routes.version;
-        self.safe_ts = Hlc(routes.safe_ts);
+        (self.safe_ts, self.defined) = (Hlc(routes.safe_ts), self.defined.max(Hlc(routes.defined_ts)));
         self.backup_holds.clone_from(&routes.backup_holds);
         if !routes.cluster_id.is_empty() {
             self.cluster_id.clone_from(&routes.cluster_id);
@@ -349,6 +364,7 @@ pub fn table_info(table: &v1::Table) -> TableInfo {
         shape: ebla_proto::shape::shape(&spec),
         schema_version: ebla_proto::hooks::schema_of(&definitions).map_or(0, |schema| schema.version),
         gate: Gate::of(&definitions),
+        mirror: definitions.mirror(),
         definitions,
         dialect: OnceLock::new(),
         check: OnceLock::new(),
@@ -424,6 +440,7 @@ impl RouteCache {
             self.takes_any.store(false, Ordering::Relaxed);
         }
         routes.take(&change);
+        routes.mirrored = routes.tables().filter_map(|table| Some(table.mirror?.since)).max();
         let leading = routes.leading();
         self.leading.send_if_modified(|known| std::mem::replace(known, leading.clone()) != leading);
         self.now.store(Arc::new(routes));

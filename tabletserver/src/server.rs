@@ -244,7 +244,11 @@ impl TabletServer {
         let services = Services {
             metadata,
             rooms,
-            backups: Backups::new(Arc::clone(&node), Arc::clone(&opened.replicas), backup_dir(&config)),
+            backups: Backups::new(
+                Arc::clone(&node),
+                (Arc::clone(&opened.replicas), Arc::clone(&opened.oplog)),
+                backup_dir(&config),
+            ),
             source: Source::new(Arc::clone(&node), Arc::clone(&opened.oplog), rate),
             node: Arc::clone(&node),
             tickets: Arc::clone(&tickets),
@@ -258,6 +262,7 @@ impl TabletServer {
         self.keep(node.extensions.get::<Backlog>().keep(config.memory.unsent_bytes()));
         let lender = Arc::clone(&node.reader.store);
         self.keep(node.extensions.get::<Backlog>().keep_reserved(move |bytes| lender.reserve_memory(bytes)));
+        self.keep(services.backups.clear_staged());
         self.keep(services.serve(incoming.grpc, self.ending.subscribe()));
         self.keep(Lines { node: Arc::clone(&node), tickets }.serve(incoming.lines));
         self.keep(replication.serve_lines(incoming.peer_lines));

@@ -16,8 +16,10 @@
 //! | `tail.rs`, `entries.rs` | its latest entries in memory; reads entries from there, or from the log |
 //! | `progress.rs` | wakes its watches and its journal |
 //! | `successor_wait.rs` | how long requests wait during a split or a merge |
+//! | `complete.rs` | how far its replayed versions are complete |
 //! | `news.rs` | whether the next heartbeat must report it |
 
+mod complete;
 mod entries;
 mod load;
 mod news;
@@ -28,6 +30,7 @@ mod size;
 mod successor_wait;
 mod tail;
 
+pub use complete::Complete;
 pub use entries::entries;
 pub use news::LastScan;
 pub use size::{GarbageDue, Written};
@@ -384,6 +387,12 @@ impl TabletHandle {
     /// entries that the log had at its start, only the last can be the newest: some of them were applied before.
     pub fn note_put(&self, ts: Hlc) -> bool {
         self.newest_put.fetch_max(ts.0, Ordering::Relaxed) <= ts.0
+    }
+
+    /// No version in the store is above this.
+    #[must_use]
+    pub fn newest_put(&self) -> Hlc {
+        Hlc(self.newest_put.load(Ordering::Relaxed))
     }
 
     /// Publishes under which promises the lease is held.

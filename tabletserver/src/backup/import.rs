@@ -15,11 +15,13 @@ use super::{Answers, Stop, open_repository};
 use crate::limits;
 use crate::replica_records::ReplicaRecords;
 use crate::request::Node;
+use crate::routes::TableInfo;
 use crate::store::Incoming;
 use crate::store::live::LiveRows;
 use crate::tablets::TabletHandle;
 use ebla_backup::{Pace as _, Repository, background};
 use ebla_failpoints::failpoint;
+use ebla_kernel::definition::MirrorState;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{ReplicaId, TableId, TabletId};
 use ebla_kernel::range_tombstones::RangeTombstone;
@@ -232,7 +234,9 @@ impl Filling {
 
 /// Rows are only put under a table that no client reads or writes.
 fn check_restored(node: &Node, table: TableId) -> Result<(), ApiError> {
-    if super::restoring(node, table) != 0 {
+    let is_importing =
+        |info: &Arc<TableInfo>| info.mirror.is_none_or(|it| it.state == MirrorState::Importing);
+    if super::restoring(node, table) != 0 && node.routes.now().table_of(table).is_some_and(is_importing) {
         return Ok(());
     }
     let hint = format!("this server does not know of a restore of table {} yet: try again", table.0);

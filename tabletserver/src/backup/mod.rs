@@ -29,16 +29,26 @@
 //! | `import.rs` | imports files into a copy |
 //! | `imports.rs` | the copies that restores fill here |
 //! | `selection.rs`, `merge.rs`, `taking.rs` | which files of a chain count; their versions in one order; into the store |
+//! | `round.rs` | the part of this server in a round of a continuous backup |
+//! | `round_versions.rs`, `round_files.rs` | its way through log or store; its files on their way to the target |
+//! | `replay.rs`, `delivery.rs` | fetches and stages files of rounds; brings their versions to the leaders |
+//! | `limits.rs` | the bounds of these |
 //! | `rows.rs` | rows of a backup, for commands that do not restore it |
 //! | `probe.rs` | whether this server sees the target |
 //! | `pace.rs` | the rate that all of these share |
 
+mod delivery;
 mod export;
 mod import;
 mod imports;
+pub mod limits;
 mod merge;
 mod pace;
 mod probe;
+mod replay;
+mod round;
+mod round_files;
+mod round_versions;
 mod rows;
 mod selection;
 mod taking;
@@ -51,10 +61,11 @@ pub use imports::Imports;
 pub use rows::{BackupRow, BackupTable};
 
 use crate::accepted_loss;
-use crate::limits;
+use crate::oplog::Oplog;
 use crate::replica_records::ReplicaRecords;
 use crate::request::{Node, store_error};
 use crate::store::StoreError;
+use delivery::Delivery;
 use ebla_backup::limits::{BACKUP_CORE_PARTS, RESTORE_CORE_PARTS};
 use ebla_backup::{BackupError, Location, Repository, Scratch};
 use ebla_kernel::hlc::Hlc;
@@ -66,11 +77,13 @@ use ebla_proto::v1::backup_service_server::BackupService;
 use export::Export;
 use import::Import;
 use pace::Budget;
+use replay::Replay;
+use round::RoundExport;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use std::time::{Duration, Instant};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinError;
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -88,7 +101,34 @@ pub struct Backups {
     /// Everything that is sent and fetched here shares it.
     budget: Budget,
     replicas: Arc<ReplicaRecords>,
+    oplog: Arc<Oplog>,
+    targets: Arc<Targets>,
+    delivery: Arc<Delivery>,
 }
+
+/// The last target of rounds. They come every second, and a bucket's client takes long to set up.
+#[derive(Default)]
+struct Targets(Mutex<Option<(String, Repository, Instant)>>);
+
+impl Targets {
+    /// A changed key file takes effect after this time.
+    const KEPT_FOR: Duration = Duration::from_secs(10);
+
+    async fn open(&self, url: &str) -> Result<Repository, Stop> {
+        let mut last = self.0.lock().await;
+        match &*last {
+            Some((known, repository, at)) if known == url && at.elapsed() < Self::KEPT_FOR => {
+                Ok(repository.clone())
+            }
+            Some(_) | None => {
+                Ok(last.insert((url.to_owned(), open_repository(url).await?, Instant::now())).1.clone())
+            }
+        }
+    }
+}
+
+/// The directory of the files that a standby has staged. They outlast a restart.
+const STAGED: &str = "staged";
 
 /// Where the answers of a stream go.
 type Answers<T> = mpsc::Sender<Result<T, Status>>;
@@ -136,6 +176,64 @@ impl From<BackupError> for Stop {
 impl BackupService for Backups {
     type ExportStream = ReceiverStream<Result<v1::ExportResponse, Status>>;
     type ImportStream = ReceiverStream<Result<v1::ImportResponse, Status>>;
+
+    type ExportRoundStream = ReceiverStream<Result<v1::ExportRoundResponse, Status>>;
+    type ReplayStream = ReceiverStream<Result<v1::ReplayResponse, Status>>;
+
+    async fn export_round(
+        &self,
+        request: Request<v1::ExportRoundRequest>,
+    ) -> Result<Response<Self::ExportRoundStream>, Status> {
+        let request = request.into_inner();
+        self.check_caller(&request.cluster_id).await?;
+        let (replicas, dir) = (Arc::clone(&self.replicas), self.scratch("export"));
+        let (node, oplog, targets) =
+            (Arc::clone(&self.node), Arc::clone(&self.oplog), Arc::clone(&self.targets));
+        let (answers, out) = mpsc::channel(crate::limits::BACKUP_ANSWERS_WAITING);
+        self.node.spawn(RoundExport { node, oplog, replicas, targets, request, dir }.run(answers));
+        Ok(Response::new(ReceiverStream::new(out)))
+    }
+
+    async fn replay(
+        &self,
+        request: Request<v1::ReplayRequest>,
+    ) -> Result<Response<Self::ReplayStream>, Status> {
+        let request = request.into_inner();
+        self.check_caller(&request.cluster_id).await?;
+        let (targets, delivery) = (Arc::clone(&self.targets), Arc::clone(&self.delivery));
+        let (dir, staged) = (self.scratch("import"), self.dir.join(STAGED));
+        let (answers, out) = mpsc::channel(crate::limits::BACKUP_ANSWERS_WAITING);
+        self.node.spawn(Replay { targets, delivery, request, dir, staged }.run(answers));
+        Ok(Response::new(ReceiverStream::new(out)))
+    }
+
+    async fn apply_versions(
+        &self,
+        request: Request<v1::ApplyVersionsRequest>,
+    ) -> Result<Response<v1::ApplyVersionsResponse>, Status> {
+        let request = request.into_inner();
+        self.check_caller(&request.cluster_id).await?;
+        let decode =
+            |part: v1::TabletVersions| (TabletId(part.tablet_id), borsh::from_slice(&part.versions).ok());
+        let parts: Vec<_> = request.parts.into_iter().map(decode).collect();
+        let errors = self.delivery.apply_all(parts.into_iter(), Hlc(request.ts)).await;
+        Ok(Response::new(v1::ApplyVersionsResponse { errors }))
+    }
+
+    async fn announce(
+        &self,
+        request: Request<v1::AnnounceRequest>,
+    ) -> Result<Response<v1::AnnounceResponse>, Status> {
+        let request = request.into_inner();
+        self.check_caller(&request.cluster_id).await?;
+        self.node.published().hear(request.publication);
+        // The master ends the call if this takes too long.
+        while self.node.routes.look().version < request.map_version {
+            sleep(limits::SAFE_LOOK_EVERY).await;
+        }
+        self.node.routes.checked.drain().await;
+        Ok(Response::new(v1::AnnounceResponse {}))
+    }
 
     async fn probe(&self, request: Request<v1::ProbeRequest>) -> Result<Response<v1::ProbeResponse>, Status> {
         let request = request.into_inner();
@@ -185,7 +283,7 @@ impl BackupService for Backups {
         let permits = take_permit(&self.exports)?;
         let pace = self.budget.transfers(request.rate_bytes, BACKUP_CORE_PARTS);
         let export = Export::check(Arc::clone(&self.node), request, pace)?;
-        let (answers, out) = mpsc::channel(limits::BACKUP_ANSWERS_WAITING);
+        let (answers, out) = mpsc::channel(crate::limits::BACKUP_ANSWERS_WAITING);
         let dir = self.scratch("export");
         self.node.spawn(async move {
             export.run(dir, answers).await;
@@ -203,7 +301,7 @@ impl BackupService for Backups {
         let permits = take_permit(&self.imports)?;
         let pace = self.budget.transfers(request.rate_bytes, RESTORE_CORE_PARTS);
         let import = Import::check(Arc::clone(&self.node), Arc::clone(&self.replicas), request, pace)?;
-        let (answers, out) = mpsc::channel(limits::BACKUP_ANSWERS_WAITING);
+        let (answers, out) = mpsc::channel(crate::limits::BACKUP_ANSWERS_WAITING);
         let dir = self.scratch("import");
         self.node.spawn(async move {
             import.run(dir, answers).await;
@@ -216,16 +314,24 @@ impl BackupService for Backups {
 impl Backups {
     /// A service whose files stand in `dir` while they are on their way.
     #[must_use]
-    pub fn new(node: Arc<Node>, replicas: Arc<ReplicaRecords>, dir: PathBuf) -> Self {
+    pub fn new(node: Arc<Node>, (replicas, oplog): (Arc<ReplicaRecords>, Arc<Oplog>), dir: PathBuf) -> Self {
         Self {
+            oplog,
+            targets: Arc::default(),
+            delivery: Arc::new(Delivery::new(Arc::clone(&node))),
             node,
             dir,
-            exports: Arc::new(Semaphore::new(limits::BACKUP_EXPORTS_MAX)),
-            imports: Arc::new(Semaphore::new(limits::BACKUP_IMPORTS_MAX)),
+            exports: Arc::new(Semaphore::new(crate::limits::BACKUP_EXPORTS_MAX)),
+            imports: Arc::new(Semaphore::new(crate::limits::BACKUP_IMPORTS_MAX)),
             next: AtomicU64::new(0),
             budget: Budget::default(),
             replicas,
         }
+    }
+
+    /// Removes staged files that are no longer needed, for as long as the server runs.
+    pub fn clear_staged(&self) -> impl Future<Output = ()> + use<> {
+        replay::clear_staged(Arc::clone(&self.node), self.dir.join(STAGED))
     }
 
     /// Another cluster's master reached us by a wrong address; and one that stops begins nothing.
@@ -233,10 +339,10 @@ impl Backups {
         // The master may ask before its answer to the registration is taken in here.
         let registers = async {
             while self.node.peers.identity().is_none() {
-                sleep(limits::REGISTERED_LOOK_EVERY).await;
+                sleep(crate::limits::REGISTERED_LOOK_EVERY).await;
             }
         };
-        let _ = timeout(limits::REGISTERED_WITHIN, registers).await;
+        let _ = timeout(crate::limits::REGISTERED_WITHIN, registers).await;
         let own = self.node.peers.identity().ok_or_else(|| {
             ApiError::new(Reason::Unavailable, "this server has not registered with a master yet: try again")
         })?;
@@ -276,7 +382,7 @@ async fn telling<T, R>(answers: &Answers<T>, so_far: impl Fn() -> T, work: impl 
     loop {
         tokio::select! {
             ended = &mut work => return ended,
-            () = tokio::time::sleep(limits::BACKUP_SAY_EVERY) => {
+            () = tokio::time::sleep(crate::limits::BACKUP_SAY_EVERY) => {
                 // A slow listener is told the next time.
                 let _ = answers.try_send(Ok(so_far()));
             }
@@ -299,6 +405,16 @@ async fn end<T>(to: &Answers<T>, ended: Result<T, Stop>, what: &'static str, tab
             let _ = to.send(Err(error.into())).await;
         }
     }
+}
+
+/// The same for the work of a round. That is too frequent for the log: the master reports what fails.
+async fn answer<T>(to: &Answers<T>, ended: Result<T, Stop>) {
+    // The caller may be gone.
+    let _ = match ended {
+        Ok(answer) => to.send(Ok(answer)).await,
+        Err(Stop::Failed(error)) => to.send(Err(error.into())).await,
+        Err(Stop::GivenUp) => Ok(()),
+    };
 }
 
 async fn open_repository(url: &str) -> Result<Repository, Stop> {

@@ -7,7 +7,7 @@ use super::queue::{Call, Class, Queue, Ran, Wait};
 use super::reclaim::check_full;
 use super::stored::{TabletRows, scope};
 use super::{task, usage};
-use crate::request::{Node, check_level, from_file, stopping, wrong_shape};
+use crate::request::{Node, check_level, check_no_mirror, from_file, stopping, wrong_shape};
 use crate::routes::TableInfo;
 use crate::store::Unread;
 use crate::store::short_scan::Files;
@@ -117,7 +117,7 @@ impl CheckedEdits {
             count += here.take_while(|_| caller.count_part()).count() as u32;
         }
         edits.truncate(count as usize);
-        let at = snapshot.then(|| if at_ts == 0 { node.clock.now() } else { Hlc(at_ts) });
+        let at = read_ts(node, &table, are_reads, snapshot.then_some(Hlc(at_ts)))?;
         match (are_reads, snapshot) {
             (true, true) => node.meters.scan(),
             (true, false) => node.meters.get(),
@@ -259,6 +259,23 @@ impl CheckedEdits {
         node.check_serving(&self.table, &self.tablet, &self.key)?;
         Ok(Some(answers))
     }
+}
+
+/// The timestamp at which a call reads; none for the newest rows. `snapshot` is the one that it asks for, or 0 for any.
+fn read_ts(
+    node: &Node,
+    table: &TableInfo,
+    are_reads: bool,
+    snapshot: Option<Hlc>,
+) -> Result<Option<Hlc>, ApiError> {
+    if !are_reads {
+        return check_no_mirror(table).map(|()| None);
+    }
+    Ok(match snapshot {
+        Some(Hlc::MIN) => node.mirror_present(table)?.or_else(|| Some(node.clock.now())),
+        Some(at) => Some(at),
+        None => node.mirror_present(table)?,
+    })
 }
 
 fn permits(caller: Caller, table: String) -> Permits {

@@ -2,7 +2,7 @@
 
 use super::queue::Class;
 use crate::pipeline::{Ask, Reply, Request};
-use crate::request::{CheckedWrite, Node};
+use crate::request::{CheckedWrite, Node, check_writable};
 use crate::tablets::TabletHandle;
 use ebla_kernel::edit::Submission;
 use ebla_kernel::hlc::Hlc;
@@ -57,9 +57,7 @@ async fn write(
             Outcome::Overtaken
         });
     }
-    if let Some(hint) = table.definitions.read_only() {
-        return Err(ApiError::new(Reason::ReadOnly, String::from_utf8_lossy(hint)));
-    }
+    check_writable(&table)?;
     let (level, sealer, deadline) =
         (class.level.unwrap_or(table.ack), node.keys.sealer(&table)?, node.deadline(0));
     let write =

@@ -48,9 +48,9 @@ impl<'a> EditTarget<'a> {
             return None;
         }
         let (routes, directory) = (node.routes.look(), node.directory.load());
-        let table = routes
-            .table(name)
-            .filter(|table| table.table.restoring_job_id == 0 && table.gate.admits(None))?;
+        let table = routes.table(name).filter(|table| {
+            table.table.restoring_job_id == 0 && table.gate.admits(None) && table.mirror.is_none()
+        })?;
         let OpenDialect { edits: dialect, counters, .. } =
             table.dialect.get().filter(|open| open.name.as_bytes() == dialect)?;
         let row = dialect.row_of_get(edit, key)?;

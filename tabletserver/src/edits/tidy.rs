@@ -46,8 +46,13 @@ pub async fn keep_tidy(node: Arc<Node>) {
 async fn walk_in_turn(node: Arc<Node>, are_hashed: bool) {
     loop {
         tokio::time::sleep(TIDY_EVERY).await;
-        let tables: Vec<_> =
-            node.routes.now().tables().filter(|table| table.shape == Shape::Dialect).cloned().collect();
+        let tables: Vec<_> = node
+            .routes
+            .now()
+            .tables()
+            .filter(|table| table.shape == Shape::Dialect && table.mirror.is_none())
+            .cloned()
+            .collect();
         for table in tables
             .iter()
             .filter(|table| table.table.restoring_job_id == 0 && table.definitions.is_hashed() == are_hashed)

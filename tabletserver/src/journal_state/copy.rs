@@ -414,6 +414,7 @@ impl CopyJournal {
                     | Payload::Write(_)
                     | Payload::TokenFence { .. }
                     | Payload::Transaction(_)
+                    | Payload::Apply(_)
                     | Payload::Revert { .. }
                     | Payload::Close
                     | Payload::Seal(_)
@@ -446,6 +447,7 @@ impl CopyJournal {
                     | Payload::Write(_)
                     | Payload::TokenFence { .. }
                     | Payload::Transaction(_)
+                    | Payload::Apply(_)
                     | Payload::Revert { .. }
                     | Payload::Close => {}
                 }

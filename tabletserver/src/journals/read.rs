@@ -21,7 +21,11 @@ impl Node {
     /// The table of this name, if every copy of it takes writes.
     #[must_use]
     pub fn crdt_table(&self, name: &str) -> Option<Arc<TableInfo>> {
-        self.routes.now().table(name).filter(|table| table.shape.is_crdt()).map(Arc::clone)
+        self.routes
+            .now()
+            .table(name)
+            .filter(|table| table.shape.is_crdt() && !table.is_replayed())
+            .map(Arc::clone)
     }
 
     /// Reads a row at the copy here. Waits only for what the request names: a write, or other copies.

@@ -74,6 +74,7 @@ impl Groups {
     /// As the API says of `Consume`, for everything that can be known before the first message.
     pub fn join(self: &Arc<Self>, request: &v1::JoinGroup) -> Result<(Consumer, Responses), ApiError> {
         let table = self.node.log_table(&request.table)?;
+        crate::request::check_no_mirror(&table.table)?;
         log::check_topic(&request.topic)?;
         log::check_group(&request.group)?;
         let topic = log::topic_range(&request.topic);

@@ -104,7 +104,7 @@ impl Trimmer {
         let (directory, routes) = (self.node.directory.load_full(), self.node.routes.now());
         let led = directory.tablets().filter(|tablet| tablet.serving().is_some() && !tablet.is_sealed());
         let limited = led.filter_map(|tablet| {
-            let table = routes.table_of(tablet.table)?;
+            let table = routes.table_of(tablet.table).filter(|table| table.mirror.is_none())?;
             let Shape::Log { keep_bytes, keep_ms, .. } = table.shape else { return None };
             let (tablet, table) = (Arc::clone(tablet), Arc::clone(table));
             Some(Limited { tablet, table, bytes_max: keep_bytes?, keep_ms })

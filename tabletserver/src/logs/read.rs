@@ -173,6 +173,8 @@ pub(super) fn next_tablet(tablet: &TabletHandle, topic: &KeyRange) -> Bytes {
 /// # Errors
 /// `STALE_ROUTE` when the copy goes meanwhile, `UNAVAILABLE` when it takes too long.
 pub async fn closed_at(node: &Node, tablet: &Arc<TabletHandle>, asked: Hlc) -> Result<Hlc, ApiError> {
+    let mirror = node.mirror_of(tablet).filter(|_| asked == Hlc::MIN);
+    let asked = mirror.map_or(Ok(asked), |table| node.present_of(&table))?;
     if asked != Hlc::MIN {
         node.observe(asked)?;
         node.wait_closed(tablet, asked, limits::READ_PATIENCE).await?;

@@ -7,6 +7,7 @@
 use super::masters::{Masters, connect};
 use crate::limits;
 use crate::request::Node;
+use ebla_kernel::hlc::Hlc;
 use ebla_kernel::limits::OLD_MAP_AFTER_MS;
 use ebla_proto::access::Line;
 use ebla_proto::definition::definitions;
@@ -122,6 +123,7 @@ fn take(masters: &Masters, node: &Node, change: v1::WatchRoutesResponse) -> Resu
     // No read of the present may lie below the date of a name.
     let tables = change.routes.iter().flat_map(|routes| &routes.tables);
     tables.for_each(|table| _ = node.clock.observe(definitions(table).named_at()));
+    change.routes.iter().for_each(|map| node.clock.pass(Hlc(map.defined_ts)));
     if !node.routes.take(change) {
         return Err(Status::unavailable("this master has older metadata"));
     }
@@ -169,6 +171,7 @@ async fn ask_others(masters: &Masters, node: &Node, round: usize, replaced: &Not
         let (version, old_ms) = (map.version, map.old_ms);
         if version > known.version {
             let named = map.masters.clone();
+            node.clock.pass(Hlc(map.defined_ts));
             let whole = v1::WatchRoutesResponse { full: true, routes: Some(map), ..Default::default() };
             if node.routes.take(whole) {
                 masters.learn(&named);

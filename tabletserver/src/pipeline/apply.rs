@@ -17,7 +17,7 @@ use crate::oplog::{Logged, Oplog};
 use crate::slow_log::SlowLog;
 use crate::store::cache::RowCache;
 use crate::store::{Applied, Store, StoreError};
-use crate::tablets::{TabletHandle, Written};
+use crate::tablets::{Complete, TabletHandle, Written};
 use crossbeam::channel::{Receiver, Select, Sender};
 use ebla_kernel::entry::{Entry, LogEnd, RevertedRow};
 use ebla_kernel::hlc::Hlc;
@@ -307,7 +307,14 @@ impl Apply {
             }
             add_range_tombstones(handle, entries());
             for entry in entries().filter(|entry| !entry.changes().is_empty()) {
-                self.note_puts(handle, entry, *is_cached);
+                if let Some(replayed) = entry.replayed() {
+                    // These need not be the newest versions of their rows.
+                    keys_of(entry)
+                        .filter(|_| *is_cached)
+                        .for_each(|key| self.cache.after_remove(handle.cached_as, key));
+                    handle.extensions.get::<Complete>().raise(replayed.complete);
+                }
+                self.note_puts(handle, entry, *is_cached && entry.replayed().is_none());
             }
         }
         Ok(())
@@ -462,24 +469,23 @@ fn note_end(handle: &TabletHandle, (body, expires_ms): (&Body, Option<u64>), ts:
 
 /// Publishes the range tombstones of `entries`, all at once.
 fn add_range_tombstones<'a>(handle: &TabletHandle, entries: impl Iterator<Item = &'a Entry> + Clone) {
-    let is_range = |change: &&Change| matches!(change, Change::RangeTombstone { .. });
-    if !entries.clone().flat_map(Entry::changes).any(|change| is_range(&change)) {
+    let ranges = || {
+        entries.clone().flat_map(Entry::versions).filter_map(|(ts, change)| match change {
+            Change::RangeTombstone { from, to } => Some((ts, from, to)),
+            Change::Put { .. } => None,
+        })
+    };
+    if ranges().next().is_none() {
         return;
     }
     handle.size.doubt_all();
     handle.overlay.tombstones.rcu(|known| {
         let mut known = RangeTombstones::clone(known);
-        for entry in entries.clone() {
-            for change in entry.changes().iter().filter(is_range) {
-                if let Change::RangeTombstone { from, to } = change {
-                    known.insert(from.clone(), to.clone(), entry.version_ts());
-                }
-            }
+        for (ts, from, to) in ranges() {
+            known.insert(from.clone(), to.clone(), ts);
         }
         known
     });
     // After they are known: a garbage pass that has begun before may not know them.
-    for entry in entries.filter(|entry| entry.changes().iter().any(|change| is_range(&change))) {
-        handle.size.gone_from(entry.version_ts());
-    }
+    ranges().for_each(|(ts, ..)| handle.size.gone_from(ts));
 }

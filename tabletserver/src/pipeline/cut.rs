@@ -139,7 +139,8 @@ impl Looked {
 
     /// Whether the record of the cut has this entry.
     fn is_lost(&self, entry: &Entry) -> bool {
-        let Payload::Transaction(record) = &entry.payload else { return true };
+        // Replayed versions come again.
+        let Payload::Transaction(record) = &entry.payload else { return entry.replayed().is_none() };
         let lacks_prepare = matches!(record, Record::Resolve { prepare, .. } if *prepare >= self.gone_from);
         lacks_prepare && !entry.changes().is_empty()
     }

@@ -5,7 +5,7 @@ use super::transactions::Survey;
 use crate::checked::Checked;
 use crate::copy_record::CopyRecord;
 use crate::limits;
-use ebla_kernel::entry::{LogEnd, SealRecord};
+use ebla_kernel::entry::{LogEnd, Replayed, SealRecord};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{
     Attempt, ConfigVersion, Epoch, Incarnation, ReplicaId, RequestId, Seq, ServerId, TabletId, Tick,
@@ -18,7 +18,7 @@ use ebla_kernel::sequence::Evidence;
 use ebla_kernel::tablet::token::TokenTable;
 use ebla_kernel::tablet::{
     Answer, CallRequest, FenceAnswer, FoldRequest, Input, Membership, Patience, PeerInput, Proposal,
-    SuccessionProposal, Tablet, WriteRequest,
+    ReplayRequest, SuccessionProposal, Tablet, WriteRequest,
 };
 use ebla_kernel::transaction::{Call, Found, Method, Notice};
 use std::fmt;
@@ -72,6 +72,13 @@ pub enum Ask {
         /// What the log is to say.
         record: Record,
     },
+    /// Put versions of rounds into the log.
+    Replay {
+        /// The epoch that the copy led when they were checked.
+        epoch: Epoch,
+        /// All lie within the tablet.
+        versions: Replayed,
+    },
     /// Tell when everything sequenced so far is applied.
     Barrier,
     /// How did this write end?
@@ -85,9 +92,19 @@ impl Ask {
     /// Whether it can make versions with its timestamp.
     pub(super) fn may_write(&self) -> bool {
         match self {
-            Self::Write { .. } | Self::Fold { .. } => true,
+            Self::Write { .. } | Self::Fold { .. } | Self::Replay { .. } => true,
             Self::Call(core) => matches!(core.call.method, Method::Prepare(..) | Method::Commit { .. }),
             Self::Barrier | Self::GetOutcome { .. } => false,
+        }
+    }
+
+    /// Whether a mirror refuses it (y9). What journals have taken before a demotion is still folded.
+    pub fn changes_mirror(&self, is_replayed: bool) -> bool {
+        match self {
+            Self::Write { .. } => true,
+            Self::Fold { record, .. } => is_replayed && matches!(record, Record::Fold(_)),
+            Self::Call(core) => core.writes_or_locks(),
+            Self::Replay { .. } | Self::Barrier | Self::GetOutcome { .. } => false,
         }
     }
 
@@ -96,7 +113,7 @@ impl Ask {
         match self {
             Self::Write { ops, .. } => ops.len() == 1,
             Self::Call(core) => self.may_write() && core.steps() == 1,
-            Self::Fold { .. } | Self::Barrier | Self::GetOutcome { .. } => false,
+            Self::Fold { .. } | Self::Replay { .. } | Self::Barrier | Self::GetOutcome { .. } => false,
         }
     }
 
@@ -130,6 +147,9 @@ impl Ask {
                 }))
             }
             Self::Fold { epoch, record } => Input::Fold(FoldRequest { request, epoch, record, ts }),
+            Self::Replay { epoch, versions } => {
+                Input::Replay(Box::new(ReplayRequest { request, epoch, versions, ts }))
+            }
             Self::Barrier => Input::Barrier { request, ts, deadline },
             Self::GetOutcome { token } => Input::GetOutcome { request, token, wall_ms, ts, deadline },
         }
@@ -152,6 +172,23 @@ pub struct CoreCall {
 }
 
 impl CoreCall {
+    fn writes_or_locks(&self) -> bool {
+        match self.call.method {
+            Method::Begin(_)
+            | Method::Prepare(..)
+            | Method::Commit { .. }
+            | Method::Lock(_)
+            | Method::Seize(_)
+            | Method::TryLock(..) => true,
+            Method::Validate(_)
+            | Method::Observe(_)
+            | Method::End(_)
+            | Method::Renew(_)
+            | Method::Unlock(_)
+            | Method::Reach(..) => false,
+        }
+    }
+
     fn steps(&self) -> usize {
         match &self.call.method {
             Method::Prepare(_, part)
@@ -388,7 +425,7 @@ impl Requests {
             Ask::Write { ops, .. } => 1 + ops.iter().map(bytes_of).sum::<usize>() / limits::STEP_BYTES,
             Ask::Call(core) => core.steps(),
             // Its caller may hold a journal, which a round looks at.
-            Ask::Fold { .. } => usize::MAX,
+            Ask::Fold { .. } | Ask::Replay { .. } => usize::MAX,
             Ask::Barrier | Ask::GetOutcome { .. } => 1,
         };
         self.all.iter().map(steps).fold(0, usize::saturating_add)

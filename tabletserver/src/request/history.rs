@@ -31,7 +31,7 @@ impl Node {
     /// How far back the retention of a table reaches, or the hold of its feeds.
     #[must_use]
     pub fn oldest_held(&self, table: &TableInfo) -> Hlc {
-        table.kept_from(self.clock.now())
+        table.kept_from(self.now_of(table))
     }
 
     fn ago(&self, ms: u64) -> Hlc {

@@ -6,6 +6,7 @@
 //! | `read.rs` | the way of a read of the leader |
 //! | `replica_read.rs`, `part_read.rs` | reads from other copies; long values in parts |
 //! | `snapshot.rs` | reads at a timestamp: what they wait for, which versions stay for them |
+//! | `mirror.rs` | the tables of a standby: their present, and the refusal of writes |
 //! | `position.rs` | the log position that a page depends on, and whether a later leader has it |
 //! | `history.rs` | how far back versions are complete after a change of the retention |
 //! | `reader.rs` | rows out of the cache and the store |
@@ -25,6 +26,7 @@ mod constrained;
 mod file_reads;
 mod history;
 mod meters;
+mod mirror;
 mod node;
 mod part_read;
 mod points;
@@ -43,6 +45,7 @@ mod write;
 pub use constrained::{check_no_entries, check_not_leased};
 pub use file_reads::from_file;
 pub use meters::Meters;
+pub use mirror::check_no_mirror;
 pub use node::{LogTable, Node, TokenMaker};
 pub use read::{body_to_wire, folded, row_to_wire, shown_event};
 pub use reader::{FRAME_PAGE, Reader, SCAN_PAGE};

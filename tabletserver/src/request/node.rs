@@ -232,7 +232,7 @@ impl Node {
             return Ok(table);
         }
         // A client that reads another shape asks for the time so, too.
-        Err(wrong_shape(&table).with("time_ms", self.clock.now_ms()))
+        Err(wrong_shape(&table).with("time_ms", self.now_of(&table).ms()))
     }
 
     /// The table of this name, for a read of one row. Of a log that is a result.
@@ -269,7 +269,7 @@ impl Node {
             }
             // A client asks for the time so of tables whose scans do not tell one.
             Shape::Rows | Shape::Series { .. } | Shape::Crdt { .. } | Shape::Dialect => {
-                Err(wrong_shape(&table).with("time_ms", self.clock.now_ms()))
+                Err(wrong_shape(&table).with("time_ms", self.now_of(&table).ms()))
             }
         }
     }
@@ -376,6 +376,7 @@ impl Node {
     /// # Errors
     /// `OVERLOADED` or `DRAINING`; nothing was done.
     pub fn submit(&self, requests: Vec<Request>) -> Result<(), ApiError> {
+        self.check_mirrors(&requests)?;
         Ok(self.sequencers.submit(requests)?)
     }
 

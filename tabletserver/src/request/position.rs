@@ -37,6 +37,8 @@ impl Node {
     /// Names the entries up to `seq` to a reader. None unless the copy leads.
     #[must_use]
     pub fn position(&self, tablet: &TabletHandle, seq: Seq) -> Option<SessionToken> {
+        // What a standby has published is safe.
+        let seq = if self.mirror_of(tablet).is_some() { seq.min(tablet.safe_seq()) } else { seq };
         let (epoch, first) =
             tablet.epochs.load().last().copied().filter(|last| Some(last.0) == tablet.serving())?;
         // A merged tablet judges by the timestamp, which cannot tell a dropped entry. This one never passes.

@@ -26,6 +26,9 @@ impl Node {
     /// As the API says of `Get`.
     pub async fn get(self: &Arc<Self>, request: &v1::GetRequest) -> Result<v1::GetResponse, ApiError> {
         let consistency = self.consistency(request)?;
+        if self.routes.look().table(&request.table).is_some_and(|table| table.is_replayed()) {
+            return Box::pin(self.get_mirrored(request)).await;
+        }
         let has_timestamp = request.at_ts != 0 || consistency == v1::Consistency::Snapshot;
         let wants_folded = has_timestamp || consistency == v1::Consistency::Bounded;
         if !wants_folded && self.crdt_table(&request.table).is_some() {
@@ -54,34 +57,54 @@ impl Node {
         read
     }
 
+    /// Reads a row of a standby. Only its leader knows that it has all published versions.
+    async fn get_mirrored(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, ApiError> {
+        if request.consistency() == v1::Consistency::Session {
+            let hint = "a standby does not know the sessions of its source: read without the session, or at its timestamp";
+            return Err(ApiError::new(Reason::Standby, hint));
+        }
+        self.meters.get();
+        let table = self.table_for_read(request)?;
+        let is_newest = request.at_ts == 0 || request.consistency() == v1::Consistency::Snapshot;
+        let at = Hlc(request.at_ts).max(if is_newest { self.present_of(&table)? } else { Hlc::MIN });
+        let row = self.get_in(&table, &request.key, at).await?;
+        let names_ts = matches!(request.consistency(), v1::Consistency::Snapshot | v1::Consistency::Bounded);
+        Ok(v1::GetResponse {
+            at_ts: if names_ts { at.0 } else { 0 },
+            schema_version: table.schema_version,
+            ..row
+        })
+    }
+
     /// Reads the version of a row at a timestamp.
     async fn get_at(&self, request: &v1::GetRequest) -> Result<v1::GetResponse, ApiError> {
         self.meters.get();
         let table = self.table_for_read(request)?;
         let is_snapshot = request.consistency() == v1::Consistency::Snapshot;
         let at = Hlc(request.at_ts).max(if is_snapshot { self.present()? } else { Hlc::MIN });
-        let tablet = self.locate_at(&table, &request.key, at)?;
-        let _pin = self.pin(&table, at)?;
+        let row = self.get_in(&table, &request.key, at).await?;
+        Ok(v1::GetResponse { at_ts: if is_snapshot { at.0 } else { 0 }, expires_ms: 0, ..row })
+    }
+
+    async fn get_in(&self, table: &TableInfo, key: &Bytes, at: Hlc) -> Result<v1::GetResponse, ApiError> {
+        let tablet = self.locate_at(table, key, at)?;
+        let _pin = self.pin(table, at)?;
         // Before the read: a later epoch may have lost what it sees (x2).
         let epoch = tablet.serving().unwrap_or_default().0;
-        self.reach(&tablet, &KeyRange::only(&request.key), at).await?;
-        let version = match self.reader.newest_in_memory(&tablet, &request.key) {
+        self.reach(&tablet, &KeyRange::only(key), at).await?;
+        let version = match self.reader.newest_in_memory(&tablet, key) {
             Ok(Some(newest)) if newest.ts <= at => Some(newest),
-            Ok(_) | Err(_) => self.version_at(&tablet, &request.key, at).await?,
+            Ok(_) | Err(_) => self.version_at(&tablet, key, at).await?,
         };
-        self.note_read(&tablet, &request.key, version.as_ref());
+        self.note_read(&tablet, key, version.as_ref());
         let unreplicated = Some(tablet.read_upto(at)).filter(|upto| *upto > tablet.safe_seq());
         let position = unreplicated.and_then(|upto| self.position(&tablet, upto)).map(Box::new);
-        self.check_floor(&table, at)?;
-        self.check_serving_at(&table, &tablet, &request.key, at)?;
-        let row = self.get_response(&tablet, &request.key, shown(&table, version, at)?, at)?;
-        Ok(v1::GetResponse {
-            at_ts: if is_snapshot { at.0 } else { 0 },
-            tablet_id: tablet.id.0,
-            epoch,
-            position,
-            ..row
-        })
+        self.check_floor(table, at)?;
+        self.check_serving_at(table, &tablet, key, at)?;
+        let version = shown(table, version, at)?.filter(|version| version.is_live(at));
+        let expires_ms = version.as_ref().and_then(|version| version.expires_ms).unwrap_or(0);
+        let row = self.get_response(&tablet, key, version, at)?;
+        Ok(v1::GetResponse { expires_ms, tablet_id: tablet.id.0, epoch, position, ..row })
     }
 
     /// Whether a get has failed only because it could not wait, for a prepare or for the successor of its tablet.
@@ -103,6 +126,10 @@ impl Node {
         key: &Bytes,
     ) -> Result<v1::GetResponse, ApiError> {
         self.await_successor(table, key).await;
+        if let Some(at) = self.mirror_present(table)? {
+            let row = Box::pin(self.get_in(table, key, at)).await?;
+            return Ok(v1::GetResponse { schema_version: table.schema_version, ..row });
+        }
         let tablet = self.locate(table, key)?;
         if tablet.is_prepared(key) {
             self.reach(&tablet, &KeyRange::only(key), self.present()?).await?;
@@ -192,6 +219,10 @@ impl Node {
         newest: impl FnOnce(&TabletHandle) -> Result<Option<Version>, E>,
     ) -> Result<v1::GetResponse, E> {
         let table = self.table_for_read(request)?;
+        if table.is_replayed() {
+            // As for a prepared row, the caller continues in a task that may wait.
+            return Err(ApiError::new(Reason::Locked, "the row is read at a timestamp: try again").into());
+        }
         if table.shape.is_crdt() {
             return Ok(self.get_alone_now(&table, request)?);
         }

@@ -100,7 +100,7 @@ impl Node {
         }
         op::check_key(key).ok()?;
         let table = self.table_of_row(&request.table, key).ok()?;
-        if is_session && table.shape.is_crdt() {
+        if is_session && table.shape.is_crdt() || table.is_replayed() {
             return None;
         }
         let wanted = wanted(request, self.clock.now(), table.retention_ms).ok()?;
@@ -127,6 +127,12 @@ impl Node {
         ts: Hlc,
         patience: Duration,
     ) -> Result<(), ApiError> {
+        // All published versions precede a fresh close. So do those of a table that was a mirror.
+        let is_published = self.await_publication(tablet, ts).await?;
+        if is_published && tablet.serving().is_some() {
+            return Ok(());
+        }
+        let ts = ts.max(self.replayed_until(tablet).min(self.clock.now()));
         let began = Instant::now();
         let mut asked = None;
         while !tablet.closed().is_some_and(|closed| closed.covers(ts)) {
@@ -220,7 +226,8 @@ impl Node {
         let needed = Hlc::new(expired_ms.unwrap_or(0), 0)
             .max(self.floors.floor(table.id))
             .max(self.complete_from(table))
-            .max(table.definitions.rewritten_at());
+            .max(table.definitions.rewritten_at())
+            .max(self.replayed_until(tablet).min(wanted.arrived));
         if at < needed {
             return Ok(Look::Behind(needed));
         }

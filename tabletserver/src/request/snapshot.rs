@@ -8,7 +8,7 @@ use crate::store::pins::{PinKind, ReadPin};
 use crate::tablets::TabletHandle;
 use ebla_kernel::hlc::{ClockError, Hlc};
 use ebla_kernel::ids::Seq;
-use ebla_kernel::limits::{LEASE_MS, REQUEST_TIMEOUT_MS_DEFAULT};
+use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, LEASE_MS, REQUEST_TIMEOUT_MS_DEFAULT};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::tablet::{Answer, Refusal};
 use ebla_kernel::transaction::{Address, Call, Method, Owner};
@@ -31,7 +31,23 @@ impl Node {
     /// rows up to `at` are here and safe.
     #[must_use]
     pub fn serves_past(&self, tablet: &TabletHandle, at: Hlc) -> bool {
-        self.resumed_server().is_some() && tablet.closed().is_some_and(|closed| closed.covers(at))
+        self.resumed_server().is_some()
+            && tablet.closed().is_some_and(|closed| closed.covers(at.max(self.replayed_until(tablet))))
+    }
+
+    /// A closed timestamp below this one proves nothing, because versions may be replayed after it.
+    pub(crate) fn replayed_until(&self, tablet: &TabletHandle) -> Hlc {
+        match self
+            .routes
+            .look()
+            .table_of(tablet.table)
+            .map(|table| (table.is_replayed(), table.definitions.replayed_until()))
+        {
+            Some((true, _)) => Hlc::MAX,
+            None | Some((false, Hlc::MIN)) => Hlc::MIN,
+            // The masters have dated it, and leaders the entries.
+            Some((false, until)) => Hlc::new(until.ms() + CLOCK_OFFSET_MS_MAX, 0),
+        }
     }
 
     /// The tablet of `key`, if this server answers reads of it at `at`.
@@ -63,6 +79,9 @@ impl Node {
     /// # Errors
     /// `TIMESTAMP_OUT_OF_RANGE` for the future, or as the sequencer says.
     pub async fn reach(&self, tablet: &TabletHandle, span: &KeyRange, at: Hlc) -> Result<(), ApiError> {
+        if self.mirror_of(tablet).is_some() && Box::pin(self.await_publication(tablet, at)).await? {
+            return Ok(());
+        }
         if !self.has_applied(tablet, at)? {
             // For a range, the core would have to search all recent writes. Those lack what journals fold.
             if span.only_key().is_some() && tablet.journal().is_none() {
@@ -78,6 +97,9 @@ impl Node {
     /// # Errors
     /// `TIMESTAMP_OUT_OF_RANGE` for the future.
     pub fn has_reached(&self, tablet: &TabletHandle, span: &KeyRange, at: Hlc) -> Result<bool, ApiError> {
+        if let Some(table) = self.mirror_of(tablet) {
+            return Ok(at <= self.present_of(&table)?);
+        }
         Ok(self.has_applied(tablet, at)? && !is_in_doubt(tablet, span, at))
     }
 
@@ -108,6 +130,7 @@ impl Node {
         // Below D copies, no entry becomes safe.
         let is_degraded = held > safe;
         safe >= upto
+            || self.mirror_of(tablet).is_some()
             || (at..Hlc::MAX).contains(&tablet.kept_ts())
             || is_degraded
             || self.clock.now().ms() > at.ms() + REPLICATION_PATIENCE_MS
@@ -243,7 +266,7 @@ impl Node {
     }
 
     fn oldest_kept(&self, table: &TableInfo) -> Hlc {
-        Hlc::new(self.clock.now().ms().saturating_sub(table.retention_ms), 0)
+        Hlc::new(self.now_of(table).ms().saturating_sub(table.retention_ms), 0)
     }
 
     fn too_old(&self, table: &TableInfo, at: Hlc) -> ApiError {

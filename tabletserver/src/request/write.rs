@@ -517,6 +517,7 @@ pub fn check_not_large(ops: &[Op]) -> Result<(), ApiError> {
 /// Checks that clients may write a table.
 #[inline]
 pub fn check_writable(table: &TableInfo) -> Result<(), ApiError> {
+    super::check_no_mirror(table)?;
     let Some(hint) = table.definitions.read_only() else { return Ok(()) };
     Err(ApiError::new(Reason::ReadOnly, String::from_utf8_lossy(hint)))
 }

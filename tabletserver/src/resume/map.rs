@@ -74,7 +74,13 @@ pub async fn outdate_stored(node: Arc<Node>) -> io::Result<()> {
 
 /// Writes the map unless its checksum is `stored`. Returns the checksum and the number of tablets.
 fn write(data_dir: &Path, routes: &Routes, stored: u64) -> io::Result<(u64, usize)> {
-    let map = v1::RouteMap { version: 0, safe_ts: 0, backup_holds: Vec::new(), ..routes.to_wire(|_| true) };
+    let map = v1::RouteMap {
+        version: 0,
+        safe_ts: 0,
+        defined_ts: 0,
+        backup_holds: Vec::new(),
+        ..routes.to_wire(|_| true)
+    };
     let bytes = map.encode_to_vec();
     let sum = xxhash_rust::xxh3::xxh3_64(&bytes);
     if sum != stored {

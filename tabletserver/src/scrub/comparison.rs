@@ -119,7 +119,7 @@ impl Comparison {
     /// As [`Scrub::look`] says of the copy here. Others that cannot answer are noted.
     pub async fn step(&mut self) -> Result<Option<u64>, ApiError> {
         let Some(left) = self.left.take() else { return Ok(None) };
-        let at = self.scrub.node.clock.now();
+        let at = self.now()?;
         let seen = match self.scrub.look(&self.tablet, &left, at, limits::PIECE_BYTES).await? {
             Sight::Rows(seen) => seen,
             Sight::Damaged { keys, what } => {
@@ -148,8 +148,14 @@ impl Comparison {
         Ok(Some(seen.bytes))
     }
 
+    fn now(&self) -> Result<Hlc, ApiError> {
+        let node = &self.scrub.node;
+        let present = node.routes.now().table_of(self.tablet.table).map(|table| node.mirror_present(table));
+        Ok(present.transpose()?.flatten().unwrap_or_else(|| node.clock.now()))
+    }
+
     async fn look_again(&mut self, piece: &KeyRange) -> Result<Verdict, ApiError> {
-        let at = self.scrub.node.clock.now();
+        let at = self.now()?;
         let own = match self.scrub.look(&self.tablet, piece, at, u64::MAX).await? {
             Sight::Rows(seen) => Said::Saw(seen.digest),
             Sight::Damaged { keys, what } => {

@@ -67,7 +67,7 @@ impl Packer {
             let (directory, routes) = (self.node.directory.load_full(), self.node.routes.now());
             let led = directory.tablets().filter(|tablet| tablet.serving().is_some() && !tablet.is_sealed());
             let led = led.filter_map(|tablet| {
-                let table = routes.table_of(tablet.table)?;
+                let table = routes.table_of(tablet.table).filter(|table| table.mirror.is_none())?;
                 Some((Arc::clone(tablet), Arc::clone(table), Blocks::of(table.shape)?))
             });
             let led: Vec<(Arc<TabletHandle>, Arc<TableInfo>, Blocks)> = led.collect();

@@ -121,7 +121,7 @@ impl Part {
     fn new(node: Arc<Node>, range: v1::SeriesRange) -> Result<Self, ApiError> {
         let (table, blocks) = node.table_of_series(&range.table)?;
         let at = match range.at_ts {
-            0 => node.clock.issue().map_err(|error| ApiError::new(Reason::Internal, error.to_string()))?,
+            0 => node.present_of(&table)?,
             at => Hlc(at),
         };
         // What has expired as the table is set now is not shown, although some of it may still be there.

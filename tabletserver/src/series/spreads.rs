@@ -82,7 +82,7 @@ async fn read(
     at_ts: u64,
 ) -> Result<(Arc<TabletHandle>, Spreads), ApiError> {
     let at = match at_ts {
-        0 => node.clock.issue().map_err(|error| ApiError::new(Reason::Internal, error.to_string()))?,
+        0 => node.present_of(table)?,
         at => Hlc(at),
     };
     let range = spreads();

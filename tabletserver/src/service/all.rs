@@ -141,7 +141,8 @@ impl Services {
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
         let source = BootstrapServiceServer::new(source)
             .max_encoding_message_size(limits::BOOTSTRAP_MESSAGE_BYTES_MAX);
-        let backups = BackupServiceServer::new(backups);
+        let backups = BackupServiceServer::new(backups)
+            .max_decoding_message_size(crate::backup::limits::MESSAGE_BYTES_MAX);
         let digest = DigestServiceServer::new(Digest { scrub: Arc::clone(&scrub) });
         let verify = VerifyServiceServer::new(Verify::new(scrub));
         let split = SplitServiceServer::new(Split { node: Arc::clone(&node) });

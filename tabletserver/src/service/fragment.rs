@@ -230,9 +230,9 @@ impl FragmentService for Fragments {
         }
         node.barrier(&tablet).await?;
         // Open prepares were checked against the former definition.
-        node.reach(&tablet, &tablet.range, node.present()?).await?;
+        node.reach(&tablet, &tablet.range, node.present_of(&table)?).await?;
         node.check_serving(&table, &tablet, key)?;
         let end = tablet.range.end().cloned().unwrap_or_default();
-        Ok(Response::new(ConfirmResponse { end, now_ts: node.clock.now().0 }))
+        Ok(Response::new(ConfirmResponse { end, now_ts: node.now_of(&table).0 }))
     }
 }

@@ -226,7 +226,7 @@ impl Scan {
         let reader = ReaderLimit::new(request.message_bytes_max)?;
         let at = match (&resume, request.at_ts) {
             (Some(resume), _) => resume.at,
-            (None, 0) => node.present()?,
+            (None, 0) => node.present_of(&table)?,
             (None, at) => Hlc(at),
         };
         let given = resume.as_ref().map_or(0, |resume| resume.given);

@@ -145,7 +145,7 @@ impl SpansRead {
         if table.shape != Shape::Rows {
             return Err(wrong_shape(&table));
         }
-        let at = if call.request.at_ts == 0 { node.present()? } else { Hlc(call.request.at_ts) };
+        let at = if call.request.at_ts == 0 { node.present_of(&table)? } else { Hlc(call.request.at_ts) };
         let (_pin, tablet) = (node.pin(&table, at)?, node.locate_at(&table, call.spans[0].start(), at)?);
         let count = call.spans.iter().take_while(|span| tablet.range.covers(span)).count();
         let epoch = tablet.serving().unwrap_or_default().0;

@@ -6,8 +6,17 @@ use super::value::{self, Head};
 use super::{StoreError, split_stored, user_key};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::op::Version;
+use ebla_kernel::op::{Change, Version};
 use ebla_kernel::range_tombstones::RangeTombstones;
+
+/// A stored version as the change that has put it.
+///
+/// # Errors
+/// `Corrupt`.
+pub fn change_of(stored_key: &[u8], stored_value: &[u8]) -> Result<Change, StoreError> {
+    let Version { body, expires_ms, .. } = value::decode_copied(Hlc::MIN, stored_value)?;
+    Ok(Change::Put { key: user_key(stored_key)?, body, expires_ms })
+}
 
 /// A count under way.
 pub struct LiveRows {

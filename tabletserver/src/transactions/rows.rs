@@ -68,7 +68,8 @@ impl Node {
         if id_of(span.start()).is_none_or(|id| !entries_of(id).covers(&span)) {
             return Err(bad_request("these keys are no entries of one constraint: use Scan"));
         }
-        let (table, at) = (Catalog::of(self).stored(&request.table)?, self.present()?);
+        let table = Catalog::of(self).stored(&request.table)?;
+        let at = self.present_of(&table)?;
         let (tablet, _pin) = (self.locate(&table, span.start())?, self.pin(&table, at)?);
         let range = span.intersect(&tablet.range).ok_or_else(unread)?;
         self.reach(&tablet, &range, at).await?;

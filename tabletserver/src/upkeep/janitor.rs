@@ -12,7 +12,7 @@ use crate::request::Node;
 use crate::routes::{Routes, TableInfo};
 use crate::store::StoreError;
 use crate::store::gc::{GcPass, GcProgress, TableGarbage};
-use crate::tablets::{Directory, TabletHandle};
+use crate::tablets::{Complete, Directory, TabletHandle};
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
@@ -106,7 +106,6 @@ impl Janitor {
             return;
         }
         let routes = self.node.routes.now();
-        let now = self.node.clock.now();
         let oldest_read = |table: TableId| self.node.pins.held_at(table, self.node.floors.floor(table));
         let mut unsafe_above: BTreeMap<TableId, Hlc> = BTreeMap::new();
         for tablet in self.node.directory.load().tablets() {
@@ -124,7 +123,7 @@ impl Janitor {
             );
             return;
         }
-        let floors = floors(&routes, now, oldest_read, &unsafe_above);
+        let floors = floors(&routes, |table| self.node.now_of(table), oldest_read, &unsafe_above);
         if !floors.is_empty() {
             self.node.floors.publish(floors);
         }
@@ -178,15 +177,22 @@ impl Janitor {
                     tablet.size.expect_receipts();
                 }
             }
-            if tablet.size.takes_garbage_pass(self.node.floors.floor(tablet.table)) {
-                self.collect_tablet(tablet)?;
+            let floor = self.pass_floor(tablet);
+            if tablet.size.takes_garbage_pass(floor) {
+                self.collect_tablet(tablet, floor)?;
             }
         }
         Ok(())
     }
 
-    fn collect_tablet(&self, tablet: &Arc<TabletHandle>) -> Result<(), StoreError> {
+    /// The floor of a garbage pass. Replayed versions may still arrive below that of the table.
+    fn pass_floor(&self, tablet: &TabletHandle) -> Hlc {
         let floor = self.node.floors.floor(tablet.table);
+        let has_all = tablet.serving().is_some() || tablet.applied_ts() >= self.node.replayed_until(tablet);
+        if has_all { floor } else { floor.min(tablet.extensions.get::<Complete>().get()) }
+    }
+
+    fn collect_tablet(&self, tablet: &Arc<TabletHandle>, floor: Hlc) -> Result<(), StoreError> {
         let mut pass =
             GcPass::new(tablet.table, tablet.range.clone(), floor, &tablet.overlay.tombstones.load());
         while is_here(&self.node, tablet) {
@@ -241,12 +247,12 @@ fn pause_between_looks(copies: usize) -> Duration {
 /// The floor of every table.
 fn floors(
     routes: &Routes,
-    now: Hlc,
+    now: impl Fn(&TableInfo) -> Hlc,
     oldest_read: impl Fn(TableId) -> Hlc,
     unsafe_above: &BTreeMap<TableId, Hlc>,
 ) -> BTreeMap<TableId, TableGarbage> {
     let floor = |table: &Arc<TableInfo>| {
-        let kept = table.kept_from(now);
+        let kept = table.kept_from(now(table));
         let held = oldest_read(table.id).min(routes.held_at(table));
         let undecided = unsafe_above.get(&table.id).copied().unwrap_or(Hlc::MAX);
         (table.id, TableGarbage::Below(kept.min(held).min(undecided)))
@@ -386,7 +392,7 @@ mod tests {
         };
         let janitor = Janitor { node: Arc::clone(&node), gc_interval: Duration::ZERO, stop: Arc::default() };
         let copy = copy();
-        janitor.collect_tablet(&copy).unwrap();
+        janitor.collect_tablet(&copy, janitor.pass_floor(&copy)).unwrap();
         assert_eq!(left(), 1, "the copy is gone, and another one may be there");
         serve(&node, &copy);
         restored_by(7);
@@ -409,7 +415,7 @@ mod tests {
             ..v1::WatchRoutesResponse::default()
         });
         let undecided = BTreeMap::from([(TableId(1), undecided)]);
-        floors(&cache.now(), Hlc::new(5_000, 0), |_| oldest_read, &undecided)[&TableId(1)]
+        floors(&cache.now(), |_| Hlc::new(5_000, 0), |_| oldest_read, &undecided)[&TableId(1)]
     }
 
     #[test]
@@ -427,7 +433,7 @@ mod tests {
         let cache = RouteCache::default();
         let _ = cache.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() });
         let floors: Vec<_> =
-            floors(&cache.now(), at(3), |_| Hlc::MAX, &BTreeMap::new()).into_values().collect();
+            floors(&cache.now(), |_| at(3), |_| Hlc::MAX, &BTreeMap::new()).into_values().collect();
         assert_eq!(floors, [1, 2, 3].map(at).map(TableGarbage::Below));
     }
 

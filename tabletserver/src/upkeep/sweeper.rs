@@ -68,7 +68,9 @@ impl Sweeper {
             tokio::time::sleep(limits::SWEEP_EVERY).await;
             let (directory, routes) = (self.node.directory.load_full(), self.node.routes.now());
             let has_keys = |tablet: &TabletHandle| {
-                routes.table_of(tablet.table).is_none_or(|table| table.shape.has_keys())
+                routes
+                    .table_of(tablet.table)
+                    .is_none_or(|table| table.shape.has_keys() && table.mirror.is_none())
             };
             let is_due = |tablet: &&Arc<TabletHandle>| {
                 let is_led = tablet.serving().is_some() && !tablet.is_sealed();

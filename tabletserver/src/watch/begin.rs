@@ -138,6 +138,7 @@ pub(super) async fn plan(
     if table.definitions.dialect().is_some() != is_of_edits {
         return Err(crate::request::wrong_shape(&table));
     }
+    check_not_replayed(&table, request, token.as_ref(), &asked)?;
     let slot = Slot::take(watches, is_of_commits)?;
     let tablet = node.locate(&table, asked.start())?;
     node.check_serving(&table, &tablet, asked.start())?;
@@ -271,6 +272,30 @@ pub(super) struct Planning<'a> {
     pub(super) tablet: &'a Arc<TabletHandle>,
     pub(super) range: &'a KeyRange,
     pub(super) began: Instant,
+}
+
+/// The log has no events of replayed versions, and a token of another cluster means nothing here.
+fn check_not_replayed(
+    table: &TableInfo,
+    request: &v1::WatchRequest,
+    token: Option<&Token>,
+    asked: &KeyRange,
+) -> Result<(), ApiError> {
+    crate::request::check_no_mirror(table)?;
+    let since = match request.begin {
+        Some(Begin::SinceTs(ts) | Begin::SnapshotTs(ts @ 1..)) => Some(Hlc(ts)),
+        _ => token
+            .and_then(|token| token.within(asked).iter().filter_map(|piece| piece.place.seen_upto()).min()),
+    };
+    let until = table.definitions.replayed_until();
+    if since.is_none_or(|since| since >= until) {
+        return Ok(());
+    }
+    let hint = format!(
+        "table {:?} was restored or promoted at {}: watch it again from a snapshot",
+        table.table.name, until.0
+    );
+    Err(ApiError::new(Reason::WatchTooOld, hint).with("oldest", until.0))
 }
 
 #[derive(Default)]

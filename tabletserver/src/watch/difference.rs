@@ -55,6 +55,8 @@ pub async fn read_changes(
     let end = if upto == Hlc::MIN {
         node.reach(&tablet, &range, Hlc(request.read_ts)).await?;
         tablet.applied_end()
+    } else if node.await_publication(&tablet, upto).await? {
+        tablet.definite_end().unwrap_or_default()
     } else {
         planning.closed(upto).await?.end
     };
@@ -159,7 +161,8 @@ impl Read {
         while from <= end {
             let entries = self.watches.oplog.read(self.tablet.id, from, WATCH_READ_BYTES).ok()?;
             let last = entries.last()?;
-            from = if last.closed().covers(upto) { end.next() } else { last.seq().next() };
+            let is_last = last.closed().covers(upto.max(self.watches.node.replayed_until(&self.tablet)));
+            from = if is_last { end.next() } else { last.seq().next() };
             for (_, change) in entries.iter().flat_map(Entry::versions).filter(is_between) {
                 bytes += change.bytes();
                 if let Change::Put { key, .. } = change
