@@ -581,6 +581,7 @@ impl Assignee {
             full,
             assignments,
             removed_tablet_ids: removed.iter().map(|id| id.0).collect(),
+            round_ts: state.leader_floor().0,
             newest: state.newest().map(version_to_wire),
             owed: owed.map(|(id, owed)| meta::owed_to_wire(id, owed)).collect(),
         })

@@ -304,6 +304,7 @@ fn start_keepers(tasks: &mut JoinSet<()>, shared: &Shared, directory_id: u64, fa
     tasks.spawn(keep_wrapped(shared.clone()));
     tasks.spawn(warning_counts::keep(shared.clone()));
     tasks.spawn(backup::run(shared.clone()));
+    tasks.spawn(backup::timeline::run(shared.clone()));
     tasks.spawn(report(until_removed(shared.clone(), directory_id), Arc::clone(failure)));
 }
 

@@ -13,6 +13,7 @@ use crate::service::definitions::Definitions;
 use crate::service::meta_raft::MetaRaft;
 use crate::service::route::Route;
 use crate::service::sessions::ServerControl;
+use crate::service::standby::Standbys;
 use crate::service::upgrade::Upgrade;
 use crate::service::workers::Workers;
 use crate::service::{Shared, stopped};
@@ -27,6 +28,7 @@ use ebla_proto::v1::meta_raft_service_server::MetaRaftServiceServer;
 use ebla_proto::v1::rights_service_server::RightsServiceServer;
 use ebla_proto::v1::route_service_server::RouteServiceServer;
 use ebla_proto::v1::server_control_service_server::ServerControlServiceServer;
+use ebla_proto::v1::standby_service_server::StandbyServiceServer;
 use ebla_proto::v1::upgrade_service_server::UpgradeServiceServer;
 use ebla_proto::v1::worker_service_server::WorkerServiceServer;
 use ebla_tls::{Listener, Transport, enter};
@@ -96,6 +98,7 @@ pub(crate) async fn serve(
         .max_decoding_message_size(ADMIN_MESSAGE_BYTES_MAX);
     let tokens = AccessServiceServer::new(Tokens { shared: shared.clone() });
     let upgrade = UpgradeServiceServer::new(Upgrade { shared: shared.clone() });
+    let standby = StandbyServiceServer::new(Standbys { shared: shared.clone() });
     let audit = AuditServiceServer::new(AuditLog { audit: gate.audit().clone() });
     let route = RouteServiceServer::new(Route::new(shared.clone()));
     let control = ServerControl { shared: shared.clone(), events, sessions: AtomicU64::new(1) };
@@ -123,6 +126,7 @@ pub(crate) async fn serve(
         .add_service(RightsServiceServer::new(RightsCheck))
         .add_service(audit)
         .add_service(upgrade)
+        .add_service(standby)
         .add_service(DebugServiceServer::new(Inspection))
         .add_service(route)
         .add_service(control)

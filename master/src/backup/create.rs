@@ -11,8 +11,8 @@ use crate::liveness::Counted;
 use crate::service::{Shared, clock_warnings};
 use ebla_backup::limits::SIGN_EVERY;
 use ebla_backup::{
-    ALGORITHM, BackupError, CreatedBy, Encryption, Manifest, Parent, Part, Repository, Sign, TableEntry,
-    TableSettings, check_manifest, format_of,
+    ALGORITHM, BackupError, BaseOf, CreatedBy, Encryption, Manifest, Parent, Part, Repository, Sign,
+    TableEntry, TableSettings, check_manifest, format_of,
 };
 use ebla_failpoints::failpoint;
 use ebla_kernel::backup::run::{BackupRun, DonePart, Order, PartId};
@@ -89,6 +89,7 @@ async fn make(shared: &Shared, job: &Job, backup: &BackupJob, repository: &Repos
 async fn finish(shared: &Shared, job: &Job) -> Result<(), Stop> {
     failpoint!("backup.finish");
     change(shared, job, BackupStep::Finish { time_ms: shared.now_ms() }).await?;
+    shared.backups.timelines.wake();
     failpoint!("backup.done");
     Ok(())
 }
@@ -376,6 +377,9 @@ fn manifest(
             scheduled: wish.scheduled,
         },
         tables,
+        timeline: state.archive().timeline.as_ref().and_then(|timeline| {
+            Some(BaseOf { id: timeline.id.clone(), since_ts: timeline.backup_since?.0 })
+        }),
     })
 }
 

@@ -1,6 +1,6 @@
 //! Keeps each table of a chain within one history, whose changes the servers still have.
 
-use ebla_backup::{Manifest, TableEntry, layers};
+use ebla_backup::{Manifest, layers};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{BackupHold, JobKind, State, Table, TableKind};
@@ -49,8 +49,8 @@ pub(super) fn check_no_loss(state: &State, table: TableId, range: &KeyRange, ts:
 }
 
 /// Where the versions of a table in a chain begin, if its retention alone would let readers go further back.
-pub(super) fn history_ts(chain: &[Manifest], table: &TableEntry) -> Option<Hlc> {
-    let (manifest, full) = *layers(chain, table.id).first()?;
+pub(super) fn history_ts(chain: &[Manifest], table: TableId, retention_ms: u64) -> Option<Hlc> {
+    let (manifest, full) = *layers(chain, table.0).first()?;
     let begins = Hlc(full.parts.iter().map(|part| part.history_ts).max()?);
-    (begins.ms() > manifest.created.ended_ms.saturating_sub(table.settings.retention_ms)).then_some(begins)
+    (begins.ms() > manifest.created.ended_ms.saturating_sub(retention_ms)).then_some(begins)
 }

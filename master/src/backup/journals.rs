@@ -16,7 +16,19 @@ type Holders = BTreeSet<(TableId, ServerId)>;
 /// Waits until leaders have folded what copies had, or for so long as a backup waits. Names the servers whose
 /// copies may have more.
 pub(super) async fn deliver(shared: &Shared, backup: &BackupJob) -> MissingServers {
-    let holders = holders(&shared.raft.view().state(), backup);
+    let tables = shared.raft.view().state().backup_tables(backup, Hlc::MAX);
+    let missing = fold(shared, tables.into_iter().map(|(table, _)| table)).await;
+    let servers: BTreeSet<ServerId> = missing.values().flatten().copied().collect();
+    if !servers.is_empty() {
+        let id = &backup.wish.backup;
+        warn!(backup = id, ?servers, "a backup lacks writes of copies that are cut off");
+    }
+    missing
+}
+
+/// The same for any tables.
+pub(super) async fn fold(shared: &Shared, tables: impl Iterator<Item = TableId>) -> MissingServers {
+    let holders = holders(&shared.raft.view().state(), tables);
     if holders.is_empty() {
         return MissingServers::new();
     }
@@ -44,19 +56,13 @@ pub(super) async fn deliver(shared: &Shared, backup: &BackupJob) -> MissingServe
             missing.entry(table).or_default().insert(server);
         });
     }
-    let servers: BTreeSet<ServerId> = missing.values().flatten().copied().collect();
-    if !servers.is_empty() {
-        let id = &backup.wish.backup;
-        warn!(backup = id, ?servers, "a backup lacks writes of copies that are cut off");
-    }
     missing
 }
 
-/// The tables of a backup whose every copy takes writes, and the servers that have their copies.
-fn holders(state: &State, backup: &BackupJob) -> Holders {
+/// Those of the tables whose every copy takes writes, and the servers that have their copies.
+fn holders(state: &State, tables: impl Iterator<Item = TableId>) -> Holders {
     let is_crdt = |table: &TableId| state.table(*table).is_some_and(|table| table.spec.shape.is_crdt());
-    let tables = state.backup_tables(backup, Hlc::MAX).into_iter().map(|(table, _)| table).filter(is_crdt);
-    let tablets = tables.flat_map(|table| state.tablets_of(table));
+    let tablets = tables.filter(is_crdt).flat_map(|table| state.tablets_of(table));
     let copies = tablets.flat_map(|tablet| tablet.replicas.iter().map(move |copy| (tablet.table, copy)));
     copies.filter(|(_, copy)| !copy.lost).map(|(table, copy)| (table, copy.server)).collect()
 }

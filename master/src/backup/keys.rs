@@ -1,15 +1,16 @@
 //! Keys of encrypted tables at the targets of backups, by oid. Backups write them, restores read them, and `ebla
 //! table destroy-key` removes them.
 
+use super::contents::Contents;
 use super::servers::cluster_id;
 use super::{Stop, open};
 use crate::limits::TABLE_KEYS_REMOVE_TIMEOUT;
 use crate::service::Shared;
 use crate::service::keys::{masters_of_all, wrap_all};
-use ebla_backup::{Manifest, Repository, TableEntry};
+use ebla_backup::{BackupError, Manifest, Repository, TableEntry};
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{JobKind, RestoreJob, State, WrappedKey};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
 use tracing::warn;
@@ -24,18 +25,27 @@ pub(super) async fn put(shared: &Shared, repository: &Repository, manifest: &Man
     if let Some(oid) = own.iter().find(|oid| !storage.contains_key(oid)) {
         return Err(dropped(*oid));
     }
+    let mut stored = StoredKeys::new();
+    put_changed(shared, repository, &mut stored).await?;
+    own.iter().find(|oid| !stored.contains_key(oid)).map_or(Ok(()), |oid| Err(dropped(*oid)))
+}
+
+/// The keys that a target has of this cluster, by oid.
+pub(super) type StoredKeys = BTreeMap<TableId, Vec<WrappedKey>>;
+
+/// Puts the keys that differ from the `stored` ones.
+pub(super) async fn put_changed(
+    shared: &Shared,
+    repository: &Repository,
+    stored: &mut StoredKeys,
+) -> Result<(), BackupError> {
+    let storage = shared.raft.view().state().keyed_storage_by_oid();
+    stored.retain(|oid, _| storage.contains_key(oid));
     for (oid, id) in storage {
-        loop {
-            let keys = match keys_of(shared, oid, id) {
-                Some(keys) => keys,
-                None if own.contains(&oid) => return Err(dropped(oid)),
-                None => break,
-            };
-            repository.put_table_keys(&manifest.cluster_id, oid, &keys).await?;
-            // They may have been destroyed meanwhile.
-            if keys_of(shared, oid, id).is_none_or(|now| now == keys) {
-                break;
-            }
+        // They may be destroyed meanwhile.
+        while let Some(keys) = keys_of(shared, oid, id).filter(|keys| stored.get(&oid) != Some(keys)) {
+            repository.put_table_keys(&cluster_id(shared), oid, &keys).await?;
+            stored.insert(oid, keys);
         }
     }
     Ok(())
@@ -57,18 +67,17 @@ pub(super) async fn bring(
     shared: &Shared,
     repository: &Repository,
     restore: &RestoreJob,
-    newest: &Manifest,
+    contents: &Contents,
 ) -> Result<Vec<Vec<WrappedKey>>, Stop> {
     // Read once for all tables: a command may give them, which takes time.
     let masters = OnceCell::new();
     let mut all = Vec::new();
     for (source, _) in &restore.wish.tables {
-        let entry = newest.tables.iter().find(|entry| entry.id == source.0 && entry.encrypted);
-        let Some(entry) = entry else {
+        let Some((entry, (cluster_id, oid))) = contents.entry(*source).zip(contents.keys.get(source)) else {
             all.push(Vec::new());
             continue;
         };
-        let keys = repository.table_keys(&newest.cluster_id, entry.oid()).await?;
+        let keys = repository.table_keys(cluster_id, *oid).await?;
         if keys.is_empty() {
             let why = format!(
                 "the target has no keys of the encrypted table {}: they were destroyed, and its values are \
@@ -88,14 +97,28 @@ pub(super) async fn bring(
 
 /// Removes the keys of the table with this oid from every target that has backups of this cluster. Gives the URLs of those
 /// that did not answer.
-pub(crate) async fn remove_from_targets(shared: &Shared, table: TableId) -> Vec<String> {
+pub(crate) async fn remove_from_targets(shared: &Shared, storage: TableId, table: TableId) -> Vec<String> {
     let cluster_id = cluster_id(shared);
     let urls = targets(&shared.raft.view().state());
     let mut removals = JoinSet::new();
     for url in urls {
         let cluster_id = cluster_id.clone();
+        let timeline = shared
+            .raft
+            .view()
+            .state()
+            .archive()
+            .timeline
+            .as_ref()
+            .filter(|it| it.url == url)
+            .map(|it| it.id.clone());
         removals.spawn(async move {
-            let removing = async { open(&url).await?.remove_table_keys(&cluster_id, table).await };
+            let removing = async {
+                let repository = open(&url).await?;
+                repository.remove_table_keys(&cluster_id, table).await?;
+                let Some(timeline) = timeline else { return Ok(()) };
+                repository.remove_inherited_keys(&timeline, [storage, table]).await
+            };
             let removed = tokio::time::timeout(TABLE_KEYS_REMOVE_TIMEOUT, removing).await;
             let why = match removed {
                 Ok(Ok(())) => return None,
@@ -119,5 +142,8 @@ fn targets(state: &State) -> BTreeSet<String> {
         backup.committed.then(|| backup.wish.url.clone())
     });
     let scheduled = state.schedules().filter(|schedule| schedule.past.last.is_some());
-    committed.chain(scheduled.map(|schedule| schedule.url.clone())).collect()
+    let archive = state.archive();
+    let continuous =
+        archive.timeline.iter().map(|it| &it.url).chain(archive.standby.iter().map(|it| &it.schedule.url));
+    committed.chain(scheduled.map(|schedule| &schedule.url).chain(continuous).cloned()).collect()
 }

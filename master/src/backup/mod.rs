@@ -10,6 +10,8 @@
 //! | `request.rs` | checks a request of an operator or a schedule, and starts the job |
 //! | `create.rs`, `restore.rs` | a backup and a restore, from the record of the job to its end |
 //! | `tables.rs`, `choice.rs` | which storage a backup reads; which backup a restore takes |
+//! | `contents.rs` | what a restore reads: a backup, or a moment of a timeline |
+//! | `timeline/` | continuous backups and standbys |
 //! | `settings.rs` | the settings of restored tables, and what differs from the backup |
 //! | `related.rs` | the sequences and foreign keys of restored tables |
 //! | `revisions.rs` | the settings and definitions of a table at an earlier time |
@@ -21,6 +23,7 @@
 //! | `schedule.rs` | starts scheduled backups and deletes old ones |
 
 mod choice;
+mod contents;
 mod create;
 mod history;
 mod journals;
@@ -34,6 +37,7 @@ mod schedule;
 mod servers;
 mod settings;
 mod tables;
+pub(crate) mod timeline;
 
 pub(crate) use keys::remove_from_targets;
 pub(crate) use request::{Restoring, create_backup, key_of, one_url, restore_backup};
@@ -66,6 +70,7 @@ pub(crate) struct Backups {
     start: Instant,
     /// Tells of a new job.
     begun: Notify,
+    timelines: timeline::Timelines,
 }
 
 /// Why a job comes to nothing here.
@@ -92,6 +97,7 @@ impl Backups {
     pub fn new(scratch: PathBuf) -> Self {
         Self {
             begun: Notify::new(),
+            timelines: timeline::Timelines::default(),
             progress: Mutex::default(),
             revisions: Mutex::default(),
             led_since: Mutex::new((0, Instant::now())),

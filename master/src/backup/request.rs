@@ -3,20 +3,21 @@
 
 use super::servers::cluster_id;
 use super::tables::{Chosen, choose};
+use super::timeline::{self, WantedMoment};
 use super::{choice, open, related, settings};
 use crate::service::Shared;
 use crate::service::answers::unexpected;
 use ebla_backup::limits::CHAIN_MAX;
-use ebla_backup::{BackupError, Location, Manifest, Repository};
+use ebla_backup::{BackupError, KeyPlaces, Location, Manifest, Repository};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
-use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
+use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, REPLICAS_MAX};
 use ebla_kernel::meta::{
     BackupWish, ClusterVersion, Command, Job, Origin, Rejection, Reply, RestoreWish, Wish, check_table_name,
 };
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{CreateBackupRequest, RestoreBackupRequest};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Begins a backup that a person or, if it is `scheduled`, a schedule wants. Also gives warnings.
@@ -66,7 +67,7 @@ fn can_list_later(shared: &Shared) -> bool {
         && state.table_dropped_ms() <= now_ms + CLOCK_OFFSET_MS_MAX
 }
 
-async fn begin(shared: &Shared, wish: Wish, origin: Origin) -> Result<Job, ApiError> {
+pub(super) async fn begin(shared: &Shared, wish: Wish, origin: Origin) -> Result<Job, ApiError> {
     let command = Command::StartJob { wish, origin, time_ms: shared.now_ms() };
     match shared.propose(command).await? {
         Reply::Job(job) => {
@@ -166,6 +167,13 @@ fn check_at(shared: &Shared, at: Option<Hlc>, parent: Option<&Manifest>) -> Resu
     Ok(())
 }
 
+/// The value of `--replicas`; none for 0.
+pub(super) fn replicas(wanted: u32) -> Result<Option<u8>, ApiError> {
+    let too_many = || ApiError::new(Reason::BadRequest, format!("--replicas is at most {REPLICAS_MAX}"));
+    let copies = u8::try_from(wanted).ok().filter(|copies| *copies <= REPLICAS_MAX).ok_or_else(too_many)?;
+    Ok((copies != 0).then_some(copies))
+}
+
 /// A restore that has begun.
 pub(crate) struct Restoring {
     pub job: Job,
@@ -175,34 +183,39 @@ pub(crate) struct Restoring {
     pub left_out: Vec<String>,
     /// What the restore chose or changes.
     pub warnings: Vec<String>,
+    /// Set for a restore to a moment.
+    pub timeline: Option<String>,
 }
 
 /// Begins to restore tables.
 pub(crate) async fn restore_backup(
     shared: &Shared,
     request: RestoreBackupRequest,
+    moment: Option<WantedMoment>,
 ) -> Result<Restoring, ApiError> {
     shared.confirm_leading().await?;
+    if shared.raft.view().state().refuses_writes() {
+        return Err(Rejection::Standby.into());
+    }
     if !request.new_name.is_empty() && (request.table.is_empty() || request.table.contains(',')) {
         let hint = "--as renames one table: choose it with --table";
         return Err(ApiError::new(Reason::BadRequest, hint));
     }
-    let replicas =
-        u8::try_from(request.replicas).ok().filter(|copies| *copies <= ebla_kernel::limits::REPLICAS_MAX);
-    let replicas = replicas.ok_or_else(|| {
-        let hint = format!("--replicas is at most {}", ebla_kernel::limits::REPLICAS_MAX);
-        ApiError::new(Reason::BadRequest, hint)
-    })?;
+    let replicas = replicas(request.replicas)?;
     let repository = open(&request.url).await.map_err(|error| ApiError::from(&error))?;
-    let (manifest, mut warnings) = chosen(&repository, &request.backup_id, &cluster_id(shared)).await?;
+    let (timeline, moment) = timeline::choose_moment(shared, &repository, &request, moment).await?.unzip();
+    let (manifest, mut warnings) = match &moment {
+        Some(moment) => (moment.manifest(), Vec::new()),
+        None => chosen(&repository, &request.backup_id, &cluster_id(shared)).await?,
+    };
     let mut tables = restored(&manifest, &request.table, &request.new_name)?;
     let left_out = if request.table.is_empty() {
-        leave_out_unreadable(&repository, &manifest, &mut tables).await?
+        let keys = moment.map_or_else(|| manifest.key_places(), |moment| moment.key_places());
+        leave_out_unreadable(&repository, (&manifest, keys), &mut tables).await?
     } else {
         Vec::new()
     };
     warnings.extend(related::add_sequences(&shared.raft.view().state(), &manifest, &mut tables));
-    let replicas = (replicas != 0).then_some(replicas);
     for (source, name) in &tables {
         check_table_name(name)?;
         let state = shared.raft.view().state();
@@ -226,27 +239,24 @@ pub(crate) async fn restore_backup(
         rate_bytes: request.rate_bytes,
         by: request.by,
     };
-    let job = begin(shared, Wish::Restore(Box::new(wish)), Origin::Operator).await?;
+    let wish = match timeline.clone() {
+        Some(timeline) => Wish::RestoreMoment(Box::new(wish), timeline),
+        None => Wish::Restore(Box::new(wish)),
+    };
+    let job = begin(shared, wish, Origin::Operator).await?;
     for warning in &warnings {
         tracing::info!(job = %job.id, warning, "a restore begins with a warning");
     }
-    Ok(Restoring { job, cluster_id: manifest.cluster_id, left_out, warnings })
+    Ok(Restoring { job, cluster_id: manifest.cluster_id, left_out, warnings, timeline })
 }
 
 /// Takes the encrypted tables away whose keys are not at the target, and gives their names.
 async fn leave_out_unreadable(
     repository: &Repository,
-    manifest: &Manifest,
+    (manifest, keys): (&Manifest, KeyPlaces),
     tables: &mut Vec<(TableId, String)>,
 ) -> Result<Vec<String>, ApiError> {
-    let encrypted = manifest.tables.iter().filter(|entry| entry.encrypted);
-    let mut unreadable: BTreeMap<_, _> = encrypted.map(|entry| (TableId(entry.id), entry.oid())).collect();
-    if unreadable.is_empty() {
-        return Ok(Vec::new());
-    }
-    let readable = repository.tables_with_keys(&manifest.cluster_id).await;
-    let readable = readable.map_err(|error| ApiError::from(&error))?;
-    unreadable.retain(|_, oid| !readable.contains(oid));
+    let unreadable = repository.missing_keys(keys).await.map_err(|error| ApiError::from(&error))?;
     let left_out = tables.extract_if(.., |(table, _)| unreadable.contains_key(table));
     let left_out: Vec<String> = left_out.map(|(_, name)| name).collect();
     if tables.is_empty() {

@@ -1,10 +1,11 @@
 //! A restore, from its record to the opening of its tables.
 
+use super::contents::Contents;
 use super::history::history_ts;
 use super::orders::{Heard, Orders};
 use super::servers::{Sight, cluster_id, connected, import, probe};
 use super::settings::{has_leader_zones, leader_zone, reserve_names, spec};
-use super::{Stop, keys, open, related, step};
+use super::{Stop, keys, open, related, step, timeline};
 use crate::limits::{BACKUP_PLAN_EVERY, BACKUP_SCRATCH, RESTORE_SERVERS_PATIENCE};
 use crate::placement::{place, too_few_zones};
 use crate::service::Shared;
@@ -12,23 +13,24 @@ use async_trait::async_trait;
 use ebla_backup::limits::RESTORE_CORE_PARTS;
 use ebla_backup::{
     Crew, Held, Manifest, Pace, Rate, Repository, Scratch, TableEntry, Totals, Worker, boundaries,
-    retain_tables,
 };
 use ebla_failpoints::failpoint;
 use ebla_kernel::backup::import::{ImportOrder, RestoreRun};
 use ebla_kernel::backup::site::{Map, map_of};
 use ebla_kernel::backup::{Ended, Standing};
-use ebla_kernel::definition::{Definition, LEASE, OID, PENDING, READ_ONLY, REWRITTEN, TABLE, UNLINKED};
+use ebla_kernel::definition::{
+    Definition, LEASE, MirrorState, OID, PENDING, READ_ONLY, REWRITTEN, TABLE, UNLINKED,
+};
 use ebla_kernel::ids::{JobId, ReplicaId, TableId};
 use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, PRE_SPLIT_TABLETS_MAX};
 use ebla_kernel::meta::{
     ClusterVersion, Command, Duty, Job, JobKind, NewTable, NewTablet, Rejection, Reply, RestoreJob,
-    RestoreStep, RestoredReplica, WrappedKey, cut_ranges,
+    RestoreStep, RestoredReplica, Table, WrappedKey, cut_ranges,
 };
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::cut::{CutRule, cuts};
 use ebla_proto::error::Reason;
-use ebla_proto::v1::ImportRequest;
+use ebla_proto::v1::{ImportRequest, ImportResponse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -38,27 +40,36 @@ use tracing::info;
 /// Takes a restore from where it stands to its end.
 pub(super) async fn run(shared: &Shared, job: &Job, restore: &RestoreJob) -> Result<(), Stop> {
     let repository = open(&restore.wish.url).await?;
-    let mut chain = repository.chain(&restore.wish.backup).await?;
-    // Of the other tables nothing is read, whatever has become of them.
-    let sources: BTreeSet<u32> = restore.wish.tables.iter().map(|(source, _)| source.0).collect();
-    retain_tables(&mut chain, &sources);
-    if let Some(newest) = chain.last_mut() {
-        repository.complete_settings(newest).await?;
-    }
-    // Nor are the keys of backups needed that have none of the tables.
-    chain.retain(|manifest| !manifest.tables.is_empty());
-    let newest = chain.last().ok_or_else(|| Stop::Failed("the backup has no manifest".to_owned()))?;
+    let contents = Contents::read(shared, &repository, job.id, &restore.wish).await?;
+    let Contents { chain, newest, .. } = &contents;
     let created = if restore.tables.is_empty() {
-        let keys = keys::bring(shared, &repository, restore, newest).await?;
-        check(shared, job, restore, &repository, &chain).await?;
+        let keys = keys::bring(shared, &repository, restore, &contents).await?;
+        check(shared, job, restore, &repository, chain).await?;
         failpoint!("restore.create");
         create(shared, job, restore, newest, keys).await?
     } else {
         restore.clone()
     };
     set_leader_zones(shared, &created, newest).await?;
-    set_definitions(shared, &created, (&chain, newest)).await?;
-    import_all(shared, job, &created, totals(&chain)).await?;
+    set_definitions(shared, &created, &contents).await?;
+    let is_imported = |table: &TableId| {
+        shared
+            .raft
+            .view()
+            .state()
+            .table(*table)
+            .and_then(Table::mirror_state)
+            .is_some_and(|it| it != MirrorState::Importing)
+    };
+    if !created.tables.iter().any(is_imported) {
+        import_all(shared, job, &created, &contents).await?;
+    }
+    if let Some(moment) = &contents.moment {
+        if !created.tables.iter().any(is_imported) {
+            change(shared, job, RestoreStep::Imported).await?;
+        }
+        timeline::replay_moment(shared, job.id, &created, moment).await.map_err(Stop::Failed)?;
+    }
     failpoint!("restore.activate");
     change(shared, job, RestoreStep::Activate { time_ms: shared.now_ms() }).await?;
     failpoint!("restore.done");
@@ -168,7 +179,7 @@ async fn create(
                 "the shape of table {name:?} needs release 0.4.0: run `ebla upgrade finalize`"
             )));
         }
-        tables.push(placed_table(shared, restore, entry, name).await.map_err(Stop::Failed)?);
+        tables.push(placed_table(shared, restore.wish.replicas, entry, name).await.map_err(Stop::Failed)?);
     }
     let job = change(shared, job, RestoreStep::create(tables, keys)).await?;
     match job.kind {
@@ -200,11 +211,8 @@ async fn set_leader_zones(shared: &Shared, restore: &RestoreJob, newest: &Manife
 }
 
 /// Gives the new tables the definitions that they lack yet.
-async fn set_definitions(
-    shared: &Shared,
-    restore: &RestoreJob,
-    (chain, newest): (&[Manifest], &Manifest),
-) -> Result<(), Stop> {
+async fn set_definitions(shared: &Shared, restore: &RestoreJob, contents: &Contents) -> Result<(), Stop> {
+    let Contents { chain, newest, .. } = contents;
     let _reserved = match reserve_names(shared, newest, &restore.wish.tables, &restore.tables).await {
         Err(error) if error.reason == Reason::TableExists => return Err(Stop::Failed(error.message)),
         reserved => reserved.map_err(|_| Stop::Elsewhere)?,
@@ -216,7 +224,10 @@ async fn set_definitions(
         for name in [LEASE, PENDING, OID] {
             definitions.remove(TABLE, name);
         }
-        let history = history_ts(chain, entry).filter(|ts| *ts > definitions.rewritten_at());
+        let history = contents
+            .in_backup(*source)
+            .and_then(|id| history_ts(chain, id, entry.settings.retention_ms))
+            .filter(|ts| *ts > definitions.rewritten_at());
         if let Some(ts) =
             history.filter(|_| shared.raft.view().state().cluster_version() >= ClusterVersion::FOURTH)
         {
@@ -244,14 +255,14 @@ async fn set_definitions(
 /// As `new_table`; servers that are known and away for a moment are waited for.
 async fn placed_table(
     shared: &Shared,
-    restore: &RestoreJob,
+    replicas: Option<u8>,
     entry: &TableEntry,
     name: &str,
 ) -> Result<NewTable, String> {
     let until = Instant::now() + RESTORE_SERVERS_PATIENCE;
     loop {
-        let made = new_table(shared, restore, entry, name);
-        let replicas = restore.wish.replicas.unwrap_or(entry.settings.replicas);
+        let made = new_table(shared, replicas, entry, name);
+        let replicas = replicas.unwrap_or(entry.settings.replicas);
         let stay = shared.raft.view().state().servers().filter(|server| server.duty == Duty::Serves).count();
         if made.is_ok() || stay < usize::from(replicas) || Instant::now() >= until {
             return made;
@@ -260,13 +271,14 @@ async fn placed_table(
     }
 }
 
-fn new_table(
+/// Places a table, cut as its parts are.
+pub(super) fn new_table(
     shared: &Shared,
-    restore: &RestoreJob,
+    replicas: Option<u8>,
     entry: &TableEntry,
     name: &str,
 ) -> Result<NewTable, String> {
-    let spec = spec(entry, restore.wish.replicas)?;
+    let spec = spec(entry, replicas)?;
     let mut keys = boundaries(&entry.parts);
     let definitions = entry.settings.definitions();
     if definitions.groups().is_some() {
@@ -298,10 +310,16 @@ fn new_table(
 }
 
 /// Lets one copy after the other import its rows, until all have them.
-async fn import_all(shared: &Shared, job: &Job, restore: &RestoreJob, totals: Totals) -> Result<(), Stop> {
-    let now = || shared.backups.now();
+async fn import_all(
+    shared: &Shared,
+    job: &Job,
+    restore: &RestoreJob,
+    contents: &Contents,
+) -> Result<(), Stop> {
+    let (now, totals) = (|| shared.backups.now(), totals(&contents.chain));
+    let tables = restore.tables.iter().zip(&restore.wish.tables);
     let sources: BTreeMap<TableId, TableId> =
-        restore.tables.iter().copied().zip(restore.wish.tables.iter().map(|(source, _)| *source)).collect();
+        tables.filter_map(|(table, (source, _))| Some((*table, contents.in_backup(*source)?))).collect();
     let (mut run, mut shown) = (RestoreRun::new(now()), 0);
     let mut imports = Orders::new();
     loop {
@@ -327,8 +345,13 @@ async fn import_all(shared: &Shared, job: &Job, restore: &RestoreJob, totals: To
         }
         for order in run.plan(now(), &map, &ledger, &connected(shared)) {
             let (request, shared) = (request(shared, restore, &sources, &order), shared.clone());
+            let has_rows = sources.contains_key(&order.table);
             imports.begin(order.replica, |note| async move {
-                let done = import(&shared, order.server, request, note).await?;
+                let done = if has_rows {
+                    import(&shared, order.server, request, note).await?
+                } else {
+                    ImportResponse::default()
+                };
                 let (tablet, replica) = (order.tablet, order.replica);
                 Ok(RestoredReplica { tablet, replica, rows: done.rows, bytes: done.bytes })
             });

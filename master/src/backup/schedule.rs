@@ -3,6 +3,7 @@
 use super::servers::cluster_id;
 use super::{create_backup, open};
 use crate::service::Shared;
+use ebla_backup::{BackupError, Repository};
 use ebla_kernel::backup::retention::{Kept, deletable};
 use ebla_kernel::backup::schedule::{Due, due};
 use ebla_kernel::hlc::Hlc;
@@ -16,7 +17,7 @@ use tracing::{info, warn};
 pub(super) async fn look(shared: &Shared) {
     let schedules: Vec<Schedule> = {
         let state = shared.raft.view().state();
-        if state.backup_running().is_some() {
+        if state.backup_running().is_some() || state.refuses_writes() {
             return;
         }
         state.schedules().cloned().collect()
@@ -93,7 +94,7 @@ async fn delete_old(shared: &Shared, schedule: &Schedule) -> Result<(), String> 
         })
         .collect();
     let keep = usize::try_from(schedule.keep).unwrap_or(usize::MAX);
-    let (mut needed, mut outcome) = (BTreeSet::new(), Ok(()));
+    let (mut needed, mut timelines, mut outcome) = (BTreeSet::new(), BTreeSet::new(), Ok(()));
     // A child comes before its parent. If it cannot be deleted, its parent stays too.
     for id in deletable(&kept, keep) {
         if let Some((unreadable, error)) = inventory.unreadable_since(id) {
@@ -103,14 +104,31 @@ async fn delete_old(shared: &Shared, schedule: &Schedule) -> Result<(), String> 
             continue;
         }
         match repository.remove(id).await {
-            Ok(()) => info!(backup = id, url = schedule.url, "deleted an old backup of a schedule"),
+            Ok(()) => {
+                info!(backup = id, url = schedule.url, "deleted an old backup of a schedule");
+                timelines
+                    .extend(inventory.manifest(id).and_then(|it| Some(it.timeline.as_ref()?.id.clone())));
+            }
             Err(error) => {
                 needed.extend(inventory.chain(id).unwrap_or_default());
                 outcome = Err(error.to_string());
             }
         }
     }
-    outcome
+    outcome?;
+    trim_timelines(&repository, timelines).await.map_err(|error| error.to_string())
+}
+
+/// Deletes the rounds that only the deleted backups of these timelines have needed.
+async fn trim_timelines(repository: &Repository, timelines: BTreeSet<String>) -> Result<(), BackupError> {
+    if timelines.is_empty() {
+        return Ok(());
+    }
+    let inventory = repository.inventory().await?;
+    for timeline in timelines {
+        repository.trim_timeline(&timeline, &inventory).await?;
+    }
+    Ok(())
 }
 
 fn is_being_restored(shared: &Shared, backup: &str) -> bool {

@@ -36,7 +36,7 @@ pub(super) fn cluster_id(shared: &Shared) -> String {
     shared.raft.view().state().cluster_id().map(|id| id.to_string()).unwrap_or_default()
 }
 
-async fn client(shared: &Shared, server: ServerId) -> Result<BackupServiceClient<Line>, String> {
+pub(super) async fn client(shared: &Shared, server: ServerId) -> Result<BackupServiceClient<Line>, String> {
     let address = shared.raft.view().state().server(server).map(|server| server.address.clone());
     let address = address.ok_or_else(|| format!("server {} is gone", server.0))?;
     let endpoint = endpoint(&address).map_err(|error| error.to_string())?;

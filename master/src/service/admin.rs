@@ -378,7 +378,8 @@ impl AdminService for Admin {
         &self,
         request: Request<RestoreBackupRequest>,
     ) -> Result<Response<RestoreBackupResponse>, Status> {
-        self.admitted(BACKUP_REQUEST_TIMEOUT, request, |request| backup::restore(&self.shared, request)).await
+        self.admitted(BACKUP_REQUEST_TIMEOUT, request, |request| backup::restore(&self.shared, request, None))
+            .await
     }
 
     async fn list_backup_attempts(
@@ -392,15 +393,20 @@ impl AdminService for Admin {
         &self,
         request: Request<SetBackupScheduleRequest>,
     ) -> Result<Response<SetBackupScheduleResponse>, Status> {
-        self.admitted(BACKUP_REQUEST_TIMEOUT, request, |request| backup::set_schedule(&self.shared, request))
-            .await
+        self.admitted(BACKUP_REQUEST_TIMEOUT, request, |request| {
+            backup::set_schedule(&self.shared, request, false)
+        })
+        .await
     }
 
     async fn remove_backup_schedule(
         &self,
         request: Request<RemoveBackupScheduleRequest>,
     ) -> Result<Response<RemoveBackupScheduleResponse>, Status> {
-        self.admitted(ADMIN_TIMEOUT, request, |request| backup::remove_schedule(&self.shared, request)).await
+        self.admitted(BACKUP_REQUEST_TIMEOUT, request, |request| {
+            backup::remove_schedule(&self.shared, request)
+        })
+        .await
     }
 
     async fn list_backup_schedules(

@@ -2,6 +2,7 @@
 
 use super::Shared;
 use super::answers::{no_table, unexpected};
+use crate::backup::timeline::{self, WantedMoment};
 use crate::backup::{
     Restoring, create_backup, is_of_backups, key_of, one_url, restore_backup, schedule_to_wire, wire_schedule,
 };
@@ -43,13 +44,15 @@ pub(super) async fn create(
 pub(super) async fn restore(
     shared: &Shared,
     request: RestoreBackupRequest,
+    moment: Option<WantedMoment>,
 ) -> Result<RestoreBackupResponse, ApiError> {
     let (wish, started_ms) = (refused_restore(&request), shared.now_ms());
-    match restore_backup(shared, request).await {
-        Ok(Restoring { job, cluster_id, left_out, warnings }) => {
+    match restore_backup(shared, request, moment).await {
+        Ok(Restoring { job, cluster_id, left_out, warnings, timeline }) => {
             let mut job = wire(shared, &job);
             if let Some(backup) = &mut job.backup {
                 (backup.cluster_id, backup.left_out, backup.warnings) = (cluster_id, left_out, warnings);
+                backup.timeline = timeline.unwrap_or_default();
             }
             Ok(RestoreBackupResponse { job: Some(job) })
         }
@@ -114,6 +117,7 @@ pub(super) async fn attempts(shared: &Shared) -> Result<ListBackupAttemptsRespon
 pub(super) async fn set_schedule(
     shared: &Shared,
     request: SetBackupScheduleRequest,
+    is_continuous: bool,
 ) -> Result<SetBackupScheduleResponse, ApiError> {
     shared.confirm_leading().await?;
     let wanted = request.schedule.ok_or_else(|| ApiError::new(Reason::BadRequest, "name a schedule"))?;
@@ -124,7 +128,11 @@ pub(super) async fn set_schedule(
     let url = one_url(&wanted.url)?;
     let schedule = wire_schedule(v1::BackupSchedule { url, ..wanted }, key_id);
     let url = schedule.url.clone();
-    propose(shared, Command::SetSchedule { schedule: Box::new(schedule) }).await?;
+    if is_continuous {
+        timeline::start(shared, schedule).await?;
+    } else {
+        propose(shared, Command::SetSchedule { schedule: Box::new(schedule) }).await?;
+    }
     let state = shared.raft.view().state();
     let set = state.schedules().find(|schedule| schedule.url == url);
     Ok(SetBackupScheduleResponse { schedule: set.map(|it| schedule_to_wire(it, shared.now_ms())) })
@@ -136,7 +144,8 @@ pub(super) async fn remove_schedule(
     request: RemoveBackupScheduleRequest,
 ) -> Result<RemoveBackupScheduleResponse, ApiError> {
     shared.confirm_leading().await?;
-    propose(shared, Command::RemoveSchedule { url: one_url(&request.url)? }).await?;
+    let url = one_url(&request.url)?;
+    timeline::end_with(shared, &url, propose(shared, Command::RemoveSchedule { url: url.clone() })).await?;
     Ok(RemoveBackupScheduleResponse {})
 }
 
@@ -158,7 +167,10 @@ async fn propose(shared: &Shared, command: Command) -> Result<(), ApiError> {
 /// Every schedule.
 pub(super) async fn schedules(shared: &Shared) -> Result<ListBackupSchedulesResponse, ApiError> {
     shared.confirm_leading().await?;
-    Ok(ListBackupSchedulesResponse { schedules: all(&shared.raft.view().state(), shared.now_ms()) })
+    let state = shared.raft.view().state();
+    let continuous_url =
+        state.archive().timeline.as_ref().map(|timeline| timeline.url.clone()).unwrap_or_default();
+    Ok(ListBackupSchedulesResponse { schedules: all(&state, shared.now_ms()), continuous_url })
 }
 
 /// Every schedule, as this master knows it.

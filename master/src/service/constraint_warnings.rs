@@ -24,8 +24,12 @@ pub(super) fn warnings(state: &State) -> impl Iterator<Item = Warning> {
 
 /// Marks the tables of a server that was started with `--accept-loss`, before it leads any of their tablets.
 pub(super) async fn note_accepted_loss(shared: &Shared, server: ServerId) -> Result<(), ApiError> {
+    crate::backup::timeline::note_loss(shared, server).await?;
     let marks: BTreeMap<_, _> = {
         let state = shared.raft.view().state();
+        if state.refuses_writes() {
+            return Ok(());
+        }
         state.tablets_on(server).filter_map(|it| Some((it.table, state.mark_of_loss(it.table)?))).collect()
     };
     for (table, definition) in marks {

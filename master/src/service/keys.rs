@@ -90,7 +90,7 @@ pub(super) async fn change(
                 }
                 propose(shared, table, KeyChange::Destroy).await?;
             }
-            targets_left = remove_from_targets(shared, definitions.oid().unwrap_or(table)).await;
+            targets_left = remove_from_targets(shared, table, definitions.oid().unwrap_or(table)).await;
         }
         (KeyAction::Unspecified, _) => {
             let hint = "the request names no action for the keys: give rotate or destroy";

@@ -17,6 +17,7 @@
 //! | `unclean_recovery.rs` | tablets that continue without copies that are gone |
 //! | `dead_servers.rs` | forgets servers, or declares them dead; what only they may hold |
 //! | `backup.rs` | backups, restores and their schedules |
+//! | `standby.rs` | `StandbyService`: continuous backups and standbys |
 //! | `access.rs`, `key_refresh.rs` | `AccessService`: access tokens; keeps the keys of their issuers current |
 //! | `keys.rs` | keys of encrypted tables: new, wrapped by another master key, destroyed |
 //! | `balancer.rs` | the state of the balancer, its pause, its reasons |
@@ -80,6 +81,7 @@ pub(crate) mod sessions;
 mod slow_warnings;
 mod split;
 pub(crate) mod spread_series;
+pub(crate) mod standby;
 pub(crate) mod suggest_split;
 mod summary;
 mod tables;

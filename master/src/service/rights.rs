@@ -473,6 +473,9 @@ about_the_cluster! {
     RemoveMasterRequest(it) format!("master {}", it.id);
     PauseBalancerRequest(it) if it.paused { "pause".to_owned() } else { "resume".to_owned() };
     RemoveBackupScheduleRequest(it) format!("schedule at {}", it.url);
+    CreateStandbyRequest(it) format!("standby of {}{}", it.url, if it.rejoin { ", rejoin" } else { "" });
+    DemoteRequest(it) format!("successor {}", it.successor);
+    PromoteRequest(it) format!("force {}, accept loss {}", it.force, it.accept_loss);
 }
 
 #[cfg(test)]

@@ -223,7 +223,8 @@ impl Watcher {
         let is_empty =
             |map: &&RouteMap| map.tables.is_empty() && map.tablets.is_empty() && map.servers.is_empty();
         let empty = message.routes.as_ref().filter(is_empty).filter(|_| only_adds && !self.names.is_empty());
-        let previous = std::mem::replace(last, empty.map(|map| RouteMap { version: 0, ..map.clone() }));
+        let previous =
+            std::mem::replace(last, empty.map(|map| RouteMap { version: 0, defined_ts: 0, ..map.clone() }));
         last.is_none() || previous != *last
     }
 
@@ -306,6 +307,7 @@ fn empty_map(shared: &Shared, state: &State) -> RouteMap {
         masters: shared.masters(),
         safe_ts: holds.iter().map(|hold| hold.ts.0).min().unwrap_or(0),
         backup_holds: holds.iter().map(to_wire).collect(),
+        defined_ts: state.defined_at().0,
         old_ms: shared.role().leaderless_since.map_or(0, |since| whole_ms(since.elapsed()).max(1)),
         ..RouteMap::default()
     }

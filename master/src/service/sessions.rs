@@ -3,6 +3,7 @@
 
 use super::answers::unexpected;
 use super::{Answers, Shared, damaged_servers, dead_servers, journal, stopped};
+use crate::backup::timeline::publication;
 use crate::controller::{Event, Events, superseded};
 use crate::limits::{HEARTBEAT_MS, REGISTER_TIMEOUT, SESSION_QUEUE_MAX, SUSPECT_SILENCE};
 use crate::refused_servers::{Refused, Stranger, WAY_BACK};
@@ -211,9 +212,14 @@ impl ServerControl {
     }
 }
 
-/// Adds the cluster version, so that servers learn it with every heartbeat.
+/// Adds the cluster version and what a standby has published, so that servers learn both with every heartbeat.
 fn with_version(shared: &Shared, time: v1::ClusterTime) -> v1::ClusterTime {
-    v1::ClusterTime { cluster_version: shared.raft.view().state().cluster_version().0, ..time }
+    let state = shared.raft.view().state();
+    v1::ClusterTime {
+        cluster_version: state.cluster_version().0,
+        publication: Some(publication(&state)),
+        ..time
+    }
 }
 
 async fn first_message(inbound: &mut Streaming<SessionRequest>) -> Result<v1::Register, Status> {

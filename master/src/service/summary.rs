@@ -5,6 +5,7 @@ use super::dead_servers::{undelivered, way_out};
 use super::leaving_servers::names;
 use super::tablet_faults::{TabletFaults, awaited};
 use super::warning::{Warning, WarningId};
+use crate::backup::timeline;
 use crate::liveness::Unfolded;
 use ebla_kernel::ids::{ServerId, TabletId};
 use ebla_kernel::meta::{JobKind, Origin, Server, State, Table, TableRole, Tablet};
@@ -183,6 +184,7 @@ pub(super) fn status(shared: &Shared, state: &State) -> v1::GetStatusResponse {
         servers: servers(shared, state),
         cluster_version: state.cluster_version().0,
         members: super::upgrade::members(shared, state),
+        standby: Some(timeline::status(shared, state)).filter(|status| !status.timeline.is_empty()),
     }
 }
 
@@ -217,6 +219,7 @@ pub(super) fn warnings(shared: &Shared, state: &State, faults: &TabletFaults) ->
     warnings.extend(super::protection_warnings::warnings(shared, state));
     warnings.extend(super::keys::warnings(shared, state));
     warnings.extend(super::upgrade::warning(shared, state));
+    warnings.extend(timeline::warnings(shared, state));
     if state.balancer_paused() {
         let text = "the balancer is paused: resume it with `ebla balancer resume`";
         warnings.push(WarningId::BalancerPaused.says(text));

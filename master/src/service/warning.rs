@@ -101,6 +101,12 @@ warnings! {
     NetworkSlow = "network-slow";
     /// The constraints of a table may disagree with its rows.
     ConstraintsUnchecked = "constraints-unchecked";
+    /// The target of a continuous backup is far behind.
+    BackupLags = "backup-lags";
+    /// A standby is far behind its source.
+    StandbyLags = "standby-lags";
+    /// Another cluster was promoted, and this one still takes writes.
+    TimelineForked = "timeline-forked";
 }
 
 impl WarningId {

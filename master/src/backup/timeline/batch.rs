@@ -1,0 +1,170 @@
+//! Turns rounds into a batch: creates the storage of new tables, and brings their keys.
+
+use super::super::keys::remove_from_targets;
+use super::super::restore::new_table;
+use super::{Wait, of_standby, propose};
+use crate::service::Shared;
+use crate::service::keys::{masters_of_all, wrap_all};
+use ebla_backup::Repository;
+use ebla_backup::timeline::{Head, table_entry};
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::TableId;
+use ebla_kernel::meta::{
+    Batch, Reply, Round, StagedFile, Standby, StandbyStep, TableImage, TableKind, WrappedKey,
+};
+use std::collections::BTreeMap;
+
+/// A standby with the timeline that it follows.
+pub(super) struct Following<'a> {
+    pub shared: &'a Shared,
+    pub repository: &'a Repository,
+    pub standby: &'a Standby,
+    pub head: &'a Head,
+}
+
+impl Following<'_> {
+    /// Prepares consecutive rounds. Their files are not staged yet.
+    pub(super) async fn batch(&self, rounds: Vec<Round>) -> Result<Batch, Wait> {
+        let last = rounds.last().ok_or(Wait::Stale)?;
+        let mut batch = Batch {
+            since: Some(self.standby.applied),
+            ts: last.ts,
+            files: Vec::new(),
+            changes: BTreeMap::new(),
+            end: last.end,
+        };
+        // The last image of each table, and the last round that has it in full.
+        let (mut images, mut full) = (BTreeMap::new(), BTreeMap::new());
+        for round in &rounds {
+            images.extend(round.changes.iter().map(|change| (change.table, change.image.as_ref())));
+            full.extend(round.full.iter().map(|table| (*table, round.since)));
+        }
+        let mut here: BTreeMap<TableId, TableId> = self
+            .shared
+            .raft
+            .view()
+            .state()
+            .mirrors()
+            .into_iter()
+            .map(|(source, table)| (source, table.id))
+            .collect();
+        for (source, image) in images {
+            let known = here.remove(&source).filter(|_| !full.contains_key(&source));
+            let id = match (image, known) {
+                (None, _) => None,
+                (Some(image), Some(id)) => {
+                    Some(self.update_keys((source, id), image, batch.ts).await.map(|()| id)?)
+                }
+                (Some(image), None) if full.contains_key(&source) || image.spec.kind == TableKind::Memory => {
+                    Some(self.create(source, image, self.keys(source, image, batch.ts).await?).await?)
+                }
+                (Some(image), None) => {
+                    return Err(Wait::Damage(format!(
+                        "the rounds lack the first rows of table {}",
+                        image.name
+                    )));
+                }
+            };
+            here.extend(id.map(|id| (source, id)));
+            batch.changes.insert(source, id.zip(image.cloned()));
+        }
+        for round in &rounds {
+            for file in &round.files {
+                let wanted = file
+                    .tables
+                    .iter()
+                    .filter(|source| full.get(source).is_none_or(|since| *since <= round.since));
+                let tables: Vec<_> =
+                    wanted.filter_map(|source| Some((*source, *here.get(source)?))).collect();
+                if !tables.is_empty() {
+                    batch.files.push(StagedFile { file: file.clone(), tables, holders: Vec::new() });
+                }
+            }
+        }
+        Ok(batch)
+    }
+
+    /// Creates empty, hidden storage.
+    pub(super) async fn create(
+        &self,
+        source: TableId,
+        image: &TableImage,
+        keys: Option<Vec<WrappedKey>>,
+    ) -> Result<TableId, Wait> {
+        let table = new_table(self.shared, self.standby.replicas, &table_entry(source, image), &image.name)
+            .map_err(Wait::For)?;
+        let step = StandbyStep::Create { source, table, image: image.clone(), keys };
+        match propose(self.shared, of_standby(self.shared, step)).await? {
+            Reply::Created(table, _) => Ok(table.id),
+            _ => Err(Wait::Stale),
+        }
+    }
+
+    /// The keys at a place of the target, wrapped for this cluster.
+    pub(super) async fn keys_at(&self, (cluster_id, oid): (&str, TableId)) -> Result<Vec<WrappedKey>, Wait> {
+        let keys = self.repository.table_keys(cluster_id, oid).await?;
+        if keys.is_empty() {
+            return Ok(keys);
+        }
+        Ok(wrap_all(&masters_of_all(self.shared).await?, keys)?)
+    }
+
+    /// The keys of a table as of `ts` or later; none unless it is encrypted.
+    async fn keys(
+        &self,
+        source: TableId,
+        image: &TableImage,
+        ts: Hlc,
+    ) -> Result<Option<Vec<WrappedKey>>, Wait> {
+        let count = match image.keys {
+            None | Some(0) => return Ok(image.keys.map(|_| Vec::new())),
+            Some(count) => usize::from(count),
+        };
+        let keys = self.keys_at((&self.head.cluster_id, image.definitions.oid().unwrap_or(source))).await?;
+        if keys.len() >= count || self.are_keys_given_up(source, ts).await? {
+            return Ok(Some(keys));
+        }
+        Err(Wait::For(format!(
+            "the target lacks the keys of table {}: bring its directory keys/ back",
+            image.name
+        )))
+    }
+
+    /// Whether a round after `ts` destroys the keys of a table, or drops it.
+    async fn are_keys_given_up(&self, source: TableId, mut ts: Hlc) -> Result<bool, Wait> {
+        while let Some(round) = self.repository.round(&self.head.id, ts).await? {
+            let mut changes = round.changes.iter().filter(|change| change.table == source);
+            if changes.any(|change| change.image.as_ref().is_none_or(|image| image.keys == Some(0))) {
+                return Ok(true);
+            }
+            ts = round.ts;
+        }
+        Ok(false)
+    }
+
+    async fn update_keys(
+        &self,
+        (source, table): (TableId, TableId),
+        image: &TableImage,
+        ts: Hlc,
+    ) -> Result<(), Wait> {
+        let (own, oid) = {
+            let state = self.shared.raft.view().state();
+            (state.keyring().of(table).map(<[WrappedKey]>::len), state.table(table).ok_or(Wait::Stale)?.oid())
+        };
+        let Some((own, wanted)) = own.zip(image.keys.map(usize::from)) else { return Ok(()) };
+        if wanted == own || (1..own).contains(&wanted) {
+            return Ok(());
+        }
+        let keys = self.keys(source, image, ts).await?.unwrap_or_default();
+        if own == 0 && !keys.is_empty() {
+            // Its keys were missing at its restore, so it has no rows.
+            propose(self.shared, of_standby(self.shared, StandbyStep::Damage(vec![table]))).await?;
+            return Err(Wait::Stale);
+        }
+        if keys.is_empty() {
+            remove_from_targets(self.shared, table, oid).await;
+        }
+        propose(self.shared, of_standby(self.shared, StandbyStep::SetKeys { table, keys })).await.map(drop)
+    }
+}

@@ -1,0 +1,298 @@
+//! The turn of a standby: it reads the next rounds, stages their files, applies them, and publishes them.
+
+use super::super::settings::spec;
+use super::batch::Following;
+use super::limits::{
+    BATCH_BYTES_MAX, BATCH_ROUNDS_MAX, HEADS_READ_EVERY, OVERDUE_LOOK_EVERY, OVERDUE_MS, POLL_EVERY,
+    TARGET_PATIENCE,
+};
+use super::{OpenTarget, Wait, calls, of_standby, propose, rejoin, replay};
+use crate::service::Shared;
+use ebla_backup::timeline::{Head, table_entry};
+use ebla_backup::{BackupError, Repository};
+use ebla_failpoints::failpoint;
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::TableId;
+use ebla_kernel::meta::{
+    Batch, Command, GuaranteeChange, Guarantees, Round, Standby, StandbyStep, Table, TableKind,
+};
+use ebla_proto::convert::time_text;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// What a standby knows beside its metadata.
+#[derive(Default)]
+pub(super) struct Follower {
+    /// With the time at which it was read.
+    head: Option<(Head, Instant)>,
+    /// Why no round comes, and when that was looked up.
+    overdue: Option<(String, Instant)>,
+    /// Counts failed attempts at a batch, so that another holder of its files gets a turn.
+    attempts: usize,
+    /// The guarantees that tables have in the source, until a job has given them here.
+    guarantees: BTreeMap<TableId, Guarantees>,
+}
+
+/// A promotion must not wait long for a target that is gone.
+pub(super) async fn briefly<T>(read: impl Future<Output = Result<T, BackupError>>) -> Result<T, Wait> {
+    let read = tokio::time::timeout(TARGET_PATIENCE, read).await;
+    Ok(read.map_err(|_| Wait::For("the target does not answer: check the network".to_owned()))??)
+}
+
+impl Follower {
+    /// What a standby waits for although its turns succeed.
+    pub(super) fn cause(&self) -> Option<String> {
+        self.overdue.as_ref().map(|(cause, _)| cause.clone())
+    }
+
+    /// Gives the time from the start of this turn to that of the next.
+    pub(super) async fn turn(&mut self, shared: &Shared, target: &mut OpenTarget) -> Result<Duration, Wait> {
+        shared.settle().await;
+        let (standby, needs_rebuild) = {
+            let state = shared.raft.view().state();
+            let standby = state.archive().standby.clone().ok_or(Wait::Stale)?;
+            let mut begun = standby.begun.iter().flat_map(|batch| batch.changes.values().flatten());
+            let is_damaged = state.damaged_mirror().is_some()
+                || begun.any(|(id, _)| state.table(*id).is_none_or(Table::is_damaged));
+            drop(begun);
+            let is_empty = standby.applied == Hlc::MIN && standby.begun.is_none();
+            (standby, is_damaged || is_empty || !state.archive().restores.is_empty())
+        };
+        // A batch that has begun needs no target.
+        let mut damage = None;
+        if let Some(batch) = standby.begun.as_ref().filter(|_| !needs_rebuild && standby.rejoins.is_none()) {
+            match self.finish(shared, &standby, batch).await {
+                Err(Wait::Damage(cause)) => damage = Some(cause),
+                finished => return finished.map(|()| Duration::ZERO),
+            }
+        }
+        let repository = &briefly(target.at(&standby.schedule.url)).await?;
+        if let Some(timeline) = &standby.rejoins {
+            return rejoin::join(shared, repository, &standby, timeline).await.map(|()| Duration::ZERO);
+        }
+        let head = &self.head(shared, repository, &standby).await?;
+        let following = Following { shared, repository, standby: &standby, head };
+        if !needs_rebuild && damage.is_none() {
+            match self.follow(&following).await {
+                Err(Wait::Damage(cause)) => damage = Some(cause),
+                followed => return followed,
+            }
+        }
+        self.overdue = None;
+        let batch = following.rebuild(damage).await?;
+        propose(shared, of_standby(shared, StandbyStep::Begin(batch))).await.map(|_| Duration::ZERO)
+    }
+
+    async fn head(
+        &mut self,
+        shared: &Shared,
+        repository: &Repository,
+        standby: &Standby,
+    ) -> Result<Head, Wait> {
+        let is_fresh = |(head, read): &&(Head, Instant)| {
+            head.id == standby.timeline && read.elapsed() < HEADS_READ_EVERY
+        };
+        if let Some((head, _)) = self.head.as_ref().filter(is_fresh) {
+            return Ok(head.clone());
+        }
+        let (id, url) = (&standby.timeline, &standby.schedule.url);
+        let missing = || {
+            Wait::For(format!(
+                "{url} lacks timeline {id}: bring the target back, or see `ebla backup timelines`"
+            ))
+        };
+        let head = briefly(repository.head(id)).await?.ok_or_else(missing)?;
+        if head.schedule != (&standby.schedule).into() {
+            propose(shared, of_standby(shared, StandbyStep::Inherit(head.schedule.at(url)))).await?;
+        }
+        Ok(self.head.insert((head, Instant::now())).0.clone())
+    }
+
+    async fn follow(&mut self, following: &Following<'_>) -> Result<Duration, Wait> {
+        let (Following { shared, standby, .. }, began) = (following, Instant::now());
+        if shared.raft.view().state().hidden_mirrors().next().is_some() {
+            propose(shared, of_standby(shared, StandbyStep::Discard)).await?;
+        }
+        self.reconfigure(shared).await;
+        let rounds = next_rounds(following).await?;
+        if rounds.is_empty() {
+            shared.backups.timelines.known().drained = Some(began);
+            return self.wait_for_round(following).await;
+        }
+        self.overdue = None;
+        let mut batch = following.batch(rounds).await?;
+        replay::stage(shared, standby, &mut batch).await?;
+        failpoint!("batch.begin");
+        propose(shared, of_standby(shared, StandbyStep::Begin(batch))).await.map(|_| Duration::ZERO)
+    }
+
+    /// Applies and publishes the batch that has begun.
+    async fn finish(&mut self, shared: &Shared, standby: &Standby, batch: &Batch) -> Result<(), Wait> {
+        let timelines = &shared.backups.timelines;
+        self.attempts += 1;
+        timelines
+            .during(
+                "the tablet servers apply a large batch",
+                replay::apply(shared, standby, batch, self.attempts - 1),
+            )
+            .await?;
+        self.attempts = 0;
+        failpoint!("batch.publish");
+        // Whoever sees the new timestamp in the status can read at it.
+        timelines.known().unannounced = Some(standby.applied);
+        let published = propose(shared, of_standby(shared, StandbyStep::Publish { ts: batch.ts })).await;
+        calls::announce(shared).await;
+        timelines.known().unannounced = None;
+        published?;
+        for (source, (table, image)) in
+            batch.changes.iter().filter_map(|(source, it)| Some((*source, it.as_ref()?)))
+        {
+            self.guarantees.extend(
+                spec(&table_entry(source, image), standby.replicas).map(|spec| (*table, spec.guarantees())),
+            );
+        }
+        Ok(())
+    }
+
+    /// Starts the jobs that change copies and retentions. Another job may be in the way, until a later turn.
+    async fn reconfigure(&mut self, shared: &Shared) {
+        let mut commands = Vec::new();
+        self.guarantees.retain(|table, Guarantees { replicas, min_in_sync, ack, retention_ms }| {
+            let wanted = Guarantees {
+                replicas: *replicas,
+                min_in_sync: *min_in_sync,
+                ack: *ack,
+                retention_ms: *retention_ms,
+            };
+            let state = shared.raft.view().state();
+            let differs = state.table(*table).is_some_and(|table| table.spec.guarantees() != wanted);
+            let change = GuaranteeChange {
+                replicas: Some(*replicas),
+                min_in_sync: Some(*min_in_sync),
+                ack: Some(*ack),
+                retention_ms: Some(*retention_ms),
+            };
+            if differs
+                && state.check_reconfiguration(*table).is_ok()
+                && state.plan_reconfiguration(*table, change).is_ok()
+            {
+                commands.push((*table, change));
+            }
+            differs
+        });
+        for (table, change) in commands {
+            let _ = shared
+                .raft
+                .propose(Command::StartReconfiguration { table, change, time_ms: shared.now_ms() })
+                .await;
+        }
+    }
+
+    /// Continues in the child of a timeline that has ended. Otherwise looks up why a round is overdue.
+    async fn wait_for_round(&mut self, following: &Following<'_>) -> Result<Duration, Wait> {
+        let Following { shared, repository, standby, head } = following;
+        let is_overdue = shared.now_ms().saturating_sub(standby.applied.ms()) > OVERDUE_MS;
+        let look_every = if is_overdue { OVERDUE_LOOK_EVERY } else { POLL_EVERY };
+        if standby.end.is_none() && !is_overdue
+            || self.overdue.as_ref().is_some_and(|(_, at)| at.elapsed() < look_every)
+        {
+            return Ok(POLL_EVERY);
+        }
+        let heads = briefly(repository.heads()).await?;
+        let children: Vec<&Head> = heads.children(&head.id).collect();
+        let successor = standby.end.and_then(|end| end.successor).map(|id| id.to_string());
+        let continues = |child: &&&Head| {
+            standby.end.is_some()
+                && child.began_ts == standby.applied.0
+                && (children.len() == 1 || Some(&child.cluster_id) == successor.as_ref())
+        };
+        if let Some((child, inherited)) =
+            children.iter().find(continues).and_then(|child| Some((child, child.inherited_ids()?)))
+        {
+            self.overdue = None;
+            return self.switch(following, child, inherited).await.map(|()| Duration::ZERO);
+        }
+        briefly(repository.check_no_hole(head, standby.applied)).await?;
+        let cause = match (children.first(), successor) {
+            (Some(child), _) => format!(
+                "cluster {} has left this timeline: follow it with `ebla standby create --rejoin --timeline {}`",
+                child.cluster_id, child.id
+            ),
+            (None, Some(successor)) => {
+                format!("the source is demoted: run `ebla standby promote` in cluster {successor}")
+            }
+            (None, None) if head.ended => {
+                "the timeline has ended: see `ebla backup timelines`, or promote with --force".to_owned()
+            }
+            (None, None) => format!(
+                "the source has stored no round since {}: see `ebla status` there, or promote with --force",
+                time_text(standby.applied.ms())
+            ),
+        };
+        self.overdue = Some((cause, Instant::now()));
+        Ok(POLL_EVERY)
+    }
+
+    async fn switch(
+        &mut self,
+        following: &Following<'_>,
+        child: &Head,
+        inherited: Vec<(TableId, TableId)>,
+    ) -> Result<(), Wait> {
+        let Following { shared, standby, .. } = following;
+        // A former source still has rows in memory, which its successor lacks.
+        let in_memory: Vec<_> = {
+            let state = shared.raft.view().state();
+            let tables =
+                state.mirrors().into_iter().filter(|(_, table)| table.spec.kind == TableKind::Memory);
+            tables
+                .filter_map(|(source, table)| {
+                    Some((source, state.image_of(table)?, state.keyring().of(table.id).map(<[_]>::to_vec)))
+                })
+                .collect()
+        };
+        let (ts, end) = (standby.applied, standby.end);
+        let mut batch = Batch { since: Some(ts), ts, files: Vec::new(), changes: BTreeMap::new(), end };
+        for (source, image, keys) in in_memory {
+            batch.changes.insert(source, Some((following.create(source, &image, keys).await?, image)));
+        }
+        propose(shared, of_standby(shared, StandbyStep::Begin(batch.clone()))).await?;
+        self.finish(shared, standby, &batch).await?;
+        propose(shared, of_standby(shared, StandbyStep::Switch { timeline: child.id.clone(), inherited }))
+            .await
+            .map(drop)
+    }
+}
+
+/// The rounds of the next batch. A failure after the first one comes again in the next turn.
+async fn next_rounds(
+    Following { shared, repository, standby, .. }: &Following<'_>,
+) -> Result<Vec<Round>, Wait> {
+    let (mut rounds, mut since, mut has_ended, mut bytes) =
+        (Vec::new(), standby.applied, standby.end.is_some(), 0);
+    while !has_ended && rounds.len() < BATCH_ROUNDS_MAX && bytes < BATCH_BYTES_MAX {
+        let read = briefly(repository.round(&standby.timeline, since)).await;
+        let round = match read
+            .and_then(|round| round.map(|round| check_clock(shared, round.ts).map(|()| round)).transpose())
+        {
+            Ok(Some(round)) => round,
+            Err(wait) if rounds.is_empty() => return Err(wait),
+            Ok(None) | Err(_) => break,
+        };
+        (since, has_ended) = (round.ts, round.end.is_some());
+        bytes += round.files.iter().map(|file| file.stored_bytes).sum::<u64>();
+        rounds.push(round);
+    }
+    Ok(rounds)
+}
+
+/// A standby takes no timestamp from its future.
+pub(super) fn check_clock(shared: &Shared, ts: Hlc) -> Result<(), Wait> {
+    match ts.ms().saturating_sub(shared.now_ms()) {
+        0 => Ok(()),
+        ahead_ms if ahead_ms <= ebla_kernel::limits::CLOCK_OFFSET_MS_MAX => Err(Wait::Stale),
+        ahead_ms => Err(Wait::For(format!(
+            "the clock of the source is {ahead_ms} ms ahead of this cluster's: correct the clocks"
+        ))),
+    }
+}

@@ -1,0 +1,292 @@
+//! The requests of operators. Each can be repeated, and waits a while for its result.
+
+use super::super::open;
+use super::super::request::{one_url, replicas};
+use super::super::servers::cluster_id;
+use super::limits::{CALL_PATIENCE, FRESH_ROUND_PATIENCE, RETRY_PAUSE_MIN, TARGET_PATIENCE};
+use super::{calls, new_id, of_source, of_standby, status};
+use crate::service::Shared;
+use ebla_backup::BackupError;
+use ebla_backup::timeline::Head;
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::ServerId;
+use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
+use ebla_kernel::meta::{
+    Archive, ClusterId, Command, Demotion, JobKind, Rejection, Reply, Schedule, SourceStep, StandbyStep,
+    State,
+};
+use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::v1::{CreateStandbyRequest, PromoteRequest, StandbyState};
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+fn failed(error: BackupError) -> ApiError {
+    ApiError::from(&error)
+}
+
+fn archive<T>(shared: &Shared, look: impl FnOnce(&Archive) -> T) -> T {
+    look(shared.raft.view().state().archive())
+}
+
+/// Waits until the metadata `has` something, but no longer than `patience`.
+async fn until(shared: &Shared, patience: Duration, has: impl Fn(&State) -> bool) {
+    let began = Instant::now();
+    while !has(&shared.raft.view().state()) && began.elapsed() < patience {
+        sleep(RETRY_PAUSE_MIN).await;
+    }
+}
+
+/// Proposes a step, and wakes the task. False if the metadata did not allow it yet.
+async fn try_step(shared: &Shared, command: Command) -> Result<bool, ApiError> {
+    let reply = shared.raft.propose(command).await.map_err(|why| shared.no_answer(why))?;
+    shared.backups.timelines.wake();
+    match reply {
+        Reply::Rejected(Rejection::StaleDefinition) => Ok(false),
+        Reply::Rejected(rejection) => Err(rejection.into()),
+        _ => Ok(true),
+    }
+}
+
+/// Sets a continuous schedule. It waits until the timeline is at the target, and its first backup has a timestamp.
+pub(crate) async fn start(shared: &Shared, schedule: Schedule) -> Result<(), ApiError> {
+    let url = schedule.url.clone();
+    try_step(shared, of_source(shared, SourceStep::Start { schedule, timeline: new_id(shared) })).await?;
+    let has_begun = |state: &State| {
+        let past = state.schedules().find(|schedule| schedule.url == url).map(|schedule| &schedule.past);
+        let is_chosen = state.backup_running().is_some_and(
+            |job| matches!(&job.kind, JobKind::Backup(it) if it.ts.is_some() && it.wish.url == url),
+        );
+        let is_stored = state.archive().timeline.as_ref().is_some_and(|it| it.since > it.began);
+        past.is_none_or(|past| past.failures > 0 || is_stored && (is_chosen || past.last.is_some()))
+    };
+    until(shared, CALL_PATIENCE, has_begun).await;
+    Ok(())
+}
+
+/// Waits a while until the target has the writes up to `ts`, or all that were acknowledged.
+pub(super) async fn await_round(shared: &Shared, ts: Option<Hlc>) {
+    let present = Hlc::new(shared.now_ms() + CLOCK_OFFSET_MS_MAX, 0);
+    let Some(ts) = Some(ts.unwrap_or(present)).filter(|ts| *ts <= present) else { return };
+    let timelines = &shared.backups.timelines;
+    let wanted = timelines.known().wanted.max(ts);
+    timelines.known().wanted = wanted;
+    let began = Instant::now();
+    while status::stored(&shared.raft.view().state()).is_some_and(|stored| stored < ts)
+        && began.elapsed() < FRESH_ROUND_PATIENCE
+    {
+        if shared.now_ms() > ts.ms() {
+            timelines.wake();
+        }
+        sleep(RETRY_PAUSE_MIN).await;
+    }
+}
+
+/// Runs the `removal` of a schedule. If that is the continuous one, its timeline gets a last round and ends.
+pub(crate) async fn end_with(
+    shared: &Shared,
+    url: &str,
+    removal: impl Future<Output = Result<(), ApiError>>,
+) -> Result<(), ApiError> {
+    let Some(id) =
+        archive(shared, |it| it.timeline.as_ref().filter(|it| it.url == url).map(|it| it.id.clone()))
+    else {
+        return removal.await;
+    };
+    await_round(shared, None).await;
+    removal.await?;
+    let mark = async {
+        let _alone = shared.backups.timelines.head.lock().await;
+        let repository = open(url).await?;
+        let Some(mut head) = repository.head(&id).await? else { return Ok(()) };
+        head.ended = true;
+        repository.put_head(&head).await
+    };
+    if !matches!(timeout(TARGET_PATIENCE, mark).await, Ok(Ok(()))) {
+        warn!(timeline = id, url, "cannot mark a timeline as ended: the target still shows it as open");
+    }
+    Ok(())
+}
+
+/// Tells the timeline or the standby that a server was started with `--accept-loss`.
+pub(crate) async fn note_loss(shared: &Shared, server: ServerId) -> Result<(), ApiError> {
+    if archive(shared, |it| it.timeline.is_none() && it.standby.is_none() && it.restores.is_empty()) {
+        return Ok(());
+    }
+    let tables: BTreeSet<_> =
+        shared.raft.view().state().tablets_on(server).map(|tablet| tablet.table).collect();
+    let noted = try_step(shared, of_standby(shared, StandbyStep::Damage(tables.into_iter().collect()))).await;
+    // After this error the server registers again.
+    noted.map(drop).map_err(|error| ApiError::new(Reason::Unavailable, error.message))
+}
+
+/// `ebla standby create`. It returns once the cluster has left its former role; the restore follows.
+pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Result<(), ApiError> {
+    shared.confirm_leading().await?;
+    let (url, replicas, own) = (one_url(&request.url)?, replicas(request.replicas)?, cluster_id(shared));
+    let heads = open(&url).await.map_err(failed)?.heads().await.map_err(failed)?;
+    let Archive { timeline, standby, .. } = archive(shared, Clone::clone);
+    let joins = match (&timeline, &standby) {
+        (Some(timeline), _) => timeline.demotion.as_ref().and_then(|demotion| demotion.rejoins.clone()),
+        (None, standby) => {
+            standby.as_ref().map(|it| it.rejoins.clone().unwrap_or_else(|| it.timeline.clone()))
+        }
+    };
+    // A standby only leaves a timeline that another cluster has left.
+    let stays = joins
+        .as_ref()
+        .filter(|id| heads.get(id).is_ok() && (!request.rejoin || heads.children(id).next().is_none()));
+    let head = match (request.timeline.as_str(), stays) {
+        ("", None) => heads.choose(|head| head.cluster_id != own && Some(&head.id) != joins.as_ref())?,
+        ("", Some(id)) => heads.get(id).map_err(failed)?,
+        (id, _) => heads.get(id).map_err(failed)?,
+    };
+    let (id, present) =
+        (head.id.clone(), timeline.as_ref().map(|it| &it.id).or(standby.as_ref().map(|it| &it.timeline)));
+    if head.cluster_id == own && joins.as_ref() != Some(&id) {
+        return Err(ApiError::new(
+            Reason::WrongCluster,
+            format!("timeline {id} is this cluster's own: choose that of another one"),
+        ));
+    }
+    let command = match present.filter(|_| request.rejoin || joins.as_ref() == Some(&id)) {
+        None if standby.is_some() => return Err(follows_another(head)),
+        None => of_standby(
+            shared,
+            StandbyStep::Join { schedule: head.schedule.at(&url), timeline: id, replicas, lost: None },
+        ),
+        Some(present) if heads.fork_of(present, &id).is_none() => {
+            let hint = format!(
+                "timeline {id} of cluster {} is not related to timeline {present} of this one: see `ebla backup timelines`",
+                head.cluster_id
+            );
+            return Err(ApiError::new(Reason::WrongCluster, hint));
+        }
+        Some(_) if standby.is_some() => of_standby(shared, StandbyStep::Rejoin { timeline: id, replicas }),
+        Some(_) => {
+            of_source(shared, SourceStep::Demote(Demotion { successor: None, rejoins: Some(id), replicas }))
+        }
+    };
+    let began = Instant::now();
+    match try_step(shared, command).await {
+        Ok(true) => {}
+        Ok(false) if timeline.is_some_and(|it| it.demotion.is_some()) => {}
+        Ok(false) => return Err(is_migrating()),
+        Err(error) if error.reason == Reason::TableExists => return Err(has_tables(&error, request.rejoin)),
+        Err(error) => return Err(error),
+    }
+    info!(timeline = head.id, url, "this cluster becomes a standby");
+    let has_joined = |state: &State| state.archive().standby.as_ref().is_some_and(|it| it.rejoins.is_none());
+    until(shared, CALL_PATIENCE.saturating_sub(began.elapsed()), has_joined).await;
+    Ok(())
+}
+
+fn follows_another(head: &Head) -> ApiError {
+    let hint = format!(
+        "this standby follows another timeline than {}: give --rejoin to drop its tables and change",
+        head.id
+    );
+    ApiError::new(Reason::WrongCluster, hint)
+}
+
+fn has_tables(error: &ApiError, rejoins: bool) -> ApiError {
+    if rejoins {
+        let hint =
+            "this cluster has no timeline, so it is related to none: drop its tables, and leave --rejoin out";
+        return ApiError::new(Reason::WrongCluster, hint);
+    }
+    let message =
+        "a standby has no tables of its own: drop those of `ebla table list`; a former source needs --rejoin";
+    ApiError { message: message.to_owned(), ..error.clone() }
+}
+
+fn is_migrating() -> ApiError {
+    ApiError::new(
+        Reason::Unavailable,
+        "a transaction is altering a table; nothing was changed: try again when it has ended",
+    )
+}
+
+/// `ebla standby demote`.
+pub(crate) async fn demote(shared: &Shared, successor: &str) -> Result<(), ApiError> {
+    shared.confirm_leading().await?;
+    let own = shared.raft.view().state().cluster_id();
+    let successor = Some(ClusterId::parse(successor).filter(|id| Some(*id) != own).ok_or_else(|| {
+        ApiError::new(
+            Reason::BadRequest,
+            "--successor is the id of another cluster: `ebla standby status` there shows it",
+        )
+    })?);
+    let began = Instant::now();
+    loop {
+        let Archive { timeline, standby, .. } = archive(shared, Clone::clone);
+        match (timeline.map(|timeline| timeline.demotion), standby) {
+            (None, Some(standby)) if standby.end.is_some_and(|end| end.successor == successor) => break,
+            (None, Some(_)) => return Err(Rejection::Standby.into()),
+            (None, None) => {
+                let hint = "this cluster has no timeline that a successor could follow: run `ebla backup schedule set --continuous`";
+                return Err(ApiError::new(Reason::BackupNotFound, hint));
+            }
+            (Some(Some(demotion)), _) if demotion.successor == successor => {}
+            (Some(_), _) => {
+                let step = SourceStep::Demote(Demotion { successor, ..Demotion::default() });
+                if !try_step(shared, of_source(shared, step)).await? {
+                    shared.backups.timelines.note(is_migrating().message);
+                }
+            }
+        }
+        if began.elapsed() >= CALL_PATIENCE {
+            break;
+        }
+        sleep(RETRY_PAUSE_MIN).await;
+    }
+    calls::announce(shared).await;
+    Ok(())
+}
+
+/// `ebla standby promote`. It first lets the standby apply all rounds that it can reach (y12).
+pub(crate) async fn promote(
+    shared: &Shared,
+    PromoteRequest { force, accept_loss }: PromoteRequest,
+) -> Result<(), ApiError> {
+    shared.confirm_leading().await?;
+    let (timelines, began) = (&shared.backups.timelines, Instant::now());
+    timelines.wake();
+    while began.elapsed() < CALL_PATIENCE {
+        let (state, is_complete) = {
+            let state = shared.raft.view().state();
+            let is_complete =
+                state.archive().standby.as_ref().is_none_or(|it| it.end.is_some() && it.begun.is_none());
+            (status(shared, &state).state(), is_complete && state.damaged_mirror().is_none())
+        };
+        if state == StandbyState::Source {
+            calls::announce(shared).await;
+            break;
+        }
+        let (is_drained, is_stuck) = {
+            let known = timelines.known();
+            (known.drained >= Some(began), known.failed >= Some(began))
+        };
+        if is_complete || is_drained || is_stuck {
+            let step = StandbyStep::Promote {
+                timeline: new_id(shared),
+                force,
+                accepts_loss: accept_loss && is_stuck,
+            };
+            match shared.raft.propose(of_standby(shared, step)).await.map_err(|why| shared.no_answer(why))? {
+                // Another batch has begun meanwhile.
+                Reply::Rejected(Rejection::StandbyIncomplete) if !is_stuck => {}
+                Reply::Rejected(Rejection::StaleDefinition) => {}
+                Reply::Rejected(rejection) => return Err(rejection.into()),
+                _ => {
+                    info!(force, "this cluster is promoted, and takes writes");
+                    timelines.known().waits_for = None;
+                    timelines.wake();
+                }
+            }
+        }
+        sleep(RETRY_PAUSE_MIN).await;
+    }
+    Ok(())
+}
