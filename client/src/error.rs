@@ -152,6 +152,7 @@ impl Error {
             | Reason::HashMismatch
             | Reason::PageTooOld
             | Reason::ReadOnly
+            | Reason::Standby
             | Reason::NotFinalized
             | Reason::Corrupt
             | Reason::Unauthenticated

@@ -40,7 +40,7 @@ mod wide;
 pub use crate::operations::flags::{Ack, Patience, Wait};
 pub use access::{Audit, Auth, AuthMode, DevCommand, DevToken, TailAudit, Token};
 pub use advertise::{Advertised, port_of};
-pub use backup::{Backup, DescribeBackup, PruneBackups, Schedule, VerifyBackups};
+pub use backup::{Backup, DescribeBackup, PruneBackups, Schedule, Standby, VerifyBackups};
 pub use bench::{Bench, Distribution, Workload};
 pub use cert::{Cert, ClientCert, Holds, InitCerts, NodeCert};
 pub use content::Content;
@@ -256,6 +256,9 @@ pub enum Command {
     /// Create, schedule, list, verify and restore backups
     #[command(subcommand)]
     Backup(Backup),
+    /// Follow another cluster, and take over from it
+    #[command(subcommand)]
+    Standby(Standby),
     /// Create TLS certificates
     #[command(subcommand)]
     Cert(Cert),

@@ -208,6 +208,7 @@ pub fn code_of(reason: Reason) -> u8 {
         | Reason::HashMismatch
         | Reason::PageTooOld
         | Reason::ReadOnly
+        | Reason::Standby
         | Reason::JobConflict
         | Reason::JobEnded
         | Reason::JobFailed

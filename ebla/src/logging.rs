@@ -62,6 +62,7 @@ pub fn start(cli: &Cli) {
         | Command::Log(_)
         | Command::Series(_)
         | Command::Backup(_)
+        | Command::Standby(_)
         | Command::Cert(_)
         | Command::Token(_)
         | Command::Audit(_)

@@ -41,11 +41,22 @@ impl Admin {
             let request = request.clone();
             async move { admin.restore_backup(request).await }
         };
-        match self.call(Kind::Order(BACKUP_TIMEOUT), &mut lost, call).await {
-            Ok(response) => response.job.ok_or_else(|| incomplete("job")),
+        let begun = self.call(Kind::Order(BACKUP_TIMEOUT), &mut lost, call).await;
+        self.restore_begun(begun.map(|response| response.job), lost, &request.url).await
+    }
+
+    /// The job of a restore from `url`, also if the answer to an earlier try was `lost`.
+    pub(super) async fn restore_begun(
+        &self,
+        begun: Result<Option<v1::Job>, Error>,
+        lost: bool,
+        url: &str,
+    ) -> Result<v1::Job, Error> {
+        match begun {
+            Ok(job) => job.ok_or_else(|| incomplete("job")),
             // The first try may have been the one that did it.
             Err(error) if lost && matches!(error.reason(), Reason::JobConflict | Reason::TableExists) => {
-                let is_it = |job: &v1::Job| job.kind() == v1::JobKind::Restore && is_of(job, &request.url);
+                let is_it = |job: &v1::Job| job.kind() == v1::JobKind::Restore && is_of(job, url);
                 self.job_begun(is_it).await?.ok_or(error)
             }
             Err(error) => Err(not_begun(error, lost)),

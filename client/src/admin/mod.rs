@@ -7,6 +7,7 @@
 //! | `marks.rs` | the steps of a commit with definitions |
 //! | `masters.rs`, `upgrade.rs` | the masters' group; restarts and upgrades |
 //! | `backup.rs`, `verify.rs`, `recover.rs` | backups; comparison of copies; unclean recovery |
+//! | `standby.rs` | continuous backups and standbys |
 //! | `access.rs`, `audit.rs` | access tokens; the audit logs of all servers |
 //! | `inspect.rs`, `heat.rs` | metrics, logs and profiles of all processes; busy tablets and keys |
 //! | `transactions.rs` | the prepared transactions and row locks of all tablet servers |
@@ -34,6 +35,7 @@ pub(crate) mod metadata;
 mod moves;
 mod recover;
 pub(crate) mod replay;
+mod standby;
 pub(crate) mod transactions;
 pub(crate) mod upgrade;
 mod verify;

@@ -1,9 +1,10 @@
-//! Commands and flags of `ebla backup`.
+//! Commands and flags of `ebla backup` and `ebla standby`.
 
 use super::{MasterKeys, Wait};
 use crate::operations::backup::{CreateBackup, RestoreBackup};
 use crate::operations::backup_list::BackupsAt;
 use crate::operations::schedule::{RemoveSchedule, SetSchedule};
+use crate::operations::standby::{CreateStandby, Demote, Promote};
 use crate::parse;
 use clap::{Args, Subcommand};
 use std::time::Duration;
@@ -16,9 +17,11 @@ pub enum Backup {
     Restore(RestoreBackup),
     /// List the backups at a target; needs no cluster
     List(BackupsAt),
+    /// List the continuous backups at a target, and the times that they can restore; needs no cluster
+    Timelines(BackupsAt),
     /// Describe a backup, the newest by default; needs no cluster
     Describe(DescribeBackup),
-    /// Check every file of every backup at a target; needs no cluster
+    /// Check every file of every backup and timeline at a target; needs no cluster
     Verify(VerifyBackups),
     /// Remove files that no backup needs, such as those of unfinished backups
     Prune(PruneBackups),
@@ -68,6 +71,9 @@ pub struct PruneBackups {
     /// after 2m of inactivity
     #[arg(long, value_parser = parse::age, value_name = "DURATION")]
     pub min_age: Option<Duration>,
+    /// Remove this old timeline instead, with its backups
+    #[arg(long, value_parser = parse::name, value_name = "ID")]
+    pub timeline: Option<String>,
     /// Remove the files; without this flag they are only listed
     #[arg(long)]
     pub yes: bool,
@@ -81,4 +87,16 @@ pub enum Schedule {
     List(Wait),
     /// Remove the schedule of a target; existing backups are kept
     Remove(RemoveSchedule),
+}
+
+#[derive(Subcommand, Debug)]
+pub enum Standby {
+    /// Make this empty cluster a read-only copy that follows a continuous backup
+    Create(CreateStandby),
+    /// Show this cluster's role, its lag and what it waits for
+    Status(Wait),
+    /// Refuse writes in this cluster, so that a standby can take over without a loss
+    Demote(Demote),
+    /// Make this standby take writes
+    Promote(Promote),
 }

@@ -56,6 +56,7 @@ mod server;
 mod set;
 mod split;
 mod sql;
+mod standby;
 mod status;
 mod table;
 mod tablet;
@@ -136,6 +137,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Log(command) => Box::pin(log::run(&global, command)),
         Command::Series(command) => Box::pin(series::run(&global, command)),
         Command::Backup(command) => Box::pin(backup::run(&global, command)),
+        Command::Standby(command) => Box::pin(standby::run(&global, command)),
         Command::Cert(command) => Box::pin(ready(cert::run(&global, command))),
         Command::Token(command) => Box::pin(token::run(&global, command)),
         Command::Audit(command) => Box::pin(audit::run(&global, command)),

@@ -152,6 +152,7 @@ fn status_of(reason: Reason) -> StatusCode {
         | Reason::ConstraintViolated
         | Reason::NeedsTransaction
         | Reason::ReadOnly
+        | Reason::Standby
         | Reason::JobConflict
         | Reason::JobEnded
         | Reason::JobFailed

@@ -121,9 +121,15 @@ pub struct RestoreBackup {
     /// Backup target: s3://BUCKET/PREFIX, or file:///DIRECTORY for a directory shared by all servers
     #[arg(long, alias = "to", value_name = "URL")]
     pub from: String,
-    /// Id of the backup; default: this cluster's newest backup
+    /// Id of the backup; default: the last moment of a continuous backup, or else this cluster's newest backup
     #[arg(long, value_parser = parse::name, value_name = "ID")]
     pub id: Option<String>,
+    /// Restore a continuous backup as of this timestamp or time, such as 2027-01-02T10:00:00Z or -5m
+    #[arg(long, allow_hyphen_values = true, value_parser = parse::at, value_name = "TS")]
+    pub at: Option<parse::At>,
+    /// Id of the timeline; default: this cluster's, or else the only open one
+    #[arg(long, value_parser = parse::name, value_name = "ID")]
+    pub timeline: Option<String>,
     /// Only this table; may be repeated
     #[arg(long = "table", value_parser = parse::name, value_name = "TABLE")]
     pub tables: Vec<String>,
@@ -154,7 +160,17 @@ pub async fn restore(context: &Context, args: &RestoreBackup) -> anyhow::Result<
         rate_bytes: args.rate.unwrap_or(0),
         by: context.caller.clone(),
     };
-    Ok(RestoreJob::from(&context.admin().restore_backup(request).await?))
+    if args.at.is_none() && args.timeline.is_none() {
+        return Ok(RestoreJob::from(&context.admin().restore_backup(request).await?));
+    }
+    let request = v1::RestoreMomentRequest {
+        request: Some(request),
+        timeline: args.timeline.clone().unwrap_or_default(),
+        // 0 stands for none.
+        at_ts: args.at.map_or(0, |at| at.ts.0.max(1)),
+        ago_ms: args.at.and_then(|at| at.ago).map_or(0, |ago| whole_ms(ago).max(1)),
+    };
+    Ok(RestoreJob::from(&context.admin().restore_moment(request).await?))
 }
 
 /// A restore that has started, with its progress.
@@ -174,13 +190,21 @@ pub struct RestoreJob {
     /// The state of the job.
     pub state: &'static str,
     cluster_id: Option<String>,
+    /// Set for a restore to a moment. `id`, `rows` and `bytes` are then those of the backup that it begins with.
+    pub timeline: Option<String>,
     pub warnings: Vec<String>,
 }
 
 impl RestoreJob {
     /// The same restore at a later state of its job. Only the masters' first answer has the fields that stay.
     pub fn updated(self, job: &v1::Job) -> Self {
-        Self { left_out: self.left_out, cluster_id: self.cluster_id, warnings: self.warnings, ..job.into() }
+        Self {
+            left_out: self.left_out,
+            cluster_id: self.cluster_id,
+            timeline: self.timeline,
+            warnings: self.warnings,
+            ..job.into()
+        }
     }
 }
 
@@ -198,6 +222,7 @@ impl From<&v1::Job> for RestoreJob {
             id: work.backup_id,
             state: job::state(job),
             cluster_id: nonempty(&work.cluster_id),
+            timeline: nonempty(&work.timeline),
             warnings: work.warnings,
         }
     }

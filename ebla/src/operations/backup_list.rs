@@ -29,9 +29,17 @@ pub struct BackupsAt {
     pub url: String,
 }
 
-/// A server reads the target with its own credentials. So a request may only name a target that the cluster uses.
 async fn list(context: &Context, args: &BackupsAt) -> anyhow::Result<Vec<Backup>> {
-    let (admin, target) = (context.admin(), &args.url);
+    check_known(context, &args.url).await?;
+    Ok(read(&args.url, |_| ()).await?)
+}
+
+/// A server reads the target with its own credentials. So a request may only name a target that the cluster uses.
+pub(super) async fn check_known(context: &Context, target: &String) -> anyhow::Result<()> {
+    let admin = context.admin();
+    if admin.status().await?.standby.is_some_and(|standby| standby.url == *target) {
+        return Ok(());
+    }
     let (attempts, schedules) = (admin.list_backup_attempts().await?, admin.list_backup_schedules().await?);
     let tried = attempts.iter().filter_map(|attempt| Some(&attempt.backup.as_ref()?.url));
     if !tried.chain(schedules.iter().map(|schedule| &schedule.url)).any(|known| known == target) {
@@ -41,7 +49,7 @@ async fn list(context: &Context, args: &BackupsAt) -> anyhow::Result<Vec<Backup>
         );
         return Err(Error::new(Reason::BackupNotFound, hint).into());
     }
-    Ok(read(target, |_| ()).await?)
+    Ok(())
 }
 
 /// The backups at a target, oldest first. `warn` hears of those that cannot be restored.

@@ -3,6 +3,7 @@
 use super::flags::Wait;
 use super::schedule::Schedule;
 use super::server::Server;
+use super::standby::Standby;
 use super::transaction::{self, TransactionCounts};
 use super::{Context, Route, feed};
 use ebla_client::{InspectOptions, InspectedProcess, v1};
@@ -46,6 +47,8 @@ pub struct Status {
     /// A stable id for each of `warnings`.
     pub warning_ids: Vec<String>,
     pub backup_schedules: Vec<Schedule>,
+    /// Null unless the cluster is a standby, or has a continuous schedule.
+    pub standby: Option<Standby>,
     members: Vec<Member>,
     /// Null if no tablet server has answered.
     pub transactions: Option<TransactionCounts>,
@@ -76,6 +79,7 @@ impl From<v1::GetStatusResponse> for Status {
             address: master.address,
             leader: master.leader,
         };
+        let continuous = status.standby.as_ref().map(|standby| standby.url.as_str());
         Self {
             cluster_id: status.cluster_id,
             masters: status.masters.into_iter().map(master).collect(),
@@ -86,7 +90,12 @@ impl From<v1::GetStatusResponse> for Status {
             version: status.version,
             warnings: status.warnings,
             warning_ids: status.warning_ids,
-            backup_schedules: status.backup_schedules.iter().map(Schedule::from).collect(),
+            backup_schedules: status
+                .backup_schedules
+                .iter()
+                .map(|it| Schedule::new(it, continuous))
+                .collect(),
+            standby: status.standby.clone().map(Standby::from),
             members: status.members.iter().map(Member::from).collect(),
             transactions: None,
         }

@@ -24,6 +24,7 @@
 //! | `family.rs`, `cells.rs` | the column families of wide tables; their cells |
 //! | `tablet.rs`, `split.rs`, `balancer.rs`, `job.rs` | tablets; splits; the balancer; jobs |
 //! | `backup.rs`, `backup_list.rs`, `schedule.rs` | backups and restores; the backups at a target; schedules |
+//! | `timelines.rs`, `standby.rs` | the continuous backups at a target; standbys |
 //! | `token.rs` | access tokens and browser sessions |
 //! | `rows.rs`, `batch.rs`, `load.rs` | rows and watches; batches; files of rows |
 //! | `commit.rs`, `transaction.rs` | a transaction as JSON; prepared transactions and row locks |
@@ -66,10 +67,12 @@ pub mod series;
 pub mod server;
 pub mod split;
 pub mod sql;
+pub mod standby;
 pub mod table;
 pub mod table_create;
 pub mod table_set;
 pub mod tablet;
+pub mod timelines;
 pub mod token;
 pub mod transaction;
 pub mod wire;
@@ -104,6 +107,8 @@ pub static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         backup_list::routes,
         backup::routes,
         schedule::routes,
+        timelines::routes,
+        standby::routes,
         token::routes,
         rows::routes,
         batch::routes,

@@ -32,7 +32,9 @@ pub fn routes() -> Vec<Route> {
 
 /// `ebla backup schedule list`.
 pub async fn list(context: &Context, _: &Wait) -> anyhow::Result<Vec<Schedule>> {
-    Ok(context.admin().list_backup_schedules().await?.iter().map(Schedule::from).collect())
+    let (schedules, continuous) =
+        (context.admin().list_backup_schedules().await?, context.admin().continuous_url().await?);
+    Ok(schedules.iter().map(|schedule| Schedule::new(schedule, continuous.as_deref())).collect())
 }
 
 #[derive(Args, Debug)]
@@ -58,6 +60,10 @@ pub struct SetSchedule {
     /// Encrypt the files with the servers' backup key (EBLA_BACKUP_KEY_FILE)
     #[arg(long)]
     pub encrypt: bool,
+    /// Also write the changes of each second, for restores to any moment and for standbys; it stays on until the
+    /// schedule is removed
+    #[arg(long)]
+    pub continuous: bool,
     #[command(flatten)]
     pub wait: Wait,
 }
@@ -76,7 +82,13 @@ pub async fn set(context: &Context, args: &SetSchedule) -> anyhow::Result<Schedu
         by: context.caller.clone(),
         ..v1::BackupSchedule::default()
     };
-    Ok(Schedule::from(&context.admin().set_backup_schedule(schedule).await?))
+    let admin = context.admin();
+    let set = if args.continuous {
+        admin.set_continuous_schedule(schedule).await?
+    } else {
+        admin.set_backup_schedule(schedule).await?
+    };
+    Ok(Schedule::new(&set, admin.continuous_url().await?.as_deref()))
 }
 
 /// A backup schedule, with the result of its latest backup.
@@ -91,6 +103,8 @@ pub struct Schedule {
     /// The upload limit per server, in bytes per second.
     rate: Option<u64>,
     encrypted: bool,
+    /// Whether it also writes the changes of each second.
+    pub continuous: bool,
     by: String,
     last_id: Option<String>,
     last_ts: Option<String>,
@@ -101,9 +115,11 @@ pub struct Schedule {
     error: Option<String>,
 }
 
-impl From<&v1::BackupSchedule> for Schedule {
-    fn from(schedule: &v1::BackupSchedule) -> Self {
+impl Schedule {
+    /// `continuous` is the URL of the cluster's continuous schedule.
+    pub(super) fn new(schedule: &v1::BackupSchedule, continuous: Option<&str>) -> Self {
         Self {
+            continuous: continuous == Some(&schedule.url),
             url: schedule.url.clone(),
             every_s: schedule.every_ms as f64 / 1_000.0,
             full_every_s: schedule.full_every_ms as f64 / 1_000.0,

@@ -97,6 +97,7 @@ impl RedisTable {
             Some("NOPERM") => Reason::PermissionDenied,
             Some("OOM") if self.is_in_memory => Reason::MemoryLimit,
             Some("OOM") => Reason::DiskFull,
+            Some("READONLY") => Reason::Standby,
             Some("LOADING") => Reason::Unavailable,
             _ => Reason::BadRequest,
         };
@@ -175,6 +176,7 @@ pub(crate) fn refusal(error: Error) -> Refusal {
     let code = match error.reason() {
         Reason::MemoryLimit | Reason::DiskFull => "OOM ",
         Reason::PermissionDenied => "NOPERM ",
+        Reason::Standby => "READONLY ",
         Reason::TimedOut | Reason::TableRestoring => "LOADING ",
         _ if error.is_retryable() => "LOADING ",
         // The dialect has given it a code.

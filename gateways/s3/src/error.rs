@@ -34,6 +34,7 @@ const CODES: &[(Reason, Code)] = &[
     (Reason::RateLimited, Code::SlowDown),
     (Reason::ReadOnly, Code::AccessDenied),
     (Reason::Reverted, Code::ServiceUnavailable),
+    (Reason::Standby, Code::AccessDenied),
     (Reason::TableExists, Code::BucketAlreadyExists),
     (Reason::TableNotFound, Code::NoSuchBucket),
     (Reason::TableProtected, Code::AccessDenied),

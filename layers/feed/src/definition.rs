@@ -126,6 +126,13 @@ pub struct Feed {
 }
 
 impl Feed {
+    /// Whether its table belongs to a standby.
+    #[must_use]
+    pub fn is_mirrored(&self) -> bool {
+        use ebla_kernel::definition::{MIRROR, TABLE};
+        self.table.definitions.iter().any(|it| it.kind == TABLE && it.name == MIRROR)
+    }
+
     /// The feeds of a table that this release understands.
     pub fn all(table: &Arc<v1::Table>) -> impl Iterator<Item = Self> {
         table.definitions.iter().filter(|definition| definition.kind == FEED).filter_map(|definition| {

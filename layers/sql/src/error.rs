@@ -179,6 +179,7 @@ pub fn sqlstate(error: &Error) -> &str {
         Reason::TableExists => "42P07",
         Reason::SchemaMismatch => "23514",
         Reason::ConditionFailed | Reason::Conflict | Reason::Reverted | Reason::WriteLost => CONFLICT,
+        Reason::Standby => "25006",
         Reason::Deadlock => "40P01",
         Reason::Locked => "55P03",
         Reason::BatchSpansTablets => "0A000",

@@ -1,7 +1,8 @@
 //! `ebla backup`: backups of tables in a directory or a bucket.
 //!
 //! One file per command: `create.rs`, `restore.rs`, `list.rs`, `describe.rs`, `verify.rs`, `prune.rs`,
-//! `schedule.rs`, and `attempts.rs` for `ebla backup log`. `sample.rs` compares rows for `verify --sample`.
+//! `schedule.rs`, `timelines.rs`, and `attempts.rs` for `ebla backup log`.
+//! `sample.rs` compares rows for `verify --sample`.
 //! `buckets.rs` checks that files have their chunks.
 
 mod attempts;
@@ -13,6 +14,7 @@ mod prune;
 mod restore;
 mod sample;
 mod schedule;
+mod timelines;
 mod verify;
 
 use crate::cli::{Backup, Global};
@@ -25,6 +27,7 @@ pub async fn run(global: &Global, command: Backup) -> anyhow::Result<ExitCode> {
         Backup::Create(args) => create::run(global, args).await?,
         Backup::Restore(args) => restore::run(global, args).await?,
         Backup::List(at) => list::run(global, at).await?,
+        Backup::Timelines(at) => timelines::run(global, at).await?,
         Backup::Describe(args) => describe::run(global, args).await?,
         Backup::Verify(args) => verify::run(global, args).await?,
         Backup::Prune(args) => prune::run(global, args).await?,

@@ -7,8 +7,8 @@
 use crate::cli::{Global, PruneBackups, Wait};
 use crate::cmd::{connect, note, output};
 use crate::operations::backup_list::repository;
-use ebla_backup::{Garbage, Kept, KeptWhy, PruneWish, Spared, limits};
-use ebla_client::v1;
+use ebla_backup::{Garbage, Kept, KeptWhy, PruneWish, Repository, Spared, limits};
+use ebla_client::{Error, Reason, v1};
 use ebla_proto::convert::time_text;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
@@ -28,20 +28,71 @@ pub async fn run(global: &Global, args: PruneBackups) -> anyhow::Result<()> {
         Some(min_age) => Spared::Written { within: min_age },
         None => Spared::Alive { within: limits::SIGN_DEAD_AFTER },
     };
-    let garbage = repository.garbage(&PruneWish { running, over, spared }).await?;
+    let garbage = if let Some(timeline) = &args.timeline {
+        old_timeline(&repository, timeline, args.min_age).await?
+    } else {
+        let mut garbage = repository.garbage(&PruneWish { running, over, spared }).await?;
+        match repository.heads().await {
+            Ok(heads) => repository.add_round_garbage(&heads, &mut garbage).await?,
+            Err(error) => note(&format!("the files of timelines are kept: {error}")),
+        }
+        garbage
+    };
     garbage.kept.iter().for_each(|kept| note(&kept_line(kept)));
-    let mut out = output(global);
+    let (mut out, is_timeline) = (output(global), args.timeline.is_some());
     if garbage.is_empty() {
         return out.one(&garbage_json(&garbage, "clean"), || "nothing to remove".to_owned());
     }
     if !args.yes {
-        let shown = || format!("{}{}", described(&garbage, "no backup needs"), names(&garbage));
+        let shown = || {
+            format!(
+                "{}{}",
+                described(
+                    &garbage,
+                    if is_timeline { "the timeline has" } else { "no backup needs" },
+                    is_timeline
+                ),
+                names(&garbage)
+            )
+        };
         out.one(&garbage_json(&garbage, "found"), shown)?;
         note("nothing was removed: give --yes to remove these files");
         return Ok(());
     }
-    repository.remove_garbage(&garbage).await?;
-    out.one(&garbage_json(&garbage, "removed"), || described(&garbage, "removed"))
+    if let Some(timeline) = &args.timeline {
+        for backup in &garbage.backups {
+            repository.remove(backup).await?;
+        }
+        repository.remove_timeline(timeline).await?;
+    } else {
+        repository.remove_garbage(&garbage).await?;
+    }
+    out.one(&garbage_json(&garbage, "removed"), || described(&garbage, "removed", is_timeline))
+}
+
+/// All of a timeline, unless its source may still write it, or another timeline begins with its backups.
+async fn old_timeline(
+    repository: &Repository,
+    id: &str,
+    min_age: Option<Duration>,
+) -> anyhow::Result<Garbage> {
+    let (heads, inventory) = (repository.heads().await?, repository.inventory().await?);
+    let summary = repository.summary(id, &heads, &inventory).await?;
+    let silent =
+        Duration::from_millis(repository.target().now_ms().await?.saturating_sub(summary.until().ms()));
+    let depends =
+        heads.children(id).find(|child| child.inherited.is_some() && inventory.bases(&child.id).is_empty());
+    let hint = if !summary.head.ended && silent < min_age.unwrap_or(limits::SIGN_DEAD_AFTER) {
+        format!(
+            "cluster {} still writes timeline {id}: end it with `ebla backup schedule remove`",
+            summary.head.cluster_id
+        )
+    } else if let Some(child) = depends {
+        format!("timeline {} has no backup yet, and begins with those of {id}: try again later", child.id)
+    } else {
+        return Ok(repository.timeline_garbage(id, &inventory).await?);
+    };
+    Err(Error::new(Reason::BadRequest, hint).into())
 }
 
 /// Backups that the cluster is making, and those that it remembers and does not make; none when
@@ -103,9 +154,10 @@ fn names(garbage: &Garbage) -> String {
     lines
 }
 
-fn described(garbage: &Garbage, what: &str) -> String {
+fn described(garbage: &Garbage, what: &str, is_timeline: bool) -> String {
     let backups = match garbage.backups.as_slice() {
         [] => String::new(),
+        ids if is_timeline => format!(", with the backups {}", ids.join(" ")),
         ids => format!(", of backups that were never finished: {}", ids.join(" ")),
     };
     let (files, uploads) = (garbage.files.len(), garbage.uploads.len());

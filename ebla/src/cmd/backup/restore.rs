@@ -30,6 +30,7 @@ pub async fn run(global: &Global, args: RestoreBackup) -> anyhow::Result<()> {
     }
     let names = restored.tables.join(", ");
     output(global).one(&restored, || match restored.state {
+        "done" if restored.timeline.is_some() => format!("restored {names} as of {}", restored.ts),
         "done" => format!("restored {names} as of {}: {} rows", restored.ts, restored.rows),
         _ => format!(
             "{names} are being restored: follow it with `ebla job wait {}{}`",

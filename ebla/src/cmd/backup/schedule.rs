@@ -4,7 +4,8 @@ use crate::cli::{Global, Schedule};
 use crate::cmd::{context, output};
 use crate::operations::schedule;
 
-const COLUMNS: [&str; 8] = ["url", "every_s", "full_every_s", "keep", "last_id", "next", "failures", "error"];
+const COLUMNS: [&str; 9] =
+    ["url", "every_s", "full_every_s", "keep", "continuous", "last_id", "next", "failures", "error"];
 
 /// Sets, shows or removes schedules.
 pub async fn run(global: &Global, command: Schedule) -> anyhow::Result<()> {
@@ -13,7 +14,8 @@ pub async fn run(global: &Global, command: Schedule) -> anyhow::Result<()> {
         Schedule::Set(args) => {
             let schedule = schedule::set(&context(global, args.wait).await?, &args).await?;
             out.one(&schedule, || {
-                format!("a backup to {} every {} s", schedule.url, schedule.every_s.floor())
+                let rounds = if schedule.continuous { ", and its changes every second" } else { "" };
+                format!("a backup to {} every {} s{rounds}", schedule.url, schedule.every_s.floor())
             })
         }
         Schedule::List(wait) => {

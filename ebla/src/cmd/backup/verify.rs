@@ -7,7 +7,7 @@ use crate::cmd::{note, output};
 use crate::operations::backup_list::repository;
 use crate::output::counted;
 use anyhow::Context as _;
-use ebla_backup::{BackupError, Manifest, Pace, Repository, Totals};
+use ebla_backup::{BackupError, Inventory, Manifest, Pace, Repository, Totals};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
@@ -41,6 +41,9 @@ pub async fn run(global: &Global, args: VerifyBackups) -> anyhow::Result<()> {
     }
     check(&repository, &backups, &mut report).await?;
     check_buckets(&repository, &backups, &args, &mut report).await?;
+    if args.id.is_none() {
+        check_timelines(&repository, &inventory, &mut report).await?;
+    }
     if !report.is_whole() {
         output(global).one_of_programs(&report_json(&backups, &report))?;
         return Err(report.into_error(ids.len()));
@@ -59,6 +62,10 @@ pub async fn run(global: &Global, args: VerifyBackups) -> anyhow::Result<()> {
         counted(totals.files, "file", "files"),
         totals.stored_bytes
     );
+    if !report.timelines.is_empty() {
+        let timelines = counted(report.timelines.len() as u64, "timeline", "timelines");
+        line.push_str(&format!("; {timelines} with {}", counted(report.rounds, "round", "rounds")));
+    }
     if let Some(sampled) = sampled {
         object["sampled"] = json!(sampled.rows);
         object["sample_skipped"] = json!(sampled.skipped);
@@ -72,14 +79,47 @@ pub async fn run(global: &Global, args: VerifyBackups) -> anyhow::Result<()> {
     output(global).one(&object, || line)
 }
 
-/// Checks all of them to the end.
-async fn check(repository: &Repository, backups: &[&Manifest], report: &mut Report) -> anyhow::Result<()> {
-    let scratch = tempfile::tempdir().with_context(|| {
+fn scratch() -> anyhow::Result<tempfile::TempDir> {
+    tempfile::tempdir().with_context(|| {
         format!(
             "cannot create a directory in {} for the files to check: set TMPDIR to a place with free space",
             std::env::temp_dir().display()
         )
-    })?;
+    })
+}
+
+/// Checks the rounds of every timeline.
+async fn check_timelines(
+    repository: &Repository,
+    inventory: &Inventory,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let (scratch, bar) = (scratch()?, Bar::new(0));
+    for id in repository.timeline_ids().await? {
+        bar.0.set_message(format!("timeline {id}"));
+        report.timelines.push(id.clone());
+        let missing =
+            || BackupError::Damaged(format!("timelines/{id}/timeline.json is missing: bring it back"));
+        let check = async {
+            let head = repository.head(&id).await?.ok_or_else(missing)?;
+            repository.check_rounds((&head, inventory), scratch.path(), &bar).await
+        };
+        match check.await {
+            Ok(checked) => {
+                report.rounds += checked.rounds;
+                checked.damages.into_iter().for_each(|damage| report.add(&id, damage));
+            }
+            Err(error @ BackupError::Local(_)) => return Err(error.into()),
+            Err(error) => report.add(&id, error),
+        }
+    }
+    bar.0.finish_and_clear();
+    Ok(())
+}
+
+/// Checks all of them to the end.
+async fn check(repository: &Repository, backups: &[&Manifest], report: &mut Report) -> anyhow::Result<()> {
+    let scratch = scratch()?;
     let bar = Bar::new(totals(backups).stored_bytes);
     for backup in backups {
         bar.0.set_message(backup.id.clone());
@@ -134,10 +174,14 @@ struct Report {
     unchecked: Vec<(String, BackupError)>,
     /// Buckets whose files were not matched with their chunks.
     buckets_skipped: BTreeSet<String>,
+    /// Those that were looked at, and the number of their rounds.
+    timelines: Vec<String>,
+    rounds: u64,
 }
 
 impl Report {
     fn add(&mut self, id: &str, error: BackupError) {
+        let kind = if self.timelines.iter().any(|timeline| timeline == id) { "timeline" } else { "backup" };
         let is_damage = matches!(error, BackupError::Damaged(_));
         let (list, what) = if is_damage {
             (&mut self.damaged, "is damaged")
@@ -146,9 +190,9 @@ impl Report {
         };
         let times = list.iter().filter(|(other, _)| other == id).count();
         if self.shown && times < DAMAGES_SHOWN {
-            note(&format!("backup {id} {what}: {error}"));
+            note(&format!("{kind} {id} {what}: {error}"));
         } else if self.shown && times == DAMAGES_SHOWN {
-            note(&format!("backup {id} {what} in more places: list them with -o json"));
+            note(&format!("{kind} {id} {what} in more places: list them with -o json"));
         }
         list.push((id.to_owned(), error));
     }
@@ -164,7 +208,11 @@ impl Report {
             false => ("are damaged", self.damaged),
         };
         let ids: BTreeSet<_> = list.iter().map(|(id, _)| id.clone()).collect();
-        let what = format!("{} of {backups} backups {what}", ids.len());
+        let all = match self.timelines.len() {
+            0 => format!("{backups} backups"),
+            timelines => format!("{} backups and timelines", backups + timelines),
+        };
+        let what = format!("{} of {all} {what}", ids.len());
         let first = list.into_iter().next().map(|(_, error)| anyhow::Error::from(error));
         match first {
             Some(error) => error.context(what),
@@ -192,6 +240,8 @@ fn report_json(backups: &[&Manifest], report: &Report) -> Json {
         "stored_bytes": totals.stored_bytes,
         "damaged": listed(&report.damaged),
         "unchecked": listed(&report.unchecked),
+        "timelines": report.timelines,
+        "rounds": report.rounds,
         "buckets_skipped": report.buckets_skipped,
         "state": state,
     })

@@ -127,6 +127,10 @@ impl Feeds {
         let Some(opener) = openers.iter().find(|opener| opener.opens(feed.spec.sink)) else {
             return Ok(kept);
         };
+        // A standby gets the rows that its source converts.
+        if feed.spec.sink == Kind::Migration && feed.is_mirrored() {
+            return Ok(kept);
+        }
         if !catalog.is_finalized && self.is_deferred(&**opener, feed).await? {
             return Ok(kept);
         }
@@ -285,6 +289,9 @@ impl Feeds {
                     () = held.hurry.notified() => None,
                 };
                 sleep_until(began + STEP_EVERY_MIN).await;
+            } else if part.progress.checkpoint == before.progress.checkpoint {
+                // The present of a standby stands still between its rounds.
+                timeout(RETRY_AFTER, held.hurry.notified()).await.ok();
             }
         }
     }

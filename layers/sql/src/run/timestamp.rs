@@ -113,7 +113,9 @@ impl Run {
             } else {
                 feeds.parts_or_last(view, None).await?
             };
-            latest = latest.max(Some(read_at));
+            let ts =
+                if view.is_mirrored() { feeds.client().await?.now(&view.table.name).await? } else { read_at };
+            latest = latest.max(Some(ts));
         }
         Ok(latest)
     }

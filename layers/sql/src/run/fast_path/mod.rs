@@ -59,6 +59,7 @@ const INCONCLUSIVE: &[Reason] = &[
     Reason::ReadOnly,
     Reason::SchemaMismatch,
     Reason::SqlUnsupported,
+    Reason::Standby,
     Reason::TableNotFound,
     Reason::WrongShape,
 ];

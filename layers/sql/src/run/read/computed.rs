@@ -28,10 +28,12 @@ pub(super) async fn groups(
     (totals, stamp): (&[Total], &Stamp),
 ) -> Result<Rows> {
     let (feeds, name) = (&reading.feeds, &table.name);
+    // A standby builds its views by its own clock, which is ahead of its tables.
+    let steps_at = Some(reading.at()).filter(|_| !feed.is_mirrored());
     let parts = async {
         match reading.settings.is_on(FRESH) {
-            true => feeds.parts_at(feed, Some(reading.at())).await,
-            false => feeds.parts_or_last(feed, Some(reading.at())).await,
+            true => feeds.parts_at(feed, steps_at).await,
+            false => feeds.parts_or_last(feed, steps_at).await,
         }
     };
     let (key, (parts, at)) = tokio::try_join!(feeds.key(feed), parts)?;

@@ -122,6 +122,7 @@ impl<'a> Redo<'a> {
                 | Reason::ConstraintViolated
                 | Reason::SchemaMismatch
                 | Reason::ReadOnly
+                | Reason::Standby
                 | Reason::LimitReached
                 | Reason::BadRequest
                 | Reason::KeyDestroyed

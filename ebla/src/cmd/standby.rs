@@ -1,0 +1,92 @@
+//! `ebla standby`. Each command waits for its result, tells what it waits for, and prints the status.
+
+use super::watched::{self, MASTERS_AWAY_MAX, may_pass, unless_interrupted};
+use super::{confirm, context, note, output};
+use crate::cli::{Global, Patience, Standby as Command};
+use crate::operations::Context;
+use crate::operations::standby::{self, CreateStandby, Standby};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// Most causes pass within this time.
+const TELL_AFTER: Duration = Duration::from_secs(3);
+
+/// Runs one of the commands about standbys.
+pub async fn run(global: &Global, command: Command) -> anyhow::Result<ExitCode> {
+    let status = match command {
+        Command::Status(wait) => standby::status(&context(global, wait).await?, &wait).await?,
+        Command::Create(args) => {
+            confirm(args.yes || !args.rejoin, "dropping all tables of this cluster")?;
+            create(&context(global, args.wait).await?, &args).await?
+        }
+        Command::Demote(args) => {
+            confirm(args.yes, "ending the timeline of this cluster")?;
+            let context = context(global, args.wait).await?;
+            until("following", async || standby::demote(&context, &args).await).await?
+        }
+        Command::Promote(args) => {
+            confirm(
+                args.yes || !(args.force || args.accept_loss),
+                "giving up the writes that this standby lacks",
+            )?;
+            let context = context(global, args.wait).await?;
+            until("source", async || standby::promote(&context, &args).await).await?
+        }
+    };
+    output(global).one(&status, || status.to_string())?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn create(context: &Context, args: &CreateStandby) -> anyhow::Result<Standby> {
+    let status = standby::create(context, args).await?;
+    if args.no_wait {
+        return Ok(status);
+    }
+    let look = async || {
+        let status = standby::status(context, &args.wait).await?;
+        let Some(job) = status.job.filter(|_| status.state == "restoring") else { return Ok(status) };
+        let next_step =
+            "the standby has no tables yet, and retries: remove the cause, and see `ebla standby status`";
+        watched::wait(&context.admin(), job, Patience::default())
+            .await
+            .map_err(|error| error.context(next_step))?;
+        standby::status(context, &args.wait).await
+    };
+    until("following", look).await
+}
+
+/// Repeats a call until the cluster is in the `wanted` state.
+async fn until(wanted: &str, call: impl AsyncFn() -> anyhow::Result<Standby>) -> anyhow::Result<Standby> {
+    let repeat = async {
+        let (mut answered, mut told, began) = (None, None, Instant::now());
+        loop {
+            match call().await {
+                Ok(status) if status.state == wanted => return Ok(status),
+                Ok(status) => {
+                    answered = Some(Instant::now());
+                    let cause = status
+                        .waits_for
+                        .or_else(|| status.lag_ms.map(|ms| format!("{} s behind", ms / 1_000)));
+                    if began.elapsed() >= TELL_AFTER && cause != told {
+                        cause.iter().for_each(|cause| note(&format!("{}: {cause}", status.state)));
+                        told = cause;
+                    }
+                }
+                Err(error) => {
+                    let is_away = error.downcast_ref().is_some_and(may_pass);
+                    if !is_away || answered.is_none_or(|at| at.elapsed() > MASTERS_AWAY_MAX) {
+                        return Err(error);
+                    }
+                }
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    };
+    unless_interrupted(
+        "the change may continue: `ebla standby status` shows the state, and the command can be repeated",
+        repeat,
+    )
+    .await
+}
