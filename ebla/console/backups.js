@@ -14,7 +14,24 @@ async function targets() {
     const backups = await get(`backups${query({ to: encodeURIComponent(url) })}`).catch(error => ({ error: error.message }))
     return { url, backups: backups.error ? [] : backups, error: backups.error }
   }))
-  return { found, log, schedules, cluster: status.cluster_id }
+  return { found, log, schedules, cluster: status.cluster_id, standby: status.standby }
+}
+
+/** Servers write commands between backticks. */
+export const withCommands = text => text.split(/`([^`]+)`/).map((part, at) => at % 2 ? make('code', {}, part) : part)
+
+const ROLES = { source: 'Source', demoting: 'Source, demoting', restoring: 'Standby, restoring', following: 'Standby' }
+
+/**
+ * The role of the cluster in its timeline, its lag, and what it waits for.
+ * @param {{ state: string, timeline: string, lag_ms: number | null, waits_for: string | null } | null} [standby] That field of `GET /v1/status`.
+ * @returns {HTMLElement | null}
+ */
+export function roleOf(standby) {
+  if (!standby) return null
+  const { state, timeline, lag_ms: lag, waits_for: cause } = standby
+  const behind = lag === null ? '' : `, ${state === 'source' || state === 'demoting' ? 'backup lag' : 'lag'} ${duration(lag)}`
+  return make('p', { class: 'facts' }, make('b', {}, ROLES[state] ?? state), `: timeline ${timeline}${behind}.`, cause && [' Waiting: ', withCommands(cause), '.'])
 }
 
 /** When each table was last backed up. */
@@ -31,18 +48,20 @@ export async function lastBackups() {
 
 /** The part of the operations page about backups. */
 export async function openBackups(place) {
-  const { found, log, schedules, cluster } = await targets()
+  const { found, log, schedules, cluster, standby } = await targets()
   const again = () => openBackups(place)
   show(place,
     make('p', { class: 'buttons' }, make('button', { class: 'strong', onclick: () => create(found, again) }, 'Back up now'),
       make('button', { onclick: () => schedule(found, again) }, 'New schedule')),
+    roleOf(standby),
     schedules.length > 0 && panel('Schedules', table('Schedules', [
       ['Target', each => make('span', { class: 'key' }, each.url)],
       ['Interval', each => duration(each.every_s * 1_000)],
+      ['Continuous', each => each.continuous ? 'yes' : 'no'],
       ['Next run', each => each.next_ms ? moment(each.next_ms) : '–', 'wide'],
       ['Retained', each => count(each.keep), 'number wide'],
       ['Failures', each => count(each.failures), 'number'],
-      ['', each => make('button', { onclick: () => unschedule(each.url, again) }, 'Remove', make('span', { class: 'unseen' }, ` the schedule for ${each.url}`))],
+      ['', each => make('button', { onclick: () => unschedule(each, again) }, 'Remove', make('span', { class: 'unseen' }, ` the schedule for ${each.url}`))],
     ], schedules)),
     found.map(({ url, backups, error }) => panel(url, error ? make('p', { class: 'failed' }, error) : backups.length === 0 ? quiet('No completed backups at this target.')
       : table(`Backups at ${url}`, [
@@ -93,11 +112,11 @@ function schedule(found, done) {
   })
 }
 
-function unschedule(url, done) {
+function unschedule({ url, continuous }, done) {
   giveOrder({
     title: 'Remove a schedule',
     verb: 'Remove',
-    check: () => `Scheduled backups to ${url} will stop. Existing backups are kept.`,
+    check: () => `Scheduled backups to ${url} will stop. Existing backups are kept.${continuous ? ' The timeline ends, and its standbys get no further changes.' : ''}`,
     run: async () => {
       await get(`backups/schedules${query({ to: encodeURIComponent(url) })}`, { method: 'DELETE' })
       done()

@@ -6,7 +6,7 @@ import { follow, verdict } from '/console/cluster.js'
 import { make, panel, quiet, repeat, show, table } from '/console/dom.js'
 import { busiest, heatMap, keysOf, loadHistory, newest } from '/console/heatmap.js'
 import { jobsTable } from '/console/jobs.js'
-import { lastBackups } from '/console/backups.js'
+import { lastBackups, roleOf, withCommands } from '/console/backups.js'
 import { adviceOf } from '/console/runbook.js'
 import { DUTIES } from '/console/servers.js'
 import { bytes, count, duration, latency, percent, sentence, some } from '/console/words.js'
@@ -18,13 +18,14 @@ const HIGH_LOAD = 2
 
 export function open(place) {
   const [sentence, facts, alarms] = [make('h1', {}), make('p', { class: 'facts' }), make('div', { class: 'alarms' })]
+  const role = make('div', {})
   const [load, charts] = [make('p', {}), make('div', { class: 'stack' })]
   const [servers, jobs, saved] = [make('div', { class: 'waits' }), make('div', { class: 'waits' }), make('div', { class: 'waits' })]
   const map = heatMap(range => {
     location.hash = `#/keys?table=${encodeURIComponent(range.table)}`
   })
   show(place,
-    make('section', { class: 'verdict', 'aria-label': 'State' }, sentence, facts, alarms),
+    make('section', { class: 'verdict', 'aria-label': 'State' }, sentence, facts, role, alarms),
     make('div', { class: 'two' }, panel('Load by key range', load, map.element), charts),
     make('div', { class: 'two' }, panel('Servers', servers), make('div', { class: 'stack' }, panel('Running jobs', jobs), panel('Last backups', saved))))
 
@@ -39,6 +40,7 @@ export function open(place) {
       if (!state.status) return
       showServers()
       show(facts, factsOf(state.status))
+      show(role, roleOf(state.status.standby))
       show(alarms, await alarmsOf(state.status))
     }),
     // A new cluster has little history, and each refresh adds much to it.
@@ -67,9 +69,6 @@ export function open(place) {
 function factsOf({ tables, servers, masters, cluster_id: id }) {
   return `${some(tables, 'table')}, ${some(servers.length, 'tablet server')}, ${some(masters.length, 'master')} in cluster ${id}`
 }
-
-/** Servers write commands between backticks. */
-const withCommands = text => text.split(/`([^`]+)`/).map((part, at) => at % 2 ? make('code', {}, part) : part)
 
 async function alarmsOf({ warnings, warning_ids: ids }) {
   return Promise.all(warnings.map(async (warning, at) => make('div', { class: 'alarm' },
