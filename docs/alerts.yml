@@ -215,6 +215,21 @@ groups:
         for: 1h
         labels: {severity: info}
         annotations: {summary: "A backup schedule names a table that was dropped or renamed."}
+      - alert: EblaBackupLags
+        expr: max by (id) (ebla_status_warnings_count{id="backup-lags"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "The continuous backup is more than a minute behind: see `ebla standby status`."}
+      - alert: EblaStandbyLags
+        expr: max by (id) (ebla_status_warnings_count{id="standby-lags"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "The standby is more than a minute behind, or lacks a table: see `ebla standby status`."}
+      - alert: EblaTimelineForked
+        expr: max by (id) (ebla_status_warnings_count{id="timeline-forked"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "A standby was promoted, and its former source still takes writes."}
       - alert: EblaTabletsLost
         expr: max by (id) (ebla_status_warnings_count{id="tablets-lost"}) > 0
         labels: {severity: critical}

@@ -53,3 +53,28 @@ tests:
             exp_annotations:
               summary: "Rows have been waiting for the decision of a transaction for a minute: see `ebla transaction list`."
       - {eval_time: 3m, alertname: EblaTransactionInDoubt, exp_alerts: []}
+  # A short lag raises no alert, and a fork raises one sooner.
+  - interval: 1m
+    input_series:
+      - {series: 'ebla_status_warnings_count{id="backup-lags", instance="m1"}', values: '0 1x3 0'}
+      - {series: 'ebla_status_warnings_count{id="standby-lags", instance="m1"}', values: '0 1x3 0'}
+      - {series: 'ebla_status_warnings_count{id="timeline-forked", instance="m1"}', values: '0 1x3 0'}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: EblaBackupLags, exp_alerts: []}
+      - eval_time: 3m
+        alertname: EblaBackupLags
+        exp_alerts:
+          - exp_labels: {severity: warning, id: backup-lags}
+            exp_annotations: {summary: "The continuous backup is more than a minute behind: see `ebla standby status`."}
+      - {eval_time: 2m, alertname: EblaStandbyLags, exp_alerts: []}
+      - eval_time: 3m
+        alertname: EblaStandbyLags
+        exp_alerts:
+          - exp_labels: {severity: warning, id: standby-lags}
+            exp_annotations: {summary: "The standby is more than a minute behind, or lacks a table: see `ebla standby status`."}
+      - {eval_time: 1m, alertname: EblaTimelineForked, exp_alerts: []}
+      - eval_time: 2m
+        alertname: EblaTimelineForked
+        exp_alerts:
+          - exp_labels: {severity: critical, id: timeline-forked}
+            exp_annotations: {summary: "A standby was promoted, and its former source still takes writes."}
