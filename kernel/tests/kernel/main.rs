@@ -10,4 +10,5 @@ mod room_world;
 mod seeds;
 mod series_world;
 mod split_world;
+mod standby_world;
 mod tablet_scripts;

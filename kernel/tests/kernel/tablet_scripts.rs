@@ -88,3 +88,41 @@ fn the_seeded_bug_of_bases_is_found() {
     seed_bug(None);
     assert!(needed <= base, "copy 3 needs {needed}, and the log begins behind {base}");
 }
+
+/// A version is replayed twice. The second entry stays on the leader, and a failover cuts it. Gives the
+/// requests that were answered, and the rows of the deposed leader.
+fn replay_twice() -> (Vec<String>, Vec<String>) {
+    let mut session = Session::new();
+    let mut run = |commands: &str| -> Vec<String> {
+        commands.split("; ").flat_map(|command| session.run(command)).collect()
+    };
+    let mut effects =
+        run("start; replay q1 k; persist; apply; flush; deliver; @2 persist; @2 flush; deliver; settle");
+    effects.extend(run("replay q2 k; persist; apply; flush; lose"));
+    run("@2 fence 2 gone=1; @2 promised 2; @2 appoint 2 in-sync=1,2,3 d=2; @2 settle; @2 persist; @2 apply");
+    run("deliver; promised 2; deliver; @2 flush; deliver; cut");
+    let answered =
+        effects.iter().filter_map(|line| Some(line.trim().split_once(": committed")?.0.to_owned()));
+    (answered.collect(), run("rows"))
+}
+
+#[test]
+fn a_replayed_version_counts_when_safe_and_survives_a_cut() {
+    let (answered, rows) = replay_twice();
+    assert_eq!(answered, ["q1"]);
+    assert_eq!(rows, ["k=v"]);
+}
+
+#[cfg(feature = "mutations")]
+#[test]
+fn the_seeded_bugs_of_replays_are_found() {
+    use ebla_kernel::backup::bug::ArchiveBug;
+    use ebla_kernel::mutation::{Mutation, seed_bug};
+    seed_bug(Some(Mutation::Archive(ArchiveBug::AppliedBeforeSafe)));
+    let (answered, _) = replay_twice();
+    seed_bug(Some(Mutation::Archive(ArchiveBug::CutRemovesVersions)));
+    let (_, rows) = replay_twice();
+    seed_bug(None);
+    assert_eq!(answered, ["q1", "q2"]);
+    assert_ne!(rows, ["k=v"]);
+}

@@ -14,6 +14,7 @@
 //!          [token=7] [issued=MS] [level=leader|in-sync|copies=2] [within=MS] [evidence=NAME|none]
 //!          [sealed=yes]         the table is encrypted
 //! fold q1 1 k                   the shell has folded away the row k, in epoch 1
+//! replay q1 k                   a round has the version k=v at the start of the clock, in epoch 1
 //! read NAME                     a request task reads all rows now and keeps them as NAME
 //! persist [SEQ] | apply [SEQ]   the log is durable, the rows are stored, up to SEQ or all
 //! settle                        what the core asked to be applied is applied
@@ -46,7 +47,7 @@ use super::show::{show_effect, show_mail};
 use super::transactions::Transactions;
 use super::words::{Words, number};
 use bytes::Bytes;
-use ebla_kernel::entry::{Entry, LogEnd, Payload, SealRecord, SealedChild};
+use ebla_kernel::entry::{Entry, LogEnd, Payload, Replayed, SealRecord, SealedChild};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{
     Attempt, ConfigVersion, DiskGeneration, Epoch, Generation, Incarnation, Pos, ReplicaId, RequestId, Seq,
@@ -63,7 +64,7 @@ use ebla_kernel::tablet::token::{TokenRecord, TokenTable};
 use ebla_kernel::tablet::truncate::Cut;
 use ebla_kernel::tablet::{
     ApplyWhen, Appointment, Effect, FoldRequest, Input, Membership, Patience, PeerInput, PeerMessage,
-    PeerRun, Quorum, Recovered, Seals, Tablet, WriteRequest, base_of_copy,
+    PeerRun, Quorum, Recovered, ReplayRequest, Seals, Tablet, WriteRequest, base_of_copy,
 };
 use ebla_kernel::transaction::Records;
 use std::collections::{BTreeMap, BTreeSet};
@@ -139,6 +140,15 @@ fn fold(rest: &str, ts: Hlc) -> Input {
     Input::Fold(FoldRequest { request, epoch, record: Record::Fold(fold), ts })
 }
 
+fn replay(rest: &str, ts: Hlc) -> Input {
+    let (words, complete) = (Words::of(rest, &[]), Hlc::new(WALL_MS, 0));
+    let (key, body) = (Bytes::copy_from_slice(words.plain[1].as_bytes()), Body::Value("v".into()));
+    let changes = vec![Change::Put { key, body, expires_ms: None }];
+    let versions = Replayed { complete, changes, stamps: vec![complete] };
+    let request = RequestId(number(words.plain.first()).expect("a request"));
+    Input::Replay(Box::new(ReplayRequest { request, epoch: Epoch(1), versions, ts }))
+}
+
 impl Session {
     pub fn new() -> Self {
         let copies = BTreeMap::from([(1, Copy::new(1))]);
@@ -193,6 +203,7 @@ impl Session {
             "writes" => Input::Writes(rest.split('|').map(|one| copy.write(one.trim(), ts)).collect()),
             "tx" => self.transactions.input(copy, rest, ts),
             "fold" => fold(rest, ts),
+            "replay" => replay(rest, ts),
             "resume" => resume(rest),
             "appoint" => copy.appoint(rest, ts),
             "outcome" => copy.outcome(rest, ts),

@@ -1,0 +1,180 @@
+//! A source and a standby under one seed, which change roles. The metadata and the rules of a round are the real core.
+//!
+//! | Invariant | What holds |
+//! |---|---|
+//! | restore | Every timestamp outside of a gap has the tables, definitions and rows that the source had. |
+//! | chain, gap | Each manifest follows the last one. Only a loss or a released hold makes a round a gap. |
+//! | standby | A standby equals its source at `applied_ts`, with its definitions. |
+//! | switchover | A timeline that has ended has every acknowledged write. |
+//! | successor | At most one cluster leaves a timeline without `--force`. |
+//! | promotion | A promoted cluster has exactly the state of the fork. |
+//! | rejoin | A cluster that rejoins keeps no rows, and its lost writes can be restored. |
+//! | snapshot, progress | The state survives a snapshot. When the faults stop, the standby catches up. |
+//!
+//! | File | What it holds |
+//! |---|---|
+//! | `world.rs` | the choice of events, the operator, and healing |
+//! | `cluster.rs`, `log.rs` | servers and the events of their tablets; one tablet |
+//! | `ddl.rs` | tables that are created, changed, migrated and dropped |
+//! | `masters.rs` | the steps of a source and of a standby |
+//! | `target.rs` | timelines, restores, and the oracle |
+//!
+//! It leaves out backups and restore jobs, merges, deletes, encryption, tables in memory and `--accept-loss`.
+//! With the feature `mutations` every `ArchiveBug` must be found. `tablet_scripts.rs` finds those of the tablet core.
+
+mod cluster;
+mod ddl;
+mod log;
+mod masters;
+mod target;
+mod world;
+
+use crate::seeds::number;
+use cluster::Cluster;
+use ebla_kernel::backup::round::Coverage;
+use ebla_kernel::entry::{Entry, EntryError, LogEnd, Payload, Replayed};
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::{Attempt, Epoch, JobId};
+use ebla_kernel::meta::{
+    ClusterVersion, Command, Origin, Rejection, RestoreStep, RestoreWish, SourceStep, StandbyStep, State,
+    Tablet, Wish,
+};
+use ebla_tiers::size;
+use std::collections::{BTreeMap, BTreeSet};
+use target::Target;
+use world::World;
+
+#[test]
+fn restores_and_standbys_equal_their_source() {
+    let (seeds, mut counts) = (number("STANDBY_SEEDS").unwrap_or(size(100, 3_000)), BTreeMap::new());
+    for seed in 1..=seeds {
+        for (event, count) in
+            World::new(seed).run().unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
+        {
+            *counts.entry(event).or_insert(0) += count;
+        }
+    }
+    println!("{counts:?}");
+    for event in
+        ["batches", "gaps", "missing rounds", "switchovers", "switches", "forced promotions", "rejoins"]
+    {
+        assert!(counts.get(event).copied().unwrap_or(0) >= seeds / 25, "few {event}: {counts:?}");
+    }
+}
+
+/// A source with one table, which no round has yet, and its tablet.
+fn new_source() -> (Cluster, Target, Tablet) {
+    let World { here: mut source, mut target, .. } = World::new(1);
+    while source.user_tables().next().is_none() {
+        source.change_tables(target.line("t0"));
+    }
+    let tablet = source.state.tablets().next().unwrap().clone();
+    (source, target, tablet)
+}
+
+/// Leaders export a new table from any floor up to T, so they do not notice that its earlier moments are gone.
+#[test]
+fn a_released_hold_makes_the_first_round_of_a_table_a_gap() {
+    for is_open in [false, true] {
+        let (mut source, mut target, tablet) = new_source();
+        let leader = tablet.leader.unwrap().server;
+        source.hear(leader);
+        for _ in 0..10 {
+            source.write(&tablet, 0);
+        }
+        source.replicate(&tablet, Some(target.line("t0")));
+        source.now_ms += 1_000;
+        if is_open {
+            source.lead(&mut target).unwrap();
+        }
+        assert!(source.change_source(SourceStep::Release));
+        source.collect_garbage(&tablet, leader);
+        let line = target.line("t0");
+        line.excused.insert(line.began);
+        while target.line("t0").rounds.is_empty() {
+            assert_eq!(source.lead(&mut target), Ok(()), "open at the release: {is_open}");
+        }
+        assert_eq!(target.counts.get("gaps"), Some(&1));
+    }
+}
+
+/// Whether an answer covers its keys although the epoch has changed since the order.
+///
+/// No restore shows that in the world. The order follows `Open`, so every later leader starts above the round anyway.
+fn deposed_leader_counts() -> bool {
+    let (mut source, _, tablet) = new_source();
+    let mut coverage = Coverage::new([tablet.table]);
+    let (_, orders) = coverage.plan(&source.state).pop_first().unwrap();
+    source.depose(&tablet);
+    coverage.answered(&source.state, orders, &BTreeSet::new());
+    coverage.missing().is_none()
+}
+
+#[test]
+fn the_answer_of_a_deposed_leader_covers_nothing() {
+    assert!(!deposed_leader_counts());
+}
+
+#[test]
+fn version_4_refuses_the_new_commands() {
+    let (backup, url, tables, replicas, rate_bytes, by) = Default::default();
+    let wish = Box::new(RestoreWish { backup, url, ts: Hlc::MIN, tables, replicas, rate_bytes, by });
+    for command in [
+        Command::ChangeSource { step: Box::new(SourceStep::Open), time_ms: 1 },
+        Command::ChangeStandby { step: Box::new(StandbyStep::Discard), time_ms: 1 },
+        Command::ChangeRestore { job: JobId(1), attempt: Attempt(1), step: RestoreStep::Imported },
+        Command::StartJob {
+            wish: Wish::RestoreMoment(wish, "t".to_owned()),
+            origin: Origin::Operator,
+            time_ms: 1,
+        },
+    ] {
+        let encode = |version| command.encode_for(ClusterVersion(version), &State::default());
+        for version in 1..=4 {
+            assert_eq!(encode(version), Err(Rejection::NeedsVersion(ClusterVersion::FIFTH)), "{command:?}");
+        }
+        let bytes = encode(5).unwrap();
+        assert_eq!((bytes[0], Command::decode(&bytes)), (16, Ok(command)));
+    }
+}
+
+#[test]
+fn an_apply_entry_has_format_5_and_a_timestamp_for_each_change() {
+    let apply = |stamps| {
+        let replayed = Replayed { complete: Hlc(4), changes: vec![log::change((0, Hlc(3), 7))], stamps };
+        LogEnd::default().follow(Epoch(1), Hlc(5), Payload::Apply(replayed))
+    };
+    let entry = apply(vec![Hlc(3)]);
+    assert_eq!((entry.encode()[0], Entry::decode(&entry.encode())), (5, Ok(entry)));
+    assert!(matches!(Entry::decode(&apply(Vec::new()).encode()), Err(EntryError::Malformed(_))));
+}
+
+#[cfg(feature = "mutations")]
+#[test]
+fn every_seeded_bug_is_found() {
+    use ebla_kernel::backup::bug::ArchiveBug as Bug;
+    use ebla_kernel::mutation::{Mutation, seed_bug};
+    let mut missed: Vec<&Bug> = Vec::new();
+    for bug in Bug::ALL {
+        let invariant = match (bug, bug.rule()) {
+            (_, "y8") => continue,
+            (_, "y4") => "chain",
+            (_, "y6") => "gap",
+            (_, "y9" | "y10") => "standby",
+            (Bug::LeaderStillWrites, _) => "switchover",
+            (Bug::AnyStandbyPromotes, _) => "successor",
+            (_, "y12") => "promotion",
+            (_, "y13") => "rejoin",
+            _ => "restore",
+        };
+        seed_bug(Some(Mutation::Archive(*bug)));
+        let found = match bug {
+            Bug::StaleLeaderCounts => deposed_leader_counts().then_some(0),
+            _ => (1..=2_000).find(|seed| World::new(*seed).run().is_err_and(|it| it.starts_with(invariant))),
+        };
+        seed_bug(None);
+        println!("{bug:?}, which breaks {} ({invariant}): {found:?}", bug.rule());
+        missed.extend(found.is_none().then_some(bug));
+    }
+    assert!(missed.is_empty(), "{missed:?} were not found");
+}
