@@ -25,7 +25,7 @@ const INTERRUPTED: u8 = 130;
 
 /// What an error may tell beside its message and programs want to continue with: the token of a watch
 /// that was cut off, the tablets that took another's place, the job that is in the way.
-const FACTS: [&str; 11] = [
+const FACTS: [&str; 13] = [
     "field",
     "misfits",
     "sqlstate",
@@ -37,6 +37,8 @@ const FACTS: [&str; 11] = [
     "successors",
     "job",
     "element",
+    "before",
+    "after",
 ];
 
 /// An error of the binary itself, with its exit code.

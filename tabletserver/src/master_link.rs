@@ -146,7 +146,8 @@ impl Introduction {
         let registered = &session.registered;
         self.node.witness.check(Incarnation(registered.incarnation), registered.files)?;
         note_version(&self.node, registered.time.map_or(0, |time| time.cluster_version));
-        self.node.published().begin(registered.time.and_then(|time| time.publication));
+        self.node.published().begin();
+        self.node.hear_publication(registered.time.and_then(|time| time.publication));
         self.node.clock.begin(session.registered.time.as_ref().map(word)).await;
         remember(&self.dir, &session.registered, self.registration.boot_id)?;
         crate::accepted_loss::note_reported(self.node.disk.path());
@@ -439,7 +440,7 @@ impl Link {
             Some(Down::Time(time)) => {
                 self.node.clock.hear(Some(word(&time)));
                 note_version(&self.node, time.cluster_version);
-                self.node.published().hear(time.publication);
+                self.node.hear_publication(time.publication);
                 Ok(())
             }
             Some(Down::Access(list)) => {

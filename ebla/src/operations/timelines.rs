@@ -34,11 +34,17 @@ pub async fn read(url: &str) -> Result<Vec<Timeline>, BackupError> {
     for head in heads.all() {
         timelines.push(repository.summary(&head.id, &heads, &inventory).await?.into());
     }
+    let unreadable = |(timeline, error): (&String, &String)| Timeline {
+        timeline: timeline.clone(),
+        error: Some(error.clone()),
+        ..Timeline::default()
+    };
+    timelines.extend(heads.unreadable().iter().map(unreadable));
     Ok(timelines)
 }
 
 /// The history of one source.
-#[derive(Serialize, JsonSchema)]
+#[derive(Default, Serialize, JsonSchema)]
 pub struct Timeline {
     pub timeline: String,
     cluster_id: String,
@@ -53,7 +59,7 @@ pub struct Timeline {
     until: Option<String>,
     gaps: Vec<Gap>,
     ended: bool,
-    /// What is wrong with the round after `until_ts`.
+    /// What is wrong with its head, or with the round after `until_ts`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }

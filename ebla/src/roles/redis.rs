@@ -98,7 +98,9 @@ pub async fn create_tables(web: &Web, settings: &Settings, token: Option<String>
         let request = v1::CreateTableRequest { name: table.to_owned(), ..Default::default() };
         let created =
             async { RedisTable::create(&builder.clone().connect().await?, request, false, "").await };
-        if let Some(error) = created.await.err().filter(|error| error.reason() != Reason::TableExists) {
+        // A standby gets the table from its source.
+        let is_expected = |reason| matches!(reason, Reason::TableExists | Reason::Standby);
+        if let Some(error) = created.await.err().filter(|error| !is_expected(error.reason())) {
             tracing::warn!(table, %error, "cannot create the table of a Redis port");
         }
     }

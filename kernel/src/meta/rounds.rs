@@ -257,8 +257,13 @@ pub(super) fn step(
             }
         }
         SourceStep::Release => {
-            let timeline = timeline(state)?;
-            (timeline.held, timeline.is_open, changes.schedules) = (None, false, true);
+            // The open round goes on, or a long one would never end. Its leaders check what they still have.
+            let (tables, timeline) = (state.round_tables(), timeline(state)?);
+            (timeline.held, changes.schedules) = (None, true);
+            // Of a full table they only check the end of the round.
+            if timeline.is_open && tables.into_iter().any(|id| timeline.is_full(id)) {
+                timeline.loss.get_or_insert("the hold on old versions ended during a full export".to_owned());
+            }
         }
         SourceStep::Demote(demotion) => demote(state, demotion, changes)?,
     }
@@ -321,6 +326,8 @@ fn open(state: &mut State, time_ms: u64, changes: &mut Changes) -> Result<(), Re
         Hlc::new(time_ms.saturating_sub(1), 0).max(present.opened.next()).max(changed).max(migrated).ms(),
         u16::MAX,
     );
+    // First, so that the tables which are new in this round count.
+    timeline(state)?.opened = ts;
     for id in state.round_tables().into_iter().filter(|_| was_released) {
         if state.tables[&id].spec.retention_ms < ts.ms().saturating_sub(since.ms()) + HOLD_STEP_MS {
             state.break_history(id, "lost old versions while the target was behind");
@@ -337,7 +344,7 @@ fn open(state: &mut State, time_ms: u64, changes: &mut Changes) -> Result<(), Re
             timeline.history.push(image);
         }
     }
-    (timeline.opened, timeline.is_open) = (ts, true);
+    timeline.is_open = true;
     if was_released {
         // Not at `since`: the disks must get rid of what was released. Servers check what they still have.
         (timeline.held, changes.schedules) = (Some(ts), true);

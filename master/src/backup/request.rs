@@ -204,9 +204,10 @@ pub(crate) async fn restore_backup(
     let replicas = replicas(request.replicas)?;
     let repository = open(&request.url).await.map_err(|error| ApiError::from(&error))?;
     let (timeline, moment) = timeline::choose_moment(shared, &repository, &request, moment).await?.unzip();
+    let own = cluster_id(shared);
     let (manifest, mut warnings) = match &moment {
-        Some(moment) => (moment.manifest(), Vec::new()),
-        None => chosen(&repository, &request.backup_id, &cluster_id(shared)).await?,
+        Some(moment) => (moment.manifest(), foreign(&moment.base, &own).into_iter().collect()),
+        None => chosen(&repository, &request.backup_id, &own).await?,
     };
     let mut tables = restored(&manifest, &request.table, &request.new_name)?;
     let left_out = if request.table.is_empty() {
@@ -273,17 +274,20 @@ async fn leave_out_unreadable(
 /// The backup `id`, or the newest one for the cluster `own` if `id` is empty, with warnings about the choice.
 async fn chosen(repository: &Repository, id: &str, own: &str) -> Result<(Manifest, Vec<String>), ApiError> {
     let failed = |error: BackupError| ApiError::from(&error);
-    let (id, mut warning) = match id {
+    let (id, warning) = match id {
         "" => choice::newest(&repository.inventory().await.map_err(failed)?, own)?,
         id => (id.to_owned(), None),
     };
     let mut manifest = repository.chain(&id).await.map_err(failed)?.pop().ok_or_else(|| no_backup(&id))?;
     repository.complete_settings(&mut manifest).await.map_err(failed)?;
-    if manifest.cluster_id != own {
-        warning =
-            Some(format!("backup {id} is from cluster {}, and this is cluster {own}", manifest.cluster_id));
-    }
+    let warning = foreign(&manifest, own).or(warning);
     Ok((manifest, warning.into_iter().collect()))
+}
+
+/// The warning about a backup of another cluster than `own`.
+fn foreign(Manifest { id, cluster_id, .. }: &Manifest, own: &str) -> Option<String> {
+    (cluster_id != own)
+        .then(|| format!("backup {id} is from cluster {cluster_id}, and this is cluster {own}"))
 }
 
 /// Tables of the backup by id, with the names that they get.

@@ -399,7 +399,7 @@ impl Parts {
             Denied::NoRight { .. } | Denied::NoTable { .. } => Reason::PermissionDenied,
         };
         // A client that may read some keys only asks any server for the time.
-        ApiError::new(reason, denied.to_string()).with("time_ms", self.record.gate.now_ms())
+        ApiError::new(reason, denied.to_string()).with("time_ms", self.record.gate.present_ms())
     }
 
     fn name(&self) -> &str {

@@ -26,7 +26,7 @@ use ebla_kernel::meta::{AccessTokens, ClusterId, SecretHash};
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tonic::Extensions;
@@ -102,6 +102,8 @@ struct Parts {
     /// Tells of every new list of tokens.
     lists: watch::Sender<()>,
     missing_keys: MissingKeys,
+    /// The time up to which a standby has its tables. It is 0 in other clusters.
+    applied_ms: AtomicU64,
 }
 
 /// Everything by which callers are known.
@@ -180,6 +182,7 @@ impl Gate {
             known,
             lists,
             missing_keys: MissingKeys::default(),
+            applied_ms: AtomicU64::new(0),
         }))
     }
 
@@ -243,6 +246,16 @@ impl Gate {
     #[must_use]
     pub fn now_ms(&self) -> u64 {
         (self.0.settings.now_ms)()
+    }
+
+    /// Notes the time up to which a standby has its tables; 0 if the cluster is no standby.
+    pub fn set_applied_ms(&self, applied_ms: u64) {
+        self.0.applied_ms.store(applied_ms, Ordering::Relaxed);
+    }
+
+    /// The time at which tables can be read without waiting.
+    pub(super) fn present_ms(&self) -> u64 {
+        Some(self.0.applied_ms.load(Ordering::Relaxed)).filter(|ms| *ms > 0).unwrap_or_else(|| self.now_ms())
     }
 
     /// Puts the gate before all services of a server.

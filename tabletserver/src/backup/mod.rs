@@ -226,7 +226,7 @@ impl BackupService for Backups {
     ) -> Result<Response<v1::AnnounceResponse>, Status> {
         let request = request.into_inner();
         self.check_caller(&request.cluster_id).await?;
-        self.node.published().hear(request.publication);
+        self.node.hear_publication(request.publication);
         // The master ends the call if this takes too long.
         while self.node.routes.look().version < request.map_version {
             sleep(limits::SAFE_LOOK_EVERY).await;

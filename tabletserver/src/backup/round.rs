@@ -9,6 +9,7 @@ use super::{Answers, Stop, Targets};
 use crate::oplog::Oplog;
 use crate::replica_records::ReplicaRecords;
 use crate::request::Node;
+use crate::resume::map::outdate_stored;
 use crate::tablets::{Directory, TabletHandle};
 use ebla_backup::Moved;
 use ebla_kernel::backup::round::LeaderView;
@@ -105,6 +106,13 @@ impl RoundExport {
         let routes = node.routes.now();
         if request.is_demoting {
             node.routes.checked.drain().await;
+            // A sole copy that restarts without masters must still refuse writes.
+            outdate_stored(Arc::clone(node)).await.map_err(|error| {
+                ApiError::new(
+                    Reason::Unavailable,
+                    format!("cannot update the file MAP ({error}): check the disk"),
+                )
+            })?;
         }
         let full: BTreeSet<TableId> = request.full_table_ids.iter().copied().map(TableId).collect();
         let (directory, mut busy) = (node.directory.load_full(), Vec::new());

@@ -10,7 +10,7 @@ use crate::tablets::TabletHandle;
 use ebla_kernel::definition::MirrorState;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::limits::REQUEST_TIMEOUT_MS_DEFAULT;
-use ebla_kernel::meta::Rejection;
+use ebla_kernel::meta::{LOCKS_TABLE, Rejection};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::Publication;
 use std::sync::Arc;
@@ -37,14 +37,12 @@ pub struct Heard {
 }
 
 impl Published {
-    /// Takes the first word of a master. Its metadata may have been rebuilt, so its index does not count.
-    pub fn begin(&self, publication: Option<Publication>) {
+    /// Prepares for the first word of a master. Its metadata may have been rebuilt, so the last index does not count.
+    pub fn begin(&self) {
         self.0.send_modify(|heard| heard.iter_mut().for_each(|heard| heard.last.index = 0));
-        self.hear(publication);
     }
 
-    /// Takes a publication, unless a later one has overtaken it.
-    pub fn hear(&self, publication: Option<Publication>) {
+    fn hear(&self, publication: Option<Publication>) {
         let last = publication.unwrap_or_default();
         self.0.send_if_modified(|heard| {
             let known = heard.unwrap_or(Heard { last, earlier: Publication::default() });
@@ -84,6 +82,15 @@ impl Node {
     #[must_use]
     pub fn published(&self) -> Arc<Published> {
         self.extensions.get()
+    }
+
+    /// Takes a publication, unless a later one has overtaken it.
+    pub fn hear_publication(&self, publication: Option<Publication>) {
+        let published = self.published();
+        published.hear(publication);
+        // The borrow keeps a later publication from passing this one.
+        let heard = published.0.borrow();
+        self.access.gate.set_applied_ms(heard.map_or(0, |heard| Hlc(heard.last.applied_ts).ms()));
     }
 
     /// The timestamp of a read of the present; none unless the rows of the table come from rounds.
@@ -174,9 +181,11 @@ impl Node {
         let directory = self.directory.load();
         requests.iter().try_for_each(|request| {
             let table = directory.tablet(request.tablet).and_then(|tablet| routes.table_of(tablet.table));
-            table
-                .filter(|table| request.ask.changes_mirror(table.is_replayed()))
-                .map_or(Ok(()), |table| check_no_mirror(table))
+            match table.filter(|table| request.ask.changes_mirror(table.is_replayed())) {
+                // Advisory locks would not exclude the sessions of the source.
+                Some(table) if table.table.name == LOCKS_TABLE => Err(Rejection::Standby.into()),
+                table => table.map_or(Ok(()), |table| check_no_mirror(table)),
+            }
         })
     }
 }

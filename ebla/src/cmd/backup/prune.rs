@@ -32,10 +32,9 @@ pub async fn run(global: &Global, args: PruneBackups) -> anyhow::Result<()> {
         old_timeline(&repository, timeline, args.min_age).await?
     } else {
         let mut garbage = repository.garbage(&PruneWish { running, over, spared }).await?;
-        match repository.heads().await {
-            Ok(heads) => repository.add_round_garbage(&heads, &mut garbage).await?,
-            Err(error) => note(&format!("the files of timelines are kept: {error}")),
-        }
+        let heads = repository.heads().await?;
+        repository.add_round_garbage(&heads, &mut garbage).await?;
+        heads.unreadable().iter().for_each(|(id, why)| note(&format!("timeline {id} is kept: {why}")));
         garbage
     };
     garbage.kept.iter().for_each(|kept| note(&kept_line(kept)));
@@ -77,16 +76,18 @@ async fn old_timeline(
     min_age: Option<Duration>,
 ) -> anyhow::Result<Garbage> {
     let (heads, inventory) = (repository.heads().await?, repository.inventory().await?);
-    let summary = repository.summary(id, &heads, &inventory).await?;
-    let silent =
-        Duration::from_millis(repository.target().now_ms().await?.saturating_sub(summary.until().ms()));
+    let mut writer = None;
+    if !heads.unreadable().contains_key(id) {
+        let summary = repository.summary(id, &heads, &inventory).await?;
+        let silent =
+            Duration::from_millis(repository.target().now_ms().await?.saturating_sub(summary.until().ms()));
+        let is_written = !summary.head.ended && silent < min_age.unwrap_or(limits::SIGN_DEAD_AFTER);
+        writer = is_written.then_some(summary.head.cluster_id);
+    }
     let depends =
         heads.children(id).find(|child| child.inherited.is_some() && inventory.bases(&child.id).is_empty());
-    let hint = if !summary.head.ended && silent < min_age.unwrap_or(limits::SIGN_DEAD_AFTER) {
-        format!(
-            "cluster {} still writes timeline {id}: end it with `ebla backup schedule remove`",
-            summary.head.cluster_id
-        )
+    let hint = if let Some(writer) = writer {
+        format!("cluster {writer} still writes timeline {id}: end it with `ebla backup schedule remove`")
     } else if let Some(child) = depends {
         format!("timeline {} has no backup yet, and begins with those of {id}: try again later", child.id)
     } else {

@@ -9,17 +9,26 @@ use std::collections::BTreeMap;
 
 /// The heads of all timelines at a target.
 #[derive(Debug, Default)]
-pub struct Heads(BTreeMap<String, Head>);
+pub struct Heads {
+    readable: BTreeMap<String, Head>,
+    /// What is wrong with each of the others.
+    unreadable: BTreeMap<String, String>,
+}
 
 impl Repository {
-    /// All heads.
+    /// All heads. One that is unreadable fails only the calls that need it.
     ///
     /// # Errors
-    /// As [`Self::head`].
+    /// As the target says.
     pub async fn heads(&self) -> Result<Heads, BackupError> {
         let mut heads = Heads::default();
         for id in self.timeline_ids().await? {
-            heads.0.extend(self.head(&id).await?.map(|head| (id, head)));
+            match self.head(&id).await {
+                Err(BackupError::Damaged(why) | BackupError::NewerFormat(why)) => {
+                    heads.unreadable.insert(id, why);
+                }
+                head => heads.readable.extend(head?.map(|head| (id, head))),
+            }
         }
         Ok(heads)
     }
@@ -29,7 +38,7 @@ impl Heads {
     /// Oldest first.
     #[must_use]
     pub fn all(&self) -> Vec<&Head> {
-        let mut all: Vec<_> = self.0.values().collect();
+        let mut all: Vec<_> = self.readable.values().collect();
         all.sort_by_key(|head| head.began_ts);
         all
     }
@@ -37,20 +46,28 @@ impl Heads {
     /// That of a timeline.
     ///
     /// # Errors
-    /// `NoBackup`.
+    /// `NoBackup`, `Damaged`.
     pub fn get(&self, id: &str) -> Result<&Head, BackupError> {
-        self.0.get(id).ok_or_else(|| no_timeline(id))
+        let error = || self.unreadable.get(id).cloned().map_or_else(|| no_timeline(id), BackupError::Damaged);
+        self.readable.get(id).ok_or_else(error)
+    }
+
+    /// The timelines whose heads cannot be read, each with the cause.
+    #[must_use]
+    pub fn unreadable(&self) -> &BTreeMap<String, String> {
+        &self.unreadable
     }
 
     /// The timelines that have left this one.
     pub fn children<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a Head> {
-        self.0.values().filter(move |head| head.parent.as_deref() == Some(id))
+        self.readable.values().filter(move |head| head.parent.as_deref() == Some(id))
     }
 
     /// A timeline and its ancestors, as far as they are here.
     pub fn ancestry(&self, id: &str) -> impl Iterator<Item = &Head> {
         // What is read from files may be a circle.
-        std::iter::successors(self.0.get(id), |head| self.0.get(head.parent.as_ref()?)).take(self.0.len())
+        std::iter::successors(self.readable.get(id), |head| self.readable.get(head.parent.as_ref()?))
+            .take(self.readable.len())
     }
 
     /// The last timestamp that two timelines share; none if they are unrelated.
@@ -68,8 +85,13 @@ impl Heads {
     /// The only open timeline among those that are `wanted`, or the newest if all have ended.
     ///
     /// # Errors
-    /// `BACKUP_NOT_FOUND`; `WRONG_CLUSTER` if several are open.
+    /// `BACKUP_NOT_FOUND`; `WRONG_CLUSTER` if several are open; `CORRUPT` if an unreadable one may be the right one.
     pub fn choose(&self, wanted: impl Fn(&Head) -> bool) -> Result<&Head, ApiError> {
+        if let Some((id, why)) = self.unreadable.first_key_value() {
+            let hint =
+                format!("{why}; name a timeline with --timeline, or see `ebla backup prune --timeline {id}`");
+            return Err(ApiError::new(Reason::Corrupt, hint));
+        }
         let all: Vec<&Head> = self.all().into_iter().filter(|head| wanted(head)).collect();
         match (&all.iter().copied().filter(|head| !head.ended).collect::<Vec<_>>()[..], all.last()) {
             ([only], _) | ([], Some(only)) => Ok(only),

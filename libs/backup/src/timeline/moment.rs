@@ -86,9 +86,14 @@ impl Moment {
     }
 
     fn take(&mut self, cluster_id: &str, round: Round) {
+        // A table that comes back within the round is not exported in full.
+        let mut dropped = BTreeMap::new();
         for change in round.changes.into_iter().filter(|change| change.ts <= self.ts) {
-            let known = self.tables.remove(&change.table);
-            let Some(image) = change.image else { continue };
+            let known = self.tables.remove(&change.table).or_else(|| dropped.remove(&change.table));
+            let Some(image) = change.image else {
+                dropped.extend(known.map(|known| (change.table, known)));
+                continue;
+            };
             let keys_at = (cluster_id.to_owned(), image.definitions.oid().unwrap_or(change.table));
             let table = match known {
                 Some(known) => MomentTable { image, keys_at, ..known },

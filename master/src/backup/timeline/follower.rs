@@ -29,6 +29,8 @@ pub(super) struct Follower {
     overdue: Option<(String, Instant)>,
     /// Counts failed attempts at a batch, so that another holder of its files gets a turn.
     attempts: usize,
+    /// A batch up to here has failed. Its rounds are taken one by one, so that the good ones are applied.
+    doubtful: Hlc,
     /// The guarantees that tables have in the source, until a job has given them here.
     guarantees: BTreeMap<TableId, Guarantees>,
 }
@@ -52,7 +54,8 @@ impl Follower {
             let state = shared.raft.view().state();
             let standby = state.archive().standby.clone().ok_or(Wait::Stale)?;
             let mut begun = standby.begun.iter().flat_map(|batch| batch.changes.values().flatten());
-            let is_damaged = state.damaged_mirror().is_some()
+            let replaces_all = standby.begun.as_ref().is_some_and(|batch| batch.since.is_none());
+            let is_damaged = state.damaged_mirror().is_some() && !replaces_all
                 || begun.any(|(id, _)| state.table(*id).is_none_or(Table::is_damaged));
             drop(begun);
             let is_empty = standby.applied == Hlc::MIN && standby.begun.is_none();
@@ -114,14 +117,24 @@ impl Follower {
             propose(shared, of_standby(shared, StandbyStep::Discard)).await?;
         }
         self.reconfigure(shared).await;
-        let rounds = next_rounds(following).await?;
-        if rounds.is_empty() {
+        let rounds_max = if standby.applied < self.doubtful { 1 } else { BATCH_ROUNDS_MAX };
+        let rounds = next_rounds(following, rounds_max).await?;
+        let Some((count, ts)) = rounds.last().map(|last| (rounds.len(), last.ts)) else {
             shared.backups.timelines.known().drained = Some(began);
             return self.wait_for_round(following).await;
-        }
+        };
         self.overdue = None;
-        let mut batch = following.batch(rounds).await?;
-        replay::stage(shared, standby, &mut batch).await?;
+        let stage = async {
+            let mut batch = following.batch(rounds).await?;
+            replay::stage(shared, standby, &mut batch).await.map(|()| batch)
+        };
+        let batch = match stage.await {
+            Err(Wait::Damage(_) | Wait::For(_)) if count > 1 => {
+                self.doubtful = ts;
+                return Err(Wait::Stale);
+            }
+            staged => staged?,
+        };
         failpoint!("batch.begin");
         propose(shared, of_standby(shared, StandbyStep::Begin(batch))).await.map(|_| Duration::ZERO)
     }
@@ -267,10 +280,11 @@ impl Follower {
 /// The rounds of the next batch. A failure after the first one comes again in the next turn.
 async fn next_rounds(
     Following { shared, repository, standby, .. }: &Following<'_>,
+    rounds_max: usize,
 ) -> Result<Vec<Round>, Wait> {
     let (mut rounds, mut since, mut has_ended, mut bytes) =
         (Vec::new(), standby.applied, standby.end.is_some(), 0);
-    while !has_ended && rounds.len() < BATCH_ROUNDS_MAX && bytes < BATCH_BYTES_MAX {
+    while !has_ended && rounds.len() < rounds_max && bytes < BATCH_BYTES_MAX {
         let read = briefly(repository.round(&standby.timeline, since)).await;
         let round = match read
             .and_then(|round| round.map(|round| check_clock(shared, round.ts).map(|()| round)).transpose())

@@ -70,8 +70,8 @@ struct Known {
     unannounced: Option<Hlc>,
     /// When the last turn of a standby began that has found no further round.
     drained: Option<Instant>,
-    /// When a turn last failed.
-    failed: Option<Instant>,
+    /// When the first and the last of the turns have failed since the last good one.
+    failed: Option<(Instant, Instant)>,
 }
 
 impl Timelines {
@@ -188,7 +188,6 @@ async fn take_turns(shared: &Shared) {
     let timelines = &shared.backups.timelines;
     let (mut source, mut follower, mut target) =
         (Source::default(), Follower::default(), OpenTarget::default());
-    let mut failing_since = None;
     // The state must have all commands of earlier terms.
     while shared.raft.read().await.is_err() {
         sleep(RETRY_PAUSE_MIN).await;
@@ -206,21 +205,23 @@ async fn take_turns(shared: &Shared) {
         };
         let pause = match turn {
             Ok(period) => {
-                (timelines.known().waits_for, failing_since) =
-                    (follower.cause().filter(|_| is_standby), None);
+                let mut known = timelines.known();
+                (known.waits_for, known.failed) = (follower.cause().filter(|_| is_standby), None);
                 period.saturating_sub(began.elapsed())
             }
             Err(Wait::Stale) => RETRY_PAUSE_MIN,
             Err(Wait::For(cause) | Wait::Damage(cause)) => {
-                if failing_since.is_none() {
+                let failed = timelines.known().failed;
+                if failed.is_none() {
                     warn!(
                         cause,
                         is_standby, "the rounds of a continuous backup have stopped: the master retries"
                     );
                 }
                 timelines.note(cause);
-                timelines.known().failed = Some(Instant::now());
-                pause_after(*failing_since.get_or_insert(began))
+                let first = failed.map_or(began, |(first, _)| first);
+                timelines.known().failed = Some((first, Instant::now()));
+                pause_after(first)
             }
         };
         let _ = timeout(pause, timelines.woken.notified()).await;

@@ -62,7 +62,7 @@ pub(crate) async fn choose_moment(
         await_round(shared, at).await;
     }
     let heads = repository.heads().await.map_err(failed)?;
-    if !is_asked && heads.all().is_empty() {
+    if !is_asked && heads.all().is_empty() && heads.unreadable().is_empty() {
         return Ok(None);
     }
     let (own, inventory) = (cluster_id(shared), repository.inventory().await.map_err(failed)?);
@@ -71,12 +71,13 @@ pub(crate) async fn choose_moment(
     let head = match &named {
         Some(id) => heads.get(id).map_err(failed)?,
         None if !is_asked && own_backup.is_some() && !has_own => return Ok(None),
+        None if !is_asked && own_backup.is_some() => heads.choose(|head| head.cluster_id == own)?,
         None => heads.choose(|_| true)?,
     };
     let summary = repository.summary(&head.id, &heads, &inventory).await.map_err(failed)?;
     let newest = inventory.newest_by_cluster().get(head.cluster_id.as_str()).map(|backup| backup.ts);
-    let is_superseded = summary.head.ended && own_backup.max(newest) > Some(summary.until().0)
-        || summary.from.is_none() && newest.is_some();
+    let is_superseded =
+        own_backup.max(newest) > Some(summary.until().0) || summary.from.is_none() && newest.is_some();
     if !is_asked && is_superseded {
         return Ok(None);
     }

@@ -13,7 +13,7 @@ use ebla_kernel::ids::ServerId;
 use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
 use ebla_kernel::meta::{
     Archive, ClusterId, Command, Demotion, JobKind, Rejection, Reply, Schedule, SourceStep, StandbyStep,
-    State,
+    State, TableRole,
 };
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{CreateStandbyRequest, PromoteRequest, StandbyState};
@@ -50,6 +50,7 @@ async fn try_step(shared: &Shared, command: Command) -> Result<bool, ApiError> {
 }
 
 /// Sets a continuous schedule. It waits until the timeline is at the target, and its first backup has a timestamp.
+/// A small cluster can be restored when it returns.
 pub(crate) async fn start(shared: &Shared, schedule: Schedule) -> Result<(), ApiError> {
     let url = schedule.url.clone();
     try_step(shared, of_source(shared, SourceStep::Start { schedule, timeline: new_id(shared) })).await?;
@@ -62,6 +63,12 @@ pub(crate) async fn start(shared: &Shared, schedule: Schedule) -> Result<(), Api
         past.is_none_or(|past| past.failures > 0 || is_stored && (is_chosen || past.last.is_some()))
     };
     until(shared, CALL_PATIENCE, has_begun).await;
+    let can_restore = |state: &State| {
+        let past = state.schedules().find(|schedule| schedule.url == url).map(|schedule| &schedule.past);
+        let is_covered = |(_, ts): &(String, Hlc)| status::stored(state) >= Some(*ts);
+        past.is_none_or(|past| past.failures > 0 || past.last.as_ref().is_some_and(is_covered))
+    };
+    until(shared, FRESH_ROUND_PATIENCE, can_restore).await;
     Ok(())
 }
 
@@ -137,13 +144,16 @@ pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Re
     let stays = joins
         .as_ref()
         .filter(|id| heads.get(id).is_ok() && (!request.rejoin || heads.children(id).next().is_none()));
+    let present = timeline.as_ref().map(|it| &it.id).or(standby.as_ref().map(|it| &it.timeline));
+    // A rejoin never goes back to an ancestor, although the new timeline may not be at the target yet.
+    let is_past = |head: &Head| present.is_some_and(|id| heads.ancestry(id).any(|it| it.id == head.id));
     let head = match (request.timeline.as_str(), stays) {
-        ("", None) => heads.choose(|head| head.cluster_id != own && Some(&head.id) != joins.as_ref())?,
+        ("", None) => heads
+            .choose(|head| head.cluster_id != own && !is_past(head) && Some(&head.id) != joins.as_ref())?,
         ("", Some(id)) => heads.get(id).map_err(failed)?,
         (id, _) => heads.get(id).map_err(failed)?,
     };
-    let (id, present) =
-        (head.id.clone(), timeline.as_ref().map(|it| &it.id).or(standby.as_ref().map(|it| &it.timeline)));
+    let id = head.id.clone();
     if head.cluster_id == own && joins.as_ref() != Some(&id) {
         return Err(ApiError::new(
             Reason::WrongCluster,
@@ -173,7 +183,9 @@ pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Re
         Ok(true) => {}
         Ok(false) if timeline.is_some_and(|it| it.demotion.is_some()) => {}
         Ok(false) => return Err(is_migrating()),
-        Err(error) if error.reason == Reason::TableExists => return Err(has_tables(&error, request.rejoin)),
+        Err(error) if error.reason == Reason::TableExists => {
+            return Err(has_tables(shared, &error, request.rejoin));
+        }
         Err(error) => return Err(error),
     }
     info!(timeline = head.id, url, "this cluster becomes a standby");
@@ -190,15 +202,18 @@ fn follows_another(head: &Head) -> ApiError {
     ApiError::new(Reason::WrongCluster, hint)
 }
 
-fn has_tables(error: &ApiError, rejoins: bool) -> ApiError {
+fn has_tables(shared: &Shared, error: &ApiError, rejoins: bool) -> ApiError {
     if rejoins {
         let hint =
             "this cluster has no timeline, so it is related to none: drop its tables, and leave --rejoin out";
         return ApiError::new(Reason::WrongCluster, hint);
     }
-    let message =
-        "a standby has no tables of its own: drop those of `ebla table list`; a former source needs --rejoin";
-    ApiError { message: message.to_owned(), ..error.clone() }
+    let state = shared.raft.view().state();
+    let table = state.tables().find(|table| table.role() == TableRole::User).map_or("", |table| &table.name);
+    let message = format!(
+        "this cluster has table {table}, but a standby has none of its own: drop its tables; a former source needs --rejoin"
+    );
+    ApiError { message, ..error.clone() }
 }
 
 fn is_migrating() -> ApiError {
@@ -262,11 +277,19 @@ pub(crate) async fn promote(
         };
         if state == StandbyState::Source {
             calls::announce(shared).await;
+            // Other clusters can rejoin once the target has the new timeline.
+            let is_stored =
+                |state: &State| state.archive().timeline.as_ref().is_none_or(|it| it.since > it.began);
+            until(shared, FRESH_ROUND_PATIENCE, |state| {
+                is_stored(state) || timelines.known().failed.is_some()
+            })
+            .await;
             break;
         }
         let (is_drained, is_stuck) = {
             let known = timelines.known();
-            (known.drained >= Some(began), known.failed >= Some(began))
+            let is_stuck = |(first, last)| last >= began && last >= first + TARGET_PATIENCE;
+            (known.drained >= Some(began), known.failed.is_some_and(is_stuck))
         };
         if is_complete || is_drained || is_stuck {
             let step = StandbyStep::Promote {

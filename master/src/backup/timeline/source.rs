@@ -7,8 +7,8 @@ use super::export::{Exported, export};
 use super::limits::{CHECKPOINT_EVERY, HEADS_READ_EVERY, RETRY_PAUSE_MIN, ROUND_EVERY};
 use super::{OpenTarget, Wait, calls, new_id, of_source, propose};
 use crate::service::Shared;
-use ebla_backup::Repository;
 use ebla_backup::timeline::Head;
+use ebla_backup::{BackupError, Repository};
 use ebla_failpoints::failpoint;
 use ebla_kernel::backup::limits::IDLE_ROUND_MS;
 use ebla_kernel::hlc::Hlc;
@@ -100,7 +100,14 @@ impl Source {
     ) -> Result<(), Wait> {
         let id = &standing.head.id;
         // Every turn, because a directory that is not mounted would take writes.
-        let found = repository.head(id).await?;
+        let found = match (repository.head(id).await, &self.head) {
+            (Err(BackupError::Damaged(_)), Some((known, _))) if known.id == *id => {
+                return self.write_head(shared, repository).await;
+            }
+            // Only the head knew the gaps.
+            (Err(BackupError::Damaged(why)), _) => return Err(restart(shared, id, &why).await),
+            (found, _) => found?,
+        };
         if found.is_none() && standing.stored().0 > standing.head.began_ts {
             return Err(Wait::For(format!(
                 "{} lacks timeline {id}: bring the target back, or begin anew with `ebla backup schedule remove` and `set`",
@@ -199,12 +206,7 @@ async fn adopt(
     };
     let has_ended = head.ended && unsent.is_none_or(|round| round.end.is_none());
     if is_other || has_ended || !beyond.is_empty() || head.checkpoint_ts > standing.since.0 {
-        warn!(
-            timeline = head.id,
-            "the target has rounds that the masters do not know: a new timeline begins"
-        );
-        propose(shared, of_source(shared, SourceStep::Restart { timeline: new_id(shared) })).await?;
-        return Err(Wait::Stale);
+        return Err(restart(shared, &head.id, "the target has rounds that the masters do not know").await);
     }
     // Restores find a damaged round themselves. The checkpoint must pass it, or no later moment could be restored.
     repository.catch_up(&mut head).await?;
@@ -212,12 +214,15 @@ async fn adopt(
     Ok(head)
 }
 
+/// Leaves a timeline that cannot be continued.
+async fn restart(shared: &Shared, timeline: &str, cause: &str) -> Wait {
+    warn!(timeline, cause, "a new timeline begins: standbys must rejoin");
+    let step = SourceStep::Restart { timeline: new_id(shared) };
+    propose(shared, of_source(shared, step)).await.err().unwrap_or(Wait::Stale)
+}
+
 /// Notes a fork, and marks the earlier timelines of this cluster as ended.
-async fn look_at_others(
-    shared: &Shared,
-    repository: &Repository,
-    own: &Head,
-) -> Result<(), ebla_backup::BackupError> {
+async fn look_at_others(shared: &Shared, repository: &Repository, own: &Head) -> Result<(), BackupError> {
     let heads = repository.heads().await?;
     let child = heads
         .children(&own.id)
