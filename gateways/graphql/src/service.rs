@@ -172,7 +172,7 @@ impl Call<'_> {
         let tables: BTreeSet<_> = outlines.iter().flat_map(|it| &it.tables).collect();
         let times: Vec<_> = tables.into_iter().map(|name| self.client.now(name)).collect();
         let mut times = try_join_all(times).await?;
-        if outlines.iter().any(|it| !it.materialized.is_empty()) {
+        if outlines.iter().any(|it| !it.materialized.is_empty() && !it.is_mirrored) {
             times.push(feeds.current_parts().await?.1);
         }
         Ok(times.into_iter().max().unwrap_or_else(|| Hlc::new(ebla_proto::clock::wall_ms(), 0)))

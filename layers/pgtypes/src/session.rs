@@ -10,6 +10,9 @@ use std::sync::LazyLock;
 /// The name of the role and of the database, unless a client has given others.
 pub const NAME: &str = "ebla";
 
+/// The setting that is on in the sessions of a standby.
+pub const IN_HOT_STANDBY: &str = "in_hot_standby";
+
 /// What a session calls the only role and the only database. Rights come from tokens.
 #[derive(Clone, Copy, Debug)]
 pub struct Login<'a> {
@@ -74,6 +77,9 @@ pub(crate) fn functions() -> Vec<Function> {
     let stable = [
         Function::scalar("current_setting(text) text", current_setting).with(SettingUse::Reads),
         Function::scalar("current_setting(text, bool) text", current_setting).with(SettingUse::Reads),
+        Function::scalar("pg_is_in_recovery() bool", |call| {
+            Ok(Datum::Boolean(session(call)?.setting(IN_HOT_STANDBY)? == "on"))
+        }),
         Function::scalar("current_user() name", |call| Ok(text(call.context.login().user))),
         Function::scalar("session_user() name", |call| Ok(text(call.context.login().user))),
         Function::scalar("current_database() name", |call| Ok(text(call.context.login().database))),

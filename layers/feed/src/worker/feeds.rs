@@ -43,6 +43,8 @@ pub struct Feeds {
     pub(super) listing: tokio::sync::Mutex<()>,
     /// Told after each step here.
     pub(super) stepped: Notify,
+    /// Whether the last listing had a table of a standby.
+    pub(super) has_mirrors: AtomicBool,
 }
 
 /// What masters have told.
@@ -98,6 +100,7 @@ impl Feeds {
             changed_tables: Mutex::default(),
             table_news: Notify::new(),
             listing: tokio::sync::Mutex::default(),
+            has_mirrors: AtomicBool::new(false),
             stepped,
         })
     }

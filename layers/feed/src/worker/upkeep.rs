@@ -4,6 +4,7 @@
 use super::feeds::{Catalog, Feeds};
 use crate::cluster::{self, Cluster as _};
 use crate::control::is_outdated;
+use crate::definition::is_mirror;
 use crate::definition::{Feed, Kind};
 use crate::limits::{RETENTION_MS, VERSION_EVERY};
 use crate::pure::{Chore, Generation, Part, PartId, chores, parts_wanted, sink_spec};
@@ -19,6 +20,7 @@ use ebla_proto::definition::{definitions, to_wire};
 use futures::TryStreamExt as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 impl Feeds {
@@ -45,6 +47,7 @@ impl Feeds {
         let (tables, feeds): (_, Arc<[Feed]>) = if must || version != known.version {
             let tables = client.admin().list_all_tables().await?;
             let feeds: Arc<[Feed]> = Feed::listed(&tables).into();
+            self.has_mirrors.store(tables.iter().flat_map(|it| &it.table).any(is_mirror), Ordering::Relaxed);
             // Queries and holders take their feed from the client's cache.
             let [old, new] = [&known.feeds, &feeds].map(|all| {
                 all.iter().map(|feed| (feed.table.name.clone(), feed.version)).collect::<BTreeSet<_>>()
@@ -66,6 +69,12 @@ impl Feeds {
         let catalog = Arc::new(Catalog { version, tables, feeds, workers, is_finalized, version_asked });
         *lock(&self.catalog) = Arc::clone(&catalog);
         Ok(catalog)
+    }
+
+    /// Whether the cluster refused writes as a standby when its tables were last listed.
+    #[must_use]
+    pub fn is_standby(&self) -> bool {
+        self.has_mirrors.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_mixed(&self) -> bool {

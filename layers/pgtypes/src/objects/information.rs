@@ -38,7 +38,6 @@ pub(super) fn functions() -> Vec<Function> {
                 Ok(Box::new(options.into_iter().map(Ok)))
             },
         ),
-        Function::scalar("pg_is_in_recovery() bool", |_| Ok(Datum::Boolean(false))),
         Function::scalar("pg_collation_is_visible(oid) bool", |call| {
             Ok(visible_if([DEFAULT_COLLATION, C_COLLATION].contains(&call.oid(0)?)))
         }),

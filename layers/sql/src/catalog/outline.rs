@@ -7,6 +7,7 @@ use super::view::View;
 use crate::parse::references;
 use ebla_client::v1;
 use ebla_feed::{Feed, Kind};
+use ebla_kernel::definition::{MIRROR, TABLE};
 use ebla_schema::{Column, Schema};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,6 +34,8 @@ pub struct Outline {
     pub is_searchable: bool,
     /// Whether it is an encrypted table.
     pub is_encrypted: bool,
+    /// Whether it is a view on a standby. A materialized one is ahead of the tables by the standby's clock.
+    pub is_mirrored: bool,
 }
 
 /// A reference to a parent table.
@@ -66,6 +69,8 @@ impl Outline {
         let inputs: BTreeMap<_, _> =
             views.iter().map(|view| (view.name.clone(), inputs(view).unwrap_or_default())).collect();
         let stored: Vec<_> = Materialized::all(listed).collect();
+        let mut definitions = listed.iter().flat_map(|it| &it.table).flat_map(|table| &table.definitions);
+        let is_mirrored = definitions.any(|it| it.kind == TABLE && it.name == MIRROR);
         let enums = super::enums::all(listed);
         for View { name, columns, .. } in views.iter().chain(&stored) {
             let (mut open, mut read) = (vec![name], BTreeSet::new());
@@ -78,7 +83,7 @@ impl Outline {
             let (materialized, tables) =
                 read.into_iter().partition(|name| stored.iter().any(|view| view.name == *name));
             let (name, columns) = (name.clone(), columns.clone());
-            all.push(Self { name, columns, tables, materialized, ..Self::default() });
+            all.push(Self { name, columns, tables, materialized, is_mirrored, ..Self::default() });
         }
         all
     }
@@ -105,6 +110,7 @@ impl Outline {
             comments: rules.comments.clone(),
             is_searchable: Feed::all(table.record()).any(|feed| feed.spec.sink == Kind::Search),
             is_encrypted: table.is_encrypted(),
+            is_mirrored: false,
         })
     }
 }

@@ -106,6 +106,7 @@ impl Session {
     }
 
     fn with_state(engine: Arc<Engine>, client: Client, state: State, cancel: Arc<Notify>) -> Self {
+        state.caller.settings.set_standby(engine.feeds.is_standby());
         let (reported, current, confinement, lock_expiry, recent_keys) = Default::default();
         Self { engine, client, state, reported, cancel, current, confinement, lock_expiry, recent_keys }
     }
@@ -224,6 +225,7 @@ impl Session {
 
     /// The settings that drivers track, if they have changed since the last call.
     pub fn changed_settings(&mut self) -> Vec<(&'static str, String)> {
+        self.state.caller.settings.set_standby(self.engine.feeds.is_standby());
         let current = self.state.settings();
         current.reported(self.reported.replace(current.clone()).as_ref())
     }

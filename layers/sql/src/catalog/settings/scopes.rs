@@ -3,7 +3,7 @@
 use super::known::{known, was_ignored};
 use super::{DEFERRABLE, ISOLATION, LENIENT, READ_ONLY, Settings};
 use ebla_pgtypes::objects::names::truncated;
-use ebla_pgtypes::session::{Login, Session};
+use ebla_pgtypes::session::{IN_HOT_STANDBY, Login, Session};
 use ebla_pgtypes::{Error, Result};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -91,6 +91,16 @@ impl Shared {
         let scopes = &mut *self.scopes();
         scopes.initial.put("session_authorization", user);
         scopes.begin(&scopes.initial.clone());
+    }
+
+    /// Tells the session whether its cluster is a standby. No rollback or `RESET` undoes that.
+    pub(crate) fn set_standby(&self, is_standby: bool) {
+        let Scopes { initial, committed, open, .. } = &mut *self.scopes();
+        if open.current.is_on(IN_HOT_STANDBY) != is_standby {
+            for settings in [initial, committed, &mut open.current, &mut open.lasting] {
+                settings.put(IN_HOT_STANDBY, if is_standby { "on" } else { "off" });
+            }
+        }
     }
 
     /// Ends the transaction.
