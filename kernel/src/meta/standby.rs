@@ -22,7 +22,7 @@ use crate::definition::{
     DIALECT, Definition, GROUPS, HASHED, MIRROR, Mirror, MirrorState, REPLAYED, REWRITTEN, TABLE,
 };
 use crate::hlc::Hlc;
-use crate::ids::{JobId, TableId};
+use crate::ids::{Lineage, JobId, TableId};
 use crate::mutated;
 use std::collections::BTreeMap;
 
@@ -102,6 +102,8 @@ pub(super) fn step(
     match step {
         StandbyStep::Join { schedule, timeline, replicas, lost } => {
             clear(state, &timeline, time_ms, changes)?;
+            // Far from the lineages of other clusters, so that their session and watch tokens fit no tablet here.
+            state.next.lineage = state.next.lineage.max(Lineage(time_ms.saturating_mul(1_000)));
             let (applied, defined) = (Hlc::MIN, state.applied);
             let (end, begun, rejoins) = (None, None, None);
             state.archive.standby =

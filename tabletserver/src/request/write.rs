@@ -23,8 +23,8 @@ use crate::store::memory_tables::Reserved;
 use crate::tablets::TabletHandle;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Tick;
-use ebla_kernel::limits::TOKEN_CLOCK_SLACK_MS;
-use ebla_kernel::meta::{ClusterVersion, TableRole};
+use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, TOKEN_CLOCK_SLACK_MS};
+use ebla_kernel::meta::{ClusterVersion, Rejection, TableRole};
 use ebla_kernel::op::{self, AckLevel, Action, Op, Token};
 use ebla_kernel::sealing::Sealer;
 use ebla_kernel::sequence::{Evidence, Reject};
@@ -440,11 +440,21 @@ impl Node {
             op::check_key(&request.key)?;
         }
         let table = self.table(&request.table)?;
+        if table.is_replayed() {
+            return Err(Rejection::Standby.into());
+        }
         if table.shape.is_crdt() {
             return self.outcome_alone(&table, &request.key, token);
         }
         let tablet = self.locate(&table, &request.key)?;
         let answer = self.ask(tablet.id, Ask::GetOutcome { token }, self.deadline(0)).await?;
+        // Rounds bring writes without their tokens.
+        let replayed = table.definitions.replayed_until();
+        let may_be_replayed = replayed > Hlc::MIN && token.issued_ms <= replayed.ms() + CLOCK_OFFSET_MS_MAX;
+        if may_be_replayed && matches!(answer, Answer::Reverted) {
+            let hint = "the token is older than the promotion or restore of this table: read the row instead";
+            return Err(ApiError::new(Reason::TokenTooOld, hint));
+        }
         let response = self.write_response(&tablet, answer, token)?;
         Ok(v1::GetOutcomeResponse {
             outcome: response.outcome,
