@@ -22,7 +22,7 @@ use crate::definition::{
     DIALECT, Definition, GROUPS, HASHED, MIRROR, Mirror, MirrorState, REPLAYED, REWRITTEN, TABLE,
 };
 use crate::hlc::Hlc;
-use crate::ids::{Lineage, JobId, TableId};
+use crate::ids::{JobId, Lineage, TableId};
 use crate::mutated;
 use std::collections::BTreeMap;
 
