@@ -219,7 +219,8 @@ impl Scan {
         let order = if request.reverse { Order::Reverse } else { Order::Forward };
         let asked = convert::scan_range(&request.from, &request.to, &request.prefix)?;
         let table = find(&node, &request.table)?;
-        if request.merged_copies > 1 {
+        // No copy of a standby takes writes, so its leader has all that a merge would find.
+        if request.merged_copies > 1 && !(table.shape.is_crdt() && table.is_replayed()) {
             return Err(not_merged());
         }
         let resume = resume(&request.resume)?;
