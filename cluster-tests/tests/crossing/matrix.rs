@@ -5,7 +5,10 @@
 use crate::kinds::{self, Kind};
 use crate::world::World;
 use crate::{events, is_chosen, setting};
-use Cell::{Empties, Holds as OK, Lags, NoPeers, NoPrefix, NoSchema, NoWorker, NotKept, Repeats};
+use Cell::{
+    Empties, Holds as OK, Lags, NoPeers, NoPrefix, NoSchema, NoSync, NoWorker, NotCopied, NotKept, Repeats,
+    Trails,
+};
 use anyhow::Result;
 use ebla_tiers::size;
 
@@ -30,6 +33,12 @@ pub enum Cell {
     NoSchema,
     /// A drop cannot keep its rows, because they are in memory.
     NotKept,
+    /// It arrives without rows, because continuous backups leave out those in memory.
+    NotCopied,
+    /// A write may arrive after later ones to other tables, because it travels only once its leader has logged it.
+    Trails,
+    /// Its rows arrive, but devices cannot sync with a standby.
+    NoSync,
 }
 
 /// A column of the matrix.
@@ -74,22 +83,22 @@ macro_rules! matrix {
 }
 
 matrix! {
-                 [retry   failover clocks reshard restore unclean full_disk damage rollback no_masters export token    rename rewrite  undrop]
-    Rows         [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK]
-    Memory       [OK      OK       OK     OK      OK      Empties OK        OK     OK       Empties    OK     OK       OK     NoSchema NotKept]
-    Crdt         [Repeats OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK]
-    Log          [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK]
-    Series       [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     NoPrefix OK     NoSchema OK]
-    Wide         [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK]
-    Files        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK]
-    Redis        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK]
-    Typed        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     OK       OK]
-    Index        [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoWorker   OK     OK       OK     OK       OK]
-    View         [OK      OK       OK     OK      OK      OK      Lags      OK     OK       NoWorker   OK     NoPrefix OK     OK       OK]
-    Search       [OK      OK       OK     OK      OK      OK      Lags      OK     OK       NoWorker   OK     OK       OK     OK       OK]
-    Replica      [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK]
-    Transactions [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoPeers    OK     OK       OK     NoSchema OK]
-    Constraints  [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoPeers    OK     OK       OK     OK       OK]
+                 [retry   failover clocks reshard restore unclean full_disk damage rollback no_masters export token    rename rewrite  undrop  moment    standby   switchover]
+    Rows         [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK      OK        OK        OK]
+    Memory       [OK      OK       OK     OK      OK      Empties OK        OK     OK       Empties    OK     OK       OK     NoSchema NotKept NotCopied NotCopied NotCopied]
+    Crdt         [Repeats OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK      OK        Trails    OK]
+    Log          [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK      OK        OK        OK]
+    Series       [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     NoPrefix OK     NoSchema OK      OK        OK        OK]
+    Wide         [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK      OK        OK        OK]
+    Files        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK      OK        OK        OK]
+    Redis        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK      OK        OK        OK]
+    Typed        [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     OK       OK      OK        OK        OK]
+    Index        [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoWorker   OK     OK       OK     OK       OK      OK        OK        OK]
+    View         [OK      OK       OK     OK      OK      OK      Lags      OK     OK       NoWorker   OK     NoPrefix OK     OK       OK      OK        OK        OK]
+    Search       [OK      OK       OK     OK      OK      OK      Lags      OK     OK       NoWorker   OK     OK       OK     OK       OK      OK        OK        OK]
+    Replica      [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK      OK        NoSync    NoSync]
+    Transactions [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoPeers    OK     OK       OK     NoSchema OK      OK        OK        OK]
+    Constraints  [OK      OK       OK     OK      OK      OK      OK        OK     OK       NoPeers    OK     OK       OK     OK       OK      OK        OK        OK]
 }
 
 /// Declares a test for each group of columns.
@@ -117,6 +126,7 @@ groups! {
     damage_reshard_unclean             [damage reshard unclean]
     full_disk_undrop_failover_restore  [full_disk undrop failover restore]
     rewrite_rollback_no_masters_clocks [rewrite rollback no_masters clocks]
+    standby_switchover_moment          [standby switchover moment]
 }
 
 /// In the small tier, the events of a group follow each other in one cluster. Otherwise each has its own.

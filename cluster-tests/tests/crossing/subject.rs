@@ -72,6 +72,14 @@ impl Subject {
         patiently(|| self.compare(""))
     }
 
+    /// The same for a table that has not gone back, but whose feed may need time.
+    pub fn check_after_feed(&mut self) -> Result<()> {
+        if let Some(feed) = self.kind.feed() {
+            patiently(|| ebla!(self.table, "feed wait {feed}"))?;
+        }
+        self.check()
+    }
+
     /// Reads the keys with a prefix once, and compares them with the model.
     pub fn compare(&mut self, prefix: &str) -> Result<()> {
         let mut found = self.kind.read(&self.table, prefix)?;
@@ -99,12 +107,18 @@ impl Subject {
 
     /// Checks what reads do not show: all copies are equal, and a feed's sink matches its table.
     pub fn verify(&mut self) -> Result<()> {
+        self.verify_copies()?;
+        self.kind.verify(&self.table, &self.model)
+    }
+
+    /// The part of [`Self::verify`] that writes nothing.
+    pub fn verify_copies(&self) -> Result<()> {
         for tablet in self.table.tablets()? {
             eventually(|| ebla!(self.table, "tablet verify {} --dry-run", tablet["id"]))?;
         }
         if let Some(feed) = self.kind.feed() {
             patiently(|| ebla!(self.table, "feed verify {feed}"))?;
         }
-        self.kind.verify(&self.table, &self.model)
+        Ok(())
     }
 }

@@ -1,8 +1,7 @@
 //! Events in which a table gets another name or other storage, and stays itself.
 
 use crate::matrix::Cell;
-use crate::shell::{Refusal, ebla, patiently, sql};
-use crate::subject::Subject;
+use crate::shell::{Refusal, ebla, sql};
 use crate::world::World;
 use anyhow::{Result, ensure};
 use serde_json::Value as Json;
@@ -15,7 +14,7 @@ pub fn rename(world: &mut World) -> Result<()> {
         ebla!(table, "table create {table}")?;
         ebla!(table, "table drop {table} --yes")?;
         ebla!(table, "table rename {table}_away {table}")?;
-        check(subject)
+        subject.check_after_feed()
     })
 }
 
@@ -37,7 +36,7 @@ pub fn rewrite(world: &mut World) -> Result<()> {
         let stays =
             ["oid", "replicas", "ack", "retention_ms"].iter().all(|field| before[field] == after[field]);
         ensure!(stays && before["id"] != after["id"], "{before} became {after}");
-        check(subject)
+        subject.check_after_feed()
     })
 }
 
@@ -53,7 +52,7 @@ pub fn undrop(world: &mut World) -> Result<()> {
         dropped?;
         expect("TABLE_NOT_FOUND", &ebla!(table, "table describe {table}"))?;
         ebla!(table, "table undrop {table}")?;
-        check(subject)
+        subject.check_after_feed()
     })
 }
 
@@ -63,12 +62,4 @@ fn expect(reason: &str, outcome: &Result<Json>) -> Result<()> {
         "not {reason}: {outcome:?}"
     );
     Ok(())
-}
-
-/// Nothing has gone back, so only a feed may need time.
-fn check(subject: &mut Subject) -> Result<()> {
-    if let Some(feed) = subject.kind.feed() {
-        patiently(|| ebla!(subject.table, "feed wait {feed}"))?;
-    }
-    subject.check()
 }

@@ -7,6 +7,7 @@
 //! | `disks.rs` | a full disk, damaged files, files that went back |
 //! | `recovery.rs` | restores, an unclean election, export and load |
 //! | `identity.rs` | a rename, a rewrite, a drop with its undrop |
+//! | `timelines.rs` | a restore to a moment, a standby, a switchover |
 //! | `upgrade.rs` | a rolling upgrade. It starts with the previous release, so it follows no other event |
 
 mod clients;
@@ -14,6 +15,7 @@ mod disks;
 mod identity;
 mod recovery;
 mod servers;
+mod timelines;
 mod upgrade;
 
 pub use clients::{retry, token};
@@ -21,6 +23,7 @@ pub use disks::{damage, full_disk, rollback};
 pub use identity::{rename, rewrite, undrop};
 pub use recovery::{export, restore, unclean};
 pub use servers::{clocks, failover, no_masters, reshard};
+pub use timelines::{moment, standby, switchover};
 pub use upgrade::upgrade;
 
 use crate::shell::{Refusal, ebla};

@@ -11,9 +11,9 @@ use std::fs;
 
 pub struct Backup {
     id: String,
-    ts: String,
+    pub ts: String,
     /// What it must contain.
-    models: Snapshot,
+    pub models: Snapshot,
 }
 
 /// A restore returns the data and the definitions of its backup's timestamp.
