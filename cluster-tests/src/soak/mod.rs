@@ -1,11 +1,13 @@
 //! The soak test: a cluster ages under a steady load, while its live data stays constant.
 //!
-//! One master, three tablet servers and a worker run without faults. The test fails if a process ends, a call fails, an
-//! answer is wrong, or the use of a resource keeps rising. Only the end of a process ends the run early.
+//! One master, three tablet servers and a worker run without faults, and a standby follows them. The test fails if a
+//! process ends, a call fails, an answer is wrong, or the use of a resource keeps rising. Only the end of a process ends
+//! the run early.
 //!
 //! | File | What it holds |
 //! |---|---|
 //! | `tables.rs` | the tables and their backups |
+//! | `standby.rs` | the second cluster, and its comparison with the first |
 //! | `driver.rs` | paces a load, and counts its operations and failures |
 //! | `rows.rs`, `readers.rs`, `protocols.rs` | the loads: those that write rows; readers; rooms, SQL and Redis |
 //! | `samples.rs`, `chart.rs` | measures the processes; writes the curves as CSV and SVG |
@@ -18,6 +20,7 @@ mod protocols;
 mod readers;
 mod rows;
 mod samples;
+mod standby;
 mod tables;
 mod verdict;
 
@@ -58,6 +61,9 @@ const LOADS: [(&str, Load); 11] = [
 /// The load that the master runs.
 const BACKUPS: &str = "backups";
 
+/// The load that makes the backups continuous, and lets a second cluster follow them.
+const STANDBY: &str = "standby";
+
 /// The options of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -77,7 +83,7 @@ impl Plan {
     fn check(&self) -> Result<()> {
         ensure!(SCALES.contains(&self.scale), "--scale must be in {SCALES:?}");
         ensure!(self.time >= SAMPLE_EVERY, "a run takes at least {SAMPLE_EVERY:?}");
-        let names: Vec<&str> = LOADS.iter().map(|load| load.0).chain([BACKUPS]).collect();
+        let names: Vec<&str> = LOADS.iter().map(|load| load.0).chain([BACKUPS, STANDBY]).collect();
         for name in &self.only {
             ensure!(names.contains(&name.as_str()), "there is no load {name}: choose from {names:?}");
         }
@@ -122,6 +128,8 @@ struct Soak {
     plan: Plan,
     /// Ends before the cluster removes its directory.
     worker: Node,
+    /// Ends before the cluster removes the backups.
+    standby: Option<Cluster>,
     cluster: Cluster,
     redis: String,
     backups: PathBuf,
@@ -131,26 +139,38 @@ struct Soak {
 
 impl Soak {
     fn start(plan: &Plan) -> Result<Self> {
-        let mut cluster = Cluster::start_all_with(1, 3, &MASTER_FLAGS, &SERVER_FLAGS)?;
+        let cluster = Cluster::start_all_with(1, 3, &MASTER_FLAGS, &SERVER_FLAGS)?;
         let addresses = free_addresses(2);
         let (redis, backups) = (addresses[1].clone(), cluster.place.path().join(BACKUPS));
         let mut worker = Node::worker(cluster.place.path(), &addresses[0], &cluster.master_endpoints());
         worker.add_flags(&["--memory", "64MiB", "--redis", &redis]);
         worker.start()?;
-        let mut samples = Samples::new(plan.scale);
-        for node in cluster.nodes().chain([&mut worker]) {
-            let id = node.process().id();
-            samples.watch(&name_of(node), Some(id), Some(node.data_dir.clone()));
+        let standby = if plan.has(STANDBY) { standby::start()? } else { None };
+        let (plan, tally, samples) = (plan.clone(), Rc::default(), Samples::new(plan.scale));
+        let mut soak = Self { plan, worker, standby, cluster, redis, backups, tally, samples };
+        let place = |(name, node): (String, &mut Node)| (name, node.process().id(), node.data_dir.clone());
+        for (name, id, dir) in soak.nodes().map(place).collect::<Vec<_>>() {
+            soak.samples.watch(&name, Some(id), Some(dir));
         }
-        samples.watch("client", Some(std::process::id()), None);
-        samples.watch(BACKUPS, None, Some(backups.clone()));
-        Ok(Self { plan: plan.clone(), worker, cluster, redis, backups, tally: Rc::default(), samples })
+        soak.samples.watch("client", Some(std::process::id()), None);
+        soak.samples.watch(BACKUPS, None, Some(soak.backups.clone()));
+        Ok(soak)
+    }
+
+    /// The processes of both clusters, with their names.
+    fn nodes(&mut self) -> impl Iterator<Item = (String, &mut Node)> {
+        let own = self.cluster.nodes().chain([&mut self.worker]).map(|node| (name_of(node), node));
+        let followers = self.standby.iter_mut().flat_map(Cluster::nodes);
+        own.chain(followers.map(|node| (format!("{STANDBY}-{}", name_of(node)), node)))
     }
 
     /// Creates the tables and runs the loads.
     async fn age(&mut self) -> Result<()> {
         tables::create(&self.cluster.cli())?;
-        if self.plan.has(BACKUPS) {
+        if let Some(standby) = &self.standby {
+            tables::schedule_continuous_backups(&self.cluster.cli(), &self.backups)?;
+            standby::follow(&standby.cli(), &self.backups)?;
+        } else if self.plan.has(BACKUPS) {
             tables::schedule_backups(&self.cluster.cli(), &self.backups)?;
         }
         let mut driver = Driver {
@@ -194,15 +214,17 @@ impl Soak {
     fn check_at_rest(&mut self) -> Result<()> {
         thread::sleep(FINAL_REST);
         self.check_processes()?;
-        if self.plan.has(BACKUPS) {
+        if let Some(standby) = &self.standby {
+            self.tally.note(STANDBY, standby::compare(&self.cluster.cli(), &standby.cli()));
+        }
+        if self.plan.has(BACKUPS) || self.standby.is_some() {
             self.tally.note(BACKUPS, tables::check_backups(&self.cluster.cli(), &self.backups));
         }
         tables::compare_copies(&self.cluster.cli())
     }
 
     fn check_processes(&mut self) -> Result<()> {
-        for node in self.cluster.nodes().chain([&mut self.worker]) {
-            let name = name_of(node);
+        for (name, node) in self.nodes() {
             if let Some(status) = node.process().exit_status()? {
                 bail!("{name} ended with {status}\n{}", node.process().log_tail());
             }
@@ -233,11 +255,11 @@ impl Soak {
     }
 
     fn save(&mut self) -> Result<()> {
-        let out = &self.plan.out;
+        let out = self.plan.out.clone();
         fs::write(out.join("samples.csv"), chart::csv(self.samples.curves()))?;
         fs::write(out.join("curves.svg"), chart::svg(self.samples.curves()))?;
-        for node in self.cluster.nodes().chain([&mut self.worker]) {
-            let path = out.join(name_of(node)).with_extension("log");
+        for (name, node) in self.nodes() {
+            let path = out.join(name).with_extension("log");
             fs::write(path, node.process().log_text())?;
         }
         Ok(())

@@ -38,6 +38,15 @@ pub fn schedule_backups(cli: &Cli, target: &Path) -> Result<()> {
     command(cli, &format!("backup schedule set {SCHEDULE_FLAGS} --table {tables} --to"), &[&url(target)])
 }
 
+/// A continuous schedule has all tables.
+pub fn schedule_continuous_backups(cli: &Cli, target: &Path) -> Result<()> {
+    let set = format!("backup schedule set {SCHEDULE_FLAGS} --continuous --timeout 60s --to");
+    command(cli, &set, &[&url(target)])?;
+    let has_backup =
+        || cli.list(&["backup", "schedule", "list"]).is_some_and(|all| all[0]["last_id"].is_string());
+    eventually("the first backup is done", DEADLINE, has_backup).map(drop)
+}
+
 /// Ends the schedule. No backup may have failed, and the last one must be whole.
 pub fn check_backups(cli: &Cli, target: &Path) -> Result<()> {
     command(cli, "backup schedule remove --to", &[&url(target)])?;
@@ -60,10 +69,15 @@ pub fn compare_copies(cli: &Cli) -> Result<()> {
 }
 
 /// Runs a command. Only the arguments in `more` may contain spaces.
-fn command(cli: &Cli, words: &str, more: &[&str]) -> Result<()> {
+pub fn command(cli: &Cli, words: &str, more: &[&str]) -> Result<()> {
+    output(cli, words, more).map(drop)
+}
+
+/// The same, and returns its stdout.
+pub fn output(cli: &Cli, words: &str, more: &[&str]) -> Result<String> {
     let mut args: Vec<&str> = words.split_whitespace().collect();
     args.extend_from_slice(more);
     let output = cli.run(&args);
     ensure!(output.code == exit::OK, "{output}");
-    Ok(())
+    Ok(output.text())
 }
