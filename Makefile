@@ -135,7 +135,7 @@ bench: deps ## measure the cluster beside raw RocksDB, as a markdown table; ARGS
 	cargo build --locked --release --bin ebla --bin ebla-bench
 	"$(TARGET_DIR)/release/ebla-bench" rows --ebla "$(TARGET_DIR)/release/ebla" $(ARGS)
 
-bench-backup: ## measure a backup and a restore beside cp; ARGS="--rows 1000000"
+bench-backup: ## measure a backup and a restore beside cp, continuous backups and a standby; ARGS="--only continuous"
 bench-files: ## measure files and the S3 port beside MinIO, if installed; ARGS="--minio PATH"
 bench-logs: ## measure logs beside nats-server and redis-server, if installed; ARGS="--topics 0"
 bench-memory: ## measure a table in memory beside one on disk; ARGS="--rows 100000"

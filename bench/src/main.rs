@@ -31,7 +31,7 @@ use clap::Parser;
 enum Suite {
     /// A cluster beside raw RocksDB
     Rows(suites::rows::Args),
-    /// A backup and a restore beside cp
+    /// A backup and a restore beside cp; continuous backups and standbys
     Backup(suites::backup::Args),
     /// Files beside MinIO; the cost of uploads
     Files(suites::files::Args),

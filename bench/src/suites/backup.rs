@@ -4,6 +4,7 @@
 //! Three tablet servers in one process, one copy of each tablet: a backup reads every row once,
 //! a restore writes it once, as `cp` does. Rates are of bytes of keys and values.
 
+use super::standby;
 use crate::closed_loop::Measured;
 use crate::dev::{Dev, scratch, size};
 use crate::ebla::{get, load};
@@ -20,13 +21,24 @@ const CALLERS: usize = 16;
 /// Bytes per second that nothing reaches.
 const UNLIMITED: u64 = 1 << 40;
 
-/// Measures backups beside `cp` and prints markdown tables.
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Section {
+    /// A backup and a restore beside `cp`
+    Full,
+    /// Continuous backups and standbys
+    Continuous,
+}
+
+/// Measures backups beside `cp`, continuous backups and standbys, and prints markdown tables.
 #[derive(clap::Args)]
 pub struct Args {
     /// The `ebla` binary, built with --release
     #[arg(long, default_value = "target/release/ebla")]
     ebla: PathBuf,
-    /// Rows of the table
+    /// The only section to run; default: both
+    #[arg(long)]
+    only: Option<Section>,
+    /// Rows of the table of the section `full`
     #[arg(long, default_value_t = 1_000_000)]
     rows: u64,
     /// Bytes of each value; half of them compress away
@@ -38,9 +50,22 @@ pub struct Args {
     /// Where to put the temporary directory
     #[arg(long, default_value = "target")]
     dir: PathBuf,
+    #[command(flatten)]
+    continuous: standby::Sizes,
 }
 
 pub async fn run(args: Args) -> Result<()> {
+    if args.only != Some(Section::Continuous) {
+        beside_cp(&args).await?;
+        println!();
+    }
+    if args.only != Some(Section::Full) {
+        standby::run(&args.ebla, &args.dir, &args.continuous).await?;
+    }
+    Ok(())
+}
+
+async fn beside_cp(args: &Args) -> Result<()> {
     let place = scratch(&args.dir)?;
     let rows = Rows { count: args.rows, value_bytes: args.value_bytes };
     let dev = Dev::start(&args.ebla, &place.path().join("cluster")).await.context("the cluster")?;

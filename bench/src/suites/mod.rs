@@ -8,6 +8,7 @@
 //! | `logs.rs`, `rooms.rs`, `series.rs` | logs, rooms and series beside their peers |
 //! | `watch.rs`, `web.rs`, `users.rs` | the lag of watches; idle WebSockets; the same with a JWT each |
 //! | `backup.rs`, `ops.rs` | backups beside `cp`; what splits, drains and drops cost other requests |
+//! | `standby.rs` | continuous backups and standbys; a section of `backup.rs` |
 //! | `meta.rs` | the metadata core at the size of a large cluster |
 //! | `sql/` | SQL beside PostgreSQL |
 //! | `search/` | search beside tantivy, SQLite FTS5 and Meilisearch; the cost of an index |
@@ -27,6 +28,7 @@ pub mod rows;
 pub mod search;
 pub mod series;
 pub mod sql;
+mod standby;
 pub mod users;
 pub mod watch;
 pub mod web;
