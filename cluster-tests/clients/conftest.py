@@ -13,6 +13,9 @@ from harness.resources import scope, scopes
 LONGEST = [
     "sql/test_feeds.py",
     "sql/test_applications.py",
+    "standby/test_faults.py",
+    "standby/test_moments.py",
+    "standby/test_roles.py",
     "replicas/test_access.py",
     "replicas/test_history.py",
     "sql/test_answers.py",

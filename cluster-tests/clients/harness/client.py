@@ -20,8 +20,9 @@ DEADLINE = "--timeout", f"{TIMEOUT_S}s"
 # The default timeout of these commands is too short at full size. A search without --fresh keeps its default,
 # because it must not wait for a rebuild.
 PATIENT = re.compile(
-    r"(add|backup|balancer|bootstrap|delete(-range)?|family|feed|file (?!link)|get|load|log|module|outcome|range|room"
-    r"|schema|series|server list|set|table|tablet|token|transaction commit)\b|search (set|drop|query .*--fresh)"
+    r"(add|backup (?!list|prune|timelines)|balancer|bootstrap|delete(-range)?|family|feed|file (?!link)|get|load|log"
+    r"|module|outcome|range|room|schema|series|server list|set|table|tablet|token|transaction commit)\b"
+    r"|search (set|drop|query .*--fresh)"
 )
 
 

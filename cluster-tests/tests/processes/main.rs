@@ -18,6 +18,7 @@ mod backup_damage;
 mod backup_history;
 mod backup_keys;
 mod backup_proxies;
+mod backup_rounds;
 mod backup_settings;
 mod backup_sharing;
 mod backup_targets;

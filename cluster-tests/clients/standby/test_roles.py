@@ -1,0 +1,111 @@
+"""Switchovers, forced promotions and rejoins."""
+
+import itertools
+import os
+import re
+import subprocess
+
+import psycopg
+
+from harness import EBLA, ROOT, Dev, directory, meanwhile, wait
+
+from .sites import Target, now, status, tables, values, waits_for
+
+
+def test_the_drill_of_the_manual():
+    # The directories outlive the clusters that write to them.
+    place, empty, east, west = directory(), directory(), Dev(), Dev()
+    manual = (ROOT / "docs/standby.md").read_text()
+    script = re.search(r"## Drill\n.*?```sh\n(.*?)```", manual, re.DOTALL)[1]
+    os.symlink(EBLA, f"{place}/ebla")
+    environment = {**os.environ, "EAST": east.master, "WEST": west.master, "PATH": f"{place}:{os.environ['PATH']}"}
+    done = subprocess.run(
+        ["bash", "-ex", "-c", script], cwd=empty, env=environment, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stderr
+    assert sorted(status(site)["state"] for site in (east, west)) == ["following", "source"]
+
+
+def switch_over(target, successor):
+    target.source.ebla("standby", "demote", "--successor", status(successor)["cluster_id"], "--yes")
+    assert successor.ebla("standby", "promote")["state"] == "source"
+    target.source = successor
+
+
+def test_a_switchover_and_its_reverse_lose_no_acknowledged_write():
+    east, west, third = Dev(), Dev(), Dev()
+    east.rows("CREATE TABLE t (id serial PRIMARY KEY, n int UNIQUE)")
+    east.rows("CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM t")
+    target, numbers, written = Target(east), itertools.count(), []
+    for site in (west, third):
+        target.follow(site)
+    for old, new in ((east, west), (west, east)):
+        before = {table["name"]: table["id"] for table in new.ebla("table", "list")}
+        with old.connect() as session:
+
+            def insert(session=session):
+                try:
+                    written.extend(session.execute("INSERT INTO t (n) VALUES (%s) RETURNING *", [next(numbers)]))
+                except psycopg.errors.ReadOnlySqlTransaction:
+                    pass
+
+            with meanwhile(insert, 0.01):
+                count = len(written)
+                wait(lambda count=count: len(written) > count + 20)
+                old.ebla("standby", "demote", "--successor", status(new)["cluster_id"], "--yes")
+                assert third.refusal("standby", "promote")["reason"] == "STANDBY"
+                switch_over(target, new)
+        assert new.rows("SELECT * FROM t ORDER BY n") == [list(row) for row in written]
+        assert {table["name"]: table["id"] for table in new.ebla("table", "list")} == before
+        written.extend(map(tuple, new.rows(f"INSERT INTO t (n) VALUES ({next(numbers)}) RETURNING *")))
+        target.sync(old, third)
+        for site in (new, old, third):
+            assert site.rows("SELECT * FROM t ORDER BY n") == [list(row) for row in written]
+            wait(lambda site=site: site.rows("SELECT * FROM total") == [[len(written)]])
+    first, second, last = target.timelines()
+    assert [one["ended"] for one in (first, second, last)] == [True, True, False]
+    assert (second["parent"], second["fork_ts"]) == (first["timeline"], first["until_ts"])
+    target.restore(east, "--at", now(), "--table", "t", "--as", "copy")
+    assert east.rows("SELECT count(*) FROM copy") == [[len(written)]]
+    east.ebla("backup", "verify", "--from", target.url)
+
+
+def test_the_writes_that_a_forced_promotion_loses_can_be_restored():
+    east, west = Dev(), Dev()
+    east.ebla("table", "create", "orders")
+    east.ebla("table", "create", "quiet")
+    target = Target(east)
+    target.follow(west)
+    token = f"{1:032x}-1-{now() >> 16:x}.{b'orders'.hex()}.{b'kept'.hex()}"
+    east.ebla("set", "orders", "kept", "v")
+    target.sync(west)
+    with target.gone():
+        session = east.ebla("set", "orders", "lost", "v")["session"]
+        west.ebla("standby", "promote", "--force", "--yes")
+        west.ebla("set", "orders", "new", "v")
+        assert values(west, "orders") == {"kept": "v", "new": "v"}
+        assert west.refusal("get", "orders", "lost", "--session", session)["reason"] == "WRITE_LOST"
+        assert west.refusal("outcome", token)["reason"] == "TOKEN_TOO_OLD"
+    wait(lambda: "--rejoin" in east.run("status").stdout)
+
+    lost = target.follow(east, "--rejoin", "--yes")["lost"]
+    assert (lost["timeline"], lost["tables"]) == (target.id, ["orders"])
+    assert values(east, "orders") == {"kept": "v", "new": "v"}
+    target.restore(west, "--timeline", target.id, "--table", "orders", "--as", "orders_lost")
+    target.source = west
+    target.sync(east)
+    assert values(east, "orders_lost") == {"kept": "v", "lost": "v"}
+    assert tables(east) == tables(west)
+
+
+def test_a_mistaken_demotion_is_undone_in_the_same_cluster(dev):
+    target, west = Target(dev), Dev()
+    target.follow(west)
+    dev.ebla("standby", "demote", "--successor", status(west)["cluster_id"], "--yes")
+    waits_for(west, "promote")
+    assert dev.refusal("set", "beat", "k", "v")["reason"] == "STANDBY"
+    assert dev.refusal("standby", "promote")["reason"] == "STANDBY"
+    dev.ebla("standby", "promote", "--force", "--yes")
+    dev.ebla("set", "beat", "k", "v")
+    target.sync(west)
+    assert values(west, "beat")["k"] == "v"
