@@ -22,7 +22,7 @@ fn url(cluster: &Cluster) -> String {
 }
 
 /// The table under load.
-fn table(cluster: &Cluster) -> Result<String> {
+pub(super) fn table(cluster: &Cluster) -> Result<String> {
     Ok(cluster.first_tablet()?["table"].as_str().context("the tablet has a table")?.to_owned())
 }
 
@@ -45,6 +45,7 @@ pub(super) fn back_up(rig: &mut Rig, case: &Case, role: Role) -> Result<Orders> 
         | Role::Wiped
         | Role::Deposed
         | Role::MasterFollower
+        | Role::Standby
         | Role::Worker => {
             bail!("a backup has no {role:?}")
         }
@@ -77,6 +78,7 @@ pub(super) fn restore(rig: &mut Rig, case: &Case, role: Role) -> Result<Orders> 
         | Role::Wiped
         | Role::Deposed
         | Role::MasterFollower
+        | Role::Standby
         | Role::Worker => {
             bail!("a restore has no {role:?}")
         }
@@ -103,6 +105,7 @@ pub(super) fn check(rig: &mut Rig, case: &Case) -> Result<()> {
         | Workflow::CatchUp
         | Workflow::Orphan
         | Workflow::Migration
+        | Workflow::Timeline
         | Workflow::Replace => Ok(()),
     }
 }
@@ -170,6 +173,6 @@ fn check_restored(rig: &mut Rig, case: &Case) -> Result<()> {
     super::matrix::drop_table(rig, &dropped)
 }
 
-async fn all(client: &Client, table: &str, at: Hlc) -> Result<Vec<Row>> {
+pub(super) async fn all(client: &Client, table: &str, at: Hlc) -> Result<Vec<Row>> {
     Ok(client.scan(table, Scan { at: Some(at), ..Scan::all() })?.try_collect().await?)
 }

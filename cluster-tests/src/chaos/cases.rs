@@ -46,6 +46,8 @@ pub enum Workflow {
     Orphan,
     /// A transaction rewrites one table and writes another.
     Migration,
+    /// A continuous backup runs, and a standby follows it.
+    Timeline,
 }
 
 /// Whose process it is.
@@ -69,6 +71,8 @@ pub enum Role {
     MasterFollower,
     /// The worker that runs the transaction.
     Worker,
+    /// The standby, which is a whole cluster in one process.
+    Standby,
 }
 
 /// How a process reaches a failpoint: what the cluster does, and the role of the process.
@@ -98,7 +102,7 @@ const BY_COMMANDS: [Way; 4] = [
 ];
 
 /// The ways to all failpoints whose names begin like this; the first row that fits counts.
-const WAYS: [(&str, &[Way]); 22] = [
+const WAYS: [(&str, &[Way]); 25] = [
     ("log.", &BY_WRITES),
     ("flush.", &BY_WRITES),
     ("transaction.", &BY_WRITES),
@@ -119,6 +123,9 @@ const WAYS: [(&str, &[Way]); 22] = [
     ("import.", &[(Workflow::Restore, Role::Follower)]),
     ("backup.", &[(Workflow::Backup, Role::MasterLeader)]),
     ("restore.", &[(Workflow::Restore, Role::MasterLeader)]),
+    ("round.file", &[(Workflow::Timeline, Role::Leader)]),
+    ("round.", &[(Workflow::Timeline, Role::MasterLeader)]),
+    ("batch.", &[(Workflow::Timeline, Role::Standby)]),
     ("master.install", &[(Workflow::CatchUp, Role::MasterFollower)]),
     ("master.", &BY_COMMANDS),
 ];

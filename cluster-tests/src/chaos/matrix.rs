@@ -75,7 +75,7 @@ pub fn run(rig: &mut Rig, case: &Case, number: u64) -> Result<Report> {
     let acted = rig.acted();
     ensure!(acted > 0, "{} was never hit: the way does not lead there", case.point);
     rig.disarm()?;
-    rig.worker = None;
+    rig.guest = None;
     let summary = known.summary();
     ensure!(summary.errors == 0, "clients saw {} errors: {:#?}", summary.errors, summary.in_words);
     let told = |output: &Output| format!("{} -> {}", output.command(), output.code);
@@ -119,7 +119,7 @@ fn add_transfers(rig: &Rig, load: &mut Load) {
 }
 
 /// Waits for a while until the failpoint has acted.
-fn wait_for_hit(rig: &mut Rig) -> Result<()> {
+pub(super) fn wait_for_hit(rig: &mut Rig) -> Result<()> {
     let until = std::time::Instant::now() + HIT_MAX;
     while rig.acted() == 0 && std::time::Instant::now() < until {
         rig.linger(Duration::from_millis(100))?;

@@ -17,11 +17,11 @@ pub(super) fn migrate(rig: &mut Rig, case: &Case, role: Role) -> Result<()> {
     let mut worker = Node::worker(rig.cluster.place.path(), &addresses[0], &masters);
     worker.add_flags(&["--postgres", &addresses[1]]);
     worker.start()?;
-    rig.worker = Some(worker);
+    rig.guest = Some(worker);
     let url = format!("postgresql://ebla@{}/ebla", addresses[1]);
     let mut migrations = rig.run_blocking(|| Migrations::create(url))??;
     match role {
-        Role::Worker => rig.restart_armed(At::Worker, case.armed())?,
+        Role::Worker => rig.restart_armed(At::Guest, case.armed())?,
         _ => arm_master(rig, case, role)?,
     }
     for _ in 0..TRIES {

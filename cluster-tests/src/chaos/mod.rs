@@ -10,7 +10,7 @@
 //! | `cases.rs`, `workflow.rs` | which workflow leads to each failpoint; the workflows |
 //! | `matrix.rs`, `rig.rs` | runs a case and checks what is left; its cluster with one armed process |
 //! | `backup.rs`, `orphan.rs` | backups and restores in the matrix; a prepare that has lost its home |
-//! | `migration.rs` | commits with definitions in the matrix |
+//! | `migration.rs`, `standby.rs` | commits with definitions in the matrix; timelines |
 //! | `storm.rs` | the storm |
 //! | `renewal.rs` | masters that are replaced and processes that are upgraded, in the storm |
 //!
@@ -23,5 +23,6 @@ mod migration;
 mod orphan;
 pub mod renewal;
 pub mod rig;
+mod standby;
 pub mod storm;
 pub mod workflow;

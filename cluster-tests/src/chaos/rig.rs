@@ -31,8 +31,8 @@ pub enum At {
     Server(usize),
     /// The master at this place.
     Master(usize),
-    /// The worker, in the cases that start one.
-    Worker,
+    /// The worker or the standby, in the cases that start one.
+    Guest,
 }
 
 /// The process that is armed.
@@ -52,8 +52,8 @@ pub struct Rig {
     pub client: Client,
     /// Runs the load.
     pub runtime: Runtime,
-    /// Only a case that needs one has it.
-    pub worker: Option<Node>,
+    /// A worker or a standby. Only a case that needs one has it.
+    pub guest: Option<Node>,
     armed: Option<Armed>,
 }
 
@@ -66,18 +66,18 @@ impl Rig {
         let cluster = Cluster::start_all_with(3, 4, &OF_MASTERS, &["--flush-interval", "1s"])?;
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
         let client = runtime.block_on(cluster.connect(DEADLINE))?;
-        Ok(Self { cluster, client, runtime, worker: None, armed: None })
+        Ok(Self { cluster, client, runtime, guest: None, armed: None })
     }
 
     /// A process.
     ///
     /// # Panics
-    /// If it is the worker, and none was started.
+    /// If it is the guest, and none was started.
     pub fn node(&mut self, at: At) -> &mut Node {
         match at {
             At::Server(at) => &mut self.cluster.servers[at],
             At::Master(at) => &mut self.cluster.masters[at],
-            At::Worker => self.worker.as_mut().expect("the case has started a worker"),
+            At::Guest => self.guest.as_mut().expect("the case has started a guest"),
         }
     }
 
@@ -127,7 +127,7 @@ impl Rig {
     pub fn supervise(&mut self) -> Result<()> {
         let armed = self.armed;
         let all =
-            (0..self.cluster.masters.len()).map(At::Master).chain(self.worker.as_ref().map(|_| At::Worker));
+            (0..self.cluster.masters.len()).map(At::Master).chain(self.guest.as_ref().map(|_| At::Guest));
         let all: Vec<At> = all.chain((0..self.cluster.servers.len()).map(At::Server)).collect();
         for at in all {
             let Some(status) = self.node(at).process().exit_status()? else { continue };

@@ -39,6 +39,7 @@ impl Workflow {
             | Self::CatchUp
             | Self::Orphan
             | Self::Migration
+            | Self::Timeline
             | Self::Replace => 3,
         }
     }
@@ -66,6 +67,7 @@ pub fn prepare(rig: &mut Rig, case: &Case) -> Result<Orders> {
         Workflow::Backup => super::backup::back_up(rig, case, role),
         Workflow::Restore => super::backup::restore(rig, case, role),
         Workflow::Migration => super::migration::migrate(rig, case, role).map(|()| Vec::new()),
+        Workflow::Timeline => super::standby::follow(rig, case, role).map(|()| Vec::new()),
         Workflow::Orphan => super::orphan::lose_home(rig, case).map(|()| Vec::new()),
     }
 }
@@ -111,7 +113,7 @@ fn arm_succession(rig: &mut Rig, case: &Case, role: Role) -> Result<()> {
     match role {
         Role::Leader | Role::Follower => arm_copy(rig, case, role).map(drop),
         Role::MasterLeader | Role::MasterFollower => arm_master(rig, case, role),
-        Role::Target | Role::Source | Role::Wiped | Role::Deposed | Role::Worker => {
+        Role::Target | Role::Source | Role::Wiped | Role::Deposed | Role::Standby | Role::Worker => {
             bail!("{case} has no {role:?}")
         }
     }
@@ -169,6 +171,7 @@ fn move_copy(rig: &mut Rig, case: &Case, role: Role) -> Result<Orders> {
         | Role::Deposed
         | Role::MasterLeader
         | Role::MasterFollower
+        | Role::Standby
         | Role::Worker => bail!("a move has no {role:?}"),
     }
     let tablet = id_in(&tablet)?.to_string();
