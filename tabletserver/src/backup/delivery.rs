@@ -26,7 +26,6 @@ use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::time::{Instant, sleep, timeout};
-use tonic::Status;
 
 /// Versions by the table that they go to.
 pub(super) type Versions = BTreeMap<TableId, Vec<Stamped>>;
@@ -157,8 +156,9 @@ impl Delivery {
             self.lines().insert(server, line.clone());
             BackupServiceClient::new(line).apply_versions(request).await
         };
-        let answer =
-            timeout(2 * APPLY_TIMEOUT, call).await.unwrap_or_else(|_| Err(Status::unavailable("no answer")));
+        let answer = timeout(2 * APPLY_TIMEOUT, call)
+            .await
+            .unwrap_or_else(|_| Err(unavailable("no answer".to_owned()).into()));
         match answer.map(|answer| answer.into_inner().errors) {
             Ok(errors) if errors.len() == parts.len() => errors,
             other => {

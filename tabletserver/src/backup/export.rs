@@ -8,7 +8,7 @@
 use super::pace::{Progress, Transfers, file_bytes};
 use super::uploads::{Destination, Uploads};
 use super::walk::{Walk, Window};
-use super::{Answers, Stop, open_repository};
+use super::work::{Answers, Stop, open_repository};
 use crate::limits;
 use crate::request::Node;
 use crate::store::pins::{PinKind, ReadPin};
@@ -60,8 +60,8 @@ impl Export {
         pace: Transfers,
     ) -> Result<Self, ApiError> {
         let window = window(&request)?;
-        super::check_name("part", &request.part)?;
-        super::check_name("backup_id", &request.backup_id)?;
+        super::work::check_name("part", &request.part)?;
+        super::work::check_name("backup_id", &request.backup_id)?;
         let handle = node.directory.load().tablet(TabletId(request.tablet_id)).map(Arc::clone);
         let is_meant = |handle: &Arc<TabletHandle>| {
             handle.table == window.table && handle.range.covers(&window.range) && !handle.is_sealed()
@@ -83,8 +83,8 @@ impl Export {
             let (bytes, files) = (export.progress.bytes(export.pace.moved().get()), export.progress.files());
             v1::ExportResponse { bytes, files, ..v1::ExportResponse::default() }
         };
-        let written = super::telling(&answers, so_far, Self::make(&export, dir, &answers)).await;
-        super::end(&answers, written, "export", tablet).await;
+        let written = super::work::telling(&answers, so_far, Self::make(&export, dir, &answers)).await;
+        super::work::end(&answers, written, "export", tablet).await;
     }
 
     async fn make(
@@ -118,7 +118,7 @@ impl Export {
         let mut walk = Walk::begin(&*store, self.window.clone())?;
         self.check_here()?;
         let mut uploads = Uploads::new(runtime, to);
-        let dir = super::scratch(dir)?;
+        let dir = super::work::scratch(dir)?;
         let worker = self.pace.worker();
         let mut writing = Writing { export: self, dir, worker, looked: Instant::now(), files: 0 };
         let done = writing.files(&mut walk, &mut uploads).and_then(|files| {
@@ -162,7 +162,7 @@ impl Export {
 
     /// The table's rows are whole: a restore that is under way has not put all of them in.
     fn check_table(&self) -> Result<(), ApiError> {
-        match super::restoring(&self.node, self.window.table) {
+        match super::work::restoring(&self.node, self.window.table) {
             0 => Ok(()),
             job => {
                 let hint =

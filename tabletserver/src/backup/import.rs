@@ -11,7 +11,7 @@ use super::merge::{Merge, fetch};
 use super::pace::Transfers;
 use super::selection::{Selection, Source, select};
 use super::taking::Taking;
-use super::{Answers, Stop, open_repository};
+use super::work::{Answers, Stop, open_repository};
 use crate::limits;
 use crate::replica_records::ReplicaRecords;
 use crate::request::Node;
@@ -68,7 +68,7 @@ impl Import {
         check_restored(&node, table)?;
         node.disk.check(true)?;
         let imports = node.extensions.get::<Imports>();
-        let begun = imports.begin(table, replica, |table| super::restoring(&node, table) != 0);
+        let begun = imports.begin(table, replica, |table| super::work::restoring(&node, table) != 0);
         if matches!(begun, Begun::Busy) {
             return Err(ApiError::new(Reason::Overloaded, "the copy is being filled already: try again"));
         }
@@ -94,7 +94,7 @@ impl Import {
             rows,
             versions,
         });
-        super::end(&answers, done, "import", tablet).await;
+        super::work::end(&answers, done, "import", tablet).await;
     }
 }
 
@@ -118,7 +118,7 @@ impl Filling {
             let bytes = filling.taken.load(Ordering::Relaxed).midpoint(filling.pace.moved().get());
             v1::ImportResponse { bytes, ..v1::ImportResponse::default() }
         };
-        super::telling(&filling.answers, so_far, Self::make(&filling, dir, at_work)).await
+        super::work::telling(&filling.answers, so_far, Self::make(&filling, dir, at_work)).await
     }
 
     async fn make(filling: &Arc<Self>, dir: PathBuf, at_work: AtWork) -> Result<Imported, Stop> {
@@ -155,9 +155,9 @@ impl Filling {
 
     /// Puts everything in; runs on a thread of its own.
     fn fill(&self, repository: &Repository, selection: Selection, dir: PathBuf) -> Result<Imported, Stop> {
-        let dir = super::scratch(dir)?;
-        let fetched = super::scratch(dir.0.join("fetched"))?;
-        let packed = super::scratch(dir.0.join("packed"))?;
+        let dir = super::work::scratch(dir)?;
+        let fetched = super::work::scratch(dir.0.join("fetched"))?;
+        let packed = super::work::scratch(dir.0.join("packed"))?;
         let store = Arc::clone(&self.node.reader.store);
         let incoming = store.take_in(self.handle.table, &self.handle.range, &packed.0)?;
         let Selection { ts, sources, tombstones } = selection;
@@ -236,7 +236,8 @@ impl Filling {
 fn check_restored(node: &Node, table: TableId) -> Result<(), ApiError> {
     let is_importing =
         |info: &Arc<TableInfo>| info.mirror.is_none_or(|it| it.state == MirrorState::Importing);
-    if super::restoring(node, table) != 0 && node.routes.now().table_of(table).is_some_and(is_importing) {
+    if super::work::restoring(node, table) != 0 && node.routes.now().table_of(table).is_some_and(is_importing)
+    {
         return Ok(());
     }
     let hint = format!("this server does not know of a restore of table {} yet: try again", table.0);

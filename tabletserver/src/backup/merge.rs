@@ -4,8 +4,8 @@
 //! to be brought into one order. One is opened when the others have come to its first key: of a
 //! chain as many are open at once as it has links.
 
-use super::Stop;
 use super::selection::Source;
+use super::work::Stop;
 use ebla_backup::{BackupError, FileReader, FileVersion, Pace, Repository, Scratch};
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -28,10 +28,10 @@ pub(super) async fn fetch(
     pace: &dyn Pace,
 ) -> Result<Fetched, Stop> {
     let key = repository.key(&source.key_id)?;
-    let dir = super::scratch(dir)?;
+    let dir = super::work::scratch(dir)?;
     let file = dir.0.join("versions.sst");
     repository.get_file(&source.backup, &source.file, key, &file, pace).await?;
-    let engine = super::scratch(dir.0.join("engine"))?;
+    let engine = super::work::scratch(dir.0.join("engine"))?;
     let reader = FileReader::open(&file, &engine.0)?;
     Ok(Fetched { reader, _engine: engine, _dir: dir })
 }

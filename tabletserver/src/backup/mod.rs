@@ -35,6 +35,7 @@
 //! | `limits.rs` | the bounds of these |
 //! | `rows.rs` | rows of a backup, for commands that do not restore it |
 //! | `probe.rs` | whether this server sees the target |
+//! | `work.rs` | their answers, errors and targets |
 //! | `pace.rs` | the rate that all of these share |
 
 mod delivery;
@@ -56,6 +57,7 @@ mod taking;
 mod tests;
 mod uploads;
 mod walk;
+mod work;
 
 pub use imports::Imports;
 pub use rows::{BackupRow, BackupTable};
@@ -63,11 +65,9 @@ pub use rows::{BackupRow, BackupTable};
 use crate::accepted_loss;
 use crate::oplog::Oplog;
 use crate::replica_records::ReplicaRecords;
-use crate::request::{Node, store_error};
-use crate::store::StoreError;
+use crate::request::Node;
 use delivery::Delivery;
 use ebla_backup::limits::{BACKUP_CORE_PARTS, RESTORE_CORE_PARTS};
-use ebla_backup::{BackupError, Location, Repository, Scratch};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, TabletId};
 use ebla_proto::clock::said_to_wire;
@@ -82,13 +82,12 @@ use round::RoundExport;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
-use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::task::JoinError;
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
-use tracing::{debug, info};
+use work::Targets;
 
 /// The service.
 pub struct Backups {
@@ -106,71 +105,8 @@ pub struct Backups {
     delivery: Arc<Delivery>,
 }
 
-/// The last target of rounds. They come every second, and a bucket's client takes long to set up.
-#[derive(Default)]
-struct Targets(Mutex<Option<(String, Repository, Instant)>>);
-
-impl Targets {
-    /// A changed key file takes effect after this time.
-    const KEPT_FOR: Duration = Duration::from_secs(10);
-
-    async fn open(&self, url: &str) -> Result<Repository, Stop> {
-        let mut last = self.0.lock().await;
-        match &*last {
-            Some((known, repository, at)) if known == url && at.elapsed() < Self::KEPT_FOR => {
-                Ok(repository.clone())
-            }
-            Some(_) | None => {
-                Ok(last.insert((url.to_owned(), open_repository(url).await?, Instant::now())).1.clone())
-            }
-        }
-    }
-}
-
 /// The directory of the files that a standby has staged. They outlast a restart.
 const STAGED: &str = "staged";
-
-/// Where the answers of a stream go.
-type Answers<T> = mpsc::Sender<Result<T, Status>>;
-
-/// Why an export or an import ended early.
-#[derive(Debug)]
-enum Stop {
-    /// Its caller is gone.
-    GivenUp,
-    /// It cannot be done.
-    Failed(ApiError),
-}
-
-impl Stop {
-    fn panicked(error: &JoinError) -> Self {
-        Self::Failed(ApiError::new(Reason::Internal, format!("a part of the work failed: {error}")))
-    }
-}
-
-impl From<ApiError> for Stop {
-    fn from(error: ApiError) -> Self {
-        Self::Failed(error)
-    }
-}
-
-impl From<StoreError> for Stop {
-    fn from(error: StoreError) -> Self {
-        Self::Failed(store_error(error))
-    }
-}
-
-impl From<ebla_failpoints::Failed> for Stop {
-    fn from(failed: ebla_failpoints::Failed) -> Self {
-        Self::Failed(ApiError::new(Reason::Internal, failed.to_string()))
-    }
-}
-
-impl From<BackupError> for Stop {
-    fn from(error: BackupError) -> Self {
-        Self::Failed(ApiError::from(&error))
-    }
-}
 
 #[ebla_service::service]
 impl BackupService for Backups {
@@ -373,74 +309,5 @@ fn take_permit(permits: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, ApiErro
             Reason::Overloaded,
             "this server already runs its maximum of backup transfers: try again",
         )
-    })
-}
-
-/// Does work, and reports its progress to the caller now and then.
-async fn telling<T, R>(answers: &Answers<T>, so_far: impl Fn() -> T, work: impl Future<Output = R>) -> R {
-    let mut work = std::pin::pin!(work);
-    loop {
-        tokio::select! {
-            ended = &mut work => return ended,
-            () = tokio::time::sleep(crate::limits::BACKUP_SAY_EVERY) => {
-                // A slow listener is told the next time.
-                let _ = answers.try_send(Ok(so_far()));
-            }
-        }
-    }
-}
-
-/// Tells the caller how the work ended.
-async fn end<T>(to: &Answers<T>, ended: Result<T, Stop>, what: &'static str, tablet: TabletId) {
-    match ended {
-        Ok(answer) => {
-            info!(%tablet, "finished an {what}");
-            metrics::counter!(format!("ebla_backup_{what}s_total")).increment(1);
-            let _ = to.send(Ok(answer)).await;
-        }
-        Err(Stop::GivenUp) => debug!(%tablet, "the request for an {what} was cancelled"),
-        Err(Stop::Failed(error)) => {
-            info!(%tablet, reason = error.reason.as_str(), %error, "an {what} was refused or failed");
-            metrics::counter!(format!("ebla_backup_{what}s_failed_total")).increment(1);
-            let _ = to.send(Err(error.into())).await;
-        }
-    }
-}
-
-/// The same for the work of a round. That is too frequent for the log: the master reports what fails.
-async fn answer<T>(to: &Answers<T>, ended: Result<T, Stop>) {
-    // The caller may be gone.
-    let _ = match ended {
-        Ok(answer) => to.send(Ok(answer)).await,
-        Err(Stop::Failed(error)) => to.send(Err(error.into())).await,
-        Err(Stop::GivenUp) => Ok(()),
-    };
-}
-
-async fn open_repository(url: &str) -> Result<Repository, Stop> {
-    let location = Location::parse(url).map_err(BackupError::from)?;
-    Ok(Repository::open(&location).await?)
-}
-
-/// The job that restores a table, 0 for none.
-fn restoring(node: &Node, table: TableId) -> u64 {
-    node.routes.now().table_of(table).map_or(0, |info| info.table.restoring_job_id)
-}
-
-/// Names become parts of names at the target.
-fn check_name(field: &str, name: &str) -> Result<(), ApiError> {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-    if !name.is_empty() && name.bytes().all(is_plain) {
-        return Ok(());
-    }
-    let hint = format!("{field} {name:?} is not a name of letters, digits, - and _: give one");
-    Err(ApiError::new(Reason::BadRequest, hint))
-}
-
-/// A directory for files on their way.
-fn scratch(dir: PathBuf) -> Result<Scratch, Stop> {
-    Scratch::make(dir.clone()).map_err(|error| {
-        let hint = format!("cannot create {}: {error}; check the disk of this server", dir.display());
-        Stop::Failed(ApiError::new(Reason::Internal, hint))
     })
 }

@@ -1,6 +1,6 @@
 //! Whether this server sees the target that the master sees, and may write there.
 
-use super::{Stop, open_repository};
+use super::work::{Stop, open_repository};
 use ebla_backup::{BackupError, TargetError};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;

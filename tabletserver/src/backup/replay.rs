@@ -4,7 +4,7 @@
 
 use super::delivery::{Delivery, Versions};
 use super::limits::{FETCHES_MAX, REPLAY_BYTES, VERSION_BYTES};
-use super::{Answers, Stop, Targets};
+use super::work::{Answers, Stop, Targets};
 use crate::request::Node;
 use async_trait::async_trait;
 use ebla_backup::timeline::{Block, RoundReader, since_of};
@@ -64,14 +64,14 @@ impl Replay {
         let moved = Moved::default();
         let so_far = || ReplayResponse { bytes: moved.get(), done: false };
         let replayed = tokio::select! {
-            replayed = super::telling(&answers, so_far, self.replay(&moved)) => replayed,
+            replayed = super::work::telling(&answers, so_far, self.replay(&moved)) => replayed,
             () = answers.closed() => Err(Stop::GivenUp),
         };
-        super::answer(&answers, replayed.map(|()| ReplayResponse { done: true, ..so_far() })).await;
+        super::work::answer(&answers, replayed.map(|()| ReplayResponse { done: true, ..so_far() })).await;
     }
 
     async fn replay(&self, moved: &Moved) -> Result<(), Stop> {
-        let (dir, pace) = (super::scratch(self.dir.clone())?, Counting(moved.clone()));
+        let (dir, pace) = (super::work::scratch(self.dir.clone())?, Counting(moved.clone()));
         let fetches: Vec<_> = self.request.files.iter().map(|file| self.fetch(file, &dir, &pace)).collect();
         let files: Vec<Local> = stream::iter(fetches).buffered(FETCHES_MAX).try_collect().await?;
         if self.request.only_stages {
@@ -115,9 +115,9 @@ fn stage(files: &[Local], staged: &Path) -> io::Result<()> {
     fs::create_dir_all(staged)?;
     for Local { path, file, .. } in files {
         File::open(path)?.sync_all()?;
-        fs::rename(path, staged.join(&file.name))?;
+        ebla_durable::take_place(path, &staged.join(&file.name))?;
     }
-    staged.ancestors().take(2).try_for_each(|dir| File::open(dir)?.sync_all())
+    staged.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
 }
 
 /// Sends the versions up to `ts` in portions, each with its size.

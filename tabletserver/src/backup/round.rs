@@ -5,7 +5,7 @@
 use super::limits::{ROUND_PATIENCE, SAFE_LOOK_EVERY};
 use super::round_files::RoundFiles;
 use super::round_versions::{Wanted, Window};
-use super::{Answers, Stop, Targets};
+use super::work::{Answers, Stop, Targets};
 use crate::oplog::Oplog;
 use crate::replica_records::ReplicaRecords;
 use crate::request::Node;
@@ -49,8 +49,8 @@ impl RoundExport {
     pub(super) async fn run(self, answers: Answers<ExportRoundResponse>) {
         let moved = Moved::default();
         let so_far = || ExportRoundResponse { bytes: moved.get(), ..Default::default() };
-        let exported = super::telling(&answers, so_far, self.export(moved.clone(), &answers)).await;
-        super::answer(&answers, exported).await;
+        let exported = super::work::telling(&answers, so_far, self.export(moved.clone(), &answers)).await;
+        super::work::answer(&answers, exported).await;
     }
 
     async fn export(

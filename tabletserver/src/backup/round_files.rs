@@ -1,6 +1,6 @@
 //! The files of a round on their way to the target. A round without versions touches neither disk nor target.
 
-use super::{Answers, Stop};
+use super::work::{Answers, Stop};
 use ebla_backup::limits::ROUND_FILE_BYTES;
 use ebla_backup::timeline::{RoundWriter, file_name};
 use ebla_backup::{Moved, Repository, Scratch, Unpaced};
@@ -49,7 +49,7 @@ impl<'a> RoundFiles<'a> {
         let (writer, _) = match &mut self.open {
             Some(open) => open,
             none => {
-                let dir = super::scratch(self.dir.clone())?;
+                let dir = super::work::scratch(self.dir.clone())?;
                 none.insert((RoundWriter::create(dir.0.join("round"))?, dir))
             }
         };

@@ -1,7 +1,7 @@
 //! The versions of one tablet in a round: from its log if that reaches back far enough, otherwise from the store (y3).
 
-use super::Stop;
 use super::limits::{ROUND_LOG_BYTES_MAX, ROUND_LOG_READ_BYTES, VERSION_BYTES};
+use super::work::Stop;
 use crate::oplog::Oplog;
 use crate::replica_records::ReplicaRecords;
 use crate::request::{Node, store_error};

@@ -1,8 +1,8 @@
 //! Rows as a chain of backups holds them, for those who look at backups without restoring them.
 
-use super::Stop;
 use super::merge::{Merge, fetch};
 use super::selection::{Source, select};
+use super::work::Stop;
 use crate::request::folded;
 use crate::store::live::LiveRows;
 use bytes::Bytes;

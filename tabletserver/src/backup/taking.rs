@@ -1,9 +1,9 @@
 //! Versions out of files, on their way into a store.
 
-use super::Stop;
 use super::imports::Imported;
 use super::merge::Merge;
 use super::pace::Looks;
+use super::work::Stop;
 use crate::store::live::LiveRows;
 use crate::store::{Incoming, StoreError};
 use ebla_backup::TABLE_ID_BYTES;

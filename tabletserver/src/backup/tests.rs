@@ -6,7 +6,7 @@ use super::selection::select;
 use super::taking::Taking;
 use super::uploads::{Destination, Uploads};
 use super::walk::{Walk, Window};
-use super::{Stop, imports::Imported, pace::Budget};
+use super::{imports::Imported, pace::Budget, work::Stop};
 use crate::store::gc::{GcPass, gc_pass};
 use crate::store::live::LiveRows;
 use crate::store::memory::MemoryStore;

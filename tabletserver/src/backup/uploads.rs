@@ -1,7 +1,7 @@
 //! The files of one part on their way to the target: one is sent while the next is written.
 
 use super::pace::Transfers;
-use super::{Answers, Stop};
+use super::work::{Answers, Stop};
 use ebla_backup::{BackupError, FileEntry, Key, Part, Repository, Written};
 use ebla_failpoints::failpoint;
 use ebla_proto::v1;

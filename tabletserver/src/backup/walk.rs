@@ -4,8 +4,8 @@
 //! before rows. Garbage collection removes the rows that a tombstone hid before the tombstone itself, so
 //! a walk that misses the tombstone finds none of those rows.
 
-use super::Stop;
 use super::pace::Looks;
+use super::work::Stop;
 use crate::store::live::LiveRows;
 use crate::store::{Cursor, Store, StoreError, split_stored};
 use ebla_backup::{FileWriter, TABLE_ID_BYTES, Written};
