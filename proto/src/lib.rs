@@ -68,5 +68,15 @@ pub const MENTIONING_HEADER: &str = "ebla-mentioning";
 #[doc(hidden)]
 pub const TABLE_HEADER: &str = "ebla-table";
 
+/// A request with [`TABLE_HEADER`], unless `table` is empty or fits no header.
+#[doc(hidden)]
+pub fn about_table<T>(table: &str, message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    if let Some(name) = table.parse().ok().filter(|_| !table.is_empty()) {
+        request.metadata_mut().insert(TABLE_HEADER, name);
+    }
+    request
+}
+
 /// The header with which a client of `WaitEdit` says that it answers probes.
 pub const PROBES_HEADER: &str = "ebla-probes";

@@ -95,10 +95,7 @@ pub async fn tell_workers(client: &Client) {
 /// The same for the new indexes of one table; empty for all definitions.
 pub(crate) async fn tell_workers_of(client: &Client, table: &str) {
     let tell = |worker: v1::Worker| async move {
-        let mut request = tonic::Request::new(v1::HurryRequest::default());
-        if let Some(name) = table.parse().ok().filter(|_| !table.is_empty()) {
-            request.metadata_mut().insert(ebla_proto::TABLE_HEADER, name);
-        }
+        let request = ebla_proto::about_table(table, v1::HurryRequest::default());
         FeedServiceClient::new(client.line_to(&worker.address).ok()?).hurry(request).await.ok()
     };
     let all = async {
