@@ -126,7 +126,8 @@ pub struct Feed {
 }
 
 /// Whether a table belongs to a standby.
-pub(crate) fn is_mirror(table: &v1::Table) -> bool {
+#[must_use]
+pub fn is_mirror(table: &v1::Table) -> bool {
     use ebla_kernel::definition::{MIRROR, TABLE};
     table.definitions.iter().any(|it| it.kind == TABLE && it.name == MIRROR)
 }

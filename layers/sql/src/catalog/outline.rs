@@ -6,8 +6,7 @@ use super::table::Table;
 use super::view::View;
 use crate::parse::references;
 use ebla_client::v1;
-use ebla_feed::{Feed, Kind};
-use ebla_kernel::definition::{MIRROR, TABLE};
+use ebla_feed::{Feed, Kind, is_mirror};
 use ebla_schema::{Column, Schema};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -69,8 +68,7 @@ impl Outline {
         let inputs: BTreeMap<_, _> =
             views.iter().map(|view| (view.name.clone(), inputs(view).unwrap_or_default())).collect();
         let stored: Vec<_> = Materialized::all(listed).collect();
-        let mut definitions = listed.iter().flat_map(|it| &it.table).flat_map(|table| &table.definitions);
-        let is_mirrored = definitions.any(|it| it.kind == TABLE && it.name == MIRROR);
+        let is_mirrored = listed.iter().flat_map(|it| &it.table).any(is_mirror);
         let enums = super::enums::all(listed);
         for View { name, columns, .. } in views.iter().chain(&stored) {
             let (mut open, mut read) = (vec![name], BTreeSet::new());
