@@ -55,13 +55,16 @@ fn with_a_wrong_copy(flags: &[&str]) -> Result<(Cluster, u64, String)> {
     cluster.servers[0].start()?;
     cluster.wait_until_whole(3, &[])?;
     let _ = cli.run(&["set", "t", "b", "new", "--ack", "copies=3"]).expect(exit::OK);
+    // A follower acknowledges an entry before it applies it, and a start would replay that entry. A comparison waits for it.
+    let tablet = cluster.first_tablet()?["id"].to_string();
+    let copy = verified(&cluster, &tablet, exit::OK, wrong)?;
+    ensure!(copy["state"] == "equal", "{copy}");
     cluster.servers[0].process().stop()?;
     // The log says that these rows were flushed.
     copy_files(&before, &data)?;
     forget_manifests(&cluster.servers[0].data_dir.join("IDENTITY"))?;
     cluster.servers[0].start()?;
     cluster.wait_until_whole(3, &[])?;
-    let tablet = cluster.first_tablet()?["id"].to_string();
     Ok((cluster, wrong, tablet))
 }
 
