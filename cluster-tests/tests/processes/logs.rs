@@ -8,6 +8,7 @@ use ebla_client::{
 use ebla_cluster_tests::binary;
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, Dev, eventually, free_addresses};
+use ebla_cluster_tests::process::Signal;
 use ebla_cluster_tests::writers::Progress;
 use ebla_kernel::shape::log::route;
 use ebla_proto::error::ApiError;
@@ -209,6 +210,27 @@ async fn restored(cluster: &Cluster, client: &Client, orders: i64) -> Result<()>
 fn the_example_shop_has_the_right_sums() -> Result<()> {
     let dev = Dev::start(&["--servers", "1"])?;
     let _ = dev.node.cli().with_program(&binary::example("orders")).run(&[]).expect(exit::OK);
+    Ok(())
+}
+
+/// A client with an old route asks a follower.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_reads_every_acknowledged_message() -> Result<()> {
+    let mut cluster = Cluster::start(1, 3)?;
+    let cli = cluster.cli();
+    let run = |args: &[&str]| drop(block_in_place(|| cli.run(args)).expect(exit::OK));
+    run(&["table", "create", "shop", "--shape", "log", "--replicas", "3"]);
+    let follower = (block_in_place(|| cluster.leader_of(cluster.tablet_ids()[0]))? + 1) % 3;
+    let mut service =
+        LogServiceClient::connect(format!("http://{}", cluster.servers[follower].address)).await?;
+    for appended in 1..=3 {
+        cluster.servers[follower].process().signal(Signal::Stop)?;
+        run(&["log", "append", "shop", "an order"]);
+        cluster.servers[follower].process().signal(Signal::Cont)?;
+        let request = v1::ReadRequest { table: "shop".to_owned(), ..Default::default() };
+        let first = service.read(request).await?.into_inner().message().await?.context("a response")?;
+        ensure!(first.messages.len() == appended, "{first:?}");
+    }
     Ok(())
 }
 

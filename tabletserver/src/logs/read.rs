@@ -15,6 +15,7 @@ use crate::store::scan::{Order, Page, PageLimits, Projection, ScanSpec, scan_pag
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
+use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
 use ebla_kernel::op::Body;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
@@ -26,6 +27,7 @@ use ebla_proto::v1;
 use prost::Message as _;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A message as clients get it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -180,8 +182,14 @@ pub async fn closed_at(node: &Node, tablet: &Arc<TabletHandle>, asked: Hlc) -> R
         node.wait_closed(tablet, asked, limits::READ_PATIENCE).await?;
         return Ok(asked);
     }
-    let wanted = tablet.applied_ts().max(oldest_read(node, tablet));
-    node.wait_closed(tablet, wanted, limits::READ_PATIENCE).await?;
+    let oldest = if tablet.may_answer(&node.leases) {
+        oldest_read(node, tablet)
+    } else {
+        // Another copy may have acknowledged messages that this one lacks, with a clock that is ahead.
+        tokio::time::sleep(Duration::from_millis(CLOCK_OFFSET_MS_MAX)).await;
+        node.clock.now()
+    };
+    node.wait_closed(tablet, tablet.applied_ts().max(oldest), limits::READ_PATIENCE).await?;
     Ok(readable(tablet).ts)
 }
 
