@@ -20,7 +20,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `repository.rs`, `names.rs`, `inventory.rs` | backups by name; names at a target; all backups there |
-//! | `location.rs`, `target/` | URLs of targets; directories and buckets behind one trait |
+//! | `location.rs`, `target/`, `last_target.rs` | URLs of targets; directories and buckets behind one trait; keeps one open |
 //! | `manifest.rs`, `settings.rs`, `document.rs` | what is written down; a table's settings in words; JSON with a digest |
 //! | `timeline/` | continuous backups: their rounds, and what can be restored from them |
 //! | `sst.rs` | files of versions |
@@ -41,6 +41,7 @@ mod error;
 mod hex;
 mod inventory;
 mod key;
+mod last_target;
 pub mod limits;
 mod location;
 mod manifest;
@@ -67,6 +68,7 @@ pub use encryption::ALGORITHM;
 pub use error::BackupError;
 pub use inventory::{Fault, Inventory};
 pub use key::{KEY_FILE_VARIABLE, KEY_VARIABLE};
+pub use last_target::LastTarget;
 pub use location::{BadLocation, Bucket, Location};
 pub use manifest::{
     BaseOf, CreatedBy, Encryption, FileEntry, MANIFEST_FORMAT, Manifest, Parent, Part, TableEntry, Tombstone,

@@ -67,6 +67,7 @@ use crate::oplog::Oplog;
 use crate::replica_records::ReplicaRecords;
 use crate::request::Node;
 use delivery::Delivery;
+use ebla_backup::LastTarget;
 use ebla_backup::limits::{BACKUP_CORE_PARTS, RESTORE_CORE_PARTS};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, TabletId};
@@ -87,7 +88,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
-use work::Targets;
 
 /// The service.
 pub struct Backups {
@@ -101,7 +101,7 @@ pub struct Backups {
     budget: Budget,
     replicas: Arc<ReplicaRecords>,
     oplog: Arc<Oplog>,
-    targets: Arc<Targets>,
+    targets: Arc<LastTarget>,
     delivery: Arc<Delivery>,
 }
 

@@ -4,11 +4,11 @@
 
 use super::delivery::{Delivery, Versions};
 use super::limits::{FETCHES_MAX, REPLAY_BYTES, VERSION_BYTES};
-use super::work::{Answers, Stop, Targets};
+use super::work::{Answers, Stop};
 use crate::request::Node;
 use async_trait::async_trait;
 use ebla_backup::timeline::{Block, RoundReader, since_of};
-use ebla_backup::{BackupError, Moved, Pace, Scratch};
+use ebla_backup::{BackupError, LastTarget, Moved, Pace, Scratch};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::RoundFile;
@@ -25,7 +25,7 @@ use tokio::task::spawn_blocking;
 
 /// A request of the leading master.
 pub(super) struct Replay {
-    pub targets: Arc<Targets>,
+    pub targets: Arc<LastTarget>,
     pub delivery: Arc<Delivery>,
     pub request: ReplayRequest,
     pub dir: PathBuf,

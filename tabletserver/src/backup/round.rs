@@ -5,13 +5,13 @@
 use super::limits::{ROUND_PATIENCE, SAFE_LOOK_EVERY};
 use super::round_files::RoundFiles;
 use super::round_versions::{Wanted, Window};
-use super::work::{Answers, Stop, Targets};
+use super::work::{Answers, Stop};
 use crate::oplog::Oplog;
 use crate::replica_records::ReplicaRecords;
 use crate::request::Node;
 use crate::resume::map::outdate_stored;
 use crate::tablets::{Directory, TabletHandle};
-use ebla_backup::Moved;
+use ebla_backup::{LastTarget, Moved};
 use ebla_kernel::backup::round::LeaderView;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, TableId, TabletId};
@@ -31,7 +31,7 @@ pub(super) struct RoundExport {
     pub node: Arc<Node>,
     pub oplog: Arc<Oplog>,
     pub replicas: Arc<ReplicaRecords>,
-    pub targets: Arc<Targets>,
+    pub targets: Arc<LastTarget>,
     pub request: ExportRoundRequest,
     pub dir: PathBuf,
 }
@@ -107,12 +107,7 @@ impl RoundExport {
         if request.is_demoting {
             node.routes.checked.drain().await;
             // A sole copy that restarts without masters must still refuse writes.
-            outdate_stored(Arc::clone(node)).await.map_err(|error| {
-                ApiError::new(
-                    Reason::Unavailable,
-                    format!("cannot update the file MAP ({error}): check the disk"),
-                )
-            })?;
+            outdate_stored(Arc::clone(node)).await?;
         }
         let full: BTreeSet<TableId> = request.full_table_ids.iter().copied().map(TableId).collect();
         let (directory, mut busy) = (node.directory.load_full(), Vec::new());

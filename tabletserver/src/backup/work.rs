@@ -6,8 +6,7 @@ use ebla_backup::{BackupError, Location, Repository, Scratch};
 use ebla_kernel::ids::{TableId, TabletId};
 use ebla_proto::error::{ApiError, Reason};
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::JoinError;
 use tonic::Status;
 use tracing::{debug, info};
@@ -51,27 +50,6 @@ impl From<ebla_failpoints::Failed> for Stop {
 impl From<BackupError> for Stop {
     fn from(error: BackupError) -> Self {
         Self::Failed(ApiError::from(&error))
-    }
-}
-
-/// The last target of rounds. They come every second, and a bucket's client takes long to set up.
-#[derive(Default)]
-pub(super) struct Targets(Mutex<Option<(String, Repository, Instant)>>);
-
-impl Targets {
-    /// A changed key file takes effect after this time.
-    const KEPT_FOR: Duration = Duration::from_secs(10);
-
-    pub(super) async fn open(&self, url: &str) -> Result<Repository, Stop> {
-        let mut last = self.0.lock().await;
-        match &*last {
-            Some((known, repository, at)) if known == url && at.elapsed() < Self::KEPT_FOR => {
-                Ok(repository.clone())
-            }
-            Some(_) | None => {
-                Ok(last.insert((url.to_owned(), open_repository(url).await?, Instant::now())).1.clone())
-            }
-        }
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::durable_file;
 use crate::request::Node;
 use crate::routes::{RouteCache, Routes};
+use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use prost::Message as _;
 use std::fs;
@@ -61,15 +62,19 @@ pub(super) fn store(node: &Node) -> io::Result<usize> {
 /// a mark or a lease that it has confirmed (n9).
 ///
 /// # Errors
-/// When the file can be neither replaced nor removed.
-pub async fn outdate_stored(node: Arc<Node>) -> io::Result<()> {
+/// `UNAVAILABLE` when the file can be neither replaced nor removed.
+pub async fn outdate_stored(node: Arc<Node>) -> Result<(), ApiError> {
     let replace = move || {
         store(&node).map(drop).or_else(|_| match fs::remove_file(node.disk.path().join(FILE)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             removed => removed.and_then(|()| fs::File::open(node.disk.path())?.sync_all()),
         })
     };
-    tokio::task::spawn_blocking(replace).await.map_err(io::Error::other)?
+    let replaced =
+        tokio::task::spawn_blocking(replace).await.unwrap_or_else(|error| Err(io::Error::other(error)));
+    replaced.map_err(|error| {
+        ApiError::new(Reason::Unavailable, format!("cannot update the file MAP ({error}): check the disk"))
+    })
 }
 
 /// Writes the map unless its checksum is `stored`. Returns the checksum and the number of tablets.

@@ -221,12 +221,7 @@ impl FragmentService for Fragments {
         let tablet = node.locate(&table, key)?;
         let is_sole = node.routes.look().tablet(tablet.id).is_some_and(|it| it.replicas.len() == 1);
         if is_sole && (table.definitions.is_marked() || table.definitions.lease().is_some()) {
-            outdate_stored(Arc::clone(node)).await.map_err(|error| {
-                ApiError::new(
-                    Reason::Unavailable,
-                    format!("cannot update the file MAP ({error}): check the disk"),
-                )
-            })?;
+            outdate_stored(Arc::clone(node)).await?;
         }
         node.barrier(&tablet).await?;
         // Open prepares were checked against the former definition.

@@ -6,10 +6,10 @@ use super::limits::{
     BATCH_BYTES_MAX, BATCH_ROUNDS_MAX, HEADS_READ_EVERY, OVERDUE_LOOK_EVERY, OVERDUE_MS, POLL_EVERY,
     TARGET_PATIENCE,
 };
-use super::{OpenTarget, Wait, calls, of_standby, propose, rejoin, replay};
+use super::{Wait, calls, of_standby, propose, rejoin, replay};
 use crate::service::Shared;
 use ebla_backup::timeline::{Head, table_entry};
-use ebla_backup::{BackupError, Repository};
+use ebla_backup::{BackupError, LastTarget, Repository};
 use ebla_failpoints::failpoint;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
@@ -48,7 +48,7 @@ impl Follower {
     }
 
     /// Gives the time from the start of this turn to that of the next.
-    pub(super) async fn turn(&mut self, shared: &Shared, target: &mut OpenTarget) -> Result<Duration, Wait> {
+    pub(super) async fn turn(&mut self, shared: &Shared, target: &LastTarget) -> Result<Duration, Wait> {
         shared.settle().await;
         let (standby, needs_rebuild) = {
             let state = shared.raft.view().state();
@@ -69,7 +69,7 @@ impl Follower {
                 finished => return finished.map(|()| Duration::ZERO),
             }
         }
-        let repository = &briefly(target.at(&standby.schedule.url)).await?;
+        let repository = &briefly(target.open(&standby.schedule.url)).await?;
         if let Some(timeline) = &standby.rejoins {
             return rejoin::join(shared, repository, &standby, timeline).await.map(|()| Duration::ZERO);
         }

@@ -34,12 +34,12 @@ pub(crate) use requests::{create, demote, end_with, note_loss, promote, start};
 pub(crate) use status::{status, warnings};
 
 use crate::service::Shared;
-use ebla_backup::{BackupError, Repository};
+use ebla_backup::{BackupError, LastTarget};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::meta::{Command, Rejection, Reply, SourceStep, StandbyStep};
 use ebla_proto::error::{ApiError, Reason};
 use follower::Follower;
-use limits::{HEADS_READ_EVERY, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, ROUND_EVERY, SLOW_STEP};
+use limits::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, ROUND_EVERY, SLOW_STEP};
 use source::Source;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -153,23 +153,6 @@ fn pause_after(since: Instant) -> Duration {
     (since.elapsed() / 4).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX)
 }
 
-/// The last target of the task. It is opened again now and then, because its keys may have changed.
-#[derive(Default)]
-struct OpenTarget(Option<(String, Repository, Instant)>);
-
-impl OpenTarget {
-    async fn at(&mut self, url: &str) -> Result<Repository, BackupError> {
-        match &self.0 {
-            Some((known, repository, at)) if known == url && at.elapsed() < 6 * HEADS_READ_EVERY => {
-                Ok(repository.clone())
-            }
-            Some(_) | None => {
-                Ok(self.0.insert((url.to_owned(), super::open(url).await?, Instant::now())).1.clone())
-            }
-        }
-    }
-}
-
 /// Runs until the master ends.
 pub(crate) async fn run(shared: Shared) {
     let mut role = shared.raft.view().watch_role();
@@ -186,8 +169,7 @@ pub(crate) async fn run(shared: Shared) {
 
 async fn take_turns(shared: &Shared) {
     let timelines = &shared.backups.timelines;
-    let (mut source, mut follower, mut target) =
-        (Source::default(), Follower::default(), OpenTarget::default());
+    let (mut source, mut follower, target) = (Source::default(), Follower::default(), LastTarget::default());
     // The state must have all commands of earlier terms.
     while shared.raft.read().await.is_err() {
         sleep(RETRY_PAUSE_MIN).await;
@@ -199,8 +181,8 @@ async fn take_turns(shared: &Shared) {
             (state.archive().timeline.is_some(), state.archive().standby.is_some())
         };
         let turn = match (is_source, is_standby) {
-            (true, _) => Box::pin(source.turn(shared, &mut target)).await,
-            (false, true) => Box::pin(follower.turn(shared, &mut target)).await,
+            (true, _) => Box::pin(source.turn(shared, &target)).await,
+            (false, true) => Box::pin(follower.turn(shared, &target)).await,
             (false, false) => Ok(ROUND_EVERY),
         };
         let pause = match turn {

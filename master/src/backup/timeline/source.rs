@@ -5,10 +5,10 @@ use super::super::keys::{StoredKeys, put_changed};
 use super::super::servers::cluster_id;
 use super::export::{Exported, export};
 use super::limits::{CHECKPOINT_EVERY, HEADS_READ_EVERY, RETRY_PAUSE_MIN, ROUND_EVERY};
-use super::{OpenTarget, Wait, calls, new_id, of_source, propose};
+use super::{Wait, calls, new_id, of_source, propose};
 use crate::service::Shared;
 use ebla_backup::timeline::Head;
-use ebla_backup::{BackupError, Repository};
+use ebla_backup::{BackupError, LastTarget, Repository};
 use ebla_failpoints::failpoint;
 use ebla_kernel::backup::limits::IDLE_ROUND_MS;
 use ebla_kernel::hlc::Hlc;
@@ -63,9 +63,9 @@ impl Standing {
 
 impl Source {
     /// Gives the time from the start of this turn to that of the next.
-    pub(super) async fn turn(&mut self, shared: &Shared, target: &mut OpenTarget) -> Result<Duration, Wait> {
+    pub(super) async fn turn(&mut self, shared: &Shared, target: &LastTarget) -> Result<Duration, Wait> {
         let (standing, timelines) = (Standing::of(shared)?, &shared.backups.timelines);
-        let repository = &timelines.during(SLOW_TARGET, target.at(&standing.url)).await?;
+        let repository = &timelines.during(SLOW_TARGET, target.open(&standing.url)).await?;
         timelines.during(SLOW_TARGET, self.check_target(shared, repository, &standing)).await?;
         if standing.unsent.is_none() {
             if standing.is_demoting {
