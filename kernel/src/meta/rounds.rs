@@ -142,6 +142,14 @@ impl State {
             .collect()
     }
 
+    /// A server whose map has this version refuses writes for as long as the present demotion lasts (y11). 0 for none.
+    #[must_use]
+    pub fn demoted_version(&self) -> u64 {
+        let is_demoting = self.archive.timeline.as_ref().is_some_and(|timeline| timeline.demotion.is_some());
+        let version = || self.mirrors().into_values().map(|table| table.definitions.version()).max();
+        is_demoting.then(version).flatten().unwrap_or(0)
+    }
+
     /// A server passes this timestamp before it leads a tablet (y1).
     #[must_use]
     pub fn leader_floor(&self) -> Hlc {

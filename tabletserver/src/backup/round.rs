@@ -105,6 +105,7 @@ impl RoundExport {
         node.present()?;
         let routes = node.routes.now();
         if request.is_demoting {
+            answer.is_quiet = routes.version >= request.demoted_version;
             node.routes.checked.drain().await;
             // A sole copy that restarts without masters must still refuse writes.
             outdate_stored(Arc::clone(node)).await?;

@@ -79,6 +79,7 @@ fn plan(shared: &Shared) -> Option<(ExportRoundRequest, Coverage)> {
         orders: Vec::new(),
         full_table_ids: tables.iter().filter(|id| timeline.is_full(**id)).map(|id| id.0).collect(),
         is_demoting: timeline.demotion.is_some(),
+        demoted_version: state.demoted_version(),
     };
     Some((request, Coverage::new(tables)))
 }
