@@ -28,6 +28,42 @@ pub struct Order {
     pub range: KeyRange,
 }
 
+/// All that one leader is asked for.
+#[derive(Clone, Debug)]
+pub struct Orders {
+    /// The version of the map that they follow from.
+    version: u64,
+    /// An answer names them by their places here.
+    pub list: Vec<Order>,
+}
+
+/// The first orders of a round. Later rounds repeat them while the map stays the same. So neither the master nor a
+/// message handles the tablets one by one.
+#[derive(Clone, Debug)]
+pub struct Roster {
+    version: u64,
+    tables: BTreeSet<TableId>,
+    /// The keys without a leader.
+    pub rest: Coverage,
+    /// The other keys.
+    pub orders: BTreeMap<ServerId, Orders>,
+}
+
+impl Roster {
+    /// Orders all keys of `tables`.
+    #[must_use]
+    pub fn new(state: &State, tables: BTreeSet<TableId>) -> Self {
+        let mut rest = Coverage::new(tables.iter().copied());
+        Self { version: state.version(), tables, orders: rest.plan(state), rest }
+    }
+
+    /// Whether [`Self::new`] would give the same.
+    #[must_use]
+    pub fn is_current(&self, state: &State, tables: &BTreeSet<TableId>) -> bool {
+        self.version == state.version() && self.tables == *tables
+    }
+}
+
 /// The keys that a round lacks.
 #[derive(Clone, Debug)]
 pub struct Coverage {
@@ -46,9 +82,9 @@ impl Coverage {
         self.missing.first().map(|(table, _)| *table)
     }
 
-    /// Takes the missing keys that have a leader. Give each order back to [`Self::answered`].
-    pub fn plan(&mut self, state: &State) -> BTreeMap<ServerId, Vec<Order>> {
-        let mut orders = BTreeMap::<_, Vec<_>>::new();
+    /// Takes the missing keys that have a leader. Give the orders back to [`Self::answered`].
+    pub fn plan(&mut self, state: &State) -> BTreeMap<ServerId, Orders> {
+        let (mut orders, empty) = (BTreeMap::new(), || Orders { version: state.version(), list: Vec::new() });
         for (table, keys) in std::mem::take(&mut self.missing) {
             let Some(first) = state.tablet_at(table, keys.start()) else {
                 self.missing.push((table, keys));
@@ -60,7 +96,7 @@ impl Coverage {
                 match tablet.leader.filter(|leader| state.is_current(leader)) {
                     Some(leader) => {
                         let order = Order { table, tablet: tablet.id, epoch: tablet.epoch, range };
-                        orders.entry(leader.server).or_default().push(order);
+                        orders.entry(leader.server).or_insert_with(empty).list.push(order);
                     }
                     None => self.missing.push((table, range)),
                 }
@@ -70,8 +106,11 @@ impl Coverage {
     }
 
     /// Takes the answer of a server: it has exported all `orders` except those at the places `failed`.
-    pub fn answered(&mut self, state: &State, orders: Vec<Order>, failed: &BTreeSet<usize>) {
-        for (place, order) in orders.into_iter().enumerate() {
+    pub fn answered(&mut self, state: &State, orders: &Orders, failed: &BTreeSet<usize>) {
+        if failed.is_empty() && orders.version == state.version() {
+            return;
+        }
+        for (place, order) in orders.list.iter().enumerate() {
             let counts = match state.tablet(order.tablet) {
                 None if mutated!(archive RetiredTabletDone) => true,
                 _ if failed.contains(&place) => false,
@@ -80,7 +119,7 @@ impl Coverage {
                 Some(tablet) => tablet.epoch == order.epoch || mutated!(archive StaleLeaderCounts),
             };
             if !counts {
-                self.missing.push((order.table, order.range));
+                self.missing.push((order.table, order.range.clone()));
             }
         }
     }

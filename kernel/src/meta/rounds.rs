@@ -336,7 +336,7 @@ fn open(state: &mut State, time_ms: u64, changes: &mut Changes) -> Result<(), Re
     );
     // First, so that the tables which are new in this round count.
     timeline(state)?.opened = ts;
-    for id in state.round_tables().into_iter().filter(|_| was_released) {
+    for id in if was_released { state.round_tables() } else { BTreeSet::new() } {
         if state.tables[&id].spec.retention_ms < ts.ms().saturating_sub(since.ms()) + HOLD_STEP_MS {
             state.break_history(id, "lost old versions while the target was behind");
         }

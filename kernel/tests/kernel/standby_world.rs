@@ -106,7 +106,7 @@ fn deposed_leader_counts() -> bool {
     let mut coverage = Coverage::new([tablet.table]);
     let (_, orders) = coverage.plan(&source.state).pop_first().unwrap();
     source.depose(&tablet);
-    coverage.answered(&source.state, orders, &BTreeSet::new());
+    coverage.answered(&source.state, &orders, &BTreeSet::new());
     coverage.missing().is_none()
 }
 

@@ -79,7 +79,7 @@ use export::Export;
 use import::Import;
 use pace::Budget;
 use replay::Replay;
-use round::RoundExport;
+use round::{KeptRoster, RoundExport};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -102,6 +102,7 @@ pub struct Backups {
     replicas: Arc<ReplicaRecords>,
     oplog: Arc<Oplog>,
     targets: Arc<LastTarget>,
+    roster: KeptRoster,
     delivery: Arc<Delivery>,
 }
 
@@ -120,13 +121,14 @@ impl BackupService for Backups {
         &self,
         request: Request<v1::ExportRoundRequest>,
     ) -> Result<Response<Self::ExportRoundStream>, Status> {
-        let request = request.into_inner();
+        let mut request = request.into_inner();
         self.check_caller(&request.cluster_id).await?;
+        let orders = self.roster.orders(&mut request)?;
         let (replicas, dir) = (Arc::clone(&self.replicas), self.scratch("export"));
         let (node, oplog, targets) =
             (Arc::clone(&self.node), Arc::clone(&self.oplog), Arc::clone(&self.targets));
         let (answers, out) = mpsc::channel(crate::limits::BACKUP_ANSWERS_WAITING);
-        self.node.spawn(RoundExport { node, oplog, replicas, targets, request, dir }.run(answers));
+        self.node.spawn(RoundExport { node, oplog, replicas, targets, request, orders, dir }.run(answers));
         Ok(Response::new(ReceiverStream::new(out)))
     }
 
@@ -254,6 +256,7 @@ impl Backups {
         Self {
             oplog,
             targets: Arc::default(),
+            roster: KeptRoster::default(),
             delivery: Arc::new(Delivery::new(Arc::clone(&node))),
             node,
             dir,

@@ -22,9 +22,29 @@ use ebla_proto::v1::{ExportRoundRequest, ExportRoundResponse, RoundOrder};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
+
+/// The orders that the master repeats by their name.
+#[derive(Default)]
+pub(super) struct KeptRoster(Mutex<(String, Arc<[RoundOrder]>)>);
+
+impl KeptRoster {
+    /// Takes the orders out of a request, or gives those that it names.
+    pub(super) fn orders(&self, request: &mut ExportRoundRequest) -> Result<Arc<[RoundOrder]>, ApiError> {
+        let orders: Arc<[_]> = std::mem::take(&mut request.orders).into();
+        if request.roster.is_empty() {
+            return Ok(orders);
+        }
+        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if !orders.is_empty() {
+            *kept = (request.roster.clone(), orders);
+        }
+        let unknown = || ApiError::new(Reason::StaleRoute, "this server has other orders: send them again");
+        (kept.0 == request.roster).then(|| Arc::clone(&kept.1)).ok_or_else(unknown)
+    }
+}
 
 /// A request of the leading master.
 pub(super) struct RoundExport {
@@ -33,6 +53,7 @@ pub(super) struct RoundExport {
     pub replicas: Arc<ReplicaRecords>,
     pub targets: Arc<LastTarget>,
     pub request: ExportRoundRequest,
+    pub orders: Arc<[RoundOrder]>,
     pub dir: PathBuf,
 }
 
@@ -112,7 +133,7 @@ impl RoundExport {
         }
         let full: BTreeSet<TableId> = request.full_table_ids.iter().copied().map(TableId).collect();
         let (directory, mut busy) = (node.directory.load_full(), Vec::new());
-        for (place, order) in request.orders.iter().enumerate() {
+        for (place, order) in self.orders.iter().enumerate() {
             match led(&directory, order) {
                 Ok(tablet)
                     if !request.is_demoting && !full.contains(&tablet.table) && is_idle(tablet, since) => {}

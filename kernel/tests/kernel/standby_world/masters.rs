@@ -5,7 +5,7 @@
 use super::cluster::{Cluster, new_table};
 use super::log::{Version, change};
 use super::target::{Checked, File, Target};
-use ebla_kernel::backup::round::{Coverage, Order};
+use ebla_kernel::backup::round::{Coverage, Orders};
 use ebla_kernel::entry::{Payload, Replayed};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{ServerId, TableId};
@@ -21,9 +21,9 @@ pub struct Export {
     timeline: Timeline,
     coverage: Coverage,
     /// Orders on their way to a server.
-    asked: BTreeMap<ServerId, Vec<Order>>,
+    asked: BTreeMap<ServerId, Orders>,
     /// Answers on their way back, with the places that have failed.
-    answers: Vec<(Vec<Order>, BTreeSet<usize>)>,
+    answers: Vec<(Orders, BTreeSet<usize>)>,
     files: Vec<RoundFile>,
     is_quiet: bool,
 }
@@ -64,7 +64,7 @@ impl Cluster {
             return Some(export);
         }
         for (orders, failed) in export.answers.drain(..) {
-            export.coverage.answered(&self.state, orders, &failed);
+            export.coverage.answered(&self.state, &orders, &failed);
         }
         if export.coverage.missing().is_some() {
             self.state.archive().timeline.as_ref().filter(|timeline| timeline.is_open)?;
@@ -82,12 +82,12 @@ impl Cluster {
     fn answer(
         &mut self,
         export: &mut Export,
-        (server, orders): (ServerId, Vec<Order>),
+        (server, orders): (ServerId, Orders),
         target: &mut Target,
     ) -> Option<()> {
         let (ts, mut file, mut failed) = (export.timeline.opened, File::new(), BTreeSet::new());
         self.issue(server, ts);
-        for (place, order) in orders.iter().enumerate() {
+        for (place, order) in orders.list.iter().enumerate() {
             let led = self.state.tablet(order.tablet).filter(|tablet| tablet.epoch == order.epoch);
             let Some(tablet) = led.filter(|tablet| self.logs[&tablet.id].view().is_final(ts)) else {
                 failed.insert(place);

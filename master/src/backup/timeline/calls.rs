@@ -16,7 +16,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::time::timeout;
 use tonic::{Response, Status, Streaming};
 
-type Client = BackupServiceClient<Line>;
+pub(super) type Client = BackupServiceClient<Line>;
 
 /// The connections whose last call has not failed.
 #[derive(Default)]

@@ -3,7 +3,7 @@
 use super::super::journals;
 use super::super::keys::{StoredKeys, put_changed};
 use super::super::servers::cluster_id;
-use super::export::{Exported, export};
+use super::export::{Exported, SentRoster, export};
 use super::limits::{CHECKPOINT_EVERY, HEADS_READ_EVERY, RETRY_PAUSE_MIN, ROUND_EVERY};
 use super::{Wait, calls, new_id, of_source, propose};
 use crate::service::Shared;
@@ -18,13 +18,14 @@ use tracing::{info, warn};
 
 const SLOW_TARGET: &str = "the target answers slowly or not at all";
 
-/// What a source knows of its target.
+/// What a source knows of its target and its servers.
 #[derive(Default)]
 pub(super) struct Source {
     /// With the rounds that were stored since it was written, and when that was.
     head: Option<(Head, Instant)>,
     keys: StoredKeys,
     heads_read: Option<Instant>,
+    roster: Option<SentRoster>,
 }
 
 /// The timeline as the metadata has it now.
@@ -79,7 +80,7 @@ impl Source {
                 }
                 opened => opened?,
             };
-            let Exported { ts, files, is_quiet } = export(shared).await?;
+            let Exported { ts, files, is_quiet } = export(shared, &mut self.roster).await?;
             let wanted = timelines.known().wanted;
             if files.is_empty() && !is_due(&shared.raft.view().state(), wanted) {
                 return Ok(ROUND_EVERY);
