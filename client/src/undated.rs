@@ -14,13 +14,10 @@ use crate::error::Error;
 use crate::outcome::{Outcome, Ticket};
 use crate::write::{Batch, WriteOptions};
 use bytes::Bytes;
-use ebla_kernel::limits::TOKEN_WINDOW_MS;
+use ebla_kernel::limits::UNDATED_SPAN_MS;
 use ebla_kernel::op::{Token, check_batch};
 use ebla_proto::convert;
 use ebla_proto::error::Reason;
-
-/// Length of a span. A busy server remembers tokens for a part of the window only, which must have two spans.
-const SPAN_MS: u64 = TOKEN_WINDOW_MS / 5;
 
 impl Client {
     /// As [`Self::write_as`], for callers who do not know when the write was tried first. Sent again within a
@@ -65,19 +62,24 @@ impl Client {
 
 /// The tokens of the last span and of the present one.
 fn tokens(name: u128, now_ms: u64) -> [Token; 2] {
-    let begin_ms = now_ms - now_ms % SPAN_MS;
-    [begin_ms.saturating_sub(SPAN_MS), begin_ms].map(|issued_ms| Token { issued_ms, client: name, seq: 0 })
+    let begin_ms = now_ms - now_ms % UNDATED_SPAN_MS;
+    [begin_ms.saturating_sub(UNDATED_SPAN_MS), begin_ms].map(|issued_ms| Token {
+        issued_ms,
+        client: name,
+        seq: 0,
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ebla_kernel::limits::TOKEN_WINDOW_MS;
 
     #[test]
     fn a_retry_meets_the_token_of_the_first_try() {
         for first_ms in (1_800_000_000_000..).step_by(7_001).take(40) {
             let [_, used] = tokens(7, first_ms);
-            for later_ms in [0, 1, SPAN_MS / 2, SPAN_MS] {
+            for later_ms in [0, 1, UNDATED_SPAN_MS / 2, UNDATED_SPAN_MS] {
                 let known = tokens(7, first_ms + later_ms);
                 assert!(known.contains(&used), "{later_ms} ms after {first_ms}");
                 // Busy servers must still remember it.

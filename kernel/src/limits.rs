@@ -68,6 +68,10 @@ pub const RANGE_TOMBSTONES_PER_TABLET_MAX: usize = 1_000;
 /// How long a write token is remembered: longer than any sensible client deadline.
 pub const TOKEN_WINDOW_MS: u64 = 5 * 60 * 1000;
 
+/// A write whose name has no time gets the start of a span of this length. A busy server remembers tokens for a part
+/// of the window only, which must have two spans.
+pub const UNDATED_SPAN_MS: u64 = TOKEN_WINDOW_MS / 5;
+
 /// Most tokens that one server remembers, about 110 bytes each. Above it the oldest are
 /// forgotten and late retries of those are refused, never run twice.
 pub const TOKENS_PER_SERVER_MAX: usize = 2_000_000;

@@ -115,6 +115,14 @@ pub struct Token {
     pub seq: u64,
 }
 
+impl Token {
+    /// Whether it stands for a name without a time. Then `issued_ms` does not tell when its write was tried first.
+    #[must_use]
+    pub fn is_undated(self) -> bool {
+        self.seq == 0 && self.issued_ms.is_multiple_of(crate::limits::UNDATED_SPAN_MS)
+    }
+}
+
 impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:032x}-{:x}-{:x}", self.client, self.seq, self.issued_ms)

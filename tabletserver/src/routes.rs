@@ -64,6 +64,8 @@ pub struct TableInfo {
     pub definitions: Definitions,
     /// Set if clients cannot write it, because it takes its rows from rounds or is about to.
     pub mirror: Option<Mirror>,
+    /// Rounds have brought its rows up to here.
+    pub replayed_until: Hlc,
     /// Which calls its leaders take.
     pub gate: Gate,
     /// That of its schema definition; 0 for none.
@@ -365,6 +367,7 @@ pub fn table_info(table: &v1::Table) -> TableInfo {
         schema_version: ebla_proto::hooks::schema_of(&definitions).map_or(0, |schema| schema.version),
         gate: Gate::of(&definitions),
         mirror: definitions.mirror(),
+        replayed_until: definitions.replayed_until(),
         definitions,
         dialect: OnceLock::new(),
         check: OnceLock::new(),

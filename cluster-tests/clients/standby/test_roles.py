@@ -1,9 +1,13 @@
 """Switchovers, forced promotions and rejoins."""
 
+import contextlib
 import itertools
+import json
 import os
 import re
 import subprocess
+import uuid
+from http.client import HTTPConnection
 
 import psycopg
 
@@ -70,6 +74,12 @@ def test_a_switchover_and_its_reverse_lose_no_acknowledged_write():
     east.ebla("backup", "verify", "--from", target.url)
 
 
+def post(site, path, body, key):
+    with contextlib.closing(HTTPConnection(site.web)) as connection:
+        connection.request("POST", f"/v1/{path}", json.dumps(body), {"Idempotency-Key": key})
+        return json.load(connection.getresponse())
+
+
 def test_the_writes_that_a_forced_promotion_loses_can_be_restored():
     east, west = Dev(), Dev()
     east.ebla("table", "create", "orders")
@@ -77,6 +87,7 @@ def test_the_writes_that_a_forced_promotion_loses_can_be_restored():
     target = Target(east)
     target.follow(west)
     token = f"{1:032x}-1-{now() >> 16:x}.{b'orders'.hex()}.{b'kept'.hex()}"
+    dated = str(uuid.UUID(f"{now() >> 16:012x}70008000{1:012x}"))
     east.ebla("set", "orders", "kept", "v")
     target.sync(west)
     with target.gone():
@@ -86,6 +97,10 @@ def test_the_writes_that_a_forced_promotion_loses_can_be_restored():
         assert values(west, "orders") == {"kept": "v", "new": "v"}
         assert west.refusal("get", "orders", "lost", "--session", session)["reason"] == "WRITE_LOST"
         assert west.refusal("outcome", token)["reason"] == "TOKEN_TOO_OLD"
+        for path, table in (("tables/quiet:write", {}), ("transactions", {"table": "quiet"})):
+            add = [{"type": "add", "key": "n", "delta": 1, **table}]
+            assert post(west, path, add, dated)["reason"] == "TOKEN_TOO_OLD"
+            assert post(west, path, add, "order 17")["ts"] == post(west, path, add, "order 17")["ts"]
     wait(lambda: "--rejoin" in east.run("status").stdout)
 
     lost = target.follow(east, "--rejoin", "--yes")["lost"]

@@ -11,6 +11,7 @@ use ebla_kernel::definition::MirrorState;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::limits::REQUEST_TIMEOUT_MS_DEFAULT;
 use ebla_kernel::meta::{LOCKS_TABLE, Rejection};
+use ebla_kernel::op::Token;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::Publication;
 use std::sync::Arc;
@@ -170,6 +171,20 @@ impl Node {
             let _ = timeout_at(now + MAP_LOOK_EVERY, changes.changed()).await;
         }
         Ok(false)
+    }
+
+    /// Rounds bring writes without their tokens. So a token from before them may name a write that the table has.
+    ///
+    /// # Errors
+    /// `TOKEN_TOO_OLD` for such a token. An undated one passes, or new writes would fail for minutes.
+    #[inline]
+    pub(crate) fn check_not_replayed(&self, table: &TableInfo, token: Token) -> Result<(), ApiError> {
+        if token.issued_ms >= table.replayed_until.ms() || token.is_undated() {
+            return Ok(());
+        }
+        let hint = "the token is older than the promotion or restore of this table; the write did not run now: \
+                    read the row to see whether it took effect earlier";
+        Err(ApiError::new(Reason::TokenTooOld, hint).with("now_ms", self.time_alone().ms()))
     }
 
     /// The last guard before the sequencers. It also stops what the server writes on its own.

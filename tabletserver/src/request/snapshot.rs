@@ -41,7 +41,7 @@ impl Node {
             .routes
             .look()
             .table_of(tablet.table)
-            .map(|table| (table.is_replayed(), table.definitions.replayed_until()))
+            .map(|table| (table.is_replayed(), table.replayed_until))
         {
             Some((true, _)) => Hlc::MAX,
             None | Some((false, Hlc::MIN)) => Hlc::MIN,

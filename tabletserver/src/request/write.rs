@@ -23,7 +23,7 @@ use crate::store::memory_tables::Reserved;
 use crate::tablets::TabletHandle;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Tick;
-use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, TOKEN_CLOCK_SLACK_MS};
+use ebla_kernel::limits::TOKEN_CLOCK_SLACK_MS;
 use ebla_kernel::meta::{ClusterVersion, Rejection, TableRole};
 use ebla_kernel::op::{self, AckLevel, Action, Op, Token};
 use ebla_kernel::sealing::Sealer;
@@ -184,7 +184,7 @@ impl Node {
             return Err(refusal::needs_order(&table));
         }
         let token = match convert::token(request.token.as_ref())? {
-            Some(token) => check_token(token, self)?,
+            Some(token) => self.check_not_replayed(&table, token).and_then(|()| check_token(token, self))?,
             // Before the server has registered, its clock stands still.
             None => Token { issued_ms: self.time_alone().ms(), ..self.tokens.make(&self.clock) },
         };
@@ -443,18 +443,12 @@ impl Node {
         if table.is_replayed() {
             return Err(Rejection::Standby.into());
         }
+        self.check_not_replayed(&table, token)?;
         if table.shape.is_crdt() {
             return self.outcome_alone(&table, &request.key, token);
         }
         let tablet = self.locate(&table, &request.key)?;
         let answer = self.ask(tablet.id, Ask::GetOutcome { token }, self.deadline(0)).await?;
-        // Rounds bring writes without their tokens.
-        let replayed = table.definitions.replayed_until();
-        let may_be_replayed = replayed > Hlc::MIN && token.issued_ms <= replayed.ms() + CLOCK_OFFSET_MS_MAX;
-        if may_be_replayed && matches!(answer, Answer::Reverted) {
-            let hint = "the token is older than the promotion or restore of this table: read the row instead";
-            return Err(ApiError::new(Reason::TokenTooOld, hint));
-        }
         let response = self.write_response(&tablet, answer, token)?;
         Ok(v1::GetOutcomeResponse {
             outcome: response.outcome,

@@ -90,6 +90,9 @@ impl Transactions {
         let home = home_of(node, &parts).map_err(|error| marks.err().unwrap_or(error))?;
         let (token, deadline) = (given.unwrap_or(made), node.deadline(timeout_ms));
         let routes = node.routes.now();
+        if let Some((given, table)) = given.zip(home.as_ref().and_then(|home| routes.table_of(home.table))) {
+            node.check_not_replayed(table, given)?;
+        }
         let mut commit = Commit {
             transactions: self,
             routes: &routes,

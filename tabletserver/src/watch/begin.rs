@@ -287,7 +287,7 @@ fn check_not_replayed(
         _ => token
             .and_then(|token| token.within(asked).iter().filter_map(|piece| piece.place.seen_upto()).min()),
     };
-    let until = table.definitions.replayed_until();
+    let until = table.replayed_until;
     if since.is_none_or(|since| since >= until) {
         return Ok(());
     }
