@@ -174,6 +174,10 @@ impl Scopes {
 impl Session for Shared {
     fn setting(&self, name: &str) -> Result<String> {
         let scopes = self.scopes();
+        // Drivers look for the primary with this. The tablet servers refuse the writes, because they know the role first.
+        if name.eq_ignore_ascii_case(READ_ONLY) && scopes.open.current.is_on(IN_HOT_STANDBY) {
+            return Ok("on".to_owned());
+        }
         scopes.open.current.get(name).or_else(|_| scopes.initial.get(name)).map(str::to_owned)
     }
 
