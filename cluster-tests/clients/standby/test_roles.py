@@ -124,3 +124,24 @@ def test_a_mistaken_demotion_is_undone_in_the_same_cluster(dev):
     dev.ebla("set", "beat", "k", "v")
     target.sync(west)
     assert values(west, "beat")["k"] == "v"
+
+
+def test_a_second_demotion_has_the_writes_and_settings_that_follow_the_first(dev):
+    target, west, written, numbers = Target(dev), Dev(), set(), itertools.count()
+    target.follow(west)
+
+    def write():
+        key = str(next(numbers))
+        if "status" not in dev.http("tables/beat:write", [{"type": "set", "key": key, "value": "v"}]):
+            written.add(key)
+
+    with meanwhile(write, 0.005):
+        dev.ebla("standby", "demote", "--successor", status(west)["cluster_id"], "--yes")
+        dev.ebla("standby", "promote", "--force", "--yes")
+        dev.ebla("table", "set", "beat", "--retention", "2h")
+        count = len(written)
+        wait(lambda: len(written) > count)
+        dev.ebla("standby", "demote", "--successor", status(west)["cluster_id"], "--yes")
+        wait(lambda: west.ebla("standby", "promote"))
+    assert set(values(west, "beat")) == written
+    wait(lambda: west.ebla("table", "describe", "beat")["retention_ms"] == 7_200_000)

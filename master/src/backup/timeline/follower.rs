@@ -141,6 +141,15 @@ impl Follower {
 
     /// Applies and publishes the batch that has begun.
     async fn finish(&mut self, shared: &Shared, standby: &Standby, batch: &Batch) -> Result<(), Wait> {
+        for (source, (table, image)) in
+            batch.changes.iter().filter_map(|(source, it)| Some((*source, it.as_ref()?)))
+        {
+            self.guarantees.extend(
+                spec(&table_entry(source, image), standby.replicas).map(|spec| (*table, spec.guarantees())),
+            );
+        }
+        // Before the publication, because the next master or a promotion would not know the changes.
+        self.reconfigure(shared).await;
         let timelines = &shared.backups.timelines;
         self.attempts += 1;
         timelines
@@ -156,15 +165,7 @@ impl Follower {
         let published = propose(shared, of_standby(shared, StandbyStep::Publish { ts: batch.ts })).await;
         calls::announce(shared).await;
         timelines.known().unannounced = None;
-        published?;
-        for (source, (table, image)) in
-            batch.changes.iter().filter_map(|(source, it)| Some((*source, it.as_ref()?)))
-        {
-            self.guarantees.extend(
-                spec(&table_entry(source, image), standby.replicas).map(|spec| (*table, spec.guarantees())),
-            );
-        }
-        Ok(())
+        published.map(drop)
     }
 
     /// Starts the jobs that change copies and retentions. Another job may be in the way, until a later turn.
