@@ -7,7 +7,7 @@ import psycopg
 import pytest
 import redis
 
-from harness import Dev, directory, end, free_addresses, master_key, shared, wait
+from harness import Client, Dev, directory, end, free_addresses, master_key, shared, wait
 
 from .sites import Target, status, tables, values, waits_for
 
@@ -198,3 +198,16 @@ def test_a_standby_restores_again_after_its_rounds_were_deleted(dev):
     west.start()
     target.sync(west)
     assert (values(west, "t"), tables(west)) == ({"new": "v"}, ["beat", "t"])
+
+
+def test_tokens_for_a_prefix_and_graphql_read_a_standby(dev):
+    dev.rows("CREATE TABLE t (id text PRIMARY KEY, n int); INSERT INTO t VALUES ('eu/1', 1), ('us/1', 2)")
+    target, west, guarded = Target(dev), Dev(), Dev("--auth", "required")
+    for site in (west, guarded):
+        target.follow(site)
+    assert west.http("graphql", {"query": "{ t { n } }"}) == {"data": {"t": [{"n": 1}, {"n": 2}]}}
+    token = Path(directory(), "token")
+    token.write_text(guarded.ebla("token", "create", "eu", "--allow", "read t/eu/")["secret"])
+    reader = Client(guarded.master, "--token-file", token)
+    assert reader.rows("SELECT n FROM t WHERE id LIKE 'eu/%'") == [[1]]
+    assert reader.refusal("get", "t", "us/1")["reason"] == "PERMISSION_DENIED"

@@ -158,3 +158,15 @@ def test_a_table_that_is_dropped_and_undropped_within_a_round_is_restored(dev):
     target.sync()
     target.restore(dev, "--table", "t", "--as", "u")
     assert values(dev, "u") == {"k": "v"}
+
+
+def test_a_restore_without_a_moment_takes_the_later_of_timeline_and_backup(dev):
+    dev.ebla("table", "create", "t")
+    target = Target(dev)
+    dev.ebla("set", "t", "k", "in a round")
+    dev.ebla("backup", "schedule", "remove", "--to", target.url)
+    assert target.restore(dev, "--table", "t", "--as", "u")["timeline"] == target.id
+    dev.ebla("set", "t", "k", "in a backup")
+    dev.ebla("backup", "create", "--to", target.url, "--wait")
+    assert target.restore(dev, "--table", "t", "--as", "v")["timeline"] is None
+    assert (values(dev, "u"), values(dev, "v")) == ({"k": "in a round"}, {"k": "in a backup"})

@@ -51,8 +51,9 @@ pub(super) fn follow(rig: &mut Rig, case: &Case, role: Role) -> Result<()> {
 }
 
 fn applied(cli: &Cli) -> Option<Hlc> {
-    let status =
-        Some(cli.run(&["standby", "status", "-o", "json"])).filter(|status| status.code == exit::OK)?;
+    // A standby that its failpoint has killed is only started again after this call.
+    let status = cli.run(&["standby", "status", "-o", "json", "--timeout", "2s"]);
+    let status = Some(status).filter(|status| status.code == exit::OK)?;
     status.json()["applied_ts"].as_str()?.parse().ok().map(Hlc)
 }
 
