@@ -145,6 +145,8 @@ pub struct Routes {
     backup_holds: Vec<v1::BackupHold>,
     /// None without mirrors. Otherwise the last publication that has changed a table of this map.
     pub mirrored: Option<Hlc>,
+    /// Whether the cluster is a standby, or about to become one.
+    pub is_standby: bool,
     /// The clock has passed this before the map is used (y5).
     defined: Hlc,
 }
@@ -444,6 +446,8 @@ impl RouteCache {
         }
         routes.take(&change);
         routes.mirrored = routes.tables().filter_map(|table| Some(table.mirror?.since)).max();
+        routes.is_standby = routes.mirrored.is_some()
+            && routes.tables().any(|it| ebla_proto::definition::is_mirror(&it.table));
         let leading = routes.leading();
         self.leading.send_if_modified(|known| std::mem::replace(known, leading.clone()) != leading);
         self.now.store(Arc::new(routes));

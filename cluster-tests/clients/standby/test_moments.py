@@ -1,5 +1,6 @@
 """Continuous backups, and restores to a moment."""
 
+import os
 import shutil
 
 from harness import Dev, directory, end, wait
@@ -170,3 +171,16 @@ def test_a_restore_without_a_moment_takes_the_later_of_timeline_and_backup(dev):
     dev.ebla("backup", "create", "--to", target.url, "--wait")
     assert target.restore(dev, "--table", "t", "--as", "v")["timeline"] is None
     assert (values(dev, "u"), values(dev, "v")) == ({"k": "in a round"}, {"k": "in a backup"})
+
+
+def test_a_source_stays_a_primary_while_it_restores_a_moment(dev):
+    dev.ebla("table", "create", "t")
+    dev.ebla("set", "t", "k", os.urandom(40_000).hex())
+    target = Target(dev)
+    job = target.restore(dev, "--table", "t", "--as", "u", "--rate", "1KiB", "--no-wait")["job"]
+    with dev.connect() as session:
+        # A new feed makes the worker list the tables.
+        session.execute("CREATE TABLE v (id int PRIMARY KEY, n int)")
+        session.execute("CREATE INDEX CONCURRENTLY ON v (n)")
+        assert session.execute("SELECT pg_is_in_recovery(), pg_try_advisory_lock(1)").fetchone() == (False, True)
+    dev.ebla("job", "cancel", job)

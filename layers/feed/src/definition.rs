@@ -125,18 +125,11 @@ pub struct Feed {
     pub(crate) version: u64,
 }
 
-/// Whether a table belongs to a standby.
-#[must_use]
-pub fn is_mirror(table: &v1::Table) -> bool {
-    use ebla_kernel::definition::{MIRROR, TABLE};
-    table.definitions.iter().any(|it| it.kind == TABLE && it.name == MIRROR)
-}
-
 impl Feed {
     /// Whether its table belongs to a standby.
     #[must_use]
     pub fn is_mirrored(&self) -> bool {
-        is_mirror(&self.table)
+        ebla_proto::definition::is_mirror(&self.table)
     }
 
     /// The feeds of a table that this release understands.

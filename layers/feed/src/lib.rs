@@ -49,7 +49,7 @@ mod watermark;
 mod worker;
 
 pub use claim::Claim;
-pub use definition::{Feed, Kind, SEARCH, Spec, is_mirror, rename_table};
+pub use definition::{Feed, Kind, SEARCH, Spec, rename_table};
 pub use pure::{Generation, Part, PartId, Progress, Skipped};
 pub use sink::{Batch, Opener, Opening, Sink, note_difference};
 pub use sinks::{Contribution, Derive, Entry, Group, Grouped, Layout, Mapped};

@@ -198,7 +198,9 @@ impl Node {
             let table = directory.tablet(request.tablet).and_then(|tablet| routes.table_of(tablet.table));
             match table.filter(|table| request.ask.changes_mirror(table.is_replayed())) {
                 // Advisory locks would not exclude the sessions of the source.
-                Some(table) if table.table.name == LOCKS_TABLE => Err(Rejection::Standby.into()),
+                Some(table) if routes.is_standby && table.table.name == LOCKS_TABLE => {
+                    Err(Rejection::Standby.into())
+                }
                 table => table.map_or(Ok(()), |table| check_no_mirror(table)),
             }
         })

@@ -4,7 +4,6 @@
 use super::feeds::{Catalog, Feeds};
 use crate::cluster::{self, Cluster as _};
 use crate::control::is_outdated;
-use crate::definition::is_mirror;
 use crate::definition::{Feed, Kind};
 use crate::limits::{RETENTION_MS, VERSION_EVERY};
 use crate::pure::{Chore, Generation, Part, PartId, chores, parts_wanted, sink_spec};
@@ -16,6 +15,7 @@ use ebla_kernel::definition::{Definition, HOLD, TABLE};
 use ebla_kernel::meta::{ClusterVersion, FEEDS_TABLE};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::row_groups::RowGroups;
+use ebla_proto::definition::is_mirror;
 use ebla_proto::definition::{definitions, to_wire};
 use futures::TryStreamExt as _;
 use std::collections::BTreeSet;
