@@ -211,3 +211,19 @@ def test_tokens_for_a_prefix_and_graphql_read_a_standby(dev):
     reader = Client(guarded.master, "--token-file", token)
     assert reader.rows("SELECT n FROM t WHERE id LIKE 'eu/%'") == [[1]]
     assert reader.refusal("get", "t", "us/1")["reason"] == "PERMISSION_DENIED"
+
+
+def test_a_new_standby_waits_for_missing_keys_but_not_for_destroyed_ones():
+    east, west = Dev(*master_key()), Dev(*master_key())
+    for name in ("secret", "destroyed"):
+        east.ebla("table", "create", name, "--encrypt")
+        east.ebla("set", name, "k", "v")
+    east.ebla("table", "destroy-key", "destroyed", "--yes")
+    target = Target(east)
+    (file,) = (target.path / "keys").iterdir()
+    away = file.rename(target.path / "away")
+    target.follow(west, "--no-wait")
+    waits_for(west, "keys of table secret")
+    away.rename(file)
+    target.follow(west)
+    assert (values(west, "secret"), tables(west)) == ({"k": "v"}, tables(east))

@@ -53,6 +53,9 @@ pub struct BaseOf {
     pub id: String,
     /// The rounds from this one on have all that follows the backup.
     pub since_ts: u64,
+    /// The tables whose keys were destroyed. The keys of all others must be at the target.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub without_keys: Vec<u32>,
 }
 
 /// The backup that an incremental one adds to.

@@ -376,10 +376,13 @@ fn manifest(
             version: env!("CARGO_PKG_VERSION").to_owned(),
             scheduled: wish.scheduled,
         },
-        tables,
         timeline: state.archive().timeline.as_ref().and_then(|timeline| {
-            Some(BaseOf { id: timeline.id.clone(), since_ts: timeline.backup_since?.0 })
+            let lacks_keys = |id: &u32| state.keyring().of(TableId(*id)).is_none_or(<[_]>::is_empty);
+            let without_keys =
+                tables.iter().filter(|it| it.encrypted).map(|it| it.id).filter(lacks_keys).collect();
+            Some(BaseOf { id: timeline.id.clone(), since_ts: timeline.backup_since?.0, without_keys })
         }),
+        tables,
     })
 }
 

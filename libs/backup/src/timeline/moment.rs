@@ -76,7 +76,9 @@ impl Moment {
         let mut tables = BTreeMap::new();
         for entry in &base.tables {
             // A backup does not say how many keys a table had.
-            let image = entry.settings.image(entry.name.clone(), entry.encrypted.then_some(1))?;
+            let has_keys = base.timeline.as_ref().is_none_or(|of| !of.without_keys.contains(&entry.id));
+            let image =
+                entry.settings.image(entry.name.clone(), entry.encrypted.then_some(has_keys.into()))?;
             let (id, keys_at) = (TableId(entry.id), (base.cluster_id.clone(), entry.oid()));
             let base = Some(id).filter(|_| image.spec.kind == TableKind::Durable);
             tables.insert(id, MomentTable { image, base, is_whole: true, keys_at, files: Vec::new() });

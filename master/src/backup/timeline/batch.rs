@@ -121,25 +121,33 @@ impl Following<'_> {
             Some(count) => usize::from(count),
         };
         let keys = self.keys_at((&self.head.cluster_id, image.definitions.oid().unwrap_or(source))).await?;
-        if keys.len() >= count || self.are_keys_given_up(source, ts).await? {
-            return Ok(Some(keys));
+        if keys.len() < count {
+            self.check_keys_given_up(source, image, ts).await?;
         }
-        Err(Wait::For(format!(
-            "the target lacks the keys of table {}: bring its directory keys/ back",
-            image.name
-        )))
+        Ok(Some(keys))
     }
 
-    /// Whether a round after `ts` destroys the keys of a table, or drops it.
-    async fn are_keys_given_up(&self, source: TableId, mut ts: Hlc) -> Result<bool, Wait> {
-        while let Some(round) = self.repository.round(&self.head.id, ts).await? {
+    /// The target may lack the keys of a table only if they are destroyed, or if a round after `ts` destroys or drops it.
+    pub(super) async fn check_keys_given_up(
+        &self,
+        source: TableId,
+        image: &TableImage,
+        mut ts: Hlc,
+    ) -> Result<(), Wait> {
+        let mut is_given_up = image.keys == Some(0);
+        while !is_given_up {
+            let round = self.repository.round(&self.head.id, ts).await?.ok_or_else(|| {
+                Wait::For(format!(
+                    "the target lacks the keys of table {}: bring its directory keys/ back",
+                    image.name
+                ))
+            })?;
             let mut changes = round.changes.iter().filter(|change| change.table == source);
-            if changes.any(|change| change.image.as_ref().is_none_or(|image| image.keys == Some(0))) {
-                return Ok(true);
-            }
+            is_given_up =
+                changes.any(|change| change.image.as_ref().is_none_or(|image| image.keys == Some(0)));
             ts = round.ts;
         }
-        Ok(false)
+        Ok(())
     }
 
     async fn update_keys(

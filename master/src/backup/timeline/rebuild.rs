@@ -77,6 +77,9 @@ impl Following<'_> {
         let Self { shared, repository, standby, head } = self;
         propose(shared, of_standby(shared, StandbyStep::Discard)).await?;
         let unreadable = repository.missing_keys(moment.key_places()).await?;
+        for (source, table) in moment.tables.iter().filter(|(source, _)| unreadable.contains_key(source)) {
+            self.check_keys_given_up(*source, &table.image, moment.ts).await?;
+        }
         let has_rows = moment
             .tables
             .iter()
