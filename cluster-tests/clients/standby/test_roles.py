@@ -11,7 +11,7 @@ from http.client import HTTPConnection
 
 import psycopg
 
-from harness import EBLA, ROOT, Dev, directory, meanwhile, wait
+from harness import EBLA, ROOT, Dev, directory, end, meanwhile, wait
 
 from .sites import Target, now, status, tables, values, waits_for
 
@@ -145,3 +145,19 @@ def test_a_second_demotion_has_the_writes_and_settings_that_follow_the_first(dev
         wait(lambda: west.ebla("standby", "promote"))
     assert set(values(west, "beat")) == written
     wait(lambda: west.ebla("table", "describe", "beat")["retention_ms"] == 7_200_000)
+
+
+def test_a_forced_promotion_first_applies_the_timeline_of_the_successor():
+    east, west = Dev(), Dev()
+    target, demote = Target(east), ("standby", "demote", "--successor", status(west)["cluster_id"], "--yes")
+    target.follow(west)
+    east.ebla(*demote)
+    end(east.process)
+    west.ebla("standby", "promote")
+    west.ebla("set", "beat", "k", "v")
+    target.source = west
+    target.sync()
+    end(west.process)
+    east.start()
+    east.ebla("standby", "promote", "--force", "--yes")
+    assert values(east, "beat")["k"] == "v"

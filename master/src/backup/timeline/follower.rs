@@ -120,8 +120,7 @@ impl Follower {
         let rounds_max = if standby.applied < self.doubtful { 1 } else { BATCH_ROUNDS_MAX };
         let rounds = next_rounds(following, rounds_max).await?;
         let Some((count, ts)) = rounds.last().map(|last| (rounds.len(), last.ts)) else {
-            shared.backups.timelines.known().drained = Some(began);
-            return self.wait_for_round(following).await;
+            return self.wait_for_round(following, began).await;
         };
         self.overdue = None;
         let stage = async {
@@ -203,8 +202,12 @@ impl Follower {
     }
 
     /// Continues in the child of a timeline that has ended. Otherwise looks up why a round is overdue.
-    async fn wait_for_round(&mut self, following: &Following<'_>) -> Result<Duration, Wait> {
+    async fn wait_for_round(&mut self, following: &Following<'_>, began: Instant) -> Result<Duration, Wait> {
         let Following { shared, repository, standby, head } = following;
+        let note_drained = || shared.backups.timelines.known().drained = Some(began);
+        if standby.end.is_none() {
+            note_drained();
+        }
         let is_overdue = shared.now_ms().saturating_sub(standby.applied.ms()) > OVERDUE_MS;
         let look_every = if is_overdue { OVERDUE_LOOK_EVERY } else { POLL_EVERY };
         if standby.end.is_none() && !is_overdue
@@ -226,6 +229,7 @@ impl Follower {
             self.overdue = None;
             return self.switch(following, child, inherited).await.map(|()| Duration::ZERO);
         }
+        note_drained();
         briefly(repository.check_no_hole(head, standby.applied)).await?;
         let cause = match (children.first(), successor) {
             (Some(child), _) => format!(

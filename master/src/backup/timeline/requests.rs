@@ -271,8 +271,12 @@ pub(crate) async fn promote(
     while began.elapsed() < CALL_PATIENCE {
         let (state, is_complete) = {
             let state = shared.raft.view().state();
-            let is_complete =
-                state.archive().standby.as_ref().is_none_or(|it| it.end.is_some() && it.begun.is_none());
+            // With `force`, the timeline may have a child with further rounds.
+            let is_complete = state
+                .archive()
+                .standby
+                .as_ref()
+                .is_none_or(|it| !force && it.end.is_some() && it.begun.is_none());
             (status(shared, &state).state(), is_complete && state.damaged_mirror().is_none())
         };
         if state == StandbyState::Source {
