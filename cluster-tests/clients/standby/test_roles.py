@@ -7,6 +7,7 @@ import os
 import re
 import subprocess
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
 
 import psycopg
@@ -63,6 +64,7 @@ def test_a_switchover_and_its_reverse_lose_no_acknowledged_write():
         assert {table["name"]: table["id"] for table in new.ebla("table", "list")} == before
         written.extend(map(tuple, new.rows(f"INSERT INTO t (n) VALUES ({next(numbers)}) RETURNING *")))
         target.sync(old, third)
+        assert old.ebla("standby", "demote", "--successor", status(new)["cluster_id"], "--yes")["state"] == "following"
         for site in (new, old, third):
             assert site.rows("SELECT * FROM t ORDER BY n") == [list(row) for row in written]
             wait(lambda site=site: site.rows("SELECT * FROM total") == [[len(written)]])
@@ -116,7 +118,14 @@ def test_the_writes_that_a_forced_promotion_loses_can_be_restored():
 def test_a_mistaken_demotion_is_undone_in_the_same_cluster(dev):
     target, west = Target(dev), Dev()
     target.follow(west)
-    dev.ebla("standby", "demote", "--successor", status(west)["cluster_id"], "--yes")
+    demote = "standby", "demote", "--successor", status(west)["cluster_id"], "--yes"
+    with ThreadPoolExecutor() as pool, target.gone():
+        stuck = pool.submit(dev.run, *demote)
+        wait(lambda: status(dev)["state"] == "demoting")
+        dev.ebla("standby", "promote", "--force", "--yes")
+        assert "taken this demotion back" in stuck.result().stderr
+        assert status(dev)["state"] == "source"
+    dev.ebla(*demote)
     waits_for(west, "promote")
     assert dev.refusal("set", "beat", "k", "v")["reason"] == "STANDBY"
     assert dev.refusal("standby", "promote")["reason"] == "STANDBY"

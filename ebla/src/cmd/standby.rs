@@ -4,8 +4,9 @@ use super::watched::{self, MASTERS_AWAY_MAX, may_pass, unless_interrupted};
 use super::{confirm, context, note, output};
 use crate::cli::{Global, Patience, Standby as Command};
 use crate::operations::Context;
-use crate::operations::standby::{self, CreateStandby, Standby};
+use crate::operations::standby::{self, CreateStandby, Demote, Standby};
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -23,8 +24,7 @@ pub async fn run(global: &Global, command: Command) -> anyhow::Result<ExitCode> 
         }
         Command::Demote(args) => {
             confirm(args.yes, "ending the timeline of this cluster")?;
-            let context = context(global, args.wait).await?;
-            until("following", async || standby::demote(&context, &args).await).await?
+            demote(&context(global, args.wait).await?, &args).await?
         }
         Command::Promote(args) => {
             confirm(
@@ -55,6 +55,25 @@ async fn create(context: &Context, args: &CreateStandby) -> anyhow::Result<Stand
         standby::status(context, &args.wait).await
     };
     until("following", look).await
+}
+
+/// Once the demotion has begun, this only watches it. Another request would undo a `promote --force`.
+async fn demote(context: &Context, args: &Demote) -> anyhow::Result<Standby> {
+    let has_begun = AtomicBool::new(false);
+    let step = async || {
+        if !has_begun.load(Ordering::Relaxed) {
+            let status = standby::demote(context, args).await?;
+            has_begun.store(status.state == "demoting", Ordering::Relaxed);
+            return Ok(status);
+        }
+        let status = standby::status(context, &args.wait).await?;
+        anyhow::ensure!(
+            status.state != "source",
+            "another command has taken this demotion back: the cluster takes writes"
+        );
+        Ok(status)
+    };
+    until("following", step).await
 }
 
 /// Repeats a call until the cluster is in the `wanted` state.

@@ -12,8 +12,8 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::ServerId;
 use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
 use ebla_kernel::meta::{
-    Archive, ClusterId, Command, Demotion, JobKind, Rejection, Reply, Schedule, SourceStep, StandbyStep,
-    State, TableRole,
+    Archive, ClusterId, Command, Demotion, JobKind, Rejection, Reply, Schedule, SourceStep, Standby,
+    StandbyStep, State, TableRole,
 };
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{CreateStandbyRequest, PromoteRequest, StandbyState};
@@ -233,20 +233,31 @@ pub(crate) async fn demote(shared: &Shared, successor: &str) -> Result<(), ApiEr
             "--successor is the id of another cluster: `ebla standby status` there shows it",
         )
     })?);
-    let began = Instant::now();
+    let (began, mut was_demoting) = (Instant::now(), false);
     loop {
         let Archive { timeline, standby, .. } = archive(shared, Clone::clone);
         match (timeline.map(|timeline| timeline.demotion), standby) {
-            (None, Some(standby)) if standby.end.is_some_and(|end| end.successor == successor) => break,
+            (None, Some(standby))
+                if was_demoting || standby.end.is_some_and(|end| end.successor == successor) =>
+            {
+                break;
+            }
+            (None, Some(standby)) if follows_successor(&standby, [successor, own]).await? => break,
             (None, Some(_)) => return Err(Rejection::Standby.into()),
             (None, None) => {
                 let hint = "this cluster has no timeline that a successor could follow: run `ebla backup schedule set --continuous`";
                 return Err(ApiError::new(Reason::BackupNotFound, hint));
             }
-            (Some(Some(demotion)), _) if demotion.successor == successor => {}
+            (Some(Some(demotion)), _) if demotion.successor == successor => was_demoting = true,
+            (Some(_), _) if was_demoting => {
+                let hint =
+                    "another command has taken this demotion back, or replaced it: see `ebla standby status`";
+                return Err(ApiError::new(Reason::BadRequest, hint));
+            }
             (Some(_), _) => {
                 let step = SourceStep::Demote(Demotion { successor, ..Demotion::default() });
-                if !try_step(shared, of_source(shared, step)).await? {
+                was_demoting = try_step(shared, of_source(shared, step)).await?;
+                if !was_demoting {
                     shared.backups.timelines.note(is_migrating().message);
                 }
             }
@@ -258,6 +269,12 @@ pub(crate) async fn demote(shared: &Shared, successor: &str) -> Result<(), ApiEr
     }
     calls::announce(shared).await;
     Ok(())
+}
+
+/// Whether a standby follows a timeline of the first cluster, whose parent is of the second.
+async fn follows_successor(standby: &Standby, clusters: [Option<ClusterId>; 2]) -> Result<bool, ApiError> {
+    let heads = open(&standby.schedule.url).await.map_err(failed)?.heads().await.map_err(failed)?;
+    Ok(heads.ancestry(&standby.timeline).take(2).map(|head| ClusterId::parse(&head.cluster_id)).eq(clusters))
 }
 
 /// `ebla standby promote`. It first lets the standby apply all rounds that it can reach (y12).
