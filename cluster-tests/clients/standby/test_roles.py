@@ -5,6 +5,7 @@ import itertools
 import json
 import os
 import re
+import shutil
 import subprocess
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -170,3 +171,20 @@ def test_a_forced_promotion_first_applies_the_timeline_of_the_successor():
     east.start()
     east.ebla("standby", "promote", "--force", "--yes")
     assert values(east, "beat")["k"] == "v"
+
+
+def test_a_standby_rejoins_a_schedule_that_was_set_anew_and_siblings_are_warned(dev):
+    target, west, third = Target(dev), Dev(), Dev()
+    target.follow(west)
+    dev.ebla("backup", "schedule", "remove", "--to", target.url)
+    dev.ebla("set", "beat", "k", "v")
+    target.schedule("--every", "1h")
+    target.follow(west, "--rejoin", "--yes")
+    assert values(west, "beat")["k"] == "v"
+    target.follow(third)
+    for site in (west, third):
+        site.ebla("standby", "promote", "--force", "--yes")
+    wait(lambda: "has forked" in third.run("status").stdout)
+    shutil.rmtree(target.path / "timelines" / status(dev)["timeline"])
+    rejoin = "standby", "create", "--from", target.url, "--rejoin", "--yes", "--timeline", status(west)["timeline"]
+    assert "cannot store its last writes" in dev.refusal(*rejoin)["message"]

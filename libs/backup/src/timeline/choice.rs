@@ -63,6 +63,16 @@ impl Heads {
         self.readable.values().filter(move |head| head.parent.as_deref() == Some(id))
     }
 
+    /// The later timelines that took its place: its children, and those that its cluster has begun anew.
+    pub fn successors<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a Head> {
+        let is_later = move |head: &Head| {
+            self.readable
+                .get(id)
+                .is_some_and(|it| it.cluster_id == head.cluster_id && it.began_ts < head.began_ts)
+        };
+        self.readable.values().filter(move |head| head.parent.as_deref() == Some(id) || is_later(head))
+    }
+
     /// A timeline and its ancestors, as far as they are here.
     pub fn ancestry(&self, id: &str) -> impl Iterator<Item = &Head> {
         // What is read from files may be a circle.

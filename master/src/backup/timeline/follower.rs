@@ -231,11 +231,8 @@ impl Follower {
         }
         note_drained();
         briefly(repository.check_no_hole(head, standby.applied)).await?;
-        let cause = match (children.first(), successor) {
-            (Some(child), _) => format!(
-                "cluster {} has left this timeline: follow it with `ebla standby create --rejoin --timeline {}`",
-                child.cluster_id, child.id
-            ),
+        let cause = match (heads.successors(&head.id).next(), successor) {
+            (Some(next), _) => left_for(next),
             (None, Some(successor)) => {
                 format!("the source is demoted: run `ebla standby promote` in cluster {successor}")
             }
@@ -280,6 +277,13 @@ impl Follower {
             .await
             .map(drop)
     }
+}
+
+/// The cause for which a timeline does not continue.
+pub(super) fn left_for(Head { cluster_id, id, .. }: &Head) -> String {
+    format!(
+        "cluster {cluster_id} has left this timeline: follow it with `ebla standby create --rejoin --timeline {id}`"
+    )
 }
 
 /// The rounds of the next batch. A failure after the first one comes again in the next turn.

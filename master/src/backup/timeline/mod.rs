@@ -64,7 +64,7 @@ struct Known {
     waits_for: Option<String>,
     /// Somebody waits for a round that reaches this timestamp.
     wanted: Hlc,
-    /// A timeline and its child, which another cluster writes.
+    /// A timeline and its child or sibling, which another cluster writes.
     forked: Option<(String, String)>,
     /// What a standby has shown before a publication that the servers do not know yet.
     unannounced: Option<Hlc>,

@@ -5,7 +5,7 @@
 use super::super::contents::moment_of;
 use super::super::request::begin;
 use super::batch::Following;
-use super::follower::{briefly, check_clock};
+use super::follower::{briefly, check_clock, left_for};
 use super::limits::POLL_EVERY;
 use super::{Wait, of_standby, propose};
 use ebla_backup::timeline::Moment;
@@ -57,9 +57,12 @@ impl Following<'_> {
             base.timeline.as_ref().is_some_and(|of| Hlc(of.since_ts) > standby.applied)
         };
         if let Some(damage) = damage.filter(|_| !inventory.bases(&head.id).iter().any(is_after)) {
-            return Err(Wait::For(format!(
-                "the standby continues after the next backup of its source, because {damage}"
-            )));
+            return Err(Wait::For(match heads.successors(&head.id).next() {
+                Some(next) => format!("{damage}; {}", left_for(next)),
+                None => {
+                    format!("the standby continues after the next backup of its source, because {damage}")
+                }
+            }));
         }
         let summary = repository.summary(&head.id, &heads, &inventory).await?;
         let ts = summary.check(Some(summary.until()))?;

@@ -7,7 +7,7 @@ use super::limits::{CALL_PATIENCE, FRESH_ROUND_PATIENCE, RETRY_PAUSE_MIN, TARGET
 use super::{calls, new_id, of_source, of_standby, status};
 use crate::service::Shared;
 use ebla_backup::BackupError;
-use ebla_backup::timeline::Head;
+use ebla_backup::timeline::{Head, Heads};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::ServerId;
 use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
@@ -140,10 +140,10 @@ pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Re
             standby.as_ref().map(|it| it.rejoins.clone().unwrap_or_else(|| it.timeline.clone()))
         }
     };
-    // A standby only leaves a timeline that another cluster has left.
+    // A standby only leaves a timeline that has a successor.
     let stays = joins
         .as_ref()
-        .filter(|id| heads.get(id).is_ok() && (!request.rejoin || heads.children(id).next().is_none()));
+        .filter(|id| heads.get(id).is_ok() && (!request.rejoin || heads.successors(id).next().is_none()));
     let present = timeline.as_ref().map(|it| &it.id).or(standby.as_ref().map(|it| &it.timeline));
     // A rejoin never goes back to an ancestor, although the new timeline may not be at the target yet.
     let is_past = |head: &Head| present.is_some_and(|id| heads.ancestry(id).any(|it| it.id == head.id));
@@ -166,12 +166,8 @@ pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Re
             shared,
             StandbyStep::Join { schedule: head.schedule.at(&url), timeline: id, replicas, lost: None },
         ),
-        Some(present) if heads.fork_of(present, &id).is_none() => {
-            let hint = format!(
-                "timeline {id} of cluster {} is not related to timeline {present} of this one: see `ebla backup timelines`",
-                head.cluster_id
-            );
-            return Err(ApiError::new(Reason::WrongCluster, hint));
+        Some(present) if let Some(refusal) = refuse_rejoin(&heads, present, head, timeline.is_some()) => {
+            return Err(refusal);
         }
         Some(_) if standby.is_some() => of_standby(shared, StandbyStep::Rejoin { timeline: id, replicas }),
         Some(_) => {
@@ -192,6 +188,28 @@ pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Re
     let has_joined = |state: &State| state.archive().standby.as_ref().is_some_and(|it| it.rejoins.is_none());
     until(shared, CALL_PATIENCE.saturating_sub(began.elapsed()), has_joined).await;
     Ok(())
+}
+
+/// Why a cluster cannot leave its `present` timeline for another one.
+fn refuse_rejoin(
+    heads: &Heads,
+    present: &str,
+    Head { id, cluster_id, .. }: &Head,
+    is_source: bool,
+) -> Option<ApiError> {
+    let hint = if heads.fork_of(present, id).is_none() && heads.successors(present).all(|it| it.id != *id) {
+        format!(
+            "timeline {id} of cluster {cluster_id} is not related to timeline {present} of this one: see `ebla backup timelines`"
+        )
+    } else if is_source && heads.get(present).is_err() {
+        format!(
+            "the target lacks timeline {present}, so this cluster cannot store its last writes: back it up elsewhere, \
+             remove its schedule, drop its tables, and leave --rejoin out"
+        )
+    } else {
+        return None;
+    };
+    Some(ApiError::new(Reason::WrongCluster, hint))
 }
 
 fn follows_another(head: &Head) -> ApiError {

@@ -225,8 +225,15 @@ async fn restart(shared: &Shared, timeline: &str, cause: &str) -> Wait {
 /// Notes a fork, and marks the earlier timelines of this cluster as ended.
 async fn look_at_others(shared: &Shared, repository: &Repository, own: &Head) -> Result<(), BackupError> {
     let heads = repository.heads().await?;
+    // A sibling without recent checkpoints is that of a lost cluster.
+    let is_rival = |head: &&Head| {
+        let silent = Duration::from_millis(shared.now_ms().saturating_sub(Hlc(head.checkpoint_ts).ms()));
+        head.cluster_id != own.cluster_id && !head.ended && silent < 2 * CHECKPOINT_EVERY
+    };
+    let siblings = own.parent.iter().flat_map(|parent| heads.children(parent));
     let child = heads
         .children(&own.id)
+        .chain(siblings.filter(is_rival))
         .next()
         .map(|child| (own.id.clone(), format!("{} of cluster {}", child.id, child.cluster_id)));
     shared.backups.timelines.known().forked = child;

@@ -83,7 +83,7 @@ pub(crate) fn warnings(shared: &Shared, state: &State) -> Vec<Warning> {
         shared.backups.timelines.known().forked.as_ref().filter(|(own, _)| *own == timeline && !is_standby)
     {
         warnings.push(WarningId::TimelineForked.says(format!(
-            "timeline {child} has left this cluster's, so both take writes: move the clients, and run `ebla standby create --rejoin` here"
+            "timeline {child} has forked from this cluster's, so both take writes: move the clients, and run `ebla standby create --rejoin` here"
         )));
     }
     warnings
