@@ -69,7 +69,9 @@ pub fn apply(state: &mut State, index: u64, mut command: Command) -> (Reply, Cha
             create_table(state, (name, time_ms), spec, tablets, &mut changes)
         }
         Command::ChangeTable { table, change } => change_table(state, table, &change, &mut changes),
-        Command::DropTable { table, time_ms } => drop_table(state, table, time_ms, &mut changes)
+        Command::DropTable { table, time_ms } => (state.table(table))
+            .map_or(Ok(()), |table| state.check_holds_nothing(&table.name, |_| true))
+            .and_then(|()| drop_table(state, table, time_ms, &mut changes))
             .inspect(|_| reconfigure::forget_dropped(state, &mut changes)),
         Command::Recover { tablets } => {
             let recover = |(id, epoch): (TabletId, Epoch)| recover(state, id, epoch, &mut changes);

@@ -433,6 +433,8 @@ pub(super) fn plan_restore(state: &State, wish: RestoreWish) -> Result<JobKind, 
         if !is_hidden_mirror(name) || state.archive.standby.is_none() {
             check_table_name(name).map_err(Rejection::BadTable)?;
         }
+        state
+            .check_namespace_of(name, |parent| wish.tables.iter().any(|it| it.1 == parent).then_some(true))?;
         if let Some(table) = state.table_named(name) {
             return Err(Rejection::TableExists(Box::new(table.clone())));
         }

@@ -2,6 +2,7 @@
 
 use super::alter::alter_table;
 use super::define::{check_change, check_room};
+use super::qualified::is_namespace;
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
 use super::revisions::{Alteration, Revision, TableEdit};
@@ -117,6 +118,7 @@ pub(super) fn check(state: &State, edits: &[TableEdit]) -> Result<(), Rejection>
     }
     let (ids, mut names): (BTreeSet<_>, _) = (edits.iter().map(|edit| edit.table).collect(), BTreeSet::new());
     let reserved = state.reserved_names();
+    check_namespaces(state, edits)?;
     for TableEdit { table, name, definitions } in edits {
         let table = state.table(*table).ok_or(Rejection::NoTable(*table))?;
         if table.restoring.is_some() {
@@ -151,6 +153,24 @@ pub(super) fn check(state: &State, edits: &[TableEdit]) -> Result<(), Rejection>
     }
     let added = edits.iter().flat_map(|edit| &edit.definitions).filter(|(_, removes)| !removes);
     check_room(state, added.map(|(definition, _)| definition.size()).sum(), 0)
+}
+
+/// Each name that the edits give has its namespace afterwards, and each namespace that they remove is empty.
+fn check_namespaces(state: &State, edits: &[TableEdit]) -> Result<(), Rejection> {
+    let is_edited = |table: &Table| edits.iter().any(|edit| edit.table == table.id);
+    let after = |name: &str| {
+        let is_given = edits.iter().any(|edit| edit.name.as_deref() == Some(name));
+        (is_given || state.table_named(name).is_some_and(is_edited)).then_some(is_given)
+    };
+    for edit in edits {
+        edit.name.iter().try_for_each(|name| state.check_namespace_of(name, after))?;
+        if let Some(Table { name, .. }) = state.table(edit.table).filter(|it| is_namespace(&it.name))
+            && after(name) == Some(false)
+        {
+            state.check_holds_nothing(name, |other| !is_edited(other))?;
+        }
+    }
+    Ok(())
 }
 
 /// Hidden storage gets a name only if its table has no other storage afterwards.

@@ -33,6 +33,7 @@
 //! | `alter.rs`, `revisions.rs` | changes of a table at a known time; what it had before them |
 //! | `edit_tables.rs` | renames, defines and drops several tables at once |
 //! | `marks.rs` | the same in two steps, for a commit that also writes rows |
+//! | `qualified.rs`, `namespaces.rs` | the names of tables in databases and schemas; the guards of those |
 //! | `identity.rs`, `role.rs` | the oid of a table, its retired storage, and names that are used again; what storage is for |
 //! | `registration.rs`, `duty.rs` | runs of servers; servers that are drained, decommissioned, forgotten |
 //! | `dead_servers.rs`, `left_journals.rs` | servers that are declared dead; servers that may hold undelivered `crdt` writes |
@@ -90,8 +91,10 @@ mod master_steps;
 mod masters;
 mod memory_reset;
 mod merge;
+mod namespaces;
 mod owed;
 mod past;
+mod qualified;
 mod reconfigure;
 mod refound;
 mod registration;
@@ -145,6 +148,10 @@ pub use masters::{
 };
 pub use merge::{MergeJob, MergeStep};
 pub use past::{Owed, Reign, Unclean};
+pub use qualified::{
+    DEFAULT_DATABASE, PUBLIC_SCHEMA, QualifiedName, is_built_in_namespace, is_namespace, lies_in, local_name,
+    name_beside, namespace_name, namespaces_of, stored_name,
+};
 pub use reconfigure::Remaining;
 pub use refound::{NewMaster, best_kept};
 pub use registration::Runs;

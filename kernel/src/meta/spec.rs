@@ -2,8 +2,9 @@
 
 use crate::ids::TableId;
 use crate::limits::{
-    KEY_BYTES_MAX, MEMORY_LIMIT_BYTES_MIN, PRE_SPLIT_TABLETS_MAX, REPLICAS_DEFAULT, REPLICAS_MAX,
-    RETENTION_MS_DEFAULT, ROOMS_RETENTION_MS, SPLIT_BYTES_DEFAULT, SPLIT_LOAD_DEFAULT, TABLE_NAME_BYTES_MAX,
+    KEY_BYTES_MAX, MEMORY_LIMIT_BYTES_MIN, PRE_SPLIT_TABLETS_MAX, QUALIFIED_NAME_BYTES_MAX, REPLICAS_DEFAULT,
+    REPLICAS_MAX, RETENTION_MS_DEFAULT, ROOMS_RETENTION_MS, SPLIT_BYTES_DEFAULT, SPLIT_LOAD_DEFAULT,
+    TABLE_NAME_BYTES_MAX,
 };
 use crate::op::AckLevel;
 use crate::range::KeyRange;
@@ -285,11 +286,11 @@ impl fmt::Display for BadTable {
             Self::NameTooLong(bytes) => {
                 write!(
                     f,
-                    "a table name of {bytes} bytes is above the limit of {TABLE_NAME_BYTES_MAX}: shorten it"
+                    "a table name of {bytes} bytes is above the limit of {TABLE_NAME_BYTES_MAX}, or {QUALIFIED_NAME_BYTES_MAX} with a database: shorten it"
                 )
             }
             Self::NameCharacter => {
-                f.write_str("a table name has letters, digits, '_', '-' and '.' only: choose another")
+                f.write_str("a table name has letters, digits, '_', '-' and '.' only, after an optional DATABASE:SCHEMA: prefix: choose another")
             }
             Self::NameReserved => {
                 write!(f, "a table name may not begin with '.' or '{RESERVED_PREFIX}': choose another")
@@ -347,6 +348,10 @@ impl From<BadShape> for BadTable {
     }
 }
 
+pub(super) fn is_name_character(c: char) -> bool {
+    c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.')
+}
+
 /// Checks a table's name.
 ///
 /// # Errors
@@ -355,11 +360,11 @@ pub fn check_table_name(name: &str) -> Result<(), BadTable> {
     if name.is_empty() {
         return Err(BadTable::EmptyName);
     }
-    if name.len() > TABLE_NAME_BYTES_MAX {
+    let is_qualified = super::qualified::is_well_formed(name);
+    if name.len() > if is_qualified { QUALIFIED_NAME_BYTES_MAX } else { TABLE_NAME_BYTES_MAX } {
         return Err(BadTable::NameTooLong(name.len() as u64));
     }
-    let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
-    if !name.chars().all(allowed) {
+    if !is_qualified && !name.chars().all(is_name_character) {
         return Err(BadTable::NameCharacter);
     }
     if name.starts_with('.') || name.starts_with(RESERVED_PREFIX) {

@@ -36,14 +36,15 @@ pub(super) fn new_tables_fit<'a>(
     tables: impl Iterator<Item = (&'a str, &'a TableSpec, &'a [NewTablet])>,
 ) -> Result<(), Rejection> {
     let (mut count, mut tablet_count) = (state.tables.len(), state.tablets.len());
-    let reserved = state.reserved_names();
-    for (name, spec, tablets) in tables {
+    let (reserved, tables) = (state.reserved_names(), tables.collect::<Vec<_>>());
+    for &(name, spec, tablets) in &tables {
         let named = if SYSTEM_TABLES.contains(&name) || is_kept_by_clients(name) || is_hidden_mirror(name) {
             Ok(())
         } else {
             check_table_name(name)
         };
         named.and_then(|()| spec.check()).map_err(Rejection::BadTable)?;
+        state.check_namespace_of(name, |parent| tables.iter().any(|it| it.0 == parent).then_some(true))?;
         if let Some(table) = state.table_named(name).or(reserved.get(name).copied()) {
             return Err(Rejection::TableExists(Box::new(table.clone())));
         }
