@@ -1,7 +1,8 @@
 //! A right as people write it: `ACTIONS PLACE`, such as `read,write orders` or `read customers/eu/`.
 //!
 //! ```text
-//! place of a table := table | table "/" beginning of its keys
+//! place of a table := tables | tables "/" beginning of their keys
+//! tables           := table | database ":" | database ":" schema ":"
 //! place of a room  := name of a room, which includes all rooms below `name/` | name that has a "/": all
 //!                     rooms that begin so
 //! ```
@@ -12,7 +13,7 @@
 use super::template::{EXACT_END, Template};
 use crate::key::successor;
 use crate::limits::{KEY_BYTES_MAX, TABLE_NAME_BYTES_MAX};
-use crate::meta::{BadTable, check_table_name, is_system_name};
+use crate::meta::{BadTable, check_table_name, is_built_in_namespace, is_system_name};
 use crate::range::KeyRange;
 use crate::text::{escape, unescape};
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -176,10 +177,16 @@ impl Grant {
         start.map_or_else(|| right.to_owned(), |start| format!("{start}}}"))
     }
 
-    /// Whether servers of release 0.4.0 would misread one of its placeholders.
+    /// Whether servers of release 0.4.0 would misread its table, or one of its placeholders.
     #[must_use]
     pub fn needs_version_5(&self) -> bool {
-        Template::parse(&self.place).is_some_and(|template| template.needs_version_5())
+        let is_qualified =
+            !self.is_about_rooms_alone() && self.table().is_some_and(|(name, _)| name.contains(':'));
+        is_qualified || Template::parse(&self.place).is_some_and(|template| template.needs_version_5())
+    }
+
+    fn is_about_rooms_alone(&self) -> bool {
+        self.actions.iter().all(|action| *action == Action::Room)
     }
 
     fn names_one_key(stored: &str) -> bool {
@@ -205,12 +212,11 @@ impl Grant {
         if self.place.len() > TABLE_NAME_BYTES_MAX + 1 + KEY_BYTES_MAX {
             return Err(BadGrant::TooLong);
         }
-        let is_about_rooms_alone = self.actions.iter().all(|action| *action == Action::Room);
-        if self.place.is_empty() || is_about_rooms_alone {
+        if self.place.is_empty() || self.is_about_rooms_alone() {
             return Ok(self);
         }
         let name = self.table().map_or("", |(name, _)| name);
-        if !is_system_name(name) {
+        if !is_system_name(name) && !is_built_in_namespace(name) {
             check_table_name(name).map_err(BadGrant::Table)?;
         }
         Ok(self)

@@ -2,7 +2,7 @@
 //! table and one for the key.
 
 use super::grant::{Action, Grant};
-use crate::meta::{draft_of, is_system_name, retired_of};
+use crate::meta::{draft_of, is_system_name, namespaces_of, retired_of};
 use crate::range::{KeyRange, RangeSet};
 use crate::room::{ROOMS_TABLE, rooms_of};
 use std::collections::BTreeMap;
@@ -47,7 +47,7 @@ type ByAction<T> = [T; Action::ALL.len()];
 pub struct Rights {
     /// Actions that are allowed everywhere.
     everywhere: ByAction<bool>,
-    /// By name.
+    /// By the name of a table or a namespace.
     tables: Vec<TableRights>,
     /// Names of rooms.
     rooms: RangeSet,
@@ -88,10 +88,12 @@ impl Rights {
                 }
             }
         }
-        let tables = tables.into_iter().map(|(name, keys)| TableRights {
-            name: name.to_owned(),
-            known: RangeSet::new(keys.iter().flatten().cloned().collect()),
-            keys: keys.map(RangeSet::new),
+        // The innermost place has the rights of those around it too, so that a check needs only that one.
+        let tables = tables.keys().map(|name| {
+            let places = || namespaces_of(name).chain([*name]).filter_map(|place| tables.get(place));
+            let keys = std::array::from_fn(|action| places().flat_map(|it| &it[action]).cloned().collect());
+            let known = RangeSet::new(places().flatten().flatten().cloned().collect());
+            TableRights { name: (*name).to_owned(), known, keys: keys.map(RangeSet::new) }
         });
         // A server keeps the rights of each connected user.
         let mut tables: Vec<_> = tables.collect();
@@ -198,7 +200,7 @@ impl Rights {
 
     fn table(&self, name: &str) -> Option<&TableRights> {
         let name = self.governing(name);
-        let at = self.tables.binary_search_by(|table| table.name.as_str().cmp(name)).ok()?;
-        self.tables.get(at)
+        let find = |place| self.tables.binary_search_by(|table| table.name.as_str().cmp(place)).ok();
+        self.tables.get(find(name).or_else(|| namespaces_of(name).find_map(find))?)
     }
 }

@@ -60,7 +60,7 @@ impl Tokens {
         {
             return Err(ApiError::new(
                 Reason::NotFinalized,
-                "a placeholder with digits or at the end needs cluster version 5: run `ebla upgrade finalize` first",
+                "a database in a right, or a placeholder with digits or at the end, needs cluster version 5: run `ebla upgrade finalize` first",
             ));
         }
         let (keys, url) = self.keys(request.keys).await?;
