@@ -1,11 +1,11 @@
-//! What restored tables need of other tables: their sequences, and the other ends of their foreign keys.
+//! What restored tables need of other tables: their sequences and namespaces, and the other ends of their foreign keys.
 //!
 //! It reads only the names in the definitions of SQL. Workers link the tables.
 
 use ebla_backup::{Manifest, TableEntry};
 use ebla_kernel::definition::Definitions;
 use ebla_kernel::ids::TableId;
-use ebla_kernel::meta::{ClusterVersion, State};
+use ebla_kernel::meta::{ClusterVersion, State, is_namespace, namespaces_of};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -51,6 +51,18 @@ pub(super) fn needs_linking(
             && (linked_from_outside.contains(name)
                 || linked(name, definitions).iter().any(|other| !inside.contains(other)))
     }
+}
+
+/// Adds the databases and schemas that the tables need and the cluster lacks. Leaves out those that it has.
+pub(super) fn complete_namespaces(state: &State, manifest: &Manifest, restored: &mut Vec<(TableId, String)>) {
+    let mut needed: BTreeSet<_> =
+        restored.iter().flat_map(|(_, name)| namespaces_of(name)).map(str::to_owned).collect();
+    needed.extend(restored.extract_if(.., |(_, name)| is_namespace(name)).map(|(_, name)| name));
+    let entries = manifest
+        .tables
+        .iter()
+        .filter(|it| needed.contains(&it.name) && state.table_named(&it.name).is_none());
+    restored.extend(entries.map(|entry| (TableId(entry.id), entry.name.clone())));
 }
 
 /// Adds the sequences that the tables need and the cluster lacks. Gives a warning for each.

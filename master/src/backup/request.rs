@@ -14,10 +14,11 @@ use ebla_kernel::ids::TableId;
 use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, REPLICAS_MAX};
 use ebla_kernel::meta::{
     BackupWish, ClusterVersion, Command, Job, Origin, Rejection, Reply, RestoreWish, Wish, check_table_name,
+    is_namespace, lies_in,
 };
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{CreateBackupRequest, RestoreBackupRequest};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Begins a backup that a person or, if it is `scheduled`, a schedule wants. Also gives warnings.
@@ -197,7 +198,9 @@ pub(crate) async fn restore_backup(
     if shared.raft.view().state().refuses_writes() {
         return Err(Rejection::Standby.into());
     }
-    if !request.new_name.is_empty() && (request.table.is_empty() || request.table.contains(',')) {
+    if !request.new_name.is_empty()
+        && (request.table.is_empty() || request.table.contains(',') || is_namespace(&request.table))
+    {
         let hint = "--as renames one table: choose it with --table";
         return Err(ApiError::new(Reason::BadRequest, hint));
     }
@@ -217,6 +220,7 @@ pub(crate) async fn restore_backup(
         Vec::new()
     };
     warnings.extend(related::add_sequences(&shared.raft.view().state(), &manifest, &mut tables));
+    related::complete_namespaces(&shared.raft.view().state(), &manifest, &mut tables);
     for (source, name) in &tables {
         check_table_name(name)?;
         let state = shared.raft.view().state();
@@ -299,13 +303,18 @@ fn restored(manifest: &Manifest, table: &str, new_name: &str) -> Result<Vec<(Tab
     if table.is_empty() {
         return Ok(manifest.tables.iter().map(|entry| (TableId(entry.id), entry.name.clone())).collect());
     }
-    let find = |table: &str| {
-        let entry = manifest.tables.iter().find(|entry| entry.name == table).ok_or_else(|| {
+    let mut found = BTreeMap::new();
+    for place in table.split(',') {
+        let mut entries = manifest.tables.iter().filter(|entry| lies_in(&entry.name, place)).peekable();
+        entries.peek().ok_or_else(|| {
             let names: Vec<&str> = manifest.tables.iter().map(|entry| entry.name.as_str()).collect();
-            let hint = format!("backup {} has no table {table}: it has {}", manifest.id, names.join(", "));
+            let hint = format!("backup {} has no table {place}: it has {}", manifest.id, names.join(", "));
             ApiError::new(Reason::TableNotFound, hint)
         })?;
-        Ok((TableId(entry.id), if new_name.is_empty() { table } else { new_name }.to_owned()))
-    };
-    table.split(',').collect::<BTreeSet<_>>().into_iter().map(find).collect()
+        found.extend(entries.map(|entry| (entry.name.as_str(), TableId(entry.id))));
+    }
+    Ok(found
+        .into_iter()
+        .map(|(name, id)| (id, if new_name.is_empty() { name } else { new_name }.to_owned()))
+        .collect())
 }

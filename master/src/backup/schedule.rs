@@ -7,7 +7,7 @@ use ebla_backup::{BackupError, Repository};
 use ebla_kernel::backup::retention::{Kept, deletable};
 use ebla_kernel::backup::schedule::{Due, due};
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::meta::{Command, JobKind, Schedule, SchedulePast};
+use ebla_kernel::meta::{Command, JobKind, Schedule, SchedulePast, is_built_in_namespace};
 use ebla_proto::error::ApiError;
 use ebla_proto::v1::{self, CreateBackupRequest};
 use std::collections::BTreeSet;
@@ -42,7 +42,8 @@ pub(super) async fn look(shared: &Shared) {
 
 async fn begin(shared: &Shared, schedule: &Schedule, parent: String) -> Result<(), ApiError> {
     let mut tables = schedule.tables.clone();
-    tables.retain(|name| shared.raft.view().state().table_named(name).is_some());
+    tables
+        .retain(|name| is_built_in_namespace(name) || shared.raft.view().state().table_named(name).is_some());
     // No names would stand for all tables.
     let tables = if tables.is_empty() { &schedule.tables } else { &tables };
     let request = |parent_id: String| CreateBackupRequest {

@@ -6,7 +6,7 @@ use crate::service::Shared;
 use ebla_backup::Manifest;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
-use ebla_kernel::meta::{State, Table, is_system_name};
+use ebla_kernel::meta::{State, Table, is_built_in_namespace, is_namespace, is_system_name, lies_in};
 use ebla_kernel::range::KeyRange;
 use ebla_proto::convert::time_text;
 use ebla_proto::error::{ApiError, Reason};
@@ -33,7 +33,14 @@ pub(super) fn choose(
             check_drops(state, at)?;
             state.tables().filter(|table| state.name_at(table, at).is_some()).collect()
         }
-        _ => names.iter().map(|name| named(state, name, at)).collect::<Result<_, _>>()?,
+        _ => {
+            let own = names.iter().filter(|name| !is_built_in_namespace(name));
+            let mut tables = own.map(|name| named(state, name, at)).collect::<Result<Vec<_>, _>>()?;
+            for namespace in names.iter().filter(|name| is_namespace(name)) {
+                tables.extend(within(state, namespace, at)?);
+            }
+            tables
+        }
     };
     let (incremental, mut warnings) = (incremental_tables(state, chain, now_ms), Vec::new());
     let since = |table: &Table| incremental.get(&table.id).copied().unwrap_or(Hlc::MIN);
@@ -66,6 +73,14 @@ pub(super) fn choose(
 }
 
 /// The storage that today's table of this name had `at` an earlier time, or else the table that had the name then.
+/// The tables of a database or a schema, and the database around a schema.
+fn within<'a>(state: &'a State, namespace: &str, at: Option<Hlc>) -> Result<Vec<&'a Table>, ApiError> {
+    let belongs = |name: &str| lies_in(name, namespace) || lies_in(namespace, name);
+    let Some(at) = at else { return Ok(state.tables_for_backups().filter(|it| belongs(&it.name)).collect()) };
+    check_drops(state, at)?;
+    Ok(state.tables().filter(|table| state.name_at(table, at).is_some_and(belongs)).collect())
+}
+
 fn named<'a>(state: &'a State, name: &str, at: Option<Hlc>) -> Result<&'a Table, ApiError> {
     if is_system_name(name) {
         let hint = format!("table {name} is a system table: system tables are never backed up");
