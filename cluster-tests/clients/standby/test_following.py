@@ -201,7 +201,8 @@ def test_a_standby_restores_again_after_its_rounds_were_deleted(dev):
 
 
 def test_tokens_for_a_prefix_and_graphql_read_a_standby(dev):
-    dev.rows("CREATE TABLE t (id text PRIMARY KEY, n int); INSERT INTO t VALUES ('eu/1', 1), ('us/1', 2)")
+    dev.rows("CREATE TABLE t (id text PRIMARY KEY, n int)")
+    dev.rows("INSERT INTO t VALUES ('eu/1', 1), ('us/1', 2)")
     target, west, guarded = Target(dev), Dev(), Dev("--auth", "required")
     for site in (west, guarded):
         target.follow(site)
