@@ -8,7 +8,7 @@ use crate::checked::CheckedWrites;
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
 use ebla_kernel::ddl::{Gate, Mark};
-use ebla_kernel::definition::{Definitions, Mirror, MirrorState};
+use ebla_kernel::definition::{Definitions, Mirror};
 use ebla_kernel::edit::{Counter, TableDialect};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, TabletId};
@@ -114,7 +114,7 @@ impl TableInfo {
     /// Whether its rows come from rounds. Its log then closes no timestamp.
     #[must_use]
     pub fn is_replayed(&self) -> bool {
-        self.mirror.is_some_and(|mirror| mirror.state != MirrorState::Demoting)
+        self.mirror.is_some_and(Mirror::is_replayed)
     }
 
     /// The garbage floor by its retention and its hold.

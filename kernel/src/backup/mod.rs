@@ -13,6 +13,7 @@
 //! | `import.rs` | which copies of a restored table still take their rows |
 //! | `schedule.rs`, `retention.rs` | when a backup is due, and of which kind; which backups may be deleted |
 //! | `round.rs` | which leaders a round of a continuous backup still asks, and what a leader answers |
+//! | `batch.rs`, `mirror.rs` | where the versions of rounds go on a standby; when its tables take them, and their present |
 //! | `limits.rs`, `bug.rs` | the bounds and the seeded bugs of continuous backups and standbys |
 //! | `site.rs`, `effort.rs` | the map of tablets; limits for each server, pauses, and when to give up |
 //!
@@ -24,12 +25,14 @@
 //!   ([`import::RestoreRun`]).
 //! - A backup that a kept one rests on is never deleted ([`retention::deletable`]).
 
+pub mod batch;
 #[cfg(feature = "mutations")]
 pub mod bug;
 pub mod cover;
 mod effort;
 pub mod import;
 pub mod limits;
+pub mod mirror;
 pub mod retention;
 pub mod round;
 pub mod run;

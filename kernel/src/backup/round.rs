@@ -3,7 +3,7 @@
 //!
 //! Ranges are only ever cut, never joined. So two answers for the same keys have range tombstones that complete each other.
 
-use crate::entry::Entry;
+use crate::entry::{Entry, LogEnd};
 use crate::hlc::Hlc;
 use crate::ids::{Epoch, Seq, ServerId, TableId, TabletId};
 use crate::meta::State;
@@ -143,6 +143,39 @@ impl LeaderView {
         (self.applied <= self.safe || mutated!(archive TailIgnored))
             && (self.oldest_prepare.is_none_or(|prepare| prepare >= ts) || mutated!(archive PrepareIgnored))
     }
+}
+
+/// A leader of a source that is demoting. Its versions up to T are final.
+#[derive(Clone, Copy, Debug)]
+pub struct DemotedLeader {
+    /// The version of its server's map.
+    pub map_version: u64,
+    /// Whether that map has its table, and lets no client write it.
+    pub refuses_writes: bool,
+    /// Whether a prepare is open.
+    pub has_prepare: bool,
+    /// None of its versions lies above this.
+    pub newest: Hlc,
+}
+
+impl DemotedLeader {
+    /// Whether no version can follow `ts` (y11). A map before [`State::demoted_version`] may show an earlier demotion.
+    #[must_use]
+    pub fn is_quiet(self, demoted_version: u64, ts: Hlc) -> bool {
+        self.refuses_writes && self.map_version >= demoted_version && !self.has_prepare && self.newest <= ts
+    }
+}
+
+/// Whether a log that begins at `first` has all entries above `since` (y3). `end` is any known end of it.
+#[must_use]
+pub fn log_reaches(first: Seq, end: LogEnd, since: Hlc) -> bool {
+    first <= end.pos.seq.next() && end.ts <= since
+}
+
+/// Whether a store with this garbage floor has the versions in (`since`, `ts`] (y7). A full export has no `since`.
+#[must_use]
+pub fn store_reaches(floor: Hlc, since: Option<Hlc>, ts: Hlc) -> bool {
+    floor <= since.unwrap_or(ts)
 }
 
 /// The versions in (`since`, `ts`] that consecutive entries leave (y3). No revert of them may follow.

@@ -9,7 +9,6 @@ use crate::replication::connect_peer;
 use crate::request::Node;
 use crate::routes::Routes;
 use ebla_kernel::backup::round::Stamped;
-use ebla_kernel::definition::MirrorState;
 use ebla_kernel::entry::Replayed;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{ServerId, TableId, TabletId};
@@ -207,13 +206,7 @@ impl Delivery {
             delay.pass().await;
         }
         let is_wanted = node.routes.now().table_of(tablet.table).is_some_and(|table| {
-            match table.mirror.map(|it| it.state) {
-                Some(MirrorState::Filling) => true,
-                Some(MirrorState::Following) => {
-                    node.mirror_present(table).is_ok_and(|present| present < Some(ts))
-                }
-                Some(MirrorState::Importing | MirrorState::Demoting | MirrorState::Damaged) | None => false,
-            }
+            table.mirror.is_some_and(|it| it.takes_rounds(node.mirror_present(table).ok().flatten(), ts))
         });
         let fits = |(change, own): (&Change, &Hlc)| {
             *own <= ts && cut(change, &tablet.range).as_ref() == Some(change)

@@ -10,9 +10,10 @@ use crate::oplog::Oplog;
 use crate::replica_records::ReplicaRecords;
 use crate::request::Node;
 use crate::resume::map::outdate_stored;
+use crate::routes::Routes;
 use crate::tablets::{Directory, TabletHandle};
 use ebla_backup::{LastTarget, Moved};
-use ebla_kernel::backup::round::LeaderView;
+use ebla_kernel::backup::round::{DemotedLeader, LeaderView};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, TableId, TabletId};
 use ebla_kernel::range::KeyRange;
@@ -126,7 +127,6 @@ impl RoundExport {
         node.present()?;
         let routes = node.routes.now();
         if request.is_demoting {
-            answer.is_quiet = routes.version >= request.demoted_version;
             node.routes.checked.drain().await;
             // A sole copy that restarts without masters must still refuse writes.
             outdate_stored(Arc::clone(node)).await?;
@@ -145,11 +145,7 @@ impl RoundExport {
         let mut ready = Vec::new();
         for (wanted, (place, _, tablet, _)) in join_all(waits).await.into_iter().zip(&busy) {
             answer.is_quiet = answer.is_quiet
-                && routes
-                    .table_of(tablet.table)
-                    .is_some_and(|table| table.mirror.is_some() || !table.role.takes_user_writes())
-                && tablet.oldest_prepare(&tablet.range).is_none()
-                && tablet.newest_put().0 <= request.ts;
+                && demoted(&routes, tablet).is_quiet(request.demoted_version, Hlc(request.ts));
             match wanted {
                 Ok(wanted) => ready.push((*place, wanted)),
                 Err(error) => fail(answer, *place, error),
@@ -200,6 +196,17 @@ fn led<'a>(directory: &'a Directory, order: &RoundOrder) -> Result<&'a Arc<Table
 /// Ask after the clock has passed T.
 fn is_idle(tablet: &TabletHandle, since: Hlc) -> bool {
     !tablet.has_in_flight() && tablet.applied_ts() <= since && tablet.oldest_prepare(&tablet.range).is_none()
+}
+
+/// The prepare comes first: one that is gone has its rows in the store.
+fn demoted(routes: &Routes, tablet: &TabletHandle) -> DemotedLeader {
+    let table = routes.table_of(tablet.table);
+    DemotedLeader {
+        map_version: routes.version,
+        refuses_writes: table.is_some_and(|table| table.mirror.is_some() || !table.role.takes_user_writes()),
+        has_prepare: tablet.oldest_prepare(&tablet.range).is_some(),
+        newest: tablet.newest_put(),
+    }
 }
 
 fn not_led(order: &RoundOrder) -> ApiError {

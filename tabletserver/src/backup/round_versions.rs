@@ -9,8 +9,8 @@ use crate::store::live::change_of;
 use crate::store::pins::PinKind;
 use crate::store::{StoreError, split_stored};
 use crate::tablets::TabletHandle;
-use ebla_kernel::backup::round::{Stamped, logged_versions};
-use ebla_kernel::entry::{Entry, LogEnd};
+use ebla_kernel::backup::round::{Stamped, log_reaches, logged_versions, store_reaches};
+use ebla_kernel::entry::Entry;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Seq;
 use ebla_kernel::op::Change;
@@ -108,7 +108,7 @@ impl Window<'_> {
             }
         }
         // Otherwise the round began in a part that is purged, in a parent, or before the copy was built.
-        let precedes = |end: LogEnd| first <= end.pos.seq.next() && end.ts <= self.since;
+        let precedes = |end| log_reaches(first, end, self.since);
         (low > first.0 || precedes(tablet.base) || precedes(self.replicas.flushed_end(tablet.id)))
             .then_some(Seq(low))
     }
@@ -118,7 +118,7 @@ impl Window<'_> {
         let complete_from =
             node.routes.now().table_of(id).map_or(Hlc::MIN, |table| node.complete_from(table));
         let floor = node.floors.floor(id).max(node.pins.inherited.floor(id)).max(complete_from);
-        if floor <= if *is_full { self.ts } else { self.since } {
+        if store_reaches(floor, (!is_full).then_some(self.since), self.ts) {
             return Ok(());
         }
         Err(ApiError::new(

@@ -7,6 +7,7 @@ use super::node::Node;
 use crate::pipeline::Request;
 use crate::routes::TableInfo;
 use crate::tablets::TabletHandle;
+use ebla_kernel::backup::mirror::retention_now;
 use ebla_kernel::definition::MirrorState;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::limits::REQUEST_TIMEOUT_MS_DEFAULT;
@@ -133,7 +134,7 @@ impl Node {
     /// The time from which the retention of a table reaches back. A mirror that cannot be read keeps everything.
     #[must_use]
     pub fn now_of(&self, table: &TableInfo) -> Hlc {
-        self.mirror_present(table).map_or(Hlc::MIN, |present| present.unwrap_or_else(|| self.clock.now()))
+        retention_now(table.mirror, self.mirror_present(table).ok().flatten(), self.clock.now())
     }
 
     /// The table of a tablet, if it is a mirror that clients read.

@@ -7,11 +7,10 @@ use crate::service::Shared;
 use crate::service::keys::{masters_of_all, wrap_all};
 use ebla_backup::Repository;
 use ebla_backup::timeline::{Head, table_entry};
+use ebla_kernel::backup::batch::BatchPlan;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
-use ebla_kernel::meta::{
-    Batch, Reply, Round, StagedFile, Standby, StandbyStep, TableImage, TableKind, WrappedKey,
-};
+use ebla_kernel::meta::{Batch, Reply, Round, Standby, StandbyStep, TableImage, TableKind, WrappedKey};
 use std::collections::BTreeMap;
 
 /// A standby with the timeline that it follows.
@@ -33,29 +32,14 @@ impl Following<'_> {
             changes: BTreeMap::new(),
             end: last.end,
         };
-        // The last image of each table, and the last round that has it in full.
-        let (mut images, mut full) = (BTreeMap::new(), BTreeMap::new());
-        for round in &rounds {
-            images.extend(round.changes.iter().map(|change| (change.table, change.image.as_ref())));
-            full.extend(round.full.iter().map(|table| (*table, round.since)));
-        }
-        let mut here: BTreeMap<TableId, TableId> = self
-            .shared
-            .raft
-            .view()
-            .state()
-            .mirrors()
-            .into_iter()
-            .map(|(source, table)| (source, table.id))
-            .collect();
-        for (source, image) in images {
-            let known = here.remove(&source).filter(|_| !full.contains_key(&source));
-            let id = match (image, known) {
+        let plan = BatchPlan::new(&self.shared.raft.view().state(), &rounds);
+        for (&source, &image) in &plan.images {
+            let id = match (image, plan.kept_storage(source)) {
                 (None, _) => None,
                 (Some(image), Some(id)) => {
                     Some(self.update_keys((source, id), image, batch.ts).await.map(|()| id)?)
                 }
-                (Some(image), None) if full.contains_key(&source) || image.spec.kind == TableKind::Memory => {
+                (Some(image), None) if plan.is_full(source) || image.spec.kind == TableKind::Memory => {
                     Some(self.create(source, image, self.keys(source, image, batch.ts).await?).await?)
                 }
                 (Some(image), None) => {
@@ -65,22 +49,9 @@ impl Following<'_> {
                     )));
                 }
             };
-            here.extend(id.map(|id| (source, id)));
             batch.changes.insert(source, id.zip(image.cloned()));
         }
-        for round in &rounds {
-            for file in &round.files {
-                let wanted = file
-                    .tables
-                    .iter()
-                    .filter(|source| full.get(source).is_none_or(|since| *since <= round.since));
-                let tables: Vec<_> =
-                    wanted.filter_map(|source| Some((*source, *here.get(source)?))).collect();
-                if !tables.is_empty() {
-                    batch.files.push(StagedFile { file: file.clone(), tables, holders: Vec::new() });
-                }
-            }
-        }
+        batch.files = plan.files(&batch);
         Ok(batch)
     }
 
