@@ -3,6 +3,7 @@
 use crate::hlc::Hlc;
 use crate::ids::TableId;
 use crate::meta::{Batch, Round, StagedFile, State, TableImage};
+use crate::mutated;
 use std::collections::BTreeMap;
 
 /// The rounds of a batch. Its maps name tables by their ids in the rounds.
@@ -39,7 +40,10 @@ impl<'a> BatchPlan<'a> {
     /// The storage in which a table continues, if there is any.
     #[must_use]
     pub fn kept_storage(&self, source: TableId) -> Option<TableId> {
-        self.mirrors.get(&source).copied().filter(|_| !self.is_full(source))
+        self.mirrors
+            .get(&source)
+            .copied()
+            .filter(|_| !self.is_full(source) || mutated!(archive ReplacedInPlace))
     }
 
     /// The files that `batch` needs, once its changes name the storage of all [`Self::images`]. None is staged yet.

@@ -162,20 +162,23 @@ impl DemotedLeader {
     /// Whether no version can follow `ts` (y11). A map before [`State::demoted_version`] may show an earlier demotion.
     #[must_use]
     pub fn is_quiet(self, demoted_version: u64, ts: Hlc) -> bool {
-        self.refuses_writes && self.map_version >= demoted_version && !self.has_prepare && self.newest <= ts
+        self.refuses_writes
+            && (self.map_version >= demoted_version || mutated!(archive EarlierDemotionCounts))
+            && !self.has_prepare
+            && (self.newest <= ts || mutated!(archive WriteAboveLastRound))
     }
 }
 
 /// Whether a log that begins at `first` has all entries above `since` (y3). `end` is any known end of it.
 #[must_use]
 pub fn log_reaches(first: Seq, end: LogEnd, since: Hlc) -> bool {
-    first <= end.pos.seq.next() && end.ts <= since
+    first <= end.pos.seq.next() && (end.ts <= since || mutated!(archive ShortLogTrusted))
 }
 
 /// Whether a store with this garbage floor has the versions in (`since`, `ts`] (y7). A full export has no `since`.
 #[must_use]
 pub fn store_reaches(floor: Hlc, since: Option<Hlc>, ts: Hlc) -> bool {
-    floor <= since.unwrap_or(ts)
+    floor <= since.unwrap_or(ts) || mutated!(archive FloorUnchecked)
 }
 
 /// The versions in (`since`, `ts`] that consecutive entries leave (y3). No revert of them may follow.

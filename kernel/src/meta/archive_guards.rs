@@ -11,13 +11,16 @@ use super::state::State;
 use crate::ddl::Outcome;
 use crate::definition::{Definition, FEED, HOLD, TABLE};
 use crate::ids::TableId;
+use crate::mutated;
 
 /// Dates a command that changes tables after the open round (y5). Gives the date.
 pub(super) fn date(state: &State, command: &mut Command) -> u64 {
     if state.archive.timeline.is_none() {
         return 0;
     }
-    if let Command::ResolveTables { outcome: Outcome::Committed(ts), time_ms, .. } = command {
+    if let Command::ResolveTables { outcome: Outcome::Committed(ts), time_ms, .. } = command
+        && !mutated!(archive DefinitionBelowWrite)
+    {
         *time_ms = ts.ms().max(*time_ms);
     }
     if let Command::CreateTable { time_ms, .. }

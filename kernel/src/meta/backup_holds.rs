@@ -7,6 +7,7 @@ use super::state::State;
 use crate::backup::schedule::safe_point;
 use crate::hlc::Hlc;
 use crate::ids::TableId;
+use crate::mutated;
 
 /// A timestamp that the garbage floors of some tables must not pass.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -51,11 +52,13 @@ impl State {
     /// A draft has no history, but the round that publishes it needs its versions (y6).
     fn holds_of_rounds(&self) -> Vec<BackupHold> {
         let held = self.archive.timeline.as_ref().and_then(|timeline| timeline.held);
-        let Some(ts) = held.filter(|_| !crate::mutated!(archive NoHold)) else { return Vec::new() };
+        let Some(ts) = held.filter(|_| !mutated!(archive NoHold)) else { return Vec::new() };
         let names = self.index.table_names.range(DRAFT_PREFIX.to_owned()..);
         let drafts =
-            names.take_while(|(name, _)| name.starts_with(DRAFT_PREFIX)).map(|(_, id)| *id).collect();
-        [None, Some(drafts)].map(|tables| BackupHold { ts, tables, read_ts: None }).into()
+            names.take_while(|(name, _)| name.starts_with(DRAFT_PREFIX) && !mutated!(archive DraftsLeftOut));
+        [None, Some(drafts.map(|(_, id)| *id).collect())]
+            .map(|tables| BackupHold { ts, tables, read_ts: None })
+            .into()
     }
 
     /// The oldest timestamp that any backup holds.

@@ -157,10 +157,13 @@ impl State {
         timeline.map_or(Hlc::MIN, |timeline| timeline.opened)
     }
 
-    /// A server passes this timestamp before it uses the definitions of this metadata (y5).
+    /// A server passes this timestamp before it uses the definitions of this metadata (y5). It lies above a fork (y12).
     #[must_use]
     pub fn defined_at(&self) -> Hlc {
-        let is_dated = self.archive.timeline.is_some() && !mutated!(archive WriteBelowDefinition);
+        let is_fork = |it: &Timeline| it.fork.is_some() && it.began.ms() == self.archive.dated_ms;
+        let timeline =
+            self.archive.timeline.as_ref().filter(|it| !(mutated!(archive ClockBelowFork) && is_fork(it)));
+        let is_dated = timeline.is_some() && !mutated!(archive WriteBelowDefinition);
         if is_dated { Hlc::new(self.archive.dated_ms + 1, 0) } else { Hlc::MIN }
     }
 
@@ -375,7 +378,7 @@ fn commit(
     let (since, full) = (timeline.since, tables.into_iter().filter(|id| timeline.is_full(*id)).collect());
     let dated: Vec<_> = timeline.history.extract_if(.., |change| change.ts <= ts).collect();
     let mut gaps: Vec<_> = timeline.gaps.extract_if(.., |gap| gap.until < ts).collect();
-    if let Some(reason) = timeline.loss.take() {
+    if let Some(reason) = timeline.loss.take().filter(|_| !mutated!(archive GapRestored)) {
         gaps = vec![Gap { from: since.next(), until: ts.prev(), reason }];
     }
     for change in &dated {

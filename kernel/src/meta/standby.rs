@@ -369,7 +369,9 @@ fn resume(
         (timeline.id.clone(), timeline.url.clone(), timeline.since, timeline.broken.is_empty());
     let tables = state.user_tables();
     tables.iter().for_each(|table| state.end_mirror(*table, time_ms, changes));
-    if state.archive.unsent.as_ref().is_some_and(|round| round.end.is_some()) {
+    if state.archive.unsent.as_ref().is_some_and(|round| round.end.is_some())
+        && !mutated!(archive SharedTimeline)
+    {
         let inherited = is_whole.then(|| tables.into_iter().map(|table| (table, table)).collect());
         rounds::begin(state, (id, url), since, Some(Fork { parent, inherited }), changes);
     }

@@ -17,15 +17,17 @@
 //! | `cluster.rs`, `log.rs` | servers and the events of their tablets; one tablet |
 //! | `ddl.rs` | tables that are created, changed, migrated and dropped |
 //! | `masters.rs` | the steps of a source and of a standby |
+//! | `scenarios.rs` | orders of events that random seeds rarely give |
 //! | `target.rs` | timelines, restores, and the oracle |
 //!
-//! It leaves out backups and restore jobs, merges, deletes, encryption, tables in memory and `--accept-loss`.
+//! It leaves out backups and restore jobs, merges, expiry, staging, encryption, tables in memory and `--accept-loss`.
 //! With the feature `mutations` every `ArchiveBug` must be found. `tablet_scripts.rs` finds those of the tablet core.
 
 mod cluster;
 mod ddl;
 mod log;
 mod masters;
+mod scenarios;
 mod target;
 mod world;
 
@@ -88,6 +90,7 @@ fn a_released_hold_makes_the_first_round_of_a_table_a_gap() {
             source.lead(&mut target).unwrap();
         }
         assert!(source.change_source(SourceStep::Release));
+        source.hear(leader);
         source.collect_garbage(&tablet, leader);
         let line = target.line("t0");
         line.excused.insert(line.began);
@@ -157,20 +160,27 @@ fn every_seeded_bug_is_found() {
     let mut missed: Vec<&Bug> = Vec::new();
     for bug in Bug::ALL {
         let invariant = match (bug, bug.rule()) {
-            (_, "y8") => continue,
+            (Bug::AppliedBeforeSafe | Bug::CutRemovesVersions, _) => continue,
             (_, "y4") => "chain",
             (_, "y6") => "gap",
-            (_, "y9" | "y10") => "standby",
-            (Bug::LeaderStillWrites, _) => "switchover",
+            (_, "y8" | "y9" | "y10") => "standby",
             (Bug::AnyStandbyPromotes, _) => "successor",
-            (_, "y12") => "promotion",
+            (Bug::SharedTimeline, _) | (_, "y11") => "switchover",
+            (Bug::HalfRoundStays, _) => "promotion",
             (_, "y13") => "rejoin",
             _ => "restore",
         };
         seed_bug(Some(Mutation::Archive(*bug)));
+        let breaks = |checked: target::Checked| checked.is_err_and(|it| it.starts_with(invariant));
+        let scripted = |scenario: fn() -> target::Checked| breaks(scenario()).then_some(0);
         let found = match bug {
             Bug::StaleLeaderCounts => deposed_leader_counts().then_some(0),
-            _ => (1..=2_000).find(|seed| World::new(*seed).run().is_err_and(|it| it.starts_with(invariant))),
+            Bug::DraftsLeftOut => scripted(scenarios::a_leader_misses_the_publication_of_a_draft),
+            Bug::FloorUnchecked => scripted(scenarios::garbage_is_collected_during_a_round),
+            Bug::EarlierDemotionCounts => scripted(scenarios::a_leader_knows_only_an_earlier_demotion),
+            Bug::ClockBelowFork => scripted(scenarios::a_promoted_leader_has_a_slow_clock),
+            Bug::SharedTimeline => scripted(scenarios::a_demotion_is_taken_back_after_its_last_round),
+            _ => (1..=2_000).find(|seed| breaks(World::new(*seed).run().map(drop))),
         };
         seed_bug(None);
         println!("{bug:?}, which breaks {} ({invariant}): {found:?}", bug.rule());

@@ -1,10 +1,13 @@
 //! A cluster: the real metadata, three servers with skewed clocks and old maps, and the events of their tablets.
 
-use super::log::{Log, change, rows};
+use super::log::{Log, Rows, Version, change, rows};
 use super::masters::Export;
 use super::target::{Line, Moment, schema};
 use bytes::Bytes;
-use ebla_kernel::entry::{Payload, WriteRecord};
+use ebla_kernel::backup::mirror::retention_now;
+use ebla_kernel::backup::round::Roster;
+use ebla_kernel::definition::{Mirror, MirrorState};
+use ebla_kernel::entry::{Payload, Replayed, WriteRecord};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Pos, ServerId, TableId, TabletId};
 use ebla_kernel::meta::{
@@ -26,6 +29,8 @@ pub struct Server {
     skew_ms: u64,
     pub clock: Hlc,
     pub map: Rc<State>,
+    /// On its way to the server.
+    next_map: Rc<State>,
 }
 
 pub struct Cluster {
@@ -35,6 +40,10 @@ pub struct Cluster {
     pub master_skew_ms: u64,
     /// The open round in the memory of the leading master.
     pub export: Option<Export>,
+    /// The first orders of its last round.
+    pub roster: Option<Roster>,
+    /// The versions that were sent to each table, with the end of their batch. They may arrive again at any time.
+    pub sent: BTreeMap<TableId, Vec<(Hlc, Vec<Version>)>>,
     pub servers: BTreeMap<ServerId, Server>,
     pub logs: BTreeMap<TabletId, Log>,
     /// The last timeline that it has written.
@@ -57,6 +66,8 @@ impl Cluster {
             state: State::default(),
             master_skew_ms: 0,
             export: None,
+            roster: None,
+            sent: BTreeMap::new(),
             servers: BTreeMap::new(),
             logs: BTreeMap::new(),
             line: String::new(),
@@ -66,7 +77,8 @@ impl Cluster {
         for number in 1..=3 {
             cluster.propose(Command::RegisterServer(RegisterServer::first(number, &format!("a:{number}"))));
             let skew_ms = cluster.below(SKEW_MS) as u64;
-            cluster.servers.insert(ServerId(number), Server { skew_ms, clock: Hlc::MIN, map: Rc::default() });
+            let (clock, map, next_map) = (Hlc::MIN, Rc::default(), Rc::default());
+            cluster.servers.insert(ServerId(number), Server { skew_ms, clock, map, next_map });
         }
         cluster
     }
@@ -100,12 +112,21 @@ impl Cluster {
         self.state.tables().filter(|table| table.role() == TableRole::User)
     }
 
-    /// What clients read at `ts`. Damaged tables are closed.
-    pub fn read(&self, ts: Hlc) -> Moment {
-        let rows =
-            |id: TableId| self.state.tablets_of(id).flat_map(move |it| rows(&self.logs[&it.id].stored(), ts));
+    /// The timestamp at which a mirror is read, if it can be.
+    fn published(&self, mirror: Option<Mirror>) -> Option<Hlc> {
+        mirror.filter(|it| it.state == MirrorState::Following)?;
+        Some(self.state.archive().standby.as_ref()?.applied)
+    }
+
+    /// What clients read now. Damaged tables are closed.
+    pub fn read(&self) -> Moment {
+        let rows = |table: &Table| -> Rows {
+            let ts =
+                self.published(table.definitions.mirror().filter(|it| it.is_replayed())).unwrap_or(Hlc::MAX);
+            self.state.tablets_of(table.id).flat_map(|it| rows(&self.logs[&it.id].stored(), ts)).collect()
+        };
         let open = self.user_tables().filter(|table| !table.is_damaged());
-        open.map(|it| (it.name.clone(), (schema(&it.definitions), rows(it.id).collect()))).collect()
+        open.map(|it| (it.name.clone(), (schema(&it.definitions), rows(it)))).collect()
     }
 
     pub fn log(&mut self, tablet: &Tablet) -> &mut Log {
@@ -124,11 +145,21 @@ impl Cluster {
 
     /// A server gets the present map.
     pub fn hear(&mut self, id: ServerId) {
-        if self.servers[&id].map.version() != self.state.version() {
-            self.server(id).map = Rc::new(self.state.clone());
+        self.send_map(id);
+        self.receive_map(id);
+    }
+
+    pub fn send_map(&mut self, id: ServerId) {
+        if self.servers[&id].next_map.version() != self.state.version() {
+            self.server(id).next_map = Rc::new(self.state.clone());
         }
-        let (defined, server) = (self.state.defined_at(), self.server(id));
-        server.clock = server.clock.max(defined);
+    }
+
+    /// A server gets the last map that was sent to it.
+    pub fn receive_map(&mut self, id: ServerId) {
+        let server = self.server(id);
+        server.map = Rc::clone(&server.next_map);
+        server.clock = server.clock.max(server.map.defined_at());
     }
 
     pub fn append(&mut self, tablet: &Tablet, above: Hlc, payload: Payload) -> Hlc {
@@ -173,6 +204,16 @@ impl Cluster {
                 let resolve = Record::Resolve { prepare: version.1, token, committed: Some(ts), changes };
                 self.append(tablet, ts, Payload::Transaction(resolve));
             }
+        }
+    }
+
+    /// A leader of a standby gets versions of the batch that ends at `ts`.
+    pub fn deliver(&mut self, tablet: &Tablet, (ts, versions): (Hlc, Vec<Version>)) {
+        let mirror = self.state.table(tablet.table).unwrap().definitions.mirror();
+        if mirror.is_some_and(|it| it.takes_rounds(self.published(mirror), ts)) {
+            let own = versions.into_iter().filter(|it| tablet.range.contains(&[it.0]));
+            let (changes, stamps) = own.map(|it| (change(it), it.1)).unzip();
+            self.append(tablet, ts, Payload::Apply(Replayed { complete: ts, changes, stamps }));
         }
     }
 
@@ -255,16 +296,19 @@ impl Cluster {
         }
     }
 
-    /// Raises the floor as far as the present map allows.
+    /// Raises the floor as far as the map allows. The leader's own map counts if it has the table and a hold.
     pub fn collect_garbage(&mut self, tablet: &Tablet, leader: ServerId) {
-        let now_ms = self.now_ms + self.servers[&leader].skew_ms;
-        let has_history = self.state.table(tablet.table).unwrap().role().has_history();
-        let holds = self.state.backup_holds(now_ms).into_iter();
+        let Server { skew_ms, map, .. } = &self.servers[&leader];
+        let has_hold = map.archive().timeline.as_ref().is_some_and(|it| it.held.is_some());
+        let map = if has_hold && map.table(tablet.table).is_some() { &**map } else { &self.state };
+        let clock = Hlc::new(self.now_ms + skew_ms, 0);
+        let has_history = map.table(tablet.table).unwrap().role().has_history();
+        let holds = map.backup_holds(clock.ms()).into_iter();
         let held =
             holds.filter(|it| it.tables.as_ref().map_or(has_history, |ids| ids.contains(&tablet.table)));
-        let applied = self.state.archive().standby.as_ref().map(|standby| standby.applied);
-        let floor =
-            held.map(|hold| hold.ts).chain(applied).fold(Hlc::new(now_ms - RETENTION_MS, 0), Hlc::min);
+        let mirror = self.state.table(tablet.table).unwrap().definitions.mirror();
+        let now_ms = retention_now(mirror, self.published(mirror), clock).ms();
+        let floor = held.map(|hold| hold.ts).fold(Hlc::new(now_ms.saturating_sub(RETENTION_MS), 0), Hlc::min);
         if self.log(tablet).tail().is_empty() {
             self.log(tablet).collect_garbage(floor);
         }

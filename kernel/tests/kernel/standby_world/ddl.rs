@@ -19,20 +19,21 @@ fn next_schema(table: &Table) -> Definition {
     }
 }
 
+pub fn edit(table: TableId, name: Option<&str>) -> TableEdit {
+    TableEdit { table, name: name.map(str::to_owned), definitions: Vec::new() }
+}
+
+pub fn create_table(name: String, time_ms: u64) -> Command {
+    let NewTable { spec, tablets } = new_table();
+    Command::create_table((name, time_ms), spec, tablets, None)
+}
+
 impl Cluster {
     /// A standby must refuse all of these, or it no longer equals its source.
     pub fn change_tables(&mut self, line: &mut Line) {
         let (name, time_ms) = (NAMES[self.below(NAMES.len())], self.time_ms());
-        let edit = |table, name: Option<&str>| TableEdit {
-            table,
-            name: name.map(str::to_owned),
-            definitions: Vec::new(),
-        };
         let edit_tables = |edits| Command::EditTables { edits, time_ms };
-        let create = |name| {
-            let NewTable { spec, tablets } = new_table();
-            Command::create_table((name, time_ms), spec, tablets, None)
-        };
+        let create = |name| create_table(name, time_ms);
         // The oracle of a timeline knows only the rows of its own drafts.
         let own_draft = draft_name(&self.line, 1);
         let draft = self.state.tables().find(|table| table.role() == TableRole::Draft).cloned();
@@ -61,6 +62,10 @@ impl Cluster {
                 Command::AlterTable { table: table.id, alteration, time_ms }
             }
         };
+        self.change_catalog(command, line);
+    }
+
+    pub fn change_catalog(&mut self, command: Command, line: &mut Line) {
         let before = self.catalog();
         if let Some(Reply::Created(_, tablets)) = self.propose(command) {
             self.appoint(&self.state.tablet(tablets[0]).unwrap().clone());
@@ -95,8 +100,7 @@ impl Cluster {
 
     pub fn purge_table(&mut self) {
         if let Some(table) = self.state.next_purge(self.time_ms(), |_| false) {
-            let edits = vec![TableEdit { table, name: None, definitions: Vec::new() }];
-            self.propose(Command::EditTables { edits, time_ms: self.time_ms() });
+            self.propose(Command::EditTables { edits: vec![edit(table, None)], time_ms: self.time_ms() });
         }
     }
 }

@@ -1,17 +1,20 @@
 //! A tablet: a store, and a log of real entries. A failover keeps the safe prefix and a part of the tail.
 
 use bytes::Bytes;
-use ebla_kernel::backup::round::{LeaderView, logged_versions};
+use ebla_kernel::backup::round::{LeaderView, log_reaches, logged_versions, store_reaches};
 use ebla_kernel::entry::{Entry, LogEnd, Payload, RevertTarget};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Seq;
-use ebla_kernel::op::{Body, Change};
+use ebla_kernel::op::{Body, Cause, Change};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A key, a timestamp and a value. The value is the schema with which it was written.
+/// A key, a timestamp and a value. The value is the schema with which it was written, or [`DELETED`].
 pub type Version = (u8, Hlc, i64);
 pub type Versions = BTreeSet<Version>;
 pub type Rows = BTreeMap<u8, Version>;
+
+/// The value of a tombstone.
+pub const DELETED: i64 = -1;
 
 #[derive(Default)]
 pub struct Log {
@@ -27,16 +30,19 @@ pub struct Log {
 }
 
 pub fn change((key, _, schema): Version) -> Change {
-    Change::Put { key: Bytes::from(vec![key]), body: Body::Counter(schema), expires_ms: None }
+    let body = if schema == DELETED { Body::Tombstone(Cause::Deleted) } else { Body::Counter(schema) };
+    Change::Put { key: Bytes::from(vec![key]), body, expires_ms: None }
 }
 
 fn version((ts, change): (Hlc, &Change)) -> Version {
-    let Change::Put { key, body: Body::Counter(schema), .. } = change else { panic!("{change:?}") };
-    (key[0], ts, *schema)
+    let Change::Put { key, body, .. } = change else { panic!("{change:?}") };
+    (key[0], ts, if let Body::Counter(schema) = body { *schema } else { DELETED })
 }
 
 pub fn rows(versions: &Versions, ts: Hlc) -> Rows {
-    versions.iter().filter(|it| it.1 <= ts).map(|it| (it.0, *it)).collect()
+    let mut rows: Rows = versions.iter().filter(|it| it.1 <= ts).map(|it| (it.0, *it)).collect();
+    rows.retain(|_, it| it.2 != DELETED);
+    rows
 }
 
 /// The entries that no revert names.
@@ -90,7 +96,7 @@ impl Log {
         self.purge();
         self.floor = self.floor.max(floor);
         let visible = rows(&self.base, floor);
-        self.base.retain(|it| it.1 > floor || visible[&it.0] == *it);
+        self.base.retain(|it| it.1 > floor || visible.get(&it.0) == Some(it));
     }
 
     pub fn view(&self) -> LeaderView {
@@ -100,10 +106,11 @@ impl Log {
 
     /// The versions in (`since`, `ts`], or all up to `ts`. None if garbage collection may have removed some.
     pub fn export(&self, since: Option<Hlc>, ts: Hlc) -> Option<Versions> {
-        if let Some(since) = since.filter(|since| self.start.ts <= *since) {
+        if let Some(since) = since.filter(|since| log_reaches(self.start.pos.seq.next(), self.start, *since))
+        {
             return Some(logged_versions(&self.entries, since, ts).map(version).collect());
         }
         let wanted = self.stored().into_iter().filter(|it| since < Some(it.1) && it.1 <= ts);
-        (self.floor <= since.unwrap_or(ts)).then(|| wanted.collect())
+        store_reaches(self.floor, since, ts).then(|| wanted.collect())
     }
 }

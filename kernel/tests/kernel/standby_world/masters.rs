@@ -3,15 +3,15 @@
 //! Where the real master asks first, this one proposes anyway, so that the guards of the core decide.
 
 use super::cluster::{Cluster, new_table};
-use super::log::{Version, change};
+use super::log::Version;
 use super::target::{Checked, File, Target};
-use ebla_kernel::backup::round::{Coverage, Orders};
-use ebla_kernel::entry::{Payload, Replayed};
+use ebla_kernel::backup::batch::BatchPlan;
+use ebla_kernel::backup::round::{Coverage, DemotedLeader, Orders, Roster};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{ServerId, TableId};
 use ebla_kernel::meta::{
-    Batch, Command, Reply, Round, RoundFile, SourceStep, StagedFile, Standby, StandbyStep, Table, TableImage,
-    Tablet, Timeline,
+    Batch, Command, Reply, Round, RoundFile, SourceStep, Standby, StandbyStep, Table, TableImage, Tablet,
+    Timeline,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Export {
     /// As it was when the round was opened.
     timeline: Timeline,
+    demoted_version: u64,
     coverage: Coverage,
     /// Orders on their way to a server.
     asked: BTreeMap<ServerId, Orders>,
@@ -47,13 +48,24 @@ impl Cluster {
                 self.change_source(SourceStep::Stored { ts: round.ts });
             }
         } else if self.change_source(SourceStep::Open) {
-            let timeline = self.state.archive().timeline.clone().unwrap();
-            let (coverage, is_quiet) =
-                (Coverage::new(self.state.round_tables()), timeline.demotion.is_some());
-            let (asked, answers, files) = Default::default();
-            self.export = Some(Export { timeline, coverage, asked, answers, files, is_quiet });
+            self.export = Some(self.plan_export());
         }
         Ok(())
+    }
+
+    fn plan_export(&mut self) -> Export {
+        let (timeline, tables) = (self.state.archive().timeline.clone().unwrap(), self.state.round_tables());
+        self.roster.take_if(|roster| !roster.is_current(&self.state, &tables));
+        let roster = self.roster.get_or_insert_with(|| Roster::new(&self.state, tables));
+        Export {
+            is_quiet: timeline.demotion.is_some(),
+            timeline,
+            demoted_version: self.state.demoted_version(),
+            coverage: roster.rest.clone(),
+            asked: roster.orders.clone(),
+            answers: Vec::new(),
+            files: Vec::new(),
+        }
     }
 
     fn continue_export(&mut self, mut export: Export, target: &mut Target) -> Option<Export> {
@@ -93,10 +105,14 @@ impl Cluster {
                 failed.insert(place);
                 continue;
             };
-            let log = &self.logs[&tablet.id];
-            let is_mirror =
-                self.servers[&server].map.table(order.table).is_some() && self.writable(tablet).is_none();
-            export.is_quiet &= is_mirror && log.prepare.is_none() && log.stored().iter().all(|it| it.1 <= ts);
+            let (log, map) = (&self.logs[&tablet.id], &self.servers[&server].map);
+            let leader = DemotedLeader {
+                map_version: map.version(),
+                refuses_writes: map.table(order.table).is_some() && self.writable(tablet).is_none(),
+                has_prepare: log.prepare.is_some(),
+                newest: log.stored().iter().map(|it| it.1).max().unwrap_or(Hlc::MIN),
+            };
+            export.is_quiet &= leader.is_quiet(export.demoted_version, ts);
             let since = Some(export.timeline.since).filter(|_| !export.timeline.is_full(order.table));
             let Some(versions) = log.export(since, ts) else {
                 self.change_source(SourceStep::Lose { tables: vec![order.table] });
@@ -190,34 +206,22 @@ impl Cluster {
             .skip_while(|it| !is_read(it))
             .take_while(is_read)
             .take(1 + self.below(3))
+            .cloned()
             .collect();
         let (Some(first), Some(last)) = (rounds.first(), rounds.last()) else { return Some(()) };
-        let images: BTreeMap<_, _> =
-            rounds.iter().flat_map(|it| &it.changes).map(|it| (it.table, &it.image)).collect();
-        let full: BTreeMap<_, _> =
-            rounds.iter().flat_map(|it| it.full.iter().map(|id| (*id, it.since))).collect();
-        let mut here: BTreeMap<_, _> =
-            self.state.mirrors().into_iter().map(|(source, it)| (source, it.id)).collect();
-        let (mut changes, mut files) = (BTreeMap::new(), Vec::new());
-        for (source, image) in images {
-            let known = here.remove(&source);
-            let id = match image {
-                Some(image) if full.contains_key(&source) => Some(self.create(source, image)),
-                Some(_) => Some(known?),
-                None => None,
+        let (plan, mut changes) = (BatchPlan::new(&self.state, &rounds), BTreeMap::new());
+        for (&source, &image) in &plan.images {
+            let id = match (image, plan.kept_storage(source)) {
+                (None, _) => None,
+                (Some(_), Some(id)) => Some(id),
+                (Some(image), None) if plan.is_full(source) => Some(self.create(source, image)),
+                (Some(_), None) => return None,
             };
-            here.extend(id.map(|id| (source, id)));
-            changes.insert(source, id.zip(image.clone()));
+            changes.insert(source, id.zip(image.cloned()));
         }
-        for (since, file) in
-            rounds.iter().flat_map(|round| round.files.iter().map(|file| (round.since, file)))
-        {
-            let wanted =
-                file.tables.iter().filter(|source| full.get(source).is_none_or(|full| *full <= since));
-            let tables = wanted.filter_map(|source| Some((*source, *here.get(source)?))).collect();
-            files.push(StagedFile { file: file.clone(), tables, holders: Vec::new() });
-        }
-        let batch = Batch { since: Some(first.since), ts: last.ts, files, changes, end: last.end };
+        let mut batch =
+            Batch { since: Some(first.since), ts: last.ts, files: Vec::new(), changes, end: last.end };
+        batch.files = plan.files(&batch);
         self.change_standby(StandbyStep::Begin(batch)).map(drop)
     }
 
@@ -235,12 +239,8 @@ impl Cluster {
                 staged.filter(|it| tablet.range.contains(&[it.0]) && !stored.contains(it)).copied().collect();
             is_safe &= lacked.is_empty() && log.tail().is_empty();
             if !lacked.is_empty() && tablet.leader.is_some() {
-                let (changes, stamps) = lacked.into_iter().map(|it| (change(it), it.1)).unzip();
-                self.append(
-                    &tablet,
-                    batch.ts,
-                    Payload::Apply(Replayed { complete: batch.ts, changes, stamps }),
-                );
+                self.sent.entry(tablet.table).or_default().push((batch.ts, lacked.clone()));
+                self.deliver(&tablet, (batch.ts, lacked));
             }
         }
         if is_safe && self.change_standby(StandbyStep::Publish { ts: batch.ts }).is_some() {

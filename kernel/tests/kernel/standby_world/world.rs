@@ -1,6 +1,7 @@
 //! Two clusters, one target and an operator. First anything happens, then the faults stop and the standby must catch up.
 
 use super::cluster::{Cluster, SKEW_MS};
+use super::log::DELETED;
 use super::target::{Checked, Line, Target};
 use ebla_kernel::backup::limits::HOLD_STEP_MS;
 use ebla_kernel::hlc::Hlc;
@@ -20,7 +21,7 @@ pub struct World {
     now_ms: u64,
     /// The next event happens in `here`. The two change places at random.
     pub here: Cluster,
-    there: Cluster,
+    pub there: Cluster,
     pub target: Target,
 }
 
@@ -59,14 +60,18 @@ impl World {
             self.step()?;
         }
         self.heal()?;
-        // Again, because a write may have come below a round that was checked.
+        self.check_lines().map(|()| self.target.counts)
+    }
+
+    /// Checks all rounds again, because a write may have come below one that was checked.
+    pub fn check_lines(&self) -> Checked {
         for (id, line) in &self.target.lines {
             self.target.check_restores(id, line.began)?;
             if line.rounds.last().is_some_and(|round| round.end.is_some()) {
                 line.check_complete("switchover")?;
             }
         }
-        Ok(self.target.counts)
+        Ok(())
     }
 
     fn tick(&mut self) {
@@ -87,7 +92,12 @@ impl World {
             }
             165..175 => {
                 let server = ServerId(1 + here.below(3) as u64);
-                here.hear(server);
+                if event < 172 {
+                    here.hear(server);
+                } else {
+                    here.receive_map(server);
+                    here.send_map(server);
+                }
             }
             175..183 => here.change_tables(line.unwrap_or(&mut Line::default())),
             183..193 => _ = line.and_then(|line| here.migrate(line)),
@@ -104,13 +114,13 @@ impl World {
         Ok(())
     }
 
-    fn take_turn(&mut self) -> Checked {
+    pub fn take_turn(&mut self) -> Checked {
         match self.here.state.archive().standby.clone() {
             Some(standby) => self.here.follow(standby, &mut self.target)?,
             None => self.here.lead(&mut self.target)?,
         }
         let Some(standby) = &self.here.state.archive().standby else { return Ok(()) };
-        let (found, ts) = (self.here.read(standby.applied), standby.applied);
+        let (found, ts) = (self.here.read(), standby.applied);
         let mut truth = self.target.lines[&standby.timeline].truth(ts);
         truth.retain(|name, _| self.here.state.table_named(name).is_none_or(|table| !table.is_damaged()));
         let invariant = if ts == Hlc::MIN { "rejoin" } else { "standby" };
@@ -124,7 +134,7 @@ impl World {
     /// Another master leads, with another clock and the state of a snapshot.
     fn restart_master(&mut self) -> Checked {
         let here = &mut self.here;
-        (here.export, here.master_skew_ms) = (None, here.below(SKEW_MS) as u64);
+        (here.export, here.roster, here.master_skew_ms) = (None, None, here.below(SKEW_MS) as u64);
         match decode_snapshot(&encode_snapshot(&here.state)) {
             Ok(state) if state == here.state => Ok(()),
             other => Err(format!("snapshot: {:?} comes back as {other:?}", here.state)),
@@ -176,7 +186,7 @@ impl World {
         if began == until { Ok(()) } else { Err(format!("switchover: it forks at {began}, not at {until}")) }
     }
 
-    fn force(&mut self) -> Checked {
+    pub fn force(&mut self) -> Checked {
         let step = StandbyStep::Promote { timeline: self.promotion(), force: true, accepts_loss: false };
         if self.here.change_standby(step).is_some() {
             self.target.count("forced promotions");
@@ -210,7 +220,7 @@ impl World {
         let mut line = Line { fork: timeline.fork, began: timeline.began, ..Line::default() };
         let truth =
             line.fork.as_ref().map(|fork| target.lines[&fork.parent].truth(line.began)).unwrap_or_default();
-        let found = here.read(Hlc::MAX);
+        let found = here.read();
         if found != truth {
             return Err(format!("promotion: the cluster has {found:?}, not {truth:?}"));
         }
@@ -259,18 +269,23 @@ impl World {
         !source.state.refuses_writes()
             && standby.timeline == source.line
             && standby.applied > Hlc::MIN
-            && self.here.read(standby.applied) == source.read(Hlc::MAX)
+            && self.here.read() == source.read()
     }
 }
 
 fn use_tablet(cluster: &mut Cluster, tablet: &Tablet, line: Option<&mut Line>) {
     let Some(leader) = tablet.leader else { return cluster.appoint(tablet) };
     match (cluster.below(200), cluster.writable(tablet), cluster.log(tablet).revert()) {
-        (0..50, Some(schema), _) => _ = cluster.write(tablet, schema),
+        (0..40, Some(schema), _) => _ = cluster.write(tablet, schema),
+        (40..50, Some(_), _) => _ = cluster.write(tablet, DELETED),
         (50..75, _, Some(revert)) => _ = cluster.append(tablet, Hlc::MIN, revert),
         (75..85, ..) => cluster.transact(tablet, leader.server),
         (85..145, ..) if cluster.log(tablet).open_prepare().is_some() => {
             cluster.transact(tablet, leader.server)
+        }
+        (165..175, None, _) if cluster.sent.contains_key(&tablet.table) => {
+            let late = cluster.pick(cluster.sent[&tablet.table].clone()).unwrap();
+            cluster.deliver(tablet, late);
         }
         (175..185, ..) => cluster.depose(tablet),
         (185..193, ..) => cluster.collect_garbage(tablet, leader.server),
