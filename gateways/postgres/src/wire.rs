@@ -4,6 +4,7 @@ use crate::limits::{BUFFER_BYTES, GRACE};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use ebla_client::{Error, Reason};
 use ebla_gateway::{Budget, Connection, Reservation};
+use ebla_kernel::meta::QualifiedName;
 use ebla_sql::{CONSTRAINT, SQLSTATE, sqlstate};
 use std::io;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -190,8 +191,8 @@ impl Wire {
     pub(crate) fn report(&mut self, severity: &str, error: &Error) {
         let detail =
             (severity != "WARNING").then(|| (b'D', error.fact("detail").unwrap_or(error.reason().as_str())));
-        let facts =
-            [(b'P', "position"), (b'n', CONSTRAINT), (b't', "table"), (b'c', "field"), (b'R', "routine")];
+        let facts = [(b'P', "position"), (b'n', CONSTRAINT), (b'c', "field"), (b'R', "routine")];
+        let table = error.fact("table").map(QualifiedName::of);
         let primary =
             |hint| Some((error.message().strip_suffix(hint)?.strip_suffix(": ")?, Some((b'H', hint))));
         let (message, hint) = error.fact("hint").and_then(primary).unwrap_or((error.message(), None));
@@ -201,6 +202,7 @@ impl Wire {
                 .into_iter()
                 .chain(detail)
                 .chain(hint)
+                .chain(table.iter().flat_map(|table| [(b's', &*table.schema), (b't', &*table.name)]))
                 .chain(facts.into_iter().filter_map(|(code, name)| Some((code, error.fact(name)?))))
             {
                 out.push(code);

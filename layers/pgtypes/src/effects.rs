@@ -126,9 +126,10 @@ fn signal<const TERMINATES: bool>(call: &Call<'_>) -> Result<Value> {
 }
 
 fn sequence(call: &Call<'_>) -> Result<String> {
-    match call.context.catalog.loaded()?.get(call.oid(0)?) {
+    let all = call.context.catalog.loaded()?;
+    match all.get(call.oid(0)?) {
         Some(relation) if matches!(relation.kind, crate::objects::relations::Kind::Sequence) => {
-            Ok(relation.name.clone())
+            Ok(all.stored_name(relation))
         }
         _ => Err(Error::new("42809", "the relation is not a sequence: name one")),
     }

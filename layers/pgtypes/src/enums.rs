@@ -2,6 +2,7 @@
 
 use crate::values::text;
 use crate::{Call, Error, Function, Result, Value};
+use ebla_kernel::meta::local_name;
 use ebla_schema::{Datum, Enum, Type};
 use md5::{Digest as _, Md5};
 
@@ -24,7 +25,7 @@ pub fn element_oid(oid: u32) -> Option<u32> {
 
 pub(crate) fn position(kind: &Enum, label: &str) -> Result<usize> {
     kind.position(label).ok_or_else(|| {
-        let name = kind.name();
+        let name = local_name(kind.name());
         Error::new("22P02", format!("invalid input value for enum {name}: \"{label:.100}\": see pg_enum"))
     })
 }

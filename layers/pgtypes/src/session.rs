@@ -8,12 +8,12 @@ use std::fmt::Debug;
 use std::sync::LazyLock;
 
 /// The name of the role and of the database, unless a client has given others.
-pub const NAME: &str = "ebla";
+pub const NAME: &str = ebla_kernel::meta::DEFAULT_DATABASE;
 
 /// The setting that is on in the sessions of a standby.
 pub const IN_HOT_STANDBY: &str = "in_hot_standby";
 
-/// What a session calls the only role and the only database. Rights come from tokens.
+/// What a session calls the only role, and its database. Rights come from tokens.
 #[derive(Clone, Copy, Debug)]
 pub struct Login<'a> {
     /// `current_user`.
@@ -29,11 +29,6 @@ impl Default for Login<'_> {
 }
 
 impl Login<'_> {
-    /// The database keeps its default name as an alias.
-    pub(crate) fn is_database(&self, name: &str) -> bool {
-        [self.database, NAME].contains(&name)
-    }
-
     /// The user as an access list has it.
     #[must_use]
     pub fn grantee(&self) -> String {
@@ -43,7 +38,6 @@ impl Login<'_> {
 }
 
 const VERSION: &str = concat!("PostgreSQL 15.0 (Ebla ", env!("CARGO_PKG_VERSION"), ")");
-const CATALOG: &str = Namespace::CATALOG.name;
 
 /// The session that runs a statement.
 pub trait Session: Debug + Send + Sync {
@@ -59,8 +53,8 @@ pub trait Session: Debug + Send + Sync {
     /// Those of `SET`.
     fn set(&self, name: &str, value: Option<&str>, is_local: bool) -> Result<()>;
 
-    /// The schemas of `search_path` that exist.
-    fn schemas(&self) -> Vec<&'static str>;
+    /// The schemas of `search_path`, whether they exist or not.
+    fn schemas(&self) -> Vec<String>;
 
     /// The number that stands for its process ID.
     fn id(&self) -> i32;
@@ -84,7 +78,10 @@ pub(crate) fn functions() -> Vec<Function> {
         Function::scalar("session_user() name", |call| Ok(text(call.context.login().user))),
         Function::scalar("current_database() name", |call| Ok(text(call.context.login().database))),
         Function::scalar("current_schema() name", |call| {
-            Ok(session(call)?.schemas().first().copied().map_or(Datum::Null, text))
+            session(call)?;
+            Ok(Namespace::searched(call.context)
+                .next()
+                .map_or(Datum::Null, |schema| text(schema.name.to_string())))
         })
         .with(SettingUse::Depends),
         Function::scalar("current_schemas(bool) name[]", current_schemas).with(SettingUse::Depends),
@@ -117,7 +114,7 @@ fn set_config(call: &Call<'_>) -> Result<Value> {
 }
 
 fn current_schemas(call: &Call<'_>) -> Result<Value> {
-    let named = session(call)?.schemas();
-    let implicit = (call.boolean(0)? && !named.contains(&CATALOG)).then_some(CATALOG);
-    Ok(Datum::List(implicit.into_iter().chain(named).map(text).collect()))
+    let named: Vec<_> = session(call).map(|_| Namespace::searched(call.context).collect())?;
+    let implicit = (call.boolean(0)? && !named.contains(&Namespace::CATALOG)).then_some(Namespace::CATALOG);
+    Ok(Datum::List(implicit.into_iter().chain(named).map(|schema| text(schema.name.to_string())).collect()))
 }

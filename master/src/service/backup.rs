@@ -8,7 +8,8 @@ use crate::backup::{
 };
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::meta::{
-    BackupWish, Command, Job, RefusedWish, Rejection, Reply, RestoreWish, State, is_system_name,
+    BackupWish, Command, Job, RefusedWish, Rejection, Reply, RestoreWish, State, is_built_in_namespace,
+    is_system_name,
 };
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::split::job_to_wire;
@@ -150,7 +151,8 @@ pub(super) async fn remove_schedule(
 }
 
 fn is_missing(shared: &Shared, table: &str) -> bool {
-    is_system_name(table) || shared.raft.view().state().table_named(table).is_none()
+    is_system_name(table)
+        || !is_built_in_namespace(table) && shared.raft.view().state().table_named(table).is_none()
 }
 
 async fn propose(shared: &Shared, command: Command) -> Result<(), ApiError> {

@@ -1,8 +1,9 @@
 //! Functions about the role, the database, and kinds of objects that Ebla lacks.
 
-use super::names::Namespace;
+use super::names::{Namespace, is_own_database};
+use super::relations::Database;
 use super::types::{C_COLLATION, DEFAULT_COLLATION};
-use super::{DATABASE, ROLE, TABLESPACE, UTF8, text, visible_if};
+use super::{ROLE, TABLESPACE, UTF8, text, visible_if};
 use crate::{Call, Error, Function, Result, Value};
 use ebla_schema::Datum;
 
@@ -66,14 +67,14 @@ pub(super) fn functions() -> Vec<Function> {
     for subject in ["text", "oid", "name, text", "name, oid", "oid, text", "oid, oid"] {
         all.push(Function::scalar(&format!("has_schema_privilege({subject}, text) bool"), |call| {
             has_privilege(call, &["usage", "create"], |schema| match schema {
-                Datum::Text(name) => Namespace::named(name).map(|_| true),
-                oid => Ok(Namespace::ALL.iter().any(|schema| is_oid(oid, schema.oid))),
+                Datum::Text(name) => Namespace::named(name, call.context).map(|_| true),
+                oid => Ok(Namespace::all(call.context).any(|schema| is_oid(oid, schema.oid))),
             })
         }));
         all.push(Function::scalar(&format!("has_database_privilege({subject}, text) bool"), |call| {
             has_privilege(call, &["connect", "create", "temp", "temporary"], |database| match database {
-                Datum::Text(name) => check_database(name, call).map(|()| true),
-                oid => Ok(is_oid(oid, DATABASE)),
+                Datum::Text(name) => database_named(name, call).map(|_| true),
+                oid => Ok(call.context.catalog.loaded()?.databases.values().any(|it| is_oid(oid, it.oid))),
             })
         }));
     }
@@ -118,11 +119,13 @@ fn is_oid(value: &Datum<'_>, oid: u32) -> bool {
     *value == Datum::Integer(oid.into())
 }
 
-pub(super) fn check_database(name: &str, call: &Call<'_>) -> Result<()> {
-    if !call.context.login().is_database(name) {
-        return Err(Error::new("3D000", format!("database {name:?} does not exist: use current_database()")));
-    }
-    Ok(())
+pub(super) fn database_named(name: &str, call: &Call<'_>) -> Result<Database> {
+    let all = call.context.catalog.loaded()?;
+    let found =
+        all.databases.get(if is_own_database(name, call.context) { all.database.as_str() } else { name });
+    found
+        .copied()
+        .ok_or_else(|| Error::new("3D000", format!("database {name:?} does not exist: see pg_database")))
 }
 
 /// The only role owns the database and its schemas. Tokens restrict access to tables.

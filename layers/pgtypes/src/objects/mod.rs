@@ -25,7 +25,7 @@ pub(crate) use values::{cast, input, output, sort_key};
 
 /// The OID of the only role.
 pub const ROLE: u32 = 10;
-/// The OID of the only database.
+/// The OID of the default database.
 pub const DATABASE: u32 = 1;
 /// The OID of the only tablespace.
 pub const TABLESPACE: u32 = 1_663;

@@ -1,11 +1,12 @@
 //! The tables, views and indexes that a caller may know, and the functions that describe them.
 
-use super::information::check_database;
+use super::information::database_named;
 use super::names::{self, Namespace};
 use super::types::TypeRow;
-use super::{DATABASE, TABLESPACE, text};
+use super::{TABLESPACE, text};
 use crate::strings::quote_ident;
 use crate::{Body, Call, Context, Error, Function, Result, Value};
+use ebla_kernel::meta::{QualifiedName, local_name, stored_name};
 use ebla_schema::{Column, Datum, Enum};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::LazyLock;
@@ -107,9 +108,10 @@ impl Relation {
     #[must_use]
     pub fn index_definition(&self, is_pretty: bool) -> Option<String> {
         let index = self.index()?;
-        let prefix = if self.schema == Namespace::TEMPORARY { "pg_temp." } else { "public." };
+        let prefix =
+            if self.schema == Namespace::TEMPORARY { "pg_temp.".to_owned() } else { self.schema.qualify("") };
         let (unique, schema) =
-            (if index.is_unique { "UNIQUE " } else { "" }, if is_pretty { "" } else { prefix });
+            (if index.is_unique { "UNIQUE " } else { "" }, if is_pretty { "" } else { &*prefix });
         let (name, table) = (quote_ident(&self.name), quote_ident(&index.table_name));
         let items =
             index.items.iter().map(|(key, options)| format!("{key}{options}")).collect::<Vec<_>>().join(", ");
@@ -128,9 +130,26 @@ impl Relation {
     }
 }
 
-/// Relations by OID and by name.
+/// A database that the caller may know.
+#[derive(Clone, Copy, Debug)]
+pub struct Database {
+    /// Its OID.
+    pub oid: u32,
+    /// The size of its tables.
+    pub bytes: u64,
+}
+
+/// The relations of one database, by OID and by name.
 #[derive(Debug, Default)]
 pub struct Relations {
+    /// The name of their database.
+    pub database: String,
+    /// All databases, by name.
+    pub databases: BTreeMap<String, Database>,
+    /// The schemas of users, by name.
+    pub schemas: BTreeMap<String, Namespace>,
+    /// The names in `search_path`.
+    pub path: Vec<String>,
     by_oid: BTreeMap<u32, Relation>,
     by_name: HashMap<(Namespace, String), u32>,
     /// By OID: the table of each constraint, its name, and its plain and pretty text.
@@ -139,7 +158,7 @@ pub struct Relations {
     pub constraint_comments: BTreeMap<u32, String>,
     /// By table and number. The table itself has the number 0.
     pub attributes: BTreeMap<(u32, usize), Attribute>,
-    /// The enums, by name.
+    /// The enums, by stored name.
     pub enums: BTreeMap<String, Enum>,
     /// Those and their array types, by OID.
     pub types: BTreeMap<u32, TypeRow>,
@@ -148,11 +167,42 @@ pub struct Relations {
 }
 
 impl Relations {
-    /// No relations yet, and these types.
+    /// Adds an enum, whose schema is known already.
+    pub fn insert_enum(&mut self, kind: Enum) {
+        let (schema, name) = self.place(kind.name());
+        self.types.extend(TypeRow::of_enum(&kind, schema, name).map(|row| (row.oid, row)));
+        self.enums.insert(kind.name().to_owned(), kind);
+    }
+
+    /// The schema and the name of something that is stored under this name.
     #[must_use]
-    pub fn with_enums(enums: BTreeMap<String, Enum>) -> Self {
-        let types = enums.values().flat_map(TypeRow::of_enum).map(|row| (row.oid, row)).collect();
-        Self { enums, types, ..Self::default() }
+    pub fn place(&self, stored: &str) -> (Namespace, String) {
+        let QualifiedName { schema, name, .. } = QualifiedName::of(stored);
+        (self.schemas.get(&*schema).copied().unwrap_or(Namespace::PUBLIC), name.into_owned())
+    }
+
+    /// The relation that is stored under this name.
+    #[must_use]
+    pub fn stored(&self, name: &str) -> Option<&Relation> {
+        let QualifiedName { schema, name, .. } = QualifiedName::of(name);
+        let schema = self.schemas.get(&*schema)?;
+        self.in_schema(*schema, &name)
+    }
+
+    /// The inverse of [`Self::stored`].
+    #[must_use]
+    pub fn stored_name(&self, relation: &Relation) -> String {
+        stored_name(&self.database, &relation.schema.of_names().name, &relation.name)
+    }
+
+    /// The stored names that a name of SQL may stand for, in the order of `search_path`. The parser has made one of
+    /// the default database of it.
+    pub fn candidates(&self, parsed: &str) -> impl Iterator<Item = String> {
+        let (named, name) =
+            (QualifiedName::parse(parsed).map(|it| it.schema.into_owned()), local_name(parsed));
+        let path = self.path.iter().map(String::as_str).chain([ebla_kernel::meta::PUBLIC_SCHEMA]);
+        let schemas: Vec<_> = named.map_or_else(|| path.map(str::to_owned).collect(), |schema| vec![schema]);
+        schemas.into_iter().map(move |schema| stored_name(&self.database, &schema, &name))
     }
 
     /// Adds a relation whose OID is not yet in use.
@@ -187,6 +237,9 @@ impl Relations {
         let (schema, name) = names::qualified(source, context)?;
         let found =
             [&name, names::truncated(&name)].into_iter().find_map(|name| self.named(schema, name, context));
+        // A default has the stored name of its sequence.
+        let found =
+            found.or_else(|| self.stored(&name).filter(|it| self.stored_name(it) == name && it.name != name));
         found.ok_or_else(|| Error::new("42P01", format!("relation {name:?} does not exist: see pg_class")))
     }
 
@@ -198,11 +251,7 @@ impl Relations {
     pub(super) fn name(&self, oid: u32, context: &Context) -> Option<String> {
         let relation = self.get(oid)?;
         let name = quote_ident(&relation.name);
-        Some(if self.is_visible(relation, context) {
-            name.into()
-        } else {
-            format!("{}.{name}", relation.schema.name)
-        })
+        Some(if self.is_visible(relation, context) { name.into() } else { relation.schema.qualify(&name) })
     }
 }
 
@@ -213,6 +262,8 @@ pub fn are_read_by(function: &str) -> bool {
         LazyLock::new(|| functions().into_iter().map(|function| function.signature.name).collect());
     matches!(function, "regclass" | "to_regclass" | "nextval" | "currval" | "setval")
         || matches!(function, "regtype" | "to_regtype" | "format_type" | "pg_type_is_visible" | "pg_typeof")
+        || matches!(function, "regnamespace" | "to_regnamespace" | "current_schema" | "current_schemas")
+        || matches!(function, "has_schema_privilege" | "has_database_privilege")
         || NAMES.contains(function)
 }
 
@@ -305,7 +356,7 @@ fn serial_sequence(call: &Call<'_>) -> Result<Value> {
         || Error::new("42703", format!("{:?} has no column {name:?}: see pg_attribute", table.name));
     let place = table.columns.iter().position(|column| column.name == name).ok_or_else(missing)?;
     let sequence = all.attributes.get(&(table.oid, place + 1)).and_then(|it| all.get(it.sequence?));
-    Ok(sequence.map_or(Datum::Null, |it| text(format!("{}.{}", it.schema.name, quote_ident(&it.name)))))
+    Ok(sequence.map_or(Datum::Null, |it| text(it.schema.qualify(&quote_ident(&it.name)))))
 }
 
 fn size(call: &Call<'_>) -> Result<Value> {
@@ -313,12 +364,10 @@ fn size(call: &Call<'_>) -> Result<Value> {
 }
 
 fn database_size(call: &Call<'_>) -> Result<Value> {
-    match call.text(0) {
-        Ok(name) => check_database(name, call)?,
-        Err(_) if call.oid(0)? == DATABASE => {}
-        Err(_) => return Ok(Datum::Null),
-    }
-    total_size(call)
+    let (all, oid) = (&call.context.catalog.loaded()?.databases, call.oid(0).ok());
+    let named = call.text(0).ok().map(|name| database_named(name, call)).transpose()?;
+    let found = named.or_else(|| all.values().find(|it| Some(it.oid) == oid).copied());
+    Ok(found.map_or(Datum::Null, |it| Datum::Integer(it.bytes.cast_signed())))
 }
 
 fn total_size(call: &Call<'_>) -> Result<Value> {

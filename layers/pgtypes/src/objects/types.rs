@@ -130,6 +130,7 @@ pub struct TypeRow {
     pub collation: u32,
     /// How PostgreSQL stores it.
     pub physical: Physical,
+    schema: Namespace,
 }
 
 impl TypeRow {
@@ -150,22 +151,35 @@ impl TypeRow {
             array,
             collation,
             physical,
+            schema: Namespace::CATALOG,
         })
     }
 
     /// The rows of an enum and of its array type.
-    pub(super) fn of_enum(kind: &Enum) -> impl Iterator<Item = Self> + use<> {
-        let ([oid, array], name, sql_name) =
-            (enums::oids(kind), kind.name().into(), quote_ident(kind.name()).into());
-        let row =
-            Self { oid, name, sql_name, category: 'E', element: 0, array, collation: 0, physical: ENUM };
+    pub(super) fn of_enum(
+        kind: &Enum,
+        schema: Namespace,
+        name: String,
+    ) -> impl Iterator<Item = Self> + use<> {
+        let ([oid, array], sql_name) = (enums::oids(kind), quote_ident(&name).into());
+        let row = Self {
+            oid,
+            name,
+            sql_name,
+            category: 'E',
+            element: 0,
+            array,
+            collation: 0,
+            physical: ENUM,
+            schema,
+        };
         row.array_row().into_iter().chain([row])
     }
 
     /// Its schema.
     #[must_use]
     pub fn schema(&self) -> Namespace {
-        enums::element_oid(self.oid).map_or(Namespace::CATALOG, |_| Namespace::PUBLIC)
+        self.schema
     }
 
     fn is_visible(&self, context: &Context) -> bool {
@@ -174,7 +188,7 @@ impl TypeRow {
 
     /// The shortest name that finds it.
     pub(super) fn shown(&self, context: &Context) -> String {
-        if self.is_visible(context) { self.sql_name.clone() } else { format!("public.{}", self.sql_name) }
+        if self.is_visible(context) { self.sql_name.clone() } else { self.schema.qualify(&self.sql_name) }
     }
 
     fn array_row(&self) -> Option<Self> {
@@ -187,6 +201,7 @@ impl TypeRow {
             array: 0,
             collation: self.collation,
             physical: physical(-1, if self.physical.alignment == 'd' { 'd' } else { 'i' }, 'x', ARRAY_INPUT),
+            schema: self.schema,
         })
     }
 }

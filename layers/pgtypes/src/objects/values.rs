@@ -2,6 +2,7 @@
 
 use super::names::{self, Namespace};
 use super::{refuse_built_in, routines, types, vectors};
+use crate::strings::quote_ident;
 use crate::{Call, Context, Error, Function, Result, Value, numbers};
 use ebla_schema::{Datum, Type};
 use std::borrow::Cow;
@@ -29,7 +30,7 @@ fn find(name: &str, kind: &Type, context: &Context) -> Result<u32> {
         Type::Regtype => types::find(name, context),
         Type::Regproc => routines::find(name, context),
         _ => match &names::parts(name)?[..] {
-            [schema] => Ok(Namespace::named(schema)?.oid),
+            [schema] => Ok(Namespace::named(schema, context)?.oid),
             _ => Err(names::invalid()),
         },
     }
@@ -74,7 +75,7 @@ pub(crate) fn output<'a>(value: &'a Datum<'_>, kind: &Type, context: &Context) -
         Type::Regclass => context.catalog.loaded()?.name(oid, context),
         Type::Regtype => types::look_up(oid, context)?.map(|row| row.shown(context)),
         Type::Regproc => routines::name(oid),
-        _ => Namespace::of_oid(oid).map(|schema| schema.name.to_owned()),
+        _ => Namespace::of_oid(oid, context).map(|schema| quote_ident(&schema.name).into_owned()),
     };
     name.map_or_else(|| refuse_built_in(oid).map(|()| oid.to_string()), Ok).map(Cow::Owned)
 }

@@ -20,6 +20,7 @@ use crate::parse::{NO_CLAUSES, folded, names, references};
 use datafusion::common::TableReference;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use datafusion::sql::sqlparser::ast::{ObjectName, TableAlias, TableFactor, TableFunctionArgs};
+use ebla_kernel::meta::QualifiedName;
 use ebla_schema::{Column, Type};
 use std::sync::Arc;
 
@@ -132,9 +133,7 @@ impl Binder<'_> {
 
     /// Within a view, a relation has the columns that it had when the view was created. Its whole row is current.
     fn as_created(&self, mut range: Range) -> Range {
-        if range.schema.as_deref() == Some("public")
-            && let Some(names) = self.inputs.get(&range.name)
-        {
+        if let Some(names) = self.inputs.get(&range.stored) {
             let item = |name: &String| range.items.iter().find(|item| item.name == *name).cloned();
             let items = names.iter().map(|name| item(name).unwrap_or_else(|| Item::dropped(name))).collect();
             range.fields = Some(std::mem::replace(&mut range.items, items));
@@ -158,7 +157,9 @@ impl Binder<'_> {
             range.schema = Some(reference.schema().unwrap_or("pg_catalog").to_owned());
             return self.scan(Arc::new(table), None, range, alias);
         }
-        range.schema = Some("public".to_owned());
+        let QualifiedName { schema, name, .. } = QualifiedName::of(reference.table());
+        (range.schema, range.name, range.stored) =
+            (Some(schema.into()), name.into(), reference.table().to_owned());
         let rows = match find(self.env.relations, &reference)? {
             Relation::Table(table) if table.is_temporary() && !self.inputs.is_empty() => {
                 return Err(unsupported("a temporary table with a name that a view reads"));

@@ -2,6 +2,7 @@
 
 use crate::parse::{folded, type_of, unqualified, user_type};
 use datafusion::sql::sqlparser::ast::{AccessExpr, BinaryOperator, DataType, Expr, TrimWhereField};
+use ebla_kernel::meta::local_name;
 use ebla_pgtypes::types::{TYPES, base};
 
 /// The name of a column without `AS`. `subquery` names the column of the last scalar subquery in it.
@@ -73,7 +74,9 @@ fn fallback(expr: &Expr) -> Option<String> {
 }
 
 fn type_name(name: &DataType) -> Option<String> {
-    let Ok((kind, _)) = type_of(name) else { return user_type(name) };
+    let Ok((kind, _)) = type_of(name) else {
+        return user_type(name).map(|stored| local_name(&stored).into_owned());
+    };
     let kind = base(kind.element());
     TYPES.iter().find(|entry| entry.kind == kind).map(|entry| entry.name.to_owned())
 }

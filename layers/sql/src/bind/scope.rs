@@ -20,6 +20,8 @@ pub(super) struct Range {
     pub(super) name: String,
     /// The schema of a table or view that has no alias.
     pub(super) schema: Option<String>,
+    /// The stored name of a user's table or view. Empty for anything else.
+    pub(super) stored: String,
     pub(super) items: Vec<Item>,
     /// The fields of its row type, if an alias has renamed the items, or a view sees those of its creation.
     pub(super) fields: Option<Vec<Item>>,

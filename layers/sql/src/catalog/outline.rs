@@ -7,6 +7,7 @@ use super::view::View;
 use crate::parse::references;
 use ebla_client::v1;
 use ebla_feed::{Feed, Kind};
+use ebla_kernel::meta::{local_name, name_beside};
 use ebla_proto::definition::is_mirror;
 use ebla_schema::{Column, Schema};
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,8 +56,9 @@ pub struct ForeignKey {
 /// The table with an index of this name that is no feed.
 #[must_use]
 pub fn table_of_index<'a>(listed: &'a [v1::TableSummary], name: &str) -> Option<&'a str> {
-    let has_it = |rules: Rules| rules.constraints.iter().any(|it| it.index().is_some() && it.name == name);
-    let mut tables = listed.iter().flat_map(|summary| &summary.table);
+    let own = local_name(name);
+    let has_it = |rules: Rules| rules.constraints.iter().any(|it| it.index().is_some() && it.name == own);
+    let mut tables = listed.iter().flat_map(|it| &it.table).filter(|it| name_beside(&it.name, &own) == name);
     tables.find(|table| Rules::of(table).is_ok_and(has_it)).map(|table| table.name.as_str())
 }
 

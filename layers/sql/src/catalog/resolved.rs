@@ -3,7 +3,7 @@
 use super::table::{Content, Table};
 use super::view::View;
 use crate::error::{Cause, Failure, Result, bad_query, unsupported};
-use crate::parse::names::schemas;
+use crate::parse::names::{schemas, shown};
 use datafusion::common::TableReference;
 use ebla_feed::Feed;
 use ebla_pgtypes::objects::names::Namespace;
@@ -22,6 +22,7 @@ pub(crate) enum Relation {
 }
 
 pub(crate) fn no_relation(name: impl std::fmt::Display) -> Failure {
+    let name = shown(&name.to_string());
     bad_query("42P01", format!("there is no table or view \"{name}\": see `ebla table list`"))
 }
 

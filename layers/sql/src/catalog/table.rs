@@ -9,6 +9,7 @@ use crate::expr::arrays::Row;
 use crate::parse::definitions::OnCommit;
 use ebla_client::{Shape, v1};
 use ebla_feed::Feed;
+use ebla_kernel::meta::local_name;
 use ebla_kernel::range::KeyRange;
 use ebla_pgtypes::containers::has_nested_array;
 use ebla_schema::{Column, KeyPattern, Schema, Type};
@@ -196,7 +197,11 @@ impl Table {
 
 /// The name of a table's primary key, within the length of an identifier.
 pub(crate) fn key_name(table: &str, rules: &Rules) -> String {
-    rules.key_name.clone().filter(|_| rules.table == table).unwrap_or_else(|| format!("{table:.58}_pkey"))
+    rules
+        .key_name
+        .clone()
+        .filter(|_| rules.table == table)
+        .unwrap_or_else(|| format!("{:.58}_pkey", local_name(table)))
 }
 
 pub(crate) fn no_column(name: &str) -> Failure {

@@ -52,7 +52,6 @@ pub(super) fn parse(parser: &mut Parser<'_>, grammar: &Grammar) -> Result<Comman
         }
         "close" if !is_next(parser, 0, "all") => Ok(Command::Close(Some(name(parser)?))),
         "copy" => copy::parse(parser),
-        "create" if eat(parser, "schema") => create_schema(parser),
         "declare" => declare(parser),
         "execute" => Ok(Command::Execute(name(parser)?, enclosed(parser, |it| Ok(it.parse_expr()?))?)),
         "fetch" | "move" => fetch(parser, word == "fetch"),
@@ -220,12 +219,6 @@ fn select_into(command: Command) -> Result<Command> {
     let (name, columns) = (ObjectName::from(name), Vec::new());
     Ok(Ddl::CreateAs(CreateAs { name, columns, query, if_not_exists: false, with_data: true, temporary })
         .into())
-}
-
-fn create_schema(parser: &mut Parser<'_>) -> Result<Command> {
-    let exists = eat(parser, "if not exists") && name(parser).is_ok_and(|name| name == "public");
-    refuse_if(!exists, "CREATE SCHEMA")?;
-    Ok(Command::Maintain(Maintenance::CreateSchema, Vec::new()))
 }
 
 fn maintenance(parser: &mut Parser<'_>, kind: Maintenance, flags: &[&str]) -> Result<Command> {

@@ -19,6 +19,7 @@
 //! | `operands.rs` | constants, names, calls and subqueries |
 //! | `arguments.rs` | argument lists with keywords |
 //! | `references.rs`, `names.rs` | the tables and names that a query uses; the schemas that a name can mean |
+//! | `mentions.rs` | replaces the names of a statement |
 //! | `growth.rs` | bounds what planning expands |
 //! | `types.rs` | the names of types |
 //! | `nodes.rs` | builds and reads nodes of the tree |
@@ -37,6 +38,7 @@ pub(crate) mod growth;
 mod keywords;
 mod lexer;
 pub(crate) mod locking;
+pub(crate) mod mentions;
 pub(crate) mod names;
 mod nodes;
 mod operands;
@@ -131,6 +133,7 @@ fn statements(
             start: tokens[0].span.start,
             parameters: highest_parameter(tokens),
             long_names: tokens.iter().filter_map(long_name).collect(),
+            has_long_path: tokens.windows(4).any(is_long_path),
             text_bytes: sql.len(),
             _memory: memory.cloned(),
         })
@@ -141,6 +144,14 @@ fn statements(
 fn long_name(token: &TokenWithSpan) -> Option<String> {
     let Token::Word(word) = &token.token else { return None };
     (word.value.len() > NAME_BYTES_MAX).then(|| folded(&word.to_ident(token.span)))
+}
+
+/// Whether four tokens are a part of `a.b.c`, or of a cast to `a.b`.
+fn is_long_path(tokens: &[TokenWithSpan]) -> bool {
+    let is_built_in = |token: &TokenWithSpan| keywords::is_among(&token.token, "pg_catalog");
+    tokens[2].token == Token::Period
+        && (tokens[0].token == Token::Period
+            || tokens[0].token == Token::DoubleColon && !is_built_in(&tokens[1]))
 }
 
 fn highest_parameter(tokens: &[TokenWithSpan]) -> Result<usize> {

@@ -25,6 +25,8 @@ pub struct Statement {
     pub(crate) parameters: Result<usize>,
     /// Its identifiers that PostgreSQL would truncate.
     pub(crate) long_names: Vec<String>,
+    /// Whether it may name a database, or the schema of a type.
+    pub(crate) has_long_path: bool,
     /// The length of the whole text that it is a part of.
     pub(crate) text_bytes: usize,
     /// That of all trees of its text.
@@ -32,7 +34,7 @@ pub struct Statement {
 }
 
 /// What a statement does.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Command {
     /// A query that writes nothing.
     Query(Box<Query>),
@@ -86,11 +88,9 @@ pub enum Command {
 pub enum Maintenance {
     Analyze,
     Vacuum,
-    /// `CREATE SCHEMA IF NOT EXISTS public`.
-    CreateSchema,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Control {
     Begin { modes: Vec<TransactionMode>, tag: &'static str },
     Commit { chains: bool },
@@ -101,7 +101,7 @@ pub enum Control {
     ImportSnapshot(String),
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Setting {
     Set(Box<Set>),
     Reset(Reset),
@@ -223,7 +223,7 @@ impl Command {
             Self::Define(it) if matches!(&it.ddl, Ddl::CreateView(view) if view.materialized) => {
                 Grouping::Alone
             }
-            Self::Define(it) if matches!(it.ddl, Ddl::VacuumFull(_)) => Grouping::Alone,
+            Self::Define(it) if it.ddl.needs_autocommit() => Grouping::Alone,
             Self::Refresh(_) | Self::Maintain(Maintenance::Vacuum, _) => Grouping::Alone,
             Self::Compound(_) | Self::Define(_) | Self::Truncate(_) | Self::Lock { .. } => {
                 Grouping::Writes(None)

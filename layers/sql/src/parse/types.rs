@@ -1,5 +1,6 @@
 //! The names of types, and their modifiers as PostgreSQL's `atttypmod` encodes them.
 
+use super::names::{is_of_users, shown};
 use super::{parts, table_name};
 use crate::error::{Failure, Result, bad_query, unsupported};
 use datafusion::sql::sqlparser::ast::ArrayElemTypeDef::{Qualified, SquareBracket};
@@ -7,6 +8,7 @@ use datafusion::sql::sqlparser::ast::{
     CharacterLength, DataType, ExactNumberInfo, Expr, Ident, IntervalFields, ObjectName, TimezoneInfo,
     TypedString,
 };
+use ebla_kernel::meta::{local_name, name_beside};
 use ebla_pgtypes::types::{array_of, named, sql_name};
 use ebla_schema::{Enum, Type};
 
@@ -77,8 +79,9 @@ pub(crate) fn type_of(data_type: &DataType) -> Result<Modified> {
 pub(crate) fn type_among(data_type: &DataType, find: impl Fn(&str) -> Option<Enum>) -> Result<Modified> {
     type_of(data_type).or_else(|failure| {
         let Some(name) = user_type(data_type) else { return Err(failure) };
-        let found = find(&name).or_else(|| find(name.strip_prefix('_')?)).ok_or(failure)?;
-        let is_array = matches!(data_type, DataType::Array(_)) || found.name() != name;
+        let element = || find(&name_beside(&name, local_name(&name).strip_prefix('_')?));
+        let own = find(&name).map(|found| (found, matches!(data_type, DataType::Array(_))));
+        let (found, is_array) = own.or_else(|| Some((element()?, true))).ok_or(failure)?;
         Ok((if is_array { array_of(Type::Enum(found)) } else { Type::Enum(found) }, None))
     })
 }
@@ -121,7 +124,10 @@ pub(crate) fn is_lacking_type(name: &str) -> bool {
 }
 
 pub(crate) fn no_type(name: impl std::fmt::Display) -> Failure {
-    bad_query("42704", format!("type \"{name}\" does not exist: see the types in docs/sql.md"))
+    bad_query(
+        "42704",
+        format!("type \"{}\" does not exist: see the types in docs/sql.md", shown(&name.to_string())),
+    )
 }
 
 fn signed(number: u64) -> i64 {
@@ -167,10 +173,7 @@ fn custom(path: &ObjectName, arguments: &[String]) -> Result<Option<Modified>> {
         ["nchar"] if arguments.is_empty() => return modified(Type::Char, &[1]).map(Some),
         ["nchar"] => "bpchar",
         [name] | ["pg_catalog", name] => name,
-        ["public", _] => return Ok(None),
-        [schema, _] if schema != "information_schema" => {
-            return Err(bad_query("3F000", format!("schema {schema:?} does not exist: leave it out")));
-        }
+        [schema, _] | [_, schema, _] if is_of_users(schema) => return Ok(None),
         _ => return Err(unsupported(format!("the type {path}"))),
     };
     let element = name.strip_prefix('_').unwrap_or(name);

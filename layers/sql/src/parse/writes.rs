@@ -61,7 +61,7 @@ pub(crate) enum ConflictTarget {
 }
 
 /// A statement whose `WITH` has writes.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Compound {
     /// The clause without its tables.
     pub(crate) with: With,

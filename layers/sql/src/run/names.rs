@@ -1,7 +1,6 @@
 //! Fetches what a statement names: from its transaction's draft, the servers and the masters.
-//!
-//! [`schemas`] decides where a name is searched.
 
+use super::engine::Engine;
 use super::read::Reading;
 use super::transaction::draft::missing;
 use super::{Relation, Run, no_relation};
@@ -14,15 +13,13 @@ use crate::error::{Cause, Result, at_most, incomplete_dump, refuse_if, unsupport
 use crate::expr::parameters::Parameters;
 use crate::governor::lock;
 use crate::limits::{PENDING_POLL, RELATIONS_MAX};
-use crate::parse::names::{outside_path, qualified_temporary, qualifier, schemas};
-use crate::parse::{Command, references, unqualified};
+use crate::parse::references;
 use datafusion::common::TableReference;
-use datafusion::sql::sqlparser::ast::{ObjectName, Query, Visit, With};
+use datafusion::sql::sqlparser::ast::{Query, Visit, With};
 use ebla_client::{Reason, v1};
 use ebla_feed::{Feed, Kind};
-use ebla_kernel::meta::draft_of;
+use ebla_kernel::meta::{QualifiedName, draft_of, is_built_in_namespace, local_name};
 use ebla_kernel::range::KeyRange;
-use ebla_pgtypes::objects::names::Namespace;
 use ebla_schema::Type;
 use std::sync::Arc;
 
@@ -60,7 +57,9 @@ impl Run {
         let reading = Arc::clone(&self.reading);
         let rights = if reading.settings.is_dump() { Some(reading.client.rights().await?) } else { None };
         let listed = self.listed().await?;
-        let placeholders = rights.map(|rights| dump::placeholders(listed, &rights)).unwrap_or_default();
+        let placeholders = rights
+            .map(|rights| dump::placeholders(listed, &rights, reading.settings.database()))
+            .unwrap_or_default();
         self.catalog = system::load::session_catalog(listed, &reading.settings, placeholders);
         Ok(())
     }
@@ -70,7 +69,7 @@ impl Run {
         if let Some(known) = self.relations.get(name) {
             return known.clone();
         }
-        if name == dump::OTHER_TABLES && self.reading.settings.is_dump() {
+        if local_name(name) == dump::OTHER_TABLES && self.reading.settings.is_dump() {
             return Err(dump::limited_token());
         }
         let found = match self.reading.stored(name).await {
@@ -129,7 +128,8 @@ impl Run {
             return self.listed().await;
         }
         // The name of a key may derive from that of its table.
-        let word = ebla_feed::control::longest_word(name.strip_suffix("_pkey").unwrap_or(name));
+        let name = local_name(name);
+        let word = ebla_feed::control::longest_word(name.strip_suffix("_pkey").unwrap_or(&name));
         let known = match self.mentioning.take().filter(|(known, _)| word.contains(known)) {
             Some(known) => known,
             None => (word.to_owned(), self.reading.client.admin().list_tables_mentioning(word).await?),
@@ -137,6 +137,25 @@ impl Run {
         let (_, listed) = self.mentioning.insert(known);
         self.reading.uncommitted.draft.show_in(listed);
         Ok(listed)
+    }
+
+    /// The tables of the session's database.
+    pub(crate) async fn tables_of_database(&mut self) -> Result<Vec<v1::Table>> {
+        let reading = Arc::clone(&self.reading);
+        let tables = self.listed().await?.iter().flat_map(|summary| &summary.table);
+        Ok(tables
+            .filter(|it| QualifiedName::of(&it.name).database == reading.settings.database())
+            .cloned()
+            .collect())
+    }
+
+    /// Whether the database or schema of this stored name exists. The worker asks, because its caller may lack the right.
+    pub(crate) async fn has_namespace(&self, name: &str) -> Result<bool> {
+        let draft = &self.reading.uncommitted.draft;
+        if is_built_in_namespace(name) || draft.named(name).is_some() {
+            return Ok(true);
+        }
+        Ok(!draft.has(name) && self.engine.record(name).await?.is_some())
     }
 
     /// Whether a table of this name is among those.
@@ -229,7 +248,7 @@ impl Run {
     /// Reads the values of all parameters, also of those that the statement does not use.
     pub(crate) async fn check_parameters(mut self) -> Result<()> {
         if self.parameters.types.iter().any(system::load::names_relations) {
-            self.catalog = system::load::catalog(Some(self.listed().await?));
+            Box::pin(self.load_catalog()).await?;
         }
         let context = self.context();
         let check = |all: &Parameters| {
@@ -242,39 +261,15 @@ impl Run {
         }
         check(&self.parameters)
     }
+}
 
-    /// Refuses the names that the binder would find, although their qualifier or `search_path` hides them.
-    pub(crate) async fn check_names(mut self, command: &Command) -> Result<()> {
-        let draft = &self.reading.uncommitted.draft;
-        let hides_temporary = |name: &ObjectName| {
-            schemas(qualifier(name).as_deref()) == [Namespace::PUBLIC]
-                && draft.is_temporary(&unqualified(name))
-        };
-        let names = command.relations();
-        if names.iter().any(hides_temporary) {
-            return Err(qualified_temporary());
+impl Engine {
+    /// The table that stands for a database or a schema.
+    pub(crate) async fn record(&self, name: &str) -> Result<Option<Arc<v1::Table>>> {
+        match self.feeds.client().await?.current_table(name).await {
+            Err(error) if matches!(error.reason(), Reason::TableNotFound | Reason::BadRequest) => Ok(None),
+            table => Ok(Some(table?)),
         }
-        if self.reading.settings.searches_public() {
-            return Ok(());
-        }
-        if let Command::Define(definition) = command
-            && let Some(failure) = definition.outside_path()
-        {
-            return Err(failure);
-        }
-        for name in names {
-            let reference = TableReference::bare(unqualified(&name));
-            if name.0.len() > 1 || system::has(&reference) {
-                continue;
-            }
-            match self.relation(reference.table()).await {
-                Ok(_) => return Err(outside_path(reference.table(), "42P01")),
-                Err(failure) if failure.error.is_retryable() => return Err(failure),
-                // The statement reports it.
-                Err(_) => {}
-            }
-        }
-        Ok(())
     }
 }
 

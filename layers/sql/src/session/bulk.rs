@@ -27,7 +27,10 @@ impl Session {
     /// # Errors
     /// If it cannot write them.
     pub async fn copy_columns(&self, prepared: &Prepared) -> Result<Vec<Column>, Error> {
-        let Command::CopyFrom { table, columns, .. } = prepared.statement.command() else {
+        let resolved = self.with_stored_names(prepared).await?;
+        let Command::CopyFrom { table, columns, .. } =
+            resolved.as_ref().unwrap_or(prepared).statement.command()
+        else {
             return Ok(Vec::new());
         };
         let mut run = self.begin();
@@ -47,7 +50,7 @@ impl Session {
     ) -> Result<Prepared, Error> {
         let mut run = self.begin();
         if let Some(name) = &options.whole_table
-            && let Ok(title) = table_name(name)
+            && let Ok(title) = self.stored_name(name).await
             && !crate::catalog::system::has(&TableReference::bare(&*title))
             && let Relation::Table(table) = self.terms(true).wait_for(run.relation(&title).boxed()).await?
         {
@@ -107,7 +110,7 @@ impl Session {
     }
 
     pub(super) async fn define(&mut self, ddl: &Ddl, locker: &Locker) -> Result<Answer> {
-        if matches!(ddl, Ddl::VacuumFull(_)) && self.state.transaction.is_some() {
+        if ddl.needs_autocommit() && self.state.transaction.is_some() {
             return Err(in_transaction());
         }
         let drafts = self.state.transaction.is_some() || self.state.temporary.draft.has_temporary();
@@ -119,7 +122,14 @@ impl Session {
             }
         }
         // Deferred checks name tables and constraints, which these may change.
-        if matches!(ddl, Ddl::Alter { .. } | Ddl::AlterEnum { .. } | Ddl::Drop { .. } | Ddl::Reindex(_)) {
+        if matches!(
+            ddl,
+            Ddl::Alter { .. }
+                | Ddl::AlterEnum { .. }
+                | Ddl::Drop { .. }
+                | Ddl::Reindex(_)
+                | Ddl::Namespaces(_)
+        ) {
             run.check_deferred(&[]).await?;
         }
         // Any other definition stores its text, so it can have no parameters.

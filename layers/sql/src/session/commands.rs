@@ -61,7 +61,8 @@ impl Session {
         (execute, values): (&Prepared, &[Option<String>]),
         types: &[Type],
     ) -> Result<Vec<Option<String>>, Error> {
-        let Command::Execute(_, arguments) = execute.statement.command() else {
+        let resolved = self.with_stored_names(execute).await?;
+        let Command::Execute(_, arguments) = resolved.as_ref().unwrap_or(execute).statement.command() else {
             return Err(unsupported("this form of EXECUTE").into());
         };
         if types.is_empty() {
@@ -141,7 +142,6 @@ impl Session {
             Maintenance::Vacuum if self.state.transaction.is_some() => return Err(in_transaction()),
             Maintenance::Vacuum => "VACUUM",
             Maintenance::Analyze => "ANALYZE",
-            Maintenance::CreateSchema => "CREATE SCHEMA",
         };
         self.find_tables(tag, tables).await
     }

@@ -9,6 +9,7 @@ use super::{Execution, Session};
 use crate::catalog::settings::{FOREVER, LOCK_TIMEOUT};
 use crate::error::{Result, panicked, unsupported};
 use crate::expr::parameters::Parameters;
+use crate::governor::lock;
 use crate::parse::{Command, Control, Setting, Statement};
 use crate::run::answer::Answer;
 use crate::run::caller::Status;
@@ -26,8 +27,13 @@ impl Session {
         prepared: &Prepared,
         values: &[Option<String>],
     ) -> Result<Answer> {
+        self.state.admit(prepared.statement.command())?;
+        let resolved = self.with_stored_names(prepared).await?;
+        let prepared = resolved.as_ref().unwrap_or(prepared);
         let command = prepared.statement.command();
-        self.state.admit(command)?;
+        if let Command::Define(_) = command {
+            lock(&self.absent_schemas).clear();
+        }
         let commits = command.is_commit() && self.status() == Status::Open;
         if !commits && !command.accesses_data() {
             let locker = self.locker(Idle::new(false));
@@ -79,8 +85,7 @@ impl Session {
         Box::pin(async move {
             let Statement { command, start, .. } = &prepared.statement;
             let parameters = prepared.with_values(values);
-            let (columns, statement) = (Arc::clone(&prepared.columns), prepared.statement.clone());
-            let copy = Prepared { parameters: Vec::new(), columns, statement, lookup: None, style: None };
+            let copy = prepared.of(&prepared.statement);
             let fork = Arc::new(Mutex::new(self.fork(parameters)));
             let (mut session, (sender, mut answered)) =
                 (Arc::clone(&fork).lock_owned().await, oneshot::channel());

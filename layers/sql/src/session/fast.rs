@@ -20,6 +20,7 @@ use crate::run::statement::Idle;
 use crate::run::transaction::changes::Expected;
 use ebla_client::{Hlc, Reason};
 use ebla_feed::control::longest_word;
+use ebla_kernel::meta::local_name;
 use ebla_pgtypes::Context;
 use ebla_schema::Type;
 use futures::FutureExt as _;
@@ -37,7 +38,6 @@ impl Session {
             && self.current.table_parameter.is_none()
             && reads_present
             && self.current.page.is_none()
-            && settings.searches_public()
     }
 
     async fn fast_path_of(&self, statement: &Statement) -> Option<Arc<FastPath>> {
@@ -78,7 +78,8 @@ impl Session {
             return None;
         }
         let admin = self.client.admin();
-        let listed = timeout(SCHEMA_PROBE_TIMEOUT, admin.list_tables_mentioning(longest_word(name))).await;
+        let own = local_name(name);
+        let listed = timeout(SCHEMA_PROBE_TIMEOUT, admin.list_tables_mentioning(longest_word(&own))).await;
         View::all(&listed.ok()?.ok()?).find(|view| view.name == name && view.sql.len() <= FAST_TEXT_BYTES)
     }
 

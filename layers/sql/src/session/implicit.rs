@@ -7,7 +7,7 @@ use super::Session;
 use super::transaction::Block;
 use crate::catalog::settings::PARTIAL;
 use crate::limits::SCHEMA_PROBE_TIMEOUT;
-use crate::parse::{Command, Grouping, table_name};
+use crate::parse::{Command, Grouping};
 use crate::write::definitions::is_finalized;
 use datafusion::sql::sqlparser::ast::ObjectName;
 use ebla_client::{Shape, v1};
@@ -64,7 +64,10 @@ impl Session {
 
     /// Whether a write can wait for a later commit.
     async fn can_defer(&self, table: Option<&ObjectName>) -> bool {
-        let table = Vec::from_iter(table.and_then(|name| table_name(name).ok()));
+        let table = match table {
+            Some(name) => Vec::from_iter(self.stored_name(name).await.ok()),
+            None => Vec::new(),
+        };
         if self.state.settings().is_on(PARTIAL) || !self.have_transactions(table).await {
             return false;
         }

@@ -5,6 +5,7 @@
 //! | `dispatch.rs` | where each kind of statement runs, and what it does |
 //! | `retry.rs` | the loop over the attempts of a statement |
 //! | `implicit.rs` | the transaction of a message or pipeline |
+//! | `names.rs` | its database, and the stored names of a statement |
 //! | `fast.rs` | tries them on the fast path first |
 //! | `queries.rs`, `writes.rs` | one attempt of a query; of a write |
 //! | `bulk.rs` | `COPY FROM`, `TRUNCATE` and definitions |
@@ -21,6 +22,7 @@ mod dispatch;
 mod fast;
 mod generated;
 mod implicit;
+mod names;
 pub(crate) mod prepared;
 mod queries;
 mod retry;
@@ -38,7 +40,8 @@ use crate::catalog::table::Table;
 use crate::error::{Failure, Result, bad_query, unsupported};
 use crate::expr::parameters::{Fallback, Parameters, are_plainly_valid};
 use crate::limits::{IDLE_LOCKS_TIMEOUT, INLINE_TEXT_BYTES};
-use crate::parse::{Statement, parse_lenient, parse_truncating};
+use crate::parse::definitions::Ddl;
+use crate::parse::{Command, Statement, parse_lenient, parse_truncating};
 use crate::run::Run;
 use crate::run::answer::Answer;
 use crate::run::caller::Status;
@@ -61,8 +64,8 @@ use futures::{FutureExt as _, TryFutureExt as _};
 use prepared::Prepared;
 use retry::Attempt;
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use transaction::{Block, State, Transaction};
 
@@ -80,6 +83,8 @@ pub struct Session {
     lock_expiry: Option<SpawnedTask<()>>,
     /// A key that it has used in each table. The leader of that key confirms a cached schema.
     recent_keys: HashMap<String, Bytes>,
+    /// When it has last found that a schema of its `search_path` does not exist.
+    absent_schemas: Mutex<HashMap<String, Instant>>,
 }
 
 /// What lasts for one statement, over all its attempts.
@@ -107,8 +112,19 @@ impl Session {
 
     fn with_state(engine: Arc<Engine>, client: Client, state: State, cancel: Arc<Notify>) -> Self {
         state.caller.settings.set_standby(engine.feeds.is_standby());
-        let (reported, current, confinement, lock_expiry, recent_keys) = Default::default();
-        Self { engine, client, state, reported, cancel, current, confinement, lock_expiry, recent_keys }
+        let (reported, current, confinement, lock_expiry, recent_keys, absent_schemas) = Default::default();
+        Self {
+            engine,
+            client,
+            state,
+            reported,
+            cancel,
+            current,
+            confinement,
+            lock_expiry,
+            recent_keys,
+            absent_schemas,
+        }
     }
 
     /// Runs the one statement of a request. A query fails if `token_end` comes before its first rows.
@@ -128,6 +144,7 @@ impl Session {
         if let Some(kind) = statement.command.needs_connection() {
             return Err(unsupported(format!("{kind} outside of the Postgres port")).into());
         }
+        self.open_named_database(&statement).await?;
         let (page, ago_ms) = (Page::of(&request)?, request.ago_ms);
         let at = page.as_ref().map(|page| page.ts).filter(|ts| *ts > 0).unwrap_or(request.at_ts);
         self.current = Execution { page, ago_ms, reports_timestamp: true, ..Execution::default() };
@@ -259,7 +276,7 @@ impl Session {
         }
         drop(statements);
         let tables = self.terms(true).wait_for(self.client.admin().list_tables().err_into().boxed()).await?;
-        self.parse_truncating(sql, long_names::unknown(long, &tables)).await
+        self.parse_truncating(sql, long_names::unknown(long, &tables, &self.state.settings())).await
     }
 
     async fn parse_truncating(&self, sql: &str, names: HashSet<String>) -> Result<Vec<Statement>, Error> {
@@ -287,11 +304,20 @@ impl Session {
             let (start, caller) = (statement.start, Some(self.state.caller.describing()));
             // The caller counts the statements that it keeps.
             let statement = Statement { _memory: None, ..statement };
-            if let Some(prepared) = self.prepare_fast(&statement, &types).await {
-                return Ok(prepared);
-            }
-            let work = Prepared::new(Run { caller, ..self.begin() }, statement, types).boxed();
-            Ok(self.govern(work).await.map_err(|failure| failure.at(start.line, start.column))?)
+            // Other definitions have nothing to describe, and may need what runs before them.
+            let is_early =
+                matches!(statement.command(), Command::Define(it) if !matches!(it.ddl, Ddl::CreateAs(_)));
+            let resolved = if is_early { None } else { self.resolve(&statement).await? };
+            let described = resolved.as_ref().map_or(&statement, |it| &it.statement);
+            let prepared = match self.prepare_fast(described, &types).await {
+                Some(prepared) => prepared,
+                None => {
+                    let work =
+                        Prepared::new(Run { caller, ..self.begin() }, described.clone(), types).boxed();
+                    self.govern(work).await.map_err(|failure| failure.at(start.line, start.column))?
+                }
+            };
+            Ok(Prepared { statement, resolved, ..prepared })
         })
     }
 

@@ -1,6 +1,7 @@
 //! The types of a statement's parameters and columns, before it runs.
 
 use super::Session;
+use super::names::Resolved;
 use crate::bind::Purpose;
 use crate::catalog::settings::LENIENT;
 use crate::error::{Result, failed, unsupported};
@@ -18,7 +19,7 @@ use ebla_schema::{Column, Type};
 use std::sync::Arc;
 
 /// A statement that can run many times.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Prepared {
     /// The types of `$1`, `$2` and so on.
     pub parameters: Vec<Type>,
@@ -26,7 +27,9 @@ pub struct Prepared {
     pub columns: Arc<[Column]>,
     /// As it was parsed.
     pub statement: Statement,
-    pub(crate) lookup: Option<Lookup>,
+    /// The same with the stored names that it had when it was described, unless it has them.
+    pub(crate) resolved: Option<Arc<Resolved>>,
+    pub(crate) lookup: Option<Arc<Lookup>>,
     /// The settings with which it was described.
     pub(crate) style: Option<Style>,
 }
@@ -41,9 +44,15 @@ impl Prepared {
             parameters: vec![Type::Text; statement.parameter_count()?],
             columns: Arc::default(),
             statement,
+            resolved: None,
             lookup: None,
             style: None,
         })
+    }
+
+    /// A copy for a statement that has its stored names.
+    pub(super) fn of(&self, statement: &Statement) -> Self {
+        Self { statement: statement.clone(), resolved: None, ..self.clone() }
     }
 
     /// Whether it returns rows. Those of a query may have no columns.
@@ -136,7 +145,10 @@ impl Prepared {
         let name = candidates::tables_of(&statement).and_then(|mut names| names.pop());
         let table = name.and_then(|name| run.tables().find(|it| it.name == name));
         Ok(Self {
-            lookup: table.and_then(|table| Lookup::of(candidates::plain_query(&statement)?, table)),
+            lookup: table
+                .and_then(|table| Lookup::of(candidates::plain_query(&statement)?, table))
+                .map(Arc::new),
+            resolved: None,
             parameters,
             columns: columns.into(),
             statement,

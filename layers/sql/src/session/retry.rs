@@ -85,9 +85,6 @@ impl Session {
     pub(super) async fn run_attempts(&mut self, prepared: &Prepared, idle: Idle) -> Result<Answer> {
         let (command, mut locker, instant) =
             (prepared.statement.command(), self.locker(idle), Instant::now());
-        if self.state.changes().draft.has_temporary() || !self.state.settings().searches_public() {
-            self.begin().check_names(command).boxed().await?;
-        }
         let locks = self.state.transaction.is_some()
             || !matches!(command, Command::Write(_) | Command::CopyFrom { .. });
         self.current.attempt =

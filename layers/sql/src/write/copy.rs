@@ -191,7 +191,8 @@ impl CopyFrom {
         let mut context = run.context();
         if self.columns.iter().any(|column| system::load::names_relations(&column.kind)) {
             let tables = run.reading.client.admin().list_tables().await?;
-            Arc::make_mut(&mut context).catalog = system::load::catalog(Some(&tables));
+            Arc::make_mut(&mut context).catalog =
+                system::load::session_catalog(&tables, &run.reading.settings, Vec::new());
         }
         let table = &self.target.0;
         let mut needed: Vec<_> = table.columns.iter().filter_map(|it| Needed::of(table, it)).collect();

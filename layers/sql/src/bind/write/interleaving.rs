@@ -11,6 +11,7 @@ use crate::catalog::table::Table;
 use crate::parse::walk::visit_expressions;
 use crate::parse::{unqualified, writes};
 use datafusion::sql::sqlparser::ast::{Expr, Visit};
+use ebla_kernel::meta::local_name;
 use ebla_pgtypes::Volatility;
 use std::collections::BTreeSet;
 
@@ -42,9 +43,9 @@ impl<'a> Uses<'a> {
                 self.sequences.insert(match first_argument(call) {
                     // Another table stands for its sequences.
                     Some(Expr::Function(inner)) if unqualified(&inner.name) == "pg_get_serial_sequence" => {
-                        named_relation(inner).filter(|table| table != self.target.title())
+                        named_relation(inner).filter(|table| *table != local_name(self.target.title()))
                     }
-                    _ => named_relation(call),
+                    _ => named_relation(call).map(|name| local_name(&name).into_owned()),
                 });
             }
         });
@@ -55,7 +56,7 @@ impl<'a> Uses<'a> {
     pub(super) fn and_default(mut self, default: &Needed<'_>) -> Self {
         match sequence_of(default.text) {
             Some(sequence) => {
-                self.sequences.insert(Some(sequence.to_owned()));
+                self.sequences.insert(Some(local_name(sequence).into_owned()));
                 Self { draws: true, ..self }
             }
             None if default.text.contains("val") => self.and(&parse_default(default.text).ok()),

@@ -32,6 +32,7 @@ use crate::error::{Result, refuse_if};
 use crate::parse::{folded, references, table_name, writes};
 use datafusion::common::TableReference;
 use defaults::{Assigned, Needed};
+use ebla_kernel::meta::{QualifiedName, local_name};
 use ebla_pgtypes::Volatility;
 use ebla_schema::Column;
 use std::sync::Arc;
@@ -95,7 +96,7 @@ impl Binder<'_> {
         let target = &Target::of(find(self.env.relations, &name)?, &parsed.table)?;
         let clause = parsed.as_insert().and_then(|insert| insert.on_conflict.as_ref());
         let arbiters = clause.map(|it| Arbiters::of(&target.0, it.target.clone())).transpose()?;
-        let alias = parsed.alias.as_ref().map_or_else(|| name.table().to_owned(), folded);
+        let alias = parsed.alias.as_ref().map_or_else(|| local_name(name.table()).into_owned(), folded);
         let (set, defaults) = (target.assigned(parsed.changes().0)?, defaults::of_insert(target, parsed)?);
         let needs_locks =
             target.needs_locks(&parsed.action, &set) || arbiters.iter().any(|it| !it.uniques.is_empty());
@@ -162,7 +163,9 @@ impl Binder<'_> {
 
     /// Reads a slot of stored rows.
     fn scan_as(&mut self, table: Arc<Table>, slot: Slot, name: &str) -> Result<Input> {
-        self.scan(table, Some(slot), Range { name: name.to_owned(), ..Range::default() }, None)
+        let own = QualifiedName::of(table.title());
+        let schema = (own.name == name).then(|| own.schema.into_owned());
+        self.scan(table, Some(slot), Range { name: name.to_owned(), schema, ..Range::default() }, None)
     }
 
     /// PostgreSQL evaluates the values of a row in the order of the table's columns. Only volatile ones show that.

@@ -9,6 +9,7 @@ use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
     SelectItem, UnaryOperator, Value,
 };
+use ebla_kernel::meta::local_name;
 use ebla_pgtypes::strings::{quote_ident, quote_literal};
 use ebla_schema::{Column, Type};
 
@@ -152,7 +153,7 @@ impl<'a> Printer<'a> {
         refuse_if(is_subquery(node), "a subquery in a default, a constraint or an index")?;
         if let Expr::CompoundIdentifier(parts) = node
             && let [table, column] = &parts[..]
-            && folded(table) == self.table
+            && folded(table) == local_name(self.table)
         {
             *node = Expr::Identifier(column.clone());
         }

@@ -21,6 +21,7 @@ pub(crate) use stored::StoredStyle;
 use crate::limits::SETTINGS_BYTES_MAX;
 use ebla_pgtypes::{Error, Result, Style};
 use known::{KNOWN, Kind, known};
+use search_path::Home;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +33,8 @@ pub(crate) const FRESH: &str = "ebla.fresh";
 pub(crate) const BOUNDED: &str = "ebla.bounded";
 /// Accepts the casts and overloads of release 0.3.0 in a statement that PostgreSQL rejects.
 pub(crate) const LENIENT: &str = "ebla.lenient";
+/// Lets a login with the name of no database reach the default one.
+pub(crate) const ANY_DATABASE: &str = "ebla.any_database";
 pub(crate) const INDEX_SCAN: &str = "enable_indexscan";
 /// `pg_dump` turns it off, to get an error instead of incomplete rows.
 pub(crate) const ROW_SECURITY: &str = "row_security";
@@ -59,6 +62,7 @@ struct Values {
     /// Those that were assigned, with names and values as `SHOW` prints them.
     assigned: BTreeMap<String, String>,
     style: Style,
+    home: Home,
 }
 
 impl Settings {

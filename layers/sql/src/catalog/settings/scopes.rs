@@ -1,11 +1,11 @@
 //! How long the value of a setting lasts: for the connection, the session or the transaction.
 
 use super::known::{known, was_ignored};
-use super::{DEFERRABLE, ISOLATION, LENIENT, READ_ONLY, Settings};
+use super::{DEFERRABLE, Home, ISOLATION, LENIENT, READ_ONLY, Settings};
 use ebla_pgtypes::objects::names::truncated;
 use ebla_pgtypes::session::{IN_HOT_STANDBY, Login, Session};
 use ebla_pgtypes::{Error, Result};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// The modes of a transaction, and the settings from which it takes them when it begins.
 const MODES: [(&str, &str); 3] = [
@@ -100,6 +100,13 @@ impl Shared {
             for settings in [initial, committed, &mut open.current, &mut open.lasting] {
                 settings.put(IN_HOT_STANDBY, if is_standby { "on" } else { "off" });
             }
+        }
+    }
+
+    pub(crate) fn change_home(&self, change: impl Fn(&mut Home)) {
+        let Scopes { initial, committed, open, .. } = &mut *self.scopes();
+        for settings in [initial, committed, &mut open.current, &mut open.lasting] {
+            change(&mut Arc::make_mut(&mut settings.0).home);
         }
     }
 
@@ -202,7 +209,7 @@ impl Session for Shared {
         Ok(())
     }
 
-    fn schemas(&self) -> Vec<&'static str> {
+    fn schemas(&self) -> Vec<String> {
         self.current().schemas()
     }
 

@@ -1,12 +1,12 @@
 //! The rows about objects that every cluster has.
 
 use super::facts::{Facts, Objects, facts};
-use super::{Sources, dump};
+use super::{Sources, dump, namespaces};
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::routines::{self, Routine};
 use ebla_pgtypes::objects::types::{C_COLLATION, DEFAULT_COLLATION, TypeRow};
-use ebla_pgtypes::objects::{DATABASE, ROLE, TABLESPACE, UTF8};
-use ebla_pgtypes::session::{Login, NAME};
+use ebla_pgtypes::objects::{ROLE, TABLESPACE};
+use ebla_pgtypes::session::Login;
 use ebla_pgtypes::types::{TYPES, is_preferred, type_of_oid};
 use ebla_pgtypes::{Body, Coercion, Volatility, declared_coercion};
 
@@ -30,14 +30,19 @@ pub(super) fn rows<'a>(table: &str, sources: Sources<'a>) -> Objects<'a> {
         ),
         "pg_language" => one(facts! { oid: INTERNAL, lanname: "internal", lanowner: ROLE }),
         "pg_tablespace" => one(facts! { oid: TABLESPACE, spcname: "pg_default", spcowner: ROLE }),
-        "pg_database" => Box::new(databases(login.database)),
+        "pg_database" => {
+            let all = sources.context.catalog.relations.iter();
+            Box::new(all.flat_map(move |all| namespaces::databases(all, login.database)))
+        }
         "pg_roles" | "pg_user" => one(facts! {
             oid: ROLE, rolinherit: true, rolcanlogin: true, rolconnlimit: -1,
             usesysid: ROLE,
         }),
         "pg_namespace" | "schemata" => {
             let exists = move |it: &Namespace| *it != Namespace::TEMPORARY || session.has_temporary;
-            Box::new(Namespace::ALL.into_iter().filter(exists).map(move |it| schema(it, &login.grantee())))
+            Box::new(
+                Namespace::all(sources.context).filter(exists).map(move |it| schema(it, &login.grantee())),
+            )
         }
         "pg_collation" => Box::new(collations()),
         "pg_settings" => Box::new(settings.all().map(|(name, value)| match settings.milliseconds(name) {
@@ -54,17 +59,6 @@ pub(super) fn rows<'a>(table: &str, sources: Sources<'a>) -> Objects<'a> {
         "pg_cast" => Box::new(casts()),
         _ => Box::new(std::iter::empty()),
     }
-}
-
-/// The default name is always listed, because tools connect to `postgres` to check that their database exists.
-fn databases(current: &str) -> impl Iterator<Item = Facts> {
-    let names = std::iter::once(current).chain((current != NAME).then_some(NAME));
-    names.zip(DATABASE..).map(|(name, oid)| {
-        facts! {
-            oid: oid, datname: name, datdba: ROLE, encoding: UTF8, datlocprovider: 'c', datallowconn: true,
-            datconnlimit: -1, dattablespace: TABLESPACE, datcollate: "C", datctype: "C.UTF-8",
-        }
-    })
 }
 
 /// What holds for all objects.

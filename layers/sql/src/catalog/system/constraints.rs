@@ -2,8 +2,10 @@
 
 use super::facts::{Facts, Objects, facts};
 use super::load::free_oid;
+use super::namespaces::written;
 use crate::catalog::rules::expressions::{next_value, pretty, qualified, with_qualified_types};
 use crate::catalog::rules::{Action, Constraint, Deferral, ForeignKey, Rule, Rules, Target};
+use ebla_kernel::meta::QualifiedName;
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Attribute, PUBLIC_COMMENT, Relation, Relations};
 use ebla_pgtypes::strings::quote_ident;
@@ -71,30 +73,31 @@ pub(super) fn add(all: &mut Relations, rules: &AllRules, qualifies: bool) {
             let text = format!("PRIMARY KEY ({})", list(key.columns.iter().map(|it| &it.name)));
             (key.name.clone(), [text.clone(), text], &rules.key_comment)
         });
-        let texts = |it: &Constraint| [false, true].map(|is_pretty| text(it, qualifies, is_pretty));
+        let texts =
+            |it: &Constraint| [false, true].map(|is_pretty| written(&text(it, qualifies, is_pretty), all));
         let declared = rules.constraints.iter().filter(|it| it.is_declared());
-        let declared = declared.map(|it| (it.name.clone(), texts(it), &it.comment));
+        let declared: Vec<_> = declared.map(|it| (it.name.clone(), texts(it), &it.comment)).collect();
         for (name, texts, comment) in key.into_iter().chain(declared) {
-            let own = free_oid(&format!("{} {name}", table.name), |oid| all.constraints.contains_key(&oid));
+            let own = free_oid(&format!("{} {name}", rules.table), |oid| all.constraints.contains_key(&oid));
             all.constraint_comments.extend((!comment.is_empty()).then(|| (own, comment.clone())));
             all.constraints.insert(own, (*oid, name, texts));
         }
         for (number, name) in
             [""].into_iter().chain(table.columns.iter().map(|column| &*column.name)).enumerate()
         {
-            let attribute = all.attributes.entry((*oid, number)).or_default();
+            let mut attribute = all.attributes.remove(&(*oid, number)).unwrap_or_default();
             (attribute.comment, attribute.is_always) =
                 (rules.comments.get(name).cloned(), rules.identities.get(name).copied());
             let generation = rules.generations().find(|(column, _)| *column == name).map(|(_, text)| text);
             attribute.is_generated = generation.is_some();
             let default = rules.defaults.get(name).filter(|_| attribute.is_always.is_none()).or(generation);
             attribute.default = default
-                .map(|text| if qualifies { qualified(&with_qualified_types(text)) } else { text.clone() });
+                .map(|text| if qualifies { qualified(&with_qualified_types(text)) } else { text.clone() })
+                .map(|text| written(&text, all));
+            all.attributes.insert((*oid, number), attribute);
         }
         if let Some((owner, column)) = rules.sequence.as_ref().and_then(|sequence| sequence.owner.as_ref())
-            && let Some(key) = all
-                .in_schema(Namespace::PUBLIC, owner)
-                .and_then(|owner| Some((owner.oid, number(owner, column)?)))
+            && let Some(key) = all.stored(owner).and_then(|owner| Some((owner.oid, number(owner, column)?)))
         {
             all.attributes.entry(key).or_default().sequence = Some(*oid);
         }
@@ -112,33 +115,36 @@ struct Described<'a> {
     parent: Option<(&'a Relation, &'a ForeignKey)>,
     /// Its own, or the one that it refers to.
     index: Option<&'a Relation>,
+    /// That of a check.
+    condition: Option<String>,
 }
 
 fn described<'a>(all: &'a Relations, rules: &'a AllRules) -> impl Iterator<Item = Described<'a>> {
     all.constraints.iter().filter_map(move |(oid, (table, name, _))| {
-        let (own, named) = (rules.get(table)?.constraints.iter().find(|it| it.name == *name), |name| {
-            all.in_schema(Namespace::PUBLIC, name)
-        });
-        let parent = own.and_then(Constraint::foreign_key).and_then(|key| Some((named(&key.parent)?, key)));
+        let own = rules.get(table)?.constraints.iter().find(|it| it.name == *name);
+        let parent =
+            own.and_then(Constraint::foreign_key).and_then(|key| Some((all.stored(&key.parent)?, key)));
         let index = match (own, parent) {
-            (_, Some((parent, ForeignKey { target: Some(Target::Unique(id, _)), .. }))) => {
-                rules.get(&parent.oid).and_then(|rules| named(&rules.constraint(*id)?.name))
-            }
+            (_, Some((parent, ForeignKey { target: Some(Target::Unique(id, _)), .. }))) => rules
+                .get(&parent.oid)
+                .and_then(|rules| all.in_schema(parent.schema, &rules.constraint(*id)?.name)),
             (_, Some((parent, _))) => key_of(parent.oid, all),
-            (Some(own), None) => own.index().and_then(|_| named(name)),
+            (Some(own), None) => own.index().and_then(|_| all.in_schema(all.get(*table)?.schema, name)),
             (None, None) => key_of(*table, all),
         };
         let columns = match own {
             Some(own) => own.columns.iter().map(String::as_str).collect(),
             None => index?.columns.iter().map(|column| &*column.name).collect(),
         };
-        Some(Described { oid: *oid, name, table: all.get(*table)?, own, columns, parent, index })
+        let condition = own
+            .and_then(|own| if let Rule::Check(text) = &own.rule { Some(written(text, all)) } else { None });
+        Some(Described { oid: *oid, name, table: all.get(*table)?, own, columns, parent, index, condition })
     })
 }
 
 impl Described<'_> {
     fn condition(&self) -> Option<&str> {
-        if let Rule::Check(condition) = &self.own?.rule { Some(condition) } else { None }
+        self.condition.as_deref()
     }
 
     fn facts(&self) -> Facts {
@@ -166,7 +172,7 @@ impl Described<'_> {
             table_schema: schema, table_name: table.name, enforced: true,
             is_deferrable: may_defer, initially_deferred: defers,
             nulls_distinct: own.and_then(Constraint::index).map(|index| !index.nulls_are_equal),
-            unique_constraint_schema: schema,
+            unique_constraint_schema: self.index.map_or(schema, |index| index.schema.name),
             unique_constraint_name: self.index.map(|index| &index.name), match_option: if is_full { "FULL" } else { "NONE" },
             update_rule: actions.on_update.text(), delete_rule: actions.on_delete.text(),
         }
@@ -175,12 +181,11 @@ impl Described<'_> {
     /// A row for each column. With `of_parent`, a foreign key shows those of its parent.
     fn usage(&self, of_parent: bool) -> Vec<Facts> {
         let row = |(place, column): (usize, &&str)| {
-            let referred = self
-                .parent
-                .and_then(|(parent, key)| Some((&parent.name, key.parent_columns.get(place)?.as_str())));
-            let (table, column) = referred.filter(|_| of_parent).unwrap_or((&self.table.name, column));
+            let referred =
+                self.parent.and_then(|(parent, key)| Some((parent, key.parent_columns.get(place)?.as_str())));
+            let (table, column) = referred.filter(|_| of_parent).unwrap_or((self.table, column));
             let position = referred.and_then(|(_, column)| number(self.index?, column));
-            facts! { table_name: table, column_name: column, ordinal_position: place + 1, position_in_unique_constraint: position }
+            facts! { table_schema: table.schema.name, table_name: table.name, column_name: column, ordinal_position: place + 1, position_in_unique_constraint: position }
                 .and(self.facts())
         };
         self.columns.iter().enumerate().map(row).collect()
@@ -201,7 +206,7 @@ pub(super) fn dependencies(all: &Relations, rules: &AllRules) -> Vec<Facts> {
         Some(facts! { classid: CLASSES, objid: sequence, refobjid: table, refobjsubid: number, deptype: kind })
     });
     let sequences = rules.iter().filter(|(_, it)| it.sequence.is_some());
-    let calls: Vec<_> = sequences.map(|(oid, it)| (oid, next_value(&it.table))).collect();
+    let calls: Vec<_> = sequences.map(|(oid, it)| (oid, written(&next_value(&it.table), all))).collect();
     let drawing = defaults(all).flat_map(|(oid, (table, number), text)| {
         let used = calls.iter().filter(move |(_, call)| text.contains(call) || text.contains(&qualified(call)));
         let needs = used.map(|(sequence, _)| (**sequence, 0, 'n')).chain([(table, number, 'a')]);
@@ -220,11 +225,11 @@ fn comments(all: &Relations) -> impl Iterator<Item = Facts> {
 }
 
 fn sequence((oid, rules): (&u32, &Rules)) -> Option<Facts> {
-    let it = rules.sequence.as_ref()?;
+    let (it, place) = (rules.sequence.as_ref()?, QualifiedName::of(&rules.table));
     Some(facts! {
         seqrelid: oid, seqtypid: oid_of(&it.kind), seqstart: it.start, seqincrement: it.increment, seqmax: it.max,
         seqmin: it.min, seqcache: it.cache, seqcycle: it.cycles,
-        sequence_schema: Namespace::PUBLIC.name, sequence_name: rules.table,
+        sequence_schema: place.schema, sequence_name: place.name,
         data_type: sql_name(&it.kind), start_value: it.start.to_string(), minimum_value: it.min.to_string(),
         maximum_value: it.max.to_string(), increment: it.increment.to_string(), cycle_option: it.cycles,
     }

@@ -9,6 +9,7 @@ use super::facts::{Facts, facts};
 use crate::catalog::table::Table;
 use crate::error::{Cause, Failure, failed};
 use ebla_client::v1;
+use ebla_kernel::meta::namespace_name;
 use ebla_pgtypes::objects::ROLE;
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::Relations;
@@ -23,10 +24,19 @@ const EXTENSIONS: u32 = 3_079;
 const EXTENSION: u32 = 13_000;
 
 /// The names of the placeholders for a caller with these tables and rights.
-pub(crate) fn placeholders(tables: &[v1::TableSummary], rights: &v1::ListRightsResponse) -> Vec<String> {
+pub(crate) fn placeholders(
+    tables: &[v1::TableSummary],
+    rights: &v1::ListRightsResponse,
+    database: &str,
+) -> Vec<String> {
+    let (tables, whole) = (super::namespaces::tables_of(tables, database), namespace_name(&[database]));
     let stored = tables.iter().flat_map(|summary| &summary.table);
     let unreadable = stored.filter(|table| Table::of(Arc::new(v1::Table::clone(table))).is_err());
-    let knows_all = rights.read.iter().chain(&rights.write).any(|keys| keys.everywhere);
+    let knows_all = rights
+        .read
+        .iter()
+        .chain(&rights.write)
+        .any(|keys| keys.everywhere || keys.ranges.iter().any(|it| it.table == whole));
     unreadable.map(|table| table.name.clone()).chain((!knows_all).then(|| OTHER_TABLES.to_owned())).collect()
 }
 

@@ -1,6 +1,7 @@
 //! Finds the queries that need the relations, and makes the relations from a master's list of tables.
 
 use super::constraints::{self, AllRules};
+use super::namespaces::{self, written};
 use super::types::parse_type;
 use super::views::qualified_text;
 use crate::catalog::derived::index;
@@ -15,6 +16,7 @@ use crate::parse::walk::has_expression;
 use crate::parse::{cast_type, type_of, unqualified};
 use datafusion::sql::sqlparser::ast::{Expr, Visit};
 use ebla_client::v1;
+use ebla_kernel::meta::{PUBLIC_SCHEMA, local_name};
 use ebla_pgtypes::Context;
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Index, Kind, Relation, Relations, are_read_by};
@@ -29,9 +31,9 @@ const NO_OID: u32 = 0;
 /// Bits of a name's hash. Drivers read OIDs as signed integers.
 const HASH_BITS: u32 = 28;
 
-/// Whether values of a type are read and printed as names of relations or enums.
+/// Whether values of a type are read and printed as names of relations, enums or schemas.
 pub(crate) fn names_relations(kind: &Type) -> bool {
-    matches!(kind.element(), Type::Regclass | Type::Regtype)
+    matches!(kind.element(), Type::Regclass | Type::Regtype | Type::Regnamespace)
 }
 
 /// Whether a function or a cast of the query needs the relations.
@@ -44,20 +46,23 @@ pub(crate) fn is_implied(query: &impl Visit) -> bool {
 
 /// The catalog of a statement. Without a list of tables it has no relations.
 pub(crate) fn catalog(tables: Option<&[v1::TableSummary]>) -> Arc<Catalog> {
-    Arc::new(Catalog { relations: tables.map(|all| relations(all, false)), parse_type: Some(parse_type) })
+    Arc::new(Catalog {
+        relations: tables.map(|all| relations(all, &Settings::default())),
+        parse_type: Some(parse_type),
+    })
 }
 
-/// The same for a session, whose `search_path` may lack `public`. Only a dump has placeholders.
+/// The same for the database and the `search_path` of a session. Only a dump has placeholders.
 pub(crate) fn session_catalog(
     tables: &[v1::TableSummary],
     settings: &Settings,
     placeholders: Vec<String>,
 ) -> Arc<Catalog> {
-    let mut all = relations(tables, !settings.searches_public());
+    let mut all = relations(tables, settings);
     for name in placeholders {
         let oid = free_oid(&name, |oid| all.get(oid).is_some());
-        let kind = Kind::Table { rows: 0, bytes: 0, has_index: false };
-        all.insert(Relation { oid, schema: Namespace::PUBLIC, name, columns: Vec::new(), kind });
+        let (kind, (schema, name)) = (Kind::Table { rows: 0, bytes: 0, has_index: false }, all.place(&name));
+        all.insert(Relation { oid, schema, name, columns: Vec::new(), kind });
         all.placeholders.push(oid);
     }
     Arc::new(Catalog { relations: Some(all), parse_type: Some(parse_type) })
@@ -69,31 +74,35 @@ pub(crate) fn context_at(us: i64) -> Context {
     Context { transaction_us, statement_us, catalog, interrupt: interrupt(), ..Context::default() }
 }
 
-fn relations(tables: &[v1::TableSummary], qualifies: bool) -> Relations {
-    let mut all = Relations::with_enums(crate::catalog::enums::all(tables));
+fn relations(listed: &[v1::TableSummary], settings: &Settings) -> Relations {
+    let (mut all, tables) =
+        (namespaces::relations(listed, settings), &*namespaces::tables_of(listed, settings.database()));
+    let qualifies = !all.path.iter().any(|schema| schema == PUBLIC_SCHEMA);
+    crate::catalog::enums::all(tables).into_values().for_each(|kind| all.insert_enum(kind));
     super::TABLES.iter().for_each(|table| all.insert(table.clone()));
     tables.iter().for_each(|summary| add_table(&mut all, summary, qualifies));
     constraints::add(&mut all, &rules(tables), qualifies);
     let (mut plain, materialized): (Vec<_>, Vec<_>) =
         (View::all(tables).collect(), Materialized::all(tables).collect());
     plain.iter_mut().filter(|view| !view.inputs.is_empty()).for_each(View::drop_bounds);
-    let stored =
-        all.all().filter(|it| matches!(it.kind, Kind::Table { .. })).map(|it| (&it.name, &it.columns));
-    let current: Inputs = (stored.chain(plain.iter().chain(&materialized).map(|it| (&it.name, &it.columns))))
-        .filter(|_| qualifies)
-        .map(|(name, columns)| (name.clone(), columns.iter().map(|column| column.name.clone()).collect()))
+    let stored = all.all().filter(|it| qualifies && matches!(it.kind, Kind::Table { .. }));
+    let views =
+        plain.iter().chain(&materialized).filter(|_| qualifies).map(|it| (it.name.clone(), &it.columns));
+    let current: Inputs = (stored.map(|it| (all.stored_name(it), &it.columns)).chain(views))
+        .map(|(name, columns)| (name, columns.iter().map(|column| column.name.clone()).collect()))
         .collect();
     for (views, kind) in [(plain, Kind::View as fn(_) -> _), (materialized, Kind::Materialized)] {
         for view in views {
             let qualified = qualifies.then(|| qualified_text(&view, &current).ok()).flatten();
-            let (name, columns, kind) = (view.name, view.columns, kind(qualified.unwrap_or(view.sql)));
-            add(&mut all, Relation { oid: NO_OID, schema: Namespace::PUBLIC, name, columns, kind });
+            let ((schema, name), kind) =
+                (all.place(&view.name), kind(written(&qualified.unwrap_or(view.sql), &all)));
+            add(&mut all, Relation { oid: NO_OID, schema, name, columns: view.columns, kind });
         }
     }
     all
 }
 
-fn oid_of(table: &v1::Table) -> u32 {
+pub(super) fn oid_of(table: &v1::Table) -> u32 {
     FIRST_USER_OID.wrapping_add(GROUP.wrapping_mul(ebla_proto::definition::oid(table)))
 }
 
@@ -114,7 +123,7 @@ pub(super) fn free_oid(name: &str, is_taken: impl Fn(u32) -> bool) -> u32 {
 
 fn add(all: &mut Relations, mut relation: Relation) {
     if relation.oid == NO_OID || all.get(relation.oid).is_some() {
-        relation.oid = free_oid(&relation.name, |oid| all.get(oid).is_some());
+        relation.oid = free_oid(&all.stored_name(&relation), |oid| all.get(oid).is_some());
     }
     all.insert(relation);
 }
@@ -131,7 +140,8 @@ fn add_table(all: &mut Relations, summary: &v1::TableSummary, qualifies: bool) {
     let primary = (!key.is_empty()).then(|| (oid + 1, table.key_name(), key, unique));
     let of_rule =
         |name, it: &rules::Constraint| Some((NO_OID, name, it.columns.clone(), it.index()?.clone()));
-    let feeds = index::Index::all(&table).filter_map(|(feed, it)| of_rule(feed.name(), &it.rule));
+    let feeds = index::Index::all(&table)
+        .filter_map(|(feed, it)| of_rule(local_name(&feed.name()).into_owned(), &it.rule));
     let others = table.rules.constraints.iter().filter_map(|it| of_rule(it.name.clone(), it));
     let indexes: Vec<_> = primary.into_iter().chain(feeds).chain(others).collect();
     let kind = match table.rules.sequence {
@@ -142,12 +152,12 @@ fn add_table(all: &mut Relations, summary: &v1::TableSummary, qualifies: bool) {
             has_index: !indexes.is_empty(),
         },
     };
-    let schema = if table.is_temporary() { Namespace::TEMPORARY } else { Namespace::PUBLIC };
-    let columns = table.visible().cloned().collect();
-    add(all, Relation { oid, schema, name: table.name.clone(), columns, kind });
+    let (schema, name) = all.place(&table.name);
+    let schema = if table.is_temporary() { Namespace::TEMPORARY } else { schema };
+    add(all, Relation { oid, schema, name, columns: table.visible().cloned().collect(), kind });
     for (key_oid, name, names, mut index) in indexes {
-        for text in index.expressions.iter_mut().chain(&mut index.predicate).filter(|_| qualifies) {
-            *text = with_qualified_types(text);
+        for text in index.expressions.iter_mut().chain(&mut index.predicate) {
+            *text = written(&if qualifies { with_qualified_types(text) } else { text.clone() }, all);
         }
         let (columns, index) = described(&table, &names, index);
         let kind = Kind::Index(Index { table: oid, is_primary: key_oid != NO_OID, ..index });
@@ -186,7 +196,8 @@ fn described(table: &Table, names: &[String], index: rules::Index) -> (Vec<Colum
             array => array.element().clone(),
         };
     }
-    let (table_name, items) = (table.name.clone(), expressions.into_iter().zip(options).collect());
+    let (table_name, items) =
+        (local_name(&table.name).into_owned(), expressions.into_iter().zip(options).collect());
     (
         columns,
         Index { table_name, key, is_unique, is_gin, nulls_are_equal, items, predicate, ..Index::default() },

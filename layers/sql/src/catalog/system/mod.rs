@@ -11,6 +11,7 @@
 //! | `constraints.rs` | constraints, defaults, sequences and comments |
 //! | `views.rs` | the dependencies of views, and their text for `pg_dump` |
 //! | `dump.rs` | placeholders for the tables that a dump would omit |
+//! | `namespaces.rs` | databases and schemas |
 //! | `types.rs` | reads the names of types |
 
 mod built_in;
@@ -19,6 +20,7 @@ mod constraints;
 pub(crate) mod dump;
 pub(crate) mod facts;
 pub(crate) mod load;
+mod namespaces;
 mod relations;
 mod types;
 mod views;
@@ -109,12 +111,14 @@ pub(crate) fn is_reserved(reference: &TableReference) -> bool {
 
 /// Whether the rows of a catalog table come from the masters.
 pub(crate) fn lists_relations(reference: &TableReference) -> bool {
-    relations::rows(reference.table(), &Relations::default(), &Default::default()).is_some()
+    matches!(reference.table(), "pg_namespace" | "schemata" | "pg_database")
+        || relations::rows(reference.table(), &Relations::default(), &Default::default()).is_some()
 }
 
 pub(crate) fn table(reference: &TableReference, sources: Sources<'_>) -> Option<Table> {
     let table @ Relation { name, columns, .. } = declaration(reference)?;
-    let rules = load::rules(if lists_relations(reference) { sources.listed } else { &[] });
+    let listed = if lists_relations(reference) { sources.listed } else { &[] };
+    let rules = load::rules(&namespaces::tables_of(listed, sources.settings.database()));
     let listed =
         sources.context.catalog.relations.as_ref().and_then(|all| relations::rows(name, all, &rules));
     let facts = listed.unwrap_or_else(|| built_in::rows(name, sources));

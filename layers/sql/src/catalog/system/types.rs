@@ -24,7 +24,11 @@ fn target_of_cast(name: &str, catalog: &Catalog) -> Result<Type> {
         // A type has at most one list of modifiers, and must not close the cast.
         && name.split_once(')').is_none_or(|(before, after)| before.contains('(') && !after.contains(')'))
     {
-        return Ok(type_among(data_type, |name| catalog.relations.as_ref()?.enums.get(name).cloned())?.0);
+        let all = catalog.relations.as_ref();
+        return Ok(type_among(data_type, |name| {
+            all?.candidates(name).find_map(|it| all?.enums.get(&it).cloned())
+        })?
+        .0);
     }
     Err(bad_query("42601", "invalid type name: give one type, as in a cast"))
 }

@@ -6,8 +6,10 @@ use crate::catalog::view::{Inputs, View};
 use crate::error::Result;
 use crate::parse::walk::{Node, edit};
 use crate::parse::{folded, references, rename_type, select, table_factor, unqualified};
+use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, SelectItem, Spanned, TableAlias, TableFactor};
 use datafusion::sql::sqlparser::tokenizer::Span;
+use ebla_kernel::meta::{PUBLIC_SCHEMA, local_name};
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Relation, Relations};
 use ebla_pgtypes::strings::quote_ident;
@@ -25,7 +27,11 @@ pub(super) fn dependencies(view: &Relation, all: &Relations) -> Vec<Facts> {
     let stored = View { sql: view.query().unwrap_or_default().to_owned(), ..View::default() };
     // A view that does not parse reads nothing.
     let read = stored.query().and_then(|query| references::tables(&query)).unwrap_or_default();
-    let read = read.iter().filter_map(|name| all.in_schema(Namespace::PUBLIC, name.table()));
+    let find = |name: &TableReference| match name.schema() {
+        Some(PUBLIC_SCHEMA) => all.in_schema(Namespace::PUBLIC, name.table()),
+        _ => all.candidates(name.table()).find_map(|stored| all.stored(&stored)),
+    };
+    let read = read.iter().filter_map(find);
     let row = |(oid, kind)| facts! { classid: RULES, objid: view.oid, refclassid: CLASSES, refobjid: oid, deptype: kind };
     read.map(|relation| (relation.oid, 'n')).chain([(view.oid, 'i')]).map(row).collect()
 }
@@ -71,7 +77,12 @@ fn qualify(factor: &mut TableFactor, places: &[Span], view: &View, current: &Inp
     if let Some(earlier) = view.inputs.get(table).filter(|it| columns.iter().any(|name| !it.contains(name))) {
         let kept = earlier.iter().filter(|name| columns.contains(name));
         let items = kept.map(|name| SelectItem::UnnamedExpr(Expr::Identifier(quoted(name)))).collect();
-        let own = TableAlias { explicit: true, name: quoted(table), columns: Vec::new(), at: None };
+        let own = TableAlias {
+            explicit: true,
+            name: quoted(&local_name(table).into_owned()),
+            columns: Vec::new(),
+            at: None,
+        };
         let subquery = select(items, vec![table_factor(name.clone(), None)], None);
         let alias = alias.take().or(Some(own));
         *factor = TableFactor::Derived { lateral: false, subquery, alias, sample: None };

@@ -72,7 +72,7 @@ impl Syntax<'_> {
     fn reference(self, parser: &mut Parser<'_>) -> Result<NewRule> {
         expect(parser, "references")?;
         let (parent, columns, mut actions) =
-            (self.relation(parser)?, enclosed(parser, name)?, Actions::default());
+            (super::relation(parser)?, enclosed(parser, name)?, Actions::default());
         refuse_if(eat(parser, "match partial"), "MATCH PARTIAL")?;
         let is_full = !eat(parser, "match simple") && eat(parser, "match full");
         while eat(parser, "on") {

@@ -20,7 +20,7 @@ fn label(parser: &mut Parser<'_>) -> Result<String> {
 
 impl Syntax<'_> {
     pub(super) fn create_type(self, parser: &mut Parser<'_>) -> Result<Ddl> {
-        let name = self.resolve(&parser.parse_object_name(false)?, "3F000")?;
+        let name = super::relation(parser)?;
         refuse_if(!eat(parser, "as enum"), "jsonb holds several fields, but a type other than an enum")?;
         if parser.peek_token_ref().token != Token::LParen {
             return expected(parser, "a list of labels");
@@ -30,7 +30,7 @@ impl Syntax<'_> {
     }
 
     pub(super) fn alter_type(self, parser: &mut Parser<'_>) -> Result<Ddl> {
-        let altered = self.resolve(&parser.parse_object_name(false)?, "42704")?;
+        let altered = super::relation(parser)?;
         let change = if eat(parser, "add value") {
             let (if_not_exists, new, is_after) =
                 (eat(parser, "if not exists"), label(parser)?, eat(parser, "after"));

@@ -4,14 +4,17 @@
 //! |---|---|
 //! | `tree.rs`, `stored.rs` | the parsed statements; their clauses that tables store |
 //! | `columns.rs`, `constraints.rs`, `enums.rs`, `sequences.rs` | the clauses of each |
+//! | `namespaces.rs` | databases and schemas |
 
 mod columns;
 mod constraints;
 mod enums;
+mod namespaces;
 mod sequences;
 mod stored;
 mod tree;
 
+pub(crate) use namespaces::{Level, NamespaceChange, Namespaces};
 pub(crate) use stored::{Action, Actions, Deferral, Index};
 pub(crate) use tree::{
     ColumnChange, CreateAs, Ddl, EnumChange, Included, NewColumn, NewConstraint, NewRule, OnCommit,
@@ -21,56 +24,53 @@ pub(crate) use tree::{
 use super::commands::{eat, enclosed, expect, expected, identifier, is_next, list};
 use super::dialect::Grammar;
 use super::keywords::is_among;
-use super::names::{outside_path, table_name};
-use super::{Command, folded};
-use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
+use super::mentions::SEPARATOR;
+use super::names::table_name;
+use super::{Command, folded, parts, unqualified};
+use crate::error::{Result, bad_query, refuse_if, unsupported};
 use datafusion::sql::sqlparser::ast::ObjectName;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
-use std::cell::Cell;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Definition {
     pub(crate) ddl: Ddl,
-    /// The error for the first unqualified name that `ddl` has as a string.
-    outside_path: Option<Failure>,
 }
 
 impl From<Ddl> for Command {
     fn from(ddl: Ddl) -> Self {
-        Self::Define(Box::new(Definition { ddl, outside_path: None }))
+        Self::Define(Box::new(Definition { ddl }))
     }
-}
-
-fn if_unqualified(name: &ObjectName, state: &str) -> Option<Failure> {
-    (name.0.len() == 1).then(|| outside_path(name, state))
 }
 
 impl Definition {
     /// The statement of a parser that has read nothing yet, if it has this grammar.
     pub(super) fn take(parser: &mut Parser<'_>, grammar: &Grammar) -> Result<Option<Self>> {
-        let outside_path = Cell::new(None);
-        let ddl = Syntax { grammar, outside_path: &outside_path }.statement(parser)?;
-        Ok(ddl.map(|ddl| Self { ddl, outside_path: outside_path.into_inner() }))
-    }
-
-    /// Its error in a session whose `search_path` lacks `public`.
-    pub(crate) fn outside_path(&self) -> Option<Failure> {
-        match &self.ddl {
-            Ddl::CreateAs(table) => if_unqualified(&table.name, "3F000"),
-            Ddl::CreateView(view) => if_unqualified(&view.name, "3F000"),
-            Ddl::Drop { names, .. } if names.iter().any(|name| name.0.len() == 1) => {
-                Some(unsupported("DROP of a name outside of search_path"))
-            }
-            _ => self.outside_path.clone(),
-        }
+        Ok(Syntax { grammar }.statement(parser)?.map(|ddl| Self { ddl }))
     }
 }
 
 #[derive(Clone, Copy)]
 struct Syntax<'a> {
     grammar: &'a Grammar,
-    outside_path: &'a Cell<Option<Failure>>,
+}
+
+/// All parts of a name in one string, until its session resolves it.
+fn written(name: &ObjectName) -> Result<String> {
+    table_name(name).map(|_| parts(name).join(SEPARATOR))
+}
+
+fn relation(parser: &mut Parser<'_>) -> Result<String> {
+    written(&parser.parse_object_name(false)?)
+}
+
+/// `table.column`.
+fn column_of_table(parser: &mut Parser<'_>) -> Result<(String, String)> {
+    let mut table = parser.parse_object_name(false)?;
+    match table.0.pop().as_ref().and_then(|part| part.as_ident()) {
+        Some(column) if !table.0.is_empty() => Ok((written(&table)?, folded(column))),
+        _ => expected(parser, "a table and its column"),
+    }
 }
 
 /// Release 0.3.0 also took reserved words.
@@ -110,25 +110,6 @@ fn on_commit(parser: &mut Parser<'_>, is_temporary: bool) -> Result<Option<OnCom
 }
 
 impl Syntax<'_> {
-    /// `state` is that of a name outside of `search_path`.
-    fn resolve(self, name: &ObjectName, state: &str) -> Result<String> {
-        self.outside_path.set(self.outside_path.take().or_else(|| if_unqualified(name, state)));
-        table_name(name)
-    }
-
-    fn relation(self, parser: &mut Parser<'_>) -> Result<String> {
-        self.resolve(&parser.parse_object_name(false)?, "42P01")
-    }
-
-    /// `table.column`.
-    fn column_of_table(self, parser: &mut Parser<'_>) -> Result<(String, String)> {
-        let mut table = parser.parse_object_name(false)?;
-        match table.0.pop().as_ref().and_then(|part| part.as_ident()) {
-            Some(column) if !table.0.is_empty() => Ok((self.resolve(&table, "42P01")?, folded(column))),
-            _ => expected(parser, "a table and its column"),
-        }
-    }
-
     fn statement(self, parser: &mut Parser<'_>) -> Result<Option<Ddl>> {
         Ok(Some(if eat(parser, "create type") {
             self.create_type(parser)?
@@ -136,17 +117,20 @@ impl Syntax<'_> {
             self.alter_type(parser)?
         } else if creates_relation(parser) && eat(parser, "create") {
             self.create(parser)?
-        } else if eat(parser, "alter schema public owner to") {
-            name(parser).map(|_| Ddl::SchemaOwner)?
-        } else if is_next(parser, 1, "table|index|sequence|view|materialized|schema") && eat(parser, "alter")
-        {
+        } else if is_next(parser, 0, "create|alter|drop") && is_next(parser, 1, "database|schema") {
+            Ddl::Namespaces(namespaces::statement(parser)?)
+        } else if is_next(parser, 1, "table|index|sequence|view|materialized") && eat(parser, "alter") {
             self.alter(parser)?
         } else if eat(parser, "comment on") {
             self.comment(parser)?
         } else if eat(parser, "reindex") {
             self.reindex(parser)?
         } else if eat(parser, "set constraints") {
-            let names = if eat(parser, "all") { Vec::new() } else { list(parser, |it| self.relation(it))? };
+            let names = if eat(parser, "all") {
+                Vec::new()
+            } else {
+                list(parser, |it| Ok(unqualified(&it.parse_object_name(false)?)))?
+            };
             let is_deferred = eat(parser, "deferred") || expect(parser, "immediate").map(|()| false)?;
             Ddl::SetConstraints { names, is_deferred }
         } else {
@@ -168,7 +152,7 @@ impl Syntax<'_> {
             let with_data = eat(parser, "with data") || !eat(parser, "with no data");
             return Ok(Ddl::CreateAs(CreateAs { name, columns, query, if_not_exists, with_data, temporary }));
         }
-        let name = self.resolve(&name, "3F000")?;
+        let name = written(&name)?;
         if is_sequence {
             return Ok(Ddl::CreateSequence { name, if_not_exists, options: self.sequence_options(parser)? });
         }
@@ -194,7 +178,7 @@ impl Syntax<'_> {
         let is_all = eat(parser, "database|schema") || expect(parser, "table|index").map(|()| false)?;
         eat(parser, "concurrently");
         if !is_all {
-            return self.relation(parser).map(|name| Ddl::Reindex(Some(name)));
+            return relation(parser).map(|name| Ddl::Reindex(Some(name)));
         }
         if matches!(parser.peek_token_ref().token, Token::Word(_)) {
             name(parser)?;
@@ -203,7 +187,7 @@ impl Syntax<'_> {
     }
 
     fn like(self, parser: &mut Parser<'_>) -> Result<Step> {
-        let (source, mut included) = (self.relation(parser)?, Vec::new());
+        let (source, mut included) = (relation(parser)?, Vec::new());
         while let includes = eat(parser, "including")
             && (includes || eat(parser, "excluding"))
         {
@@ -233,7 +217,7 @@ impl Syntax<'_> {
             return expected(parser, "VIEW");
         };
         let (if_exists, _) = (eat(parser, "if exists"), eat(parser, "only"));
-        let relation = self.relation(parser)?;
+        let altered = relation(parser)?;
         let steps = if eat(parser, "rename to") {
             vec![Step::Rename(name(parser)?)]
         } else if eat(parser, "owner to") {
@@ -254,7 +238,7 @@ impl Syntax<'_> {
         } else {
             list(parser, |parser| self.step(parser))?
         };
-        Ok(Ddl::Alter { tag, name: relation, if_exists, steps })
+        Ok(Ddl::Alter { tag, name: altered, if_exists, steps })
     }
 
     fn step(self, parser: &mut Parser<'_>) -> Result<Step> {
@@ -283,11 +267,11 @@ impl Syntax<'_> {
 
     fn comment(self, parser: &mut Parser<'_>) -> Result<Ddl> {
         let (subject, table) = if eat(parser, "column") {
-            self.column_of_table(parser).map(|(table, column)| (Subject::Column(column), table))?
+            column_of_table(parser).map(|(table, column)| (Subject::Column(column), table))?
         } else if eat(parser, "constraint") {
-            (Subject::Constraint(name(parser)?), expect(parser, "on").and_then(|()| self.relation(parser))?)
+            (Subject::Constraint(name(parser)?), expect(parser, "on").and_then(|()| relation(parser))?)
         } else if eat(parser, "table|sequence") {
-            (Subject::Table, self.relation(parser)?)
+            (Subject::Table, relation(parser)?)
         } else {
             return Err(unsupported(
                 "a comment on anything but a table, a sequence, a column or a constraint",
@@ -306,7 +290,9 @@ mod tests {
     use proptest::sample::select;
     use proptest::test_runner::{Config, RngSeed};
 
-    const STARTS: [&str; 7] = [
+    const STARTS: [&str; 9] = [
+        "CREATE DATABASE d",
+        "DROP SCHEMA",
         "CREATE TYPE e AS ENUM",
         "ALTER TYPE e ADD VALUE",
         "CREATE TABLE t (a int",

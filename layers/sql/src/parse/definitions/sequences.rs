@@ -54,8 +54,8 @@ impl Syntax<'_> {
             "cache" => SequenceOption::Cache(number(parser)?),
             "cycle" | "no cycle" => SequenceOption::Cycle(phrase == "cycle"),
             "owned by none" => SequenceOption::Owner(None),
-            "owned by" => SequenceOption::Owner(Some(self.column_of_table(parser)?)),
-            _ => SequenceOption::Name(self.relation(parser)?),
+            "owned by" => SequenceOption::Owner(Some(super::column_of_table(parser)?)),
+            _ => SequenceOption::Name(super::relation(parser)?),
         }))
     }
 }

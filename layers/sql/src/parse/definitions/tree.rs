@@ -1,6 +1,6 @@
-//! Parsed definitions. A name that is a string is folded.
+//! Parsed definitions. A name that is a string is folded. That of a relation is a stored name once its session has resolved it.
 
-use super::{Actions, Deferral, Index};
+use super::{Actions, Deferral, Index, Level, Namespaces};
 use crate::parse::references::table_names;
 use datafusion::sql::sqlparser::ast::{
     CreateIndex, CreateView, DataType, DropBehavior, Expr, Ident, ObjectName, ObjectType, Query, SqlOption,
@@ -51,8 +51,7 @@ pub(crate) enum Ddl {
     },
     /// Of a table or an index, or else of the database.
     Reindex(Option<String>),
-    /// It has no effect.
-    SchemaOwner,
+    Namespaces(Namespaces),
     /// Without names, of all tables.
     VacuumFull(Vec<ObjectName>),
     /// No names stand for all.
@@ -63,6 +62,11 @@ pub(crate) enum Ddl {
 }
 
 impl Ddl {
+    /// Whether it cannot be a part of a transaction.
+    pub(crate) fn needs_autocommit(&self) -> bool {
+        matches!(self, Self::VacuumFull(_) | Self::Namespaces(Namespaces { level: Level::Database, .. }))
+    }
+
     /// The relations whose names it keeps as they are written.
     pub(crate) fn relations(&self) -> Vec<ObjectName> {
         match self {

@@ -11,7 +11,7 @@ use ebla_kernel::range::KeyRange;
 use ebla_kernel::room::ROOMS_TABLE;
 use ebla_pgtypes::objects::names::truncated;
 use std::collections::{BTreeSet, HashSet};
-use std::sync::Mutex;
+use std::sync::{Mutex, OnceLock};
 
 impl Request {
     /// Checks its size, and the caller's right to its room.
@@ -29,12 +29,13 @@ impl Request {
             }
             // The room of a published row also needs the right to read that row. Only a join checks both.
             Self::Listen(channel) if channel.contains('/') => {
-                client.subscriber().await?.join([channel.clone()]).await?
+                client.subscriber().await?.join([channels.room(channel)]).await?
             }
             // The right to a room includes reading its name. The client caches this answer.
             Self::Listen(channel) | Self::Notify(channel, _) => {
-                client.check_read(ROOMS_TABLE, &KeyRange::only(channel.as_bytes()), false).await?;
-                channels.check_room(client, channel).await?;
+                let room = channels.room(channel);
+                client.check_read(ROOMS_TABLE, &KeyRange::only(room.as_bytes()), false).await?;
+                channels.check_room(client, &room).await?;
             }
             Self::Unlisten(_) => {}
         }
@@ -44,6 +45,8 @@ impl Request {
 
 #[derive(Debug, Default)]
 pub(crate) struct Channels {
+    /// How the names of their rooms begin, outside of the default database.
+    pub(crate) prefix: OnceLock<String>,
     /// Those of the open transaction.
     pub(super) pending: Mutex<Vec<Request>>,
     committed: Mutex<Vec<Request>>,
@@ -53,6 +56,14 @@ pub(crate) struct Channels {
 }
 
 impl Channels {
+    fn prefix(&self) -> &str {
+        self.prefix.get().map_or("", String::as_str)
+    }
+
+    fn room(&self, channel: &str) -> String {
+        [self.prefix(), channel].concat()
+    }
+
     /// A token may read the name of a room without the right to use it. `who` needs that right, and changes nothing.
     async fn check_room(&self, client: &Client, channel: &str) -> Result<()> {
         if lock(&self.allowed).contains(channel) {
@@ -108,13 +119,15 @@ impl Channels {
             *listener = Some((client.subscriber().await?, BTreeSet::new()));
         }
         match (request, &mut *listener) {
-            (Request::Notify(channel, payload), _) => drop(client.publish(channel, payload).await?),
+            (Request::Notify(channel, payload), _) => {
+                client.publish(self.room(&channel), payload).await.map(drop)?
+            }
             (Request::Listen(channel), Some((subscriber, channels))) => {
-                subscriber.join([channel.clone()]).await?;
+                subscriber.join([self.room(&channel)]).await?;
                 channels.insert(channel);
             }
             (Request::Unlisten(Some(channel)), Some((subscriber, channels))) => {
-                subscriber.leave(channels.take(&channel)).await?
+                subscriber.leave(channels.take(&channel).map(|channel| self.room(&channel))).await?
             }
             (Request::Listen(_) | Request::Unlisten(_), _) => *listener = None,
         }
@@ -131,7 +144,9 @@ impl Channels {
             return std::future::pending().await;
         };
         while let RoomEvent::Message(heard) = subscriber.next().await? {
-            let texts = [heard.room, heard.message].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+            let channel = heard.room.get(self.prefix().len()..).unwrap_or_default();
+            let texts =
+                [channel, &heard.message[..]].map(|bytes| String::from_utf8_lossy(bytes).into_owned());
             if channels.contains(&texts[0]) {
                 return Ok(texts);
             }

@@ -18,6 +18,7 @@ use datafusion::sql::sqlparser::ast::{
     Value,
 };
 use ebla_client::v1;
+use ebla_kernel::meta::local_name;
 use ebla_kernel::range::KeyRange;
 use ebla_pgtypes::containers::dimension_count;
 use ebla_pgtypes::types::base;
@@ -66,7 +67,8 @@ impl Lookup {
     pub(crate) fn of(query: &Query, table: &Arc<Table>) -> Option<Self> {
         let body = query.body.as_select().filter(|_| table.has_rows())?;
         let TableFactor::Table { alias, .. } = &body.from.first()?.relation else { return None };
-        let qualifier = alias.as_ref().map_or_else(|| table.name.clone(), |alias| folded(&alias.name));
+        let qualifier =
+            alias.as_ref().map_or_else(|| local_name(&table.name).into_owned(), |alias| folded(&alias.name));
         let scope = Scope { table, key: table.key_columns(), qualifier };
         let (items, mut conditions) = (scope.items(&body.projection)?, Vec::new());
         scope.add_conditions(body.selection.as_ref()?, &mut conditions)?;

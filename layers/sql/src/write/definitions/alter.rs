@@ -14,6 +14,7 @@ use datafusion::sql::sqlparser::ast::{Expr, SqlOption};
 use ebla_client::{Reason, v1};
 use ebla_feed::Feed;
 use ebla_kernel::definition::GROUPS;
+use ebla_kernel::meta::local_name;
 use ebla_pgtypes::strings::quote_ident;
 use ebla_proto::definition::definitions;
 use ebla_schema::{Column, Misfit, Schema, SetOptions, set_schema};
@@ -83,8 +84,11 @@ pub(super) fn misfit(table: &str, key: &[u8], misfit: &Misfit) -> Failure {
     if !misfit.is_missing() {
         return failure("23514");
     }
-    failure("23502")
-        .with_primary(format!("column \"{}\" of relation \"{table}\" contains null values", misfit.field))
+    failure("23502").with_primary(format!(
+        "column \"{}\" of relation \"{}\" contains null values",
+        misfit.field,
+        local_name(table)
+    ))
 }
 
 pub(super) async fn create(

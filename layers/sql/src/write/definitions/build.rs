@@ -302,10 +302,10 @@ impl Alteration {
 pub(super) async fn remove_dropped_columns(run: &mut Run, mut names: Vec<String>) -> Result<()> {
     let has_dropped = |schema: &Schema| schema.fields().removed().next().is_some();
     if names.is_empty() {
-        let tables = run.listed().await?.iter().flat_map(|summary| &summary.table);
+        let tables = run.tables_of_database().await?.into_iter();
         let due =
             tables.filter(|table| Schema::of(table).is_ok_and(|it| it.as_ref().is_some_and(has_dropped)));
-        names = due.map(|table| table.name.clone()).collect();
+        names = due.map(|table| table.name).collect();
     }
     for name in names {
         if let Relation::Table(table) = run.relation(&name).await?

@@ -18,6 +18,7 @@ use crate::run::Run;
 use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident, SetExpr, Value};
 use datafusion::sql::sqlparser::parser::Parser;
 use ebla_feed::{Feed, Kind};
+use ebla_kernel::meta::name_beside;
 use ebla_pgtypes::strings::quote_literal;
 use ebla_pgtypes::types::{base, sql_name};
 use ebla_schema::{Column, Datum, Type};
@@ -180,7 +181,10 @@ impl Alteration {
         let column = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         let sequence = match options.iter().find(|option| matches!(option, SequenceOption::Name(_))) {
             Some(SequenceOption::Name(given)) => given.clone(),
-            _ => free_name(run, &[], |n| joined_name(&self.name, &column, &format!("seq{n}"))).await?,
+            _ => {
+                let named = |n: &str| joined_name(&self.name, &column, &format!("seq{n}"));
+                name_beside(&self.name, &free_name(run, (&self.name, &[]), named).await?)
+            }
         };
         options.push(SequenceOption::Owner(Some((self.name.clone(), name.clone()))));
         sequences::create(run, &sequence, kind.clone(), &options, self.temporary).await?;

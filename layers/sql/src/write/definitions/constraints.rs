@@ -10,6 +10,7 @@ use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::limits::{CONSTRAINTS_MAX, INDEX_COLUMNS_MAX};
 use crate::parse::definitions::{NewConstraint, NewRule, OnCommit};
 use crate::run::{Run, no_relation};
+use ebla_kernel::meta::name_beside;
 use ebla_pgtypes::types::{category, sql_name};
 use ebla_schema::{Column, Type};
 use std::collections::BTreeSet;
@@ -48,7 +49,8 @@ impl Alteration {
     async fn check_free(&self, run: &mut Run, name: &str, is_index: bool) -> Result<()> {
         let is_used = self.constraint_names().iter().any(|used| used == name);
         let is_own = self.old.as_ref().is_some_and(|old| old.has_index(name));
-        if is_index && (is_used || name == self.name || !is_own && super::is_taken(run, name).await?) {
+        let stored = name_beside(&self.name, name);
+        if is_index && (is_used || stored == self.name || !is_own && super::is_taken(run, &stored).await?) {
             return Err(exists(name));
         }
         let hint = format!("the table has a constraint {name:?}: choose another name");
@@ -67,7 +69,7 @@ impl Alteration {
         match given {
             Some(name) => self.check_free(run, &name, is_index).await.map(|()| name),
             None if self.check_free(run, &named(""), is_index).await.is_ok() => Ok(named("")),
-            None => free_name(run, &self.constraint_names(), named).await,
+            None => free_name(run, (&self.name, &self.constraint_names()), named).await,
         }
     }
 

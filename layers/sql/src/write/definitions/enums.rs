@@ -14,6 +14,7 @@ use crate::parse::{is_lacking_type, no_type};
 use crate::run::Run;
 use ebla_client::{Reason, v1};
 use ebla_feed::{Feed, Kind};
+use ebla_kernel::meta::{local_name, name_beside};
 use ebla_pgtypes::enums::oids;
 use ebla_pgtypes::strings::{quote_ident, quote_literal};
 use ebla_pgtypes::types::{named, sql_name};
@@ -30,9 +31,10 @@ fn checked(name: String, labels: Vec<String>) -> Result<Enum> {
 async fn check_free(run: &mut Run, new: &Enum) -> Result<()> {
     let name = new.name();
     check_name(name)?;
-    refuse_if(named(name).is_some() || is_lacking_type(name), "an enum with the name of a built-in type")?;
+    let own = local_name(name);
+    refuse_if(named(&own).is_some() || is_lacking_type(&own), "an enum with the name of a built-in type")?;
     if is_taken(run, name).await? || all(run.listed().await?).values().any(|other| oids(other) == oids(new)) {
-        return Err(bad_query("42710", format!("type \"{name}\" already exists: choose another name")));
+        return Err(bad_query("42710", format!("type \"{own}\" already exists: choose another name")));
     }
     Ok(())
 }
@@ -91,7 +93,7 @@ async fn users(run: &mut Run, name: &str) -> Result<BTreeSet<String>> {
 }
 
 fn changed(old: &Enum, change: &EnumChange) -> Result<Enum> {
-    let (mut name, mut labels) = (old.name(), old.labels().to_vec());
+    let (mut name, mut labels) = (old.name().to_owned(), old.labels().to_vec());
     let position = |label: &String| {
         let missing = || bad_query("22023", format!("{label:?} is not an existing enum label: see pg_enum"));
         old.position(label).ok_or_else(missing)
@@ -110,10 +112,10 @@ fn changed(old: &Enum, change: &EnumChange) -> Result<Enum> {
             let index = position(from)?;
             labels[index] = check_new(to)?;
         }
-        EnumChange::Rename(new) => name = new,
+        EnumChange::Rename(new) => name = name_beside(&name, new),
         EnumChange::Owner => {}
     }
-    checked(name.to_owned(), labels)
+    checked(name, labels)
 }
 
 pub(super) async fn alter(run: &mut Run, name: &str, change: &EnumChange) -> Result<()> {

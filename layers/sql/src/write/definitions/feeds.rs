@@ -10,7 +10,7 @@ use crate::catalog::settings::StoredStyle;
 use crate::catalog::table::{Table, no_column};
 use crate::error::{Result, bad_query, failure, refuse_if, unsupported};
 use crate::limits::INDEX_COLUMNS_MAX;
-use crate::parse::{folded, table_name};
+use crate::parse::{folded, table_name, unqualified};
 use crate::run::Run;
 use crate::write::enforcer::has_key_types;
 use datafusion::sql::sqlparser::ast::{
@@ -18,7 +18,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use ebla_client::{Reason, v1};
 use ebla_feed::{Feed, Kind, Spec, control};
-use ebla_kernel::meta::check_table_name;
+use ebla_kernel::meta::{check_table_name, local_name, name_beside};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -60,12 +60,13 @@ pub(super) async fn build_index(
     create: Option<&CreateIndex>,
 ) -> Result<()> {
     create.map_or(Ok(()), |create| check_index(table, &index, create))?;
-    let stem = format!("{}_{}_idx", table.title(), index.rule.columns.join("_"))
+    let stem = format!("{}_{}_idx", local_name(table.title()), index.rule.columns.join("_"))
         .replace(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '.'), "_");
     let name = match create.and_then(|create| create.name.as_ref()) {
-        Some(name) => table_name(name)?,
-        None => free_name(run, &[], |number| format!("{stem}{number}")).await?,
+        Some(name) => unqualified(name),
+        None => free_name(run, (table.title(), &[]), |number| format!("{stem}{number}")).await?,
     };
+    let name = name_beside(table.title(), &name);
     build(run, table, &name, spec_of(table, &index)?, create.is_some_and(|create| create.if_not_exists)).await
 }
 

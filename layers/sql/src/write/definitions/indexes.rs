@@ -15,6 +15,7 @@ use crate::parse::{bare, folded, table_name, unqualified};
 use crate::run::{Relation, Run};
 use crate::write::enforcer::can_have_entries;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, CreateIndex, Expr, IndexColumn, IndexType, Value};
+use ebla_kernel::meta::name_beside;
 use ebla_proto::definition::definitions;
 use ebla_schema::Type;
 
@@ -97,12 +98,15 @@ async fn add(
     }
     let named = |number: &str| joined_name(table.title(), &labels.join("_"), &format!("idx{number}"));
     let name = match &create.name {
-        Some(name) if create.if_not_exists && is_taken(run, &table_name(name)?).await? => return Ok(()),
-        Some(name) => table_name(name)?,
-        None => free_name(run, &[], named).await?,
+        Some(name) => unqualified(name),
+        None => free_name(run, (table.title(), &[]), named).await?,
     };
+    let stored = name_beside(table.title(), &name);
+    if create.if_not_exists && is_taken(run, &stored).await? {
+        return Ok(());
+    }
     if is_feed {
-        let built = feeds::build_computed(run, (table, &name), Feed { rule: rule.clone() }, create);
+        let built = feeds::build_computed(run, (table, &stored), Feed { rule: rule.clone() }, create);
         let Some(why) = Box::pin(built).await? else { return Ok(()) };
         index.is_sync = table.rules.are_enforced() && can_be_sync(run, table, &rule).await?;
         if !index.is_sync {

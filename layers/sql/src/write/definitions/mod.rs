@@ -9,7 +9,7 @@
 //! | `build.rs`, `create_as.rs` | checks or rewrites the rows; `CREATE TABLE AS` |
 //! | `indexes.rs`, `sequences.rs`, `rename.rs` | `CREATE INDEX`; sequences; `RENAME TO` |
 //! | `repair.rs` | `REINDEX`; the foreign keys of a table that has returned |
-//! | `enums.rs` | enumerated types |
+//! | `enums.rs`, `namespaces.rs` | enumerated types; databases and schemas |
 //! | `views.rs` | `CREATE VIEW`, and the columns that a view reads |
 //! | `drop.rs`, `undrop.rs` | `DROP`, with `RESTRICT` or `CASCADE`; `ebla table undrop` |
 //! | `feeds.rs` | `CREATE` of indexes and materialized views |
@@ -24,6 +24,7 @@ mod enums;
 mod feeds;
 mod indexes;
 mod like;
+pub(crate) mod namespaces;
 mod rename;
 mod repair;
 pub(crate) mod sequences;
@@ -42,13 +43,14 @@ use crate::catalog::table::{Table, key_name, no_column};
 use crate::catalog::view::View;
 use crate::error::{Cause, Failure, Result, bad_query, failure, refuse_if, unsupported};
 use crate::parse::definitions::{Ddl, Step, Subject};
+use crate::parse::names::shown;
 use crate::parse::table_name;
 use crate::run::answer::Answer;
 use crate::run::{Relation, Run, no_relation};
 use datafusion::sql::sqlparser::ast::{DropBehavior, ObjectName, ObjectType};
 use ebla_client::Reason;
 use ebla_feed::{Feed, Kind};
-use ebla_kernel::meta::check_table_name;
+use ebla_kernel::meta::{QualifiedName, check_table_name, is_namespace, local_name, name_beside};
 use ebla_pgtypes::objects::names::truncated;
 use ebla_schema::{Column, Type};
 use futures::future::BoxFuture;
@@ -96,7 +98,7 @@ pub(crate) fn run_ddl(run: &mut Run, statement: Ddl) -> BoxFuture<'_, Result<Ans
                 build::remove_dropped_columns(run, names).await.map(|()| "VACUUM")
             }
             Ddl::Reindex(name) => repair::statement(run, name).await.map(|()| "REINDEX"),
-            Ddl::SchemaOwner => Ok("ALTER SCHEMA"),
+            Ddl::Namespaces(change) => Box::pin(namespaces::change(run, change)).await,
             Ddl::SetConstraints { names, is_deferred } => {
                 set_constraints(run, names, is_deferred).await.map(|()| "SET CONSTRAINTS")
             }
@@ -110,7 +112,8 @@ async fn alter_relation(run: &mut Run, kind: Object, name: String, steps: Vec<St
         (_, []) => Ok(()),
         (_, [Step::Rename(new)]) => {
             require_finalized(run).await?;
-            rename::relation(run, kind, name, new.clone()).await
+            let new = name_beside(&name, new);
+            rename::relation(run, kind, name, new).await
         }
         (_, [Step::Sequence(options)]) => {
             sequences::check_owner(run, &name, options).await?;
@@ -149,7 +152,8 @@ async fn comment(run: &mut Run, table: &str, subject: Subject, text: String) -> 
 
 async fn set_constraints(run: &mut Run, names: Vec<String>, is_deferred: bool) -> Result<()> {
     for name in &names {
-        let all = Rules::mentioning(run.listed().await?, name);
+        let mut all = Rules::mentioning(run.listed().await?, name);
+        all.retain(|(table, _)| QualifiedName::of(&table.name).database == run.reading.settings.database());
         let found = all.iter().flat_map(|(_, rules)| &rules.constraints).find(|it| it.name == *name);
         let key = found.ok_or_else(|| constraints::no_constraint(name))?.foreign_key();
         if is_deferred && key.is_none_or(|key| key.actions.deferral == Deferral::Never) {
@@ -248,17 +252,19 @@ async fn object(run: &mut Run, name: &str) -> Result<Option<Object>> {
 }
 
 /// The table of an [`Object::Key`].
-async fn index_table(run: &mut Run, name: &str) -> Result<Option<String>> {
-    let listed = run.listed_about(name).await?;
+async fn index_table(run: &mut Run, stored: &str) -> Result<Option<String>> {
+    let (listed, name) = (run.listed_about(stored).await?, &*local_name(stored));
     let tables = listed.iter().flat_map(|summary| &summary.table);
     let usual = tables.filter(|table| key_name(&table.name, &Rules::default()) == name).cloned();
     let named = Rules::mentioning(listed, name).into_iter().filter(|(it, rules)| it.name == rules.table);
     let mut tables = usual.chain(named.map(|(it, _)| it)).filter_map(|it| Table::of(it.into()).ok());
-    Ok(tables.find(|table| table.has_index(name)).map(|table| table.name))
+    Ok(tables
+        .find(|table| table.has_index(name) && name_beside(&table.name, name) == stored)
+        .map(|table| table.name))
 }
 
 /// Whether a relation that the caller may know has this name. The masters check all others.
-async fn is_taken(run: &mut Run, name: &str) -> Result<bool> {
+pub(crate) async fn is_taken(run: &mut Run, name: &str) -> Result<bool> {
     let listed = run.listed_about(name).await?;
     Ok(View::all(listed).any(|view| view.name == name)
         || Feed::listed(listed).iter().any(|feed| feed.spec.sink != Kind::Search && feed.name() == name)
@@ -268,7 +274,7 @@ async fn is_taken(run: &mut Run, name: &str) -> Result<bool> {
 
 /// `table_columns_label`. As in PostgreSQL, the longer part is shortened until that fits an identifier.
 fn joined_name(table: &str, columns: &str, label: &str) -> String {
-    let mut parts = [table, columns, label].map(str::to_owned);
+    let mut parts = [&*local_name(table), columns, label].map(str::to_owned);
     loop {
         let name = parts.iter().filter(|part| !part.is_empty()).cloned().collect::<Vec<_>>().join("_");
         if truncated(&name) == name {
@@ -278,10 +284,15 @@ fn joined_name(table: &str, columns: &str, label: &str) -> String {
     }
 }
 
-/// The first name that is neither taken nor `used`. `named` gets an empty suffix, and then the numbers from 1.
-async fn free_name(run: &mut Run, used: &[String], named: impl Fn(&str) -> String) -> Result<String> {
+/// The first name that is neither `used`, nor taken in the schema of a table. `named` gets an empty suffix, and then the
+/// numbers from 1.
+async fn free_name(
+    run: &mut Run,
+    (table, used): (&str, &[String]),
+    named: impl Fn(&str) -> String,
+) -> Result<String> {
     let (mut name, mut number) = (named(""), 0);
-    while used.contains(&name) || is_taken(run, &name).await? {
+    while used.contains(&name) || is_taken(run, &name_beside(table, &name)).await? {
         number += 1;
         name = named(&number.to_string());
     }
@@ -289,6 +300,7 @@ async fn free_name(run: &mut Run, used: &[String], named: impl Fn(&str) -> Strin
 }
 
 fn check_name(name: &str) -> Result<()> {
+    refuse_if(is_namespace(name), "a name that ends with a colon")?;
     check_table_name(name).map_err(|bad| unsupported(format!("the name {name:?} ({bad})")))
 }
 
@@ -304,7 +316,11 @@ fn read_by(reader: &str, change: &str) -> Failure {
 }
 
 fn exists(name: &str) -> Failure {
-    failure(Reason::TableExists, "42P07", format!("a table or view {name:?} exists: choose another name"))
+    failure(
+        Reason::TableExists,
+        "42P07",
+        format!("a table or view {:?} exists: choose another name", shown(name)),
+    )
 }
 
 pub(crate) fn invalid(why: impl std::fmt::Display) -> Failure {

@@ -18,7 +18,7 @@ use crate::run::transaction::lease::delete_entries;
 use crate::write::draft::publish::edit_tables;
 use ebla_client::{Client, Error, v1};
 use ebla_feed::{Feed, Feeds};
-use ebla_kernel::meta::check_table_name;
+use ebla_kernel::meta::{check_table_name, local_name};
 use std::sync::Arc;
 
 /// Gives a table another name. It needs no worker.
@@ -75,7 +75,12 @@ pub(super) async fn relation(run: &mut Run, kind: Object, old: String, new: Stri
         }
         Object::Key => {
             let table = index_table(run, &old).await?.unwrap_or_default();
-            alter::table(run, &table, vec![Step::RenameConstraint(old, new)]).await
+            alter::table(
+                run,
+                &table,
+                vec![Step::RenameConstraint(local_name(&old).into(), local_name(&new).into())],
+            )
+            .await
         }
         Object::Index => {
             check_name(&new)?;

@@ -89,8 +89,7 @@ pub(super) async fn statement(run: &mut Run, name: Option<String>) -> Result<()>
             None => return Err(no_relation(name)),
         },
         None => {
-            let tables = run.listed().await?.iter().flat_map(|summary| &summary.table);
-            tables.filter(|table| is_marked(table)).map(|table| table.name.clone()).collect()
+            run.tables_of_database().await?.into_iter().filter(is_marked).map(|table| table.name).collect()
         }
     };
     match reindex(run, &names).await {

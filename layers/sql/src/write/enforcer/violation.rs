@@ -5,6 +5,7 @@ use crate::catalog::table::Table;
 use crate::error::{Cause, Failure, failure};
 use crate::run::transaction::changes::DUPLICATE;
 use ebla_client::Reason;
+use ebla_kernel::meta::local_name;
 use ebla_pgtypes::strings::quote_ident;
 use ebla_schema::{Datum, Schema, Type};
 
@@ -20,7 +21,8 @@ pub(super) enum Violation<'a> {
 }
 
 /// A constraint does not hold.
-pub(super) fn violated(violation: &Violation<'_>, (table, name): (&str, &str)) -> Failure {
+pub(super) fn violated(violation: &Violation<'_>, (stored, name): (&str, &str)) -> Failure {
+    let table = local_name(stored);
     let (state, hint) = match violation {
         Violation::Unique => ("23505", "give another value, or use ON CONFLICT"),
         Violation::Check => ("23514", "correct its values"),
@@ -33,11 +35,11 @@ pub(super) fn violated(violation: &Violation<'_>, (table, name): (&str, &str)) -
         Violation::Check => format!("new row for relation \"{table}\" violates check constraint \"{name}\""),
         Violation::Orphan => format!("insert or update on table \"{table}\" {foreign}"),
         Violation::Referenced(parent) => {
-            format!("update or delete on table \"{parent}\" {foreign} on table \"{table}\"")
+            format!("update or delete on table \"{}\" {foreign} on table \"{table}\"", local_name(parent))
         }
     };
     let named = failure(Reason::ConstraintViolated, state, hint).with_primary(message);
-    named.with_fact(CONSTRAINT, name).with_fact("table", table)
+    named.with_fact(CONSTRAINT, name).with_fact("table", stored)
 }
 
 fn not_unique(constraint: &str) -> String {
@@ -94,9 +96,9 @@ impl Table {
 
     /// Adds the column to the error of a missing value.
     pub(crate) fn naming_null(&self, failure: Failure, column: &str) -> Failure {
-        let table = self.title();
+        let table = local_name(self.title());
         let message =
             format!("null value in column \"{column}\" of relation \"{table}\" violates not-null constraint");
-        failure.with_primary(message).with_fact("table", table).with_fact("field", column)
+        failure.with_primary(message).with_fact("table", self.title()).with_fact("field", column)
     }
 }

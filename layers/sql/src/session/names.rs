@@ -1,0 +1,264 @@
+//! Opens the database of a session, and puts stored names into its statements. No later stage knows `search_path`.
+//!
+//! In the default database and with the default path, a query has its stored names already.
+
+use super::Session;
+use super::prepared::Prepared;
+use crate::catalog::settings::ANY_DATABASE;
+use crate::catalog::system;
+use crate::error::{Result, bad_query, unsupported};
+use crate::governor::lock;
+use crate::limits::{ABSENT_SCHEMA_KEPT, SCHEMA_PROBE_TIMEOUT};
+use crate::parse::mentions::{self, Mention, Role};
+use crate::parse::names::{is_of_users, no_schema, qualified_temporary};
+use crate::parse::{Command, Statement, parts, table_name};
+use crate::write::definitions::is_taken;
+use crate::write::definitions::namespaces::{DEFAULT_NAMES, FORMER_DATABASE, no_database};
+use datafusion::common::TableReference;
+use datafusion::sql::sqlparser::ast::ObjectName;
+use ebla_client::Error;
+use ebla_kernel::meta::{DEFAULT_DATABASE, PUBLIC_SCHEMA, QualifiedName, namespace_name, stored_name};
+use ebla_pgtypes::session::{Login, Session as _};
+use futures::FutureExt as _;
+use std::sync::Arc;
+use std::time::Instant;
+use tokio::time::timeout;
+
+/// A statement with stored names.
+#[derive(Debug)]
+pub(crate) struct Resolved {
+    mentions: Vec<Mention>,
+    /// For each mention. None if it stays as it is written.
+    names: Vec<Option<String>>,
+    pub(super) statement: Statement,
+}
+
+impl Session {
+    /// Opens the database of its login, after its settings are given. Gives a warning if the default one takes its place.
+    ///
+    /// # Errors
+    /// 3D000 if that database was dropped, or if it is missing and `ebla.any_database` is off.
+    pub async fn open_database(&self) -> Result<Option<Error>, Error> {
+        let (shared, engine) = (&self.state.caller.settings, &self.engine);
+        let (Login { user, database }, mut warning) = (shared.login(), None);
+        if !DEFAULT_NAMES.contains(&database) {
+            let [own, default] = [database, DEFAULT_DATABASE].map(|name| namespace_name(&[name]));
+            let (own, default) = tokio::try_join!(engine.record(&own), engine.record(&default))?;
+            let mut former =
+                default.iter().flat_map(|it| &it.definitions).filter(|it| it.kind == FORMER_DATABASE);
+            if own.is_some() {
+                shared.change_home(|home| home.database = Some(database.to_owned()));
+                self.state.caller.backend.channels.prefix.get_or_init(|| namespace_name(&[database]) + "/");
+            } else if former.any(|it| it.name == database) || !self.state.settings().is_on(ANY_DATABASE) {
+                return Err(no_database(database).into());
+            } else if database != user {
+                // A driver sends the name of its user if it was given no database.
+                let hint = format!(
+                    "database {database:?} does not exist, so this session uses {DEFAULT_DATABASE:?}: connect to that one, or create yours"
+                );
+                warning = Some(bad_query("01000", hint).into());
+            }
+        }
+        let schema = namespace_name(&[self.state.settings().database(), user]);
+        if matches!(timeout(SCHEMA_PROBE_TIMEOUT, engine.record(&schema)).await, Ok(Ok(Some(_)))) {
+            shared.change_home(|home| home.user_schema = Some(user.to_owned()));
+        }
+        Ok(warning)
+    }
+
+    /// A request has no login. It runs in the first database that its statement names.
+    pub(super) async fn open_named_database(&mut self, statement: &Statement) -> Result<(), Error> {
+        let mentions = if statement.has_long_path { collect(statement.command()) } else { Vec::new() };
+        let Some(named) = mentions.iter().find(|mention| mention.parts.len() == 3) else { return Ok(()) };
+        self.log_in(Login { database: &named.parts[0], ..Login::default() });
+        self.set(ANY_DATABASE, "off")?;
+        self.open_database().boxed().await.map(drop)
+    }
+
+    /// Whether a query or a write has its stored names, unless they have three parts.
+    fn has_bare_names(&self) -> bool {
+        self.state.settings().has_bare_names() && !self.state.changes().draft.has_temporary()
+    }
+
+    /// None if it has its stored names.
+    pub(super) async fn resolve(&self, statement: &Statement) -> Result<Option<Arc<Resolved>>> {
+        let is_bare = match statement.command() {
+            Command::Transaction(_) | Command::Setting(_) => true,
+            Command::Query(_) | Command::Write(_) => !statement.has_long_path && self.has_bare_names(),
+            _ => false,
+        };
+        if is_bare { Ok(None) } else { self.rewrite(statement).boxed().await.map(Some) }
+    }
+
+    async fn rewrite(&self, written: &Statement) -> Result<Arc<Resolved>> {
+        let mentions = collect(written.command());
+        let (names, mut statement) = (self.stored_names(&mentions).await?, written.clone());
+        // The names of a definition lose their schemas too.
+        if names.iter().any(Option::is_some) || matches!(written.command(), Command::Define(_)) {
+            let mut names = names.iter().cloned();
+            mentions::replace(Arc::make_mut(&mut statement.command), &mut |_| names.next().flatten());
+        }
+        Ok(Arc::new(Resolved { mentions, names, statement }))
+    }
+
+    /// A prepared statement with the names that it has now. None if it has its stored names.
+    pub(super) async fn with_stored_names(&self, prepared: &Prepared) -> Result<Option<Prepared>> {
+        if let Some(known) = &prepared.resolved
+            && self.stored_names(&known.mentions).boxed().await? == known.names
+        {
+            return Ok(Some(prepared.of(&known.statement)));
+        }
+        Ok(match (self.resolve(&prepared.statement).await?, &prepared.resolved) {
+            (None, None) => None,
+            (now, _) => {
+                let statement = now.as_ref().map_or(&prepared.statement, |now| &now.statement);
+                Some(Prepared { lookup: None, ..prepared.of(statement) })
+            }
+        })
+    }
+
+    /// The stored name of one relation that exists.
+    pub(super) async fn stored_name(&self, name: &ObjectName) -> Result<String> {
+        if self.has_bare_names() && name.0.len() < 3 {
+            return table_name(name);
+        }
+        let mention = [Mention { parts: parts(name), role: Role::Used }];
+        self.stored_names(&mention).boxed().await?.pop().flatten().map_or_else(|| table_name(name), Ok)
+    }
+
+    async fn stored_names(&self, mentions: &[Mention]) -> Result<Vec<Option<String>>> {
+        let settings = self.state.settings();
+        let mut search =
+            Search { session: self, database: settings.database(), path: settings.path(), new: None };
+        let all = async {
+            let mut names: Vec<Option<String>> = Vec::with_capacity(mentions.len());
+            for mention in mentions {
+                let stored = search.find(mention).await?;
+                names.push(stored.filter(|stored| Some(stored) != mention.parts.last()));
+            }
+            Ok(names)
+        };
+        self.terms(true).wait_for(all).await
+    }
+}
+
+fn collect(command: &Command) -> Vec<Mention> {
+    let mut all = Vec::new();
+    mentions::replace(&mut command.clone(), &mut |mention| {
+        all.push(mention);
+        None
+    });
+    all
+}
+
+/// The search for the names of one statement.
+struct Search<'a> {
+    session: &'a Session,
+    database: &'a str,
+    path: Vec<String>,
+    /// The table that the statement creates. Its foreign keys may name it.
+    new: Option<String>,
+}
+
+impl Search<'_> {
+    /// None for a name that later stages read or refuse themselves.
+    async fn find(&mut self, Mention { parts, role }: &Mention) -> Result<Option<String>> {
+        let login = self.session.state.caller.settings.login().database;
+        let stored = match &parts[..] {
+            [database, _, _] if database != self.database && database != login => {
+                return Err(unsupported(format!(
+                    "a session of {database:?} reaches it, but a reference to another database"
+                )));
+            }
+            [_, schema, name] | [schema, name] if is_of_users(schema) => {
+                self.qualified(schema, name, *role).await?
+            }
+            [name] if self.is_stored(name) => return Ok(None),
+            [name] => match role {
+                Role::Temporary => stored_name(self.database, PUBLIC_SCHEMA, name),
+                Role::New => stored_name(self.database, self.first_schema().boxed().await?, name),
+                Role::Used | Role::Required if system::has(&TableReference::bare(name.as_str())) => {
+                    return Ok(None);
+                }
+                Role::Used | Role::Required => self.in_path(name, *role).await?,
+            },
+            _ => return Ok(None),
+        };
+        if matches!(role, Role::New | Role::Temporary) {
+            self.new = Some(stored.clone());
+        }
+        Ok(Some(stored))
+    }
+
+    /// The default database reaches all tables by their stored names.
+    fn is_stored(&self, name: &str) -> bool {
+        QualifiedName::parse(name)
+            .is_some_and(|it| self.database == DEFAULT_DATABASE || it.database == self.database)
+    }
+
+    async fn qualified(&self, schema: &str, name: &str, role: Role) -> Result<String> {
+        let stored = stored_name(self.database, schema, name);
+        if self.session.state.changes().draft.is_temporary(&stored) {
+            return Err(qualified_temporary());
+        }
+        if role == Role::Temporary && schema != PUBLIC_SCHEMA {
+            return Err(bad_query("42P16", "a temporary table has no schema: leave it out"));
+        }
+        if role != Role::Used && !self.has_schema(schema).boxed().await? {
+            return Err(no_schema(schema));
+        }
+        Ok(stored)
+    }
+
+    async fn has_schema(&self, schema: &str) -> Result<bool> {
+        self.session.begin().has_namespace(&namespace_name(&[self.database, schema])).await
+    }
+
+    async fn first_schema(&self) -> Result<&str> {
+        for schema in &self.path {
+            if self.has_schema(schema).await? {
+                return Ok(schema);
+            }
+        }
+        Err(bad_query("3F000", "no schema of search_path exists: name a schema, or set search_path"))
+    }
+
+    /// If no earlier schema has the name, the last one is taken without a look. An empty path gives a name that no table has.
+    async fn in_path(&self, name: &str, role: Role) -> Result<String> {
+        let temporary = stored_name(self.database, PUBLIC_SCHEMA, name);
+        if self.session.state.changes().draft.is_temporary(&temporary) {
+            return Ok(temporary);
+        }
+        let Some((last, earlier)) = self.path.split_last() else {
+            return Ok(stored_name(self.database, "", name));
+        };
+        for schema in earlier {
+            let stored = stored_name(self.database, schema, name);
+            if role == Role::Required && self.new.as_ref() == Some(&stored)
+                || self.has(schema, &stored).boxed().await?
+            {
+                return Ok(stored);
+            }
+        }
+        Ok(stored_name(self.database, last, name))
+    }
+
+    /// The leaders of a cached table confirm it. Only a master knows that a schema lacks a name.
+    async fn has(&self, schema: &str, stored: &str) -> Result<bool> {
+        let (session, absent) = (self.session, &self.session.absent_schemas);
+        let is_drafted = !session.state.changes().draft.is_empty();
+        if !is_drafted && session.client.known_table(stored).is_some() {
+            return Ok(true);
+        }
+        if !is_drafted && lock(absent).get(schema).is_some_and(|at| at.elapsed() < ABSENT_SCHEMA_KEPT) {
+            return Ok(false);
+        }
+        if !self.has_schema(schema).await? {
+            let mut absent = lock(absent);
+            absent.retain(|other, _| self.path.contains(other));
+            absent.extend((!is_drafted).then(|| (schema.to_owned(), Instant::now())));
+            return Ok(false);
+        }
+        is_taken(&mut session.begin(), stored).await
+    }
+}

@@ -1,0 +1,191 @@
+//! Creates and drops databases and schemas. Each is [an empty table](ebla_kernel::meta::is_namespace).
+
+use super::tables::has_fifth_version;
+use super::{Object, drop, enums};
+use crate::catalog::record::{defining, editing};
+use crate::catalog::rules::Rules;
+use crate::catalog::view::View;
+use crate::error::{Failure, Result, bad_query, failed, failure, unsupported};
+use crate::limits::FORMER_DATABASES_MAX;
+use crate::parse::definitions::{Level, NamespaceChange, Namespaces};
+use crate::parse::names::{is_of_users, no_schema, shown};
+use crate::run::Run;
+use crate::run::system_tables::create_system_table;
+use crate::write::draft::publish::edit_tables;
+use datafusion::sql::sqlparser::ast::DropBehavior;
+use ebla_client::{Reason, v1};
+use ebla_feed::{Feed, Kind};
+use ebla_kernel::meta::{
+    DEFAULT_DATABASE, PUBLIC_SCHEMA, check_table_name, is_built_in_namespace, lies_in, namespace_name,
+};
+use ebla_pgtypes::session::Session as _;
+
+/// The names of the default database. Tools connect to the second one to create another.
+pub(crate) const DEFAULT_NAMES: [&str; 2] = [DEFAULT_DATABASE, "postgres"];
+
+/// The default database has a definition of this kind for each name that another one has had.
+pub(crate) const FORMER_DATABASE: &str = "database";
+
+pub(crate) fn no_database(name: &str) -> Failure {
+    bad_query("3D000", format!("database {name:?} does not exist: create it, or see pg_database"))
+}
+
+pub(super) async fn change(
+    run: &mut Run,
+    Namespaces { level, names, change }: Namespaces,
+) -> Result<&'static str> {
+    for name in &names {
+        match level {
+            Level::Database => change_database(run, name, change).await?,
+            Level::Schema => change_schema(run, name, change).await?,
+        }
+    }
+    Ok(match (change, level) {
+        (NamespaceChange::Create { .. }, Level::Database) => "CREATE DATABASE",
+        (NamespaceChange::Create { .. }, Level::Schema) => "CREATE SCHEMA",
+        (NamespaceChange::Drop { .. }, Level::Database) => "DROP DATABASE",
+        (NamespaceChange::Drop { .. }, Level::Schema) => "DROP SCHEMA",
+        (NamespaceChange::Owner, Level::Database) => "ALTER DATABASE",
+        (NamespaceChange::Owner, Level::Schema) => "ALTER SCHEMA",
+    })
+}
+
+async fn create(run: &mut Run, name: String) -> Result<()> {
+    check_table_name(&name).map_err(|bad| unsupported(format!("the name {name:?} ({bad})")))?;
+    if !has_fifth_version(run).await? {
+        let hint = "databases and schemas need cluster version 5: run `ebla upgrade finalize`";
+        return Err(failure(Reason::NotFinalized, "0A000", hint));
+    }
+    run.stage(v1::Table { name, ..Default::default() }, Vec::new()).await.map(|_| ())
+}
+
+async fn change_database(run: &mut Run, name: &str, change: NamespaceChange) -> Result<()> {
+    let login = run.caller.as_ref().map(|caller| caller.settings.login().database.to_owned());
+    let (record, is_own) = (namespace_name(&[name]), login.is_some_and(|login| login == name));
+    let is_created = !DEFAULT_NAMES.contains(&name) && run.has_namespace(&record).await?;
+    let exists = is_created || is_own || DEFAULT_NAMES.contains(&name);
+    match change {
+        NamespaceChange::Create { .. } if exists => {
+            Err(bad_query("42P04", format!("database {name:?} already exists: choose another name")))
+        }
+        NamespaceChange::Create { .. } => {
+            create(run, record).await?;
+            create(run, namespace_name(&[name, PUBLIC_SCHEMA])).await?;
+            remember(run, name).await
+        }
+        NamespaceChange::Drop { if_exists: true, .. } if !exists => Ok(()),
+        NamespaceChange::Drop { .. } | NamespaceChange::Owner if !exists => Err(no_database(name)),
+        NamespaceChange::Drop { .. } if is_own => {
+            Err(failed("55006", "cannot drop the currently open database: connect to another one"))
+        }
+        NamespaceChange::Drop { .. } if !is_created => {
+            Err(unsupported("DROP TABLE removes its tables, but a drop of the default database"))
+        }
+        NamespaceChange::Drop { .. } => {
+            // A caller without a right to it gets its error here.
+            run.reading.stored(&record).await?;
+            remember(run, name).await?;
+            let tables = run.listed().await?.iter().flat_map(|summary| &summary.table);
+            let dropped = tables.filter(|table| lies_in(&table.name, &record));
+            let edits =
+                dropped.map(|table| v1::TableEdit { new_name: String::new(), ..editing(table) }).collect();
+            edit_tables(&run.reading.client, edits).await
+        }
+        NamespaceChange::Owner => Ok(()),
+    }
+}
+
+/// Keeps a name from reaching the default database ever again. The worker does that with its own rights.
+async fn remember(run: &Run, name: &str) -> Result<()> {
+    let (client, table) = (run.engine.feeds.client().await?, namespace_name(&[DEFAULT_DATABASE]));
+    create_system_table(client, &table, None).await?;
+    let stored = client.current_table(&table).await?;
+    let mut known = stored.definitions.iter().filter(|it| it.kind == FORMER_DATABASE);
+    let count = known.clone().count();
+    if known.any(|it| it.name == name) {
+        return Ok(());
+    }
+    if count >= FORMER_DATABASES_MAX {
+        let hint = format!(
+            "databases have had {FORMER_DATABASES_MAX} names: use one again, or forget them with `ebla table drop {table}`"
+        );
+        return Err(failure(Reason::LimitReached, "54000", hint));
+    }
+    let definition =
+        v1::Definition { kind: FORMER_DATABASE.to_owned(), name: name.to_owned(), ..Default::default() };
+    match client.admin().define(defining(&table, &definition)).await {
+        // Another session has just done the same.
+        Err(error) if error.reason() != Reason::ConditionFailed => Err(error.into()),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+async fn change_schema(run: &mut Run, name: &str, change: NamespaceChange) -> Result<()> {
+    let record = namespace_name(&[run.reading.settings.database(), name]);
+    let exists = !is_of_users(name) || run.has_namespace(&record).await?;
+    match change {
+        NamespaceChange::Create { .. } if name.starts_with("pg_") => {
+            Err(bad_query("42939", "the prefix pg_ is reserved for system schemas: choose another name"))
+        }
+        NamespaceChange::Create { if_not_exists: false } if exists => {
+            Err(bad_query("42P06", format!("schema {name:?} already exists: choose another name")))
+        }
+        NamespaceChange::Create { .. } => {
+            if let Some(caller) = run.caller.as_ref().filter(|caller| caller.settings.login().user == name) {
+                caller.settings.change_home(|home| home.user_schema = Some(name.to_owned()));
+            }
+            if exists { Ok(()) } else { create(run, record).await }
+        }
+        NamespaceChange::Drop { if_exists: true, .. } if !exists => Ok(()),
+        NamespaceChange::Drop { .. } | NamespaceChange::Owner if !exists => Err(no_schema(name)),
+        NamespaceChange::Drop { .. } if !is_of_users(name) || is_built_in_namespace(&record) => {
+            Err(unsupported("a database of your own can lose its public, but a drop of a built-in schema"))
+        }
+        NamespaceChange::Drop { cascades, .. } => drop_schema(run, (name, &record), cascades).await,
+        NamespaceChange::Owner => Ok(()),
+    }
+}
+
+/// The relations of one kind in a schema. No kind stands for enums.
+async fn contents(run: &mut Run, record: &str, kind: Option<Object>) -> Result<Vec<String>> {
+    let listed = run.listed().await?;
+    let kind_of = |table: &v1::Table| match Rules::of(table).unwrap_or_default() {
+        Rules { is_type: true, .. } => None,
+        Rules { sequence: Some(_), .. } => Some(Object::Sequence),
+        Rules { .. } => Some(Object::Table),
+    };
+    let tables = listed.iter().flat_map(|it| &it.table).map(|table| (table.name.clone(), kind_of(table)));
+    let feeds = Feed::listed(listed).into_iter().filter(|feed| feed.spec.sink == Kind::View);
+    let all = tables
+        .chain(View::all(listed).map(|view| (view.name, Some(Object::View))))
+        .chain(feeds.map(|feed| (feed.name(), Some(Object::Materialized))));
+    Ok(all
+        .filter(|(name, own)| *own == kind && name != record && lies_in(name, record))
+        .map(|it| it.0)
+        .collect())
+}
+
+async fn drop_schema(run: &mut Run, (schema, record): (&str, &str), cascades: bool) -> Result<()> {
+    run.lock_table(record).await?;
+    for kind in [Object::View, Object::Materialized, Object::Table, Object::Sequence]
+        .map(Some)
+        .into_iter()
+        .chain([None])
+    {
+        let names = contents(run, record, kind).await?;
+        if let Some(name) = names.first().filter(|_| !cascades) {
+            let hint = format!("{} depends on schema {schema:?}: drop it first, or add CASCADE", shown(name));
+            return Err(bad_query("2BP01", hint));
+        }
+        if let Some(kind) = kind {
+            drop::all(run, names, kind, true, Some(DropBehavior::Cascade)).await?;
+            continue;
+        }
+        for name in names {
+            enums::remove(run, &name, true, true).await?;
+        }
+    }
+    let stored = run.reading.stored(record).await?;
+    run.discard(&stored, false);
+    Ok(())
+}
