@@ -89,7 +89,7 @@ fn fit<'a>(template: &'static str, path: &'a str) -> Option<Vec<(&'static str, &
         path = path.strip_prefix(before)?;
         let value = match name {
             KEY | PATH => path.strip_suffix(after)?,
-            _ => path.split(['/', ':']).next()?,
+            _ => without_verb(path.split('/').next()?),
         };
         if value.is_empty() {
             return None;
@@ -98,6 +98,12 @@ fn fit<'a>(template: &'static str, path: &'a str) -> Option<Vec<(&'static str, &
         (template, path) = (after, &path[value.len()..]);
     }
     (template == path).then_some(found)
+}
+
+/// A name has no colon, or the two of `database:schema:table`.
+fn without_verb(segment: &str) -> &str {
+    let colons: Vec<_> = segment.match_indices(':').take(3).map(|(at, _)| at).collect();
+    if let [end] | [_, _, end] = colons[..] { &segment[..end] } else { segment }
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use crate::{Result, sdl};
 use apollo_compiler::Schema;
 use apollo_compiler::validation::Valid;
 use ebla_client::{Client, Error, Reason, v1};
+use ebla_kernel::meta::namespaces_of;
 use ebla_kernel::range::KeyRange;
 use ebla_sql::{Confinement, Outline};
 use std::collections::HashMap;
@@ -56,12 +57,17 @@ impl Granted {
         Ok(Self((!keys.everywhere).then_some(tables)))
     }
 
+    /// Those of the innermost place around a table, which include those of the outer ones.
+    fn keys(&self, name: &str) -> Option<&Vec<KeyRange>> {
+        [name].into_iter().chain(namespaces_of(name)).find_map(|place| self.0.as_ref()?.get(place))
+    }
+
     fn has_part_of(&self, name: &str) -> bool {
-        self.0.as_ref().is_none_or(|tables| tables.contains_key(name))
+        self.0.is_none() || self.keys(name).is_some()
     }
 
     fn has_all_of(&self, name: &str) -> bool {
-        self.0.as_ref().is_none_or(|tables| tables.get(name).is_some_and(|keys| *keys == [KeyRange::all()]))
+        self.0.is_none() || self.keys(name).is_some_and(|keys| *keys == [KeyRange::all()])
     }
 }
 
@@ -101,8 +107,10 @@ impl Catalog {
             schemas.insert(access.clone(), (Arc::new(schema), LazySchema::default()));
         }
         let reads_everything = read.0.is_none();
+        let tables = model.entities.iter().flat_map(|entity| &entity.outline.tables);
+        let parts = tables.filter(|name| !read.has_all_of(name));
         let confinement =
-            Arc::new(read.0.into_iter().flatten().filter(|(_, keys)| *keys != [KeyRange::all()]).collect());
+            Arc::new(parts.filter_map(|name| Some((name.clone(), read.keys(name)?.clone()))).collect());
         let (schema, opaque) = schemas[&access].clone();
         Ok(Api { model: Arc::clone(model), schema, confinement, reads_everything, access, opaque })
     }
