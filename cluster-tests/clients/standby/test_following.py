@@ -206,7 +206,7 @@ def test_tokens_for_a_prefix_and_graphql_read_a_standby(dev):
     target, west, guarded = Target(dev), Dev(), Dev("--auth", "required")
     for site in (west, guarded):
         target.follow(site)
-    assert west.http("graphql", {"query": "{ t { n } }"}) == {"data": {"t": [{"n": 1}, {"n": 2}]}}
+    assert west.http("graphql", {"query": '{ tByPk(id: "us/1") { n } }'}) == {"data": {"tByPk": {"n": 2}}}
     token = Path(directory(), "token")
     token.write_text(guarded.ebla("token", "create", "eu", "--allow", "read t/eu/")["secret"])
     reader = Client(guarded.master, "--token-file", token)
