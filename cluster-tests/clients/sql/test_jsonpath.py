@@ -53,10 +53,16 @@ def test_generated_paths(both):
         if number % 8 == 0:
             lost = rng.randrange(len(path))
             path = path[:lost] + path[lost + 1 :]
-        sql, values = f"SELECT {rng.choice(CALLS)}", [rng.choice(DOCUMENTS), path]
+        # Minor releases of PostgreSQL 15 differ in an operator's variables.
+        calls = CALLS[2:] if re.search(r'\$[\w"]', path) else CALLS
+        sql, values = f"SELECT {rng.choice(calls)}", [rng.choice(DOCUMENTS), path]
         ours, theirs = (outcome(db, sql, values, ordered=True) for db in both)
         refusals += ours == Failure("0A000")
         if ours not in (theirs, Failure("0A000")):
             faults.append(f"{sql} {values}\n  got {ours}\n  expected {theirs}")
     assert not faults, "\n".join(faults[:20])
     assert refusals < statements / 100
+
+
+def test_an_operator_has_no_variables(both):
+    assert outcome(both[0], "SELECT '1'::jsonb @? '$x'") == Failure("42704")

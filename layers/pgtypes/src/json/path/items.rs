@@ -54,8 +54,7 @@ pub(super) struct Scope<'a> {
     root: &'a Jsonb<'a>,
     /// `@`.
     current: &'a Jsonb<'a>,
-    /// None for an operator. All of its variables are null.
-    variables: Option<&'a [Member<'a>]>,
+    variables: &'a [Member<'a>],
     /// That of the innermost array with subscripts.
     length: i64,
     pub(super) is_lax: bool,
@@ -93,7 +92,7 @@ fn children<'a>(item: &Item<'a>) -> impl DoubleEndedIterator<Item = Item<'a>> + 
 impl<'a> Scope<'a> {
     pub(super) fn new(
         root: &'a Jsonb<'a>,
-        variables: Option<&'a [Member<'a>]>,
+        variables: &'a [Member<'a>],
         is_lax: bool,
         context: &'a Context,
     ) -> Self {
@@ -143,10 +142,9 @@ impl<'a> Scope<'a> {
     }
 
     fn variable(&self, name: &str) -> Result<&'a Jsonb<'a>> {
-        let Some(members) = self.variables else { return Ok(&Jsonb::Null) };
         let missing =
             |_| Error::new("42704", format!("could not find jsonpath variable {name:?}: add it to vars"));
-        find(members, name).map(|index| &members[index].1).map_err(missing)
+        find(self.variables, name).map(|index| &self.variables[index].1).map_err(missing)
     }
 
     fn sign(

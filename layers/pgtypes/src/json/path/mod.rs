@@ -97,7 +97,7 @@ fn evaluate<T>(
         Some(_) => return Err(invalid("\"vars\" is not an object: give the variables as its members")),
         None => None,
     };
-    let mut scope = Scope::new(root, variables.as_deref(), path.is_lax, call.context);
+    let mut scope = Scope::new(root, variables.as_deref().unwrap_or_default(), path.is_lax, call.context);
     scope.is_silent = is_silent(call);
     let mut found = Found::new(needs_one && path.is_lax);
     let ended = scope.evaluate(&path.expression, &mut found);
