@@ -68,13 +68,10 @@ impl Feeds {
     /// Starts and stops the tasks of parts.
     async fn look(self: &Arc<Self>, openers: &[Arc<dyn Opener>], claiming: &mut Claiming) -> Result<()> {
         while claiming.tasks.try_join_next().is_some() {}
-        if !self
-            .catalog()
-            .tables
-            .iter()
-            .flat_map(|summary| &summary.table)
-            .any(|table| table.name == FEEDS_TABLE)
-        {
+        let has_table =
+            self.catalog().tables.iter().flat_map(|it| &it.table).any(|it| it.name == FEEDS_TABLE);
+        // The chores create a dropped table again only once its parts are forgotten.
+        if !has_table && self.recent_parts().0.is_empty() {
             return Ok(());
         }
         let ((parts, now), catalog) = (self.current_parts().await?, self.catalog());
