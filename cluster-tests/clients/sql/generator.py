@@ -16,7 +16,7 @@ RESULT_CHARACTERS_MAX = 400
 # Their results depend on the server or the moment.
 UNREPEATABLE = re.compile(
     r"now|version|(statement|transaction)_timestamp|(current|session|has|inet|obj|col|shobj|txid)_.*|to_reg.*|"
-    r"_?pg_(?!size).*|format_type|acldefault"
+    r"_?pg_(?!size).*|format_type|acl.*|oidvectortypes|row_security_active"
 )
 # `T` stands for one type in each use.
 CONSTRUCTS = [

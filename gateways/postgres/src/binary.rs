@@ -29,7 +29,12 @@ pub(crate) fn size_of_type(kind: &Type) -> i16 {
         Type::Boolean | Type::Byte => 1,
         Type::Smallint => 2,
         Type::Integer | Type::Real | Type::Date | Type::Enum(_) => 4,
-        Type::Oid | Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace => 4,
+        Type::Oid
+        | Type::Regclass
+        | Type::Regtype
+        | Type::Regproc
+        | Type::Regnamespace
+        | Type::OidAlias(_) => 4,
         Type::Bigint | Type::Double | Type::Time | Type::Timestamp | Type::Timestamptz => 8,
         Type::Interval | Type::Uuid => 16,
         Type::Name => NAME_BYTES as i16,
@@ -197,9 +202,12 @@ fn read_text(body: &mut Body<'_>, kind: &Type) -> Result<String, Error> {
         Type::Smallint => body.u16()?.cast_signed().to_string(),
         Type::Integer => body.u32()?.cast_signed().to_string(),
         Type::Bigint => i64::from_be_bytes(body.take()?).to_string(),
-        Type::Oid | Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace => {
-            body.u32()?.to_string()
-        }
+        Type::Oid
+        | Type::Regclass
+        | Type::Regtype
+        | Type::Regproc
+        | Type::Regnamespace
+        | Type::OidAlias(_) => body.u32()?.to_string(),
         Type::Numeric => numeric::text(body)?,
         Type::Inet => {
             let ([given, prefix, _, length], octets) = (body.take()?, std::mem::take(&mut body.0));

@@ -35,6 +35,7 @@ fn rank(kind: &Type) -> Option<u8> {
 fn direct(from: &Type, to: &Type) -> Option<(Coercion, Family)> {
     use Coercion::{Assignment, Explicit, Implicit};
     use Type::*;
+    use ebla_schema::OidAlias::{Regoper, Regoperator, Regprocedure};
     if let (Some(from), Some(to)) = (rank(from), rank(to)) {
         return Some((if from <= to { Implicit } else { Assignment }, Family::Numbers));
     }
@@ -56,7 +57,11 @@ fn direct(from: &Type, to: &Type) -> Option<(Coercion, Family)> {
         (Map(..), Jsonb) => (Assignment, Family::Json),
         (Jsonb, to) if *to == Boolean || rank(to).is_some() => (Explicit, Family::Json),
         (Smallint | Integer | Bigint | Oid, to) if is_object(to) => (Implicit, Family::Objects),
-        (Text | Varchar, Regclass) => (Implicit, Family::Objects),
+        (Regproc, OidAlias(Regprocedure))
+        | (OidAlias(Regprocedure), Regproc)
+        | (OidAlias(Regoper), OidAlias(Regoperator))
+        | (OidAlias(Regoperator), OidAlias(Regoper))
+        | (Text | Varchar, Regclass) => (Implicit, Family::Objects),
         (from, Oid) if is_object(from) => (Implicit, Family::Objects),
         (from, Integer | Bigint) if is_object(from) => (Assignment, Family::Objects),
         (Int2vector | Oidvector, Array(_)) => {

@@ -44,11 +44,6 @@ pub static ONLY_ASCII: Construct = LazyLock::new(|| {
     })
 });
 
-/// A cast to an alias of `oid` that Ebla lacks. It fails only if there is a value to show.
-pub static LACKING_ALIAS: Construct = LazyLock::new(|| {
-    Function::scalar("oid_alias(any) text", |_| Err(Error::unsupported("a value of this alias of oid")))
-});
-
 /// An array or a record of its arguments.
 pub static LIST: Construct = LazyLock::new(|| lax("list_of", |call| Ok(list(call.arguments))));
 /// Checks that a list of lists is an array of several dimensions.

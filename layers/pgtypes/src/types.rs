@@ -1,6 +1,6 @@
 //! Types as PostgreSQL names, numbers and groups them.
 
-use ebla_schema::{Column, Type};
+use ebla_schema::{Column, OidAlias, Type};
 
 /// A row of `pg_type`.
 #[derive(Debug)]
@@ -62,6 +62,11 @@ pub static TYPES: &[Entry] = &[
     entry([4089, 4090], "regnamespace", "regnamespace", 'N', Type::Regnamespace),
     entry([22, 1006], "int2vector", "int2vector", 'A', Type::Int2vector),
     entry([30, 1013], "oidvector", "oidvector", 'A', Type::Oidvector),
+    entry([2202, 2207], "regprocedure", "regprocedure", 'N', Type::OidAlias(OidAlias::Regprocedure)),
+    entry([2203, 2208], "regoper", "regoper", 'N', Type::OidAlias(OidAlias::Regoper)),
+    entry([2204, 2209], "regoperator", "regoperator", 'N', Type::OidAlias(OidAlias::Regoperator)),
+    entry([4096, 4097], "regrole", "regrole", 'N', Type::OidAlias(OidAlias::Regrole)),
+    entry([4191, 4192], "regcollation", "regcollation", 'N', Type::OidAlias(OidAlias::Regcollation)),
     entry([705, 0], "unknown", "unknown", 'X', Type::Unknown),
 ];
 
@@ -86,7 +91,12 @@ pub(crate) fn family(kind: &Type) -> Family {
         Type::Date | Type::Time | Type::Timestamp | Type::Timestamptz | Type::Interval => Family::Time,
         Type::Json | Type::Jsonb | Type::Jsonpath | Type::Map(..) => Family::Json,
         Type::Array(_) | Type::Record(_) | Type::Struct(_) => Family::Containers,
-        Type::Oid | Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace => Family::Objects,
+        Type::Oid
+        | Type::Regclass
+        | Type::Regtype
+        | Type::Regproc
+        | Type::Regnamespace
+        | Type::OidAlias(_) => Family::Objects,
         Type::Int2vector | Type::Oidvector => Family::Objects,
         _ => Family::Strings,
     }

@@ -85,6 +85,50 @@ pub enum Type {
     Enum(Enum),
     /// A path within JSON. Only queries have this type.
     Jsonpath,
+    /// The OID of another kind of object. Only queries have this type.
+    OidAlias(OidAlias),
+}
+
+/// The objects whose OIDs [`Type::OidAlias`] prints as names.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OidAlias {
+    /// A function with the types of its parameters.
+    Regprocedure,
+    /// An operator.
+    Regoper,
+    /// An operator with the types of its operands.
+    Regoperator,
+    /// A role.
+    Regrole,
+    /// A collation.
+    Regcollation,
+}
+
+/// The relation and the column that a result column shows. Both are 0 for a computed one.
+///
+/// All origins are equal, so that columns compare by their definitions.
+#[derive(Clone, Copy, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Origin {
+    /// The OID of the relation.
+    pub relation: u32,
+    /// The number of the column, from 1.
+    pub number: u16,
+}
+
+impl Origin {
+    /// That of the column at an index.
+    #[must_use]
+    pub fn new(relation: u32, index: usize) -> Self {
+        u16::try_from(index + 1).map(|number| Self { relation, number }).unwrap_or_default()
+    }
+}
+
+impl PartialEq for Origin {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 /// A column, or a field of a struct.
@@ -104,6 +148,8 @@ pub struct Column {
     pub is_verbatim: bool,
     /// Whether its nested arrays are PostgreSQL's multidimensional arrays. Otherwise they may be ragged.
     pub is_rectangular: bool,
+    /// Only a result column has one. It is not stored.
+    pub origin: Origin,
 }
 
 impl Column {
@@ -116,6 +162,7 @@ impl Column {
             modifier: None,
             is_verbatim: false,
             is_rectangular: false,
+            origin: Origin::default(),
         }
     }
 
@@ -228,6 +275,7 @@ impl Type {
             Self::Regtype => "regtype",
             Self::Regproc => "regproc",
             Self::Regnamespace => "regnamespace",
+            Self::OidAlias(alias) => return format!("{alias:?}").to_lowercase(),
             Self::Int2vector => "int2vector",
             Self::Oidvector => "oidvector",
             Self::Byte => "\"char\"",
@@ -314,9 +362,12 @@ impl Type {
             Self::Inet => "an IP address such as 192.0.2.1",
             Self::Uuid => "a UUID such as 123e4567-e89b-12d3-a456-426614174000",
             Self::Smallint => "a whole number of 16 bits",
-            Self::Oid | Self::Regclass | Self::Regtype | Self::Regproc | Self::Regnamespace => {
-                "a whole number of 32 bits without a sign"
-            }
+            Self::Oid
+            | Self::Regclass
+            | Self::Regtype
+            | Self::Regproc
+            | Self::Regnamespace
+            | Self::OidAlias(_) => "a whole number of 32 bits without a sign",
             Self::Boolean => "true or false",
             Self::Integer => "a whole number of 32 bits",
             Self::Bigint => "a whole number of 64 bits",

@@ -93,7 +93,8 @@ impl<'a> Datum<'a> {
             | Type::Regclass
             | Type::Regtype
             | Type::Regproc
-            | Type::Regnamespace => Self::Integer(integer(text).filter(|number| kind.holds(*number))?),
+            | Type::Regnamespace
+            | Type::OidAlias(_) => Self::Integer(integer(text).filter(|number| kind.holds(*number))?),
             Type::Real | Type::Double => {
                 let number =
                     if *kind == Type::Real { text.parse::<f32>().map(f64::from) } else { text.parse() };

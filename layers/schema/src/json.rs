@@ -201,9 +201,12 @@ fn fitting<'a>(
             Datum::parse(json.trim_matches('"'), kind)
         }
         Type::Smallint | Type::Integer | Type::Bigint | Type::Real | Type::Double => Datum::parse(json, kind),
-        Type::Oid | Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace => {
-            Datum::parse(json, kind)
-        }
+        Type::Oid
+        | Type::Regclass
+        | Type::Regtype
+        | Type::Regproc
+        | Type::Regnamespace
+        | Type::OidAlias(_) => Datum::parse(json, kind),
         Type::Decimal(..) | Type::Numeric => Datum::parse(json.trim_matches('"'), kind),
         Type::Date
         | Type::Time

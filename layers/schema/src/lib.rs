@@ -69,7 +69,7 @@ mod used;
 pub use bug::is_seeded;
 pub use cell::CellStyle;
 pub use client::{Report, SetOptions, drop_schema, set_schema};
-pub use column::{Column, Fields, Type};
+pub use column::{Column, Fields, OidAlias, Origin, Type};
 pub use columnar::ColumnSink;
 pub use conversion::Conversion;
 pub use datum::{Datum, object};

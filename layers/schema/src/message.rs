@@ -48,12 +48,8 @@ fn fields_of(path: &[MessageDescriptor], left: &mut usize) -> Option<Fields> {
         };
         let kind = if field.is_list() { Type::Array(Box::new(kind)) } else { kind };
         Some(Column {
-            is_verbatim: false,
-            is_rectangular: false,
-            modifier: None,
-            name: field.name().to_owned(),
-            kind,
             not_null: field.cardinality() == Cardinality::Required,
+            ..Column::new(field.name(), kind)
         })
     };
     path.last()?.fields().map(column).collect()

@@ -84,9 +84,12 @@ fn decode(bytes: &[u8], kind: &Type) -> Option<Datum<'static>> {
     Some(match kind {
         Type::Boolean => Datum::Boolean(integer()? != 0),
         Type::Smallint | Type::Integer | Type::Bigint => Datum::Integer(integer()?),
-        Type::Oid | Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace => {
-            Datum::Integer(integer()?)
-        }
+        Type::Oid
+        | Type::Regclass
+        | Type::Regtype
+        | Type::Regproc
+        | Type::Regnamespace
+        | Type::OidAlias(_) => Datum::Integer(integer()?),
         Type::Date => Datum::Date(integer()?.try_into().ok()?),
         Type::Time => Datum::Time(integer()?),
         Type::Timestamp | Type::Timestamptz => Datum::Timestamp(integer()?),

@@ -2,7 +2,7 @@
 //!
 //! A stored column names its basic type too, so that release can read most schemas and all views.
 
-use crate::column::{Column, Fields, Type};
+use crate::column::{Column, Fields, Origin, Type};
 use crate::datum::END_OF_DAY;
 use crate::limits::DIGITS_MAX;
 use crate::schema::Schema;
@@ -30,7 +30,13 @@ pub(crate) struct StoredColumn {
 }
 
 impl From<Column> for StoredColumn {
-    fn from(Column { name, kind, not_null, modifier, is_verbatim, is_rectangular }: Column) -> Self {
+    fn from(
+        Column { name, mut kind, not_null, modifier, is_verbatim, is_rectangular, origin: _ }: Column,
+    ) -> Self {
+        // A view has such a column as text, which every release can read.
+        if let alias @ Type::OidAlias(_) = kind.element_mut() {
+            *alias = Type::Text;
+        }
         let basic = kind.basic();
         Self {
             name,
@@ -55,6 +61,7 @@ impl From<StoredColumn> for Column {
             modifier,
             is_verbatim: verbatim,
             is_rectangular: rectangular,
+            origin: Origin::default(),
         }
     }
 }
@@ -69,7 +76,8 @@ impl Type {
             | Self::Regclass
             | Self::Regtype
             | Self::Regproc
-            | Self::Regnamespace => Self::Integer,
+            | Self::Regnamespace
+            | Self::OidAlias(_) => Self::Integer,
             Self::Real => Self::Double,
             Self::Numeric => DECIMAL_DEFAULT,
             Self::Varchar | Self::Char | Self::Uuid | Self::Name | Self::Byte | Self::Unknown => Self::Text,

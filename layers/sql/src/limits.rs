@@ -372,6 +372,9 @@ pub(crate) const CHILD_READS_AT_ONCE: usize = 16;
 /// After so many writes for single values, a statement draws as many values with each write.
 pub(crate) const SEQUENCE_BLOCK: usize = 1_000;
 
+/// The sequences that `pg_sequences` reads at once. A schema can have thousands.
+pub(crate) const SEQUENCE_READS_MAX: usize = 64;
+
 /// How long a commit waits for the materialized views that it has created or whose table it has rewritten.
 pub(crate) const VIEW_BUILD_PATIENCE: Duration = Duration::from_secs(10);
 

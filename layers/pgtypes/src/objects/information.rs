@@ -2,7 +2,7 @@
 
 use super::names::{Namespace, is_own_database};
 use super::relations::Database;
-use super::types::{C_COLLATION, DEFAULT_COLLATION};
+use super::types::COLLATIONS;
 use super::{ROLE, TABLESPACE, UTF8, text, visible_if};
 use crate::{Call, Error, Function, Result, Value};
 use ebla_schema::Datum;
@@ -11,19 +11,35 @@ use ebla_schema::Datum;
 const ENCODING_COUNT: i64 = 42;
 
 /// These give NULL for an object that does not exist, and Ebla has no such objects.
-const OF_MISSING_OBJECTS: [&str; 11] = [
+const OF_MISSING_OBJECTS: &[&str] = &[
     "shobj_description(oid, name) text",
     "pg_get_function_sqlbody(oid) text",
     "pg_get_partkeydef(oid) text",
-    "pg_get_ruledef(oid) text",
-    "pg_get_ruledef(oid, bool) text",
+    "pg_get_partition_constraintdef(oid) text",
+    "pg_get_statisticsobjdef(oid) text",
+    "pg_get_statisticsobjdef_expressions(oid) text[]",
     "pg_get_statisticsobjdef_columns(oid) text",
     "pg_get_triggerdef(oid) text",
     "pg_get_triggerdef(oid, bool) text",
-    "pg_opclass_is_visible(oid) bool",
-    "pg_opfamily_is_visible(oid) bool",
+    "pg_conversion_is_visible(oid) bool",
+    "pg_filenode_relation(oid, oid) regclass",
+    "pg_partition_root(regclass) regclass",
+    "pg_relation_filenode(regclass) oid",
+    "pg_relation_filepath(regclass) text",
+    "pg_ts_config_is_visible(oid) bool",
+    "pg_ts_dict_is_visible(oid) bool",
+    "pg_ts_parser_is_visible(oid) bool",
+    "pg_ts_template_is_visible(oid) bool",
     "pg_statistics_obj_is_visible(oid) bool",
 ];
+
+/// A session sees no temporary schema but its own, and no table has row security.
+const NEVER_TRUE: [&str; 2] = ["pg_is_other_temp_schema(oid) bool", "row_security_active(regclass) bool"];
+
+const PARTITION_TREE: &str =
+    "pg_partition_tree(rootrelid regclass) (relid regclass, parentrelid regclass, isleaf bool, level int4)";
+const KEYWORDS: &str =
+    "pg_get_keywords() (word text, catcode char, barelabel bool, catdesc text, baredesc text)";
 
 pub(super) fn functions() -> Vec<Function> {
     // The catalog stores expressions as their text.
@@ -40,7 +56,7 @@ pub(super) fn functions() -> Vec<Function> {
             },
         ),
         Function::scalar("pg_collation_is_visible(oid) bool", |call| {
-            Ok(visible_if([DEFAULT_COLLATION, C_COLLATION].contains(&call.oid(0)?)))
+            call.oid(0).map(|oid| visible_if(COLLATIONS.iter().any(|it| it.0 == oid)))
         }),
         Function::scalar("pg_get_userbyid(oid) name", |call| match call.oid(0)? {
             ROLE => Ok(text(call.context.login().user)),
@@ -63,7 +79,12 @@ pub(super) fn functions() -> Vec<Function> {
             _ => Ok(text("")),
         }),
     ];
-    all.extend(OF_MISSING_OBJECTS.map(|signature| Function::scalar(signature, |_| Ok(Datum::Null))));
+    all.extend(OF_MISSING_OBJECTS.iter().map(|signature| Function::scalar(signature, |_| Ok(Datum::Null))));
+    all.extend(NEVER_TRUE.map(|signature| Function::scalar(signature, |_| Ok(Datum::Boolean(false)))));
+    all.extend([
+        Function::set(PARTITION_TREE, |_| Ok(Box::new(std::iter::empty()))),
+        Function::set(KEYWORDS, |_| Ok(Box::new(keywords()))),
+    ]);
     for subject in ["text", "oid", "name, text", "name, oid", "oid, text", "oid, oid"] {
         all.push(Function::scalar(&format!("has_schema_privilege({subject}, text) bool"), |call| {
             has_privilege(call, &["usage", "create"], |schema| match schema {
@@ -79,6 +100,28 @@ pub(super) fn functions() -> Vec<Function> {
         }));
     }
     all
+}
+
+fn keywords() -> impl Iterator<Item = Result<Value>> {
+    let row = |keyword: &str| {
+        let (word, rest) = keyword.split_once('|')?;
+        let (class, is_bare) = (rest.get(..1)?, rest.ends_with('t'));
+        let description = match class {
+            "U" => "unreserved",
+            "C" => "unreserved (cannot be function or type name)",
+            "T" => "reserved (can be function or type name)",
+            _ => "reserved",
+        };
+        let label = if is_bare { "can be bare label" } else { "requires AS" };
+        Some(Datum::List(vec![
+            text(word),
+            text(class),
+            Datum::Boolean(is_bare),
+            text(description),
+            text(label),
+        ]))
+    };
+    include_str!("keywords.txt").split_ascii_whitespace().filter_map(row).map(Ok)
 }
 
 /// The access list of a new object of some kind.
@@ -129,7 +172,7 @@ pub(super) fn database_named(name: &str, call: &Call<'_>) -> Result<Database> {
 }
 
 /// The only role owns the database and its schemas. Tokens restrict access to tables.
-fn has_privilege(
+pub(super) fn has_privilege(
     call: &Call<'_>,
     known: &[&str],
     exists: impl Fn(&Datum<'_>) -> Result<bool>,

@@ -6,11 +6,16 @@
 //! | `names.rs` | qualified names, schemas and the search path |
 //! | `relations.rs` | the tables, views and indexes that a caller may know |
 //! | `types.rs`, `routines.rs` | what `pg_type` and `pg_proc` show |
+//! | `classes.rs` | operator classes, and what else describes the keys of an index |
+//! | `privileges.rs` | the privileges of the only role |
+//! | `types.txt`, `support.txt`, `classes.txt`, `keywords.txt` | PostgreSQL's types, their input and output functions, its operator classes and keywords. `scripts/catalog.py` writes them |
 //! | `information.rs` | functions about the role, the database, comments and missing kinds of objects |
 //! | `vectors.rs` | `int2vector` and `oidvector` |
 
+pub mod classes;
 mod information;
 pub mod names;
+mod privileges;
 pub mod relations;
 pub mod routines;
 pub mod types;
@@ -51,7 +56,9 @@ impl Catalog {
 
 pub(crate) fn functions() -> Vec<Function> {
     let groups = [
+        classes::functions(),
         information::functions(),
+        privileges::functions(),
         relations::functions(),
         routines::functions(),
         types::functions(),
@@ -59,6 +66,12 @@ pub(crate) fn functions() -> Vec<Function> {
         vectors::functions(),
     ];
     groups.into_iter().flatten().map(Function::stable).collect()
+}
+
+/// The rows of a generated file, whose fields `|` separates.
+fn generated<T, const N: usize>(file: &'static str, row: impl Fn([&'static str; N]) -> Option<T>) -> Vec<T> {
+    let read = |line: &'static str| row(line.split('|').collect::<Vec<_>>().try_into().ok()?);
+    file.lines().map(|line| read(line).expect("scripts/catalog.py writes valid rows")).collect()
 }
 
 impl Call<'_> {

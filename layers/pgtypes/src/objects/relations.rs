@@ -3,16 +3,19 @@
 use super::information::database_named;
 use super::names::{self, Namespace};
 use super::types::TypeRow;
-use super::{TABLESPACE, text};
+use super::{TABLESPACE, privileges, text};
 use crate::strings::quote_ident;
-use crate::{Body, Call, Context, Error, Function, Result, Value};
+use crate::{Body, Call, Context, Error, Function, Pattern, Result, Value};
 use ebla_kernel::meta::{QualifiedName, local_name, stored_name};
-use ebla_schema::{Column, Datum, Enum};
+use ebla_schema::{Column, Datum, Enum, Type};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::LazyLock;
 
 /// That of the schema `public`.
 pub const PUBLIC_COMMENT: &str = "standard public schema";
+
+/// The bits of `UPDATE`, `INSERT` and `DELETE` in `pg_relation_is_updatable`.
+const ALL_WRITES: i64 = 0b1_1100;
 
 /// A table, a view or an index.
 #[derive(Clone, Debug)]
@@ -124,6 +127,15 @@ impl Relation {
         ))
     }
 
+    /// The OID of its row type, unless it is a system relation. The array type differs in the last bit.
+    #[must_use]
+    pub fn row_type(&self) -> Option<u32> {
+        match self.kind {
+            Kind::Table { .. } | Kind::View(_) | Kind::Materialized(_) => Some(self.oid ^ 2),
+            Kind::System | Kind::Sequence | Kind::Index(_) => None,
+        }
+    }
+
     /// Only tables report a size.
     fn bytes(&self) -> i64 {
         if let Kind::Table { bytes, .. } = self.kind { bytes.cast_signed() } else { 0 }
@@ -160,8 +172,10 @@ pub struct Relations {
     pub attributes: BTreeMap<(u32, usize), Attribute>,
     /// The enums, by stored name.
     pub enums: BTreeMap<String, Enum>,
-    /// Those and their array types, by OID.
+    /// Those, the row types, and the array types of both, by OID.
     pub types: BTreeMap<u32, TypeRow>,
+    /// The tables of the catalog itself, which all statements share.
+    pub system: Option<&'static Self>,
     /// The OIDs of the tables that only a dump sees, and cannot read.
     pub placeholders: Vec<u32>,
 }
@@ -208,16 +222,31 @@ impl Relations {
     /// Adds a relation whose OID is not yet in use.
     pub fn insert(&mut self, relation: Relation) {
         self.by_name.entry((relation.schema.of_names(), relation.name.clone())).or_insert(relation.oid);
+        let types =
+            relation.row_type().into_iter().flat_map(|oid| TypeRow::of_relation(&relation, [oid, oid ^ 1]));
+        self.types.extend(types.map(|row| (row.oid, row)));
         self.by_oid.insert(relation.oid, relation);
     }
 
     /// The relation that has this OID.
     #[must_use]
     pub fn get(&self, oid: u32) -> Option<&Relation> {
-        self.by_oid.get(&oid)
+        self.by_oid.get(&oid).or_else(|| self.system?.get(oid))
     }
 
-    /// All of them, in the order of their OIDs.
+    /// The type of a relation's rows.
+    #[must_use]
+    pub fn row_type(&self, relation: &Relation) -> Option<&TypeRow> {
+        if let Some(oid) = relation.row_type() {
+            return self.types.get(&oid);
+        }
+        let is_own =
+            |row: &&TypeRow| row.element == 0 && row.relation.is_some_and(|(oid, _)| oid == relation.oid);
+        matches!(relation.kind, Kind::System)
+            .then(|| self.system.unwrap_or(self).types.values().find(is_own))?
+    }
+
+    /// All but those of [`Self::system`], in the order of their OIDs.
     pub fn all(&self) -> impl Iterator<Item = &Relation> {
         self.by_oid.values()
     }
@@ -225,7 +254,8 @@ impl Relations {
     /// The relation that has this name.
     #[must_use]
     pub fn in_schema(&self, schema: Namespace, name: &str) -> Option<&Relation> {
-        self.get(*self.by_name.get(&(schema.of_names(), name.to_owned()))?)
+        let key = (schema.of_names(), name.to_owned());
+        self.get(*self.by_name.get(&key).or_else(|| self.system?.by_name.get(&key))?)
     }
 
     fn named(&self, schema: Option<Namespace>, name: &str, context: &Context) -> Option<&Relation> {
@@ -258,10 +288,18 @@ impl Relations {
 /// Whether a function of this name needs [`super::Catalog::relations`].
 #[must_use]
 pub fn are_read_by(function: &str) -> bool {
-    static NAMES: LazyLock<HashSet<String>> =
-        LazyLock::new(|| functions().into_iter().map(|function| function.signature.name).collect());
-    matches!(function, "regclass" | "to_regclass" | "nextval" | "currval" | "setval")
-        || matches!(function, "regtype" | "to_regtype" | "format_type" | "pg_type_is_visible" | "pg_typeof")
+    static NAMES: LazyLock<HashSet<String>> = LazyLock::new(|| {
+        let own = functions().into_iter().chain(privileges::of_relations()).map(|it| it.signature.name);
+        let signatures = crate::functions().iter().map(|function| &function.signature);
+        let is_regclass = |pattern: &Pattern| pattern.is(&Type::Regclass);
+        let others = signatures
+            .filter(|it| is_regclass(&it.result) || it.parameters.iter().any(|it| is_regclass(&it.pattern)));
+        own.chain(others.map(|it| it.name.clone())).collect()
+    });
+    matches!(
+        function,
+        "regclass" | "regtype" | "to_regtype" | "format_type" | "pg_type_is_visible" | "pg_typeof"
+    ) || matches!(function, "oidvectortypes" | "has_type_privilege")
         || matches!(function, "regnamespace" | "to_regnamespace" | "current_schema" | "current_schemas")
         || matches!(function, "has_schema_privilege" | "has_database_privilege")
         || NAMES.contains(function)
@@ -285,6 +323,22 @@ pub(super) fn functions() -> Vec<Function> {
         Function::scalar("pg_get_viewdef(oid, int4) text", view_definition),
         Function::scalar("pg_get_viewdef(text) text", view_definition),
         Function::scalar("pg_get_viewdef(text, bool) text", view_definition),
+        Function::scalar("pg_get_ruledef(oid) text", rule_definition),
+        Function::scalar("pg_get_ruledef(oid, bool) text", rule_definition),
+        Function::scalar("pg_my_temp_schema() oid", |call| {
+            let found = call.context.catalog.loaded()?.all().find(|it| it.schema == Namespace::TEMPORARY);
+            Ok(Datum::Integer(found.map_or(0, |it| it.schema.oid.into())))
+        }),
+        Function::scalar("pg_relation_is_updatable(regclass, bool) int4", |call| {
+            Ok(Datum::Integer(if is_table(call)? { ALL_WRITES } else { 0 }))
+        }),
+        Function::scalar("pg_column_is_updatable(regclass, int2, bool) bool", |call| {
+            Ok(Datum::Boolean(is_table(call)? && call.integer(1)? > 0))
+        }),
+        // The size of a table includes the entries of its indexes.
+        Function::scalar("pg_indexes_size(regclass) int8", |call| {
+            describe(call, |_| Some(Datum::Integer(0)))
+        }),
         Function::scalar("pg_get_serial_sequence(text, text) text", serial_sequence),
         Function::scalar("obj_description(oid) text", comment),
         Function::scalar("obj_description(oid, name) text", comment),
@@ -308,13 +362,32 @@ pub(super) fn functions() -> Vec<Function> {
 }
 
 /// A fact about the relation that the first argument names. An unknown OID gives NULL.
-fn describe(call: &Call<'_>, fact: impl FnOnce(&Relation) -> Option<Value>) -> Result<Value> {
+pub(super) fn describe(call: &Call<'_>, fact: impl FnOnce(&Relation) -> Option<Value>) -> Result<Value> {
     let relations = call.context.catalog.loaded()?;
     let relation = match call.arguments.first() {
         Some(Datum::Text(name)) => Some(relations.find(name, call.context)?),
         _ => relations.get(call.oid(0)?),
     };
     Ok(relation.and_then(fact).unwrap_or_default())
+}
+
+fn is_table(call: &Call<'_>) -> Result<bool> {
+    Ok(call
+        .context
+        .catalog
+        .loaded()?
+        .get(call.oid(0)?)
+        .is_some_and(|it| matches!(it.kind, Kind::Table { .. })))
+}
+
+/// A rule has the OID of its view.
+fn rule_definition(call: &Call<'_>) -> Result<Value> {
+    describe(call, |view| {
+        let (schema, name, query) = (quote_ident(view.schema.name), quote_ident(&view.name), view.query()?);
+        Some(text(format!(
+            "CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {schema}.{name} DO INSTEAD {query};"
+        )))
+    })
 }
 
 fn view_definition(call: &Call<'_>) -> Result<Value> {

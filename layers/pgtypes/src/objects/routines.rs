@@ -2,21 +2,24 @@
 
 use super::names::{self, Namespace};
 use super::types::{self, TypeRow};
-use super::{text, visible_if};
+use super::{generated, text, visible_if};
 use crate::strings::{quote_ident, quote_literal};
-use crate::types::sql_name;
-use crate::{Body, Call, Error, Function, Pattern, Result, Value, overloads};
-use ebla_schema::{Datum, Type};
+use crate::types::oid_of;
+use crate::{Body, Call, Context, Error, Function, Pattern, Result, Value, Volatility, overloads};
+use ebla_schema::{Datum, OidAlias, Type};
 use std::sync::LazyLock;
 
 /// From here on, PostgreSQL's OIDs also differ between releases.
 const FIRST_OID: u32 = 10_000;
 
-/// A function or an operator that can be called.
+/// The OID of the language of all functions.
+pub const INTERNAL: u32 = 12;
+
+/// A function or an operator.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Routine {
-    /// Its OID, which follows from its place in the list.
+    /// Its OID. That of a listed function follows from its place in the list.
     pub oid: u32,
     /// Its entry in the list.
     pub function: &'static Function,
@@ -28,9 +31,47 @@ pub struct Routine {
     pub result: &'static TypeRow,
 }
 
+/// A function that a type or an access method names. Ebla describes it, and refuses its calls.
+struct Support {
+    oid: u32,
+    function: Function,
+    parameters: Vec<u32>,
+    result: u32,
+}
+
+static SUPPORT: LazyLock<Vec<Support>> = LazyLock::new(|| {
+    generated(include_str!("support.txt"), |[oid, name, parameters, result, volatility, strict]| {
+        let parameters: Vec<_> = parameters.split(' ').flat_map(str::parse).collect();
+        let mut function = Function::new(
+            &format!("{name}({}) any", vec!["any"; parameters.len()].join(", ")),
+            Body::Refused,
+        );
+        (function.signature.text, function.is_strict) = (name.to_owned(), strict == "t");
+        function.volatility = match volatility {
+            "i" => Volatility::Immutable,
+            "s" => Volatility::Stable,
+            _ => Volatility::Volatile,
+        };
+        Some(Support { oid: oid.parse().ok()?, function, parameters, result: result.parse().ok()? })
+    })
+});
+
+/// The OID of the input, output or handler function that has this name, or 0.
+#[must_use]
+pub fn support_oid(name: &str) -> u32 {
+    SUPPORT.iter().find(|it| it.function.signature.name == name).map_or(0, |it| it.oid)
+}
+
+/// Sorted by OID.
 static ROUTINES: LazyLock<Vec<Routine>> = LazyLock::new(|| {
+    let support = SUPPORT.iter().filter_map(|Support { oid, function, parameters, result }| {
+        let parameters = parameters.iter().copied().map(types::of_oid).collect::<Option<_>>()?;
+        Some(Routine { oid: *oid, function, parameters, variadic: 0, result: types::of_oid(*result)? })
+    });
     let callable = crate::functions().iter().filter(|function| !matches!(function.body, Body::Refused));
-    (FIRST_OID..).zip(callable).filter_map(|(oid, function)| Routine::new(oid, function)).collect()
+    support
+        .chain((FIRST_OID..).zip(callable).filter_map(|(oid, function)| Routine::new(oid, function)))
+        .collect()
 });
 
 impl Routine {
@@ -45,6 +86,29 @@ impl Routine {
         Some(Self { oid, function, parameters, variadic, result: types::of_pattern(&signature.result)? })
     }
 
+    /// The names and types of its `OUT` parameters.
+    #[must_use]
+    pub fn outputs(&self) -> Vec<(&'static str, &'static TypeRow)> {
+        let signature = &self.function.signature;
+        match &signature.result {
+            Pattern::Exact(Type::Record(fields)) => {
+                fields.iter().filter_map(|it| Some((&*it.name, types::of_oid(oid_of(&it.kind))?))).collect()
+            }
+            _ => signature.result_name.iter().map(|name| (&**name, self.result)).collect(),
+        }
+    }
+
+    /// The expression of the default of a parameter.
+    #[must_use]
+    pub fn default_of(&self, place: usize) -> Option<String> {
+        let (value, kind) =
+            (self.function.signature.parameters.get(place)?.default.as_ref()?, self.parameters[place]);
+        Some(match kind.category {
+            'B' | 'N' => value.clone(),
+            _ => format!("{}::{}", quote_literal(value), kind.sql_name),
+        })
+    }
+
     /// Its parameters as `CREATE FUNCTION` declares them.
     fn arguments(&self, has_defaults: bool) -> String {
         let signature = &self.function.signature;
@@ -53,23 +117,24 @@ impl Routine {
                 let mode = if signature.is_variadic && n == self.parameters.len() { "VARIADIC " } else { "" };
                 let name = parameter.name.as_ref().map(|name| format!("{} ", quote_ident(name)));
                 let default =
-                    parameter.default.as_ref().filter(|_| has_defaults).map(|value| match kind.category {
-                        'B' | 'N' => format!(" DEFAULT {value}"),
-                        _ => format!(" DEFAULT {}::{}", quote_literal(value), kind.sql_name),
-                    });
+                    self.default_of(n - 1).filter(|_| has_defaults).map(|it| format!(" DEFAULT {it}"));
                 format!("{mode}{}{}{}", name.unwrap_or_default(), kind.sql_name, default.unwrap_or_default())
             });
-        let outputs: Vec<_> = match &signature.result {
-            Pattern::Exact(Type::Record(fields)) => {
-                fields.iter().map(|field| format!("OUT {} {}", field.name, sql_name(&field.kind))).collect()
-            }
-            _ => signature
-                .result_name
-                .iter()
-                .map(|name| format!("OUT {name} {}", self.result.sql_name))
-                .collect(),
-        };
+        let outputs = self.outputs().into_iter().map(|(name, kind)| format!("OUT {name} {}", kind.sql_name));
         inputs.chain(outputs).collect::<Vec<_>>().join(", ")
+    }
+
+    fn definition(&self) -> String {
+        let Function { signature, volatility, is_strict, .. } = self.function;
+        let volatility = format!("{volatility:?}").to_uppercase();
+        format!(
+            "CREATE OR REPLACE FUNCTION pg_catalog.{}({})\n RETURNS {}\n LANGUAGE internal\n {volatility}{}\nAS $function${}$function$\n",
+            quote_ident(&signature.name),
+            self.arguments(true),
+            self.returns(),
+            if *is_strict { " STRICT" } else { "" },
+            signature.text,
+        )
     }
 
     fn returns(&self) -> String {
@@ -78,40 +143,79 @@ impl Routine {
     }
 }
 
-/// All functions and operators that are not refused.
+/// All functions and operators that the catalog shows.
 #[must_use]
 pub fn all() -> &'static [Routine] {
     &ROUTINES
 }
 
-fn of_oid(oid: u32) -> Option<&'static Routine> {
+pub(super) fn of_oid(oid: u32) -> Option<&'static Routine> {
     all().get(all().binary_search_by_key(&oid, |routine| routine.oid).ok()?)
 }
 
-/// The OIDs and names that `regproc` knows. Drivers tell arrays by the name of their input function.
-fn named() -> impl Iterator<Item = (u32, &'static str)> {
-    let functions = all().iter().filter(|routine| !routine.function.signature.is_operator());
-    let inputs = types::all().map(|row| row.physical.input).chain([types::ENUM.input]);
-    inputs.chain(functions.map(|routine| (routine.oid, routine.function.signature.name.as_str())))
+/// Whether an alias type stands for operators, and not for functions.
+pub(super) fn names_operators(kind: &Type) -> bool {
+    matches!(kind, Type::OidAlias(OidAlias::Regoper | OidAlias::Regoperator))
 }
 
-pub(super) fn find(source: &str, context: &crate::Context) -> Result<u32> {
-    let (None | Some(Namespace::CATALOG), name) = names::qualified(source, context)? else {
-        return Err(Error::new("42883", format!("function {source} does not exist: leave out the schema")));
+/// Whether the types of the parameters follow the name in its values.
+pub(super) fn names_types(kind: &Type) -> bool {
+    matches!(kind, Type::OidAlias(OidAlias::Regprocedure | OidAlias::Regoperator))
+}
+
+/// The name and the OIDs of the types in a text such as `f(integer, numeric(3, 1))`.
+fn split<'a>(source: &'a str, context: &Context) -> Result<(&'a str, Vec<u32>)> {
+    let malformed = || Error::new("22P02", "the types of the parameters are missing: write name(type, type)");
+    let (name, list) =
+        source.trim_ascii_end().strip_suffix(')').and_then(|it| it.split_once('(')).ok_or_else(malformed)?;
+    let mut is_nested = false;
+    let separates = |c| {
+        is_nested = c == '(' || is_nested && c != ')';
+        c == ',' && !is_nested
     };
-    match named().find(|known| known.1 == name) {
-        None => Err(Error::unsupported(format!("the function {name}"))),
-        Some(_) if overloads(&name).len() > 1 => {
-            Err(Error::new("42725", format!("more than one function is named {name:?}: see pg_proc")))
+    let names = list
+        .split(separates)
+        .filter(|it| !list.trim_ascii().is_empty() && !it.trim_ascii().eq_ignore_ascii_case("none"));
+    let find = |name| context.interrupt.check().and_then(|()| types::find(name, context));
+    Ok((name, names.map(find).collect::<Result<_>>()?))
+}
+
+pub(super) fn find(source: &str, kind: &Type, context: &Context) -> Result<u32> {
+    let (name, parameters) = if names_types(kind) {
+        split(source, context).map(|(name, all)| (name, Some(all)))?
+    } else {
+        (source, None)
+    };
+    let (schema, name) = names::qualified(name, context)?;
+    let mut found = all().iter().filter(|it| {
+        it.function.signature.name == name
+            && it.function.signature.is_operator() == names_operators(kind)
+            && schema.is_none_or(|schema| schema == Namespace::CATALOG)
+            && parameters.as_ref().is_none_or(|all| it.parameters.iter().map(|kind| &kind.oid).eq(all))
+    });
+    let (what, table) =
+        if names_operators(kind) { ("operator", "pg_operator") } else { ("function", "pg_proc") };
+    match found.next() {
+        None => Err(Error::new("42883", format!("{what} {source:.100} does not exist: see {table}"))),
+        Some(_) if parameters.is_none() && overloads(&name).len() > 1 => {
+            Err(Error::new("42725", format!("more than one {what} is named {name:?}: see {table}")))
         }
-        Some((oid, _)) => Ok(oid),
+        Some(routine) => Ok(routine.oid),
     }
 }
 
-pub(super) fn name(oid: u32) -> Option<String> {
-    let (_, name) = named().find(|known| known.0 == oid)?;
-    let schema = if overloads(name).len() > 1 { "pg_catalog." } else { "" };
-    Some(format!("{schema}{}", quote_ident(name)))
+pub(super) fn name(oid: u32, kind: &Type) -> Option<String> {
+    let (routine, is_operator) = (of_oid(oid)?, names_operators(kind));
+    let signature = Some(&routine.function.signature).filter(|it| it.is_operator() == is_operator)?;
+    let name = if is_operator { signature.name.as_str().into() } else { quote_ident(&signature.name) };
+    if names_types(kind) {
+        let none = (is_operator && routine.parameters.len() == 1).then_some("NONE");
+        let types: Vec<_> =
+            none.into_iter().chain(routine.parameters.iter().map(|it| &*it.sql_name)).collect();
+        return Some(format!("{name}({})", types.join(",")));
+    }
+    let schema = if overloads(&signature.name).len() > 1 { "pg_catalog." } else { "" };
+    Some(format!("{schema}{name}"))
 }
 
 pub(super) fn functions() -> Vec<Function> {
@@ -119,6 +223,11 @@ pub(super) fn functions() -> Vec<Function> {
     vec![
         Function::scalar("pg_function_is_visible(oid) bool", is_visible),
         Function::scalar("pg_operator_is_visible(oid) bool", is_visible),
+        Function::scalar("pg_get_functiondef(oid) text", |call| describe(call, Routine::definition)),
+        Function::scalar("pg_get_function_arg_default(oid, int4) text", |call| {
+            let (routine, place) = (of_oid(call.oid(0)?), usize::try_from(call.integer(1)? - 1).ok());
+            Ok(routine.and_then(|it| it.default_of(place?)).map_or(Datum::Null, text))
+        }),
         Function::scalar("pg_get_function_result(oid) text", |call| describe(call, Routine::returns)),
         Function::scalar("pg_get_function_arguments(oid) text", |call| {
             describe(call, |it| it.arguments(true))

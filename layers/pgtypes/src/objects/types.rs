@@ -1,10 +1,11 @@
 //! What `pg_type` shows, and the names of types with their modifiers.
 
 use super::names::{self, Namespace};
+use super::relations::Relation;
 use super::values::NO_OBJECT;
-use super::{refuse_built_in, text, vectors};
+use super::{generated, refuse_built_in, routines, text};
 use crate::strings::quote_ident;
-use crate::types::{TYPES, oid_of, type_of_oid};
+use crate::types::{oid_of, type_of_oid};
 use crate::{Call, Context, Error, Function, Pattern, Result, Value, enums};
 use ebla_schema::{Datum, Enum, Type};
 use std::collections::BTreeMap;
@@ -14,6 +15,8 @@ use std::sync::LazyLock;
 pub const DEFAULT_COLLATION: u32 = 100;
 /// The OID of the collation "C".
 pub const C_COLLATION: u32 = 950;
+/// The collations, which all sort by bytes.
+pub const COLLATIONS: [(u32, &str); 3] = [(DEFAULT_COLLATION, "default"), (C_COLLATION, "C"), (951, "POSIX")];
 /// The modifiers of strings and numbers count a header of this many bytes.
 pub const MODIFIER_HEADER: i32 = 4;
 
@@ -37,8 +40,8 @@ pub struct Physical {
     pub alignment: char,
     /// `typstorage`.
     pub storage: char,
-    /// The OID and the name of `typinput`.
-    pub input: (u32, &'static str),
+    /// The OIDs of `typinput`, `typoutput`, `typreceive`, `typsend`, `typmodin`, `typmodout`, `typanalyze` and `typsubscript`.
+    pub functions: [u32; 8],
 }
 
 impl Physical {
@@ -49,69 +52,28 @@ impl Physical {
     }
 }
 
-const fn physical(length: i16, alignment: char, storage: char, input: (u32, &'static str)) -> Physical {
-    Physical { length, alignment, storage, input }
-}
+/// The OIDs of `record` and its array type.
+const RECORD: [u32; 2] = [2249, 2287];
 
-/// By the OID of the type.
-const PHYSICAL: &[(u32, Physical)] = &[
-    (16, physical(1, 'c', 'p', (1242, "boolin"))),
-    (17, physical(-1, 'i', 'x', (1244, "byteain"))),
-    (18, physical(1, 'c', 'p', (1245, "charin"))),
-    (19, physical(64, 'c', 'p', (34, "namein"))),
-    (20, physical(8, 'd', 'p', (460, "int8in"))),
-    (21, physical(2, 's', 'p', (38, "int2in"))),
-    (22, physical(-1, 'i', 'p', (40, "int2vectorin"))),
-    (23, physical(4, 'i', 'p', (42, "int4in"))),
-    (24, physical(4, 'i', 'p', (44, "regprocin"))),
-    (25, physical(-1, 'i', 'x', (46, "textin"))),
-    (26, physical(4, 'i', 'p', (1798, "oidin"))),
-    (30, physical(-1, 'i', 'p', (54, "oidvectorin"))),
-    (114, physical(-1, 'i', 'x', (321, "json_in"))),
-    (700, physical(4, 'i', 'p', (200, "float4in"))),
-    (701, physical(8, 'd', 'p', (214, "float8in"))),
-    (705, physical(-2, 'c', 'p', (109, "unknownin"))),
-    (869, physical(-1, 'i', 'm', (910, "inet_in"))),
-    (1042, physical(-1, 'i', 'x', (1044, "bpcharin"))),
-    (1043, physical(-1, 'i', 'x', (1046, "varcharin"))),
-    (1082, physical(4, 'i', 'p', (1084, "date_in"))),
-    (1083, physical(8, 'd', 'p', (1143, "time_in"))),
-    (1114, physical(8, 'd', 'p', (1312, "timestamp_in"))),
-    (1184, physical(8, 'd', 'p', (1150, "timestamptz_in"))),
-    (1186, physical(16, 'd', 'p', (1160, "interval_in"))),
-    (1700, physical(-1, 'i', 'm', (1701, "numeric_in"))),
-    (2205, physical(4, 'i', 'p', (2218, "regclassin"))),
-    (2206, physical(4, 'i', 'p', (2220, "regtypein"))),
-    (2249, physical(-1, 'd', 'x', (2290, "record_in"))),
-    (2276, physical(4, 'i', 'p', (2294, "any_in"))),
-    (2277, physical(-1, 'd', 'x', (2296, "anyarray_in"))),
-    (2283, physical(4, 'i', 'p', (2312, "anyelement_in"))),
-    (2776, physical(4, 'i', 'p', (2777, "anynonarray_in"))),
-    (2950, physical(16, 'c', 'p', (2952, "uuid_in"))),
-    (3500, physical(4, 'i', 'p', (3504, "anyenum_in"))),
-    (3802, physical(-1, 'i', 'x', (3806, "jsonb_in"))),
-    (4072, physical(-1, 'i', 'x', (4001, "jsonpath_in"))),
-    (4089, physical(4, 'i', 'p', (4084, "regnamespacein"))),
-    (5077, physical(4, 'i', 'p', (5086, "anycompatible_in"))),
-    (5078, physical(-1, 'd', 'x', (5088, "anycompatiblearray_in"))),
+/// The pseudo-types of signatures.
+static PSEUDO: [(Pattern, u32); 8] = [
+    (Pattern::Record, RECORD[0]),
+    (Pattern::Any, 2276),
+    (Pattern::Array, 2277),
+    (Pattern::Element, 2283),
+    (Pattern::NonArray, 2776),
+    (Pattern::Enum, 3500),
+    (Pattern::Compatible, 5077),
+    (Pattern::CompatibleArray, 5078),
 ];
-pub(super) const ENUM: Physical = physical(4, 'i', 'p', (3506, "enum_in"));
-const ARRAY_INPUT: (u32, &str) = (750, "array_in");
 
-/// The pseudo-types of signatures: their OID, that of their array, and their name in SQL.
-static PSEUDO: [(Pattern, u32, u32, &str); 8] = [
-    (Pattern::Record, 2249, 2287, "record"),
-    (Pattern::Any, 2276, 0, "\"any\""),
-    (Pattern::Array, 2277, 0, "anyarray"),
-    (Pattern::Element, 2283, 0, "anyelement"),
-    (Pattern::NonArray, 2776, 0, "anynonarray"),
-    (Pattern::Enum, 3500, 0, "anyenum"),
-    (Pattern::Compatible, 5077, 0, "anycompatible"),
-    (Pattern::CompatibleArray, 5078, 0, "anycompatiblearray"),
-];
+static ENUM: LazyLock<Physical> = LazyLock::new(|| {
+    let names = ["enum_in", "enum_out", "enum_recv", "enum_send", "", "", "", ""];
+    Physical { length: 4, alignment: 'i', storage: 'p', functions: names.map(routines::support_oid) }
+});
 
 /// A row of `pg_type`. An OID is 0 where there is no such object.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct TypeRow {
     /// Its OID.
@@ -130,29 +92,48 @@ pub struct TypeRow {
     pub collation: u32,
     /// How PostgreSQL stores it.
     pub physical: Physical,
+    /// The OID of the relation whose rows it or its elements are.
+    pub relation: Option<u32>,
     schema: Namespace,
 }
 
 impl TypeRow {
-    fn new(oid: u32, array: u32, name: &str, sql_name: &str, category: char) -> Option<Self> {
-        let (element, collation) = match type_of_oid(oid) {
-            Some(Type::Name) => (Some(Type::Byte), C_COLLATION),
-            _ if category == 'S' => (None, DEFAULT_COLLATION),
-            kind => (kind.as_ref().and_then(vectors::element), 0),
+    fn read(fields: [&str; 11]) -> Option<Self> {
+        let [oid, name, sql_name, category, element, array, collation, length, alignment, storage, functions] =
+            fields;
+        let physical = Physical {
+            length: length.parse().ok()?,
+            alignment: alignment.parse().ok()?,
+            storage: storage.parse().ok()?,
+            functions: functions.split(' ').flat_map(str::parse).collect::<Vec<u32>>().try_into().ok()?,
         };
-        let (element, physical) =
-            (element.as_ref().map_or(0, oid_of), PHYSICAL.iter().find(|it| it.0 == oid)?.1);
         Some(Self {
-            oid,
+            oid: oid.parse().ok()?,
             name: name.into(),
             sql_name: sql_name.into(),
-            category,
-            element,
-            array,
-            collation,
+            category: category.parse().ok()?,
+            element: element.parse().ok()?,
+            array: array.parse().ok()?,
+            collation: collation.parse().ok()?,
             physical,
+            relation: None,
             schema: Namespace::CATALOG,
         })
+    }
+
+    /// The row type of a relation and its array type, with these OIDs.
+    pub fn of_relation(relation: &Relation, [oid, array]: [u32; 2]) -> impl Iterator<Item = Self> + use<> {
+        let row = Self {
+            oid,
+            name: relation.name.clone(),
+            sql_name: quote_ident(&relation.name).into(),
+            category: 'C',
+            array,
+            relation: Some(relation.oid),
+ schema: relation.schema,
+            ..ROWS[&RECORD[0]]
+        };
+        row.array_row().into_iter().chain([row])
     }
 
     /// The rows of an enum and of its array type.
@@ -170,7 +151,8 @@ impl TypeRow {
             element: 0,
             array,
             collation: 0,
-            physical: ENUM,
+            physical: *ENUM,
+ relation: None,
             schema,
         };
         row.array_row().into_iter().chain([row])
@@ -183,7 +165,7 @@ impl TypeRow {
     }
 
     fn is_visible(&self, context: &Context) -> bool {
-        Namespace::path(context).any(|schema| schema == self.schema())
+        Namespace::path(context).any(|schema| schema == self.schema().of_names())
     }
 
     /// The shortest name that finds it.
@@ -196,23 +178,19 @@ impl TypeRow {
             oid: self.array,
             name: format!("_{}", self.name),
             sql_name: format!("{}[]", self.sql_name),
-            category: if self.category == 'P' { 'P' } else { 'A' },
+            category: 'A',
             element: self.oid,
             array: 0,
             collation: self.collation,
-            physical: physical(-1, if self.physical.alignment == 'd' { 'd' } else { 'i' }, 'x', ARRAY_INPUT),
+            physical: Physical { alignment: self.physical.alignment, ..ROWS[&RECORD[1]].physical },
+            relation: self.relation,
             schema: self.schema,
         })
     }
 }
 
 static ROWS: LazyLock<BTreeMap<u32, TypeRow>> = LazyLock::new(|| {
-    let real = TYPES.iter().map(|it| TypeRow::new(it.oid, it.array_oid, it.name, it.sql_name, it.category));
-    let pseudo = PSEUDO
-        .iter()
-        .map(|(_, oid, array, name)| TypeRow::new(*oid, *array, name.trim_matches('"'), name, 'P'));
-    let rows = real.chain(pseudo).flatten().flat_map(|row| row.array_row().into_iter().chain([row]));
-    rows.map(|row| (row.oid, row)).collect()
+    generated(include_str!("types.txt"), TypeRow::read).into_iter().map(|row| (row.oid, row)).collect()
 });
 
 /// All types, with arrays and pseudo-types.
@@ -226,12 +204,13 @@ pub fn of_oid(oid: u32) -> Option<&'static TypeRow> {
     ROWS.get(&oid)
 }
 
-/// The same, including enums.
+/// The same, including enums and row types.
 pub(super) fn look_up(oid: u32, context: &Context) -> Result<Option<&TypeRow>> {
     Ok(if enums::element_oid(oid).is_some() {
         context.catalog.loaded()?.types.get(&oid)
     } else {
-        of_oid(oid)
+        let all = context.catalog.relations.iter().flat_map(|all| [Some(all), all.system]);
+        of_oid(oid).or_else(|| all.flatten().find_map(|it| it.types.get(&oid)))
     })
 }
 
@@ -251,17 +230,59 @@ pub(super) fn find(source: &str, context: &Context) -> Result<u32> {
     }
     let parse =
         context.catalog.parse_type.ok_or_else(|| Error::unsupported("a lookup of a type in this place"))?;
-    Ok(oid_of(&parse(source, &context.catalog)?))
+    parse(source, &context.catalog)
+        .map(|kind| oid_of(&kind))
+        .or_else(|error| row_type(source, context).ok_or(error))
+}
+
+/// The row type of the relation that has this name, or the array type if `[]` follows.
+fn row_type(source: &str, context: &Context) -> Option<u32> {
+    let (all, element) = (context.catalog.relations.as_ref()?, source.trim_ascii_end().strip_suffix("[]"));
+    let row = all.row_type(all.find(element.unwrap_or(source), context).ok()?)?;
+    Some(if element.is_some() { row.array } else { row.oid })
 }
 
 pub(super) fn functions() -> Vec<Function> {
     vec![
         Function::scalar("format_type(oid, int4) text", format_type).called_on_null(),
+        Function::scalar("oidvectortypes(oid[]) text", |call| {
+            let name = |oid| crate::output(oid, &Type::Regtype, call.context);
+            Ok(text(
+                call.list(0)?
+                    .iter()
+                    .filter(|oid| !oid.is_null())
+                    .map(name)
+                    .collect::<Result<Vec<_>>>()?
+                    .join(", "),
+            ))
+        }),
+        // No type is a domain.
+        Function::scalar("_pg_truetypid(record, record) oid", |call| field(call, "atttypid", &Type::Oid)),
+        Function::scalar("_pg_truetypmod(record, record) int4", |call| {
+            field(call, "atttypmod", &Type::Integer)
+        }),
+        Function::scalar("_pg_char_max_length(typid oid, typmod int4) int4", |call| {
+            Ok(match (type_of_oid(call.oid(0)?), call.integer(1)?) {
+                (Some(Type::Char | Type::Varchar), modifier @ 0..) => {
+                    Datum::Integer(modifier - i64::from(MODIFIER_HEADER))
+                }
+                _ => Datum::Null,
+            })
+        }),
         Function::scalar("pg_type_is_visible(oid) bool", |call| {
             let row = look_up(call.oid(0)?, call.context)?;
             Ok(row.map_or(Datum::Null, |row| Datum::Boolean(row.is_visible(call.context))))
         }),
     ]
+}
+
+/// A field of the row of `pg_attribute` that is the first argument.
+fn field(call: &Call<'_>, name: &str, kind: &Type) -> Result<Value> {
+    let Some(Type::Record(fields)) = call.types.first() else { return Err(Error::mistyped()) };
+    let found = fields.iter().zip(call.list(0)?).find(|(field, _)| field.name == name && field.kind == *kind);
+    let wrong =
+        || Error::new("42883", format!("the first argument has no {name}: give a row of pg_attribute"));
+    found.map(|(_, value)| value.clone().into_owned()).ok_or_else(wrong)
 }
 
 fn format_type(call: &Call<'_>) -> Result<Value> {
@@ -292,7 +313,7 @@ fn format_type(call: &Call<'_>) -> Result<Value> {
 mod tests {
     #[test]
     fn every_type_has_a_row() {
-        for entry in super::TYPES {
+        for entry in crate::types::TYPES {
             assert!(super::of_oid(entry.oid).is_some(), "{}", entry.name);
         }
     }

@@ -1,10 +1,12 @@
 //! Input, output and casts of `oid` and its alias types.
 
 use super::names::{self, Namespace};
-use super::{refuse_built_in, routines, types, vectors};
+use super::types::COLLATIONS;
+use super::{ROLE, refuse_built_in, routines, types, vectors};
 use crate::strings::quote_ident;
+use crate::types::TYPES;
 use crate::{Call, Context, Error, Function, Result, Value, numbers};
-use ebla_schema::{Datum, Type};
+use ebla_schema::{Datum, OidAlias, Type};
 use std::borrow::Cow;
 use std::num::IntErrorKind;
 
@@ -12,23 +14,38 @@ use std::num::IntErrorKind;
 pub(super) const NO_OBJECT: &str = "-";
 
 pub(super) fn functions() -> Vec<Function> {
-    let kinds = ["regclass", "regtype", "regproc", "regnamespace"];
-    kinds.map(|kind| Function::scalar(&format!("to_{kind}(text) {kind}"), find_or_null)).into()
+    let aliases = TYPES.iter().map(|entry| entry.name).filter(|name| name.starts_with("reg"));
+    aliases.map(|kind| Function::scalar(&format!("to_{kind}(text) {kind}"), find_or_null)).collect()
 }
 
 fn find_or_null(call: &Call<'_>) -> Result<Value> {
     match find(call.text(0)?, call.result, call.context) {
+        // The type of a parameter must exist.
+        Err(error @ Error { state: "42704", .. }) if routines::names_types(call.result) => Err(error),
         Err(Error { state: "3F000" | "42P01" | "42704" | "42725" | "42883", .. }) => Ok(Datum::Null),
         oid => Ok(Datum::Integer(oid?.into())),
     }
 }
 
 /// The OID of the object that has this name.
-fn find(name: &str, kind: &Type, context: &Context) -> Result<u32> {
+pub(super) fn find(name: &str, kind: &Type, context: &Context) -> Result<u32> {
     match kind {
         Type::Regclass => Ok(context.catalog.loaded()?.find(name, context)?.oid),
         Type::Regtype => types::find(name, context),
-        Type::Regproc => routines::find(name, context),
+        Type::OidAlias(OidAlias::Regrole) => match &names::parts(name)?[..] {
+            [role] if role == context.login().user => Ok(ROLE),
+            [role] => Err(Error::new("42704", format!("role {role:?} does not exist: use current_user"))),
+            _ => Err(names::invalid()),
+        },
+        Type::OidAlias(OidAlias::Regcollation) => {
+            let (schema, name) = names::qualified(name, context)?;
+            let found =
+                COLLATIONS.iter().find(|it| it.1 == name && schema.is_none_or(|it| it == Namespace::CATALOG));
+            let missing =
+                || Error::new("42704", format!("collation {name:?} does not exist: see pg_collation"));
+            found.map(|it| it.0).ok_or_else(missing)
+        }
+        Type::Regproc | Type::OidAlias(_) => routines::find(name, kind, context),
         _ => match &names::parts(name)?[..] {
             [schema] => Ok(Namespace::named(schema, context)?.oid),
             _ => Err(names::invalid()),
@@ -59,7 +76,7 @@ pub(crate) fn input(text: &str, kind: &Type, context: &Context) -> Result<Value>
     let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let oid = match text {
         _ if is_number || *kind == Type::Oid => parse(text)?,
-        NO_OBJECT => 0,
+        NO_OBJECT if !routines::names_operators(kind) => 0,
         name => find(name, kind, context)?,
     };
     Ok(Datum::Integer(oid.into()))
@@ -71,10 +88,14 @@ pub(crate) fn output<'a>(value: &'a Datum<'_>, kind: &Type, context: &Context) -
         _ => return Ok(value.text(kind)),
     };
     let name = match kind {
-        _ if oid == 0 => Some(NO_OBJECT.to_owned()),
+        _ if oid == 0 => Some(if routines::names_operators(kind) { "0" } else { NO_OBJECT }.to_owned()),
         Type::Regclass => context.catalog.loaded()?.name(oid, context),
         Type::Regtype => types::look_up(oid, context)?.map(|row| row.shown(context)),
-        Type::Regproc => routines::name(oid),
+        Type::OidAlias(OidAlias::Regrole) => (oid == ROLE).then(|| quote_ident(context.login().user).into()),
+        Type::OidAlias(OidAlias::Regcollation) => {
+            COLLATIONS.iter().find(|it| it.0 == oid).map(|it| quote_ident(it.1).into())
+        }
+        Type::Regproc | Type::OidAlias(_) => routines::name(oid, kind),
         _ => Namespace::of_oid(oid, context).map(|schema| quote_ident(&schema.name).into_owned()),
     };
     name.map_or_else(|| refuse_built_in(oid).map(|()| oid.to_string()), Ok).map(Cow::Owned)

@@ -7,8 +7,7 @@ use ebla_schema::{Datum, Type};
 use std::sync::LazyLock;
 
 /// The array functions whose results do not depend on the first subscript.
-const WITHOUT_SUBSCRIPTS: &str =
-    "unnest _pg_expandarray cardinality array_length array_ndims array_to_string to_json to_jsonb @> <@ &&";
+const WITHOUT_SUBSCRIPTS: &str = "unnest _pg_expandarray cardinality array_length array_ndims array_to_string oidvectortypes to_json to_jsonb @> <@ &&";
 
 /// Replacements for the array functions that return subscripts.
 static ZERO_BASED: LazyLock<[Function; 4]> = LazyLock::new(|| {

@@ -120,6 +120,11 @@ pub fn zone(name: &str) -> Option<Zone> {
     ZONES.get(name).cloned()
 }
 
+/// Each abbreviation, its offset at a timestamp, and whether it stands for daylight-saving time.
+pub fn zone_abbreviations(timestamp: i64) -> impl Iterator<Item = (&'static str, i64, bool)> {
+    ZONES.all().map(move |(name, zone)| (*name, zone.offset(timestamp), is_daylight(name)))
+}
+
 pub fn is_daylight(name: &str) -> bool {
     DAYLIGHT.iter().flat_map(|(_, names)| names.split(' ')).any(|known| known.eq_ignore_ascii_case(name))
 }

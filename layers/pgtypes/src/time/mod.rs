@@ -40,6 +40,7 @@ mod units;
 mod zone;
 
 use crate::{Call, Error, Function, Result};
+pub use abbreviations::zone_abbreviations;
 pub use calendar::{DAY, HOUR, MINUTE, POSTGRES_EPOCH, SECOND};
 pub use casts::has_steady_offset;
 pub(crate) use casts::{cast, modify, sort_key};
@@ -50,6 +51,7 @@ pub use interval_input::interval_input;
 pub use output::json_text;
 pub(crate) use output::output;
 pub use style::TimeStyle;
+pub use zone::zone_names;
 use zone::{UTC, Zone};
 
 pub(crate) fn functions() -> Vec<Function> {

@@ -33,6 +33,10 @@ impl<T> Names<T> {
         self.0.binary_search_by(|entry| Self::order(entry.0, name)).ok().map(|index| &self.0[index].1)
     }
 
+    pub fn all(&self) -> impl Iterator<Item = &(&'static str, T)> {
+        self.0.iter()
+    }
+
     fn order(a: &str, b: &str) -> Ordering {
         let fold = |byte: u8| byte.to_ascii_lowercase();
         a.len().cmp(&b.len()).then_with(|| a.bytes().map(fold).cmp(b.bytes().map(fold)))
@@ -51,6 +55,14 @@ impl History {
     fn at(self, second: i64) -> &'static LocalTimeType {
         self.rules.find_local_time_type(second).unwrap_or(const { &LocalTimeType::utc() })
     }
+}
+
+/// The name of each zone, and at a timestamp its abbreviation, its offset and whether that is daylight-saving time.
+pub fn zone_names(timestamp: i64) -> impl Iterator<Item = (&'static str, &'static str, i64, bool)> {
+    ZONES.all().map(move |(name, zone)| {
+        let now = zone.at(timestamp.div_euclid(SECOND));
+        (*name, now.time_zone_designation(), now.ut_offset().into(), now.is_dst())
+    })
 }
 
 impl PartialEq for History {

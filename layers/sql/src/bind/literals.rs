@@ -7,7 +7,7 @@ use crate::expr::arrays::{batch, datums};
 use crate::expr::functions::physical;
 use crate::expr::typed::Typed;
 use crate::expr::{parameters, trees};
-use crate::parse::{bare, string_of, type_among, type_of, unqualified, user_type};
+use crate::parse::{bare, string_of, type_among, type_of, user_type};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, lit};
@@ -20,9 +20,6 @@ use ebla_pgtypes::objects::vectors;
 use ebla_pgtypes::time::interval_input;
 use ebla_pgtypes::{Coercion, coercion, constructs};
 use ebla_schema::{Column, Datum, Type};
-
-/// Tools cast catalog columns to these aliases of `oid`. That is refused only if there is a value to show.
-const LACKING_ALIASES: [&str; 4] = ["regoper", "regoperator", "regprocedure", "regrole"];
 
 /// The text of a numeric literal. Its minus signs belong to it, so `-2147483648` is an `integer`.
 pub(super) fn signed_number(expr: &ast::Expr) -> Option<String> {
@@ -128,12 +125,6 @@ impl Binder<'_> {
     }
 
     pub(super) fn cast(&mut self, expr: &ast::Expr, to: &DataType) -> Result<Typed> {
-        if matches!(to, DataType::Custom(name, _) if LACKING_ALIASES.contains(&&*unqualified(name)))
-            && let oid = self.expr(expr)?
-            && oid.expr.any_column_refs()
-        {
-            return self.construct(&constructs::LACKING_ALIAS, vec![oid], Type::Text);
-        }
         refuse_if(
             self.table_of_type(to).is_some(),
             "a cast to a row type, or in a stored expression to an enum that its table lacks,",
@@ -141,6 +132,11 @@ impl Binder<'_> {
         let (kind, modifier) = self.type_of(to)?;
         let value = match (bare(expr), &kind) {
             (ast::Expr::Array(array), Type::Array(element)) => self.array(array, Some(element))?,
+            (ast::Expr::Array(array), _) if let Some(element) = vectors::element(&kind) => {
+                let elements = self.array(array, Some(&element))?;
+                // A vector has no NULL, so the input of that word fails.
+                self.typer.call("array_to_string", vec![elements, nodes::text(" "), nodes::text("NULL")])?
+            }
             _ => self.expr(expr)?,
         };
         // The array would begin at subscript 0, which only a vector can.

@@ -1,6 +1,6 @@
 //! The names of result columns.
 
-use crate::parse::{folded, type_of, unqualified, user_type};
+use crate::parse::{folded, parts, type_of, unqualified, user_type};
 use datafusion::sql::sqlparser::ast::{AccessExpr, BinaryOperator, DataType, Expr, TrimWhereField};
 use ebla_kernel::meta::local_name;
 use ebla_pgtypes::types::{TYPES, base};
@@ -74,6 +74,13 @@ fn fallback(expr: &Expr) -> Option<String> {
 }
 
 fn type_name(name: &DataType) -> Option<String> {
+    // A domain of `information_schema` has another name than its base type.
+    if let DataType::Custom(path, _) = name
+        && let [schema, domain] = &parts(path)[..]
+        && schema == "information_schema"
+    {
+        return Some(domain.clone());
+    }
     let Ok((kind, _)) = type_of(name) else {
         return user_type(name).map(|stored| local_name(&stored).into_owned());
     };

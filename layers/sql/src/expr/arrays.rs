@@ -31,9 +31,13 @@ pub(crate) fn data_type(kind: &Type) -> DataType {
     match kind {
         Type::Boolean => DataType::Boolean,
         Type::Smallint | Type::Integer => DataType::Int32,
-        Type::Bigint | Type::Oid | Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace => {
-            DataType::Int64
-        }
+        Type::Bigint
+        | Type::Oid
+        | Type::Regclass
+        | Type::Regtype
+        | Type::Regproc
+        | Type::Regnamespace
+        | Type::OidAlias(_) => DataType::Int64,
         Type::Real | Type::Double => DataType::Float64,
         Type::Decimal(digits, scale) => DataType::Decimal128(*digits, scale.cast_signed()),
         Type::Date => DataType::Date32,

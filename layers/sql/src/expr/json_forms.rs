@@ -71,7 +71,7 @@ impl Typed {
 /// A type or a function is shown by its name, and a vector as an array. A `regclass` stays a number.
 fn shown_as(kind: &Type) -> Option<Type> {
     match kind {
-        Type::Regtype | Type::Regproc => Some(Type::Text),
+        Type::Regtype | Type::Regproc | Type::OidAlias(_) => Some(Type::Text),
         Type::Int2vector | Type::Oidvector => Some(vectors::as_array(kind)),
         Type::Array(element) => shown_as(element).map(array_of),
         Type::Record(fields) => Some(shown_record(fields)),

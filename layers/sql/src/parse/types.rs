@@ -15,8 +15,8 @@ use ebla_schema::{Enum, Type};
 /// PostgreSQL's types that Ebla lacks.
 const LACKING: &str = "aclitem bigserial bit box cid cidr circle cstring datemultirange daterange \
     int4multirange int4range int8multirange int8range line lseg macaddr macaddr8 money nummultirange numrange \
-    path pg_lsn pg_node_tree pg_snapshot point polygon record refcursor regcollation regconfig regdictionary \
-    regoper regoperator regprocedure regrole serial serial2 serial4 serial8 smallserial tid timetz tsmultirange tsquery \
+    path pg_lsn pg_node_tree pg_snapshot point polygon record refcursor regconfig regdictionary \
+    serial serial2 serial4 serial8 smallserial tid timetz tsmultirange tsquery \
     tsrange tstzmultirange tstzrange tsvector txid_snapshot varbit void xid xid8 xml";
 
 type Modified = (Type, Option<i32>);
@@ -172,6 +172,10 @@ fn custom(path: &ObjectName, arguments: &[String]) -> Result<Option<Modified>> {
         ["struct"] => return Err(unsupported("a struct type outside of `ebla schema set`")),
         ["nchar"] if arguments.is_empty() => return modified(Type::Char, &[1]).map(Some),
         ["nchar"] => "bpchar",
+        // These domains stand for their base types.
+        ["information_schema", "sql_identifier"] => "name",
+        ["information_schema", "character_data" | "yes_or_no"] => "varchar",
+        ["information_schema", "cardinal_number"] => "int4",
         [name] | ["pg_catalog", name] => name,
         [schema, _] | [_, schema, _] if is_of_users(schema) => return Ok(None),
         _ => return Err(unsupported(format!("the type {path}"))),

@@ -3,6 +3,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `names.rs`, `binding.rs` | fetches what it names; calls the binder, and fills the slots of its plans |
+//! | `last_values.rs`, `named.rs` | reads the sequences for `pg_sequences`; lists the prepared statements |
 //! | `timestamp.rs` | chooses the timestamp at which it reads |
 //! | `execution.rs` | optimizes and executes its plans |
 //! | `locking.rs` | locks the rows that it has found |
@@ -22,7 +23,9 @@ pub(crate) mod effects;
 pub(crate) mod engine;
 mod execution;
 pub(crate) mod fast_path;
+mod last_values;
 mod locking;
+pub(crate) mod named;
 mod names;
 pub(crate) mod pages;
 pub(crate) mod read;

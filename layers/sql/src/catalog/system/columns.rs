@@ -52,6 +52,15 @@ pub(super) fn attributes<'a>(relation: &'a Relation, all: &'a Relations) -> impl
     })
 }
 
+/// The name of a type in `information_schema`.
+pub(super) fn standard_type(kind: &TypeRow) -> &str {
+    match kind.category {
+        'A' => "ARRAY",
+        'E' => "USER-DEFINED",
+        _ => &kind.sql_name,
+    }
+}
+
 /// The rows of `information_schema.columns`.
 pub(super) fn standard<'a>(
     relation: &'a Relation,
@@ -68,7 +77,7 @@ pub(super) fn standard<'a>(
         sizes(column).and(identity.unwrap_or_default()).and(facts! {
             table_schema: relation.schema.name, table_name: relation.name,
             column_name: column.name, ordinal_position: number, dtd_identifier: number.to_string(),
-            data_type: match kind.category { 'A' => "ARRAY", 'E' => "USER-DEFINED", _ => &kind.sql_name },
+            data_type: standard_type(kind),
             udt_schema: kind.schema().name, udt_name: kind.name,
             is_nullable: !(column.not_null && is_table(relation)), is_updatable: is_table(relation),
             is_self_referencing: false, is_identity: is_always.is_some(),

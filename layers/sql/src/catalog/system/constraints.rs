@@ -247,6 +247,10 @@ pub(super) fn rows<'a>(table: &str, all: &'a Relations, rules: &'a AllRules) -> 
         "check_constraints" => Box::new(those(|it| it.condition().is_some()).map(|it| it.facts())),
         "key_column_usage" => Box::new(those(|it| it.condition().is_none()).flat_map(|it| it.usage(false))),
         "constraint_column_usage" => Box::new(described(all, rules).flat_map(|it| it.usage(true))),
+        "constraint_table_usage" => Box::new(those(|it| it.condition().is_none()).map(|it| {
+            let table = it.parent.map_or(it.table, |(parent, _)| parent);
+            facts! { table_schema: table.schema.name, table_name: table.name }.and(it.facts())
+        })),
         "pg_attrdef" => Box::new(
             defaults(all)
                 .map(|(oid, key, text)| facts! { oid: oid, adrelid: key.0, adnum: key.1, adbin: text }),
@@ -259,6 +263,6 @@ pub(super) fn rows<'a>(table: &str, all: &'a Relations, rules: &'a AllRules) -> 
                 .filter(move |(oid, it)| it.sequence.is_some() && !is_identity(**oid))
                 .filter_map(sequence),
         ),
-        _ => return None,
+        _ => return super::usage::rows(table, all, rules),
     })
 }

@@ -2,8 +2,7 @@
 
 use ebla_pgtypes::Value;
 use ebla_pgtypes::objects::names::truncated;
-use ebla_pgtypes::objects::relations::Relation;
-use ebla_schema::{Datum, Type};
+use ebla_schema::{Column, Datum, Type};
 use serde_json::Value as Json;
 
 #[derive(Default, Clone)]
@@ -26,13 +25,16 @@ impl Facts {
         self
     }
 
-    /// `common` has the values that an object may leave out.
-    pub(super) fn values_of(&self, table: &Relation, common: &Self) -> impl Iterator<Item = Value> {
-        table.columns.iter().map(|column| {
-            let fact = self.0.iter().chain(&common.0).find(|fact| fact.0 == column.name);
-            debug_assert!(fact.is_some(), "{}.{} has no fact and no default", table.name, column.name);
-            fact.map_or(Datum::Null, |(_, fact)| value(fact, &column.kind))
-        })
+    fn get(&self, name: &str) -> Option<&Json> {
+        self.0.iter().find(|fact| fact.0 == name).map(|fact| &fact.1)
+    }
+
+    pub(super) fn oid(&self, name: &str) -> Option<u32> {
+        self.get(name)?.as_u64()?.try_into().ok()
+    }
+
+    pub(super) fn value_of(&self, column: &Column) -> Option<Value> {
+        self.get(&column.name).map(|fact| value(fact, &column.kind))
     }
 }
 
@@ -46,6 +48,7 @@ fn value(fact: &Json, kind: &Type) -> Value {
             number.as_f64().map_or(Datum::Null, |it| Datum::Double((it as f32).into()))
         }
         (Json::Number(us), Type::Timestamptz) => us.as_i64().map_or(Datum::Null, Datum::Timestamp),
+        (Json::Number(us), Type::Interval) => us.as_i64().map_or(Datum::Null, |us| Datum::Interval(0, 0, us)),
         (Json::Number(number), _) => number.as_i64().map_or(Datum::Null, Datum::Integer),
         (Json::String(name), Type::Name) => text(truncated(name)),
         (Json::String(string), _) => text(string),

@@ -79,7 +79,7 @@ fn relations(listed: &[v1::TableSummary], settings: &Settings) -> Relations {
         (namespaces::relations(listed, settings), &*namespaces::tables_of(listed, settings.database()));
     let qualifies = !all.path.iter().any(|schema| schema == PUBLIC_SCHEMA);
     crate::catalog::enums::all(tables).into_values().for_each(|kind| all.insert_enum(kind));
-    super::TABLES.iter().for_each(|table| all.insert(table.clone()));
+    all.system = Some(&super::SYSTEM);
     tables.iter().for_each(|summary| add_table(&mut all, summary, qualifies));
     constraints::add(&mut all, &rules(tables), qualifies);
     let (mut plain, materialized): (Vec<_>, Vec<_>) =
@@ -102,7 +102,7 @@ fn relations(listed: &[v1::TableSummary], settings: &Settings) -> Relations {
     all
 }
 
-pub(super) fn oid_of(table: &v1::Table) -> u32 {
+pub(crate) fn oid_of(table: &v1::Table) -> u32 {
     FIRST_USER_OID.wrapping_add(GROUP.wrapping_mul(ebla_proto::definition::oid(table)))
 }
 
@@ -112,7 +112,7 @@ pub(super) fn rules(tables: &[v1::TableSummary]) -> AllRules {
 }
 
 /// An object without an OID of its own takes the first free one from the hash of its name on.
-pub(super) fn free_oid(name: &str, is_taken: impl Fn(u32) -> bool) -> u32 {
+pub(crate) fn free_oid(name: &str, is_taken: impl Fn(u32) -> bool) -> u32 {
     let hash = (xxhash_rust::xxh3::xxh3_64(name.as_bytes()) >> (u64::BITS - HASH_BITS)) as u32;
     let mut oid = FIRST_USER_OID + GROUP * hash + GROUP - 1;
     while is_taken(oid) {

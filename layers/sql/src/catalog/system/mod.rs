@@ -3,12 +3,14 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `tables.txt` | the tables, their OIDs and columns, with defaults as JSON; those without `pg_` are in `information_schema` |
+//! | `tables.txt` | the tables, their OIDs and columns, from `scripts/catalog.py`. Defaults are JSON, and added by hand. Those without `pg_` are in `information_schema` |
 //! | `load.rs` | finds the queries that need the relations, and makes them from a master's list |
 //! | `facts.rs` | named values, from which a table takes its columns |
-//! | `built_in.rs` | rows about types, functions, schemas and the like |
+//! | `fixed.rs`, `routines.rs` | rows that never change, which are made once; rows about functions and operators |
+//! | `built_in.rs` | rows about roles, schemas, settings and the like |
 //! | `relations.rs`, `columns.rs` | rows about tables, views and indexes; about their columns |
 //! | `constraints.rs` | constraints, defaults, sequences and comments |
+//! | `usage.rs` | what `information_schema` derives from those: privileges, and what uses what |
 //! | `views.rs` | the dependencies of views, and their text for `pg_dump` |
 //! | `dump.rs` | placeholders for the tables that a dump would omit |
 //! | `namespaces.rs` | databases and schemas |
@@ -19,38 +21,69 @@ mod columns;
 mod constraints;
 pub(crate) mod dump;
 pub(crate) mod facts;
+mod fixed;
 pub(crate) mod load;
 mod namespaces;
 mod relations;
+mod routines;
 mod types;
+mod usage;
 mod views;
 
 use super::settings::Settings;
 use super::table::{Content, Table};
+use crate::expr::arrays::Row;
 use crate::parse::names::schemas;
 use datafusion::common::TableReference;
 use ebla_client::v1;
 use ebla_pgtypes::Context;
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Kind, Relation, Relations};
+use ebla_pgtypes::objects::types::TypeRow;
 use ebla_pgtypes::session::{Login, Session};
 use ebla_pgtypes::types::named;
 use ebla_schema::{Column, Datum, Type};
-use facts::Facts;
-use std::sync::LazyLock;
+use facts::{Facts, Objects};
+use std::collections::BTreeMap;
+use std::sync::{LazyLock, OnceLock};
 
 const TABLE_OID: &str = "tableoid";
 
 const DECLARATIONS: &str = include_str!("tables.txt");
 
-static TABLES: LazyLock<Vec<Relation>> = LazyLock::new(|| {
-    DECLARATIONS.lines().map(|line| declare(line).expect("our own declarations are valid")).collect()
+/// By name.
+static TABLES: LazyLock<BTreeMap<String, Declared>> = LazyLock::new(|| {
+    let all = DECLARATIONS.lines().map(|line| declare(line).expect("our own declarations are valid"));
+    all.map(|table| (table.relation.name.clone(), table)).collect()
 });
+
+/// The same with their row types, as all statements share them.
+static SYSTEM: LazyLock<Relations> = LazyLock::new(|| {
+    let mut all = Relations::default();
+    for Declared { relation, row_types, .. } in TABLES.values() {
+        all.types.extend(TypeRow::of_relation(relation, *row_types).map(|row| (row.oid, row)));
+        all.insert(relation.clone());
+    }
+    all
+});
+
+/// A line of `tables.txt`.
+struct Declared {
+    line: &'static str,
+    relation: Relation,
+    /// The OIDs of its row type and of that one's array type.
+    row_types: [u32; 2],
+    /// Its rows that never change.
+    fixed: OnceLock<Vec<Row>>,
+}
 
 /// A copy of the objects that only a worker knows.
 #[derive(Default)]
 pub(crate) struct SessionObjects {
     pub(crate) has_temporary: bool,
+    /// By the OID of each sequence that has one.
+    pub(crate) last_values: BTreeMap<u32, i64>,
+    pub(crate) statements: Vec<Facts>,
     pub(crate) cursors: Vec<Facts>,
     pub(crate) activities: Vec<Facts>,
 }
@@ -70,31 +103,62 @@ impl<'a> Sources<'a> {
     }
 }
 
-fn declare(line: &str) -> Option<Relation> {
+fn declare(line: &'static str) -> Option<Declared> {
     let (head, columns) = line.split_once(": ")?;
-    let (name, oid) = head.split_once(' ')?;
+    let (name, oids) = head.split_once(' ')?;
+    let (oid, row_types) = match oids.split(' ').flat_map(str::parse).collect::<Vec<u32>>()[..] {
+        [oid] => (oid, [oid + 2, oid + 1]),
+        [oid, row, array] => (oid, [row, array]),
+        _ => return None,
+    };
     let column = |text: &str| Some(Column::new(text.split_once(' ')?.0, named(text.split(' ').nth(1)?)?));
-    Some(Relation {
-        oid: oid.parse().ok()?,
+    let relation = Relation {
+        oid,
         schema: if name.starts_with("pg_") { Namespace::CATALOG } else { Namespace::INFORMATION },
         name: name.to_owned(),
         columns: columns.split(", ").map(column).collect::<Option<_>>()?,
         kind: Kind::System,
-    })
-}
-
-/// What the columns of a table hold for an object without their facts.
-fn defaults(table: &str) -> Facts {
-    let line = DECLARATIONS.lines().find(|line| line.split(' ').next() == Some(table)).unwrap_or_default();
-    let default = |column: &'static str| {
-        Some((column.split_whitespace().next()?, column.split_once(" = ")?.1.parse().ok()?))
     };
-    Facts(line.split([':', ',']).filter_map(default).collect())
+    Some(Declared { line, relation, row_types, fixed: OnceLock::new() })
 }
 
-fn declaration(reference: &TableReference) -> Option<&'static Relation> {
-    let searched = schemas(reference.schema());
-    TABLES.iter().find(|table| table.name == reference.table() && searched.contains(&table.schema))
+impl Declared {
+    /// `common` and the defaults have the values that an object may leave out.
+    fn rows(&self, objects: Objects<'_>, common: Facts) -> Vec<Row> {
+        let default = |column: &'static str| {
+            Some((column.split_whitespace().next()?, column.split_once(" = ")?.1.parse().ok()?))
+        };
+        let common = common.and(Facts(self.line.split([':', ',']).filter_map(default).collect()));
+        let Relation { oid, name, columns, .. } = &self.relation;
+        let defaults: Vec<_> = columns.iter().map(|column| (column, common.value_of(column))).collect();
+        let row = |facts: Facts| {
+            let values = defaults.iter().map(|(column, default)| {
+                let value = facts.value_of(column).or_else(|| default.clone());
+                debug_assert!(value.is_some(), "{name}.{} has no fact and no default", column.name);
+                value.unwrap_or_default()
+            });
+            values.chain([Datum::Integer((*oid).into())]).collect()
+        };
+        objects.map(row).collect()
+    }
+
+    /// The copies borrow their texts.
+    fn fixed_rows(&'static self) -> impl Iterator<Item = Row> {
+        let rows = self.fixed.get_or_init(|| self.rows(fixed::rows(&self.relation.name), Facts::default()));
+        let copy = |value: &'static Datum<'static>| match value {
+            Datum::Text(text) => Datum::Text(text.as_ref().into()),
+            other => other.clone(),
+        };
+        rows.iter().map(move |row| row.iter().map(copy).collect())
+    }
+}
+
+fn declaration(reference: &TableReference) -> Option<&'static Declared> {
+    TABLES.get(reference.table()).filter(|it| schemas(reference.schema()).contains(&it.relation.schema))
+}
+
+pub(crate) fn oid(reference: &TableReference) -> Option<u32> {
+    Some(declaration(reference)?.relation.oid)
 }
 
 pub(crate) fn has(reference: &TableReference) -> bool {
@@ -109,23 +173,25 @@ pub(crate) fn is_reserved(reference: &TableReference) -> bool {
     }
 }
 
-/// Whether the rows of a catalog table come from the masters.
+/// Whether the rows of a catalog table, or the names of their types, come from the masters.
 pub(crate) fn lists_relations(reference: &TableReference) -> bool {
-    matches!(reference.table(), "pg_namespace" | "schemata" | "pg_database")
+    matches!(reference.table(), "pg_namespace" | "schemata" | "pg_database" | "pg_stat_database" | "pg_prepared_statements")
         || relations::rows(reference.table(), &Relations::default(), &Default::default()).is_some()
 }
 
 pub(crate) fn table(reference: &TableReference, sources: Sources<'_>) -> Option<Table> {
-    let table @ Relation { name, columns, .. } = declaration(reference)?;
+    let table = declaration(reference)?;
+    let Relation { name, columns, .. } = &table.relation;
     let listed = if lists_relations(reference) { sources.listed } else { &[] };
     let rules = load::rules(&namespaces::tables_of(listed, sources.settings.database()));
     let listed =
         sources.context.catalog.relations.as_ref().and_then(|all| relations::rows(name, all, &rules));
-    let facts = listed.unwrap_or_else(|| built_in::rows(name, sources));
-    let common = built_in::common(sources.login()).and(defaults(name));
-    let rows: Vec<_> = facts
-        .map(|facts| facts.values_of(table, &common).chain([Datum::Integer(table.oid.into())]).collect())
-        .collect();
+    let mut facts = listed.unwrap_or_else(|| built_in::rows(name, sources));
+    if name == "pg_sequences" {
+        facts = Box::new(facts.map(move |it| relations::with_last_value(it, &sources.session.last_values)));
+    }
+    let rows: Vec<_> =
+        table.fixed_rows().chain(table.rows(facts, built_in::common(sources.login()))).collect();
     let columns = columns.iter().cloned().chain([Column::new(TABLE_OID, Type::Oid)]).collect();
     Some(Table {
         rows_estimate: Some(rows.len()),

@@ -1,31 +1,51 @@
 //! The rows about tables, views and indexes.
 
-use super::built_in::{BTREE, GIN, data_type};
 use super::constraints::{self, AllRules};
 use super::facts::{Facts, Objects, facts};
+use super::fixed::{BTREE, GIN, HEAP, data_type};
 use super::{columns, dump, views};
 use crate::catalog::enums;
 use crate::catalog::rules::{Rule, Rules};
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Index, Kind, Relation, Relations};
-use ebla_pgtypes::objects::{ROLE, types};
+use ebla_pgtypes::objects::{ROLE, classes};
+use ebla_pgtypes::types::oid_of;
+use std::collections::BTreeMap;
 
-/// PostgreSQL's built-in relations are views from this OID on.
+/// PostgreSQL's built-in relations are views from this OID on, except the tables about the standard.
 const FIRST_SYSTEM_VIEW: u32 = 12_000;
 
-/// None for a table about other objects. Only `pg_class` and `pg_attribute` describe the catalog itself.
+/// None for a table about other objects. They leave out the catalog itself.
 pub(super) fn rows<'a>(table: &str, relations: &'a Relations, rules: &'a AllRules) -> Option<Objects<'a>> {
-    let of_users = relations.all().filter(|relation| !matches!(relation.kind, Kind::System));
-    let of_kinds = |kinds: &'static str| of_users.filter(move |relation| kinds.contains(relkind(relation)));
+    let of_kinds =
+        |kinds: &'static str| relations.all().filter(move |relation| kinds.contains(relkind(relation)));
     let indexes = || relations.all().filter_map(|relation| Some((relation, relation.index()?)));
     let summary = move |relation: &Relation| summary(relation, rules.get(&relation.oid));
     Some(match table {
-        "pg_class" => Box::new(relations.all().map(|relation| class(relation, rules.get(&relation.oid)))),
+        "pg_class" => {
+            Box::new(relations.all().map(|relation| class(relation, relations, rules.get(&relation.oid))))
+        }
         "pg_attribute" => Box::new(relations.all().flat_map(|it| columns::attributes(it, relations))),
-        "pg_type" => Box::new(types::all().map(data_type).chain(relations.types.values().map(data_type))),
+        "pg_type" => Box::new(relations.types.values().map(data_type)),
         "pg_enum" => Box::new(enums::labels(&relations.enums)),
-        "pg_tables" | "pg_statio_all_tables" => Box::new(of_kinds("r").map(summary)),
-        "pg_stat_user_tables" | "pg_statio_user_tables" => Box::new(of_kinds("rm").map(summary)),
+        "pg_tables" => Box::new(of_kinds("r").map(summary)),
+        "pg_stat_all_tables"
+        | "pg_stat_user_tables"
+        | "pg_stat_xact_all_tables"
+        | "pg_stat_xact_user_tables"
+        | "pg_statio_all_tables"
+        | "pg_statio_user_tables" => Box::new(of_kinds("rm").map(summary)),
+        "pg_stat_all_indexes"
+        | "pg_stat_user_indexes"
+        | "pg_statio_all_indexes"
+        | "pg_statio_user_indexes" => Box::new(indexes().filter_map(move |(it, index)| {
+            Some(
+                facts! { indexrelid: it.oid, indexrelname: it.name }
+                    .and(summary(relations.get(index.table)?)),
+            )
+        })),
+        "pg_statio_all_sequences" | "pg_statio_user_sequences" => Box::new(of_kinds("S").map(summary)),
+        "pg_sequences" => Box::new(of_kinds("S").filter_map(|it| sequence(it, rules))),
         "pg_views" | "views" => Box::new(of_kinds("v").map(summary)),
         "pg_matviews" => Box::new(of_kinds("m").map(summary)),
         "pg_rewrite" => Box::new(of_kinds("vm").map(views::rule)),
@@ -36,7 +56,9 @@ pub(super) fn rows<'a>(table: &str, relations: &'a Relations, rules: &'a AllRule
                 .chain(dump::dependencies(relations)),
         ),
         "tables" => Box::new(of_kinds("rv").map(summary)),
-        "columns" => Box::new(of_kinds("rv").flat_map(|it| columns::standard(it, relations, rules))),
+        "columns" | "column_udt_usage" => {
+            Box::new(of_kinds("rv").flat_map(|it| columns::standard(it, relations, rules)))
+        }
         "pg_index" | "pg_indexes" => Box::new(indexes().map(|it| index(it, relations))),
         _ => return constraints::rows(table, relations, rules),
     })
@@ -44,7 +66,7 @@ pub(super) fn rows<'a>(table: &str, relations: &'a Relations, rules: &'a AllRule
 
 fn relkind(relation: &Relation) -> char {
     match relation.kind {
-        Kind::System if relation.oid < FIRST_SYSTEM_VIEW => 'r',
+        Kind::System if relation.oid < FIRST_SYSTEM_VIEW || relation.name.starts_with("sql_") => 'r',
         Kind::Table { .. } => 'r',
         Kind::System | Kind::View(_) => 'v',
         Kind::Materialized(_) => 'm',
@@ -58,7 +80,7 @@ fn has_triggers(rules: Option<&Rules>) -> bool {
     rules.is_some_and(|rules| !rules.links().is_empty())
 }
 
-fn class(relation: &Relation, rules: Option<&Rules>) -> Facts {
+pub(super) fn class(relation: &Relation, all: &Relations, rules: Option<&Rules>) -> Facts {
     let constraints = rules.iter().flat_map(|rules| &rules.constraints);
     let checks = constraints.filter(|it| matches!(it.rule, Rule::Check(_))).count();
     let own = match relation.kind {
@@ -77,8 +99,34 @@ fn class(relation: &Relation, rules: Option<&Rules>) -> Facts {
         oid: relation.oid, relname: relation.name, relnamespace: relation.schema.oid, relowner: ROLE,
         relkind: relkind(relation), relnatts: relation.columns.len(), relispopulated: true,
         relpersistence: if relation.schema == Namespace::TEMPORARY { 't' } else { 'p' },
-        relchecks: checks, relhastriggers: has_triggers(rules),
+        relchecks: checks, relhastriggers: has_triggers(rules), reltype: all.row_type(relation).map_or(0, |it| it.oid),
+        relam: if matches!(relkind(relation), 'r' | 'm') { HEAP } else { 0 },
     })
+}
+
+/// The row of `pg_sequences`, without its last value.
+fn sequence(relation: &Relation, rules: &AllRules) -> Option<Facts> {
+    let it = rules.get(&relation.oid)?.sequence.as_ref()?;
+    Some(facts! {
+        relid: relation.oid, schemaname: relation.schema.name, sequencename: relation.name, data_type: oid_of(&it.kind),
+        start_value: it.start, min_value: it.min, max_value: it.max, increment_by: it.increment, cycle: it.cycles,
+        cache_size: it.cache,
+    })
+}
+
+pub(super) fn with_last_value(sequence: Facts, values: &BTreeMap<u32, i64>) -> Facts {
+    facts! { last_value: sequence.oid("relid").and_then(|oid| values.get(&oid)) }.and(sequence)
+}
+
+/// The OIDs of the operator classes of an index. The columns of a GIN index have other types than those that it covers.
+fn operator_classes(relation: &Relation, index: &Index, all: &Relations) -> Vec<u32> {
+    let class = |(((_, options), number), (.., own)): ((&(String, String), &usize), (usize, _, _))| {
+        let covered = || Some(columns::typed(all.get(index.table)?, all).find(|it| it.0 == *number)?.2);
+        let (method, kind) = if index.is_gin { (GIN, covered()?) } else { (BTREE, own) };
+        Some(classes::of_key(method, kind, options)?.oid)
+    };
+    let keys = index.items.iter().zip(&index.key).zip(columns::typed(relation, all));
+    keys.map(class).map(Option::unwrap_or_default).collect()
 }
 
 /// What the system views show of a table or a view.
@@ -98,7 +146,7 @@ fn summary(relation: &Relation, rules: Option<&Rules>) -> Facts {
 }
 
 fn index((relation, index): (&Relation, &Index), all: &Relations) -> Facts {
-    let (width, zeros) = (index.key.len(), vec![0; index.key.len()]);
+    let width = index.key.len();
     let order = |options: &str| {
         [" DESC NULLS LAST", " NULLS FIRST", " DESC"].iter().position(|it| options.ends_with(it))
     };
@@ -109,7 +157,7 @@ fn index((relation, index): (&Relation, &Index), all: &Relations) -> Facts {
     facts! {
         indexrelid: relation.oid, indrelid: index.table, indnatts: width, indnkeyatts: width,
         indisunique: index.is_unique, indisprimary: index.is_primary, indimmediate: true, indisvalid: true,
-        indisready: true, indislive: true, indkey: index.key, indclass: zeros, indoption: orders,
+        indisready: true, indislive: true, indkey: index.key, indclass: operator_classes(relation, index, all), indoption: orders,
         indnullsnotdistinct: index.nulls_are_equal, indpred: index.predicate,
         indexprs: (!expressions.is_empty()).then(|| expressions.join(", ")),
         indcollation: columns::typed(relation, all).map(|(.., kind)| kind.collation).collect::<Vec<_>>(),

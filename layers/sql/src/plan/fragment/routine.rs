@@ -106,7 +106,7 @@ fn construct(name: &str, types: &[Type], result: &Type) -> Option<&'static Funct
 fn is_portable(kind: &Type) -> bool {
     match kind {
         Type::Regclass | Type::Regtype | Type::Regproc | Type::Regnamespace | Type::Record(_) => false,
-        Type::Jsonpath => false,
+        Type::Jsonpath | Type::OidAlias(_) => false,
         Type::Decimal(digits, scale) => (1..=DIGITS_MAX).contains(digits) && scale <= digits,
         Type::Array(element) => is_portable(element),
         Type::Map(key, value) => is_portable(key) && is_portable(value),
