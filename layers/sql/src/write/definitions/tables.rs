@@ -25,7 +25,10 @@ pub(super) fn column_type(data_type: &DataType, named: Option<Enum>) -> Result<(
 
 pub(super) fn stored_column(name: String, kind: Type, modifier: Option<i32>) -> Result<Column> {
     refuse_if(
-        matches!(kind.element(), Type::Int2vector | Type::Oidvector | Type::Jsonpath | Type::Map(..)),
+        matches!(
+            kind.element(),
+            Type::Int2vector | Type::Oidvector | Type::Jsonpath | Type::Map(..) | Type::OidAlias(_)
+        ),
         "a column of this type",
     )?;
     if matches!(kind.element(), Type::Unknown | Type::Record(_)) {
