@@ -12,7 +12,7 @@ use ebla_gateway::{Reservation, StopSignal};
 use ebla_pgtypes::enums::element_oid;
 use ebla_pgtypes::types::{oid_of, type_of_oid};
 use ebla_schema::Column;
-use ebla_sql::{Answer, Command, Cursor, Prepared, Session, Status, blocking_if};
+use ebla_sql::{Answer, Command, Cursor, NamedStatement, Prepared, Session, Status, blocking_if};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -25,6 +25,7 @@ struct Parsed {
     /// The types of its parameters.
     oids: Vec<u32>,
     sql: String,
+    _listed: Option<Arc<NamedStatement>>,
     _memory: Reservation,
 }
 
@@ -358,9 +359,13 @@ impl Connection<'_> {
                 .filter(|oid| ![0, UNKNOWN].contains(oid))
                 .unwrap_or_else(|| oid_of(kind))
         };
-        let oids = prepared.iter().flat_map(|prepared| &prepared.parameters).enumerate().map(oid).collect();
-        self.statements
-            .insert(name.to_owned(), Arc::new(Parsed { prepared, oids, sql: sql.to_owned(), _memory }));
+        let oids: Vec<_> =
+            prepared.iter().flat_map(|prepared| &prepared.parameters).enumerate().map(oid).collect();
+        let _listed = self.session.list_statement(name, (sql, false), &oids);
+        self.statements.insert(
+            name.to_owned(),
+            Arc::new(Parsed { prepared, oids, sql: sql.to_owned(), _listed, _memory }),
+        );
         self.wire.send(b'1', |_| {});
         Ok(())
     }

@@ -171,9 +171,13 @@ impl Connection<'_> {
             .attend(self.session.prepare(call.prepared.statement.inner(body), types.to_vec()))
             .await?;
         check_new(&self.statements, name, "42P05")?;
-        let (oids, sql) = (prepared.parameters.iter().map(oid_of).collect(), call.sql.to_owned());
-        self.statements
-            .insert(name.to_owned(), Arc::new(Parsed { prepared: Some(prepared), oids, sql, _memory }));
+        let (oids, sql): (Vec<_>, _) =
+            (prepared.parameters.iter().map(oid_of).collect(), call.sql.to_owned());
+        let _listed = self.session.list_statement(name, (&sql, true), &oids);
+        self.statements.insert(
+            name.to_owned(),
+            Arc::new(Parsed { prepared: Some(prepared), oids, sql, _listed, _memory }),
+        );
         Ok(())
     }
 

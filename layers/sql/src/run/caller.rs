@@ -2,6 +2,7 @@
 
 use super::cursor::Cursors;
 use super::effects::Backend;
+use super::named::NamedStatements;
 use super::transaction::locks::Clock;
 use crate::catalog::settings::{Settings, Shared};
 use ebla_pgtypes::Context;
@@ -25,6 +26,7 @@ pub(crate) struct Caller {
     pub(crate) settings: Arc<Shared>,
     pub(crate) clock: Clock,
     pub(crate) cursors: Cursors,
+    pub(crate) statements: NamedStatements,
     pub(crate) backend: Arc<Backend>,
     /// What `now()` returns: the time of `BEGIN`, or else of the first statement. It is derived from that statement's
     /// timestamp, because the worker's wall clock may be wrong.

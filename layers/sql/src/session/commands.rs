@@ -11,6 +11,7 @@ use crate::parse::commands::Declaration;
 use crate::parse::{Command, Maintenance, select, table_name};
 use crate::run::answer::Answer;
 use crate::run::cursor::{Cursor, Listing};
+use crate::run::named::NamedStatement;
 use crate::run::transaction::locks::Locker;
 use crate::run::{Relation, Run};
 use datafusion::sql::sqlparser::ast::{ObjectName, SelectItem};
@@ -18,6 +19,7 @@ use ebla_client::Error;
 use ebla_schema::{Column, Datum, Type};
 use futures::FutureExt as _;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 impl Session {
@@ -38,6 +40,23 @@ impl Session {
         let created_us = answer.context.statement_us.unwrap_or_default();
         let listing = Listing { declaration: declaration.clone(), sql: sql.to_owned(), created_us };
         Ok(self.state.caller.cursors.add(answer, listing))
+    }
+
+    /// Lists a statement that has a name: its text, whether that is a `PREPARE`, and the types of its parameters.
+    #[must_use]
+    pub fn list_statement(
+        &self,
+        name: &str,
+        (sql, is_from_sql): (&str, bool),
+        oids: &[u32],
+    ) -> Option<Arc<NamedStatement>> {
+        let named = || NamedStatement {
+            name: name.to_owned(),
+            sql: sql.to_owned(),
+            oids: oids.to_vec(),
+            is_from_sql,
+        };
+        (!name.is_empty()).then(|| self.state.caller.statements.add(named()))
     }
 
     /// Notes that the transaction is not idle, so it keeps its row locks.
