@@ -36,6 +36,11 @@ impl Run {
                 needs_relations |= system::lists_relations(&reference);
                 needs_relations |= name == "pg_extension" && self.reading.settings.is_dump();
                 self.copy_session_objects(name);
+                if name == "pg_sequences" {
+                    Box::pin(self.read_last_values()).await?;
+                } else if let ("pg_prepared_statements", Some(caller)) = (name, &self.caller) {
+                    self.session.statements = caller.statements.facts();
+                }
             } else if self.reading.fast_path.is_none() || enums::of_tables(&self.relations, name).is_none() {
                 match self.relation(name).await {
                     Ok(Relation::View(view)) => open.extend(references(&*view.query()?)?),
