@@ -38,8 +38,8 @@ pub(crate) fn describe_rows(wire: &mut Wire, columns: Option<&[Column]>, formats
         out.put_u16(columns.len() as u16);
         for (place, column) in columns.iter().enumerate() {
             put_text(out, truncated(&column.name));
-            // No table and column of origin.
-            out.put_bytes(0, 6);
+            out.put_u32(column.origin.relation);
+            out.put_u16(column.origin.number);
             out.put_u32(column_oid(column));
             out.put_i16(size_of_type(&column.kind));
             out.put_i32(column.modifier.unwrap_or(-1));

@@ -130,7 +130,7 @@ impl TypeRow {
             category: 'C',
             array,
             relation: Some(relation.oid),
- schema: relation.schema,
+            schema: relation.schema,
             ..ROWS[&RECORD[0]]
         };
         row.array_row().into_iter().chain([row])
@@ -152,7 +152,7 @@ impl TypeRow {
             array,
             collation: 0,
             physical: *ENUM,
- relation: None,
+            relation: None,
             schema,
         };
         row.array_row().into_iter().chain([row])

@@ -155,24 +155,30 @@ impl Binder<'_> {
         if let Some(table) = system::table(&reference, system::Sources { listed, session, settings, context })
         {
             range.schema = Some(reference.schema().unwrap_or("pg_catalog").to_owned());
-            return self.scan(Arc::new(table), None, range, alias);
+            let input = self.scan(Arc::new(table), None, range, alias)?;
+            self.origins.add(system::oid(&reference).unwrap_or_default(), &input.scope.items);
+            return Ok(input);
         }
         let QualifiedName { schema, name, .. } = QualifiedName::of(reference.table());
         (range.schema, range.name, range.stored) =
             (Some(schema.into()), name.into(), reference.table().to_owned());
-        let rows = match find(self.env.relations, &reference)? {
+        let view_oid = |name: &str| system::load::free_oid(name, |_| false);
+        let (oid, rows) = match find(self.env.relations, &reference)? {
             Relation::Table(table) if table.is_temporary() && !self.inputs.is_empty() => {
                 return Err(unsupported("a temporary table with a name that a view reads"));
             }
             Relation::Table(table) => return self.scan(table, None, range, alias),
-            Relation::View(view) => self.view(&view)?,
+            Relation::View(view) => (view_oid(&view.name), self.view(&view)?),
             Relation::Materialized(feed) => {
+                let oid = view_oid(&feed.name());
                 let (plan, columns) = Materialized::plan(*feed, context)?;
                 let plan = LogicalPlanBuilder::from(plan).alias(self.qualifier(&range.name))?.build()?;
-                Rows::of(plan, &columns)
+                (oid, Rows::of(plan, &columns))
             }
         };
-        self.derived(rows, Range { lockable: Lockable::Refused("a view"), ..range }, alias)
+        let input = self.derived(rows, Range { lockable: Lockable::Refused("a view"), ..range }, alias)?;
+        self.origins.add(oid, &input.scope.items);
+        Ok(input)
     }
 
     fn qualifier(&mut self, name: &str) -> TableReference {
@@ -223,6 +229,7 @@ impl Binder<'_> {
                 range.items.push(item)
             }
         }
+        self.origins.add(table.stored.as_deref().map_or(0, system::load::oid_of), &range.items);
         Input::named(plan, self.as_created(range), alias)
     }
 
@@ -233,7 +240,10 @@ impl Binder<'_> {
         let range = Range { name: self.fresh("rows"), ..Range::default() };
         let table = Table::computed(range.name.clone(), unique, Content::Listed(Vec::new()));
         let Input { plan, mut scope, .. } = self.scan(Arc::new(table), Some(slot), range, None)?;
-        scope.items.iter_mut().zip(columns).for_each(|(item, column)| item.name.clone_from(&column.name));
+        for (item, column) in scope.items.iter_mut().zip(columns) {
+            item.name.clone_from(&column.name);
+            self.origins.set(&item.value, column.origin);
+        }
         Ok(Rows::new(plan, scope.items))
     }
 

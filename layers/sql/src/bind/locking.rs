@@ -149,6 +149,7 @@ impl Binder<'_> {
         }
         let mut columns: Vec<_> = rows.items.iter().map(Item::column).collect();
         for (column, item) in columns.iter_mut().zip(&rows.items) {
+            column.origin = self.origins.of(&item.value);
             column.is_rectangular = !self.typer.lists.are_source_of(&item.value);
         }
         let scan = self.scan_slot(query.slot, &columns)?;

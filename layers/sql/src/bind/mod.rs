@@ -11,7 +11,7 @@
 //! | `write/`, `locking.rs` | `INSERT`, `UPDATE` and `DELETE`; `FOR UPDATE` |
 //! | `from.rs`, `joins.rs`, `table_functions.rs` | tables and views; joins; set-returning functions |
 //! | `materialized.rs` | the query of a materialized view |
-//! | `scope.rs`, `names.rs` | what a name refers to; the names of result columns |
+//! | `scope.rs`, `names.rs`, `origins.rs` | what a name refers to; the names of result columns; their tables |
 //! | `expressions.rs`, `literals.rs` | operators and special syntax; constants, parameters, casts and assignments |
 //! | `predicates.rs`, `subqueries.rs` | `IN`, `ANY`, `ALL` and comparisons of rows; subqueries in expressions |
 //! | `conditionals.rs`, `containers.rs` | `CASE` and its relatives; arrays, rows, fields and subscripts |
@@ -35,6 +35,7 @@ pub(crate) mod materialized;
 mod names;
 mod nodes;
 mod order;
+mod origins;
 mod portable;
 mod predicates;
 mod query;
@@ -231,6 +232,7 @@ fn bind_as<T>(
         locking: Vec::new(),
         rechecks: false,
         defaults: HashMap::new(),
+        origins: origins::Origins::default(),
     };
     let bound = bind(&mut binder)?;
     // The session then reports the first failure.
@@ -387,6 +389,7 @@ struct Binder<'a> {
     rechecks: bool,
     /// What `DEFAULT` stands for in the current `VALUES` or `SET`, by column.
     defaults: HashMap<String, ast::Expr>,
+    origins: origins::Origins,
 }
 
 /// What the statement has used so far.
@@ -416,6 +419,10 @@ impl Binder<'_> {
         })?;
         check_size(&plan)?;
         let mut columns: Vec<_> = items.iter().map(Item::column).collect();
+        columns
+            .iter_mut()
+            .zip(&items)
+            .for_each(|(column, item)| column.origin = self.origins.of(&item.value));
         let is_one_row = matches!(&plan, LogicalPlan::Projection(node) if *node.input == trees::one_row());
         typer.settings.check(&columns, is_one_row)?;
         columns.iter_mut().for_each(|it| it.is_rectangular = typer.is_rectangular(&it.kind));
@@ -456,7 +463,11 @@ impl Binder<'_> {
             let is_list = self.typer.lists.are_source_of(value);
             exprs.push(match &value.expr {
                 Expr::Column(column) if passed.insert(column.clone()) => value.expr.clone(),
-                _ => self.define(name, &mut value.expr),
+                _ => {
+                    let (origin, definition) = (self.origins.of(value), self.define(name, &mut value.expr));
+                    self.origins.set(value, origin);
+                    definition
+                }
             });
             if is_list {
                 self.typer.lists.note(value);

@@ -133,6 +133,7 @@ impl Binder<'_> {
                 table.state = State::Shared(scan.clone());
                 let items = self.new_columns(&scan.items);
                 for (old, new) in scan.items.iter().zip(&items) {
+                    self.origins.set(&new.value, self.origins.of(&old.value));
                     if self.typer.lists.are_source_of(&old.value) {
                         self.typer.lists.note(&new.value);
                     }

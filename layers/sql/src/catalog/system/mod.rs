@@ -175,8 +175,10 @@ pub(crate) fn is_reserved(reference: &TableReference) -> bool {
 
 /// Whether the rows of a catalog table, or the names of their types, come from the masters.
 pub(crate) fn lists_relations(reference: &TableReference) -> bool {
-    matches!(reference.table(), "pg_namespace" | "schemata" | "pg_database" | "pg_stat_database" | "pg_prepared_statements")
-        || relations::rows(reference.table(), &Relations::default(), &Default::default()).is_some()
+    matches!(
+        reference.table(),
+        "pg_namespace" | "schemata" | "pg_database" | "pg_stat_database" | "pg_prepared_statements"
+    ) || relations::rows(reference.table(), &Relations::default(), &Default::default()).is_some()
 }
 
 pub(crate) fn table(reference: &TableReference, sources: Sources<'_>) -> Option<Table> {

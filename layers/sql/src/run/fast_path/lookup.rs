@@ -1,7 +1,7 @@
 //! A read of plain columns by key, or of the first rows of a key range, needs no plan.
 
 use super::{gives_up, require};
-use crate::catalog::system::load::names_relations;
+use crate::catalog::system::load::{names_relations, oid_of};
 use crate::catalog::table::Table;
 use crate::error::Result;
 use crate::expr::arrays::Row;
@@ -23,7 +23,7 @@ use ebla_kernel::range::KeyRange;
 use ebla_pgtypes::containers::dimension_count;
 use ebla_pgtypes::types::base;
 use ebla_pgtypes::{Context, input};
-use ebla_schema::{Column, Datum, State, Type};
+use ebla_schema::{Column, Datum, Origin, State, Type};
 use std::sync::Arc;
 
 /// `SELECT columns FROM table WHERE a = $1 AND b > $2 ORDER BY b LIMIT 10`, where the key begins with `a` and `b`.
@@ -100,7 +100,7 @@ impl Lookup {
             .iter()
             .map(|(source, _)| decoder.output.index_of(&source.name).ok())
             .collect::<Option<_>>()?;
-        let columns = items.into_iter().map(|(source, name)| result_column(source, name)).collect();
+        let columns = items.into_iter().map(|(source, name)| result_column(table, source, name)).collect();
         Some(Self { table: Arc::clone(table), columns, is_reverse, conditions, limit, decoder, output })
     }
 
@@ -148,10 +148,15 @@ fn has_no_other_clause(query: &Query) -> bool {
     *query == *plain && name.0.len() <= 2 && alias.iter().all(|alias| alias.columns.is_empty())
 }
 
-fn result_column(source: &Column, name: String) -> Column {
+fn result_column(table: &Table, source: &Column, name: String) -> Column {
     let value = Typed { expr: Default::default(), kind: source.kind.clone(), modifier: source.modifier };
     let mut column = Column::new(name, source.kind.clone());
     column.modifier = value.with_declared_digits().modifier;
+    if let Some((stored, index)) =
+        table.stored.as_deref().zip(table.visible().position(|it| it.name == source.name))
+    {
+        column.origin = Origin::new(oid_of(stored), index);
+    }
     column
 }
 
