@@ -147,7 +147,9 @@ impl Lock {
         LOCK_BYTES + self.span.bytes()
     }
 
-    pub(crate) fn conflicts_with(&self, other: &Self) -> bool {
+    /// Whether two owners cannot hold both.
+    #[must_use]
+    pub fn conflicts_with(&self, other: &Self) -> bool {
         self.mode.conflicts_with(other.mode) && self.span.overlaps(&other.span)
     }
 }

@@ -79,7 +79,12 @@ impl Listing {
         };
         let wanted = |(owner, lock): (Owner, &Lock)| {
             let holders = locks.conflicts(lock).map(|(holder, _)| holder.id).filter(|id| *id != owner.id);
-            let holders: BTreeSet<u64> = holders.take(WAITS_FOR_MAX).collect();
+            let mut holders: BTreeSet<u64> = holders.take(WAITS_FOR_MAX).collect();
+            if holders.is_empty() {
+                let ahead = locks.waiters().take_while(|(waiter, _)| *waiter != owner);
+                let ahead = ahead.filter(|(_, wanted)| wanted.conflicts_with(lock));
+                holders.extend(ahead.map(|(waiter, _)| waiter.id).take(WAITS_FOR_MAX));
+            }
             v1::RowLock { blocked_by: holders.into_iter().collect(), ..held((owner, lock)) }
         };
         let prepares = tablet.records().prepares().take(self.limit);
