@@ -41,6 +41,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "fragment",
         "reader",
         "query",
+        "session",
         "change",
         "feed",
         "search",

@@ -170,8 +170,12 @@ impl Client {
         }
     }
 
-    /// While no master answers, the last list stays.
-    async fn recent_workers(&self, may_be_stale: bool) -> Result<Vec<v1::Worker>, Error> {
+    /// As [`Self::workers`]. While no master answers, the last list stays.
+    ///
+    /// # Errors
+    /// `UNAVAILABLE` if no master has ever answered.
+    #[doc(hidden)]
+    pub async fn recent_workers(&self, may_be_stale: bool) -> Result<Vec<v1::Worker>, Error> {
         let known = match &mut self.recent().workers {
             Some((at, known)) if may_be_stale && at.elapsed() < WORKERS_KEPT => return Ok(known.clone()),
             Some((at, known)) => {

@@ -36,6 +36,14 @@ impl LockOwner {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Shows the locks that it holds or has asked for, table by table, with the name under which leaders list them.
+    pub fn inspect(&self, mut show: impl FnMut(u64, &str, &BTreeSet<(KeyRange, LockMode)>)) {
+        for lease in self.holders() {
+            let owner = lock_owner(lease.secret).id;
+            lease.held().iter().for_each(|(table, locks)| show(owner, table, locks));
+        }
+    }
+
     /// Its leases that have locks.
     fn holders(&self) -> Vec<Arc<Lease>> {
         let mut leases = self.leases();

@@ -299,6 +299,10 @@ pub static CALLS: &[Call] = &[
     Call::between_servers("/ebla.v1.ServerControlService/FollowMetadata").streaming(),
     Call::between_servers("/ebla.v1.ServerControlService/MayBeginAnew"),
     Call::between_servers("/ebla.v1.ServerControlService/Session").streaming(),
+    Call::new("/ebla.v1.SessionService/ListSessions", Token, "its own; all for `admin`"),
+    Call::new("/ebla.v1.SessionService/ListStatements", Token, "its own; all for `admin`"),
+    Call::new("/ebla.v1.SessionService/ResetStatements", Cluster(Admin), CLUSTER),
+    Call::new("/ebla.v1.SessionService/SignalSession", Token, "its own; all for `admin`"),
     Call::new("/ebla.v1.SpanService/Pipe", EachNamed(Read), "each span; the table to follow entries")
         .streaming()
         .carrying_calls(),

@@ -35,7 +35,7 @@ impl RightsService for RightsCheck {
     ) -> Result<Response<ListRightsResponse>, Status> {
         let caller = Caller::of(&request)?;
         let [read, write] = [Action::Read, Action::Write].map(|action| Some(granted(&caller, action)));
-        Ok(Response::new(ListRightsResponse { read, write }))
+        Ok(Response::new(ListRightsResponse { read, write, is_admin: !caller.is_limited() }))
     }
 }
 
