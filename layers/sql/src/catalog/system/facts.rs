@@ -47,6 +47,7 @@ fn value(fact: &Json, kind: &Type) -> Value {
         (Json::Number(number), Type::Real) => {
             number.as_f64().map_or(Datum::Null, |it| Datum::Double((it as f32).into()))
         }
+        (Json::Number(number), Type::Double) => number.as_f64().map_or(Datum::Null, Datum::Double),
         (Json::Number(us), Type::Timestamptz) => us.as_i64().map_or(Datum::Null, Datum::Timestamp),
         (Json::Number(us), Type::Interval) => us.as_i64().map_or(Datum::Null, |us| Datum::Interval(0, 0, us)),
         (Json::Number(number), _) => number.as_i64().map_or(Datum::Null, Datum::Integer),
