@@ -64,10 +64,12 @@ impl Server {
 
     async fn attend(self: Arc<Self>, incoming: Incoming) -> Result<(), Error> {
         let (is_local, stop) = (incoming.address.ip().to_canonical().is_loopback(), incoming.stop_signal());
+        let address = incoming.address;
         let (deadline, late) = (Instant::now() + STARTUP_TIMEOUT, |_| lost(io::ErrorKind::TimedOut.into()));
         let mut wire = timeout_at(deadline, self.negotiate(incoming)).await.map_err(late)?.map_err(lost)?;
         let ended = match timeout_at(deadline, self.log_in(&mut wire, is_local)).await.map_err(late)? {
             Ok(Some((session, token_end))) => {
+                session.note_address(address);
                 let key = (i64::from(session.id()) << 32 | i64::from(rand::random::<u32>())).to_be_bytes();
                 self.cancellers().insert(key, session.canceller());
                 wire.send(b'K', |out| out.extend(key));

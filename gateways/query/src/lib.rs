@@ -3,11 +3,13 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `feeds.rs` | the services of feeds and search |
+//! | `sessions.rs` | what other workers ask about its sessions and statements |
 //! | `rows.rs`, `scan.rs`, `watch.rs` | rows and watches over whole tables, for clients without routing |
 
 mod feeds;
 mod rows;
 mod scan;
+mod sessions;
 mod watch;
 
 use ebla_client::{Client, Error, Reason, v1};
@@ -18,6 +20,7 @@ use ebla_proto::v1::feed_service_server::FeedServiceServer;
 use ebla_proto::v1::kv_service_server::KvServiceServer;
 use ebla_proto::v1::query_service_server::{QueryService, QueryServiceServer};
 use ebla_proto::v1::search_service_server::SearchServiceServer;
+use ebla_proto::v1::session_service_server::SessionServiceServer;
 use ebla_proto::v1::typed_query_service_server::{TypedQueryService, TypedQueryServiceServer};
 use ebla_proto::v1::watch_service_server::WatchServiceServer;
 use ebla_search::SearchService;
@@ -64,6 +67,7 @@ impl Services {
             .add_service(typed_queries)
             .add_service(search)
             .add_service(rows)
+            .add_service(SessionServiceServer::from_arc(Arc::clone(&services)))
             .add_service(WatchServiceServer::from_arc(Arc::clone(&services)))
             .add_service(FeedServiceServer::from_arc(Arc::clone(&services)));
         if let Self { engine: Some(engine), feeds, accounts, .. } = &*services {
@@ -75,6 +79,11 @@ impl Services {
             );
         }
         port.serve("query", routes, |_| None)
+    }
+
+    fn engine(&self) -> Result<Arc<Engine>, Status> {
+        let idle = || status(Error::new(Reason::NoWorker, "this worker runs no SQL: see `ebla worker list`"));
+        self.engine.clone().ok_or_else(idle)
     }
 
     async fn caller(&self, headers: &MetadataMap) -> Result<Client, Status> {
@@ -99,9 +108,7 @@ impl TypedQueryService for Services {
         &self,
         request: Request<v1::TypedSqlRequest>,
     ) -> Result<Response<Self::QueryTypedStream>, Status> {
-        let idle = || status(Error::new(Reason::NoWorker, "this worker runs no SQL: see `ebla worker list`"));
-        let (engine, client) =
-            (self.engine.clone().ok_or_else(idle)?, self.caller(request.metadata()).await?);
+        let (engine, client) = (self.engine()?, self.caller(request.metadata()).await?);
         // A statement that reads no table would meet no other check.
         client.authenticate().await.map_err(status)?;
         let token_end =

@@ -34,6 +34,19 @@ pub enum Effect {
         id: i64,
         /// Whether it ends the session too.
         terminates: bool,
+        /// How long to wait for that end. Zero does not wait.
+        timeout: Duration,
+    },
+    /// `pg_blocking_pids` of a process ID.
+    Blockers(i64),
+    /// `pg_stat_statements_reset`. 0 stands for all.
+    ResetStatements {
+        /// The OID of a role.
+        user: u32,
+        /// That of a database.
+        database: u32,
+        /// The ID of a statement.
+        query: i64,
     },
     /// Waits.
     Sleep(Duration),
@@ -77,7 +90,23 @@ pub(crate) fn functions() -> Vec<Function> {
         Function::scalar("pg_advisory_unlock_all() text", |call| apply(call, Effect::UnlockAll)),
         Function::scalar("pg_export_snapshot() text", |call| apply(call, Effect::ExportSnapshot)),
         Function::scalar("pg_cancel_backend(int4) bool", signal::<false>),
-        Function::scalar("pg_terminate_backend(int4) bool", signal::<true>),
+        Function::scalar("pg_terminate_backend(pid int4, timeout int8 = 0) bool", signal::<true>),
+        Function::scalar("pg_blocking_pids(int4) int4[]", |call| {
+            apply(call, Effect::Blockers(call.integer(0)?))
+        }),
+        Function::scalar(
+            "pg_stat_statements_reset(userid oid = 0, dbid oid = 0, queryid int8 = 0) text",
+            |call| {
+                apply(
+                    call,
+                    Effect::ResetStatements {
+                        user: call.oid(0)?,
+                        database: call.oid(1)?,
+                        query: call.integer(2)?,
+                    },
+                )
+            },
+        ),
         Function::scalar("pg_sleep(float8) text", |call| {
             apply(
                 call,
@@ -122,7 +151,9 @@ fn lock(call: &Call<'_>, is_shared: bool, ends_with_transaction: bool) -> Result
 }
 
 fn signal<const TERMINATES: bool>(call: &Call<'_>) -> Result<Value> {
-    apply(call, Effect::Signal { id: call.integer(0)?, terminates: TERMINATES })
+    let negative = |_| Error::new("22003", "the timeout is negative: give milliseconds, or 0");
+    let timeout = Duration::from_millis(call.integer(1).unwrap_or(0).try_into().map_err(negative)?);
+    apply(call, Effect::Signal { id: call.integer(0)?, terminates: TERMINATES, timeout })
 }
 
 fn sequence(call: &Call<'_>) -> Result<String> {

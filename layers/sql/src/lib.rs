@@ -50,6 +50,7 @@ pub use run::answer::Answer;
 pub use run::caller::Status;
 pub use run::cursor::Cursor;
 pub use run::engine::Engine;
+pub use run::monitor::viewer::Viewer;
 pub use run::named::NamedStatement;
 pub use run::read::Confinement;
 pub use run::transaction::receipt::Receipt;

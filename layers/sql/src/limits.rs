@@ -407,3 +407,30 @@ pub(crate) const FORMER_DATABASES_MAX: usize = 10_000;
 
 /// How long a session trusts that a schema in its `search_path` does not exist. Each look asks a master.
 pub(crate) const ABSENT_SCHEMA_KEPT: Duration = Duration::from_secs(1);
+
+/// Advisory locks of one session in `pg_locks`. All sessions of a worker must fit one answer.
+pub(crate) const SHOWN_ADVISORY_LOCKS_MAX: usize = 1_000;
+
+/// Waits for locks that those views show. A tablet server lists no more.
+pub(crate) const LISTED_WAITERS_MAX: u32 = 1_000;
+
+/// How long those views wait for another worker or a server. An operator needs them most when one of these is stuck.
+pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The part of that in which a worker must learn the caller's rights. It has time to ask a second server.
+pub(crate) const RIGHTS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The answer of such a worker. It has room for all statistics, or for 50,000 sessions.
+pub(crate) const PEER_ANSWER_BYTES_MAX: usize = 64 << 20;
+
+/// Entries of `pg_stat_statements`, at a worker and in the view. They take at most 20 MiB.
+pub(crate) const STATEMENTS_MAX: usize = 4_096;
+
+/// Their shards. Statements seldom wait for one, and an eviction searches only one.
+pub(crate) const STATEMENT_SHARDS: usize = 16;
+
+/// Tokens whose own part of an entry is kept. There may be a JWT for each of a million users.
+pub(crate) const STATEMENT_TOKENS_MAX: usize = 8;
+
+/// The text of an entry. An ORM names all columns before it comes to `WHERE`.
+pub(crate) const FINGERPRINT_BYTES: usize = 4_096;

@@ -12,6 +12,11 @@ pub const PIECE_BYTES: usize = 1024 * 1024;
 /// asks for metrics.
 pub const UPKEEP_EVERY: Duration = Duration::from_secs(5);
 
+/// The buckets of SQL's latency in seconds, from a read by key to the default timeout. Unlike the quantiles of a
+/// summary, they add up over workers.
+pub const STATEMENT_BUCKETS: [f64; 16] =
+    [0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 60.0];
+
 /// Samples of a profile in each second of a processor's work: enough for a picture of a minute, and below a
 /// percent of that work.
 pub const SAMPLES_PER_SECOND: i32 = 99;

@@ -1,7 +1,7 @@
 //! The metrics of this process, in the text format of Prometheus.
 
-use crate::limits::UPKEEP_EVERY;
-use metrics_exporter_prometheus::{BuildError, PrometheusBuilder, PrometheusHandle};
+use crate::limits::{STATEMENT_BUCKETS, UPKEEP_EVERY};
+use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use std::sync::OnceLock;
 
 static METRICS: OnceLock<PrometheusHandle> = OnceLock::new();
@@ -12,7 +12,9 @@ static METRICS: OnceLock<PrometheusHandle> = OnceLock::new();
 /// # Errors
 /// When something else collects them.
 pub fn collect() -> Result<(), BuildError> {
-    let handle = PrometheusBuilder::new().install_recorder()?;
+    let handle = PrometheusBuilder::new()
+        .set_buckets_for_metric(Matcher::Suffix("_statement_seconds".to_owned()), &STATEMENT_BUCKETS)?
+        .install_recorder()?;
     // A second recorder is refused above.
     let _ = METRICS.set(handle);
     Ok(())

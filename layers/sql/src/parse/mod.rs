@@ -20,6 +20,7 @@
 //! | `arguments.rs` | argument lists with keywords |
 //! | `references.rs`, `names.rs` | the tables and names that a query uses; the schemas that a name can mean |
 //! | `mentions.rs` | replaces the names of a statement |
+//! | `fingerprint.rs` | a statement without its literals |
 //! | `growth.rs` | bounds what planning expands |
 //! | `types.rs` | the names of types |
 //! | `nodes.rs` | builds and reads nodes of the tree |
@@ -34,6 +35,7 @@ pub(crate) mod definitions;
 mod dialect;
 mod escapes;
 mod exclusions;
+pub(crate) mod fingerprint;
 pub(crate) mod growth;
 mod keywords;
 mod lexer;
@@ -78,6 +80,7 @@ use definitions::Ddl;
 use ebla_client::Error;
 use ebla_pgtypes::limits::NAME_BYTES_MAX;
 use ebla_pgtypes::objects::names::truncated;
+use fingerprint::Fingerprint;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -126,12 +129,13 @@ fn statements(
     parse: fn(&[TokenWithSpan], &mut Clauses) -> Result<Command>,
 ) -> Result<Vec<Statement>> {
     let statement = |tokens: &[TokenWithSpan]| {
-        let mut clauses = Clauses::default();
+        let (mut clauses, parameters) = (Clauses::default(), highest_parameter(tokens));
         Ok(Statement {
             command: Arc::new(parse(tokens, &mut clauses)?),
             clauses,
             start: tokens[0].span.start,
-            parameters: highest_parameter(tokens),
+            fingerprint: Arc::new(Fingerprint::of(tokens, *parameters.as_ref().unwrap_or(&0))),
+            parameters,
             long_names: tokens.iter().filter_map(long_name).collect(),
             has_long_path: tokens.windows(4).any(is_long_path),
             text_bytes: sql.len(),

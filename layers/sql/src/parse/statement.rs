@@ -4,6 +4,7 @@ use super::Clauses;
 use super::commands::{Declaration, Motion};
 use super::copy::CopyOptions;
 use super::definitions::{Ddl, Definition};
+use super::fingerprint::Fingerprint;
 use super::references::table_names;
 use super::writes::{Compound, Write};
 use crate::error::Result;
@@ -21,6 +22,7 @@ pub struct Statement {
     pub(crate) command: Arc<Command>,
     pub(crate) clauses: Clauses,
     pub(crate) start: Location,
+    pub(crate) fingerprint: Arc<Fingerprint>,
     /// The highest number of a parameter in its text, or the error of a malformed one.
     pub(crate) parameters: Result<usize>,
     /// Its identifiers that PostgreSQL would truncate.

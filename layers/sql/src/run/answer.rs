@@ -1,6 +1,7 @@
 //! The result of a statement.
 
-use super::effects::activity::Activity;
+use super::monitor::activity::Activity;
+use super::monitor::statistics::Meter;
 use super::read::Reading;
 use super::statement::{Idle, Running};
 use crate::error::{Failure, Result};
@@ -42,6 +43,8 @@ pub struct Answer {
     reading: Option<Arc<Reading>>,
     /// Keeps a request in `pg_stat_activity` until its last row.
     _activity: Option<Arc<Activity>>,
+    /// Until the statement has produced its last row.
+    meter: Option<Box<Meter>>,
 }
 
 /// Some rows of a batch, and the memory of the whole batch.
@@ -87,6 +90,15 @@ impl Answer {
 
     pub(crate) fn with_activity(self, activity: Option<Arc<Activity>>) -> Self {
         Self { _activity: activity, ..self }
+    }
+
+    /// The measurement ends here, unless more rows are to come.
+    pub(crate) fn measure(&mut self, mut meter: Meter) {
+        meter.rows = self.changed.unwrap_or(self.ready.len() as u64);
+        if matches!(self.rest, Rest::Running(_)) {
+            meter.pause();
+            self.meter = Some(Box::new(meter));
+        }
     }
 
     pub(crate) fn with_warning(self, warning: Option<Failure>) -> Self {
@@ -155,7 +167,7 @@ impl Answer {
     /// When the statement fails while it runs.
     pub async fn next_row(&mut self) -> Result<Option<Row>, Error> {
         if self.ready.len() == 0
-            && let Some((batch, charge)) = self.next_slice().await?
+            && let Some((batch, charge)) = self.next_measured_slice().await?
         {
             let (columns, count) = (batch.columns(), batch.num_rows());
             let is_large = sizes::of_rows(columns, 0..count) > 2 * INLINE_VALUE_BYTES;
@@ -163,6 +175,22 @@ impl Answer {
             (self.memory, self.received) = (Some(charge), self.received + count);
         }
         Ok(self.ready.next())
+    }
+
+    /// The time between two calls is the caller's.
+    async fn next_measured_slice(&mut self) -> Result<Option<Slice>> {
+        self.meter.iter_mut().for_each(|meter| meter.resume());
+        let slice = self.next_slice().await;
+        match (&slice, self.meter.take()) {
+            (Ok(Some((batch, _))), Some(mut meter)) => {
+                meter.rows += batch.num_rows() as u64;
+                meter.pause();
+                self.meter = Some(meter);
+            }
+            (Err(failure), Some(meter)) => meter.fail(&failure.error),
+            (Ok(None), _) | (_, None) => {}
+        }
+        slice
     }
 
     async fn next_slice(&mut self) -> Result<Option<Slice>> {

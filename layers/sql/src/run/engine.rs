@@ -1,9 +1,10 @@
 //! What all statements of a worker share: DataFusion's settings, memory, temporary files, and the limit of concurrent statements.
 
-use super::effects::activity::Activities;
 use super::effects::sequences::Queues;
 use super::fast_path::plans::Plans;
 use super::fast_path::tables::Tables;
+use super::monitor::activity::Activities;
+use super::monitor::statistics::Statistics;
 use crate::error::Result;
 use crate::expr::functions::OPTIONS;
 use crate::governor::memory::{Account, StatementPool};
@@ -44,6 +45,7 @@ pub struct Engine {
     pub(crate) plans: Plans,
     pub(crate) sequences: Queues,
     pub(crate) activities: Activities,
+    pub(crate) statistics: Statistics,
     /// Set once the cluster is known to have version 4.
     pub(crate) finalized: OnceLock<()>,
     pub(crate) pool: OnceLock<Handle>,
@@ -73,6 +75,7 @@ impl Engine {
             plans: Plans::default(),
             sequences: Queues::default(),
             activities: Activities::default(),
+            statistics: Statistics::default(),
             finalized: OnceLock::new(),
             pool: OnceLock::new(),
             states: Default::default(),

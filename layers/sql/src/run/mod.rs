@@ -12,7 +12,8 @@
 //! | `engine.rs`, `statement.rs` | what all statements of a worker share; runs one until it ends or is interrupted |
 //! | `read/`, `fast_path/` | scans; statements on a few rows, without the optimizer |
 //! | `transaction/` | the writes, locks and reads of an open transaction |
-//! | `effects/` | `nextval`, advisory locks, notifications and `pg_stat_activity` |
+//! | `effects/` | `nextval`, advisory locks and notifications |
+//! | `monitor/` | the sessions, locks and statistics of all workers |
 //! | `answer.rs`, `cursor.rs`, `pages.rs` | the result of a statement; cursors; pages |
 
 pub(crate) mod answer;
@@ -25,6 +26,7 @@ mod execution;
 pub(crate) mod fast_path;
 mod last_values;
 mod locking;
+pub(crate) mod monitor;
 pub(crate) mod named;
 mod names;
 pub(crate) mod pages;
@@ -77,6 +79,8 @@ pub(crate) struct Run {
     pub(crate) caller: Option<Caller>,
     /// None for a statement that does not run.
     pub(crate) locker: Option<Locker>,
+    /// Whether only the types of its columns are wanted.
+    pub(crate) only_describes: bool,
     /// The rows that it has produced for its own plans.
     pub(crate) slots: BTreeMap<Slot, Content>,
     /// Whether its definitions go into a draft, and not to the masters at once.
@@ -111,6 +115,7 @@ impl Run {
             parameters: Parameters::default(),
             caller: None,
             locker: None,
+            only_describes: false,
             slots: BTreeMap::new(),
             drafts: false,
             snapshot: None,

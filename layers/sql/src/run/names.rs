@@ -41,6 +41,7 @@ impl Run {
                 } else if let ("pg_prepared_statements", Some(caller)) = (name, &self.caller) {
                     self.session.statements = caller.statements.facts();
                 }
+                Box::pin(self.copy_cluster_objects(name)).await?;
             } else if self.reading.fast_path.is_none() || enums::of_tables(&self.relations, name).is_none() {
                 match self.relation(name).await {
                     Ok(Relation::View(view)) => open.extend(references(&*view.query()?)?),
@@ -214,13 +215,8 @@ impl Run {
     /// Copies those that a table of the catalog shows.
     fn copy_session_objects(&mut self, table: &str) {
         self.session.has_temporary = self.reading.uncommitted.draft.has_temporary();
-        match (table, &self.caller) {
-            ("pg_cursors", Some(caller)) => self.session.cursors = caller.cursors.facts(),
-            ("pg_stat_activity", Some(caller)) => {
-                let seen = self.engine.activities.seen_by(&caller.backend);
-                self.session.activities = seen.iter().map(|it| it.facts()).collect();
-            }
-            _ => {}
+        if let ("pg_cursors", Some(caller)) = (table, &self.caller) {
+            self.session.cursors = caller.cursors.facts();
         }
     }
 

@@ -6,21 +6,25 @@ use crate::error::Failure;
 use crate::parse::ChannelRequest;
 use crate::run::answer::Answer;
 use crate::run::caller::Status;
-use crate::run::effects::activity::Activity;
+use crate::run::monitor::activity::Activity;
 use ebla_client::Error;
 use ebla_pgtypes::enums::element_oid;
 use ebla_pgtypes::session::Login;
 use ebla_pgtypes::types::{array_of, oid_of, type_of_oid};
 use ebla_schema::Type;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 impl Session {
-    /// Lists it in `pg_stat_activity`, for sessions with the same token.
+    /// Lists it in `pg_stat_activity`, for admins and for sessions with the same token.
     pub fn register(&self, token: &str) {
         let caller = &self.state.caller;
-        caller.backend.activity.get_or_init(|| {
-            self.engine.activities.add(token, Arc::clone(&caller.settings), self.canceller())
-        });
+        caller.backend.activity.get_or_init(|| self.engine.activities.add(token, caller, self.canceller()));
+    }
+
+    /// Notes where its client is.
+    pub fn note_address(&self, address: SocketAddr) {
+        self.activity().into_iter().for_each(|activity| _ = activity.client_address.set(address));
     }
 
     /// Names its role and its database, before any setting is given.

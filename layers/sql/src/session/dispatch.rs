@@ -125,7 +125,8 @@ impl Session {
         let (owner, timeout) =
             (self.state.caller.backend.owner.clone(), self.state.settings().duration(LOCK_TIMEOUT));
         let advisory = Arc::clone(&self.state.caller.backend.advisory_locks);
-        Locker { owner, locks, advisory, start: None, memory, statement, idle, clock, timeout }
+        let waits = Arc::clone(&self.state.caller.backend.waits);
+        Locker { owner, waits, locks, advisory, start: None, memory, statement, idle, clock, timeout }
     }
 
     /// Runs one attempt.

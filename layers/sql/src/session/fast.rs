@@ -25,6 +25,7 @@ use ebla_pgtypes::Context;
 use ebla_schema::Type;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use tokio::time::timeout;
 
@@ -213,6 +214,7 @@ impl Session {
             rows => rows?,
         };
         self.remember_key(&path);
+        self.current.rows_read.iter().for_each(|read| _ = read.fetch_add(rows.len() as u64, Relaxed));
         Ok(Some(Answer::of("SELECT", Arc::clone(&lookup.columns), rows)))
     }
 

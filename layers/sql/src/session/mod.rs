@@ -47,6 +47,7 @@ use crate::run::answer::Answer;
 use crate::run::caller::Status;
 use crate::run::engine::Engine;
 use crate::run::fast_path::FastPath;
+use crate::run::monitor::statistics::Meter;
 use crate::run::pages::Page;
 use crate::run::read::{Confinement, Reading};
 use crate::run::statement::Terms;
@@ -64,6 +65,7 @@ use futures::{FutureExt as _, TryFutureExt as _};
 use prepared::Prepared;
 use retry::Attempt;
 use std::collections::{HashMap, HashSet};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
@@ -101,6 +103,7 @@ struct Execution {
     fast_path: Option<Arc<FastPath>>,
     attempt: Attempt,
     progress: Progress,
+    rows_read: Option<Arc<AtomicU64>>,
 }
 
 impl Session {
@@ -350,7 +353,14 @@ impl Session {
         }
         (self.lock_expiry, self.current.fast_path) = (None, None);
         let locks = self.locks();
-        let answer = self.schedule(prepared, values).await;
+        let meter = self.activity().map(|it| Meter::start(&self.engine, it, &prepared.statement));
+        self.current.rows_read = meter.as_ref().map(|meter| Arc::clone(&meter.rows_read));
+        let mut answer = self.schedule(prepared, values).await;
+        match (&mut answer, meter) {
+            (Ok(answer), Some(meter)) => answer.measure(meter),
+            (Err(failure), Some(meter)) => meter.fail(&failure.error),
+            (_, None) => {}
+        }
         self.settle(locks).await;
         self.release_advisory_locks().await;
         Ok(answer?)
@@ -394,6 +404,7 @@ impl Session {
             summary,
             table_parameter: self.current.table_parameter.clone(),
             confinement: self.confinement.clone(),
+            rows_read: self.current.rows_read.clone(),
             ..Reading::new(self.client.clone(), &self.engine.feeds, settings)
         };
         Run {

@@ -101,6 +101,7 @@ impl Prepared {
         statement: Statement,
         mut types: Vec<Option<Type>>,
     ) -> Result<Self> {
+        run.only_describes = true;
         types.resize(types.len().max(statement.parameter_count()?), None);
         let types = types.iter().map(|kind| kind.as_ref().map_or(Type::Unknown, base)).collect();
         let Parameters { hints, fallback, .. } = std::mem::take(&mut run.parameters);

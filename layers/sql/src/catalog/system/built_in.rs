@@ -50,7 +50,7 @@ pub(super) fn rows<'a>(table: &str, sources: Sources<'a>) -> Objects<'a> {
         "routines" => Box::new(routines::functions().map(routines::standard)),
         "parameters" => Box::new(routines::functions().flat_map(routines::parameters)),
         "pg_cursors" => Box::new(session.cursors.iter().cloned()),
-        "pg_stat_activity" => Box::new(session.activities.iter().cloned()),
+        _ if let Some(rows) = session.of_cluster.get(table) => Box::new(rows.iter().cloned()),
         "pg_extension" => {
             Box::new(sources.context.catalog.relations.as_ref().and_then(dump::extension).into_iter())
         }

@@ -85,7 +85,8 @@ pub(crate) struct SessionObjects {
     pub(crate) last_values: BTreeMap<u32, i64>,
     pub(crate) statements: Vec<Facts>,
     pub(crate) cursors: Vec<Facts>,
-    pub(crate) activities: Vec<Facts>,
+    /// By table, the rows that come from all workers.
+    pub(crate) of_cluster: std::collections::HashMap<String, Vec<Facts>>,
 }
 
 /// What the rows of the catalog are made from.

@@ -36,6 +36,14 @@ fn row_lock(lock: &AdvisoryLock) -> (Vec<Bytes>, LockMode) {
     (vec![format!("{:?}", lock.key).into()], if lock.is_shared { LockMode::Share } else { LockMode::Update })
 }
 
+/// The numbers in the key of a [`row_lock`], such as `(1, None)` or `(1, Some(2))`.
+pub(crate) fn key_of(row_key: &[u8]) -> (i64, Option<i64>) {
+    let text = String::from_utf8_lossy(row_key);
+    let (first, second) = text.rsplit_once(", ").unwrap_or_default();
+    let number = |text: &str| text.trim_end_matches(')').rsplit('(').next()?.parse::<i64>().ok();
+    (number(first).unwrap_or_default(), number(second))
+}
+
 impl Backend {
     /// Ends once a leader denies a session-level lock. No statement may follow whose commit would notice that.
     pub(crate) async fn lost_session_lock(&self, engine: &Engine) {

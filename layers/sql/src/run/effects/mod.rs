@@ -5,27 +5,29 @@
 //! | `sequences.rs` | `nextval` and its relatives |
 //! | `advisory.rs` | advisory locks |
 //! | `channels.rs` | `LISTEN` and `NOTIFY` |
-//! | `activity.rs` | `pg_stat_activity`, and signals to other sessions |
 
-pub(crate) mod activity;
-mod advisory;
+pub(crate) mod advisory;
 pub(crate) mod channels;
 pub(crate) mod sequences;
 
 use super::Run;
 use super::engine::Engine;
+use super::monitor::activity::Activity;
+use super::monitor::sessions::Sessions;
 use super::read::Reading;
 use super::statement::Idle;
 use super::transaction::locks::{Clock, Locker, Locks};
 use super::transaction::snapshot::Snapshot;
+use super::transaction::waits::Waits;
 use crate::catalog::settings::LOCK_TIMEOUT;
 use crate::error::{Result, panicked, refuse_if, sqlstate};
 use crate::governor::lock;
 use crate::limits::TURN;
 use crate::parse::locking::Wait;
 use datafusion::common::runtime::SpawnedTask;
-use ebla_client::LockOwner;
+use ebla_client::{LockOwner, v1};
 use ebla_pgtypes::effects::{Effect, Effects};
+use ebla_pgtypes::objects::ROLE;
 use ebla_pgtypes::{Interrupt, Value};
 use ebla_schema::Datum;
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -36,6 +38,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 pub(crate) struct Backend {
     pub(crate) drawn: tokio::sync::Mutex<sequences::Drawn>,
     pub(crate) owner: LockOwner,
+    pub(crate) waits: Arc<Waits>,
     advisory: tokio::sync::Mutex<advisory::Held>,
     /// The row locks of those.
     pub(crate) advisory_locks: Arc<Locks>,
@@ -43,7 +46,7 @@ pub(crate) struct Backend {
     marks: Mutex<Marks>,
     pub(crate) channels: channels::Channels,
     /// Only a registered session has it.
-    pub(crate) activity: OnceLock<Arc<activity::Activity>>,
+    pub(crate) activity: OnceLock<Arc<Activity>>,
 }
 
 /// A point to which a rollback returns.
@@ -65,10 +68,10 @@ struct Marks {
 
 impl Default for Backend {
     fn default() -> Self {
-        let (drawn, owner, has_locked, marks, channels, activity) = Default::default();
+        let (drawn, owner, waits, has_locked, marks, channels, activity) = Default::default();
         let advisory_locks = Arc::default();
         let advisory = tokio::sync::Mutex::new(advisory::Held::of(Arc::clone(&advisory_locks)));
-        Self { drawn, owner, advisory, advisory_locks, has_locked, marks, channels, activity }
+        Self { drawn, owner, waits, advisory, advisory_locks, has_locked, marks, channels, activity }
     }
 }
 
@@ -149,15 +152,18 @@ pub(crate) struct Actor {
 
 impl Actor {
     async fn run(&self, effect: Effect) -> Result<Value> {
-        let needs_connection = !matches!(
-            effect,
-            Effect::NextValue(_) | Effect::CurrentValue(_) | Effect::SetValue(..) | Effect::Signal { .. }
-        );
+        let can_repeat =
+            matches!(effect, Effect::NextValue(_) | Effect::CurrentValue(_) | Effect::Blockers(_));
+        let needs_connection = !can_repeat
+            && !matches!(
+                effect,
+                Effect::SetValue(..) | Effect::Signal { .. } | Effect::ResetStatements { .. }
+            );
         refuse_if(
             needs_connection && !self.backend.has_connection(),
             "this function outside of the Postgres port",
         )?;
-        self.backend.marks().has_acted |= !matches!(effect, Effect::NextValue(_) | Effect::CurrentValue(_));
+        self.backend.marks().has_acted |= !can_repeat;
         let nothing = |()| Datum::Text("".into());
         match effect {
             Effect::NextValue(name) => self.draw(&name, 1, None).await.map(Datum::Integer),
@@ -179,9 +185,16 @@ impl Actor {
                 Box::pin(request.check(&self.reading.client, &self.backend.channels)).await?;
                 self.backend.channels.request(request).map(nothing)
             }
-            Effect::Signal { id, terminates } => {
-                Ok(Datum::Boolean(self.engine.activities.signal(&self.backend, id, terminates)))
+            Effect::Signal { id, terminates, timeout } => {
+                let request = v1::SignalSessionRequest { pid: id as i32, terminates };
+                Box::pin(self.signal(request, timeout)).await.map(Datum::Boolean)
             }
+            Effect::Blockers(id) => Ok(blockers(self.sessions().await, id)),
+            Effect::ResetStatements { user: 0 | ROLE, database, query } => {
+                let request = v1::ResetStatementsRequest { database_oid: database, query_id: query };
+                Box::pin(self.reset_statements(request)).await.map(nothing)
+            }
+            Effect::ResetStatements { .. } => Ok(nothing(())),
             Effect::ExportSnapshot => {
                 let run = Run {
                     snapshot: self.snapshot.clone(),
@@ -205,6 +218,7 @@ impl Actor {
         let advisory = Arc::clone(&self.backend.advisory_locks);
         Locker {
             owner,
+            waits: Arc::clone(&self.backend.waits),
             locks,
             advisory,
             start: None,
@@ -217,9 +231,17 @@ impl Actor {
     }
 }
 
+fn blockers(sessions: &Sessions, id: i64) -> Value {
+    Datum::List(sessions.blockers(id as i32).into_iter().map(|pid| Datum::Integer(pid.into())).collect())
+}
+
 impl Effects for Actor {
     /// Functions are synchronous, and a planned statement has its own threads.
     fn apply(&self, effect: Effect, interrupt: &Interrupt) -> ebla_pgtypes::Result<Value> {
+        // A join asks this for each pair of sessions.
+        if let (Effect::Blockers(id), Some(sessions)) = (&effect, self.reading.sessions.get()) {
+            return Ok(blockers(sessions, *id));
+        }
         let (actor, (sender, receiver)) = (self.clone(), channel());
         let _task = SpawnedTask::spawn(async move { drop(sender.send(actor.run(effect).await)) });
         let result = loop {

@@ -27,6 +27,7 @@ pub(crate) use piece::wire_row;
 pub(crate) use source::Decided;
 
 use super::fast_path::FastPath;
+use super::monitor::sessions::Sessions;
 use super::transaction::changes::Changes;
 use super::transaction::read_set::Reads;
 use crate::catalog::layout::Layout;
@@ -51,7 +52,7 @@ use ebla_proto::definition::definitions;
 use ebla_schema::State;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::HashMap;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use uuid::Uuid;
 
@@ -85,6 +86,10 @@ pub(crate) struct Reading {
     pub(crate) table_ids: Mutex<HashMap<String, u32>>,
     /// Whether it has read anything but one key on the fast path.
     pub(crate) has_scanned: AtomicBool,
+    /// The count of all attempts, for `pg_stat_statements`.
+    pub(crate) rows_read: Option<Arc<AtomicU64>>,
+    /// Those of the cluster, once it has needed them.
+    pub(crate) sessions: tokio::sync::OnceCell<Sessions>,
 }
 
 impl Reading {
@@ -107,6 +112,8 @@ impl Reading {
             lent_sequences: Mutex::default(),
             table_ids: Mutex::default(),
             has_scanned: AtomicBool::new(false),
+            rows_read: None,
+            sessions: tokio::sync::OnceCell::new(),
         }
     }
 
@@ -176,6 +183,7 @@ impl Reading {
 
     pub(crate) fn count(&self, read: u64, sent: u64, misfits: u64) {
         self.progress.note();
+        self.rows_read.iter().for_each(|all| _ = all.fetch_add(read, Relaxed));
         let mut summary = self.summary();
         summary.rows_read += read;
         summary.rows_sent += sent;

@@ -1,5 +1,6 @@
 //! The lease of a table. Its holder renews it, and the masters end it if the holder dies.
 
+use super::waits::Waits;
 use crate::catalog::record::defining;
 use crate::error::Result;
 use crate::limits::RETRY_PAUSE_MAX;
@@ -48,17 +49,24 @@ impl Lease {
     }
 
     /// Returns when no write of the table is left.
-    pub(crate) async fn of_existing(client: &Client, name: &str) -> Result<(v1::Table, Arc<Self>)> {
-        let definition = new_definition();
+    pub(crate) async fn of_existing(
+        client: &Client,
+        name: &str,
+        waits: &Waits,
+    ) -> Result<(v1::Table, Arc<Self>)> {
+        let (definition, waiting) = (new_definition(), waits.begin());
         let table = loop {
             match client.admin().define(defining(name, &definition)).await {
                 Err(error) if error.reason() == Reason::ConditionFailed => {
+                    waiting.meet_lease(name, None);
                     tokio::time::sleep(RETRY_PAUSE_MAX).await
                 }
                 defined => break defined?,
             }
         };
+        drop(waiting);
         let lease = Self::hold(client, table.clone(), definition);
+        waits.note_lease(name, &lease);
         client.confirm_definition(name, definitions(&table).lease().map_or(0, |it| it.version)).await?;
         Ok((table, lease))
     }

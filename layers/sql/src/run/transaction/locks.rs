@@ -10,6 +10,7 @@ pub(crate) use crate::parse::locking::Wait;
 
 use super::draft::Draft;
 use super::memory::WriteMemory;
+use super::waits::Waits;
 use crate::error::{Cause, Result, retry, unsupported};
 use crate::limits::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
 use crate::run::read::wire_row;
@@ -277,6 +278,7 @@ fn fit_one_commit(parts: &[v1::CommitPart]) -> bool {
 pub(crate) struct Locker {
     /// That of all locks of its session.
     pub(crate) owner: LockOwner,
+    pub(crate) waits: Arc<Waits>,
     pub(crate) locks: Arc<Locks>,
     /// The advisory locks of its session.
     pub(crate) advisory: Arc<Locks>,
@@ -310,11 +312,13 @@ impl Locker {
         // An earlier lock has kept table locks out.
         let (assumed, mut pause) = (assumed.filter(|_| !owner.has_locks_in(table)), Duration::ZERO);
         self.idle.send_replace(true);
+        let waiting = self.waits.begin();
         // The holder of a lease may have lost its table lock, and can need it again. So the wait holds no lock.
         let locked = loop {
             let locked = owner.lock_as(delegate, table, spans.clone(), mode, wait).await;
             let is_leased = assumed.is_some() && locked.as_ref().is_ok_and(|it| it.table.is_leased);
             let (LockWait::Until(deadline), true) = (wait, is_leased) else { break locked };
+            waiting.meet_lease(table, Some(mode));
             Box::pin(owner.unlock_table(table)).await;
             if pause == RETRY_PAUSE_MAX && deadline.is_some_and(|it| it <= Instant::now()) {
                 let hint =

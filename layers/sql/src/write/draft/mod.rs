@@ -43,6 +43,7 @@ impl Run {
         self.listed.iter_mut().for_each(|listed| changes.draft.show_in(listed));
         let reading = Reading {
             uncommitted: Arc::new(changes),
+            rows_read: old.rows_read.clone(),
             ..Reading::new(old.client.clone(), &old.feeds, old.settings.clone())
         };
         reading.summary().notes.clone_from(&old.summary().notes);
@@ -130,9 +131,9 @@ impl Run {
             return Ok(());
         }
         self.lock_table(name).await?;
-        let (stored, lease) =
-            Lease::of_existing(&self.reading.client, self.reading.uncommitted.draft.stored_name(name))
-                .await?;
+        let waits = self.locker.as_ref().map(|locker| Arc::clone(&locker.waits)).unwrap_or_default();
+        let stored_name = self.reading.uncommitted.draft.stored_name(name);
+        let (stored, lease) = Lease::of_existing(&self.reading.client, stored_name, &waits).await?;
         // An earlier statement has read it without the lease. A rewrite would undo what has changed since (n5).
         let earlier = self.reading.uncommitted.draft.named(name).map(|(drafted, _)| &*drafted.stored);
         if earlier.is_some_and(|earlier| settled(earlier) != settled(&stored)) {
