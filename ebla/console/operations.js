@@ -1,5 +1,6 @@
 // What operators do. Jobs and tablets are here, and each other part has a module of its own.
 
+import { openActivity } from '/console/activity.js'
 import { get, query } from '/console/api.js'
 import { openBackups } from '/console/backups.js'
 import { openBalancer } from '/console/balancer.js'
@@ -23,6 +24,7 @@ const PARTS = {
   jobs: { name: 'Jobs', open: jobs },
   tables: { name: 'Tables', open: openTables },
   tablets: { name: 'Tablets', open: tablets },
+  statements: { name: 'Statements', open: openActivity },
   transactions: { name: 'Transactions', open: openTransactions },
   feeds: { name: 'Feeds', open: openFeeds },
   servers: { name: 'Servers', open: openServers },

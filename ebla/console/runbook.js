@@ -3,11 +3,11 @@
 import { attempt, make, show } from '/console/dom.js'
 import { sentence } from '/console/words.js'
 
-let text
+const texts = {}
 
-const read = () => text ??= fetch('/console/runbook.md').then(response => response.text()).catch(error => {
+const read = name => texts[name] ??= fetch(`/console/${name}`).then(response => response.ok ? response.text() : '').catch(error => {
   // The next one who asks tries again.
-  text = undefined
+  delete texts[name]
   throw error
 })
 
@@ -18,7 +18,7 @@ export function open(place, [anchor]) {
   const inside = make('div', { class: 'waits' })
   show(place, inside)
   attempt(inside, async () => {
-    show(inside, make('article', { class: 'panel book' }, blocks(await read())))
+    show(inside, make('article', { class: 'panel book' }, blocks(await read('runbook.md'))))
     const section = anchor && document.getElementById(anchor)
     if (section) {
       section.scrollIntoView()
@@ -29,7 +29,7 @@ export function open(place, [anchor]) {
 
 /** Meaning and remedy of the alarm with this id. */
 export async function adviceOf(id) {
-  const row = (await read()).split('\n').find(line => line.startsWith(`| \`${id}\` |`))
+  const row = await read(`warning-${id}`)
   const [, , , meaning, remedy] = row ? cellsOf(row) : []
   return row ? make('span', {}, inline(sentence(meaning)), '. ', remedy && [make('b', {}, 'Next step: '), inline(remedy), '.']) : ''
 }

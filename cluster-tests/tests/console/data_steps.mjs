@@ -199,6 +199,24 @@ export function dataSteps({ address, alter, call, look, press, refuse, until }) 
       match(await outcome, /cancelled/)
       await page.getByText('No running statements.').waitFor()
     },
+    async 'a blocker is found and ended, and its statement is counted'(page) {
+      await sql('CREATE TABLE seats (id int PRIMARY KEY, n int)')
+      await sql('INSERT INTO seats VALUES (1, 0)')
+      const hold = `WITH held AS (SELECT id FROM seats FOR UPDATE) SELECT count(*) FROM held, generate_series(1, 1e12::int8)`
+      const held = sql(hold).then(() => 'finished', error => error.message)
+      await until('the row is locked', async () => (await sql('SELECT 1 FROM pg_locks')).length)
+      const waited = sql('UPDATE seats SET n = 5 WHERE id = 1')
+      await page.goto(`${address()}/#/operations/statements`)
+      await page.getByRole('row', { name: /SET n = 5 .* blocked by \d+/ }).waitFor()
+      await look(page, 'operations-statements')
+      await press(page.getByRole('row', { name: 'blocks 1' }), /^End/)
+      await press(page.getByRole('dialog'), 'Check')
+      await finish(page, 'End session')
+      match(await held, /cancelled/)
+      await waited
+      await page.getByLabel('Order by').selectOption('mean time')
+      await page.getByRole('row', { name: 'UPDATE seats SET n = $1 WHERE id = $2' }).waitFor()
+    },
     async 'the keys of a Redis table are listed with their values'(page) {
       await call('POST', 'tables', { name: 'sessions', shape: 'redis' })
       const keys = { hash: ['hset', 'name', '<b>Ann'], stream: ['xadd', '1-1', 'job', 'mail'], text: ['setex', '900', 'dark'] }

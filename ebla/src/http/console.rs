@@ -79,8 +79,10 @@ static FILES: &[(&str, &str)] = &[
     ("typed.js", include_str!("../../console/typed.js")),
     ("upload.js", include_str!("../../console/upload.js")),
     ("words.js", include_str!("../../console/words.js")),
-    ("runbook.md", include_str!("../../../docs/runbook.md")),
 ];
+
+/// Only its own page loads all of it. The overview loads the row of each warning that it shows.
+const RUNBOOK: &str = include_str!("../../../docs/runbook.md");
 
 /// The addresses of the console.
 pub fn routes<S>() -> Router<S>
@@ -92,8 +94,17 @@ where
     Router::new().route("/", get(frame)).route("/console/{name}", get(part))
 }
 
+fn text_of(name: &str) -> Option<&'static str> {
+    if let Some(id) = name.strip_prefix("warning-") {
+        let start = format!("| `{id}` |");
+        return RUNBOOK.lines().find(|line| line.starts_with(&start));
+    }
+    let file = FILES.iter().find(|(known, _)| *known == name).map(|(_, text)| *text);
+    file.or((name == "runbook.md").then_some(RUNBOOK))
+}
+
 fn file(name: &str, headers: &HeaderMap) -> Response {
-    let Some((name, text)) = FILES.iter().find(|(known, _)| *known == name) else {
+    let Some(text) = text_of(name) else {
         return (StatusCode::NOT_FOUND, "the console has no such file: open /\n").into_response();
     };
     let tag = tag(text);
@@ -109,7 +120,7 @@ fn file(name: &str, headers: &HeaderMap) -> Response {
     if headers.get(IF_NONE_MATCH).is_some_and(|known| *known == tag) {
         return (StatusCode::NOT_MODIFIED, guards).into_response();
     }
-    (guards, [(CONTENT_TYPE, HeaderValue::from_static(kind(name)))], *text).into_response()
+    (guards, [(CONTENT_TYPE, HeaderValue::from_static(kind(name)))], text).into_response()
 }
 
 /// Another one for another text.
@@ -135,7 +146,7 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    /// What a browser loads at the first visit of every page.
+    /// What a browser loads at its first visit, whatever the page.
     const BYTES_MAX: usize = 300_000;
 
     #[test]
@@ -143,7 +154,7 @@ mod tests {
         let folder = ebla_tiers::crate_dir().join("console");
         let names = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name());
         let there: BTreeSet<String> = names.map(|name| name.into_string().unwrap()).collect();
-        let served = FILES.iter().map(|(name, _)| (*name).to_owned()).filter(|name| name != "runbook.md");
+        let served = FILES.iter().map(|(name, _)| (*name).to_owned());
         assert_eq!(served.collect::<BTreeSet<String>>(), there);
         let bytes: usize = FILES.iter().map(|(_, text)| text.len()).sum();
         assert!(bytes < BYTES_MAX, "{bytes}");
