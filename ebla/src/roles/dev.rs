@@ -145,11 +145,13 @@ async fn run_plan(
     };
     // Requests in flight need the cluster.
     let stopping = async {
-        tokio::join!(gateway.stop(), s3.stop(), redis.stop());
-        if let Some(web) = web {
-            web.stop().await;
-        }
-        worker.stop().await;
+        let gateways = async {
+            tokio::join!(gateway.stop(), s3.stop(), redis.stop());
+            if let Some(web) = web {
+                web.stop().await;
+            }
+        };
+        worker.stop(gateways).await;
         cluster.stop().await
     };
     tokio::select! {

@@ -39,8 +39,14 @@ const NICENESS: i32 = 5;
 
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 
-/// How long statements may take at a stop.
-const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long statements may take at a stop, and then their connections to hear that the time is up.
+const STOP_TIMEOUT: Duration = ebla_postgres::DRAIN_TIMEOUT.saturating_add(Duration::from_millis(500));
+
+/// How long a stop waits for a master. Masters also forget a silent worker.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long a client may take from reading the list of workers to its call. It does not repeat a call that breaks.
+const LEAVE_PAUSE: Duration = Duration::from_millis(200);
 
 /// A claim that is not released by then ends by itself.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -104,7 +110,8 @@ pub struct Worker {
     pub about: v1::Worker,
     engine: Arc<Engine>,
     accounts: Arc<Accounts>,
-    ports: Vec<Port>,
+    grpc: Port,
+    postgres: Option<Port>,
     feeds: Arc<Feeds>,
     /// Dropping the sender ends the task of the feeds.
     following: (oneshot::Sender<()>, JoinHandle<()>),
@@ -189,7 +196,7 @@ impl Worker {
             accounts: Arc::clone(&accounts),
         };
         let port = GrpcPort::new(plan.listener.try_into()?, connection_limit(), transport.clone(), needs_tls);
-        let (mut ports, mut driver_address) = (vec![services.start(port)], String::new());
+        let (grpc, mut postgres, mut driver_address) = (services.start(port), None, String::new());
         if let Some(listener) = plan.postgres {
             driver_address = listener
                 .local_addr()
@@ -205,7 +212,7 @@ impl Worker {
                 tls.as_ref().map(|_| transport),
             )
             .with_defaults(plan.queries.postgres_setting.clone());
-            ports.push(server.start(listener.try_into()?, connection_limit()));
+            postgres = Some(server.start(listener.try_into()?, connection_limit()));
         }
         drop(entered);
 
@@ -217,7 +224,8 @@ impl Worker {
             about,
             engine,
             accounts,
-            ports,
+            grpc,
+            postgres,
             feeds,
             following,
             _threads: [sessions, background],
@@ -249,9 +257,14 @@ impl Worker {
         }
     }
 
-    /// Closes the ports, lets statements end, and releases the claims of its feeds.
-    pub async fn stop(self) {
-        futures::future::join_all(self.ports.into_iter().map(|port| port.stop(STOP_TIMEOUT))).await;
+    /// Closes the ports, lets transactions and statements end, and releases the claims of its feeds. The gRPC port
+    /// stays open until its `callers` have ended.
+    pub async fn stop(self, callers: impl Future<Output = ()>) {
+        let postgres = OptionFuture::from(self.postgres.map(|port| port.stop(STOP_TIMEOUT)));
+        tokio::join!(postgres, async {
+            callers.await;
+            self.grpc.stop(STOP_TIMEOUT).await;
+        });
         drop(self.following.0);
         tokio::time::timeout(RELEASE_TIMEOUT, self.following.1).await.ok();
     }
@@ -338,9 +351,14 @@ pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode>
         () = signals.next() => Ok(()),
     };
     pages.set_ready(false);
-    // Masters also forget a silent worker.
-    worker.announce(true).await.ok();
-    tokio::join!(worker.stop(), s3.stop(), redis.stop());
-    web.stop().await;
-    ended.map(|()| ExitCode::SUCCESS)
+    // Probes get answers meanwhile, and statements over HTTP go to other workers.
+    let stopping = async {
+        tokio::time::timeout(LEAVE_TIMEOUT, worker.announce(true)).await.ok();
+        tokio::join!(worker.stop(tokio::time::sleep(LEAVE_PAUSE)), s3.stop(), redis.stop());
+        web.stop().await;
+    };
+    tokio::select! {
+        () = stopping => ended.map(|()| ExitCode::SUCCESS),
+        () = signals.next() => anyhow::bail!("a second signal ended the process at once"),
+    }
 }

@@ -3,7 +3,7 @@
 mod commands;
 
 use crate::binary::{Room, text_of};
-use crate::limits::{BUFFER_BYTES, MESSAGE_BYTES_MAX, NAMED_MAX, TREE_BYTES_PER_BYTE};
+use crate::limits::{BUFFER_BYTES, DISMISSAL_PAUSE, MESSAGE_BYTES_MAX, NAMED_MAX, TREE_BYTES_PER_BYTE};
 use crate::results::{Formats, describe_rows, send_rows};
 use crate::wire::{Body, FATAL, Wire, malformed, put_text, refusal, utf8};
 use bytes::{BufMut as _, Bytes};
@@ -70,7 +70,7 @@ struct Connection<'a> {
     committed: u64,
 }
 
-/// Serves until the client leaves or the port stops.
+/// Serves until the client leaves, or until the port stops and no transaction or pipeline is open.
 pub(crate) async fn serve(wire: &mut Wire, session: Session, mut stop: StopSignal) -> Result<(), Error> {
     let mut connection =
         Connection { wire, session, statements: HashMap::new(), portals: HashMap::new(), committed: 0 };
@@ -78,10 +78,15 @@ pub(crate) async fn serve(wire: &mut Wire, session: Session, mut stop: StopSigna
     connection.ready().await;
     let mut is_ready = true;
     loop {
+        let is_idle = is_ready && connection.session.status() == Status::Idle;
+        if is_idle && connection.wire.next_tag().is_none() {
+            // A stop must not interrupt the last answer.
+            connection.wire.flush().await?;
+        }
         let (tag, message) = tokio::select! {
             biased;
+            () = &mut stopped, if is_idle => return Err(dismiss(connection.wire).await),
             received = receive(connection.wire, &connection.session, is_ready) => received?,
-            () = &mut stopped => return Err(refusal("57P01", "the worker is stopping: connect again")),
             error = idle(&connection.session), if is_ready => return Err(error),
         };
         let body = &mut Body(&message);
@@ -133,6 +138,12 @@ async fn receive(wire: &mut Wire, session: &Session, is_ready: bool) -> Result<(
         }
     }
     wire.receive(MESSAGE_BYTES_MAX).await
+}
+
+/// The error for an idle connection of a stopping port.
+async fn dismiss(wire: &mut Wire) -> Error {
+    tokio::time::timeout(DISMISSAL_PAUSE, wire.readable()).await.ok();
+    refusal("57P01", "the worker is stopping: connect again")
 }
 
 /// Ends when the session has waited too long for a statement.

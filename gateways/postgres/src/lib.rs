@@ -21,4 +21,5 @@ mod results;
 mod startup;
 mod wire;
 
+pub use limits::DRAIN_TIMEOUT;
 pub use startup::Server;

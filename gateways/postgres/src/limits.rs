@@ -11,6 +11,14 @@ pub const PASSWORD_BYTES_MAX: usize = 16 * 1024;
 /// The time from the connection to the accepted password.
 pub const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How long open transactions and statements may take once the port stops. Those of applications take milliseconds,
+/// and a service manager kills the process after 10 s or more.
+pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a stopping port waits for the next statement of an idle connection, to answer that with 57P01. libpq takes
+/// an error right behind the last answer for a notice, so its caller would not learn that the statement has not run.
+pub const DISMISSAL_PAUSE: Duration = Duration::from_millis(100);
+
 /// A later message. It has room for parameters that fill a batch.
 pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
 

@@ -1,12 +1,12 @@
 //! The port, and the start of a connection: TLS, the password, and requests to cancel.
 
 use crate::connection::{report_settings, serve};
-use crate::limits::{BUDGET_BYTES, PASSWORD_BYTES_MAX, STARTUP_BYTES_MAX, STARTUP_TIMEOUT};
+use crate::limits::{BUDGET_BYTES, DRAIN_TIMEOUT, PASSWORD_BYTES_MAX, STARTUP_BYTES_MAX, STARTUP_TIMEOUT};
 use crate::options::configure;
 use crate::wire::{Body, Wire, lost, malformed, put_text, refusal};
 use bytes::BufMut as _;
 use ebla_client::{Error, Reason};
-use ebla_gateway::{Accounts, Budget, ConnectionLimit, Incoming, Port, TokenEnd};
+use ebla_gateway::{Accounts, Budget, ConnectionLimit, Incoming, Port, StopSignal, TokenEnd};
 use ebla_sql::{Engine, Session};
 use ebla_tls::Transport;
 use std::collections::HashMap;
@@ -26,6 +26,13 @@ const VERSION: u32 = 3 << 16;
 /// The end of a token can interrupt a commit, so its code is `transaction_resolution_unknown`.
 fn interrupted(why: &Error) -> Error {
     refusal("08007", format!("the connection ends, and a statement in flight may have committed: {why}"))
+}
+
+/// Ends when a stopping port has waited long enough for a transaction.
+async fn overdue(mut stop: StopSignal) -> Error {
+    stop.requested().await;
+    tokio::time::sleep(DRAIN_TIMEOUT).await;
+    refusal("57P01", "the worker has stopped, and a commit in flight may have succeeded: connect again")
 }
 
 /// The Postgres port of a worker.
@@ -55,7 +62,7 @@ impl Server {
         Self { defaults, ..self }
     }
 
-    /// Serves until the port is stopped.
+    /// Serves until the port is stopped. Open transactions then have [`DRAIN_TIMEOUT`] to end.
     #[must_use]
     pub fn start(self, listener: TcpListener, limit: ConnectionLimit) -> Port {
         let server = Arc::new(self);
@@ -77,7 +84,8 @@ impl Server {
                     biased;
                     why = token_end => Err(interrupted(&why)),
                     why = session.termination() => Err(refusal("57P01", why)),
-                    ended = serve(&mut wire, session, stop) => ended,
+                    ended = serve(&mut wire, session, stop.clone()) => ended,
+                    why = overdue(stop) => Err(why),
                 };
                 self.cancellers().remove(&key);
                 ended
