@@ -84,6 +84,9 @@ pub async fn set_schema(
     if options.replaces.is_some() && options.replaces != old.as_ref().map(Schema::revision) {
         return Err(overtaken());
     }
+    if old.as_ref().and_then(Schema::key) != schema.key() {
+        schema.check_key_version(client).await?;
+    }
     let needs_version = schema.has_exact_types();
     let is_finalized = options.is_finalized || (needs_version && crate::has_exact_types(client).await?);
     let notes = schema.adapt(old.as_ref(), is_finalized)?;

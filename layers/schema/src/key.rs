@@ -42,7 +42,7 @@ impl Type {
     /// Whether a column of a key can have it.
     #[must_use]
     pub fn fits_key(&self) -> bool {
-        !matches!(self.basic(), Self::Double | Self::Json | Self::Interval | Self::Array(_) | Self::Struct(_))
+        !matches!(self.basic(), Self::Json | Self::Interval | Self::Array(_) | Self::Struct(_))
     }
 }
 
@@ -82,10 +82,11 @@ impl KeyColumn {
         reads_back.then_some(text)
     }
 
-    /// Whether two values are equal. The key has neither the scale of a `numeric` nor the padding of a `char`.
+    /// Whether two values are equal. The key has no scale of a `numeric`, padding of a `char` or sign of a zero.
     pub(crate) fn equates(&self, a: &Datum<'_>, b: &Datum<'_>) -> bool {
         match (a, b) {
             (Datum::Text(a), Datum::Text(b)) => self.significant(a) == self.significant(b),
+            (Datum::Double(a), Datum::Double(b)) if a.is_nan() => b.is_nan(),
             _ => a == b,
         }
     }
@@ -120,6 +121,7 @@ impl KeyColumn {
             (Datum::Timestamp(us), _) if ![i64::MIN, i64::MAX].contains(us) => {
                 DateTime::from_timestamp_micros(*us)?.to_rfc3339_opts(SecondsFormat::Micros, true)
             }
+            (Datum::Double(number), _) if *number == 0.0 => "0".to_owned(),
             (value, _) => self.format_start(&value.text(&self.column.kind)),
         })
     }

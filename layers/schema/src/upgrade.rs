@@ -4,6 +4,7 @@
 
 use crate::column::{Column, Fields, Origin, Type};
 use crate::datum::END_OF_DAY;
+use crate::key::KeyPattern;
 use crate::limits::DIGITS_MAX;
 use crate::schema::Schema;
 use ebla_client::{Client, Error, Reason};
@@ -147,6 +148,20 @@ impl Schema {
             return Err(Error::new(Reason::NotFinalized, needs_version("an escaped bytea in a key")));
         }
         Ok(notes)
+    }
+
+    /// Refuses a key that release 0.4.0 cannot read, until the cluster has version 5.
+    ///
+    /// # Errors
+    /// `NOT_FINALIZED`, and what a master reports.
+    pub async fn check_key_version(&self, client: &Client) -> Result<(), Error> {
+        let has_float =
+            |key: &KeyPattern| key.columns.iter().any(|it| it.column.kind.basic() == Type::Double);
+        if self.key().is_some_and(has_float) && !client.admin().has_version(ClusterVersion::FIFTH).await? {
+            let hint = "a float in a key needs cluster version 5: run `ebla upgrade finalize`";
+            return Err(Error::new(Reason::NotFinalized, hint));
+        }
+        Ok(())
     }
 
     fn escapes_bytes(&self) -> bool {

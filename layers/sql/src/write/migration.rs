@@ -151,6 +151,7 @@ async fn adapted(client: &Client, old: Schema, mut new: Schema) -> Result<(Schem
         let keyed = new.key().into_iter().try_fold(exact, |schema, key| schema.with_key(&key.text));
         new = keyed.map_err(|why| Error::new(Reason::BadRequest, why))?;
     }
+    new.check_key_version(client).await?;
     let is_finalized = old.has_exact_types() || (new.has_exact_types() && has_exact_types(client).await?);
     new.adapt(None, is_finalized).map(|notes| (new, notes))
 }
