@@ -62,10 +62,6 @@ pub(super) fn functions() -> Vec<Function> {
         Function::scalar("length(bytea, name) int4", |call| {
             Ok(integer(Charset::named(call.text(1)?)?.decode(call, call.bytes(0)?)?.chars().count()))
         }),
-        Function::scalar("gen_random_uuid() uuid", |_| {
-            Ok(text(uuid::Builder::from_random_bytes(rand::random()).into_uuid().to_string()))
-        })
-        .volatile(),
     ]
 }
 

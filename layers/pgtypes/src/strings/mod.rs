@@ -10,7 +10,7 @@
 //! | `unicode.rs`, `classes.rs` | case, normal forms and code points; character classes |
 //! | `binary.rs`, `codecs.rs` | bits, hashes and character sets; the text forms of bytes |
 //! | `like.rs` | `LIKE`, `ILIKE` and `SIMILAR TO` |
-//! | `network.rs` | functions of `inet` |
+//! | `network.rs`, `uuids.rs` | functions of `inet`; functions that make a `uuid` |
 //! | `regex/` | regular expressions and their functions |
 //! | `tests.rs` | properties of the functions |
 
@@ -28,6 +28,7 @@ mod slices;
 #[cfg(test)]
 mod tests;
 mod unicode;
+mod uuids;
 mod values;
 
 use crate::values::{integer, text};
@@ -38,6 +39,7 @@ pub use identifiers::{FUNCTION_WORDS, RESERVED_WORDS, is_letter, quote_ident, qu
 pub use regex::perl_regex_steps;
 pub(crate) use regex::regex_matches;
 use std::borrow::Cow;
+pub use uuids::is_of_uuid_ossp;
 pub use values::parse_boolean;
 pub(crate) use values::{cast, input, modify, output, sort_key};
 
@@ -61,6 +63,7 @@ pub(crate) fn functions() -> Vec<Function> {
         regex::functions(),
         slices::functions(),
         unicode::functions(),
+        uuids::functions(),
     ];
     groups.into_iter().flatten().chain(nulls.map(Function::called_on_null)).collect()
 }
