@@ -12,6 +12,7 @@ use datafusion::sql::sqlparser::ast::{
     self, BinaryOperator, Function, FunctionArg, FunctionArgExpr, FunctionArgOperator, FunctionArguments,
     ObjectName,
 };
+use ebla_pgtypes::strings::is_of_uuid_ossp;
 use ebla_pgtypes::types::{array_of, named};
 use ebla_pgtypes::{Body, Coercion, Pattern, coercion, constructs, overloads};
 use ebla_schema::{Datum, Type};
@@ -30,6 +31,7 @@ pub(super) fn function_name(name: &ObjectName) -> Result<String> {
         [schema, function] if schema == "pg_catalog" || schema == "information_schema" => {
             Ok(function.clone())
         }
+        [schema, function] if schema == "public" && is_of_uuid_ossp(function) => Ok(function.clone()),
         [schema, _] if schema == "public" => {
             Err(bad_query("42883", format!("function {name} does not exist: leave out the schema")))
         }

@@ -7,6 +7,7 @@ use super::nodes::{self, boolean, not_if};
 use crate::error::{Result, at_most, bad_query, refuse_if, unsupported};
 use crate::expr::typed::Typed;
 use crate::limits::EXPRESSIONS_MAX;
+use crate::parse::definitions::collation_named;
 use crate::parse::{SYMMETRIC, folded, is_default, parts, unqualified};
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{
@@ -25,7 +26,11 @@ impl Binder<'_> {
         at_most(self.counts.expressions, EXPRESSIONS_MAX, "expressions")?;
         let outer = self.level().reads_letters;
         self.level().reads_letters |= reads_letters(expr);
-        let value = self.value(expr);
+        let is_column = matches!(expr, Syntax::Identifier(_) | Syntax::CompoundIdentifier(_));
+        let value = match self.value(expr) {
+            Ok(value) if outer && is_column && self.is_collated(&value) => self.only_ascii(value),
+            value => value,
+        };
         self.level().reads_letters = outer;
         value.map_err(|failure| failure.near(start_of(expr)))
     }
@@ -203,6 +208,8 @@ impl Binder<'_> {
     }
 
     fn collate(&mut self, expr: &Syntax, collation: &ObjectName) -> Result<Typed> {
+        // It overrides the collation of a column.
+        let reads_letters = std::mem::take(&mut self.level().reads_letters);
         let value = self.expr(expr)?;
         let kind = if let Type::Array(element) = &value.kind { element } else { &value.kind };
         if *kind != Type::Unknown && category(kind) != 'S' {
@@ -211,11 +218,22 @@ impl Binder<'_> {
                 format!("type {} has no collation: remove COLLATE", sql_name(kind)),
             ));
         }
-        let collation = unqualified(collation);
-        refuse_if(!matches!(&*collation, "default" | "C" | "POSIX"), "a collation other than \"C\"")?;
-        if !self.level().reads_letters || collation == "default" {
-            return Ok(value);
+        if collation_named(collation)? == "default" || !reads_letters {
+            Ok(value)
+        } else {
+            self.only_ascii(value)
         }
+    }
+
+    /// Whether a string derives from a column with the collation "C".
+    pub(super) fn is_collated(&self, value: &Typed) -> bool {
+        let is_column = &mut |part: &Expr| matches!(part, Expr::Column(it) | Expr::OuterReferenceColumn(_, it) if self.collated.contains(it));
+        !self.collated.is_empty()
+            && category(value.kind.element()) == 'S'
+            && nodes::reaches(&value.expr, is_column)
+    }
+
+    fn only_ascii(&mut self, value: Typed) -> Result<Typed> {
         let value = self.typer.known(value)?;
         let kind = value.kind.clone();
         self.construct(&constructs::ONLY_ASCII, vec![value], kind)

@@ -1,7 +1,7 @@
 //! What Ebla offers beyond PostgreSQL: DataFusion's other functions, and `->` on text.
 
 use super::{Binder, nodes};
-use crate::error::{Result, bad_query, refuse_if};
+use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::expr::arrays::{data_type, kind_of};
 use crate::expr::functions::{FUNCTIONS, OPTIONS};
 use crate::expr::trees::cast_if_needed;
@@ -60,7 +60,12 @@ impl Binder<'_> {
         if is_listed && (!self.is_stored || self.typer.bind(name, values.to_vec(), names).is_ok()) {
             return Ok(None);
         }
-        refuse_if(!self.is_stored && IN_POSTGRES.contains(name), &format!("the function {name}"))?;
+        if !self.is_stored && IN_POSTGRES.contains(name) {
+            let is_search = name.starts_with("ts_")
+                || ["tsvector", "tsquery", "setweight"].iter().any(|part| name.contains(part));
+            refuse_if(is_search, crate::parse::TEXT_SEARCH)?;
+            return Err(unsupported(format!("the function {name}")));
+        }
         let value = match (name, values) {
             _ if !names.is_empty() => return Ok(None),
             // In release 0.3.0, these took any value as JSON.

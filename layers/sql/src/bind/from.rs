@@ -222,6 +222,7 @@ impl Binder<'_> {
             if !column.is_rectangular {
                 self.typer.lists.note(&item.value);
             }
+            self.collated.extend(table.rules.collations.contains_key(&column.name).then(|| output.into()));
             range.key.extend(key.contains(&column.name.as_str()).then(|| item.value.expr.clone()));
             if HIDDEN.contains(&column.name.as_str()) || system::is_system_column(&table, column) {
                 range.hidden.push(item)

@@ -221,6 +221,7 @@ fn bind_as<T>(
         shared_tables: Vec::new(),
         mentioned: HashSet::new(),
         qualifiers: HashSet::new(),
+        collated: HashSet::new(),
         is_stored,
         is_inherited: false,
         fallback: env.parameters.fallback,
@@ -368,6 +369,8 @@ struct Binder<'a> {
     mentioned: HashSet<String>,
     /// Those that scans have taken.
     qualifiers: HashSet<String>,
+    /// The columns of plans that have the collation "C" or "POSIX".
+    collated: HashSet<datafusion::common::Column>,
     /// Whether the text is a view's or a feed's. It may then use what release 0.3.0 accepted and PostgreSQL does not.
     /// [`LENIENT`] grants the same to any statement.
     is_stored: bool,
@@ -460,7 +463,7 @@ impl Binder<'_> {
         let (mut exprs, mut passed) = (Vec::new(), HashSet::new());
         for Item { name, value } in &mut items {
             *value = self.typer.known(value.clone())?;
-            let is_list = self.typer.lists.are_source_of(value);
+            let (is_list, is_collated) = (self.typer.lists.are_source_of(value), self.is_collated(value));
             exprs.push(match &value.expr {
                 Expr::Column(column) if passed.insert(column.clone()) => value.expr.clone(),
                 _ => {
@@ -472,6 +475,7 @@ impl Binder<'_> {
             if is_list {
                 self.typer.lists.note(value);
             }
+            self.collated.extend(value.expr.try_as_col().filter(|_| is_collated).cloned());
         }
         Ok(Rows::new(nodes::project(plan, exprs)?, items))
     }

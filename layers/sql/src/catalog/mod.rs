@@ -3,7 +3,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `table.rs`, `layout.rs`, `record.rs` | a table; the columns of each shape; the masters' record of a table |
-//! | `rules/`, `enums.rs` | constraints, defaults and sequences; enumerated types |
+//! | `rules/`, `enums.rs`, `extensions.rs` | constraints, defaults and sequences; enumerated types; extensions |
 //! | `view.rs`, `derived/` | views; indexes and materialized views |
 //! | `settings/` | the settings of a session |
 //! | `system/`, `outline.rs` | `pg_catalog` and `information_schema`; tables and views for gateways that generate statements |
@@ -12,6 +12,7 @@
 
 pub(crate) mod derived;
 pub(crate) mod enums;
+pub(crate) mod extensions;
 pub(crate) mod layout;
 pub(crate) mod long_names;
 pub(crate) mod outline;

@@ -59,6 +59,7 @@ pub(crate) use nodes::{
     bare, folded, index_of, is_default, is_subquery, own, parts, select, string_of, table_factor, unqualified,
 };
 pub(crate) use operators::{DISTINCT, SYMMETRIC, VARIADIC};
+pub(crate) use spellings::{ROLES, TEXT_SEARCH};
 pub(crate) use statement::{ChannelRequest, Control, Grouping, Maintenance, Setting};
 pub use statement::{Command, Statement};
 pub(crate) use types::{cast_type, is_lacking_type, no_type, rename_type, type_among, type_of, user_type};

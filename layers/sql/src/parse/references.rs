@@ -54,7 +54,12 @@ pub(crate) fn table_names(query: &Query) -> Vec<ObjectName> {
     table_names_after(None, query)
 }
 
-/// The same for a tree that is no query, and begins with this `WITH`.
+/// The tables that it searches or uses as types, and the enums that it names.
+pub(crate) fn other_names(query: &Query) -> Vec<String> {
+    Factors::of(None, query).others
+}
+
+/// As [`table_names`] for a tree that is no query, and begins with this `WITH`.
 pub(super) fn table_names_after(with: Option<&With>, tree: &impl Visit) -> Vec<ObjectName> {
     Factors::of(with, tree).named
 }

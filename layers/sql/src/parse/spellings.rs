@@ -49,6 +49,10 @@ const SYNONYMS: &[(&str, &str, &str, &str)] = &[
     ("with (", "sync", ")", "sync = TRUE"),
 ];
 
+pub(super) const PARTITIONS: &str = "a table splits into tablets by itself, but a partition";
+pub(crate) const ROLES: &str = "`ebla token create` grants rights, but a role or a policy";
+pub(crate) const TEXT_SEARCH: &str = "`ebla search set` and search() find text, but PostgreSQL's text search";
+
 /// Statements that are not offered, each with its alternative.
 const ALTERNATIVES: &[(&str, &str)] = &[
     (
@@ -56,20 +60,23 @@ const ALTERNATIVES: &[(&str, &str)] = &[
         "watches, feeds and materialized views react to changes, but a trigger",
     ),
     (
-        "function|procedure|routine|aggregate",
-        "views and transactions of the application hold logic, but a stored procedure",
+        "function|procedure|routine|aggregate|language|procedural|trusted",
+        "views and transactions of the application hold logic, but PL/pgSQL or a stored procedure",
     ),
-    ("extension", "gen_random_uuid() and search() are built in, but an extension"),
-    ("role|user|group|policy|GRANT", "`ebla token create` grants rights, but a role"),
+    ("role|user|group|policy|owned|default|GRANT", ROLES),
+    ("text", TEXT_SEARCH),
     ("domain", "a CHECK restricts values, but a domain"),
 ];
 
 /// Refuses those before they are parsed.
 pub(super) fn check_offered(tokens: &[TokenWithSpan]) -> Result<()> {
     let object = match tokens {
-        _ if starts_with(tokens, "grant|revoke") => "GRANT",
+        _ if starts_with(tokens, "grant|revoke|reassign") => "GRANT",
         _ if starts_with(tokens, "call|do") => "procedure",
         [_, _, _, object, ..] if starts_with(tokens, "create or replace") => unquoted(&object.token),
+        [_, _, object, ..] if starts_with(tokens, "comment on") && !is_among(&object.token, "constraint") => {
+            unquoted(&object.token)
+        }
         [_, object, ..] if starts_with(tokens, "create|alter|drop") => unquoted(&object.token),
         _ => return Ok(()),
     };
@@ -81,10 +88,10 @@ pub(super) fn check_offered(tokens: &[TokenWithSpan]) -> Result<()> {
 /// Patterns that mark a feature, and its name.
 const UNSUPPORTED: &[(&str, &str)] = &[
     ("EDGE create schema", "a prefix of their names groups tables, but CREATE SCHEMA"),
-    ("EDGE checkpoint|cluster|import|load|merge|reassign|security", "this statement"),
+    ("EDGE checkpoint|cluster|import|load|merge|security", "this statement"),
     (
-        "EDGE create|alter|drop access|cast|collation|conversion|database|default|foreign|language|large|operator|\
-      owned|publication|recursive|schema|server|statistics|subscription|system|tablespace|text|transform",
+        "EDGE create|alter|drop access|cast|collation|conversion|database|foreign|large|operator|\
+      publication|recursive|schema|server|statistics|subscription|system|tablespace|transform",
         "this statement",
     ),
     ("EDGE create or replace recursive", "this statement"),

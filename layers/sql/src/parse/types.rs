@@ -54,9 +54,8 @@ pub(crate) fn type_of(data_type: &DataType) -> Result<Modified> {
         | Name::Bit(_)
         | Name::BitVarying(_)
         | Name::VarBit(_)
-        | Name::GeometricType(_)
-        | Name::TsVector
-        | Name::TsQuery => return Err(unsupported(format!("the type {data_type}"))),
+        | Name::GeometricType(_) => return Err(unsupported(format!("the type {data_type}"))),
+        Name::TsVector | Name::TsQuery => return Err(unsupported(super::TEXT_SEARCH)),
         Name::Time(digits, _) => (Type::Time, precision(digits)),
         Name::Timestamp(digits, Tz | WithTimeZone) => (Type::Timestamptz, precision(digits)),
         Name::Timestamp(digits, _) => (Type::Timestamp, precision(digits)),
@@ -183,6 +182,9 @@ fn custom(path: &ObjectName, arguments: &[String]) -> Result<Option<Modified>> {
     let element = name.strip_prefix('_').unwrap_or(name);
     let kind = match named(element) {
         Some(kind) if !matches!(kind, Type::Array(_)) => kind,
+        _ if ["regconfig", "regdictionary", "tsquery", "tsvector"].contains(&element) => {
+            return Err(unsupported(super::TEXT_SEARCH));
+        }
         _ if is_lacking_type(element) => return Err(unsupported(format!("the type {name}"))),
         _ => return Ok(None),
     };

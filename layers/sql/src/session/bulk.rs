@@ -122,14 +122,7 @@ impl Session {
             }
         }
         // Deferred checks name tables and constraints, which these may change.
-        if matches!(
-            ddl,
-            Ddl::Alter { .. }
-                | Ddl::AlterEnum { .. }
-                | Ddl::Drop { .. }
-                | Ddl::Reindex(_)
-                | Ddl::Namespaces(_)
-        ) {
+        if ddl.may_change_constraints() {
             run.check_deferred(&[]).await?;
         }
         // Any other definition stores its text, so it can have no parameters.

@@ -3,7 +3,7 @@
 use crate::catalog::settings::known::known;
 use crate::catalog::settings::{ISOLATION, READ_ONLY, SEARCH_PATH, Shared};
 use crate::error::{Failure, Result, bad_query, unsupported};
-use crate::parse::{folded, parts, string_of};
+use crate::parse::{ROLES, folded, parts, string_of};
 use crate::run::answer::Answer;
 use datafusion::sql::sqlparser::ast::{
     ContextModifier, DateTimeField, Expr, Ident, Interval, Reset, Set, SetSessionAuthorizationParamKind,
@@ -29,12 +29,13 @@ impl Shared {
                 self.set(ENCODING, Some(&charset_name.value), false)?
             }
             Set::SetNamesDefault {} => self.set(ENCODING, None, false)?,
-            Set::SetRole { role_name, .. } => {
-                self.set("role", role_name.as_ref().map(folded).as_deref(), false)?
-            }
+            Set::SetRole { role_name, .. } => self
+                .set("role", role_name.as_ref().map(folded).as_deref(), false)
+                .map_err(|_| unsupported(ROLES))?,
             Set::SetSessionAuthorization(to) if to.kind == SetSessionAuthorizationParamKind::Default => {
                 self.set(AUTHORIZATION, None, false)?;
             }
+            Set::SetSessionAuthorization(_) => return Err(unsupported(ROLES)),
             Set::SetTransaction { modes, snapshot: None, session } => self.set_modes(modes, *session)?,
             _ => return Err(unsupported("this form of SET")),
         }

@@ -34,11 +34,12 @@ impl Reference {
     pub(super) fn of_child(table: &Arc<Table>, claim: &Claim, row: &v1::Row) -> Option<Self> {
         let Claim::Refers { parent: parent @ Some(_), .. } = claim else { return None };
         let constraint = table.rules.constraint(claim.id())?;
+        let actions = table.rules.in_effect(constraint.foreign_key()?.actions);
         Some(Self {
             child: table.title().to_owned(),
             parent: parent.clone(),
             name: constraint.name.clone(),
-            deferral: constraint.foreign_key()?.actions.deferral,
+            deferral: actions.deferral,
             action: Action::Nothing,
             claim: claim.clone(),
             source: (Arc::clone(table), row.clone()),
@@ -51,14 +52,15 @@ impl Reference {
         let (Claim::Referred { child, .. }, Some(old)) = (claim, &edit.old) else { return None };
         let referrer = table.rules.referrers.iter().find(|it| it.id == claim.id() && it.child == *child)?;
         let entry = all.iter().find(|claim| Some(claim.id()) == referrer.unique).and_then(Claim::entry);
-        let action = referrer.actions.of(edit.change.deletes);
+        let actions = table.rules.in_effect(referrer.actions);
+        let action = actions.of(edit.change.deletes);
         let kinds = referrer.columns.iter().filter_map(|name| Some(table.column(name)?.kind.clone()));
         Some(Self {
             child: child.clone(),
             parent: (action != Action::Restrict)
                 .then(|| (table.title().to_owned(), entry.unwrap_or(&old.key).clone())),
             name: referrer.name.clone(),
-            deferral: if action == Action::Nothing { referrer.actions.deferral } else { Deferral::Never },
+            deferral: if action == Action::Nothing { actions.deferral } else { Deferral::Never },
             action,
             claim: claim.clone(),
             source: (Arc::clone(table), old.clone()),

@@ -22,6 +22,8 @@ enum Stored {
         /// What follows each, such as ` DESC`. Only the catalog reads it.
         #[serde(default, skip_serializing_if = "are_plain")]
         options: Vec<String>,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        included: Vec<String>,
     },
     /// It has no `columns`, so that release 0.4.0 neither builds nor uses it.
     Computed { reads: Vec<String>, index: rules::Index, style: StoredStyle },
@@ -34,9 +36,9 @@ fn are_plain(options: &[String]) -> bool {
 impl From<Stored> for Index {
     fn from(stored: Stored) -> Self {
         let (columns, index, style) = match stored {
-            Stored::Plain { columns, mut options } => {
+            Stored::Plain { columns, mut options, included } => {
                 options.resize(columns.len(), String::new());
-                (columns, rules::Index { options, ..Default::default() }, StoredStyle::default())
+                (columns, rules::Index { options, included, ..Default::default() }, StoredStyle::default())
             }
             Stored::Computed { reads, index, style } => (reads, index, style),
         };
@@ -48,7 +50,7 @@ impl From<Index> for Stored {
     fn from(Index { rule }: Index) -> Self {
         let index = rule.index().cloned().unwrap_or_default();
         match index.expressions.is_empty() && index.predicate.is_none() {
-            true => Self::Plain { columns: rule.columns, options: index.options },
+            true => Self::Plain { columns: rule.columns, options: index.options, included: index.included },
             false => Self::Computed { reads: rule.columns, index, style: rule.style },
         }
     }

@@ -107,6 +107,11 @@ impl Constraint {
         if let Rule::Foreign(key) = &self.rule { Some(key) } else { None }
     }
 
+    /// Whether it reads or includes a column.
+    pub(crate) fn has_column(&self, name: &String) -> bool {
+        self.columns.contains(name) || self.index().is_some_and(|index| index.included.contains(name))
+    }
+
     /// Those of its expressions.
     pub(crate) fn texts(&mut self) -> Vec<&mut String> {
         match &mut self.rule {

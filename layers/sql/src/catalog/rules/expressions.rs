@@ -4,13 +4,15 @@ use crate::catalog::layout::HIDDEN;
 use crate::catalog::table::no_column;
 use crate::error::{Result, bad_query, refuse_if};
 use crate::parse::walk::{Node, edit, has_expression};
-use crate::parse::{bare, cast_type, folded, is_subquery, rename_type, string_of, unqualified, user_type};
+use crate::parse::{
+    bare, cast_type, folded, is_subquery, parts, rename_type, string_of, unqualified, user_type,
+};
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
-    SelectItem, UnaryOperator, Value,
+    SelectItem, UnaryOperator, Value, Visit,
 };
 use ebla_kernel::meta::local_name;
-use ebla_pgtypes::strings::{quote_ident, quote_literal};
+use ebla_pgtypes::strings::{is_of_uuid_ossp, quote_ident, quote_literal};
 use ebla_schema::{Column, Type};
 
 const NEXT_VALUE: &str = "nextval('";
@@ -105,9 +107,35 @@ pub(crate) fn names_type(text: &str, name: &str) -> bool {
     parse(text).is_ok_and(|expr| has_expression(&expr, is_named))
 }
 
-/// An expression whose types mean the same with any `search_path`.
+/// An expression whose types and functions mean the same with any `search_path`.
 pub(crate) fn with_qualified_types(text: &str) -> String {
+    let mut expr = parse(text).ok().filter(calls_uuid_ossp);
+    expr.iter_mut().for_each(|expr| {
+        visit(expr, |node| {
+            qualify_call(node);
+            lower_type(node);
+        })
+    });
+    let text = &expr.map_or_else(|| text.to_owned(), |expr| expr.to_string());
     with_type_names(text, |name| format!("public.{}", quote_ident(name)))
+}
+
+/// Whether it needs the extension `uuid-ossp`.
+pub(crate) fn calls_uuid_ossp(tree: &impl Visit) -> bool {
+    has_expression(
+        tree,
+        |node| matches!(node, Expr::Function(call) if is_of_uuid_ossp(&unqualified(&call.name))),
+    )
+}
+
+/// Names the schema of a function of `uuid-ossp`.
+pub(crate) fn qualify_call(node: &mut Expr) {
+    if let Expr::Function(call) = node
+        && let name = unqualified(&call.name)
+        && is_of_uuid_ossp(&name)
+    {
+        call.name = vec![Ident::new("public"), Ident::new(name)].into();
+    }
 }
 
 /// Prints expressions over the columns of one table.
@@ -167,6 +195,13 @@ impl<'a> Printer<'a> {
             }
             Expr::Function(call) if call.args == FunctionArguments::None => {
                 call.name = vec![Ident::new(unqualified(&call.name).to_ascii_uppercase())].into();
+            }
+            Expr::Function(call)
+                if let [schema, name] = &parts(&call.name)[..]
+                    && schema == "public"
+                    && is_of_uuid_ossp(name) =>
+            {
+                call.name = vec![Ident::new(name)].into();
             }
             Expr::Function(call) if !call.name.to_string().contains('"') => {
                 call.name = vec![Ident::new(call.name.to_string().to_ascii_lowercase())].into();

@@ -17,6 +17,7 @@ pub(crate) use constraint::{Constraint, ForeignKey, Referrer, Rule, Target};
 
 use super::record::set_definition;
 use crate::error::{Result, failure};
+use crate::parse::definitions::Actions;
 use ebla_client::{Reason, v1};
 use ebla_kernel::definition::{CONSTRAINTS, TABLE};
 use ebla_proto::definition::definitions;
@@ -49,8 +50,20 @@ pub(crate) struct Rules {
     pub(crate) referrers: Vec<Referrer>,
     /// Set if it is one.
     pub(crate) sequence: Option<Sequence>,
-    /// Whether it stands for the enum of its column.
+    /// Whether it stands for the enum of its column, or for the extensions. SQL does not show it as a table.
     pub(crate) is_type: bool,
+    /// The columns of `INCLUDE` in the primary key. This and the next three need cluster version 5.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) key_included: Vec<String>,
+    /// By column: `C` or `POSIX`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) collations: BTreeMap<String, String>,
+    /// `DISABLE TRIGGER ALL`. Its writes run no action of a foreign key, and their checks wait for the commit.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) defers_keys: bool,
+    /// Set if it records the [extensions](super::extensions).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) extensions: Option<super::extensions::Installed>,
     /// Stored only with ordered entries, so that release 0.4.0 refuses those.
     #[serde(skip_serializing)]
     pub(crate) ordered: IgnoredAny,
@@ -181,6 +194,15 @@ impl Rules {
 
     pub(crate) fn foreign_keys(&self) -> impl Iterator<Item = (&Constraint, &ForeignKey)> {
         self.constraints.iter().filter_map(|it| Some((it, it.foreign_key()?)))
+    }
+
+    /// What a write of this table does for a foreign key from it or to it.
+    pub(crate) fn in_effect(&self, declared: Actions) -> Actions {
+        if self.defers_keys {
+            Actions { deferral: Deferral::Deferred, ..Actions::default() }
+        } else {
+            declared
+        }
     }
 
     /// Its foreign keys to one table.

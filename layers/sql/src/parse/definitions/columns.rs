@@ -1,10 +1,10 @@
 //! The definition of a column, and `ALTER COLUMN`.
 
 use super::{ColumnChange, NewColumn, NewConstraint, NewRule, Syntax, name};
-use crate::error::{Result, bad_query, refuse_if};
+use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::parse::commands::{eat, expect, expected, in_parentheses, is_next};
-use crate::parse::{type_of, unqualified};
-use datafusion::sql::sqlparser::ast::DataType;
+use crate::parse::unqualified;
+use datafusion::sql::sqlparser::ast::{DataType, ObjectName};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 
@@ -19,14 +19,15 @@ fn serial(data_type: &DataType) -> Option<DataType> {
     }
 }
 
-/// Whether a `COLLATE` clause follows.
-fn collation(parser: &mut Parser<'_>, data_type: &DataType) -> Result<bool> {
-    if !eat(parser, "collate") {
-        return Ok(false);
-    }
-    let is_default = unqualified(&parser.parse_object_name(false)?) == "default";
-    refuse_if(!is_default || !type_of(data_type)?.0.element().is_string(), "this collation of a column")
-        .map(|()| true)
+/// All collations sort by bytes.
+pub(crate) fn collation_named(name: &ObjectName) -> Result<&'static str> {
+    let known = ["default", "C", "POSIX"].into_iter().find(|known| *known == unqualified(name));
+    known.ok_or_else(|| unsupported("a collation other than \"C\""))
+}
+
+/// That of a `COLLATE` clause, if one follows.
+fn collation(parser: &mut Parser<'_>) -> Result<Option<&'static str>> {
+    eat(parser, "collate").then(|| collation_named(&parser.parse_object_name(false)?)).transpose()
 }
 
 /// `ALWAYS` or `BY DEFAULT`.
@@ -80,7 +81,9 @@ impl Syntax<'_> {
                 column.changes.extend([ColumnChange::NotNull(true), self.identity(parser)?]);
             } else if let Some(constraint) = self.constraint(parser, label, Some(&column.name))? {
                 column.constraints.push(constraint);
-            } else if !collation(parser, &column.data_type)? {
+            } else if let Some(collation) = collation(parser)? {
+                column.changes.push(ColumnChange::Collate(collation));
+            } else {
                 refuse_if(is_next(parser, 0, "compression"), "a method of compression")?;
                 return check_agreement(&column).map(|()| column);
             }
@@ -106,10 +109,9 @@ impl Syntax<'_> {
         } else if eat(parser, "drop default") {
             ColumnChange::Default(None)
         } else if eat(parser, "type") || eat(parser, "set data type") {
-            let data_type = parser.parse_data_type()?;
-            collation(parser, &data_type)?;
+            let (data_type, collation) = (parser.parse_data_type()?, collation(parser)?);
             let using = eat(parser, "using").then(|| parser.parse_expr()).transpose()?;
-            ColumnChange::Type(data_type, using.map(Box::new))
+            ColumnChange::Type(data_type, using.map(Box::new), collation)
         } else if eat(parser, "add generated") {
             self.identity(parser)?
         } else if eat(parser, "drop identity") {

@@ -2,7 +2,7 @@
 
 use super::{Action, Actions, Deferral, Index, NewConstraint, NewRule, Syntax, name};
 use crate::error::{Result, bad_query, refuse_if};
-use crate::parse::commands::{eat, enclosed, expect, expected, in_parentheses, is_next};
+use crate::parse::commands::{eat, enclosed, expect, expected, in_parentheses, is_next, list};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 
@@ -42,15 +42,24 @@ impl Syntax<'_> {
         let columns = |parser: &mut Parser<'_>| {
             let names =
                 column.map_or_else(|| enclosed(parser, name), |column| Ok(vec![column.to_owned()]))?;
-            refuse_if(is_next(parser, 0, "include|using|with"), "this form of constraint")?;
             if names.is_empty() { expected(parser, "a list of columns") } else { Ok(names) }
         };
-        let (columns, rule) = if eat(parser, "primary key") {
-            (columns(parser)?, NewRule::PrimaryKey)
+        let included = |parser: &mut Parser<'_>| {
+            let follows = column.is_none() && eat(parser, "include");
+            let names = if follows { in_parentheses(parser, |it| list(it, name))? } else { Vec::new() };
+            refuse_if(is_next(parser, 0, "using|with"), "this form of constraint").map(|()| names)
+        };
+        let is_primary = is_next(parser, 0, "primary");
+        let (columns, rule) = if column.is_none()
+            && (eat(parser, "primary key using index") || eat(parser, "unique using index"))
+        {
+            (Vec::new(), NewRule::OfIndex { index: name(parser)?, is_primary })
+        } else if eat(parser, "primary key") {
+            (columns(parser)?, NewRule::PrimaryKey(included(parser)?))
         } else if eat(parser, "unique") {
             let nulls_are_equal = !eat(parser, "nulls distinct") && eat(parser, "nulls not distinct");
             let index = Index { is_unique: true, is_constraint: true, nulls_are_equal, ..Index::default() };
-            (columns(parser)?, NewRule::Index(index))
+            (columns(parser)?, NewRule::Index(Index { included: included(parser)?, ..index }))
         } else if eat(parser, "check") {
             let condition = Box::new(in_parentheses(parser, |it| Ok(it.parse_expr()?))?);
             eat(parser, "no inherit");
@@ -64,7 +73,7 @@ impl Syntax<'_> {
         };
         refuse_if(deferral(parser)? != Deferral::Never, "DEFERRABLE for anything but a foreign key")?;
         let is_valid = column.is_some() || !eat(parser, "not valid");
-        let is_key = matches!(rule, NewRule::PrimaryKey | NewRule::Index(_));
+        let is_key = matches!(rule, NewRule::PrimaryKey(_) | NewRule::Index(_) | NewRule::OfIndex { .. });
         refuse_if(is_key && !is_valid, "NOT VALID for a key")?;
         Ok(Some(NewConstraint { name: label, columns, rule, is_valid }))
     }

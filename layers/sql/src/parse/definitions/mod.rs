@@ -3,22 +3,24 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `tree.rs`, `stored.rs` | the parsed statements; their clauses that tables store |
-//! | `columns.rs`, `constraints.rs`, `enums.rs`, `sequences.rs` | the clauses of each |
+//! | `columns.rs`, `constraints.rs`, `enums.rs`, `extensions.rs`, `sequences.rs` | the clauses of each |
 //! | `namespaces.rs` | databases and schemas |
 
 mod columns;
 mod constraints;
 mod enums;
+mod extensions;
 mod namespaces;
 mod sequences;
 mod stored;
 mod tree;
 
+pub(crate) use columns::collation_named;
 pub(crate) use namespaces::{Level, NamespaceChange, Namespaces};
 pub(crate) use stored::{Action, Actions, Deferral, Index};
 pub(crate) use tree::{
-    ColumnChange, CreateAs, Ddl, EnumChange, Included, NewColumn, NewConstraint, NewRule, OnCommit,
-    SequenceOption, Step, Subject,
+    ColumnChange, CreateAs, Ddl, EnumChange, ExtensionChange, Included, NewColumn, NewConstraint, NewRule,
+    OnCommit, SequenceOption, Step, Subject,
 };
 
 use super::commands::{eat, enclosed, expect, expected, identifier, is_next, list};
@@ -26,6 +28,7 @@ use super::dialect::Grammar;
 use super::keywords::is_among;
 use super::mentions::SEPARATOR;
 use super::names::table_name;
+use super::spellings::{PARTITIONS, ROLES};
 use super::{Command, folded, parts, unqualified};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use datafusion::sql::sqlparser::ast::ObjectName;
@@ -115,6 +118,8 @@ impl Syntax<'_> {
             self.create_type(parser)?
         } else if eat(parser, "alter type") {
             self.alter_type(parser)?
+        } else if let Some(extension) = extensions::statement(parser)? {
+            extension
         } else if creates_relation(parser) && eat(parser, "create") {
             self.create(parser)?
         } else if is_next(parser, 0, "create|alter|drop") && is_next(parser, 1, "database|schema") {
@@ -161,10 +166,8 @@ impl Syntax<'_> {
         let options =
             if eat(parser, "with") { enclosed(parser, |it| Ok(it.parse_sql_option()?))? } else { Vec::new() };
         let temporary = on_commit(parser, is_temporary)?;
-        refuse_if(
-            is_next(parser, 0, "as|inherits|like|of|partition|tablespace|using"),
-            "this form of CREATE TABLE",
-        )?;
+        refuse_if(is_next(parser, 0, "partition"), PARTITIONS)?;
+        refuse_if(is_next(parser, 0, "as|inherits|like|of|tablespace|using"), "this form of CREATE TABLE")?;
         if steps.is_empty() {
             return expected(parser, "a list of columns");
         }
@@ -225,7 +228,8 @@ impl Syntax<'_> {
             name(parser).map(|_| Vec::new())?
         } else if tag == "ALTER SEQUENCE" {
             vec![Step::Sequence(self.sequence_options(parser)?)]
-        } else if tag != "ALTER TABLE" {
+        } else if tag != "ALTER TABLE" && !(tag == "ALTER VIEW" && is_next(parser, 0, "rename")) {
+            refuse_if(is_next(parser, 0, "attach"), PARTITIONS)?;
             return Err(unsupported(format!("this form of {tag}")));
         } else if eat(parser, "rename") {
             let is_constraint = !eat(parser, "column") && eat(parser, "constraint");
@@ -235,6 +239,12 @@ impl Syntax<'_> {
             } else {
                 Step::Column(from, ColumnChange::Rename(to))
             }]
+        } else if let defers = is_next(parser, 0, "disable")
+            && eat(parser, "disable|enable trigger all")
+        {
+            vec![Step::DeferKeys(defers)]
+        } else if eat(parser, "disable|enable trigger user") {
+            Vec::new()
         } else {
             list(parser, |parser| self.step(parser))?
         };
@@ -257,9 +267,14 @@ impl Syntax<'_> {
             Step::Defer(name(parser)?, constraints::deferral(parser)?)
         } else if eat(parser, "alter column") || eat(parser, "alter") {
             Step::Column(name(parser)?, self.column_change(parser)?)
+        } else if eat(parser, "disable|enable trigger") || eat(parser, "enable always|replica trigger") {
+            refuse_if(is_next(parser, 0, "all|user"), "a change of triggers among other changes")?;
+            let hint = format!("there is no trigger {:?}: ALL stands for the foreign keys", name(parser)?);
+            return Err(bad_query("42704", hint));
         } else {
-            let others =
-                "attach|cluster|detach|disable|enable|force|inherit|no|not|of|owner|replica|reset|set";
+            refuse_if(is_next(parser, 0, "attach|detach"), PARTITIONS)?;
+            refuse_if(eat(parser, "disable|enable|force row") || eat(parser, "no force row"), ROLES)?;
+            let others = "cluster|disable|enable|force|inherit|no|not|of|owner|replica|reset|set";
             refuse_if(is_next(parser, 0, others), "this form of ALTER TABLE")?;
             return expected(parser, "ADD, ALTER, DROP, RENAME or VALIDATE");
         })
@@ -274,14 +289,19 @@ impl Syntax<'_> {
             (Subject::Table, relation(parser)?)
         } else {
             return Err(unsupported(
-                "a comment on anything but a table, a sequence, a column or a constraint",
+                "a comment on anything but a table, a sequence, a column, a constraint or an extension",
             ));
         };
-        expect(parser, "is")?;
-        let text =
-            if eat(parser, "null") { Some(String::new()) } else { super::string_of(&parser.parse_expr()?) };
-        text.map_or_else(|| expected(parser, "a string"), |text| Ok(Ddl::Comment { table, subject, text }))
+        Ok(Ddl::Comment { table, subject, text: comment_text(parser)? })
     }
+}
+
+/// Empty for NULL.
+fn comment_text(parser: &mut Parser<'_>) -> Result<String> {
+    expect(parser, "is")?;
+    let text =
+        if eat(parser, "null") { Some(String::new()) } else { super::string_of(&parser.parse_expr()?) };
+    text.map_or_else(|| expected(parser, "a string"), Ok)
 }
 
 #[cfg(test)]

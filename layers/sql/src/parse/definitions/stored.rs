@@ -20,6 +20,9 @@ pub(crate) struct Index {
     /// Whether commits maintain it although it is not unique. It has entries, or reads use equal ones of another.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_sync: bool,
+    /// The columns of `INCLUDE`. Entries do not have their values.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) included: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]

@@ -49,6 +49,10 @@ pub(crate) enum Ddl {
         subject: Subject,
         text: String,
     },
+    Extension {
+        names: Vec<String>,
+        change: ExtensionChange,
+    },
     /// Of a table or an index, or else of the database.
     Reindex(Option<String>),
     Namespaces(Namespaces),
@@ -65,6 +69,21 @@ impl Ddl {
     /// Whether it cannot be a part of a transaction.
     pub(crate) fn needs_autocommit(&self) -> bool {
         matches!(self, Self::VacuumFull(_) | Self::Namespaces(Namespaces { level: Level::Database, .. }))
+    }
+
+    /// Whether it may rename or remove a table or a constraint.
+    pub(crate) fn may_change_constraints(&self) -> bool {
+        if let Self::Alter { steps, .. } = self {
+            return !matches!(steps[..], [] | [Step::DeferKeys(_)]);
+        }
+        matches!(
+            self,
+            Self::AlterEnum { .. }
+                | Self::Drop { .. }
+                | Self::Reindex(_)
+                | Self::Namespaces(_)
+                | Self::Extension { change: ExtensionChange::Drop { .. }, .. }
+        )
     }
 
     /// The relations whose names it keeps as they are written.
@@ -105,6 +124,23 @@ pub(crate) enum EnumChange {
     Owner,
 }
 
+#[derive(Clone, Debug)]
+pub(crate) enum ExtensionChange {
+    Create {
+        if_not_exists: bool,
+        schema: Option<String>,
+        version: Option<String>,
+    },
+    Drop {
+        if_exists: bool,
+        cascades: bool,
+    },
+    /// An empty text removes it.
+    Comment(String),
+    /// It has no effect, because each has one version.
+    Update,
+}
+
 /// What a comment describes.
 #[derive(Clone, Debug)]
 pub(crate) enum Subject {
@@ -129,8 +165,10 @@ pub(crate) enum Step {
     Validate(String),
     Defer(String, Deferral),
     RenameConstraint(String, String),
-    /// This and the next one are the only step of their statement.
+    /// This and the next ones are the only step of their statement.
     Rename(String),
+    /// `DISABLE TRIGGER ALL`, or else `ENABLE`.
+    DeferKeys(bool),
     Sequence(Vec<SequenceOption>),
 }
 
@@ -169,8 +207,9 @@ pub(crate) struct NewColumn {
 pub(crate) enum ColumnChange {
     NotNull(bool),
     Default(Option<Box<Expr>>),
-    /// With the expression of `USING`.
-    Type(DataType, Option<Box<Expr>>),
+    /// With the expression of `USING`, and the collation.
+    Type(DataType, Option<Box<Expr>>, Option<&'static str>),
+    Collate(&'static str),
     /// Makes it an identity column, with whether that is `ALWAYS`. Without that, it is `serial`.
     Generate(Option<bool>, Vec<SequenceOption>),
     AlterIdentity(Option<bool>, Vec<SequenceOption>),
@@ -191,8 +230,14 @@ pub(crate) struct NewConstraint {
 
 #[derive(Clone, Debug)]
 pub(crate) enum NewRule {
-    PrimaryKey,
+    /// With the columns of `INCLUDE`.
+    PrimaryKey(Vec<String>),
     Index(Index),
+    /// `UNIQUE` or `PRIMARY KEY` with `USING INDEX`. Its constraint has no columns.
+    OfIndex {
+        index: String,
+        is_primary: bool,
+    },
     Check(Box<Expr>),
     Generated(Box<Expr>),
     /// No columns stand for the parent's primary key.

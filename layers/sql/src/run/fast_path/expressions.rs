@@ -75,7 +75,9 @@ fn is_supported(node: &Expr) -> bool {
             )
         }
         // The statement may run twice, so a call must have no effect.
-        Expr::ScalarFunction(call) if node.is_volatile_node() => call.name() == "gen_random_uuid",
+        Expr::ScalarFunction(call) if node.is_volatile_node() => {
+            call.name() == "gen_random_uuid" || ebla_pgtypes::strings::is_of_uuid_ossp(call.name())
+        }
         // The binder leaves a constant that fails. The optimizer decides whether that counts without any row.
         Expr::ScalarFunction(call) => {
             let is_input = |part: &Expr| {

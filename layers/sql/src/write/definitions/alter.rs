@@ -63,10 +63,12 @@ fn pass(step: &Step) -> u8 {
         Step::Column(_, ColumnChange::Type(..)) => 1,
         Step::AddColumn(_) | Step::Like(..) => 2,
         Step::Column(..) => 3,
-        Step::AddConstraint(NewConstraint { rule: NewRule::PrimaryKey, .. }) => 4,
+        Step::AddConstraint(NewConstraint {
+            rule: NewRule::PrimaryKey(_) | NewRule::OfIndex { .. }, ..
+        }) => 4,
         Step::AddConstraint(NewConstraint { rule: NewRule::Index(_) | NewRule::Check(_), .. }) => 5,
         Step::AddConstraint(_) | Step::Validate(_) | Step::Defer(..) => 6,
-        Step::RenameConstraint(..) | Step::Rename(_) | Step::Sequence(_) => 7,
+        Step::RenameConstraint(..) | Step::Rename(_) | Step::DeferKeys(_) | Step::Sequence(_) => 7,
     }
 }
 
@@ -230,7 +232,9 @@ impl Alteration {
                 Step::Validate(name) => self.validate(&name)?,
                 Step::Defer(name, deferral) => self.defer(&name, deferral)?,
                 Step::RenameConstraint(old, new) => self.rename_constraint(run, &old, new).await?,
-                Step::Rename(_) | Step::Sequence(_) => return Err(unsupported("this form of ALTER TABLE")),
+                Step::Rename(_) | Step::DeferKeys(_) | Step::Sequence(_) => {
+                    return Err(unsupported("this form of ALTER TABLE"));
+                }
             }
         }
         self.rules.check_generations(&self.key)?;

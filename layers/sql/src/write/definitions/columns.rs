@@ -3,12 +3,13 @@
 use super::alter::{Alteration, Source};
 use super::drop::{Dependents, readers};
 use super::feeds::redefine;
-use super::tables::{column_type, stored_column};
+use super::readers::follow_column;
+use super::tables::{column_type, require_fifth_version, stored_column};
 use super::views::reads_column;
 use super::{check_column_name, check_distinct, free_name, invalid, joined_name, read_by, sequences};
 use crate::bind::Purpose;
 use crate::catalog::rules::expressions::{self, Printer, next_value, sequence_of};
-use crate::catalog::rules::{Constraint, Rule, Rules};
+use crate::catalog::rules::{Constraint, Referrer, Rule, Rules};
 use crate::catalog::table::no_column;
 use crate::catalog::view::View;
 use crate::error::{Cause, Result, bad_query, refuse_if, unsupported};
@@ -20,7 +21,7 @@ use datafusion::sql::sqlparser::parser::Parser;
 use ebla_feed::{Feed, Kind};
 use ebla_kernel::meta::name_beside;
 use ebla_pgtypes::strings::quote_literal;
-use ebla_pgtypes::types::{base, sql_name};
+use ebla_pgtypes::types::{base, category, sql_name};
 use ebla_schema::{Column, Datum, Type};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,6 +36,11 @@ fn widens(old: &Column, new: &Column) -> bool {
         || is_text(old)
             && is_text(new)
             && old.modifier.unwrap_or(i32::MAX) <= new.modifier.unwrap_or(i32::MAX)
+}
+
+pub(super) fn check_collatable(Column { kind, .. }: &Column) -> Result<()> {
+    let hint = format!("type {} has no collation: remove COLLATE", sql_name(kind));
+    if category(kind.element()) == 'S' { Ok(()) } else { Err(bad_query("42804", hint)) }
 }
 
 fn rename_key<T>(map: &mut BTreeMap<String, T>, old: &str, new: &str) {
@@ -136,7 +142,11 @@ impl Alteration {
                     self.rules.defaults.extend(text.map(|text| (name.to_owned(), text)));
                 }
             }
-            ColumnChange::Type(data_type, using) => self.retype(run, place, data_type, using).await?,
+            ColumnChange::Type(data_type, using, collation) => {
+                self.retype(run, place, data_type, using).await?;
+                self.collate(run, place, collation).await?;
+            }
+            ColumnChange::Collate(collation) => self.collate(run, place, Some(collation)).await?,
             ColumnChange::Generate(is_always, options) => {
                 self.generate(run, place, is_always, options).await?
             }
@@ -153,6 +163,21 @@ impl Alteration {
             }
             ColumnChange::Rename(new) => self.rename_column(run, place, &new).await?,
         }
+        Ok(())
+    }
+
+    /// Without a collation, the column gets the default.
+    async fn collate(&mut self, run: &Run, place: usize, collation: Option<&str>) -> Result<()> {
+        let column @ Column { name, .. } = &self.columns[place];
+        collation.map_or(Ok(()), |_| check_collatable(column))?;
+        let (old, new) = (self.rules.collations.remove(name), collation.filter(|it| *it != "default"));
+        if let Some(new) = new {
+            require_fifth_version(run, "COLLATE on a column").await?;
+            self.rules.collations.insert(name.clone(), new.to_owned());
+        }
+        // It changes what `lower` and `ILIKE` accept in a check or an index.
+        self.rewrites |=
+            old.is_some() != new.is_some() && self.old.as_ref().is_some_and(|it| it.column(name).is_some());
         Ok(())
     }
 
@@ -229,13 +254,15 @@ impl Alteration {
 
     /// Views and feeds store names and types. Only an index follows a change.
     pub(super) async fn check_unused(&self, run: &mut Run, name: &String) -> Result<()> {
-        let Some(table) = &self.old else { return Ok(()) };
-        let mut feeds = table.stored.iter().flat_map(Feed::all);
-        let feed = feeds
-            .find(|feed| feed.spec.sink != Kind::Index && feed.spec.fields.contains(name))
-            .map(|feed| feed.name());
-        let user = feed.or(self.views_of(run, name).await?.pop().map(|view| view.name));
-        user.map_or(Ok(()), |user| Err(read_by(&user, "a change of a column")))
+        self.check_no_feed(name)?;
+        let view = self.views_of(run, name).await?.pop();
+        view.map_or(Ok(()), |view| Err(read_by(&view.name, "a change of a column")))
+    }
+
+    fn check_no_feed(&self, name: &String) -> Result<()> {
+        let mut feeds = self.old.iter().flat_map(|table| &table.stored).flat_map(Feed::all);
+        let feed = feeds.find(|feed| feed.spec.sink != Kind::Index && feed.spec.fields.contains(name));
+        feed.map_or(Ok(()), |feed| Err(read_by(&feed.name(), "a change of a column")))
     }
 
     async fn views_of(&self, run: &mut Run, column: &str) -> Result<Vec<View>> {
@@ -250,9 +277,12 @@ impl Alteration {
 
     async fn rename_column(&mut self, run: &mut Run, place: usize, new: &str) -> Result<()> {
         let (old, table) = (&self.columns[place].name.clone(), self.name.clone());
-        self.check_unused(run, old).await?;
+        self.check_no_feed(old)?;
         check_column_name(new)?;
         check_distinct(&[&self.columns[..], &[Column::new(new, Type::Text)]].concat())?;
+        for view in self.views_of(run, old).await? {
+            follow_column(run, view, (&table, &self.columns), (old, new)).await?;
+        }
         let rename = |names: &mut [String]| {
             names.iter_mut().filter(|name| *name == old).for_each(|name| new.clone_into(name))
         };
@@ -262,6 +292,9 @@ impl Alteration {
             self.rules.constraints.iter_mut().chain(indexes.iter_mut().map(|(_, it)| &mut it.rule))
         {
             rename(&mut constraint.columns);
+            if let Rule::Index(index) = &mut constraint.rule {
+                rename(&mut index.included);
+            }
             for text in constraint.texts() {
                 *text = printer.print(&expressions::parse(text)?)?;
             }
@@ -275,6 +308,8 @@ impl Alteration {
             }
         }
         rename(&mut self.key);
+        rename(&mut self.rules.key_included);
+        rename_key(&mut self.rules.collations, old, new);
         self.rules.referrers.iter_mut().for_each(|referrer| rename(&mut referrer.columns));
         rename_key(&mut self.rules.defaults, old, new);
         rename_key(&mut self.rules.identities, old, new);
@@ -307,12 +342,18 @@ impl Alteration {
         self.rules.check_no_input(name)?;
         let column = self.columns.remove(self.place(name)?);
         self.dropped.push((column, cascades));
-        self.rules.constraints.retain(|constraint| !constraint.columns.contains(name));
+        let lost: Vec<_> =
+            self.rules.constraints.extract_if(.., |it| it.has_column(name)).map(|it| it.id).collect();
         self.rules.inactive.retain(|(_, key)| !key.columns.contains(name));
-        self.drop_references(run, |referrer| referrer.columns.contains(name), cascades).await?;
-        if self.key.contains(name) {
+        let loses_key = self.key.contains(name) || self.rules.key_included.contains(name);
+        let is_lost = |referrer: &Referrer| {
+            referrer.columns.contains(name) || referrer.unique.map_or(loses_key, |id| lost.contains(&id))
+        };
+        self.drop_references(run, is_lost, cascades).await?;
+        if loses_key {
             self.drop_key();
         }
+        self.rules.collations.remove(name);
         self.rules.defaults.remove(name);
         self.rules.identities.remove(name);
         self.rules.comments.remove(name);
@@ -332,7 +373,12 @@ impl Alteration {
             all.views.extend(
                 self.views_of(run, name).await?.into_iter().filter(|view| !known.contains(&view.name)),
             );
-            all.feeds.extend(feeds.extract_if(.., |feed| feed.spec.fields.contains(name)));
+            let includes = |feed: &Feed| {
+                self.feed_indexes()
+                    .iter()
+                    .any(|(own, index)| own.spec.id == feed.spec.id && index.rule.has_column(name))
+            };
+            all.feeds.extend(feeds.extract_if(.., |feed| feed.spec.fields.contains(name) || includes(feed)));
             all.complete(run, &known, *cascade).await?;
         }
         // A search index or a migration makes the change of the schema fail.

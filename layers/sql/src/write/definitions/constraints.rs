@@ -1,15 +1,16 @@
 //! The steps that add, change and drop constraints, and the two sides of a foreign key.
 
 use super::alter::Alteration;
+use super::tables::require_fifth_version;
 use super::{Object, check_distinct, exists, free_name, invalid, object, require_finalized};
 use crate::catalog::rules::expressions::Printer;
-use crate::catalog::rules::{Constraint, Deferral, ForeignKey, Referrer, Rule, Rules, Target};
+use crate::catalog::rules::{Constraint, Deferral, ForeignKey, Index, Referrer, Rule, Rules, Target};
 use crate::catalog::settings::StoredStyle;
 use crate::catalog::table::{Table, key_name, no_column};
 use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::limits::{CONSTRAINTS_MAX, INDEX_COLUMNS_MAX};
 use crate::parse::definitions::{NewConstraint, NewRule, OnCommit};
-use crate::run::{Run, no_relation};
+use crate::run::{Relation, Run, no_relation};
 use ebla_kernel::meta::name_beside;
 use ebla_pgtypes::types::{category, sql_name};
 use ebla_schema::{Column, Type};
@@ -84,20 +85,20 @@ impl Alteration {
             check_distinct(&places.iter().map(|place| self.columns[*place].clone()).collect::<Vec<_>>())?;
         }
         // As in PostgreSQL, a new table gets one index for equal keys.
-        let is_redundant = self.old.is_none() && name.is_none() && self.is_unique(&columns);
+        let (is_merged, mut included) = (self.old.is_none() && name.is_none(), Vec::new());
         let (rule, label) = match rule {
-            NewRule::PrimaryKey if !self.key.is_empty() => {
-                return Err(invalid("a table has one primary key: write PRIMARY KEY (a, b)"));
+            NewRule::PrimaryKey(included) => return self.add_key(run, name, (columns, included)).await,
+            NewRule::OfIndex { index, is_primary } => {
+                return self.adopt_index(run, name, (&index, is_primary)).await;
             }
-            NewRule::PrimaryKey => {
-                let name = self.name_for(run, name, &[], "pkey").await?;
-                places.into_iter().for_each(|place| self.columns[place].not_null = true);
-                (self.key, self.rewrites) = (columns, true);
-                self.name_key(name);
+            NewRule::Index(index)
+                if index.is_constraint && is_merged && self.is_unique(&columns, &index.included) =>
+            {
                 return Ok(());
             }
-            NewRule::Index(index) if index.is_constraint && is_redundant => return Ok(()),
             NewRule::Index(index) => {
+                check_included(run, &index.included, &self.columns).await?;
+                included.clone_from(&index.included);
                 (Rule::Index(index.clone()), if index.is_constraint { "key" } else { "idx" })
             }
             NewRule::Check(condition) => {
@@ -134,9 +135,12 @@ impl Alteration {
             self.rules.constraints.len() >= CONSTRAINTS_MAX,
             &format!("a table with more than {CONSTRAINTS_MAX} constraints"),
         )?;
-        let name = self
-            .name_for(run, name, if label == "check" && columns.len() > 1 { &[] } else { &columns }, label)
-            .await?;
+        let named = if label == "check" && columns.len() > 1 {
+            Vec::new()
+        } else {
+            [&columns[..], &included].concat()
+        };
+        let name = self.name_for(run, name, &named, label).await?;
         let (style, is_valid) = (StoredStyle::of(&run.reading.settings), is_valid || self.old.is_none());
         self.rules.inactive.retain(|(_, key)| key.name != name);
         let mut constraint = Constraint { name, is_valid, ..Constraint::new(columns, rule, style) };
@@ -145,9 +149,74 @@ impl Alteration {
         Ok(())
     }
 
-    fn is_unique(&self, columns: &[String]) -> bool {
-        self.key == columns
-            || self.rules.uniques().any(|(unique, index)| index.is_constraint && unique.columns == columns)
+    async fn add_key(
+        &mut self,
+        run: &mut Run,
+        name: Option<String>,
+        (columns, included): (Vec<String>, Vec<String>),
+    ) -> Result<()> {
+        if !self.key.is_empty() {
+            return Err(invalid("a table has one primary key: write PRIMARY KEY (a, b)"));
+        }
+        check_included(run, &included, &self.columns).await?;
+        let name = self.name_for(run, name, &[], "pkey").await?;
+        self.columns.iter_mut().for_each(|column| column.not_null |= columns.contains(&column.name));
+        (self.key, self.rules.key_included, self.rewrites) = (columns, included, true);
+        self.name_key(name);
+        Ok(())
+    }
+
+    /// `USING INDEX`. A primary key takes the place of the index, so it rewrites the table.
+    async fn adopt_index(
+        &mut self,
+        run: &mut Run,
+        name: Option<String>,
+        (old, is_primary): (&str, bool),
+    ) -> Result<()> {
+        refuse_if(self.old.is_none(), "USING INDEX in CREATE TABLE")?;
+        let unfit =
+            |state, why| bad_query(state, format!("{old:?} {why}: name a plain unique index of the table"));
+        let found =
+            self.rules.constraints.iter().find_map(|it| Some((it, it.index().filter(|_| it.name == old)?)));
+        let Some((Constraint { id, columns, .. }, index)) = found else {
+            return Err(match object(run, old).await? {
+                None => unfit("42704", "does not exist"),
+                Some(Object::Index) if self.feed_indexes().iter().any(|(feed, _)| feed.is_called(old)) => {
+                    unfit("42809", "is not unique")
+                }
+                Some(Object::Key | Object::Index) => {
+                    unfit("55000", "belongs to another table or to a constraint")
+                }
+                Some(Object::Table | Object::View | Object::Materialized | Object::Sequence) => {
+                    unfit("42809", "is no index")
+                }
+            });
+        };
+        if index.is_constraint {
+            return Err(unfit("55000", "belongs to a constraint"));
+        }
+        if !index.is_unique || !index.expressions.is_empty() || index.options.iter().any(|it| !it.is_empty())
+        {
+            return Err(unfit("42809", "is not unique, or has an expression, a predicate or an order"));
+        }
+        let (id, keys, name) =
+            (*id, (columns.clone(), index.included.clone()), name.unwrap_or_else(|| old.to_owned()));
+        if is_primary {
+            // The foreign keys to it are linked with the primary key.
+            self.rules.constraints.retain(|it| it.id != id);
+            return self.add_key(run, Some(name), keys).await;
+        }
+        if let Rule::Index(index) = &mut self.constraint(old)?.rule {
+            index.is_constraint = true;
+        }
+        if name == old { Ok(()) } else { self.rename_constraint(run, old, name).await }
+    }
+
+    fn is_unique(&self, columns: &[String], included: &[String]) -> bool {
+        let is_same = |(unique, index): (&Constraint, &Index)| {
+            index.is_constraint && unique.columns == columns && index.included == included
+        };
+        self.key == columns && self.rules.key_included == included || self.rules.uniques().any(is_same)
     }
 
     /// Freezes the parent of a new foreign key, and gives the columns that it refers to.
@@ -171,6 +240,7 @@ impl Alteration {
     pub(super) fn drop_key(&mut self) {
         (self.key, self.rules.key_name, self.rewrites) = (Vec::new(), None, true);
         self.rules.key_comment.clear();
+        self.rules.key_included.clear();
     }
 
     pub(super) async fn drop_constraint(&mut self, run: &mut Run, name: &str, cascades: bool) -> Result<()> {
@@ -231,6 +301,30 @@ impl Alteration {
         }
         Ok(())
     }
+}
+
+/// Checks the columns of `INCLUDE`.
+pub(super) async fn check_included(run: &Run, included: &[String], columns: &[Column]) -> Result<()> {
+    if let Some(name) = included.iter().find(|name| columns.iter().all(|column| column.name != **name)) {
+        return Err(no_column(name));
+    }
+    refuse_if(
+        included.len() > INDEX_COLUMNS_MAX,
+        &format!("INCLUDE of more than {INDEX_COLUMNS_MAX} columns"),
+    )?;
+    if included.is_empty() { Ok(()) } else { require_fifth_version(run, "INCLUDE").await }
+}
+
+/// `DISABLE TRIGGER ALL`, or `ENABLE`. A table without foreign keys from or to it has no triggers.
+pub(super) async fn defer_keys(run: &mut Run, name: &str, defers: bool) -> Result<()> {
+    let Relation::Table(table) = run.relation(name).await? else { return Ok(()) };
+    if table.rules.defers_keys == defers || defers && table.rules.links().is_empty() {
+        return Ok(());
+    }
+    refuse_if(table.is_temporary(), "a deferred foreign key between temporary tables")?;
+    require_fifth_version(run, "DISABLE TRIGGER").await?;
+    run.lock_table(name).await?;
+    run.edit_rules(name, |rules| rules.defers_keys = defers).await
 }
 
 pub(super) async fn link(run: &mut Run, links: &BTreeSet<(String, String)>) -> Result<()> {

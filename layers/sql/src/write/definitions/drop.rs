@@ -29,7 +29,7 @@ pub(super) struct Dependents {
 }
 
 /// Whether a view reads one of these relations, or is stored with it.
-fn needs(view: &View, names: &BTreeSet<String>) -> bool {
+pub(super) fn needs(view: &View, names: &BTreeSet<String>) -> bool {
     // A view that does not parse reads nothing.
     let read = view.query().and_then(|query| references(&query)).unwrap_or_default();
     names.contains(&view.table)

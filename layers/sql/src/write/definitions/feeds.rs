@@ -60,8 +60,10 @@ pub(super) async fn build_index(
     create: Option<&CreateIndex>,
 ) -> Result<()> {
     create.map_or(Ok(()), |create| check_index(table, &index, create))?;
-    let stem = format!("{}_{}_idx", local_name(table.title()), index.rule.columns.join("_"))
-        .replace(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '.'), "_");
+    let included = index.rule.index().map_or(&[][..], |it| &it.included);
+    let stem =
+        format!("{}_{}_idx", local_name(table.title()), [&index.rule.columns, included].concat().join("_"))
+            .replace(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '.'), "_");
     let name = match create.and_then(|create| create.name.as_ref()) {
         Some(name) => unqualified(name),
         None => free_name(run, (table.title(), &[]), |number| format!("{stem}{number}")).await?,

@@ -1,16 +1,18 @@
 //! `CREATE INDEX`. An index has entries if it is unique or synchronous. Otherwise it is a feed. A GIN
 //! index has no effect.
 
+use super::columns::check_collatable;
+use super::constraints::check_included;
 use super::tables::has_fifth_version;
 use super::{alter, feeds, free_name, is_taken, joined_name};
 use crate::catalog::derived::index::Index as Feed;
 use crate::catalog::rules::expressions::Printer;
 use crate::catalog::rules::{Constraint, Index, Rule};
 use crate::catalog::settings::StoredStyle;
-use crate::catalog::table::Table;
+use crate::catalog::table::{Table, no_column};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::limits::RETRY_PAUSE_MAX;
-use crate::parse::definitions::{NewConstraint, NewRule, Step};
+use crate::parse::definitions::{NewConstraint, NewRule, Step, collation_named};
 use crate::parse::{bare, folded, table_name, unqualified};
 use crate::run::{Relation, Run};
 use crate::write::enforcer::can_have_entries;
@@ -40,8 +42,18 @@ fn label(key: &IndexColumn) -> String {
     }
 }
 
-pub(super) async fn create(run: &mut Run, create: CreateIndex) -> Result<()> {
-    refuse_if(!create.include.is_empty(), "an index with INCLUDE")?;
+/// Takes `COLLATE` off a key that is a column, and gives it as PostgreSQL prints it. Every collation has the same order.
+fn take_collation(table: &Table, key: &mut IndexColumn) -> Result<String> {
+    let Expr::Collate { expr, collation } = bare(&key.column.expr) else { return Ok(String::new()) };
+    let Expr::Identifier(name) = bare(expr).clone() else { return Ok(String::new()) };
+    let (collation, column) = (collation_named(collation)?, folded(&name));
+    check_collatable(table.column(&column).ok_or_else(|| no_column(&column))?)?;
+    key.column.expr = Expr::Identifier(name);
+    let is_own = collation == table.rules.collations.get(&column).map_or("default", String::as_str);
+    Ok(if is_own { String::new() } else { format!(" COLLATE \"{collation}\"") })
+}
+
+pub(super) async fn create(run: &mut Run, mut create: CreateIndex) -> Result<()> {
     refuse_if(
         create.r#async || !create.index_options.is_empty() || !create.alter_options.is_empty(),
         "this form of CREATE INDEX",
@@ -62,8 +74,9 @@ pub(super) async fn create(run: &mut Run, create: CreateIndex) -> Result<()> {
         }
         Relation::Materialized(_) => return Err(unsupported("an index on a materialized view")),
     };
-    let (options, labels): (Vec<_>, Vec<_>) =
-        create.columns.iter().map(|key| (options(key), label(key))).unzip();
+    let describe = |key: &mut IndexColumn| Ok((take_collation(&table, key)? + &options(key), label(key)));
+    let (options, mut labels): (Vec<_>, Vec<_>) =
+        create.columns.iter_mut().map(describe).collect::<Result<_>>()?;
     let is_plain = create.predicate.is_none()
         && create.columns.iter().all(|key| matches!(bare(&key.column.expr), Expr::Identifier(_)));
     let is_container = |(name, class): (&String, &String)| {
@@ -78,6 +91,10 @@ pub(super) async fn create(run: &mut Run, create: CreateIndex) -> Result<()> {
         "`ebla search set` indexes text, but a GIN index on anything other than jsonb and array columns",
     )?;
     let (index, columns) = rule(&table, &create, options, is_plain.then_some(&labels))?;
+    let is_btree = matches!(create.using, None | Some(IndexType::BTree));
+    refuse_if(!is_btree && !index.included.is_empty(), "INCLUDE with this kind of index")?;
+    check_included(run, &index.included, &table.visible().cloned().collect::<Vec<_>>()).await?;
+    labels.extend_from_slice(&index.included);
     add(run, &table, &create, &labels, (index, columns)).await
 }
 
@@ -136,6 +153,7 @@ fn rule(
         predicate: create.predicate.as_ref().map(|predicate| printer.print(predicate)).transpose()?,
         options,
         is_gin: create.using == Some(IndexType::GIN),
+        included: create.include.iter().map(folded).collect(),
         ..Index::default()
     };
     Ok((index, plain.cloned().unwrap_or(printer.used)))

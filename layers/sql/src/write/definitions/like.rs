@@ -29,12 +29,13 @@ impl Alteration {
         self.adopt_enums(run, &mut source.columns).await?;
         self.columns.extend_from_slice(&source.columns);
         check_distinct(&self.columns)?;
+        self.rules.collations.append(&mut source.rules.collations);
         for Column { name, .. } in &source.columns {
             self.copy_attributes(run, (&source, name), included).await?;
         }
         if included.contains(&Included::Indexes) && !source.key.is_empty() {
-            let key =
-                NewConstraint { name: None, columns: source.key, rule: NewRule::PrimaryKey, is_valid: true };
+            let rule = NewRule::PrimaryKey(source.rules.key_included);
+            let key = NewConstraint { name: None, columns: source.key, rule, is_valid: true };
             self.add_constraint(run, key).await?;
         }
         for Constraint { name, mut columns, rule, style, comment, .. } in source.rules.constraints {

@@ -9,8 +9,8 @@
 //! | `build.rs`, `create_as.rs` | checks or rewrites the rows; `CREATE TABLE AS` |
 //! | `indexes.rs`, `sequences.rs`, `rename.rs` | `CREATE INDEX`; sequences; `RENAME TO` |
 //! | `repair.rs` | `REINDEX`; the foreign keys of a table that has returned |
-//! | `enums.rs`, `namespaces.rs` | enumerated types; databases and schemas |
-//! | `views.rs` | `CREATE VIEW`, and the columns that a view reads |
+//! | `enums.rs`, `extensions.rs`, `namespaces.rs` | enumerated types; `CREATE EXTENSION`; databases and schemas |
+//! | `views.rs`, `readers.rs` | `CREATE VIEW`, and the columns that a view reads; how views follow a new name |
 //! | `drop.rs`, `undrop.rs` | `DROP`, with `RESTRICT` or `CASCADE`; `ebla table undrop` |
 //! | `feeds.rs` | `CREATE` of indexes and materialized views |
 
@@ -21,10 +21,12 @@ mod constraints;
 mod create_as;
 mod drop;
 mod enums;
+mod extensions;
 mod feeds;
 mod indexes;
 mod like;
 pub(crate) mod namespaces;
+mod readers;
 mod rename;
 mod repair;
 pub(crate) mod sequences;
@@ -42,7 +44,7 @@ use crate::catalog::rules::{Deferral, Rules};
 use crate::catalog::table::{Table, key_name, no_column};
 use crate::catalog::view::View;
 use crate::error::{Cause, Failure, Result, bad_query, failure, refuse_if, unsupported};
-use crate::parse::definitions::{Ddl, Step, Subject};
+use crate::parse::definitions::{ColumnChange, Ddl, Step, Subject};
 use crate::parse::names::shown;
 use crate::parse::table_name;
 use crate::run::answer::Answer;
@@ -82,6 +84,9 @@ pub(crate) fn run_ddl(run: &mut Run, statement: Ddl) -> BoxFuture<'_, Result<Ans
                 Ok("CREATE SEQUENCE")
             }
             Ddl::Alter { tag, name, if_exists, steps } => match object(run, &name).await? {
+                Some(kind) if !kind.is_altered_by(tag) => {
+                    Err(bad_query("42809", format!("{name:?} is of another kind: use ALTER TABLE")))
+                }
                 Some(kind) => alter_relation(run, kind, name, steps).await.map(|()| tag),
                 None if if_exists => Ok(tag),
                 None => Err(no_relation(name)),
@@ -93,6 +98,7 @@ pub(crate) fn run_ddl(run: &mut Run, statement: Ddl) -> BoxFuture<'_, Result<Ans
                 enums::create(run, name, labels).await.map(|()| "CREATE TYPE")
             }
             Ddl::AlterEnum { name, change } => enums::alter(run, &name, &change).await.map(|()| "ALTER TYPE"),
+            Ddl::Extension { names, change } => extensions::statement(run, &names, &change).await,
             Ddl::VacuumFull(names) => {
                 let names = names.iter().map(table_name).collect::<Result<_>>()?;
                 build::remove_dropped_columns(run, names).await.map(|()| "VACUUM")
@@ -118,6 +124,11 @@ async fn alter_relation(run: &mut Run, kind: Object, name: String, steps: Vec<St
         (_, [Step::Sequence(options)]) => {
             sequences::check_owner(run, &name, options).await?;
             sequences::alter(run, &name, options).await
+        }
+        (Object::Table, [Step::DeferKeys(defers)]) => constraints::defer_keys(run, &name, *defers).await,
+        (Object::View, [Step::Column(old, ColumnChange::Rename(new))]) => {
+            require_finalized(run).await?;
+            rename::column_of_view(run, &name, (old, new)).await
         }
         (Object::Table, _) => alter::table(run, &name, steps).await,
         (_, [Step::Column(..), ..]) => Err(unsupported("ALTER of a view or an index")),
@@ -219,6 +230,15 @@ enum Object {
 }
 
 impl Object {
+    /// As in PostgreSQL, the other forms of `ALTER` rename any relation.
+    fn is_altered_by(self, tag: &str) -> bool {
+        match tag {
+            "ALTER VIEW" => self == Self::View,
+            "ALTER MATERIALIZED VIEW" => self == Self::Materialized,
+            _ => true,
+        }
+    }
+
     fn drop_command(self) -> &'static str {
         match self {
             Self::Table => "DROP TABLE",

@@ -1,30 +1,34 @@
-//! Renames tables, sequences and indexes. It updates foreign keys, defaults and feeds, but not the text of a view.
+//! Renames tables, views, sequences and indexes. Foreign keys, defaults, feeds and [views](super::readers) follow.
 
 use super::alter::Alteration;
 use super::build::{Links, check_no_migration, validate};
 use super::constraints::link;
-use super::drop::readers;
-use super::{Object, alter, check_name, exists, feed, index_table, is_taken, read_by};
+use super::drop::{needs, readers};
+use super::readers::{follow_column, follow_relation};
+use super::{Object, alter, check_distinct, check_name, exists, feed, index_table, is_taken};
+use crate::catalog::derived::materialized::Materialized;
 use crate::catalog::record::{editing, has_rows_on_disk};
 use crate::catalog::rules::expressions::next_value;
 use crate::catalog::rules::{Constraint, Rules};
-use crate::catalog::table::Table;
-use crate::error::{Result, refuse_if, unsupported};
+use crate::catalog::table::{Table, feed_settings, no_column};
+use crate::catalog::view::View;
+use crate::error::{Result, refuse_if};
 use crate::parse::definitions::Step;
-use crate::run::Run;
 use crate::run::engine::Engine;
 use crate::run::read::Reading;
 use crate::run::transaction::lease::delete_entries;
+use crate::run::{Run, no_relation};
 use crate::write::draft::publish::edit_tables;
 use ebla_client::{Client, Error, v1};
-use ebla_feed::{Feed, Feeds};
+use ebla_feed::{Feed, Feeds, Kind};
 use ebla_kernel::meta::{check_table_name, local_name};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Gives a table another name. It needs no worker.
 ///
 /// # Errors
-/// `TABLE_NOT_FOUND`, `TABLE_EXISTS`, or `SQL_UNSUPPORTED` while a view reads the table or a migration runs.
+/// `TABLE_NOT_FOUND`, `TABLE_EXISTS`, or `SQL_UNSUPPORTED` while a migration runs.
 pub async fn rename_table(client: &Client, old: &str, new: &str) -> Result<(), Error> {
     check_table_name(new).map_err(ebla_proto::error::ApiError::from)?;
     let mut run = Run::without_worker(client);
@@ -82,18 +86,76 @@ pub(super) async fn relation(run: &mut Run, kind: Object, old: String, new: Stri
             )
             .await
         }
-        Object::Index => {
+        Object::Index | Object::Materialized => {
             check_name(&new)?;
             let Some(feed) = feed(run, &old).await? else {
                 return Ok(());
             };
+            let followers = followers(run, (&old, &new)).await?;
             run.define(feed.request(true)).await?;
             let mut request = feed.request(false);
             request.definition.iter_mut().for_each(|definition| definition.name.clone_from(&new));
-            run.define(request).await
+            define_all(run, followers.into_iter().chain([request]).collect()).await
         }
-        Object::View | Object::Materialized => Err(unsupported("a new name for a view")),
+        Object::View => {
+            let view = run.view(&old).await?.ok_or_else(|| no_relation(&old))?;
+            let mut requests = followers(run, (&old, &new)).await?;
+            requests.extend([
+                view.request(true),
+                View { name: new, version: 0, replaces: None, ..view }.request(false),
+            ]);
+            define_all(run, requests).await
+        }
     }
+}
+
+/// What redefines the views that read a relation, once that has its new name.
+async fn followers(run: &mut Run, names @ (old, _): (&str, &str)) -> Result<Vec<v1::DefineRequest>> {
+    let follow = |mut view: View| follow_relation(&mut view, names).map(|()| view.request(false));
+    // The inputs of a view include those of the views that it reads.
+    let read = BTreeSet::from([old.to_owned()]);
+    let all =
+        View::all(run.listed().await?).filter(|view| view.inputs.contains_key(old) || needs(view, &read));
+    all.map(follow).collect()
+}
+
+async fn define_all(run: &mut Run, requests: Vec<v1::DefineRequest>) -> Result<()> {
+    for request in requests {
+        run.define(request).await?;
+    }
+    Ok(())
+}
+
+/// A materialized view reads its table under any name, but the catalog shows its text.
+async fn reword_materialized(run: &mut Run, names @ (_, new): (&str, &str)) -> Result<()> {
+    let table = run.reading.stored(new).await?;
+    for mut feed in Feed::all(&table).filter(|feed| feed.spec.sink == Kind::View) {
+        let stored: Materialized = feed_settings(&feed.spec.settings)?;
+        let mut view = stored.as_view();
+        if stored.stamp.is_some() && follow_relation(&mut view, names).is_ok() {
+            feed.spec.settings = Materialized { sql: view.sql, ..stored }.settings().to_string();
+            run.define(feed.request(false)).await?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn column_of_view(
+    run: &mut Run,
+    name: &str,
+    names @ (old, new): (&str, &str),
+) -> Result<()> {
+    let mut view = run.view(name).await?.ok_or_else(|| no_relation(name))?;
+    let before = view.columns.clone();
+    new.clone_into(
+        &mut view.columns.iter_mut().find(|it| it.name == old).ok_or_else(|| no_column(old))?.name,
+    );
+    check_distinct(&view.columns)?;
+    run.drafts = true;
+    for reader in readers(run, name).await? {
+        follow_column(run, reader, (name, &before), names).await?;
+    }
+    run.define(view.request(false)).await
 }
 
 /// With `keeps_key`, the primary key keeps its name, as in PostgreSQL.
@@ -110,9 +172,7 @@ async fn table(run: &mut Run, old: &str, new: &str, keeps_key: bool) -> Result<(
     links.retain(|(_, parent)| parent == new || has_rows_on_disk(&stored));
     let is_filled = Feed::listed(listed).iter().any(|feed| crate::write::migration::fills(feed, old));
     refuse_if(is_filled, "before `ebla schema migrate --finish`, a new name for its target")?;
-    if let Some(view) = readers(run, old).await?.first() {
-        return Err(read_by(&view.name, "a new name for a table"));
-    }
+    let followers = followers(run, (old, new)).await?;
     for (other, mut rules) in Rules::mentioning(run.listed().await?, old) {
         let before = rules.clone();
         // A restored copy waits for the name that it had.
@@ -137,6 +197,8 @@ async fn table(run: &mut Run, old: &str, new: &str, keeps_key: bool) -> Result<(
         rules.store(table);
         ebla_feed::rename_table(table, new);
     });
+    define_all(run, followers).await?;
+    reword_materialized(run, (old, new)).await?;
     // The foreign keys of a copy count again, and so do those to a dropped table of this name.
     if returns {
         links.extend(rules.links());

@@ -2,12 +2,12 @@
 
 use super::{check_column_name, check_distinct, invalid};
 use crate::catalog::table::no_column;
-use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::error::{Result, bad_query, failure, refuse_if, unsupported};
 use crate::parse::{folded, type_among};
 use crate::run::Run;
 use crate::run::engine::Engine;
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, SqlOption, Value};
-use ebla_client::v1;
+use ebla_client::{Reason, v1};
 use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_pgtypes::containers::dimension_count;
@@ -60,6 +60,7 @@ pub(super) async fn key_pattern(run: &Run, names: &[String], columns: &[Column])
         let form = match kind.basic() {
             Type::Integer => ":10",
             Type::Bigint => ":19",
+            Type::Double => require_fifth_version(run, "a float in a primary key").await.map(|()| "")?,
             _ if names.last() == Some(name) => "",
             Type::Text => ":escaped",
             Type::Bytea if is_finalized(run).await? => ":escaped",
@@ -97,6 +98,12 @@ pub(super) async fn has_fifth_version(run: &Run) -> Result<bool> {
     let feeds = &run.engine.feeds;
     let client = if feeds.address.is_empty() { &run.reading.client } else { feeds.client().await? };
     Ok(client.admin().has_version(ClusterVersion::FIFTH).await?)
+}
+
+/// Refuses a definition that release 0.4.0 cannot read, while that may still run.
+pub(super) async fn require_fifth_version(run: &Run, what: &str) -> Result<()> {
+    let hint = format!("{what} needs cluster version 5: run `ebla upgrade finalize`");
+    if has_fifth_version(run).await? { Ok(()) } else { Err(failure(Reason::NotFinalized, "0A000", hint)) }
 }
 
 /// Gives new columns the types that the cluster can store. Tells whether it has found an upgrade to be finalized.

@@ -53,9 +53,12 @@ impl Draft {
                 return Err(overtaken());
             }
         }
+        // A view that only gets a new name may have outlived some of its inputs.
+        let older: Vec<_> = View::all(&listed).map(|view| (view.created_us, view.sources)).collect();
         self.show_in(&mut listed);
         let is_own = |view: &View| {
-            let holder = self.named(&view.table);
+            let is_new = older.iter().all(|(us, sources)| (*us, sources) != (view.created_us, &view.sources));
+            let holder = self.named(&view.table).filter(|_| is_new);
             holder.is_some_and(|(it, wanted)| added(&it.stored, wanted).any(|new| new.name == view.name))
         };
         let is_broken = |view: View| {
