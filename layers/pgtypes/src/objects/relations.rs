@@ -75,6 +75,8 @@ pub struct Index {
     pub nulls_are_equal: bool,
     /// The text of each key, and what follows it.
     pub items: Vec<(String, String)>,
+    /// The columns of `INCLUDE`, quoted. They follow the keys in `key` and among the columns of the index.
+    pub included: Vec<String>,
     /// That of a partial index.
     pub predicate: Option<String>,
 }
@@ -90,6 +92,8 @@ pub struct Attribute {
     pub is_always: Option<bool>,
     /// The OID of the sequence that it owns.
     pub sequence: Option<u32>,
+    /// The OID and the name of its collation, unless that is the one of its type.
+    pub collation: Option<(u32, String)>,
     /// Its comment.
     pub comment: Option<String>,
 }
@@ -122,8 +126,13 @@ impl Relation {
         let nulls = if index.nulls_are_equal { " NULLS NOT DISTINCT" } else { "" };
         let predicate =
             index.predicate.as_ref().map(|predicate| format!(" WHERE {predicate}")).unwrap_or_default();
+        let included = if index.included.is_empty() {
+            String::new()
+        } else {
+            format!(" INCLUDE ({})", index.included.join(", "))
+        };
         Some(format!(
-            "CREATE {unique}INDEX {name} ON {schema}{table} USING {method} ({items}){nulls}{predicate}"
+            "CREATE {unique}INDEX {name} ON {schema}{table} USING {method} ({items}){included}{nulls}{predicate}"
         ))
     }
 
@@ -168,6 +177,8 @@ pub struct Relations {
     pub constraints: BTreeMap<u32, (u32, String, [String; 2])>,
     /// The comments of those.
     pub constraint_comments: BTreeMap<u32, String>,
+    /// The comments of extensions, by OID.
+    pub extension_comments: BTreeMap<u32, String>,
     /// By table and number. The table itself has the number 0.
     pub attributes: BTreeMap<(u32, usize), Attribute>,
     /// The enums, by stored name.
@@ -398,8 +409,11 @@ fn index_definition(call: &Call<'_>) -> Result<Value> {
     describe(call, |relation| match call.integer(1).unwrap_or(0) {
         0 => relation.index_definition(call.boolean(2) == Ok(true)).map(text),
         number => {
-            let item = relation.index()?.items.get(usize::try_from(number - 1).unwrap_or(usize::MAX));
-            Some(text(item.map(|(key, _)| key.clone()).unwrap_or_default()))
+            let Index { items, included, .. } = relation.index()?;
+            let mut all = items.iter().map(|(key, _)| key).chain(included);
+            Some(text(
+                all.nth(usize::try_from(number - 1).unwrap_or(usize::MAX)).cloned().unwrap_or_default(),
+            ))
         }
     })
 }
@@ -416,6 +430,7 @@ fn comment(call: &Call<'_>) -> Result<Value> {
     let comment = match call.text(1).unwrap_or("pg_class") {
         "pg_class" => all.attributes.get(&key).and_then(|it| it.comment.as_ref()),
         "pg_namespace" if key.0 == Namespace::PUBLIC.oid => return Ok(text(PUBLIC_COMMENT)),
+        "pg_extension" => all.extension_comments.get(&key.0),
         "pg_constraint" => all.constraint_comments.get(&key.0),
         _ => None,
     };

@@ -15,8 +15,11 @@ use std::sync::LazyLock;
 pub const DEFAULT_COLLATION: u32 = 100;
 /// The OID of the collation "C".
 pub const C_COLLATION: u32 = 950;
+/// The OID of the collation "POSIX".
+pub const POSIX_COLLATION: u32 = 951;
 /// The collations, which all sort by bytes.
-pub const COLLATIONS: [(u32, &str); 3] = [(DEFAULT_COLLATION, "default"), (C_COLLATION, "C"), (951, "POSIX")];
+pub const COLLATIONS: [(u32, &str); 3] =
+    [(DEFAULT_COLLATION, "default"), (C_COLLATION, "C"), (POSIX_COLLATION, "POSIX")];
 /// The modifiers of strings and numbers count a header of this many bytes.
 pub const MODIFIER_HEADER: i32 = 4;
 

@@ -34,7 +34,6 @@ impl Run {
             let name = reference.table();
             if system::has(&reference) {
                 needs_relations |= system::lists_relations(&reference);
-                needs_relations |= name == "pg_extension" && self.reading.settings.is_dump();
                 self.copy_session_objects(name);
                 if name == "pg_sequences" {
                     Box::pin(self.read_last_values()).await?;

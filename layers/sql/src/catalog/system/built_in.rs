@@ -1,7 +1,8 @@
 //! The rows about objects that every cluster has.
 
+use super::Sources;
 use super::facts::{Facts, Objects, facts};
-use super::{Sources, dump, fixed, namespaces, routines};
+use super::{Sources, fixed, namespaces, routines};
 use crate::catalog::settings::Settings;
 use crate::catalog::settings::known::{Kind, known};
 use ebla_pgtypes::objects::names::Namespace;
@@ -51,9 +52,6 @@ pub(super) fn rows<'a>(table: &str, sources: Sources<'a>) -> Objects<'a> {
         "parameters" => Box::new(routines::functions().flat_map(routines::parameters)),
         "pg_cursors" => Box::new(session.cursors.iter().cloned()),
         _ if let Some(rows) = session.of_cluster.get(table) => Box::new(rows.iter().cloned()),
-        "pg_extension" => {
-            Box::new(sources.context.catalog.relations.as_ref().and_then(dump::extension).into_iter())
-        }
         _ => Box::new(std::iter::empty()),
     }
 }

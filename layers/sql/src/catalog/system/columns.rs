@@ -28,6 +28,24 @@ pub(super) fn typed<'a>(
         .filter_map(move |(number, column)| Some((number, column, row(column_oid(column))?)))
 }
 
+/// The OID of a collation that a column or a key of an index names.
+pub(super) fn collation_oid(name: &str) -> u32 {
+    match name {
+        "C" => types::C_COLLATION,
+        "POSIX" => types::POSIX_COLLATION,
+        _ => types::DEFAULT_COLLATION,
+    }
+}
+
+/// That of a column of a table or an index, unless it has the one of its type.
+pub(super) fn collation(relation: &Relation, number: usize, all: &Relations) -> Option<u32> {
+    let of_table = |key| Some(all.attributes.get(&key)?.collation.as_ref()?.0);
+    let Some(index) = relation.index() else { return of_table((relation.oid, number)) };
+    let own =
+        index.items.get(number - 1)?.1.strip_prefix(" COLLATE \"").and_then(|rest| rest.split('"').next());
+    own.map(collation_oid).or_else(|| of_table((index.table, index.key[number - 1])))
+}
+
 fn modifier(column: &Column) -> i64 {
     column.modifier.map_or(types::decimal_modifier(&column.kind), i64::from)
 }
@@ -44,7 +62,8 @@ pub(super) fn attributes<'a>(relation: &'a Relation, all: &'a Relations) -> impl
             attrelid: relation.oid, attname: column.name, attnum: number, atttypid: kind.oid,
             atttypmod: modifier(column), attnotnull: column.not_null && is_table(relation),
             attndims: if kind.category == 'A' && is_table(relation) { dimension_count(&column.kind) } else { 0 },
-            attcollation: kind.collation, atthasdef: default.is_some(), attgenerated: if is_generated { "s" } else { "" },
+            attcollation: collation(relation, number, all).unwrap_or(kind.collation),
+            atthasdef: default.is_some(), attgenerated: if is_generated { "s" } else { "" },
             attidentity: is_always.map_or("", |is_always| if is_always { "a" } else { "d" }),
             attlen: kind.physical.length, attbyval: kind.physical.is_by_value(), attalign: kind.physical.alignment,
             attstorage: kind.physical.storage, attstattarget: -1, attislocal: true,
@@ -68,7 +87,7 @@ pub(super) fn standard<'a>(
     rules: &'a AllRules,
 ) -> impl Iterator<Item = Facts> {
     typed(relation, all).map(|(number, column, kind)| {
-        let Attribute { default, is_always, is_generated, sequence, .. } = all.attributes.get(&(relation.oid, number)).cloned().unwrap_or_default();
+        let Attribute { default, is_always, is_generated, sequence, collation, .. } = all.attributes.get(&(relation.oid, number)).cloned().unwrap_or_default();
         let sequence = is_always.and(sequence).and_then(|oid| rules.get(&oid)?.sequence.as_ref());
         let identity = sequence.map(|it| facts! {
             identity_start: it.start.to_string(), identity_increment: it.increment.to_string(),
@@ -78,6 +97,7 @@ pub(super) fn standard<'a>(
             table_schema: relation.schema.name, table_name: relation.name,
             column_name: column.name, ordinal_position: number, dtd_identifier: number.to_string(),
             data_type: standard_type(kind),
+            collation_schema: collation.as_ref().map(|_| "pg_catalog"), collation_name: collation.map(|(_, name)| name),
             udt_schema: kind.schema().name, udt_name: kind.name,
             is_nullable: !(column.not_null && is_table(relation)), is_updatable: is_table(relation),
             is_self_referencing: false, is_identity: is_always.is_some(),

@@ -3,6 +3,7 @@
 use super::facts::{Facts, Objects, facts};
 use super::load::free_oid;
 use super::namespaces::written;
+use crate::catalog::extensions;
 use crate::catalog::rules::expressions::{next_value, pretty, qualified, with_qualified_types};
 use crate::catalog::rules::{Action, Constraint, Deferral, ForeignKey, Rule, Rules, Target};
 use ebla_kernel::meta::QualifiedName;
@@ -46,6 +47,16 @@ fn foreign_text(columns: &[String], key: &ForeignKey, schema: &str) -> String {
     )
 }
 
+fn key_text<'a>(keys: impl IntoIterator<Item = &'a String>, included: &[String]) -> String {
+    let keys = list(keys);
+    if included.is_empty() { format!("({keys})") } else { format!("({keys}) INCLUDE ({})", list(included)) }
+}
+
+/// The names of the columns of an index, without those of `INCLUDE`.
+fn keys(index: &Relation) -> impl Iterator<Item = &String> {
+    index.columns.iter().take(index.index().map_or(0, |it| it.items.len())).map(|column| &column.name)
+}
+
 /// As `pg_get_constraintdef` gives it.
 fn text(Constraint { columns, rule, is_valid, .. }: &Constraint, qualifies: bool, is_pretty: bool) -> String {
     let text = match rule {
@@ -53,9 +64,9 @@ fn text(Constraint { columns, rule, is_valid, .. }: &Constraint, qualifies: bool
         Rule::Check(condition) if qualifies => format!("CHECK ({})", with_qualified_types(condition)),
         Rule::Check(condition) | Rule::Generated(condition) => format!("CHECK ({condition})"),
         Rule::Index(index) if index.nulls_are_equal => {
-            format!("UNIQUE NULLS NOT DISTINCT ({})", list(columns))
+            format!("UNIQUE NULLS NOT DISTINCT {}", key_text(columns, &index.included))
         }
-        Rule::Index(_) => format!("UNIQUE ({})", list(columns)),
+        Rule::Index(index) => format!("UNIQUE {}", key_text(columns, &index.included)),
         Rule::Foreign(key) => foreign_text(columns, key, if qualifies { "public." } else { "" }),
     };
     text + if *is_valid { "" } else { " NOT VALID" }
@@ -67,10 +78,11 @@ fn key_of(table: u32, all: &Relations) -> Option<&Relation> {
 
 /// Adds what functions such as `pg_get_constraintdef` read.
 pub(super) fn add(all: &mut Relations, rules: &AllRules, qualifies: bool) {
+    all.extension_comments = extensions::comments(rules.values());
     for (oid, rules) in rules {
         let Some(table) = all.get(*oid).cloned() else { continue };
         let key = key_of(*oid, all).map(|key| {
-            let text = format!("PRIMARY KEY ({})", list(key.columns.iter().map(|it| &it.name)));
+            let text = format!("PRIMARY KEY {}", key_text(keys(key), &rules.key_included));
             (key.name.clone(), [text.clone(), text], &rules.key_comment)
         });
         let texts =
@@ -88,6 +100,8 @@ pub(super) fn add(all: &mut Relations, rules: &AllRules, qualifies: bool) {
             let mut attribute = all.attributes.remove(&(*oid, number)).unwrap_or_default();
             (attribute.comment, attribute.is_always) =
                 (rules.comments.get(name).cloned(), rules.identities.get(name).copied());
+            attribute.collation =
+                rules.collations.get(name).map(|it| (super::columns::collation_oid(it), it.clone()));
             let generation = rules.generations().find(|(column, _)| *column == name).map(|(_, text)| text);
             attribute.is_generated = generation.is_some();
             let default = rules.defaults.get(name).filter(|_| attribute.is_always.is_none()).or(generation);
@@ -134,7 +148,7 @@ fn described<'a>(all: &'a Relations, rules: &'a AllRules) -> impl Iterator<Item 
         };
         let columns = match own {
             Some(own) => own.columns.iter().map(String::as_str).collect(),
-            None => index?.columns.iter().map(|column| &*column.name).collect(),
+            None => keys(index?).map(String::as_str).collect(),
         };
         let condition = own
             .and_then(|own| if let Rule::Check(text) = &own.rule { Some(written(text, all)) } else { None });
@@ -218,7 +232,13 @@ pub(super) fn dependencies(all: &Relations, rules: &AllRules) -> Vec<Facts> {
 fn comments(all: &Relations) -> impl Iterator<Item = Facts> {
     let own = all.attributes.iter().filter_map(|(key, it)| Some((CLASSES, *key, it.comment.as_deref()?)));
     let constraints = all.constraint_comments.iter().map(|(oid, text)| (CONSTRAINTS, (*oid, 0), &**text));
-    let comments = own.chain(constraints).chain([(NAMESPACES, (Namespace::PUBLIC.oid, 0), PUBLIC_COMMENT)]);
+    let of_extensions =
+        all.extension_comments.iter().map(|(oid, text)| (super::dump::EXTENSIONS, (*oid, 0), &**text));
+    let comments = own.chain(constraints).chain(of_extensions).chain([(
+        NAMESPACES,
+        (Namespace::PUBLIC.oid, 0),
+        PUBLIC_COMMENT,
+    )]);
     comments.map(
         |(class, key, text)| facts! { objoid: key.0, classoid: class, objsubid: key.1, description: text },
     )

@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub(crate) const OTHER_TABLES: &str = "other tables";
 
 /// The OID of `pg_extension`.
-const EXTENSIONS: u32 = 3_079;
+pub(super) const EXTENSIONS: u32 = 3_079;
 /// An OID below those of users marks an extension as built in.
 const EXTENSION: u32 = 13_000;
 

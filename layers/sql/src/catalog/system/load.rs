@@ -136,7 +136,8 @@ fn add_table(all: &mut Relations, summary: &v1::TableSummary, qualifies: bool) {
         return;
     }
     let key: Vec<_> = table.key_columns().into_iter().map(str::to_owned).collect();
-    let unique = rules::Index { is_unique: true, ..Default::default() };
+    let unique =
+        rules::Index { is_unique: true, included: table.rules.key_included.clone(), ..Default::default() };
     let primary = (!key.is_empty()).then(|| (oid + 1, table.key_name(), key, unique));
     let of_rule =
         |name, it: &rules::Constraint| Some((NO_OID, name, it.columns.clone(), it.index()?.clone()));
@@ -167,8 +168,16 @@ fn add_table(all: &mut Relations, summary: &v1::TableSummary, qualifies: bool) {
 
 /// The columns of an index, and the rest of its description.
 fn described(table: &Table, names: &[String], index: rules::Index) -> (Vec<Column>, Index) {
-    let rules::Index { is_unique, is_gin, nulls_are_equal, mut expressions, predicate, mut options, .. } =
-        index;
+    let rules::Index {
+        is_unique,
+        is_gin,
+        nulls_are_equal,
+        mut expressions,
+        predicate,
+        mut options,
+        included,
+        ..
+    } = index;
     if expressions.is_empty() {
         expressions = names.iter().map(|name| quote_ident(name).into_owned()).collect();
     }
@@ -187,7 +196,8 @@ fn described(table: &Table, names: &[String], index: rules::Index) -> (Vec<Colum
         }
         (0, Column::new(name, Type::Text))
     };
-    let (key, mut columns): (_, Vec<_>) = expressions.iter_mut().map(numbered).unzip();
+    let mut included: Vec<_> = included.iter().map(|name| quote_ident(name).into_owned()).collect();
+    let (key, mut columns): (_, Vec<_>) = expressions.iter_mut().chain(&mut included).map(numbered).unzip();
     // The keys of a GIN index are elements, or parts of documents, or hashes of their paths.
     for (column, options) in columns.iter_mut().zip(&options).filter(|_| is_gin) {
         column.kind = match &column.kind {
@@ -200,6 +210,16 @@ fn described(table: &Table, names: &[String], index: rules::Index) -> (Vec<Colum
         (local_name(&table.name).into_owned(), expressions.into_iter().zip(options).collect());
     (
         columns,
-        Index { table_name, key, is_unique, is_gin, nulls_are_equal, items, predicate, ..Index::default() },
+        Index {
+            table_name,
+            key,
+            is_unique,
+            is_gin,
+            nulls_are_equal,
+            items,
+            included,
+            predicate,
+            ..Index::default()
+        },
     )
 }

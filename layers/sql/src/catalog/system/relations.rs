@@ -4,8 +4,8 @@ use super::constraints::{self, AllRules};
 use super::facts::{Facts, Objects, facts};
 use super::fixed::{BTREE, GIN, HEAP, data_type};
 use super::{columns, dump, views};
-use crate::catalog::enums;
 use crate::catalog::rules::{Rule, Rules};
+use crate::catalog::{enums, extensions};
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Index, Kind, Relation, Relations};
 use ebla_pgtypes::objects::{ROLE, classes};
@@ -48,6 +48,10 @@ pub(super) fn rows<'a>(table: &str, relations: &'a Relations, rules: &'a AllRule
         "pg_sequences" => Box::new(of_kinds("S").filter_map(|it| sequence(it, rules))),
         "pg_views" | "views" => Box::new(of_kinds("v").map(summary)),
         "pg_matviews" => Box::new(of_kinds("m").map(summary)),
+        "pg_extension" => Box::new(extensions::rows(table, rules.values()).chain(dump::extension(relations))),
+        "pg_available_extensions" | "pg_available_extension_versions" => {
+            Box::new(extensions::rows(table, rules.values()))
+        }
         "pg_rewrite" => Box::new(of_kinds("vm").map(views::rule)),
         "pg_depend" => Box::new(
             of_kinds("vm")
@@ -146,7 +150,7 @@ fn summary(relation: &Relation, rules: Option<&Rules>) -> Facts {
 }
 
 fn index((relation, index): (&Relation, &Index), all: &Relations) -> Facts {
-    let width = index.key.len();
+    let width = index.items.len();
     let order = |options: &str| {
         [" DESC NULLS LAST", " NULLS FIRST", " DESC"].iter().position(|it| options.ends_with(it))
     };
@@ -155,12 +159,12 @@ fn index((relation, index): (&Relation, &Index), all: &Relations) -> Facts {
     let computed = index.items.iter().zip(&index.key).filter(|(_, number)| **number == 0);
     let expressions: Vec<_> = computed.map(|((key, _), _)| &**key).collect();
     facts! {
-        indexrelid: relation.oid, indrelid: index.table, indnatts: width, indnkeyatts: width,
+        indexrelid: relation.oid, indrelid: index.table, indnatts: index.key.len(), indnkeyatts: width,
         indisunique: index.is_unique, indisprimary: index.is_primary, indimmediate: true, indisvalid: true,
         indisready: true, indislive: true, indkey: index.key, indclass: operator_classes(relation, index, all), indoption: orders,
         indnullsnotdistinct: index.nulls_are_equal, indpred: index.predicate,
         indexprs: (!expressions.is_empty()).then(|| expressions.join(", ")),
-        indcollation: columns::typed(relation, all).map(|(.., kind)| kind.collation).collect::<Vec<_>>(),
+        indcollation: columns::typed(relation, all).take(width).map(|(number, _, kind)| columns::collation(relation, number, all).unwrap_or(kind.collation)).collect::<Vec<_>>(),
         schemaname: relation.schema.name, tablename: index.table_name, indexname: relation.name,
         indexdef: relation.index_definition(false),
     }

@@ -2,6 +2,7 @@
 
 use super::constraints::{CLASSES, list};
 use super::facts::{Facts, facts};
+use crate::catalog::rules::expressions::qualify_call;
 use crate::catalog::view::{Inputs, View};
 use crate::error::Result;
 use crate::parse::walk::{Node, edit};
@@ -42,7 +43,10 @@ pub(super) fn qualified_text(view: &View, current: &Inputs) -> Result<String> {
     // The places of the names that are no common table.
     let places: Vec<_> = references::table_names(&query).iter().map(Spanned::span).collect();
     edit(&mut query, |node| match node {
-        Node::Expr(expr) => _ = rename_type(expr, |name| format!("public.{}", quote_ident(name))),
+        Node::Expr(expr) => {
+            qualify_call(expr);
+            rename_type(expr, |name| format!("public.{}", quote_ident(name)));
+        }
         Node::Factor(factor) => qualify(factor, &places, view, current),
     });
     let names: Vec<_> = view.columns.iter().map(|column| column.name.clone()).collect();
@@ -73,6 +77,11 @@ fn qualify(factor: &mut TableFactor, places: &[Span], view: &View, current: &Inp
     let quoted = |name: &String| Ident::new(quote_ident(name));
     if name.0.len() == 1 {
         *name = vec![Ident::new("public"), quoted(table)].into();
+    }
+    // The columns of an alias count among the inputs, some of which may have been dropped since.
+    if let (Some(alias), Some(earlier)) = (alias.as_mut(), view.inputs.get(table)) {
+        let mut names = earlier.iter();
+        alias.columns.retain(|_| names.next().is_some_and(|name| columns.contains(name)));
     }
     if let Some(earlier) = view.inputs.get(table).filter(|it| columns.iter().any(|name| !it.contains(name))) {
         let kept = earlier.iter().filter(|name| columns.contains(name));
