@@ -178,6 +178,8 @@ SHOP = """CREATE TABLE people (id serial PRIMARY KEY, name varchar(9) NOT NULL U
     CREATE TYPE "Rank" AS ENUM ('low', 'high'); CREATE INDEX ON people USING gin (tags);
     ALTER TABLE bills ADD tax numeric GENERATED ALWAYS AS (total / 5) STORED;
     ALTER TABLE people ADD rank "Rank" DEFAULT 'low' CHECK (rank < 'high'); CREATE VIEW top AS SELECT rank FROM people WHERE rank > 'low';
+    CREATE EXTENSION "uuid-ossp"; CREATE TABLE spots (id uuid DEFAULT uuid_generate_v4(), x float8, path text COLLATE "C", note text,
+        PRIMARY KEY (id, x) INCLUDE (note), UNIQUE (path) INCLUDE (x)); CREATE INDEX ON spots (note COLLATE "POSIX") INCLUDE (x);
     INSERT INTO people (name) VALUES ('a'), (E'b\\t'); INSERT INTO bills (who, total) SELECT n % 2 + 1, n FROM generate_series(1, 300) n"""
 
 

@@ -57,7 +57,8 @@ class Port(unittest.TestCase):
             (r"\df lpad", "pg_catalog|lpad|text|text, integer, text|func"),
             (r"\do #>>", "pg_catalog|#>>|jsonb|text[]|text"),
             (r"\d books_pkey", "id|bigint|yes|id"),
-            *[(command, "(0 rows)") for command in [r"\dd", r"\dO", r"\dT", r"\dx", r"\dX"]],
+            *[(command, "(0 rows)") for command in [r"\dd", r"\dO", r"\dT", r"\dX"]],
+            (r"\dx", "plpgsql|1.0|pg_catalog|PL/pgSQL procedural language"),
             ("SELECT 1,\n  nope FROM books", "LINE 2:   nope FROM books\n          ^"),
         ]:
             with self.subTest(command):
