@@ -30,7 +30,7 @@ PAIRS ?= 12
 
 BENCHES = $(addprefix bench-,backup files logs memory ops peers rooms search series sql transactions users watch web wide)
 
-.PHONY: help deps run build build-tests quick fix doc deb released instructions
+.PHONY: help deps run build build-tests quick fix doc deb image released instructions
 .PHONY: changed latency test test-deps test-rust test-clients upgrade-test
 .PHONY: check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-browser check-sdk
 .PHONY: bench bench-meta bench-redis bench-replicas bench-zones $(BENCHES)
@@ -95,7 +95,7 @@ check-files: check-deps ## part of check: protos, Python and shell scripts
 	sh scripts/lint-protos.sh
 	sh scripts/clients.sh --lint
 	cd scripts && shellcheck binary.sh browser-check.sh changed.sh check.sh clients.sh compile-rocksdb.sh deb-check.sh deps.sh \
-		embedding-check.sh find-prometheus.sh lint-protos.sh sdk-js.sh sdk-python.sh upgrade-test.sh
+		embedding-check.sh find-prometheus.sh image.sh lint-protos.sh sdk-js.sh sdk-python.sh upgrade-test.sh
 
 check-lint: deps ## part of check: clippy on all targets, with ebla-chaos and the seeded bugs
 	cargo clippy --locked --workspace --lib --bins --tests --examples --all-features -- --deny warnings
@@ -130,6 +130,11 @@ deb: deps ## pack this checkout for Debian and Ubuntu: a .deb in the target dire
 	@sh scripts/deps.sh deb
 	cargo build --locked --release --bin ebla
 	@sh scripts/deb.sh "$(TARGET_DIR)/release/ebla" "$(TARGET_DIR)"
+
+image: deps ## build a container image from that package; IMAGE=ebla names it, and without BASE=IMAGE it needs root
+	@sh scripts/deps.sh image
+	cargo build --locked --release --bin ebla
+	@package=$$(sh scripts/deb.sh "$(TARGET_DIR)/release/ebla" "$(TARGET_DIR)") && sh scripts/image.sh "$$package" $(IMAGE)
 
 bench: deps ## measure the cluster beside raw RocksDB, as a markdown table; ARGS="--rows 100000"
 	cargo build --locked --release --bin ebla --bin ebla-bench

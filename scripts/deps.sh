@@ -4,13 +4,16 @@
 # clang and libclang: RocksDB and its bindings. g++: the C++ library, and files that clang cannot compile.
 # protobuf-compiler: the masters' Raft library. curl: tests run the commands of docs/http.md.
 # `deps.sh test` adds what `make test` needs, `deps.sh check` also the rest of `make check`,
-# `deps.sh deb` what packs a Debian package,
+# `deps.sh deb` what packs a Debian package, `deps.sh image` also a container image,
 # `deps.sh partitions` hosts on one machine, `deps.sh instructions` valgrind.
 set -eu
 
 needed="clang libclang-dev protobuf-compiler g++ curl"
-if [ "${1:-}" = deb ] || [ "${1:-}" = check ]; then
+if [ "${1:-}" = deb ] || [ "${1:-}" = image ] || [ "${1:-}" = check ]; then
     needed="$needed dpkg-dev help2man python3"
+fi
+if [ "${1:-}" = image ]; then
+    needed="$needed buildah debootstrap"
 fi
 if [ "${1:-}" = test ] || [ "${1:-}" = check ]; then
     needed="$needed ca-certificates iproute2 jq mount postgresql redis-tools"
