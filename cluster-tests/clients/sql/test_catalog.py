@@ -25,7 +25,7 @@ COLUMNS = """SELECT relnamespace::regnamespace, relname, relkind, string_agg(att
     FROM pg_class c JOIN pg_attribute ON attrelid = c.oid JOIN pg_type d ON d.oid = atttypid
         JOIN pg_type t ON t.oid = CASE d.typtype WHEN 'd' THEN d.typbasetype ELSE d.oid END
     WHERE c.oid < 16384 AND relkind IN ('r', 'v') AND attnum > 0
-        AND relname NOT IN ('pg_stat_statements', 'pg_locks', 'pg_stat_activity')
+        AND relname <> 'pg_stat_statements'
     GROUP BY 1, 2, 3"""
 
 KEYS = """SELECT fktable, array_to_string(fkcols, ' '), pktable, array_to_string(pkcols, ' '), is_array, is_opt

@@ -251,8 +251,7 @@ impl Relations {
         if let Some(oid) = relation.row_type() {
             return self.types.get(&oid);
         }
-        let is_own =
-            |row: &&TypeRow| row.element == 0 && row.relation.is_some_and(|(oid, _)| oid == relation.oid);
+        let is_own = |row: &&TypeRow| row.element == 0 && row.relation == Some(relation.oid);
         matches!(relation.kind, Kind::System)
             .then(|| self.system.unwrap_or(self).types.values().find(is_own))?
     }
@@ -394,7 +393,7 @@ fn is_table(call: &Call<'_>) -> Result<bool> {
 /// A rule has the OID of its view.
 fn rule_definition(call: &Call<'_>) -> Result<Value> {
     describe(call, |view| {
-        let (schema, name, query) = (quote_ident(view.schema.name), quote_ident(&view.name), view.query()?);
+        let (schema, name, query) = (quote_ident(&view.schema.name), quote_ident(&view.name), view.query()?);
         Some(text(format!(
             "CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {schema}.{name} DO INSTEAD {query};"
         )))

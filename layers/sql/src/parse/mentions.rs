@@ -242,7 +242,7 @@ impl Replacer<'_> {
             Ddl::AlterEnum { name, .. } | Ddl::Comment { table: name, .. } | Ddl::Reindex(Some(name)) => {
                 self.string(name, Role::Required);
             }
-            Ddl::Reindex(None) | Ddl::Namespaces(_) | Ddl::SetConstraints { .. } => {}
+            Ddl::Reindex(None) | Ddl::Extension { .. } | Ddl::Namespaces(_) | Ddl::SetConstraints { .. } => {}
         }
     }
 
@@ -261,6 +261,7 @@ impl Replacer<'_> {
             Step::Drop { .. }
             | Step::Validate(_)
             | Step::Defer(..)
+            | Step::DeferKeys(_)
             | Step::RenameConstraint(..)
             | Step::Rename(_) => {}
         }
@@ -269,14 +270,17 @@ impl Replacer<'_> {
     fn column(&mut self, change: &mut ColumnChange) {
         match change {
             ColumnChange::Default(default) => self.tree(default),
-            ColumnChange::Type(data_type, using) => {
+            ColumnChange::Type(data_type, using, _) => {
                 self.data_type(data_type);
                 self.tree(using);
             }
             ColumnChange::Generate(_, options) | ColumnChange::AlterIdentity(_, options) => {
                 self.sequence(options)
             }
-            ColumnChange::NotNull(_) | ColumnChange::DropIdentity { .. } | ColumnChange::Rename(_) => {}
+            ColumnChange::Collate(_)
+            | ColumnChange::NotNull(_)
+            | ColumnChange::DropIdentity { .. }
+            | ColumnChange::Rename(_) => {}
         }
     }
 
@@ -284,7 +288,7 @@ impl Replacer<'_> {
         match &mut constraint.rule {
             NewRule::Check(expr) | NewRule::Generated(expr) => self.tree(expr),
             NewRule::Foreign { parent, .. } => self.string(parent, Role::Required),
-            NewRule::PrimaryKey | NewRule::Index(_) => {}
+            NewRule::PrimaryKey(_) | NewRule::Index(_) | NewRule::OfIndex { .. } => {}
         }
     }
 

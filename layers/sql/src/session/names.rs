@@ -46,9 +46,10 @@ impl Session {
             let (own, default) = tokio::try_join!(engine.record(&own), engine.record(&default))?;
             let mut former =
                 default.iter().flat_map(|it| &it.definitions).filter(|it| it.kind == FORMER_DATABASE);
-            if own.is_some() {
+            if let Some(own) = own {
                 shared.change_home(|home| home.database = Some(database.to_owned()));
-                self.state.caller.backend.channels.prefix.get_or_init(|| namespace_name(&[database]) + "/");
+                shared.database_oid.get_or_init(|| system::load::oid_of(&own));
+                self.state.caller.backend.enter(database).await;
             } else if former.any(|it| it.name == database) || !self.state.settings().is_on(ANY_DATABASE) {
                 return Err(no_database(database).into());
             } else if database != user {

@@ -38,6 +38,8 @@ pub(crate) struct Shared {
     id: i32,
     /// The user and the database.
     login: OnceLock<[String; 2]>,
+    /// Unset in the default database.
+    pub(crate) database_oid: OnceLock<u32>,
     scopes: Mutex<Scopes>,
 }
 
@@ -64,7 +66,12 @@ pub(crate) struct Saved {
 
 impl Default for Shared {
     fn default() -> Self {
-        Self { id: rand::random_range(1..=i32::MAX), login: OnceLock::new(), scopes: Mutex::default() }
+        Self {
+            id: rand::random_range(1..=i32::MAX),
+            login: OnceLock::new(),
+            database_oid: OnceLock::new(),
+            scopes: Mutex::default(),
+        }
     }
 }
 

@@ -1,6 +1,5 @@
 //! The rows about objects that every cluster has.
 
-use super::Sources;
 use super::facts::{Facts, Objects, facts};
 use super::{Sources, fixed, namespaces, routines};
 use crate::catalog::settings::Settings;

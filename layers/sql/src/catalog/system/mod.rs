@@ -23,7 +23,7 @@ pub(crate) mod dump;
 pub(crate) mod facts;
 mod fixed;
 pub(crate) mod load;
-mod namespaces;
+pub(crate) mod namespaces;
 mod relations;
 mod routines;
 mod types;

@@ -15,7 +15,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// The tables of one database.
-pub(super) fn tables_of<'a>(listed: &'a [v1::TableSummary], database: &str) -> Cow<'a, [v1::TableSummary]> {
+pub(crate) fn tables_of<'a>(listed: &'a [v1::TableSummary], database: &str) -> Cow<'a, [v1::TableSummary]> {
     let belongs = |summary: &&v1::TableSummary| {
         summary
             .table

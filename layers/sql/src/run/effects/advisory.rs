@@ -19,6 +19,8 @@ use std::time::Duration;
 #[derive(Debug, Default)]
 pub(super) struct Held {
     locks: Arc<Locks>,
+    /// Begins its keys. Empty in the default database.
+    pub(super) database: String,
     /// How often the session has taken each, and the number of the last [`crate::run::effects::Mark`] before the first time.
     pub(super) counts: BTreeMap<AdvisoryLock, (u64, u64)>,
     /// Those that the current statement has taken or released.
@@ -32,11 +34,7 @@ pub(super) struct Replay {
     unlocks: u64,
 }
 
-fn row_lock(lock: &AdvisoryLock) -> (Vec<Bytes>, LockMode) {
-    (vec![format!("{:?}", lock.key).into()], if lock.is_shared { LockMode::Share } else { LockMode::Update })
-}
-
-/// The numbers in the key of a [`row_lock`], such as `(1, None)` or `(1, Some(2))`.
+/// The numbers in the key of a [`Held::row_lock`], such as `(1, None)` or `(1, Some(2))`.
 pub(crate) fn key_of(row_key: &[u8]) -> (i64, Option<i64>) {
     let text = String::from_utf8_lossy(row_key);
     let (first, second) = text.rsplit_once(", ").unwrap_or_default();
@@ -64,8 +62,12 @@ impl Backend {
 
     async fn session_proofs(&self) -> Vec<v1::CommitPart> {
         let held = self.advisory.lock().await;
-        let of_session: BTreeSet<_> =
-            held.counts.keys().filter(|lock| !lock.ends_with_transaction).map(row_lock).collect();
+        let of_session: BTreeSet<_> = held
+            .counts
+            .keys()
+            .filter(|lock| !lock.ends_with_transaction)
+            .map(|lock| held.row_lock(lock))
+            .collect();
         let rows = held.locks.held().await;
         let Some(owner) = &rows.owner else { return Vec::new() };
         owner.proofs(|_, span, mode| of_session.contains(&(vec![span.start().clone()], mode)))
@@ -75,6 +77,11 @@ impl Backend {
 impl Held {
     pub(super) fn of(locks: Arc<Locks>) -> Self {
         Self { locks, ..Self::default() }
+    }
+
+    fn row_lock(&self, lock: &AdvisoryLock) -> (Vec<Bytes>, LockMode) {
+        let mode = if lock.is_shared { LockMode::Share } else { LockMode::Update };
+        (vec![format!("{}{:?}", self.database, lock.key).into()], mode)
     }
 
     fn note_use(&mut self, lock: AdvisoryLock) {
@@ -121,7 +128,7 @@ impl Held {
             if self.counts.is_empty() {
                 Box::pin(self.locks.release_after(0)).await;
             } else if !self.counts.contains_key(&twin) {
-                let (keys, mode) = row_lock(&lock);
+                let (keys, mode) = self.row_lock(&lock);
                 Box::pin(self.locks.unlock(LOCKS_TABLE, mode, keys)).await;
             }
         }
@@ -137,7 +144,7 @@ impl Actor {
             return Err(failure(Reason::LimitReached, "54000", hint));
         }
         create_system_table(client, LOCKS_TABLE, None).await?;
-        let ((keys, mode), locker) = (row_lock(&lock), self.locker(Arc::clone(&held.locks)));
+        let ((keys, mode), locker) = (held.row_lock(&lock), self.locker(Arc::clone(&held.locks)));
         let request = Request {
             table: LOCKS_TABLE,
             keys: &keys,

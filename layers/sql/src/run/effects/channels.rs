@@ -46,7 +46,7 @@ impl Request {
 #[derive(Debug, Default)]
 pub(crate) struct Channels {
     /// How the names of their rooms begin, outside of the default database.
-    pub(crate) prefix: OnceLock<String>,
+    pub(super) prefix: OnceLock<String>,
     /// Those of the open transaction.
     pub(super) pending: Mutex<Vec<Request>>,
     committed: Mutex<Vec<Request>>,

@@ -66,6 +66,15 @@ struct Marks {
     undone: Option<u64>,
 }
 
+impl Backend {
+    /// Separates its channels and advisory locks from those of other databases. It has used none yet.
+    pub(crate) async fn enter(&self, database: &str) {
+        let name = ebla_kernel::meta::namespace_name(&[database]);
+        self.channels.prefix.get_or_init(|| format!("{name}/"));
+        self.advisory.lock().await.database = name;
+    }
+}
+
 impl Default for Backend {
     fn default() -> Self {
         let (drawn, owner, waits, has_locked, marks, channels, activity) = Default::default();

@@ -86,6 +86,10 @@ impl Activity {
         self.settings.id()
     }
 
+    pub(super) fn database_oid(&self) -> u32 {
+        self.settings.database_oid.get().copied().unwrap_or(DATABASE)
+    }
+
     pub(super) fn signal(&self, request: v1::SignalSessionRequest) {
         if request.terminates && self.has_connection() {
             self.terminate.notify_one();
@@ -99,7 +103,7 @@ impl Activity {
         let Login { user, database } = self.settings.login();
         let mut session = v1::SqlSession {
             pid: self.pid(),
-            database_oid: DATABASE,
+            database_oid: self.database_oid(),
             database: database.to_owned(),
             user: user.to_owned(),
             application_name: self.settings.setting("application_name").unwrap_or_default(),

@@ -14,7 +14,7 @@ use crate::parse::{Command, Statement};
 use crate::run::engine::Engine;
 use ebla_client::Error;
 use ebla_client::v1::{self, StatementCost};
-use ebla_pgtypes::objects::{DATABASE, ROLE};
+use ebla_pgtypes::objects::ROLE;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -45,6 +45,7 @@ struct Entry {
 pub(crate) struct Meter {
     engine: Arc<Engine>,
     token: TokenHash,
+    database_oid: u32,
     fingerprint: Arc<Fingerprint>,
     kind: usize,
     elapsed: Duration,
@@ -97,8 +98,8 @@ impl Default for Statistics {
 }
 
 impl Statistics {
-    fn record(&self, fingerprint: &Arc<Fingerprint>, token: TokenHash, cost: &StatementCost) {
-        let key = (DATABASE, fingerprint.id);
+    fn record(&self, &Meter { ref fingerprint, token, database_oid, .. }: &Meter, cost: &StatementCost) {
+        let key = (database_oid, fingerprint.id);
         let shard = &mut *lock(&self.shards[fingerprint.id as usize % STATEMENT_SHARDS]);
         let mut inherited_ms = 0.0;
         if shard.len() >= STATEMENTS_MAX / STATEMENT_SHARDS && !shard.contains_key(&key) {
@@ -158,6 +159,7 @@ impl Meter {
         Self {
             engine: Arc::clone(engine),
             token: activity.token,
+            database_oid: activity.database_oid(),
             fingerprint,
             kind,
             elapsed: Duration::ZERO,
@@ -198,7 +200,7 @@ impl Drop for Meter {
                 rows,
                 rows_read,
             };
-            statistics.record(&self.fingerprint, self.token, &cost);
+            statistics.record(self, &cost);
         }
     }
 }

@@ -10,14 +10,15 @@ use crate::catalog::derived::materialized::Materialized;
 use crate::catalog::extensions::{AVAILABLE, Installed, RECORD, UUID_OSSP, installed};
 use crate::catalog::rules::Rules;
 use crate::catalog::rules::expressions::{calls_uuid_ossp, parse};
+use crate::catalog::system::namespaces::tables_of;
 use crate::catalog::table::Table;
 use crate::catalog::view::View;
 use crate::error::{Result, bad_query, refuse_if, unsupported};
+use crate::parse::TEXT_SEARCH;
 use crate::parse::definitions::{ColumnChange, ExtensionChange, Step};
-use crate::parse::{TEXT_SEARCH, table_name};
 use crate::run::Run;
-use datafusion::sql::sqlparser::ast::Ident;
 use ebla_feed::Feed;
+use ebla_kernel::meta::{PUBLIC_SCHEMA, stored_name};
 use ebla_schema::{Column, Schema, Type};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ pub(super) async fn statement(
     names: &[String],
     change: &ExtensionChange,
 ) -> Result<&'static str> {
-    let record = table_name(&vec![Ident::new("public"), Ident::new(RECORD)].into())?;
+    let record = stored_name(run.reading.settings.database(), PUBLIC_SCHEMA, RECORD);
     // A token without a right to the record still learns that `plpgsql` exists.
     let stored = if run.is_listed(&record).await? { Some(run.table(&record).await?) } else { None };
     let before = installed(stored.iter().map(|table| &*table.rules));
@@ -64,7 +65,7 @@ async fn apply(run: &mut Run, all: &mut Installed, name: &str, change: &Extensio
                 ))
             })?;
             refuse_if(
-                schema.as_ref().is_some_and(|it| it != known.schema.name),
+                schema.as_ref().is_some_and(|it| *it != *known.schema.name),
                 "another schema for an extension",
             )?;
             refuse_if(
@@ -109,7 +110,8 @@ async fn drop_callers(run: &mut Run, cascades: bool) -> Result<()> {
     let calls = |text: &String| parse(text).is_ok_and(|expr| calls_uuid_ossp(&expr));
     let is_caller = |view: &View| view.query().is_ok_and(|query| calls_uuid_ossp(&query));
     run.drafts = true;
-    let (listed, mut tables) = (run.listed().await?, Vec::new());
+    let database = run.reading.settings.database().to_owned();
+    let (listed, mut tables) = (&*tables_of(run.listed().await?, &database), Vec::new());
     let materialized: BTreeSet<_> =
         Materialized::all(listed).filter(is_caller).map(|view| view.name).collect();
     let mut dependents = Dependents {

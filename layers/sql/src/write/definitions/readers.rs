@@ -13,6 +13,7 @@ use crate::run::Run;
 use datafusion::sql::sqlparser::ast::{
     Expr, Ident, ObjectName, ObjectNamePart, Spanned as _, TableAlias, TableAliasColumnDef, TableFactor,
 };
+use ebla_kernel::meta::{QualifiedName, local_name};
 use ebla_pgtypes::strings::quote_ident;
 use ebla_schema::Column;
 
@@ -26,26 +27,22 @@ fn change_items(
     relation: &str,
     change: impl Fn(&mut ObjectName, &mut TableAlias),
 ) -> Result<()> {
-    let mut query = view.query()?;
+    let (mut query, place) = (view.query()?, QualifiedName::of(relation));
     let (read, is_meant) =
         (table_names(&query), |name: &ObjectName| table_name(name).is_ok_and(|it| it == relation));
     // A common table of the same name has another place.
     let places: Vec<_> = read.iter().filter(|name| is_meant(name)).map(ObjectName::span).collect();
     edit(&mut query, |node| match node {
         Node::Factor(TableFactor::Table { name, alias, args: None, .. }) if places.contains(&name.span()) => {
-            let own = || TableAlias {
-                explicit: true,
-                name: quoted(&unqualified(name)),
-                columns: Vec::new(),
-                at: None,
-            };
+            let own =
+                || TableAlias { explicit: true, name: quoted(&place.name), columns: Vec::new(), at: None };
             let mut kept = alias.take().unwrap_or_else(own);
             change(name, &mut kept);
-            *alias = Some(kept).filter(|it| !it.columns.is_empty() || folded(&it.name) != unqualified(name));
+            *alias = Some(kept)
+                .filter(|it| !it.columns.is_empty() || folded(&it.name) != local_name(&unqualified(name)));
         }
         // An alias has no schema.
-        Node::Expr(Expr::CompoundIdentifier(parts))
-            if parts.len() == 3 && is_meant(&parts[..2].to_vec().into()) =>
+        Node::Expr(Expr::CompoundIdentifier(parts)) if matches!(&parts[..], [schema, table, _] if folded(schema) == place.schema && folded(table) == place.name) =>
         {
             parts.remove(0);
         }
