@@ -15,7 +15,11 @@ from .oracle import Failure, outcome
 from .test_isolation import owned
 from .test_sessions import connect_both
 
-slow = pytest.mark.skipif(size(True, False), reason="it takes seconds, so only the chaos tier runs it")
+
+def slow(test):
+    """It takes seconds, so only the full tiers collect it."""
+    test.__test__ = size(False, True)
+    return test
 
 
 class TwoWorkers(Dev):
