@@ -147,6 +147,26 @@ def test_a_waiter_blocks_those_behind_it(three):
             holder.execute("ROLLBACK")
 
 
+@pytest.mark.parametrize("sql", ["UPDATE seats SET n = 2 WHERE id = 2", "SELECT id FROM seats WHERE id = 2 FOR UPDATE SKIP LOCKED"])
+def test_no_writer_passes_a_waiting_table_lock(three, sql):
+    holder, migration, writer = three
+    create_seats(holder)
+    pids = [value(db, "pg_backend_pid()") for db in three]
+    holder.execute("BEGIN; UPDATE seats SET n = 1 WHERE id = 1")
+    with ThreadPoolExecutor() as pool:
+        try:
+            pool.submit(migration.execute, "BEGIN; LOCK seats; COMMIT")
+            assert wait(lambda: value(holder, f"pg_blocking_pids({pids[1]})")) == pids[:1]
+            writer.execute("BEGIN")
+            done = pool.submit(writer.execute, sql)
+            assert wait(lambda: done.done() or value(holder, f"pg_blocking_pids({pids[2]})")) == pids[1:2]
+            assert holder.execute(sql).rowcount == 1
+        finally:
+            holder.execute("ROLLBACK")
+    assert done.result().rowcount == 1
+    writer.execute("ROLLBACK")
+
+
 @slow
 def test_a_forgotten_migration_blocks_after_it_has_lost_its_lock(cluster):
     holder, writer, migrator, admin = cluster.at(1), cluster.at(0), cluster.at(0), cluster.at(0)

@@ -325,6 +325,13 @@ impl LockTable {
         is_free
     }
 
+    /// The waiting table locks that this owner must not pass, even with a lock that it would skip. Otherwise they starve.
+    pub(crate) fn awaited_tables(&self, owner: Owner) -> Vec<Lock> {
+        let is_table = |wanted: &Lock| wanted.mode == Mode::Update && wanted.span.only_key().is_none();
+        let others = self.waiters().filter(|(waiter, wanted)| *waiter != owner && is_table(wanted));
+        others.filter(|(_, wanted)| self.yields(owner, wanted, wanted)).map(|(_, it)| it.clone()).collect()
+    }
+
     /// Gives waiters the locks that have become free.
     pub(crate) fn grant(&mut self) {
         let mut place = 0;

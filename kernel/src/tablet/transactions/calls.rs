@@ -175,8 +175,10 @@ impl Tablet {
                 self.locked(context, request, locks, (0..locks.len()).collect(), effects)
             }
             Method::TryLock(locks, limit) => {
+                let awaited = state.locks.awaited_tables(owner);
                 let mut takes = |lock| {
-                    self.blocker_of(owner, lock).is_none()
+                    !awaited.iter().any(|table| table.conflicts_with(lock))
+                        && self.blocker_of(owner, lock).is_none()
                         && self.led().transactions.locks.try_take(context.now, owner, lock)
                 };
                 let granted = (0..locks.len()).filter(|index| takes(&locks[*index])).take(*limit).collect();
