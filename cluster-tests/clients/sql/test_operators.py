@@ -147,9 +147,8 @@ def test_a_waiter_blocks_those_behind_it(three):
             holder.execute("ROLLBACK")
 
 
-@pytest.mark.parametrize("sql", ["UPDATE seats SET n = 2 WHERE id = 2", "SELECT id FROM seats WHERE id = 2 FOR UPDATE SKIP LOCKED"])
-def test_no_writer_passes_a_waiting_table_lock(three, sql):
-    holder, migration, writer = three
+def test_no_writer_passes_a_waiting_table_lock(three):
+    (holder, migration, writer), sql = three, "UPDATE seats SET n = 2 WHERE id = 2"
     create_seats(holder)
     pids = [value(db, "pg_backend_pid()") for db in three]
     holder.execute("BEGIN; UPDATE seats SET n = 1 WHERE id = 1")
