@@ -17,9 +17,6 @@ pub const BATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Longest table name in bytes: it stands in every request.
 pub const TABLE_NAME_BYTES_MAX: usize = 128;
 
-/// Longest name with a database and a schema, in bytes: three identifiers of SQL, and room for escapes.
-pub const QUALIFIED_NAME_BYTES_MAX: usize = 256;
-
 /// Longest definition in bytes: each change sends all definitions of its table to every server.
 pub const DEFINITION_BYTES_MAX: usize = 1024 * 1024;
 

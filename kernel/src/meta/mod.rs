@@ -85,6 +85,7 @@ mod job;
 mod journal;
 mod keys;
 mod left_journals;
+mod limits;
 mod losses;
 mod marks;
 mod master_steps;
