@@ -8,6 +8,7 @@ use crate::run::transaction::changes::{Change, Changes, Expected};
 use bytes::Bytes;
 use ebla_client::v1::{self, LockMode};
 use ebla_client::{Hlc, Reason};
+use ebla_kernel::meta::local_name;
 use ebla_schema::{Column, Datum, Misfit, Schema, Type};
 
 /// What a statement does to one row.
@@ -269,7 +270,7 @@ impl Target {
     /// Names the place of an error in the data of `COPY`.
     pub(super) fn placed(&self, failure: Failure, line: u64, column: Option<&Column>) -> Failure {
         let column = column.map(|column| format!(", column {}", column.name)).unwrap_or_default();
-        failure.context(format!("COPY {}, line {line}{column}", self.0.title()))
+        failure.context(format!("COPY {}, line {line}{column}", local_name(self.0.title())))
     }
 }
 

@@ -26,6 +26,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use ebla_client::v1;
 use ebla_kernel::constraint::Claim;
+use ebla_kernel::meta::local_name;
 use ebla_pgtypes::Context;
 use ebla_proto::error::ApiError;
 use ebla_proto::hooks::{Constraints, OpenConstraints};
@@ -207,13 +208,13 @@ impl Enforcer {
             Claim::Unique(_) => (violated(&Violation::Unique, subject), columns, EXISTS.to_owned()),
             Claim::Refers { parent, .. } => {
                 let parent = parent.as_ref().map_or("", |(table, _)| table);
-                let verdict = format!("is not present in table \"{parent}\"");
+                let verdict = format!("is not present in table \"{}\"", local_name(parent));
                 (violated(&Violation::Orphan, subject), columns, verdict)
             }
             Claim::Referred { child, .. } => {
                 let referrer = self.rules.referrers.iter().find(|referrer| referrer.id == claim.id());
                 let (name, columns) = (referrer.map_or("", |it| &it.name), referrer.map(|it| &it.columns));
-                let verdict = format!("is still referenced from table \"{child}\"");
+                let verdict = format!("is still referenced from table \"{}\"", local_name(child));
                 (violated(&Violation::Referenced(&self.table), (child, name)), columns, verdict)
             }
         };
