@@ -4,7 +4,7 @@
 
 use super::Session;
 use super::prepared::Prepared;
-use crate::catalog::settings::ANY_DATABASE;
+use crate::catalog::settings::{ANY_DATABASE, Home};
 use crate::catalog::system;
 use crate::error::{Result, bad_query, unsupported};
 use crate::governor::lock;
@@ -61,7 +61,8 @@ impl Session {
             }
         }
         let schema = namespace_name(&[self.state.settings().database(), user]);
-        if matches!(timeout(SCHEMA_PROBE_TIMEOUT, engine.record(&schema)).await, Ok(Ok(Some(_)))) {
+        // Without an answer, the first statement looks again.
+        if !matches!(timeout(SCHEMA_PROBE_TIMEOUT, engine.record(&schema)).await, Ok(Ok(None))) {
             shared.change_home(|home| home.user_schema = Some(user.to_owned()));
         }
         Ok(warning)
@@ -255,6 +256,11 @@ impl Search<'_> {
             return Ok(false);
         }
         if !self.has_schema(schema).await? {
+            if !is_drafted {
+                let forget =
+                    |home: &mut Home| home.user_schema = home.user_schema.take().filter(|it| it != schema);
+                session.state.caller.settings.change_home(forget);
+            }
             let mut absent = lock(absent);
             absent.retain(|other, _| self.path.contains(other));
             absent.extend((!is_drafted).then(|| (schema.to_owned(), Instant::now())));

@@ -10,7 +10,7 @@ use ebla_pgtypes::objects::names::of_path;
 pub(crate) struct Home {
     /// None for the default database.
     pub(crate) database: Option<String>,
-    /// What `$user` stands for. None unless the session has found such a schema.
+    /// What `$user` stands for. None once the session knows that there is no such schema.
     pub(crate) user_schema: Option<String>,
 }
 
