@@ -13,8 +13,8 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, REPLICAS_MAX};
 use ebla_kernel::meta::{
-    BackupWish, ClusterVersion, Command, Job, Origin, Rejection, Reply, RestoreWish, Wish, check_table_name,
-    is_namespace, lies_in,
+    BackupWish, ClusterVersion, Command, Job, Origin, QualifiedName, Rejection, Reply, RestoreWish, Wish,
+    check_table_name, is_namespace, lies_in,
 };
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{CreateBackupRequest, RestoreBackupRequest};
@@ -202,6 +202,14 @@ pub(crate) async fn restore_backup(
         && (request.table.is_empty() || request.table.contains(',') || is_namespace(&request.table))
     {
         let hint = "--as renames one table: choose it with --table";
+        return Err(ApiError::new(Reason::BadRequest, hint));
+    }
+    let database = |name| QualifiedName::of(name).database;
+    if !request.new_name.is_empty()
+        && (is_namespace(&request.new_name) || database(&request.table) != database(&request.new_name))
+    {
+        let hint =
+            "a copy shares the sequences and types of its database: give --as a table's name in that one";
         return Err(ApiError::new(Reason::BadRequest, hint));
     }
     let replicas = replicas(request.replicas)?;

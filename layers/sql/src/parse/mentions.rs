@@ -27,6 +27,8 @@ pub(crate) struct Mention {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Role {
+    /// An item of `FROM`, which may be a table of the catalog.
+    Read,
     /// If its schema is missing, it is too.
     Used,
     /// A missing schema is an error of its own.
@@ -140,7 +142,7 @@ impl Replacer<'_> {
     fn factor(&mut self, factor: &mut TableFactor) {
         match factor {
             TableFactor::Table { name, args: None, .. } if self.relations.contains(&start(name)) => {
-                self.name(name, Role::Used);
+                self.name(name, Role::Read);
             }
             TableFactor::Table { name, args: Some(TableFunctionArgs { args, .. }), .. }
             | TableFactor::Function { name, args, .. }

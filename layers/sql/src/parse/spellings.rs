@@ -87,7 +87,7 @@ pub(super) fn check_offered(tokens: &[TokenWithSpan]) -> Result<()> {
 
 /// Patterns that mark a feature, and its name.
 const UNSUPPORTED: &[(&str, &str)] = &[
-    ("EDGE create schema", "a prefix of their names groups tables, but CREATE SCHEMA"),
+    ("EDGE create schema", "this form of CREATE SCHEMA"),
     ("EDGE checkpoint|cluster|import|load|merge|security", "this statement"),
     (
         "EDGE create|alter|drop access|cast|collation|conversion|database|foreign|large|operator|\

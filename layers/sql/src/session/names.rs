@@ -124,7 +124,7 @@ impl Session {
         if self.has_bare_names() && name.0.len() < 3 {
             return table_name(name);
         }
-        let mention = [Mention { parts: parts(name), role: Role::Used }];
+        let mention = [Mention { parts: parts(name), role: Role::Read }];
         self.stored_names(&mention).boxed().await?.pop().flatten().map_or_else(|| table_name(name), Ok)
     }
 
@@ -179,10 +179,14 @@ impl Search<'_> {
             [name] => match role {
                 Role::Temporary => stored_name(self.database, PUBLIC_SCHEMA, name),
                 Role::New => stored_name(self.database, self.first_schema().boxed().await?, name),
-                Role::Used | Role::Required if system::has(&TableReference::bare(name.as_str())) => {
+                // Later stages take the target of a change for a table of the default database.
+                Role::Read | Role::Used | Role::Required
+                    if (*role == Role::Read || self.database == DEFAULT_DATABASE)
+                        && system::has(&TableReference::bare(name.as_str())) =>
+                {
                     return Ok(None);
                 }
-                Role::Used | Role::Required => self.in_path(name, *role).await?,
+                Role::Read | Role::Used | Role::Required => self.in_path(name, *role).await?,
             },
             _ => return Ok(None),
         };
@@ -206,7 +210,7 @@ impl Search<'_> {
         if role == Role::Temporary && schema != PUBLIC_SCHEMA {
             return Err(bad_query("42P16", "a temporary table has no schema: leave it out"));
         }
-        if role != Role::Used && !self.has_schema(schema).boxed().await? {
+        if !matches!(role, Role::Read | Role::Used) && !self.has_schema(schema).boxed().await? {
             return Err(no_schema(schema));
         }
         Ok(stored)

@@ -21,7 +21,7 @@ use crate::run::{Run, no_relation};
 use crate::write::draft::publish::edit_tables;
 use ebla_client::{Client, Error, v1};
 use ebla_feed::{Feed, Feeds, Kind};
-use ebla_kernel::meta::{check_table_name, local_name};
+use ebla_kernel::meta::{QualifiedName, check_table_name, is_namespace, local_name};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -160,6 +160,9 @@ pub(super) async fn column_of_view(
 
 /// With `keeps_key`, the primary key keeps its name, as in PostgreSQL.
 async fn table(run: &mut Run, old: &str, new: &str, keeps_key: bool) -> Result<()> {
+    refuse_if(is_namespace(old) || is_namespace(new), "a new name for a database or a schema")?;
+    let moves = QualifiedName::of(old).database != QualifiedName::of(new).database;
+    refuse_if(moves, "pg_dump copies a table into another database, but a move")?;
     let stored = run.reading.stored(old).await?;
     if run.is_listed(new).await? {
         return Err(exists(new));
