@@ -5,14 +5,17 @@
 
 use crate::service::Shared;
 use ebla_kernel::definition::{Definition, Definitions, FEED};
-use ebla_kernel::meta::{Table, TableRole};
+use ebla_kernel::meta::{
+    State, Table, TableEdit, TableRole, is_built_in_namespace, is_namespace, last_part, lies_in,
+    namespaces_of,
+};
 use ebla_proto::definition::marked;
 use ebla_proto::error::{ApiError, Reason};
 use serde_json::Value;
 use tokio::sync::MutexGuard;
 
 /// The kind of the definitions of views.
-const VIEW: &str = "view";
+pub(crate) const VIEW: &str = "view";
 
 /// What has a name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,6 +47,13 @@ impl Name {
         all.filter(|name| name.kind == Kind::View).map(|name| name.text).collect()
     }
 
+    /// Those of its views and feeds that lie in a database or a schema.
+    pub(crate) fn within(table: &Table, namespace: &str) -> impl Iterator<Item = String> {
+        let similar = table.definitions.iter().filter(move |it| lies_in(&it.name, namespace));
+        let names = similar.filter_map(|it| Self::of(&table.name, it)).map(|name| name.text);
+        names.filter(move |name| lies_in(name, namespace))
+    }
+
     /// The name that a definition takes. A copy that was restored under another name has no views, and the names of
     /// its feeds begin with its own.
     pub(crate) fn of(table: &str, definition: &Definition) -> Option<Self> {
@@ -54,7 +64,7 @@ impl Name {
                 (format!("{table}.{}", name.trim_start_matches('.')), Kind::Suffixed)
             }
             FEED if is_original() => (name.clone(), Kind::Feed),
-            FEED => (format!("{table}.{name}"), Kind::Feed),
+            FEED => (format!("{table}.{}", last_part(name)), Kind::Feed),
             _ => return None,
         };
         Some(Self { text, kind })
@@ -76,8 +86,10 @@ impl Name {
     /// The objects of `table` that have this name.
     fn owners(&self, table: &Table) -> impl Iterator<Item = Kind> {
         // This saves parsing the other definitions.
-        let similar =
-            table.definitions.iter().filter(|it| self.text.ends_with(it.name.trim_start_matches('.')));
+        let similar = table
+            .definitions
+            .iter()
+            .filter(|it| self.text.ends_with(last_part(&it.name).trim_start_matches('.')));
         let same = similar.filter_map(|it| Self::of(&table.name, it)).filter(|name| name.text == self.text);
         same.map(|name| name.kind).chain((table.name == self.text).then_some(Kind::Table))
     }
@@ -125,4 +137,31 @@ pub(crate) fn check_distinct(new: &[Name], before: &[Name], after: &[Name]) -> R
         owners(after) > owners(before).max(1)
     };
     new.iter().find(is_taken).map_or(Ok(()), |name| Err(name.taken()))
+}
+
+/// Checks that each view has its schema after these edits, which take the `new` names. The metadata does that for tables.
+pub(crate) fn check_schemas(state: &State, edits: &[TableEdit], new: &[Name]) -> Result<(), ApiError> {
+    let exists = |namespace: &str| {
+        is_built_in_namespace(namespace)
+            || new.iter().any(|name| name.text == namespace)
+            || state.table_named(namespace).is_some_and(|table| !table.definitions.is_marked())
+    };
+    let is_orphan = |name: &&Name| namespaces_of(&name.text).next().is_some_and(|it| !exists(it));
+    // An index of release 0.4.0 may have colons in its name.
+    if let Some(view) = new.iter().filter(|name| name.kind == Kind::View).find(is_orphan) {
+        let hint = format!("the schema of view {:?} does not exist: run CREATE SCHEMA", view.text);
+        return Err(ApiError::new(Reason::BadRequest, hint));
+    }
+    let stays =
+        |table: &&Table| table.role() != TableRole::Retired && edits.iter().all(|it| it.table != table.id);
+    let dropped = edits.iter().filter(|edit| edit.name.is_none()).filter_map(|edit| state.table(edit.table));
+    for namespace in dropped.filter(|table| is_namespace(&table.name) && !is_built_in_namespace(&table.name))
+    {
+        let mut outside = state.tables().filter(stays).filter(|it| !lies_in(&it.name, &namespace.name));
+        if let Some(view) = outside.find_map(|table| Name::within(table, &namespace.name).next()) {
+            let hint = format!("{} has the view {view:?}: drop that first", namespace.name);
+            return Err(ApiError::new(Reason::BadRequest, hint));
+        }
+    }
+    Ok(())
 }

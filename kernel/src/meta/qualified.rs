@@ -84,6 +84,12 @@ pub fn local_name(stored: &str) -> Cow<'_, str> {
     QualifiedName::of(stored).name
 }
 
+/// The same with its escapes.
+#[must_use]
+pub fn last_part(stored: &str) -> &str {
+    QualifiedName::parse(stored).and(stored.rsplit_once(':')).map_or(stored, |(_, name)| name)
+}
+
 /// Whether a table of this name stands for a database or a schema.
 #[must_use]
 pub fn is_namespace(stored: &str) -> bool {

@@ -2,6 +2,7 @@
 
 use super::history::{check_no_loss, incremental_tables};
 use super::revisions::{check_no_gap, table_at};
+use crate::names::Name;
 use crate::service::Shared;
 use ebla_backup::Manifest;
 use ebla_kernel::hlc::Hlc;
@@ -43,6 +44,15 @@ pub(super) fn choose(
         }
     };
     let (incremental, mut warnings) = (incremental_tables(state, chain, now_ms), Vec::new());
+    for namespace in names.iter().filter(|name| is_namespace(name)) {
+        let is_left_out = |table: &&Table| !names.iter().any(|name| lies_in(&table.name, name));
+        for table in state.tables_for_backups().filter(is_left_out) {
+            let lacks = |view| {
+                format!("the backup lacks the view {view}: add --table {}, which stores it", table.name)
+            };
+            warnings.extend(Name::within(table, namespace).map(lacks));
+        }
+    }
     let since = |table: &Table| incremental.get(&table.id).copied().unwrap_or(Hlc::MIN);
     if let Some(at) = at {
         let check = |table: &Table| match since(table) {
@@ -72,7 +82,6 @@ pub(super) fn choose(
     Ok(Chosen { tables, warnings })
 }
 
-/// The storage that today's table of this name had `at` an earlier time, or else the table that had the name then.
 /// The tables of a database or a schema, and the database around a schema.
 fn within<'a>(state: &'a State, namespace: &str, at: Option<Hlc>) -> Result<Vec<&'a Table>, ApiError> {
     let belongs = |name: &str| lies_in(name, namespace) || lies_in(namespace, name);
@@ -81,6 +90,7 @@ fn within<'a>(state: &'a State, namespace: &str, at: Option<Hlc>) -> Result<Vec<
     Ok(state.tables().filter(|table| state.name_at(table, at).is_some_and(belongs)).collect())
 }
 
+/// The storage that today's table of this name had `at` an earlier time, or else the table that had the name then.
 fn named<'a>(state: &'a State, name: &str, at: Option<Hlc>) -> Result<&'a Table, ApiError> {
     if is_system_name(name) {
         let hint = format!("table {name} is a system table: system tables are never backed up");

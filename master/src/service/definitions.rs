@@ -6,7 +6,7 @@ use super::rights::admitted;
 use super::tables::{create_limit, create_table, propose_change, refuse_own_definition, refuse_system_table};
 use super::{Shared, marks};
 use crate::limits::ADMIN_TIMEOUT;
-use crate::names::{Kind, Name, replaces_view, reserve};
+use crate::names::{Kind, Name, check_schemas, replaces_view, reserve};
 use ebla_kernel::access::{Action, Keys, Object};
 use ebla_kernel::definition::{CONSTRAINTS, HOLD, LEASE, TABLE};
 use ebla_kernel::meta::{Alteration, Rejection, State, Table};
@@ -115,6 +115,7 @@ impl DefinitionService for Definitions {
                 (true, HOLD | CONSTRAINTS, _) | (true, LEASE, 1..) => None,
                 (is_of_core, own, _) => {
                     let reserved = reserve(shared, new.as_slice(), is_replaced).await?;
+                    check_schemas(&shared.raft.view().state(), &[], new.as_slice())?;
                     check_idle(&shared.raft.view().state(), &known, is_of_core && own == LEASE)?;
                     Some(reserved)
                 }

@@ -5,9 +5,10 @@
 //! the cluster as a whole, so that an answer tells nothing about tablets that the caller may not know.
 
 use super::Shared;
+use crate::names::VIEW;
 use ebla_kernel::definition::{Definitions, FEED, PENDING, TABLE};
 use ebla_kernel::ids::{JobId, TabletId};
-use ebla_kernel::meta::{Job, State, draft_of};
+use ebla_kernel::meta::{Job, State, draft_of, namespaces_of};
 use ebla_proto::access::{Action, Caller, Keys, Object};
 use ebla_proto::definition::{ddl_commit, from_wire};
 use ebla_proto::error::ApiError;
@@ -150,6 +151,7 @@ impl Named for v1::CreateDefinedTableRequest {
         let has_feed = self.definitions.iter().any(|definition| definition.kind == FEED);
         let mut needs = table.needs(state);
         needs.extend(has_feed.then(|| (Action::Read, whole(&table.name))));
+        needs.extend(names_elsewhere(state, &table.name, &self.definitions));
         // It shares the keys of the table that it replaces.
         if let Some(replaced) = self.definitions.iter().map(from_wire).collect::<Definitions>().replaces() {
             needs.extend(
@@ -166,12 +168,28 @@ impl Named for v1::DefineRequest {
     }
 
     /// A definition can hide or remove rows. A feed shows them elsewhere.
-    fn needs<'a>(&'a self, _: &'a State) -> Vec<(Action, Object<'a>)> {
+    fn needs<'a>(&'a self, state: &'a State) -> Vec<(Action, Object<'a>)> {
         let is_feed = self.definition.as_ref().is_some_and(|definition| definition.kind == FEED);
-        [Action::Operate, if is_feed { Action::Read } else { Action::Write }]
-            .map(|action| (action, whole(&self.table)))
-            .into()
+        let own = [Action::Operate, if is_feed { Action::Read } else { Action::Write }];
+        let names = names_elsewhere(state, &self.table, self.definition.as_slice());
+        own.map(|action| (action, whole(&self.table))).into_iter().chain(names).collect()
     }
+}
+
+/// A new view or feed in another schema than its table takes a name there.
+fn names_elsewhere<'a>(
+    state: &State,
+    table: &str,
+    definitions: &'a [v1::Definition],
+) -> Vec<(Action, Object<'a>)> {
+    let table = draft_of(table).unwrap_or(table);
+    let is_present = |it: &v1::Definition| {
+        state.table_named(table).is_some_and(|table| table.definitions.get(&it.kind, &it.name).is_some())
+    };
+    let named =
+        definitions.iter().filter(|it| [VIEW, FEED].contains(&&*it.kind) && !it.name.starts_with('.'));
+    let elsewhere = named.filter(|it| namespaces_of(&it.name).next() != namespaces_of(table).next());
+    elsewhere.filter(|it| !is_present(it)).map(|it| (Action::Operate, whole(&it.name))).collect()
 }
 
 impl Named for v1::EditTablesRequest {
@@ -182,7 +200,7 @@ impl Named for v1::EditTablesRequest {
     }
 
     /// Under another name, other tokens read the rows.
-    fn needs<'a>(&'a self, _: &'a State) -> Vec<(Action, Object<'a>)> {
+    fn needs<'a>(&'a self, state: &'a State) -> Vec<(Action, Object<'a>)> {
         let mut needs = Vec::from_iter(self.edits.is_empty().then_some((Action::Operate, Object::Cluster)));
         // Beside other edits, a mark stands for writes, which the worker makes with its own rights.
         let only_marks = |edit: &v1::TableEdit| {
@@ -200,6 +218,7 @@ impl Named for v1::EditTablesRequest {
                 (reads || !writes).then_some(Action::Read),
                 writes.then_some(Action::Write),
             ];
+            needs.extend(names_elsewhere(state, name, set));
             for name in [name].into_iter().chain(renames.then_some(new_name)) {
                 needs.extend(actions.into_iter().flatten().map(|action| (action, whole(name))));
             }
