@@ -112,6 +112,27 @@ def test_a_schema_with_the_name_of_the_user_comes_first(ebla):
     assert owned(ebla.connect(dbname=name)).execute("SELECT 't'::text, 'app.t'::regclass::text").fetchone() == ("t", "app.t")
 
 
+def test_no_name_leaves_its_database_or_outlives_its_schema(ebla):
+    name = new_database(ebla)
+    db, other = (owned(ebla.connect(dbname=name)) for _ in range(2))
+    ebla.ebla("sql", "CREATE TABLE pg_seclabel (n int)")
+    db.execute('CREATE SCHEMA s; CREATE SCHEMA "отчёты"; CREATE TABLE t (n int); CREATE VIEW "отчёты"."итоги_по_регионам" AS TABLE t')
+    with pytest.raises(psycopg.errors.UndefinedTable):
+        db.execute("DROP TABLE pg_seclabel")
+    ebla.ebla("table", "drop", "pg_seclabel", "--yes")
+    assert ebla.refusal("table", "rename", f"{name}:public:t", "moved")["reason"] == "SQL_UNSUPPORTED"
+    db.execute("BEGIN; CREATE VIEW s.v AS TABLE t")
+    other.execute("DROP SCHEMA s")
+    with pytest.raises(psycopg.Error, match="CREATE SCHEMA"):
+        db.execute("COMMIT")
+    db.execute("CREATE SCHEMA s; CREATE MATERIALIZED VIEW s.m AS SELECT count(*) FROM t")
+    url = f"file://{directory()}"
+    assert "lacks the view" in ebla.run("backup", "create", "--to", url, "--table", f"{name}:s:", "--wait").stdout
+    ebla.ebla("backup", "create", "--to", url, "--table", f"{name}:", "--wait")
+    ebla.ebla("backup", "restore", "--from", url, "--table", f"{name}:public:t", "--as", f"{name}:public:old")
+    assert db.execute("SELECT schemaname, matviewname FROM pg_matviews ORDER BY 1").fetchall() == [("public", "old.m"), ("s", "m")]
+
+
 def test_other_interfaces_reach_such_tables(ebla):
     name = new_database(ebla)
     table = f"{name}:public:notes"
@@ -140,6 +161,7 @@ def test_a_right_a_backup_and_a_dump_cover_a_whole_database():
     with admin.connect(dbname="shop", password=token.read_text()) as db:
         for statement in f"{SETUP} | CREATE VIEW v AS SELECT name FROM jobs.queue WHERE state = 'new'::jobs.state".split(" | "):
             db.execute(statement)
+    assert app.refusal("sql", 'CREATE VIEW planted AS TABLE "shop:jobs:queue"')["reason"] == "PERMISSION_DENIED"
     with admin.connect(dbname="shop", password=jobs) as db:
         assert db.execute("SELECT name FROM jobs.queue").fetchall() == [("a",)]
         with pytest.raises(psycopg.errors.InsufficientPrivilege):

@@ -1,8 +1,9 @@
 //! Guards of definitions. The metadata bounds them, and checks only those that the core reads.
 
+use super::cluster_version::ClusterVersion;
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
-use super::spec::Eviction;
+use super::spec::{Eviction, check_table_name};
 use super::state::{State, Table};
 use crate::definition::{
     DIALECT, Definition, Definitions, GROUPS, HASHED, HOLD, LEASE, PENDING, STALE_ENTRIES, TABLE,
@@ -19,6 +20,7 @@ pub(super) fn create_table(
     create: impl FnOnce(&mut State) -> Result<Reply, Rejection>,
 ) -> Result<Reply, Rejection> {
     check_first(shape, definitions)?;
+    definitions.iter().try_for_each(|definition| check_version(state, definition))?;
     check_eviction(eviction, definitions)?;
     check_room(state, definitions.iter().map(Definition::size).sum(), 0)?;
     let replaced = state.replaced_by(name, definitions)?;
@@ -67,7 +69,7 @@ pub(super) fn define(
     changes: &mut Changes,
 ) -> Result<Reply, Rejection> {
     let table = state.table(id).ok_or(Rejection::NoTable(id))?;
-    check_change(table, &wanted)?;
+    check_change(state, table, &wanted)?;
     let present = table.definitions.get(&wanted.kind, &wanted.name);
     check_room(state, if removes { 0 } else { wanted.size() }, present.map_or(0, Definition::size))?;
     state.store_definition(id, (wanted, removes), changes);
@@ -92,8 +94,9 @@ impl State {
     }
 }
 
-pub(super) fn check_change(table: &Table, wanted: &Definition) -> Result<(), Rejection> {
+pub(super) fn check_change(state: &State, table: &Table, wanted: &Definition) -> Result<(), Rejection> {
     check(wanted)?;
+    check_version(state, wanted)?;
     // A restore sets them before it opens the table.
     if wanted.kind == TABLE
         && [GROUPS, DIALECT, HASHED].contains(&wanted.name.as_str())
@@ -123,9 +126,21 @@ pub(super) fn check_change(table: &Table, wanted: &Definition) -> Result<(), Rej
     if is_current { Ok(()) } else { Err(Rejection::StaleDefinition) }
 }
 
+/// Masters of release 0.4.0 refuse a long qualified name.
+fn check_version(state: &State, definition: &Definition) -> Result<(), Rejection> {
+    if definition.name.len() > DEFINITION_NAME_BYTES_MAX && !state.is_of_version_5() {
+        return Err(Rejection::NeedsVersion(ClusterVersion::FIFTH));
+    }
+    Ok(())
+}
+
 fn check(definition: &Definition) -> Result<(), Rejection> {
     let fits = |name: &str| (1..=DEFINITION_NAME_BYTES_MAX).contains(&name.len());
-    if fits(&definition.kind) && fits(&definition.name) && definition.bytes.len() <= DEFINITION_BYTES_MAX {
+    let is_qualified = definition.name.contains(':') && check_table_name(&definition.name).is_ok();
+    if fits(&definition.kind)
+        && (fits(&definition.name) || is_qualified)
+        && definition.bytes.len() <= DEFINITION_BYTES_MAX
+    {
         return Ok(());
     }
     let why =

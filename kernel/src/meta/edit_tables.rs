@@ -132,7 +132,7 @@ pub(super) fn check(state: &State, edits: &[TableEdit]) -> Result<(), Rejection>
         {
             return Err(TWICE);
         }
-        definitions.iter().try_for_each(|(definition, _)| check_change(table, definition))?;
+        definitions.iter().try_for_each(|(definition, _)| check_change(state, table, definition))?;
         let protection = definitions.iter().find(|(it, _)| it.kind == TABLE && it.name == PROTECTED);
         match name {
             None if protection.map_or(table.definitions.is_protected(), |(_, removes)| !removes) => {

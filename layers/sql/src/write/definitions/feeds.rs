@@ -177,6 +177,9 @@ fn check_source(table: &Table, sink: Kind, reveals_equal: bool) -> Result<()> {
 }
 
 fn check_feed_name(name: &str, sink: Kind) -> Result<()> {
+    if name.contains(':') && check_table_name(name).is_ok() {
+        return Ok(());
+    }
     // Frameworks name an index after its columns. No right names an index, so it can have their characters.
     let is_allowed = |c: char| sink == Kind::Index && !matches!(c, '.' | '/') && !c.is_control();
     check_table_name(&name.replace(|c: char| !c.is_ascii_alphanumeric() && is_allowed(c), "_"))
