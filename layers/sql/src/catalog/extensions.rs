@@ -28,7 +28,7 @@ pub(crate) struct Extension {
 }
 
 /// A new database has the first.
-pub(crate) const AVAILABLE: [Extension; 3] = [
+pub(crate) const AVAILABLE: [Extension; 4] = [
     Extension {
         oid: 13_001,
         name: "plpgsql",
@@ -49,6 +49,13 @@ pub(crate) const AVAILABLE: [Extension; 3] = [
         version: "1.10",
         schema: Namespace::PUBLIC,
         comment: "track planning and execution statistics of all SQL statements executed",
+    },
+    Extension {
+        oid: FIRST_USER_OID + 2,
+        name: "pgcrypto",
+        version: "1.3",
+        schema: Namespace::PUBLIC,
+        comment: "cryptographic functions",
     },
 ];
 

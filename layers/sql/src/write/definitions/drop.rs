@@ -8,6 +8,7 @@ use crate::catalog::settings::LENIENT;
 use crate::catalog::view::View;
 use crate::error::{Result, bad_query};
 use crate::parse::definitions::Step;
+use crate::parse::names::shown;
 use crate::run::{Run, no_relation, references};
 use crate::write::draft::publish::edit_tables;
 use crate::write::locking::is_denied;
@@ -115,7 +116,10 @@ pub(super) async fn all(
             }
             None if if_exists => {}
             None if kind == Object::Index => {
-                return Err(bad_query("42704", format!("there is no index {name:?}: see `ebla feed list`")));
+                return Err(bad_query(
+                    "42704",
+                    format!("there is no index {:?}: see pg_indexes", shown(&name)),
+                ));
             }
             None => return Err(no_relation(name)),
         }
