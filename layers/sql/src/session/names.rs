@@ -270,6 +270,12 @@ impl Search<'_> {
             absent.extend((!is_drafted).then(|| (schema.to_owned(), Instant::now())));
             return Ok(false);
         }
+        // Tablet servers confirm a table while the masters are down.
+        let tables = session.engine.feeds.known_tables();
+        let was_listed = tables.iter().flat_map(|it| &it.table).any(|table| table.name == stored);
+        if !is_drafted && was_listed && session.engine.record(stored).await?.is_some() {
+            return Ok(true);
+        }
         is_taken(&mut session.begin(), stored).await
     }
 }
