@@ -68,9 +68,15 @@ class Derived(unittest.TestCase):
         self.assertEqual(self.ebla.rows(sql, "--at", before["ts"]), before["rows"])
         self.ebla.ebla("feed", "pause", "past_n")
         self.db.execute("UPDATE past SET n = 7 WHERE id = 1")
-        result = self.ebla.ebla("sql", sql)
-        self.assertEqual(result["rows"], [[1]])
-        self.assertIn("paused", result["notes"][0])
+        results = []
+
+        def notes():
+            results.append(self.ebla.ebla("sql", sql))
+            return results[-1]["notes"]
+
+        # A worker uses the index, with the changes since its checkpoint, until it hears of the pause.
+        self.assertIn("paused", wait(notes)[0])
+        self.assertEqual([result["rows"] for result in results], [[[1]]] * len(results))
         self.assertEqual(self.ebla.refusal("schema", "drop", "past", "--yes")["reason"], "SCHEMA_CONFLICT")
 
     def test_a_view_is_exact_at_its_timestamp(self):
