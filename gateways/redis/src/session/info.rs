@@ -20,6 +20,10 @@ impl Session {
         let (is_default, names_usage) =
             (wanted.is_empty() || is_named("default"), is_named("memory") || is_named("stats"));
         let table = self.table().await?;
+        if is_default || is_named("server") {
+            // An import compares the identity, and the cached record may be that of a dropped table.
+            tokio::time::timeout(INFO_TIMEOUT, table.client.recent_table(&table.name)).await.ok();
+        }
         let record = table.client.cached_table(&table.name).await.map_err(refusal)?;
         let spec = record.spec.unwrap_or_default();
         // Without an answer of all leaders, their fields are left out. A monitor would take 0 for true.
