@@ -7,7 +7,7 @@ use crate::service::Shared;
 use ebla_kernel::definition::{Definition, Definitions, FEED};
 use ebla_kernel::meta::{
     State, Table, TableEdit, TableRole, is_built_in_namespace, is_namespace, last_part, lies_in,
-    namespaces_of,
+    namespaces_of, suffixed_name,
 };
 use ebla_proto::definition::marked;
 use ebla_proto::error::{ApiError, Reason};
@@ -60,11 +60,9 @@ impl Name {
         let (name, is_original) = (&definition.name, || content(definition)["table"] == table);
         let (text, kind) = match definition.kind.as_str() {
             VIEW if is_original() => (name.clone(), Kind::View),
-            FEED if name.starts_with('.') => {
-                (format!("{table}.{}", name.trim_start_matches('.')), Kind::Suffixed)
-            }
+            FEED if name.starts_with('.') => (suffixed_name(table, name), Kind::Suffixed),
             FEED if is_original() => (name.clone(), Kind::Feed),
-            FEED => (format!("{table}.{}", last_part(name)), Kind::Feed),
+            FEED => (suffixed_name(table, name), Kind::Feed),
             _ => return None,
         };
         Some(Self { text, kind })

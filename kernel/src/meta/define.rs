@@ -1,9 +1,10 @@
 //! Guards of definitions. The metadata bounds them, and checks only those that the core reads.
 
 use super::cluster_version::ClusterVersion;
+use super::qualified::is_qualified_name;
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
-use super::spec::{Eviction, check_table_name};
+use super::spec::Eviction;
 use super::state::{State, Table};
 use crate::definition::{
     DIALECT, Definition, Definitions, GROUPS, HASHED, HOLD, LEASE, PENDING, STALE_ENTRIES, TABLE,
@@ -136,9 +137,8 @@ fn check_version(state: &State, definition: &Definition) -> Result<(), Rejection
 
 fn check(definition: &Definition) -> Result<(), Rejection> {
     let fits = |name: &str| (1..=DEFINITION_NAME_BYTES_MAX).contains(&name.len());
-    let is_qualified = definition.name.contains(':') && check_table_name(&definition.name).is_ok();
     if fits(&definition.kind)
-        && (fits(&definition.name) || is_qualified)
+        && (fits(&definition.name) || is_qualified_name(&definition.name))
         && definition.bytes.len() <= DEFINITION_BYTES_MAX
     {
         return Ok(());

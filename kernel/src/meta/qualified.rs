@@ -11,7 +11,7 @@
 //!
 //! Within a qualified name, `~` and two hexadecimal digits stand for any byte that a bare name cannot have.
 
-use super::spec::{is_name_character, is_system_name};
+use super::spec::{check_table_name, is_name_character, is_system_name};
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
@@ -88,6 +88,18 @@ pub fn local_name(stored: &str) -> Cow<'_, str> {
 #[must_use]
 pub fn last_part(stored: &str) -> &str {
     QualifiedName::parse(stored).and(stored.rsplit_once(':')).map_or(stored, |(_, name)| name)
+}
+
+/// The name of a feed that is named after its table. `own` is the name of its definition.
+#[must_use]
+pub fn suffixed_name(table: &str, own: &str) -> String {
+    format!("{table}.{}", last_part(own).trim_start_matches('.'))
+}
+
+/// Whether a name has a database, and follows the rules for the names of tables.
+#[must_use]
+pub fn is_qualified_name(stored: &str) -> bool {
+    stored.contains(':') && check_table_name(stored).is_ok()
 }
 
 /// Whether a table of this name stands for a database or a schema.

@@ -3,7 +3,7 @@
 use crate::limits::HOLD_MS_DEFAULT;
 use ebla_client::v1;
 use ebla_kernel::definition::FEED;
-use ebla_kernel::meta::last_part;
+use ebla_kernel::meta::suffixed_name;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -161,7 +161,7 @@ impl Feed {
     #[must_use]
     pub fn name(&self) -> String {
         if self.key.starts_with('.') || !self.is_original() {
-            format!("{}.{}", self.table.name, last_part(&self.key).trim_start_matches('.'))
+            suffixed_name(&self.table.name, &self.key)
         } else {
             self.key.clone()
         }

@@ -18,7 +18,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use ebla_client::{Reason, v1};
 use ebla_feed::{Feed, Kind, Spec, control};
-use ebla_kernel::meta::{check_table_name, local_name, name_beside};
+use ebla_kernel::meta::{check_table_name, is_qualified_name, local_name, name_beside};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -177,7 +177,7 @@ fn check_source(table: &Table, sink: Kind, reveals_equal: bool) -> Result<()> {
 }
 
 fn check_feed_name(name: &str, sink: Kind) -> Result<()> {
-    if name.contains(':') && check_table_name(name).is_ok() {
+    if is_qualified_name(name) {
         return Ok(());
     }
     // Frameworks name an index after its columns. No right names an index, so it can have their characters.
