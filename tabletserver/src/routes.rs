@@ -5,6 +5,7 @@
 //! master is down.
 
 use crate::checked::CheckedWrites;
+use crate::store::memory_tables::MemoryTable;
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
 use ebla_kernel::ddl::{Gate, Mark};
@@ -109,6 +110,14 @@ impl TableInfo {
             map_version: self.map_version,
             ..table_info(&v1::Table { name, definitions, ..self.table.clone() })
         }
+    }
+
+    /// Applies its settings to its accounts in memory.
+    pub(crate) fn configure(&self, memory: &MemoryTable) {
+        if self.definitions.is_hashed() {
+            memory.expect_receipts();
+        }
+        memory.set_limit(self.memory_bytes_max, self.eviction);
     }
 
     /// Whether its rows come from rounds. Its log then closes no timestamp.

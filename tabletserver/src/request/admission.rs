@@ -92,6 +92,9 @@ impl Node {
     ) -> Result<Reserved, ApiError> {
         let CheckedWrite { table: info, ops, token, calls, .. } = write;
         let table = self.memory.tables().add(tablet.table);
+        if !table.knows_limit() {
+            info.configure(&table);
+        }
         let is_exempt_receipt =
             |op: &Op| matches!(op.action, Action::Set { ttl_ms: Some(_), .. }) && table.exempts_receipts();
         // A tombstone frees more than it takes, so nothing is evicted for those of a dialect.
@@ -168,4 +171,33 @@ fn added_bytes<'a>(ops: impl IntoIterator<Item = &'a Op>) -> (u64, bool) {
         adds |= is_row;
     }
     (bytes, adds)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::checked::Checked;
+    use crate::shared_by_tests::open_server;
+    use crate::tablets::HandleSpec;
+    use ebla_kernel::ids::{ReplicaId, TableId, TabletId};
+    use ebla_proto::v1;
+
+    #[tokio::test]
+    async fn a_new_table_has_its_limit_before_the_keeper_runs() {
+        let dir = tempfile::tempdir().unwrap();
+        let (_opened, node) = open_server(dir.path());
+        node.clock.hear(None);
+        let spec = Some(v1::TableSpec { memory_bytes_max: Some(10_000), ..Default::default() });
+        let tables = vec![v1::Table { id: 1, name: "t".to_owned(), spec, ..Default::default() }];
+        let routes = Some(v1::RouteMap { version: 1, tables, ..Default::default() });
+        assert!(node.routes.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() }));
+        let blank = HandleSpec::blank(TabletId(1), TableId(1), ReplicaId(1));
+        let tablet = TabletHandle::new(HandleSpec { kind: TableKind::Memory, ..blank });
+        let (table, token) = (node.table("t").unwrap(), node.tokens.make(&node.clock));
+        let action = Action::Set { key: "k".into(), value: vec![0_u8; 20_000].into(), ttl_ms: None };
+        let (ops, level) = (vec![Op { condition: None, action }], table.ack);
+        let (checked, deadline) = (Checked::default(), node.deadline(0));
+        let write = CheckedWrite { table, ops, level, token, deadline, calls: 1, checked };
+        assert_eq!(node.admit(&tablet, &write).err().map(|error| error.reason), Some(Reason::MemoryLimit));
+    }
 }

@@ -67,6 +67,7 @@ pub struct MemoryTable {
     /// The part of `used` that does not count against the limit.
     exempt: AtomicU64,
     has_receipts: AtomicBool,
+    knows_limit: AtomicBool,
     reserved: AtomicU64,
     waiting: Mutex<VecDeque<Waiter>>,
     /// How many wait, for those who need not ask who.
@@ -175,7 +176,13 @@ impl MemoryTable {
         if live > above { live - aim } else { 0 }
     }
 
-    /// Learns what metadata says of it; again and again, by one thread.
+    /// Whether [`Self::set_limit`] was called.
+    #[must_use]
+    pub fn knows_limit(&self) -> bool {
+        self.knows_limit.load(Ordering::Acquire)
+    }
+
+    /// Takes the settings from metadata. The keeper calls it in each round, and so do writes that precede the first round.
     pub fn set_limit(&self, limit: Option<u64>, eviction: Eviction) {
         let used = self.used();
         let is_lowered = limit.unwrap_or(u64::MAX) < self.limit().unwrap_or(u64::MAX);
@@ -188,6 +195,7 @@ impl MemoryTable {
             Eviction::LeastFrequent => 2,
         };
         self.eviction.store(number, Ordering::Relaxed);
+        self.knows_limit.store(true, Ordering::Release);
     }
 
     /// Reserves memory for a write that adds `bytes`; none when it does not fit, or when the memory is

@@ -145,10 +145,7 @@ impl MemoryKeeper {
 
     /// Collects and evicts in one table.
     fn keep(&self, info: &Arc<TableInfo>, table: &Arc<MemoryTable>, hand: &mut Hand) {
-        if info.definitions.is_hashed() {
-            table.expect_receipts();
-        }
-        table.set_limit(info.memory_bytes_max, info.eviction);
+        info.configure(table);
         let short = table.short_bytes();
         // A restore puts rows and range tombstones there again, and would undo an eviction.
         let is_pressed = is_tight(table, short) && info.table.restoring_job_id == 0;
