@@ -42,15 +42,11 @@ impl Session {
         let (shared, engine) = (&self.state.caller.settings, &self.engine);
         let (Login { user, database }, mut warning) = (shared.login(), None);
         if !DEFAULT_NAMES.contains(&database) {
-            let [own, default] = [database, DEFAULT_DATABASE].map(|name| namespace_name(&[name]));
-            let (own, default) = tokio::try_join!(engine.record(&own), engine.record(&default))?;
-            let mut former =
-                default.iter().flat_map(|it| &it.definitions).filter(|it| it.kind == FORMER_DATABASE);
-            if let Some(own) = own {
+            if let Some(own) = engine.record(&namespace_name(&[database])).await? {
                 shared.change_home(|home| home.database = Some(database.to_owned()));
                 shared.database_oid.get_or_init(|| system::load::oid_of(&own));
                 self.state.caller.backend.enter(database).await;
-            } else if former.any(|it| it.name == database) || !self.state.settings().is_on(ANY_DATABASE) {
+            } else if !self.may_use_default(database).await? {
                 return Err(no_database(database).into());
             } else if database != user {
                 // A driver sends the name of its user if it was given no database.
@@ -66,6 +62,16 @@ impl Session {
             shared.change_home(|home| home.user_schema = Some(user.to_owned()));
         }
         Ok(warning)
+    }
+
+    /// Whether the default database may replace this missing one.
+    async fn may_use_default(&self, database: &str) -> Result<bool> {
+        if !self.state.settings().is_on(ANY_DATABASE) {
+            return Ok(false);
+        }
+        let default = self.engine.record(&namespace_name(&[DEFAULT_DATABASE])).await?;
+        let mut definitions = default.iter().flat_map(|it| &it.definitions);
+        Ok(!definitions.any(|it| it.kind == FORMER_DATABASE && it.name == database))
     }
 
     /// A request has no login. It runs in the first database that its statement names.
