@@ -92,6 +92,8 @@ impl Activity {
 
     pub(super) fn signal(&self, request: v1::SignalSessionRequest) {
         if request.terminates && self.has_connection() {
+            let (pid, client) = (self.pid(), self.client_address.get().map(tracing::field::display));
+            tracing::info!(pid, client, "pg_terminate_backend ends a session");
             self.terminate.notify_one();
         } else {
             self.cancel.notify_waiters();
