@@ -29,7 +29,7 @@ pub struct Bench {
     /// Duration of the run, such as 10s or 5m
     #[arg(long, default_value = "10s", value_parser = parse::duration, value_name = "DURATION")]
     pub duration: Duration,
-    /// Replication factor (copies of each tablet), 1 to 7; default: 3, or the number of live servers if that
+    /// Replication factor (copies of each tablet), 1 to 7; default: 3, or the number of tablet servers if that
     /// is lower
     // The masters name the flag of `ebla table create` when they refuse a number.
     #[arg(long, alias = "replicas", value_parser = parse::copies, value_name = "R")]

@@ -40,7 +40,7 @@ pub struct RecoverTablets {
     /// Confirm an unclean leader election: the missing copies are permanently lost
     #[arg(long, required = true)]
     pub unclean: bool,
-    /// Recover the tablets; without this flag the command only shows what would be lost
+    /// Recover without a prompt; otherwise the command shows what would be lost, and asks on a terminal
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]

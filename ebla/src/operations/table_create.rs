@@ -37,7 +37,7 @@ pub fn routes() -> Vec<Route> {
 pub struct CreateTable {
     /// Name of the table
     pub name: String,
-    /// Replication factor (copies of each tablet), 1 to 7; default: 3, or the number of live servers if that
+    /// Replication factor (copies of each tablet), 1 to 7; default: 3, or the number of tablet servers if that
     /// is lower
     #[arg(long, value_parser = parse::copies, value_name = "R")]
     pub replicas: Option<u8>,

@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 161] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 160] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
@@ -140,7 +140,6 @@ const LIMITS_IN_ERRORS: [(&str, &str); 161] = [
     ("GRANTS_PER_TOKEN_MAX", "rights of an access token"),
     ("GRAPHQL_OPERATIONS_MAX", "operations of a [GraphQL](graphql.md#limits) socket"),
     ("GROUPING_SETS_MAX", "a statement with its views expanded"),
-    ("GROWTH_BYTES_MAX", "output of `repeat`, `replace` or a padding function"),
     ("HEADERS_BYTES_MAX", "a request at the S3 port"),
     ("HEADER_END_MAX", "header of a file for `ebla load`"),
     ("INDEX_COLUMNS_MAX", "columns of an index"),
