@@ -6,7 +6,7 @@
 //! dead letter := topic · 00 · lane (2 BE) · 03 · group · 00 · offset → reason
 //! result      := topic · 00 · lane (2 BE) · 04 · length (2 BE) · routing key · key → value
 //! retries     := topic · 00 · lane (2 BE) · 04 · ff ff · group       → offset · (offset · tries (1))*
-//! trimmed     := topic · 00 · lane (2 BE) · 05                       → offset
+//! trimmed     := topic · 00 · lane (2 BE) · 05                       → deleted · counted · due · limit (8 BE) · piece*
 //! settings    := topic · 00 · lane (2 BE) · 06 · group               → number of tries (1)
 //! offset      := timestamp of the log entry (8 BE) · place in its batch (2 BE)
 //! ```
