@@ -2,7 +2,7 @@
 
 use super::data::Data;
 use super::database::{Database, Kind, Link};
-use super::workload::{Call, Workload};
+use super::workload::{Call, Scenario, Workload};
 use crate::closed_loop::{Caller, Measured, WARM_UP, new_histogram};
 use anyhow::{Context as _, Result};
 use futures::future::try_join_all;
@@ -70,10 +70,7 @@ pub async fn take_turns(
 ) -> Result<Vec<Line>> {
     let mut all = Vec::new();
     for database in databases.iter() {
-        let links = timeout(SILENCE_MAX, open(database, workloads[0])).await.context("no answer");
-        let links =
-            links.and_then(|links| links).with_context(|| format!("connect to {}", database.kind.name()));
-        all.push(links?);
+        all.push(connect(database, workloads[0]).await?);
     }
     let data = databases[0].data;
     let mut lines: Vec<_> =
@@ -84,6 +81,11 @@ pub async fn take_turns(
             let mut seed = DefaultHasher::new();
             (workload.name(), workload.scenario as u8, round).hash(&mut seed);
             for (at, links) in all.iter_mut().enumerate() {
+                // A thin client sends no heartbeats, so a server may have closed its line since its last turn.
+                if round > 0 && workload.scenario == Scenario::Thin {
+                    links.clear();
+                    *links = connect(&databases[at], *workload).await?;
+                }
                 rest(databases, REST_BEFORE_TURN).await?;
                 let (database, name) = (&mut databases[at], workload.name());
                 if data.is_cold {
@@ -131,6 +133,12 @@ pub async fn rest(databases: &[Database], time_max: Duration) -> Result<()> {
             return Ok(());
         }
     }
+}
+
+/// As [`open`], with a time limit.
+async fn connect(database: &Database, workload: Workload) -> Result<Vec<Link>> {
+    let links = timeout(SILENCE_MAX, open(database, workload)).await.context("no answer");
+    links.and_then(|links| links).with_context(|| format!("connect to {}", database.kind.name()))
 }
 
 /// The links of all callers, with their connections open.
