@@ -282,6 +282,10 @@ def allowed_difference(trace, session, theirs):
     new_child = ran(others, "DELETE", "INSERT INTO child VALUES") and not last.sql.startswith("INSERT INTO child")
     if (new_parent or new_child) and (last.has_waited or theirs == "ERROR 40001"):
         return "a key is reused"
+    # This is in "Foreign keys" of docs/constraints.md.
+    is_late_check = last.has_waited and last.result == "ERROR 23503" and re.match("COMMIT|SET CONSTRAINTS", last.sql)
+    if is_late_check and ran(others, "INSERT INTO parent|UPDATE parent SET (id|code)|INSERT INTO child VALUES"):
+        return "a parent comes too late"
 
     # No isolation level promises these locks of PostgreSQL.
     if theirs == WAITS and last.result == "INSERT 0 0":
@@ -290,6 +294,10 @@ def allowed_difference(trace, session, theirs):
     shares = re.match("INSERT INTO child|UPDATE child SET (one|two)|COMMIT|SET CONS|.* parent .* KEY SHARE", last.sql)
     if theirs == "ERROR 40001" and shares and ran(others, "UPDATE parent SET (id|code)"):
         return "another key has changed"
+    # It also takes any update for a change of a key, if that transaction had locked the row FOR UPDATE.
+    locking = {it.session for it in every if re.search("FROM parent .* FOR UPDATE", it.sql) and ";" in it.result}
+    if theirs == "ERROR 40001" and shares and ran(locking & others, "UPDATE parent|INSERT INTO parent .* DO UPDATE"):
+        return "no key has changed"
     # When a transaction updates its own version of a row, PostgreSQL checks the unchanged foreign keys too.
     rechecking = {it for it in "abc" if ran(it, f"INSERT INTO child|{CHILD_UPDATE}", CHILD_UPDATE)}
     takes = session in rechecking and re.match(f"{CHILD_UPDATE}|COMMIT|SET CONSTRAINTS", last.sql)

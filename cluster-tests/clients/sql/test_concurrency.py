@@ -102,6 +102,12 @@ def test_a_case_runs_as_in_postgresql(name):
     assert verdict == "same", listing(shared(follower).trace)
 
 
+def test_a_child_may_reference_a_parent_that_was_locked_and_kept_its_keys():
+    changes = "a SELECT * FROM parent WHERE id = 2 FOR UPDATE", "a UPDATE parent SET n = 1 WHERE id = 2"
+    verdict, _ = compare_case(REPEATABLE_READ, "b SELECT * FROM child", *changes, "b INSERT INTO child VALUES (3, NULL, 2)")
+    assert verdict == "no key has changed"
+
+
 def test_write_skew_has_no_serial_order_and_aborts():
     reads = "a SELECT * FROM parent", "b SELECT * FROM child"
     verdict, trace = compare_case(SERIALIZABLE, *reads, "a UPDATE child SET n = 1", "b UPDATE parent SET n = 1")
