@@ -326,6 +326,7 @@ def test_locks_count_against_the_memory_and_their_holder_can_still_commit(db):
     owner = token()
     db.lock(owner, *(b"%04000d" % number for number in range(1000)))
     assert refusal(db.lock, token(), b"k") == "OVERLOADED"
+    assert refusal(db.lock, owner, b"k") == "LIMIT_REACHED"
     db.commit(part("t", put(b"full")), part("u", put(b"full")), owner=owner)
     db.call("Get", table="u", key=b"full")
     assert db.lock(owner, b"k").granted == [0]

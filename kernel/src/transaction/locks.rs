@@ -160,6 +160,8 @@ struct Lease {
     until: Tick,
     /// Each with a unique number, and with its grant once it has one.
     held: BTreeMap<Lock, (u64, Option<Grant>)>,
+    /// Of those.
+    bytes: usize,
     /// It waits for the first of these.
     wanted: VecDeque<Lock>,
     /// Whom it waits for, here or elsewhere.
@@ -199,6 +201,12 @@ impl LockTable {
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// One owner's part of that.
+    #[must_use]
+    pub fn bytes_of(&self, owner: Owner) -> usize {
+        self.leases.get(&owner).map_or(0, |lease| lease.bytes)
     }
 
     /// The memory of the locks that waiters have asked for.
@@ -388,6 +396,7 @@ impl LockTable {
         // A slice of the request would keep its whole frame in memory.
         let lock = Lock { span: lock.span.copied(), mode: lock.mode };
         self.bytes += lock.bytes();
+        lease.bytes += lock.bytes();
         self.last_id += 1;
         lease.held.insert(lock.clone(), (self.last_id, None));
         match lock.span.only_key() {
@@ -423,9 +432,10 @@ impl LockTable {
     }
 
     fn remove(&mut self, owner: Owner, lock: &Lock) {
-        if let Some((lock, (id, _))) =
-            self.leases.get_mut(&owner).and_then(|lease| lease.held.remove_entry(lock))
+        if let Some(lease) = self.leases.get_mut(&owner)
+            && let Some((lock, (id, _))) = lease.held.remove_entry(lock)
         {
+            lease.bytes -= lock.bytes();
             self.unindex(&(owner, lock), id);
         }
     }

@@ -41,6 +41,18 @@ fn modes_conflict_in_both_directions() {
 }
 
 #[test]
+fn each_owner_is_charged_for_the_locks_that_it_holds() {
+    let (mut table, one) = (LockTable::default(), lock("a", Mode::Update)[0].bytes());
+    for (id, key) in [(1, "a"), (1, "b"), (1, "b"), (2, "c"), (2, "a")] {
+        table.request(NOW, owner(id), &lock(key, Mode::Update));
+    }
+    assert_eq!([1, 2, 3].map(|id| table.bytes_of(owner(id))), [2 * one, one, 0]);
+    table.release(owner(1), &lock("a", Mode::Update));
+    table.grant();
+    assert_eq!([1, 2].map(|id| table.bytes_of(owner(id))), [one, 2 * one]);
+}
+
+#[test]
 fn waiters_are_served_in_order_and_an_upgrade_passes_them() {
     let mut table = LockTable::default();
     for (id, mode) in

@@ -36,7 +36,8 @@ impl Node {
             locks.iter().try_for_each(|lock| check_right(caller, action, &request.table, &lock.span))?;
         }
         let holder = Holder::at(self, &request.table, first.span.start(), request.owner.as_ref())?;
-        Transactions::of(self).state.usage.hold_for_client(self, locks.iter().map(Lock::bytes).sum()).await?;
+        let bytes = locks.iter().map(Lock::bytes).sum();
+        Transactions::of(self).state.usage.hold_for_client(self, holder.owner, bytes).await?;
         let method = match request.skip_locked_limit {
             0 => Method::Lock(locks.clone()),
             limit => Method::TryLock(locks.clone(), limit as usize),

@@ -8,7 +8,7 @@ use crate::pipeline::Control;
 use crate::request::{Node, stopping};
 use crate::tablets::TabletHandle;
 use ebla_kernel::tablet::Tablet;
-use ebla_kernel::transaction::Part;
+use ebla_kernel::transaction::{Owner, Part};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use metrics::{Counter, counter, gauge};
@@ -102,9 +102,20 @@ impl Usage {
         if others > self.share.load(Relaxed) { Err(overloaded("commits")) } else { Ok(buffered) }
     }
 
-    /// Admits locks of a client.
-    pub async fn hold_for_client(&self, node: &Node, bytes: usize) -> Result<(), ApiError> {
-        self.hold_locks(node, bytes, self.share.load(Relaxed)).await
+    /// Admits locks of a client. No retry helps an owner that fills the share alone.
+    pub async fn hold_for_client(&self, node: &Node, owner: Owner, bytes: usize) -> Result<(), ApiError> {
+        let share = self.share.load(Relaxed);
+        let Err(refusal) = self.hold_locks(node, bytes, share).await else { return Ok(()) };
+        let add = move |sum: &mut usize, _: &TabletHandle, tablet: &Tablet| {
+            *sum += tablet.locks().map_or(0, |locks| locks.bytes_of(owner));
+        };
+        if Box::pin(survey(node, add)).await? <= share {
+            return Err(refusal);
+        }
+        let hint = format!(
+            "this transaction holds more row locks than fit a server's {share} bytes for them: lock fewer rows, or raise --memory"
+        );
+        Err(ApiError::new(Reason::LimitReached, hint))
     }
 
     /// Admits locks of a coordinator.
