@@ -12,9 +12,10 @@ use ebla_kernel::meta::{
 use ebla_proto::definition::marked;
 use ebla_proto::error::{ApiError, Reason};
 use serde_json::Value;
+use std::cell::LazyCell;
 use tokio::sync::MutexGuard;
 
-/// The kind of the definitions of views.
+/// The kind of the definitions of views, and the sink of materialized ones.
 pub(crate) const VIEW: &str = "view";
 
 /// What has a name.
@@ -32,12 +33,14 @@ pub(crate) enum Kind {
 pub(crate) struct Name {
     text: String,
     kind: Kind,
+    /// Also a materialized one. Only a view can be in another schema than its table.
+    is_view: bool,
 }
 
 impl Name {
     /// The names that a new table takes.
     pub(crate) fn all(table: &str, definitions: &Definitions) -> Vec<Self> {
-        let own = Self { text: table.to_owned(), kind: Kind::Table };
+        let own = Self { text: table.to_owned(), kind: Kind::Table, is_view: false };
         definitions.iter().filter_map(|definition| Self::of(table, definition)).chain([own]).collect()
     }
 
@@ -47,17 +50,18 @@ impl Name {
         all.filter(|name| name.kind == Kind::View).map(|name| name.text).collect()
     }
 
-    /// Those of its views and feeds that lie in a database or a schema.
+    /// Those of its views and materialized views that lie in a database or a schema.
     pub(crate) fn within(table: &Table, namespace: &str) -> impl Iterator<Item = String> {
         let similar = table.definitions.iter().filter(move |it| lies_in(&it.name, namespace));
-        let names = similar.filter_map(|it| Self::of(&table.name, it)).map(|name| name.text);
-        names.filter(move |name| lies_in(name, namespace))
+        let views = similar.filter_map(|it| Self::of(&table.name, it)).filter(|name| name.is_view);
+        views.map(|name| name.text).filter(move |name| lies_in(name, namespace))
     }
 
     /// The name that a definition takes. A copy that was restored under another name has no views, and the names of
     /// its feeds begin with its own.
     pub(crate) fn of(table: &str, definition: &Definition) -> Option<Self> {
-        let (name, is_original) = (&definition.name, || content(definition)["table"] == table);
+        let (name, content) = (&definition.name, LazyCell::new(|| content(definition)));
+        let is_original = || content["table"] == table;
         let (text, kind) = match definition.kind.as_str() {
             VIEW if is_original() => (name.clone(), Kind::View),
             FEED if name.starts_with('.') => (suffixed_name(table, name), Kind::Suffixed),
@@ -65,7 +69,8 @@ impl Name {
             FEED => (suffixed_name(table, name), Kind::Feed),
             _ => return None,
         };
-        Some(Self { text, kind })
+        let is_view = kind == Kind::View || kind == Kind::Feed && content["sink"] == VIEW;
+        Some(Self { text, kind, is_view })
     }
 
     /// Whether an object of this kind must have another name.
@@ -145,8 +150,7 @@ pub(crate) fn check_schemas(state: &State, edits: &[TableEdit], new: &[Name]) ->
             || state.table_named(namespace).is_some_and(|table| !table.definitions.is_marked())
     };
     let is_orphan = |name: &&Name| namespaces_of(&name.text).next().is_some_and(|it| !exists(it));
-    // An index of release 0.4.0 may have colons in its name.
-    if let Some(view) = new.iter().filter(|name| name.kind == Kind::View).find(is_orphan) {
+    if let Some(view) = new.iter().filter(|name| name.is_view).find(is_orphan) {
         let hint = format!("the schema of view {:?} does not exist: run CREATE SCHEMA", view.text);
         return Err(ApiError::new(Reason::BadRequest, hint));
     }
