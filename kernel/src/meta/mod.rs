@@ -151,7 +151,8 @@ pub use merge::{MergeJob, MergeStep};
 pub use past::{Owed, Reign, Unclean};
 pub use qualified::{
     DEFAULT_DATABASE, PUBLIC_SCHEMA, QualifiedName, is_built_in_namespace, is_namespace, is_qualified_name,
-    last_part, lies_in, local_name, name_beside, namespace_name, namespaces_of, stored_name, suffixed_name,
+    last_part, lies_in, local_name, local_name_beside, name_beside, namespace_name, namespaces_of,
+    stored_name, suffixed_name,
 };
 pub use reconfigure::Remaining;
 pub use refound::{NewMaster, best_kept};

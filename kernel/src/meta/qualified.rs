@@ -78,6 +78,12 @@ pub fn name_beside(stored: &str, name: &str) -> String {
     stored_name(&database, &schema, name)
 }
 
+/// The inverse of [`name_beside`]. Beside a bare name, even a name with colons is a bare one.
+#[must_use]
+pub fn local_name_beside<'a>(table: &str, stored: &'a str) -> Cow<'a, str> {
+    if table.contains(':') { local_name(stored) } else { stored.into() }
+}
+
 /// A stored name without its database and its schema.
 #[must_use]
 pub fn local_name(stored: &str) -> Cow<'_, str> {
@@ -215,6 +221,12 @@ mod tests {
             let QualifiedName { database, schema, name } = QualifiedName::of(&stored);
             prop_assert_eq!([database, schema, name].map(String::from), parts);
             prop_assert!(is_well_formed(&stored));
+        }
+
+        #[test]
+        fn a_name_beside_a_table_reads_back(name in "[a:~2]{1,6}", table in "t|shop:jobs:t") {
+            let stored = name_beside(&table, &name);
+            prop_assert_eq!(local_name_beside(&table, &stored), name);
         }
 
         #[test]

@@ -16,7 +16,7 @@ use crate::parse::walk::has_expression;
 use crate::parse::{cast_type, type_of, unqualified};
 use datafusion::sql::sqlparser::ast::{Expr, Visit};
 use ebla_client::v1;
-use ebla_kernel::meta::{PUBLIC_SCHEMA, local_name};
+use ebla_kernel::meta::{PUBLIC_SCHEMA, local_name, local_name_beside};
 use ebla_pgtypes::Context;
 use ebla_pgtypes::objects::names::Namespace;
 use ebla_pgtypes::objects::relations::{Index, Kind, Relation, Relations, are_read_by};
@@ -141,8 +141,9 @@ fn add_table(all: &mut Relations, summary: &v1::TableSummary, qualifies: bool) {
     let primary = (!key.is_empty()).then(|| (oid + 1, table.key_name(), key, unique));
     let of_rule =
         |name, it: &rules::Constraint| Some((NO_OID, name, it.columns.clone(), it.index()?.clone()));
-    let feeds = index::Index::all(&table)
-        .filter_map(|(feed, it)| of_rule(local_name(&feed.name()).into_owned(), &it.rule));
+    let feeds = index::Index::all(&table).filter_map(|(feed, it)| {
+        of_rule(local_name_beside(&stored.name, &feed.name()).into_owned(), &it.rule)
+    });
     let others = table.rules.constraints.iter().filter_map(|it| of_rule(it.name.clone(), it));
     let indexes: Vec<_> = primary.into_iter().chain(feeds).chain(others).collect();
     let kind = match table.rules.sequence {

@@ -16,7 +16,7 @@ use datafusion::sql::sqlparser::ast::DropBehavior;
 use ebla_client::v1;
 use ebla_feed::{Feed, Kind, control};
 use ebla_kernel::definition::Definition;
-use ebla_kernel::meta::local_name;
+use ebla_kernel::meta::local_name_beside;
 use ebla_proto::definition::{definitions, to_wire};
 use ebla_schema::RULES;
 use std::collections::BTreeSet;
@@ -152,7 +152,8 @@ pub(super) async fn all(
 
 /// Drops an index that is no feed.
 async fn index(run: &mut Run, name: String, cascades: bool) -> Result<()> {
-    let (table, name) = (index_table(run, &name).await?.unwrap_or_default(), local_name(&name).into_owned());
+    let table = index_table(run, &name).await?.unwrap_or_default();
+    let name = local_name_beside(&table, &name).into_owned();
     if run.table(&table).await?.rules.constraints.iter().all(|it| it.name != name || it.is_declared()) {
         return Err(bad_query(
             "2BP01",

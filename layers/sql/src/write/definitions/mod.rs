@@ -52,7 +52,9 @@ use crate::run::{Relation, Run, no_relation};
 use datafusion::sql::sqlparser::ast::{DropBehavior, ObjectName, ObjectType};
 use ebla_client::Reason;
 use ebla_feed::{Feed, Kind};
-use ebla_kernel::meta::{QualifiedName, check_table_name, is_namespace, local_name, name_beside};
+use ebla_kernel::meta::{
+    QualifiedName, check_table_name, is_namespace, local_name, local_name_beside, name_beside,
+};
 use ebla_pgtypes::objects::names::truncated;
 use ebla_schema::{Column, Type};
 use futures::future::BoxFuture;
@@ -118,7 +120,13 @@ async fn alter_relation(run: &mut Run, kind: Object, name: String, steps: Vec<St
         (_, []) => Ok(()),
         (_, [Step::Rename(new)]) => {
             require_finalized(run).await?;
-            let new = name_beside(&name, new);
+            // The name of an index does not tell its schema.
+            let table = match kind {
+                Object::Key => index_table(run, &name).await?,
+                Object::Index => feed(run, &name).await?.map(|feed| feed.table.name.clone()),
+                Object::Table | Object::View | Object::Materialized | Object::Sequence => None,
+            };
+            let new = name_beside(table.as_ref().unwrap_or(&name), new);
             rename::relation(run, kind, name, new).await
         }
         (_, [Step::Sequence(options)]) => {
@@ -278,9 +286,11 @@ async fn index_table(run: &mut Run, stored: &str) -> Result<Option<String>> {
     let usual = tables.filter(|table| key_name(&table.name, &Rules::default()) == name).cloned();
     let named = Rules::mentioning(listed, name).into_iter().filter(|(it, rules)| it.name == rules.table);
     let mut tables = usual.chain(named.map(|(it, _)| it)).filter_map(|it| Table::of(it.into()).ok());
-    Ok(tables
-        .find(|table| table.has_index(name) && name_beside(&table.name, name) == stored)
-        .map(|table| table.name))
+    let has_it = |table: &Table| {
+        let name = local_name_beside(&table.name, stored);
+        table.has_index(&name) && name_beside(&table.name, &name) == stored
+    };
+    Ok(tables.find(has_it).map(|table| table.name))
 }
 
 /// Whether a relation that the caller may know has this name. The masters check all others.

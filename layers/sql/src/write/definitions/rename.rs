@@ -21,7 +21,7 @@ use crate::run::{Run, no_relation};
 use crate::write::draft::publish::edit_tables;
 use ebla_client::{Client, Error, v1};
 use ebla_feed::{Feed, Feeds, Kind};
-use ebla_kernel::meta::{QualifiedName, check_table_name, is_namespace, local_name};
+use ebla_kernel::meta::{QualifiedName, check_table_name, is_namespace, local_name_beside};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -79,12 +79,8 @@ pub(super) async fn relation(run: &mut Run, kind: Object, old: String, new: Stri
         }
         Object::Key => {
             let table = index_table(run, &old).await?.unwrap_or_default();
-            alter::table(
-                run,
-                &table,
-                vec![Step::RenameConstraint(local_name(&old).into(), local_name(&new).into())],
-            )
-            .await
+            let [old, new] = [old, new].map(|name| local_name_beside(&table, &name).into_owned());
+            alter::table(run, &table, vec![Step::RenameConstraint(old, new)]).await
         }
         Object::Index | Object::Materialized => {
             check_name(&new)?;
