@@ -1,6 +1,7 @@
 """What an operator sees of all workers: sessions, locks, blockers, and the cost of statements."""
 
 import signal
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.request import urlopen
@@ -268,3 +269,39 @@ def test_a_stalled_worker_is_left_out_with_a_warning(cluster):
     assert admin.info.backend_pid in pids and pid not in pids
     assert len(heard) == 1 and cluster.second in heard[0]
     wait(lambda: value(admin, f"count(*) FROM pg_stat_activity WHERE pid = {pid}"))
+
+
+@pytest.fixture
+def in_use(cluster):
+    """A database, the session that may drop it, and two sessions in it that it does not see."""
+    name = f"db{uuid.uuid4().hex[:8]}"
+    owner = cluster.at(0, cluster.ebla("token", "create", name, "--allow", f"read,write,operate {name}:")["secret"])
+    owner.execute(f"CREATE DATABASE {name}")
+    return name, owner, [owned(psycopg.connect(f"postgresql://{it}/{name}", password=cluster.secret)) for it in cluster.drivers]
+
+
+@slow
+def test_a_database_in_use_at_any_worker_is_not_dropped(in_use):
+    name, owner, users = in_use
+    users[0].close()
+    assert outcome(owner, f"DROP DATABASE {name}") == Failure("55006")
+    with ThreadPoolExecutor() as pool:
+        dropping = pool.submit(owner.execute, f"DROP DATABASE {name}")
+        users[1].execute("SELECT pg_sleep(0.5)")
+        assert not dropping.done()
+        users[1].close()
+        dropping.result()
+
+
+def test_a_forced_drop_ends_the_sessions_of_its_database(cluster, in_use):
+    name, owner, users = in_use
+    reader = cluster.at(0, cluster.ebla("token", "create", f"{name}r", "--allow", f"read {name}:")["secret"])
+    assert outcome(reader, f"DROP DATABASE {name} WITH (FORCE)") == Failure("42501")
+    users[0].execute("CREATE TABLE t (n int PRIMARY KEY)")
+    users[0].commit()
+    users[1].execute("INSERT INTO t VALUES (1)")
+    cluster.at(0).execute(f"DROP DATABASE {name} WITH (FORCE)")
+    for db in users:
+        with pytest.raises(psycopg.OperationalError):
+            db.execute("SELECT pg_sleep(10)")
+    assert value(owner, "1") == 1

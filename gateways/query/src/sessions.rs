@@ -21,8 +21,7 @@ impl SessionService for Services {
         &self,
         request: Request<v1::ListSessionsRequest>,
     ) -> Result<Response<v1::ListSessionsResponse>, Status> {
-        let sessions = self.viewer(request.metadata()).await?.sessions();
-        Ok(Response::new(v1::ListSessionsResponse { sessions }))
+        Ok(Response::new(self.viewer(request.metadata()).await?.sessions()))
     }
 
     async fn signal_session(

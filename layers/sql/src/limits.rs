@@ -405,6 +405,9 @@ pub(crate) const CONDITIONS_AT_ONCE: usize = 256;
 /// Most names that databases have had. Each new one sends all of them to every server.
 pub(crate) const FORMER_DATABASES_MAX: usize = 10_000;
 
+/// How long `DROP DATABASE` waits for the sessions of its database to end, as in PostgreSQL.
+pub(crate) const DROP_DATABASE_WAIT: Duration = Duration::from_secs(5);
+
 /// How long a session trusts that a schema in its `search_path` does not exist. Each look asks a master.
 pub(crate) const ABSENT_SCHEMA_KEPT: Duration = Duration::from_secs(1);
 

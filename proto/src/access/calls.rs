@@ -299,7 +299,11 @@ pub static CALLS: &[Call] = &[
     Call::between_servers("/ebla.v1.ServerControlService/FollowMetadata").streaming(),
     Call::between_servers("/ebla.v1.ServerControlService/MayBeginAnew"),
     Call::between_servers("/ebla.v1.ServerControlService/Session").streaming(),
-    Call::new("/ebla.v1.SessionService/ListSessions", Token, "its own; all for `admin`"),
+    Call::new(
+        "/ebla.v1.SessionService/ListSessions",
+        Token,
+        "its own; all for `admin`. Any token learns the OIDs of the databases in use",
+    ),
     Call::new("/ebla.v1.SessionService/ListStatements", Token, "its own; all for `admin`"),
     Call::new("/ebla.v1.SessionService/ResetStatements", Cluster(Admin), CLUSTER),
     Call::new("/ebla.v1.SessionService/SignalSession", Token, "its own; all for `admin`"),

@@ -27,6 +27,7 @@ pub(crate) enum NamespaceChange {
     },
     Drop {
         if_exists: bool,
+        /// `CASCADE`, or `FORCE` for a database.
         cascades: bool,
     },
     /// It has no effect: rights come from tokens.
@@ -75,8 +76,8 @@ pub(super) fn statement(parser: &mut Parser<'_>) -> Result<Namespaces> {
         }
         ("drop", Level::Database) => {
             let (if_exists, dropped, _) = (eat(parser, "if exists"), name(parser)?, eat(parser, "with"));
-            enclosed(parser, |parser| expect(parser, "force"))?;
-            (vec![dropped], NamespaceChange::Drop { if_exists, cascades: true })
+            let cascades = !enclosed(parser, |parser| expect(parser, "force"))?.is_empty();
+            (vec![dropped], NamespaceChange::Drop { if_exists, cascades })
         }
         ("drop", Level::Schema) => {
             let (if_exists, names) = (eat(parser, "if exists"), list(parser, name)?);

@@ -6,7 +6,8 @@ use super::viewer::Viewer;
 use crate::catalog::system::facts::Facts;
 use crate::error::{Failure, Result, unsupported};
 use crate::limits::{
-    LISTED_WAITERS_MAX, PEER_ANSWER_BYTES_MAX, PEER_TIMEOUT, RETRY_PAUSE_MAX, STATEMENTS_MAX,
+    DROP_DATABASE_WAIT, LISTED_WAITERS_MAX, PEER_ANSWER_BYTES_MAX, PEER_TIMEOUT, RETRY_PAUSE_MAX,
+    STATEMENTS_MAX,
 };
 use crate::run::effects::Actor;
 use ebla_client::v1::session_service_client::SessionServiceClient;
@@ -93,7 +94,7 @@ impl Actor {
     async fn fetch_sessions(&self) -> Sessions {
         let (mut all, viewer) = (Sessions::default(), self.viewer_or_limited().await);
         let list = |mut peer: Peer| async move {
-            Ok(peer.list_sessions(v1::ListSessionsRequest {}).await?.into_inner().sessions)
+            Ok(peer.list_sessions(v1::ListSessionsRequest {}).await?.into_inner())
         };
         self.ask_peers(list, |address, sessions| all.add(address, sessions)).await;
         all.add(&self.engine.feeds.address, viewer.map(|it| it.sessions()).unwrap_or_default());
@@ -146,6 +147,27 @@ impl Actor {
             Some(address) => {
                 let call = async { Ok(self.peer(address)?.signal_session(request).await?.into_inner()) };
                 Ok(in_time(call).await.map_err(|it| it.context(format!("the worker at {address}")))?.is_found)
+            }
+        }
+    }
+
+    /// False if a database still has sessions of any token after [`DROP_DATABASE_WAIT`].
+    pub(crate) async fn wait_until_unused(&self, database_oid: u32) -> bool {
+        let began = Instant::now();
+        while self.fetch_sessions().await.databases.contains(&database_oid) {
+            if began.elapsed() >= DROP_DATABASE_WAIT {
+                return false;
+            }
+            tokio::time::sleep(RETRY_PAUSE_MAX).await;
+        }
+        true
+    }
+
+    /// Ends those sessions of a database that the caller sees.
+    pub(crate) async fn end_sessions_of(&self, database_oid: u32) {
+        for pid in self.sessions().await.of_database(database_oid) {
+            if let Err(why) = self.deliver(v1::SignalSessionRequest { pid, terminates: true }).await {
+                self.reading.note(format!("the session with PID {pid} stays open: {}", why.error));
             }
         }
     }

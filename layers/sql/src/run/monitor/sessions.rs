@@ -23,6 +23,8 @@ pub(crate) struct Sessions {
     pids: HashMap<u64, i32>,
     /// By their owner.
     waiters: HashMap<u64, v1::RowLock>,
+    /// The OIDs of the databases that have sessions, also hidden ones.
+    pub(super) databases: BTreeSet<u32>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,8 +83,9 @@ fn has_table(session: &v1::SqlSession, table: &str) -> bool {
 }
 
 impl Sessions {
-    pub(super) fn add(&mut self, worker: &str, sessions: Vec<v1::SqlSession>) {
-        for session in sessions {
+    pub(super) fn add(&mut self, worker: &str, listed: v1::ListSessionsResponse) {
+        self.databases.extend(listed.database_oids);
+        for session in listed.sessions {
             self.pids.extend(session.owners.iter().map(|owner| (*owner, session.pid)));
             self.all.insert(session.pid, (worker.to_owned(), session));
         }
@@ -98,6 +101,11 @@ impl Sessions {
 
     fn sessions(&self) -> impl Iterator<Item = &v1::SqlSession> {
         self.all.values().map(|(_, session)| session)
+    }
+
+    /// The PIDs of those in one database.
+    pub(super) fn of_database(&self, oid: u32) -> impl Iterator<Item = i32> {
+        self.sessions().filter(move |it| it.database_oid == oid).map(|it| it.pid)
     }
 
     pub(super) fn worker_of(&self, pid: i32) -> Option<&str> {

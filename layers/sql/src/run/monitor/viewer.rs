@@ -5,6 +5,7 @@ use crate::error::failure;
 use crate::limits::RIGHTS_TIMEOUT;
 use crate::run::engine::Engine;
 use ebla_client::{Client, Error, Reason, v1};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The sessions and the statistics of a worker, for one caller.
@@ -39,8 +40,12 @@ impl Viewer {
 
     /// Its connections and running requests.
     #[must_use]
-    pub fn sessions(&self) -> Vec<v1::SqlSession> {
-        self.activities().map(|activity| activity.describe()).collect()
+    pub fn sessions(&self) -> v1::ListSessionsResponse {
+        let used: BTreeSet<_> = self.engine.activities.all().iter().map(|it| it.database_oid()).collect();
+        v1::ListSessionsResponse {
+            sessions: self.activities().map(|activity| activity.describe()).collect(),
+            database_oids: used.into_iter().collect(),
+        }
     }
 
     /// False if it has no such session.

@@ -4,6 +4,7 @@ use super::tables::has_fifth_version;
 use super::{Object, drop, enums};
 use crate::catalog::record::{defining, editing};
 use crate::catalog::rules::Rules;
+use crate::catalog::system::load::oid_of;
 use crate::catalog::view::View;
 use crate::error::{Failure, Result, bad_query, failed, failure, unsupported};
 use crate::limits::FORMER_DATABASES_MAX;
@@ -81,18 +82,31 @@ async fn change_database(run: &mut Run, name: &str, change: NamespaceChange) -> 
         NamespaceChange::Drop { .. } if !is_created => {
             Err(unsupported("DROP TABLE removes its tables, but a drop of the default database"))
         }
-        NamespaceChange::Drop { .. } => {
-            // A caller without a right to it gets its error here.
-            run.reading.stored(&record).await?;
-            remember(run, name).await?;
-            let tables = run.listed().await?.iter().flat_map(|summary| &summary.table);
-            let dropped = tables.filter(|table| lies_in(&table.name, &record));
-            let edits =
-                dropped.map(|table| v1::TableEdit { new_name: String::new(), ..editing(table) }).collect();
-            edit_tables(&run.reading.client, edits).await
-        }
+        NamespaceChange::Drop { cascades, .. } => drop_database(run, (name, &record), cascades).await,
         NamespaceChange::Owner => Ok(()),
     }
+}
+
+async fn drop_database(run: &mut Run, (name, record): (&str, &str), forces: bool) -> Result<()> {
+    // A caller without a right to it gets its error here.
+    let oid = oid_of(&*run.reading.stored(record).await?);
+    let actor = run.actor().ok_or_else(|| unsupported("DROP DATABASE outside of a session"))?;
+    if !forces && !actor.wait_until_unused(oid).await {
+        let hint = format!(
+            "database {name:?} is being accessed by other users: disconnect them, or add WITH (FORCE)"
+        );
+        return Err(failed("55006", hint));
+    }
+    remember(run, name).await?;
+    let tables = run.listed().await?.iter().flat_map(|summary| &summary.table);
+    let dropped = tables.filter(|table| lies_in(&table.name, record));
+    let edits = dropped.map(|table| v1::TableEdit { new_name: String::new(), ..editing(table) }).collect();
+    edit_tables(&run.reading.client, edits).await?;
+    // By now no pool can connect again.
+    if forces {
+        actor.end_sessions_of(oid).await;
+    }
+    Ok(())
 }
 
 /// Keeps a name from reaching the default database ever again. The worker does that with its own rights.
