@@ -43,6 +43,18 @@ SCRIPTS = {
         | BEGIN | DROP SCHEMA jobs CASCADE | TABLE jobs.work | ROLLBACK | TABLE seen | DROP SCHEMA jobs CASCADE | TABLE seen
         | DROP SCHEMA jobs | DELETE FROM users | BEGIN | CREATE SCHEMA spare | CREATE TABLE spare.t (n int) | ROLLBACK | TABLE spare.t
         | BEGIN | CREATE DATABASE within | ROLLBACK | DROP DATABASE nope | DROP DATABASE IF EXISTS nope | CREATE DATABASE postgres""",
+    "literals": """CREATE VIEW outer_one AS SELECT 'queue'::regclass::text AS name FROM users | SET search_path = jobs, public
+        | CREATE VIEW inner_one AS SELECT 'queue'::regclass::text AS a, regclass 'queue_pkey'::text AS b, 'queue'::text::regclass::text AS c,
+            CAST('pg_class' AS regclass)::text AS d, '1259'::regclass::text AS e, '-'::regclass::text AS f FROM users
+        | CREATE TABLE log (kind oid DEFAULT 'queue'::regclass::oid, n int DEFAULT nextval('queue_id_seq'::regclass))
+        | TABLE outer_one | TABLE inner_one | RESET search_path | TABLE outer_one | TABLE jobs.inner_one
+        | INSERT INTO jobs.log DEFAULT VALUES RETURNING kind::regclass::text, n""",
+    "colons": """CREATE INDEX "a:b:c" ON queue (note) | CREATE UNIQUE INDEX "ebla:jobs:u" ON queue (note)
+        | CREATE INDEX CONCURRENTLY "x:y:z" ON queue (note) | CREATE INDEX "a:b:c" ON jobs.queue (owner)
+        | ALTER INDEX "a:b:c" RENAME TO "d:e:f" | ALTER INDEX "x:y:z" RENAME TO plain
+        | SELECT schemaname, indexname FROM pg_indexes WHERE tablename = 'queue' | SELECT 1 FROM pg_database WHERE datname = 'd'
+        | DROP INDEX "d:e:f" | DROP INDEX "ebla:jobs:u" | DROP INDEX plain | DROP INDEX jobs."a:b:c" | DROP INDEX "a:b:c"
+        | SELECT schemaname, indexname FROM pg_indexes WHERE tablename = 'queue'""",
     "catalog": """CREATE VIEW jobs.v AS SELECT name FROM jobs.queue
         | SELECT nspname, relname, relkind FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace WHERE relname ~ '^queue'
         | SELECT schema_name FROM information_schema.schemata WHERE schema_name !~ '^pg_' | SELECT 'jobs'::regnamespace::text
@@ -88,13 +100,13 @@ def test_databases_share_no_table_lock_or_notification(ebla):
     assert (null.value.diag.schema_name, null.value.diag.table_name) == ("public", "apart")
     with pytest.raises(psycopg.errors.ObjectInUse):
         one.execute(f"DROP DATABASE {one.info.dbname}")
-    other.execute(f"DROP DATABASE {one.info.dbname}")
-    with pytest.raises(psycopg.errors.UndefinedTable):
-        one.execute("TRUNCATE apart")
+    name = one.info.dbname
+    one.close()
+    other.execute(f"DROP DATABASE {name}")
     with pytest.raises(psycopg.OperationalError, match="does not exist"):
-        ebla.connect(dbname=one.info.dbname)
-    other.execute(f"CREATE DATABASE {one.info.dbname}; DROP TABLE apart")
-    assert owned(ebla.connect(dbname=one.info.dbname)).execute("SELECT to_regclass('apart')").fetchone() == (None,)
+        ebla.connect(dbname=name)
+    other.execute(f"CREATE DATABASE {name}; DROP TABLE apart")
+    assert owned(ebla.connect(dbname=name)).execute("SELECT to_regclass('apart')").fetchone() == (None,)
 
 
 def test_a_name_that_was_never_created_warns_or_is_refused(ebla):
@@ -103,6 +115,16 @@ def test_a_name_that_was_never_created_warns_or_is_refused(ebla):
     with pytest.raises(psycopg.OperationalError, match="does not exist"):
         ebla.connect(dbname="typo", options="-c ebla.any_database=off")
     assert "does not exist" in ebla.refusal("sql", "DELETE FROM typo.public.t")["message"]
+
+
+@pytest.mark.parametrize("is_default", [True, False])
+def test_public_has_the_statistics_unless_a_table_has_their_name(ebla, is_default):
+    db = owned(ebla.connect(dbname="ebla" if is_default else new_database(ebla)))
+    count = "SELECT count(*) > 0 FROM public.pg_stat_statements"
+    db.execute("CREATE TABLE public.pg_stat_statements (n int)")
+    assert db.execute(count).fetchone() == (False,)
+    db.execute("DROP TABLE public.pg_stat_statements")
+    assert db.execute(count).fetchone() == (True,)
 
 
 def test_a_schema_with_the_name_of_the_user_comes_first(ebla):
@@ -121,11 +143,13 @@ def test_no_name_leaves_its_database_or_outlives_its_schema(ebla):
         db.execute("DROP TABLE pg_seclabel")
     ebla.ebla("table", "drop", "pg_seclabel", "--yes")
     assert ebla.refusal("table", "rename", f"{name}:public:t", "moved")["reason"] == "SQL_UNSUPPORTED"
-    db.execute("BEGIN; CREATE VIEW s.v AS TABLE t")
-    other.execute("DROP SCHEMA s")
-    with pytest.raises(psycopg.Error, match="CREATE SCHEMA"):
-        db.execute("COMMIT")
-    db.execute("CREATE SCHEMA s; CREATE MATERIALIZED VIEW s.m AS SELECT count(*) FROM t")
+    for kind in "VIEW", "MATERIALIZED VIEW":
+        db.execute(f"BEGIN; CREATE {kind} s.v AS SELECT count(*) FROM t")
+        other.execute("DROP SCHEMA s")
+        with pytest.raises(psycopg.Error, match="CREATE SCHEMA"):
+            db.execute("COMMIT")
+        db.execute("CREATE SCHEMA s")
+    db.execute("CREATE MATERIALIZED VIEW s.m AS SELECT count(*) FROM t")
     url = f"file://{directory()}"
     assert "lacks the view" in ebla.run("backup", "create", "--to", url, "--table", f"{name}:s:", "--wait").stdout
     ebla.ebla("backup", "create", "--to", url, "--table", f"{name}:", "--wait")
@@ -144,7 +168,12 @@ def test_other_interfaces_reach_such_tables(ebla):
     field = f"{name}_x003A_public_x003A_notesByPk"
     assert ebla.http("graphql", {"query": f'{{ {field}(id: "a") {{ body }} }}'})["data"][field] == {"body": "tea"}
     ebla.ebla("search", "set", table, "--text", "body")
-    assert owned(ebla.connect(dbname=name)).execute("SELECT id FROM search('notes', 'tea')").fetchall() == [("a",)]
+    db = owned(ebla.connect(dbname=name))
+    for written in "notes", "public.notes", f'{name}."public".NOTES':
+        assert db.execute(f"SELECT id FROM search('{written}', 'tea')").fetchall() == [("a",)]
+    db.execute('CREATE TABLE "public.notes" (body text)')
+    with pytest.raises(psycopg.Error, match=r"public\.notes"):
+        db.execute("SELECT * FROM search('public.notes', 'tea')")
     assert "CREATE SCHEMA" in ebla.refusal("table", "create", f"{name}:nope:t")["message"]
     assert "not empty" in ebla.refusal("table", "drop", f"{name}:public:", "--yes")["message"]
 
@@ -161,6 +190,8 @@ def test_a_right_a_backup_and_a_dump_cover_a_whole_database():
     with admin.connect(dbname="shop", password=token.read_text()) as db:
         for statement in f"{SETUP} | CREATE VIEW v AS SELECT name FROM jobs.queue WHERE state = 'new'::jobs.state".split(" | "):
             db.execute(statement)
+        db.execute("CREATE TABLE jobs.log (kind oid DEFAULT 'users'::regclass::oid)")
+        db.execute("CREATE VIEW jobs.kinds AS SELECT kind = 'v'::regclass::oid AS is_view FROM jobs.log")
     assert app.refusal("sql", 'CREATE VIEW planted AS TABLE "shop:jobs:queue"')["reason"] == "PERMISSION_DENIED"
     with admin.connect(dbname="shop", password=jobs) as db:
         assert db.execute("SELECT name FROM jobs.queue").fetchall() == [("a",)]

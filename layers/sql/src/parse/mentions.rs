@@ -4,7 +4,7 @@ use super::definitions::{ColumnChange, Ddl, NewConstraint, NewRule, SequenceOpti
 use super::references::SEARCH;
 use super::walk::{Node, edit};
 use super::writes::{Action, ConflictTarget, Write};
-use super::{Command, parts, string_of, unqualified, user_type};
+use super::{Command, cast_type, parts, type_of, unqualified, user_type};
 use datafusion::sql::sqlparser::ast::ArrayElemTypeDef::{Qualified, SquareBracket};
 use datafusion::sql::sqlparser::ast::{
     DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, TableFactor,
@@ -13,10 +13,11 @@ use datafusion::sql::sqlparser::ast::{
 use datafusion::sql::sqlparser::tokenizer::Span;
 use ebla_pgtypes::objects::names;
 use ebla_pgtypes::strings::quote_ident;
+use ebla_schema::Type;
 use std::collections::HashSet;
 
-/// Stands between the parts of a name that a definition has as a string.
-pub(super) const SEPARATOR: &str = "\0";
+/// Stands between the parts of a name that is one string.
+pub(crate) const SEPARATOR: &str = "\0";
 
 /// A name as it is written.
 #[derive(Debug)]
@@ -35,6 +36,10 @@ pub(crate) enum Role {
     Required,
     New,
     Temporary,
+    /// The table of `search()`, as one part. Its dots may belong to its name.
+    Searched,
+    /// A `regclass` literal in stored text. It gets its schema instead of a stored name, so it survives a dump.
+    Literal,
 }
 
 impl Role {
@@ -57,10 +62,29 @@ fn start(name: &ObjectName) -> Option<Span> {
     name.0.first()?.as_ident().map(|first| first.span)
 }
 
-fn first_argument(arguments: &mut [FunctionArg]) -> Option<&mut Expr> {
+fn literal_of(expr: &mut Expr) -> Option<&mut Value> {
+    match expr {
+        Expr::Nested(inner) => literal_of(inner),
+        Expr::Value(literal) if !matches!(literal.value, Value::HexStringLiteral(_)) => {
+            Some(&mut literal.value)
+        }
+        _ => None,
+    }
+}
+
+fn first_literal(arguments: &mut [FunctionArg]) -> Option<&mut Value> {
     match arguments.first_mut()? {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Cast { expr, .. })) => Some(expr),
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr),
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Cast { expr, .. })) => literal_of(expr),
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => literal_of(expr),
+        _ => None,
+    }
+}
+
+fn regclass_literal(expr: &mut Expr) -> Option<&mut Value> {
+    cast_type(expr).filter(|name| matches!(type_of(name), Ok((Type::Regclass, _))))?;
+    match expr {
+        Expr::Cast { expr, .. } => literal_of(expr),
+        Expr::TypedString(typed) => Some(&mut typed.value.value),
         _ => None,
     }
 }
@@ -69,7 +93,7 @@ struct Replacer<'a> {
     replace: &'a mut dyn FnMut(Mention) -> Option<String>,
     /// The places of the names in `FROM` that are no common tables.
     relations: HashSet<Option<Span>>,
-    /// Other statements look for their sequences when they run.
+    /// Other statements read the names in their strings when they run.
     stores_text: bool,
 }
 
@@ -77,7 +101,8 @@ impl Replacer<'_> {
     fn name(&mut self, name: &mut ObjectName, role: Role) {
         if let Some(stored) = (self.replace)(Mention { parts: parts(name), role }) {
             let span = start(name).unwrap_or(Span::empty());
-            *name = vec![Ident::with_quote_and_span('"', span, stored)].into();
+            let part = |part: &str| Ident::with_quote_and_span('"', span, part);
+            *name = stored.split(SEPARATOR).map(part).collect::<Vec<_>>().into();
         }
     }
 
@@ -103,39 +128,56 @@ impl Replacer<'_> {
         }
     }
 
-    /// `spell` gives the text of the literal for a stored name.
-    fn literal(&mut self, expr: &mut Expr, parts: Option<Vec<String>>, spell: fn(&str) -> String) {
-        if let Some(stored) = parts.and_then(|parts| (self.replace)(Mention { parts, role: Role::Used }))
-            && let Expr::Value(literal) = expr
-        {
-            literal.value = Value::SingleQuotedString(spell(&stored));
+    fn literal(&mut self, literal: &mut Value, role: Role) {
+        let Some(text) = literal.clone().into_string() else { return };
+        let parts = match role {
+            Role::Searched => Ok(vec![text]),
+            // It is an OID.
+            Role::Literal if text == "-" || text.bytes().all(|byte| byte.is_ascii_digit()) => return,
+            _ => names::parts(&text),
+        };
+        if let Some(name) = parts.ok().and_then(|parts| (self.replace)(Mention { parts, role })) {
+            let is_plain = matches!(role, Role::Searched | Role::Literal);
+            *literal = Value::SingleQuotedString(if is_plain { name } else { quote_ident(&name).into() });
         }
     }
 
     fn tree(&mut self, tree: &mut impl VisitMut) {
+        if self.stores_text {
+            self.literals(tree);
+        }
         edit(tree, |node| match node {
             Node::Expr(expr) => self.expr(expr),
             Node::Factor(factor) => self.factor(factor),
         });
     }
 
-    fn expr(&mut self, expr: &mut Expr) {
-        match expr {
-            Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) => {
-                self.data_type(data_type);
-            }
-            Expr::Function(call)
-                if self.stores_text
-                    && matches!(&*unqualified(&call.name), "nextval" | "currval" | "setval") =>
+    /// The strings that name sequences, and then the other ones that are cast to `regclass`.
+    fn literals(&mut self, tree: &mut impl VisitMut) {
+        let mut sequences = HashSet::new();
+        edit(tree, |node| {
+            if let Node::Expr(Expr::Function(call)) = node
+                && matches!(&*unqualified(&call.name), "nextval" | "currval" | "setval")
+                && let FunctionArguments::List(list) = &mut call.args
+                && let Some(sequence) = first_literal(&mut list.args)
             {
-                if let FunctionArguments::List(list) = &mut call.args
-                    && let Some(sequence) = first_argument(&mut list.args)
-                {
-                    let parts = string_of(sequence).and_then(|text| names::parts(&text).ok());
-                    self.literal(sequence, parts, |stored| quote_ident(stored).into_owned());
-                }
+                sequences.insert(std::ptr::from_mut(sequence));
+                self.literal(sequence, Role::Used);
             }
-            _ => {}
+        });
+        edit(tree, |node| {
+            if let Node::Expr(expr) = node
+                && let Some(relation) = regclass_literal(expr)
+                && !sequences.contains(&std::ptr::from_mut(relation))
+            {
+                self.literal(relation, Role::Literal);
+            }
+        });
+    }
+
+    fn expr(&mut self, expr: &mut Expr) {
+        if let Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) = expr {
+            self.data_type(data_type);
         }
     }
 
@@ -148,9 +190,8 @@ impl Replacer<'_> {
             | TableFactor::Function { name, args, .. }
                 if unqualified(name) == SEARCH =>
             {
-                if let Some(table) = first_argument(args) {
-                    let parts = string_of(table).map(|name| vec![name]);
-                    self.literal(table, parts, str::to_owned);
+                if let Some(table) = first_literal(args) {
+                    self.literal(table, Role::Searched);
                 }
             }
             _ => {}

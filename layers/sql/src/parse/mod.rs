@@ -138,7 +138,7 @@ fn statements(
             fingerprint: Arc::new(Fingerprint::of(tokens, *parameters.as_ref().unwrap_or(&0))),
             parameters,
             long_names: tokens.iter().filter_map(long_name).collect(),
-            has_long_path: tokens.windows(4).any(is_long_path),
+            has_long_path: tokens.windows(4).any(is_long_path) || tokens.windows(3).any(is_ambiguous_path),
             text_bytes: sql.len(),
             _memory: memory.cloned(),
         })
@@ -157,6 +157,17 @@ fn is_long_path(tokens: &[TokenWithSpan]) -> bool {
     tokens[2].token == Token::Period
         && (tokens[0].token == Token::Period
             || tokens[0].token == Token::DoubleColon && !is_built_in(&tokens[1]))
+}
+
+/// Whether the meaning of a dot depends on the tables that exist.
+fn is_ambiguous_path(tokens: &[TokenWithSpan]) -> bool {
+    match (&tokens[1].token, &tokens[2].token) {
+        (Token::Period, Token::Word(name)) => name.value.eq_ignore_ascii_case(names::STATISTICS_VIEW),
+        (Token::LParen, Token::SingleQuotedString(table)) => {
+            keywords::is_among(&tokens[0].token, references::SEARCH) && table.contains('.')
+        }
+        _ => false,
+    }
 }
 
 fn highest_parameter(tokens: &[TokenWithSpan]) -> Result<usize> {

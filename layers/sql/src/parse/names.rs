@@ -9,6 +9,9 @@ use datafusion::sql::sqlparser::ast::ObjectName;
 use ebla_kernel::meta::{DEFAULT_DATABASE, PUBLIC_SCHEMA, QualifiedName, stored_name};
 use ebla_pgtypes::objects::names::Namespace;
 
+/// The one table of the catalog that `public` can qualify too.
+pub(crate) const STATISTICS_VIEW: &str = "pg_stat_statements";
+
 /// Where a name with this qualifier is searched, in order. Empty for a schema that a user has created.
 /// Queries are bound without `search_path`, so a view means the same in every session.
 pub(crate) fn schemas(qualifier: Option<&str>) -> &'static [Namespace] {

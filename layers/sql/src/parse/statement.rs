@@ -27,7 +27,7 @@ pub struct Statement {
     pub(crate) parameters: Result<usize>,
     /// Its identifiers that PostgreSQL would truncate.
     pub(crate) long_names: Vec<String>,
-    /// Whether it may name a database, or the schema of a type.
+    /// Whether it may name a database or the schema of a type, or has a name whose meaning needs a lookup.
     pub(crate) has_long_path: bool,
     /// The length of the whole text that it is a part of.
     pub(crate) text_bytes: usize,

@@ -9,8 +9,8 @@ use crate::catalog::system;
 use crate::error::{Result, bad_query, unsupported};
 use crate::governor::lock;
 use crate::limits::{ABSENT_SCHEMA_KEPT, SCHEMA_PROBE_TIMEOUT};
-use crate::parse::mentions::{self, Mention, Role};
-use crate::parse::names::{is_of_users, no_schema, qualified_temporary};
+use crate::parse::mentions::{self, Mention, Role, SEPARATOR};
+use crate::parse::names::{STATISTICS_VIEW, is_of_users, no_schema, qualified_temporary};
 use crate::parse::{Command, Statement, parts, table_name};
 use crate::write::definitions::is_taken;
 use crate::write::definitions::namespaces::{DEFAULT_NAMES, FORMER_DATABASE, no_database};
@@ -18,7 +18,9 @@ use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast::ObjectName;
 use ebla_client::Error;
 use ebla_kernel::meta::{DEFAULT_DATABASE, PUBLIC_SCHEMA, QualifiedName, namespace_name, stored_name};
+use ebla_pgtypes::objects::names;
 use ebla_pgtypes::session::{Login, Session as _};
+use ebla_pgtypes::strings::quote_ident;
 use futures::FutureExt as _;
 use std::sync::Arc;
 use std::time::Instant;
@@ -141,8 +143,7 @@ impl Session {
         let all = async {
             let mut names: Vec<Option<String>> = Vec::with_capacity(mentions.len());
             for mention in mentions {
-                let stored = search.find(mention).await?;
-                names.push(stored.filter(|stored| Some(stored) != mention.parts.last()));
+                names.push(search.replacement(mention).await?);
             }
             Ok(names)
         };
@@ -169,17 +170,59 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
+    /// None if it stays as it is written.
+    async fn replacement(&mut self, Mention { parts, role }: &Mention) -> Result<Option<String>> {
+        let stored = match (&parts[..], role) {
+            ([name], Role::Literal) => return self.with_schema(name).boxed().await,
+            (_, Role::Literal) => None,
+            ([text], Role::Searched) => self.find(&self.parts_of(text).boxed().await?, Role::Used).await?,
+            _ => self.find(parts, *role).await?,
+        };
+        // The extension is in `public`, so tools look for its view there.
+        if let ([.., schema, name], Role::Read, Some(stored)) = (&parts[..], role, &stored)
+            && (schema.as_str(), name.as_str()) == (PUBLIC_SCHEMA, STATISTICS_VIEW)
+            && !self.has(schema, stored).boxed().await?
+        {
+            return Ok(Some(["pg_catalog", name].join(SEPARATOR)));
+        }
+        Ok(stored.filter(|stored| Some(stored) != parts.last()))
+    }
+
+    /// A name that means the same with any path. None if it does already, or if it is a temporary one.
+    async fn with_schema(&self, name: &str) -> Result<Option<String>> {
+        if self.is_stored(name) || system::has(&TableReference::bare(name)) {
+            return Ok(None);
+        }
+        let stored = self.in_path(name, Role::Required).await?;
+        let is_temporary = self.session.state.changes().draft.is_temporary(&stored);
+        let schema = QualifiedName::of(&stored).schema;
+        Ok((!is_temporary).then(|| format!("{}.{}", quote_ident(&schema), quote_ident(name))))
+    }
+
+    /// The text is a qualified name only if no table has all of it as its name.
+    async fn parts_of(&self, text: &str) -> Result<Vec<String>> {
+        let whole = vec![text.to_owned()];
+        let parts = names::parts(text).unwrap_or_default();
+        let [.., schema, _] = &parts[..] else { return Ok(whole) };
+        for other in &self.path {
+            if self.has(other, &stored_name(self.database, other, text)).await? {
+                return Ok(whole);
+            }
+        }
+        Ok(if !self.is_stored(text) && self.has_schema(schema).await? { parts } else { whole })
+    }
+
     /// None for a name that later stages read or refuse themselves.
-    async fn find(&mut self, Mention { parts, role }: &Mention) -> Result<Option<String>> {
+    async fn find(&mut self, parts: &[String], role: Role) -> Result<Option<String>> {
         let login = self.session.state.caller.settings.login().database;
-        let stored = match &parts[..] {
+        let stored = match parts {
             [database, _, _] if database != self.database && database != login => {
                 return Err(unsupported(format!(
                     "a session of {database:?} reaches it, but a reference to another database"
                 )));
             }
             [_, schema, name] | [schema, name] if is_of_users(schema) => {
-                self.qualified(schema, name, *role).await?
+                self.qualified(schema, name, role).await?
             }
             [name] if self.is_stored(name) => return Ok(None),
             [name] => match role {
@@ -187,12 +230,14 @@ impl Search<'_> {
                 Role::New => stored_name(self.database, self.first_schema().boxed().await?, name),
                 // Later stages take the target of a change for a table of the default database.
                 Role::Read | Role::Used | Role::Required
-                    if (*role == Role::Read || self.database == DEFAULT_DATABASE)
+                    if (role == Role::Read || self.database == DEFAULT_DATABASE)
                         && system::has(&TableReference::bare(name.as_str())) =>
                 {
                     return Ok(None);
                 }
-                Role::Read | Role::Used | Role::Required => self.in_path(name, *role).await?,
+                Role::Read | Role::Used | Role::Required | Role::Searched | Role::Literal => {
+                    self.in_path(name, role).await?
+                }
             },
             _ => return Ok(None),
         };

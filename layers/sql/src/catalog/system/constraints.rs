@@ -2,7 +2,7 @@
 
 use super::facts::{Facts, Objects, facts};
 use super::load::free_oid;
-use super::namespaces::written;
+use super::namespaces::{named_in_literals, written};
 use crate::catalog::extensions;
 use crate::catalog::rules::expressions::{next_value, pretty, qualified, with_qualified_types};
 use crate::catalog::rules::{Action, Constraint, Deferral, ForeignKey, Rule, Rules, Target};
@@ -213,7 +213,7 @@ fn defaults(all: &Relations) -> impl Iterator<Item = (u32, (u32, usize), &String
     (ebla_pgtypes::objects::FIRST_USER_OID..).zip(defaults).map(|(oid, (key, text))| (oid, key, text))
 }
 
-/// What sequences add to `pg_depend`: they depend on their owners, and defaults on them.
+/// What sequences add to `pg_depend`: they depend on their owners, and defaults on them and on what else they name.
 pub(super) fn dependencies(all: &Relations, rules: &AllRules) -> Vec<Facts> {
     let owned = all.attributes.iter().filter_map(|((table, number), Attribute { sequence, is_always, .. })| {
         let (sequence, kind) = ((*sequence)?, if is_always.is_some() { 'i' } else { 'a' });
@@ -223,7 +223,9 @@ pub(super) fn dependencies(all: &Relations, rules: &AllRules) -> Vec<Facts> {
     let calls: Vec<_> = sequences.map(|(oid, it)| (oid, written(&next_value(&it.table), all))).collect();
     let drawing = defaults(all).flat_map(|(oid, (table, number), text)| {
         let used = calls.iter().filter(move |(_, call)| text.contains(call) || text.contains(&qualified(call)));
-        let needs = used.map(|(sequence, _)| (**sequence, 0, 'n')).chain([(table, number, 'a')]);
+        let mut named = named_in_literals(text, all);
+        named.extend(used.map(|(sequence, _)| **sequence));
+        let needs = named.into_iter().map(|other| (other, 0, 'n')).chain([(table, number, 'a')]);
         needs.map(move |(other, number, kind)| facts! { classid: DEFAULTS, objid: oid, refobjid: other, refobjsubid: number, deptype: kind })
     });
     owned.chain(drawing).map(|row| row.and(facts! { refclassid: CLASSES })).collect()

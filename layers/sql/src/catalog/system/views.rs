@@ -32,9 +32,10 @@ pub(super) fn dependencies(view: &Relation, all: &Relations) -> Vec<Facts> {
         Some(PUBLIC_SCHEMA) => all.in_schema(Namespace::PUBLIC, name.table()),
         _ => all.candidates(name.table()).find_map(|stored| all.stored(&stored)),
     };
-    let read = read.iter().filter_map(find);
+    let mut needed = super::namespaces::named_in_literals(&stored.sql, all);
+    needed.extend(read.iter().filter_map(find).map(|relation| relation.oid));
     let row = |(oid, kind)| facts! { classid: RULES, objid: view.oid, refclassid: CLASSES, refobjid: oid, deptype: kind };
-    read.map(|relation| (relation.oid, 'n')).chain([(view.oid, 'i')]).map(row).collect()
+    needed.into_iter().map(|oid| (oid, 'n')).chain([(view.oid, 'i')]).map(row).collect()
 }
 
 /// A query with the columns of the view. It names the schema of each relation, and hides columns that came later.
