@@ -305,3 +305,14 @@ def test_a_forced_drop_ends_the_sessions_of_its_database(cluster, in_use):
         with pytest.raises(psycopg.OperationalError):
             db.execute("SELECT pg_sleep(10)")
     assert value(owner, "1") == 1
+
+
+def test_a_session_that_outlives_its_database_reaches_no_other(cluster, in_use):
+    name, owner, users = in_use
+    users[0].execute("CREATE TABLE items (id int PRIMARY KEY)")
+    users[0].commit()
+    owner.execute(f"DROP DATABASE {name} WITH (FORCE)")
+    for db in users:
+        with pytest.raises(psycopg.errors.UndefinedTable):
+            db.execute("TRUNCATE items")
+    assert value(cluster.at(0), "count(*) > 0 FROM items")
