@@ -11,6 +11,7 @@
 //! | 3 | release 0.3.0 | reconfigured tables, dead servers, undelivered journals, tries of groups, long series names, definitions |
 //! | 4 | release 0.4.0 | revisions of tables, records of degraded elections, arrived copies, migrations of keys, transactions, drafts |
 //! | 5 | release 0.5.0 | padded and exact placeholders, deferred removals in dialects, grants of locks, oids and retired storage, continuous backups and standbys |
+//! | 6 | release 0.6.0 | tables that grow to their number of copies |
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::fmt;
@@ -35,8 +36,11 @@ impl ClusterVersion {
     /// That of release 0.5.0.
     pub const FIFTH: Self = Self(5);
 
+    /// That of release 0.6.0.
+    pub const SIXTH: Self = Self(6);
+
     /// The newest one that this program knows.
-    pub const NEWEST: Self = Self::FIFTH;
+    pub const NEWEST: Self = Self::SIXTH;
 
     /// The newest one that a member knows, by its own word. A member of release 0.1.0 says nothing, which
     /// arrives as 0.
