@@ -13,6 +13,7 @@ use std::str::FromStr;
 
 /// How a write that may have been sequenced ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[must_use = "the write may not have taken effect: call `committed()`, or match on the outcome"]
 pub enum Outcome {
     /// It stands.
     Committed(Committed),
