@@ -153,9 +153,7 @@ impl Server {
         let (mut session, token_end) = self.authenticate(wire, is_local).await?;
         configure(&mut session, &self.defaults, &settings)?;
         wire.send(b'R', |out| out.put_u32(0));
-        if let Some(warning) = session.open_database().await? {
-            wire.report("WARNING", &warning);
-        }
+        session.open_database().await?;
         report_settings(wire, &mut session);
         Ok(Some((session, token_end)))
     }

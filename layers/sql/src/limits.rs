@@ -402,9 +402,6 @@ pub(crate) const ENTRY_BYTES: usize = 160;
 /// Buffered writes whose conditions one call validates. Their keys fit a commit at any length.
 pub(crate) const CONDITIONS_AT_ONCE: usize = 256;
 
-/// Most names that databases have had. Each new one sends all of them to every server.
-pub(crate) const FORMER_DATABASES_MAX: usize = 10_000;
-
 /// How long `DROP DATABASE` waits for the sessions of its database to end, as in PostgreSQL.
 pub(crate) const DROP_DATABASE_WAIT: Duration = Duration::from_secs(5);
 

@@ -196,7 +196,6 @@ const LIMITS_IN_ERRORS: [(&str, &str); 160] = [
     ("PRECISION_MAX", "a type modifier"),
     ("PREFIX_BYTES_MAX", "prefix of a replica"),
     ("PRE_SPLIT_TABLETS_MAX", "tablets of a new table"),
-    ("FORMER_DATABASES_MAX", "names of dropped databases"),
     ("QUALIFIED_NAME_BYTES_MAX", "table name"),
     ("QUALIFIER_BYTES_MAX", "row key, qualifier and value of a cell"),
     ("QUERIES_MAX", "concurrent statements"),

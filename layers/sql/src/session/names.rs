@@ -4,7 +4,7 @@
 
 use super::Session;
 use super::prepared::Prepared;
-use crate::catalog::settings::{ANY_DATABASE, Home};
+use crate::catalog::settings::Home;
 use crate::catalog::system;
 use crate::error::{Result, bad_query, unsupported};
 use crate::governor::lock;
@@ -13,7 +13,7 @@ use crate::parse::mentions::{self, Mention, Role, SEPARATOR};
 use crate::parse::names::{STATISTICS_VIEW, is_of_users, no_schema, qualified_temporary};
 use crate::parse::{Command, Statement, parts, table_name};
 use crate::write::definitions::is_taken;
-use crate::write::definitions::namespaces::{DEFAULT_NAMES, FORMER_DATABASE, no_database};
+use crate::write::definitions::namespaces::{DEFAULT_NAMES, no_database};
 use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast::ObjectName;
 use ebla_client::Error;
@@ -36,53 +36,34 @@ pub(crate) struct Resolved {
 }
 
 impl Session {
-    /// Opens the database of its login, after its settings are given. Gives a warning if the default one takes its place.
+    /// Opens the database of its login, after its settings are given.
     ///
     /// # Errors
-    /// 3D000 if that database was dropped, or if it is missing and `ebla.any_database` is off.
-    pub async fn open_database(&self) -> Result<Option<Error>, Error> {
+    /// 3D000 if that database does not exist.
+    pub async fn open_database(&self) -> Result<(), Error> {
         let (shared, engine) = (&self.state.caller.settings, &self.engine);
-        let (Login { user, database }, mut warning) = (shared.login(), None);
+        let Login { user, database } = shared.login();
         if !DEFAULT_NAMES.contains(&database) {
-            if let Some(own) = engine.record(&namespace_name(&[database])).await? {
-                shared.change_home(|home| home.database = Some(database.to_owned()));
-                shared.database_oid.get_or_init(|| system::load::oid_of(&own));
-                self.state.caller.backend.enter(database).await;
-            } else if !self.may_use_default(database).await? {
-                return Err(no_database(database).into());
-            } else if database != user {
-                // A driver sends the name of its user if it was given no database.
-                let hint = format!(
-                    "database {database:?} does not exist, so this session uses {DEFAULT_DATABASE:?}: connect to that one, or create yours"
-                );
-                warning = Some(bad_query("01000", hint).into());
-            }
+            let own = engine.record(&namespace_name(&[database])).await?;
+            let own = own.ok_or_else(|| no_database(database))?;
+            shared.change_home(|home| home.database = Some(database.to_owned()));
+            shared.database_oid.get_or_init(|| system::load::oid_of(&own));
+            self.state.caller.backend.enter(database).await;
         }
         let schema = namespace_name(&[self.state.settings().database(), user]);
         // Without an answer, the first statement looks again.
         if !matches!(timeout(SCHEMA_PROBE_TIMEOUT, engine.record(&schema)).await, Ok(Ok(None))) {
             shared.change_home(|home| home.user_schema = Some(user.to_owned()));
         }
-        Ok(warning)
-    }
-
-    /// Whether the default database may replace this missing one.
-    async fn may_use_default(&self, database: &str) -> Result<bool> {
-        if !self.state.settings().is_on(ANY_DATABASE) {
-            return Ok(false);
-        }
-        let default = self.engine.record(&namespace_name(&[DEFAULT_DATABASE])).await?;
-        let mut definitions = default.iter().flat_map(|it| &it.definitions);
-        Ok(!definitions.any(|it| it.kind == FORMER_DATABASE && it.name == database))
+        Ok(())
     }
 
     /// A request has no login. It runs in the first database that its statement names.
-    pub(super) async fn open_named_database(&mut self, statement: &Statement) -> Result<(), Error> {
+    pub(super) async fn open_named_database(&self, statement: &Statement) -> Result<(), Error> {
         let mentions = if statement.has_long_path { collect(statement.command()) } else { Vec::new() };
         let Some(named) = mentions.iter().find(|mention| mention.parts.len() == 3) else { return Ok(()) };
         self.log_in(Login { database: &named.parts[0], ..Login::default() });
-        self.set(ANY_DATABASE, "off")?;
-        self.open_database().boxed().await.map(drop)
+        self.open_database().boxed().await
     }
 
     /// Whether a query or a write has its stored names, unless they have three parts.

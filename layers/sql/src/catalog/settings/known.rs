@@ -1,7 +1,7 @@
 //! The names, defaults and valid values of settings.
 
 use super::{
-    ANY_DATABASE, AT, BOUNDED, BYTEA_OUTPUT, DEFERRABLE, FAST_PATH, FLOAT_DIGITS, FRESH, IDLE_TIMEOUT,
+    AT, BOUNDED, BYTEA_OUTPUT, DEFERRABLE, FAST_PATH, FLOAT_DIGITS, FRESH, IDLE_TIMEOUT,
     IDLE_TRANSACTION_TIMEOUT, INDEX_SCAN, ISOLATION, LENIENT, LOCK_TIMEOUT, PARTIAL, PUSHDOWN, READ_ONLY,
     ROW_SECURITY, SEARCH_PATH, TIMEOUT, numbers,
 };
@@ -38,7 +38,6 @@ pub(super) const KNOWN: &[Setting] = &[
     (AT, "now", Kind::Timestamp),
     (BOUNDED, "off", Kind::Switch),
     (FAST_PATH, "on", Kind::Switch),
-    (ANY_DATABASE, "on", Kind::Switch),
     (FRESH, "off", Kind::Switch),
     (LENIENT, "off", Kind::Switch),
     (PARTIAL, "off", Kind::Switch),

@@ -2,16 +2,14 @@
 
 use super::tables::has_fifth_version;
 use super::{Object, drop, enums};
-use crate::catalog::record::{defining, editing};
+use crate::catalog::record::editing;
 use crate::catalog::rules::Rules;
 use crate::catalog::system::load::oid_of;
 use crate::catalog::view::View;
 use crate::error::{Failure, Result, bad_query, failed, failure, unsupported};
-use crate::limits::FORMER_DATABASES_MAX;
 use crate::parse::definitions::{Level, NamespaceChange, Namespaces};
 use crate::parse::names::{is_of_users, no_schema, shown};
 use crate::run::Run;
-use crate::run::system_tables::create_system_table;
 use crate::write::draft::publish::edit_tables;
 use datafusion::sql::sqlparser::ast::DropBehavior;
 use ebla_client::{Reason, v1};
@@ -24,11 +22,11 @@ use ebla_pgtypes::session::Session as _;
 /// The names of the default database. Tools connect to the second one to create another.
 pub(crate) const DEFAULT_NAMES: [&str; 2] = [DEFAULT_DATABASE, "postgres"];
 
-/// The default database has a definition of this kind for each name that another one has had.
-pub(crate) const FORMER_DATABASE: &str = "database";
-
 pub(crate) fn no_database(name: &str) -> Failure {
-    bad_query("3D000", format!("database {name:?} does not exist: create it, or see pg_database"))
+    let hint = format!(
+        "database {name:?} does not exist: create it, or name another, such as the default database {DEFAULT_DATABASE:?}"
+    );
+    bad_query("3D000", hint)
 }
 
 pub(super) async fn change(
@@ -71,8 +69,7 @@ async fn change_database(run: &mut Run, name: &str, change: NamespaceChange) -> 
         }
         NamespaceChange::Create { .. } => {
             create(run, record).await?;
-            create(run, namespace_name(&[name, PUBLIC_SCHEMA])).await?;
-            remember(run, name).await
+            create(run, namespace_name(&[name, PUBLIC_SCHEMA])).await
         }
         NamespaceChange::Drop { if_exists: true, .. } if !exists => Ok(()),
         NamespaceChange::Drop { .. } | NamespaceChange::Owner if !exists => Err(no_database(name)),
@@ -97,7 +94,6 @@ async fn drop_database(run: &mut Run, (name, record): (&str, &str), forces: bool
         );
         return Err(failed("55006", hint));
     }
-    remember(run, name).await?;
     let tables = run.listed().await?.iter().flat_map(|summary| &summary.table);
     let dropped = tables.filter(|table| lies_in(&table.name, record));
     let edits = dropped.map(|table| v1::TableEdit { new_name: String::new(), ..editing(table) }).collect();
@@ -107,31 +103,6 @@ async fn drop_database(run: &mut Run, (name, record): (&str, &str), forces: bool
         actor.end_sessions_of(oid).await;
     }
     Ok(())
-}
-
-/// Keeps a name from reaching the default database ever again. The worker does that with its own rights.
-async fn remember(run: &Run, name: &str) -> Result<()> {
-    let (client, table) = (run.engine.feeds.client().await?, namespace_name(&[DEFAULT_DATABASE]));
-    create_system_table(client, &table, None).await?;
-    let stored = client.current_table(&table).await?;
-    let mut known = stored.definitions.iter().filter(|it| it.kind == FORMER_DATABASE);
-    let count = known.clone().count();
-    if known.any(|it| it.name == name) {
-        return Ok(());
-    }
-    if count >= FORMER_DATABASES_MAX {
-        let hint = format!(
-            "databases have had {FORMER_DATABASES_MAX} names: use one again, or forget them with `ebla table drop {table}`"
-        );
-        return Err(failure(Reason::LimitReached, "54000", hint));
-    }
-    let definition =
-        v1::Definition { kind: FORMER_DATABASE.to_owned(), name: name.to_owned(), ..Default::default() };
-    match client.admin().define(defining(&table, &definition)).await {
-        // Another session has just done the same.
-        Err(error) if error.reason() != Reason::ConditionFailed => Err(error.into()),
-        Ok(_) | Err(_) => Ok(()),
-    }
 }
 
 async fn change_schema(run: &mut Run, name: &str, change: NamespaceChange) -> Result<()> {
