@@ -67,7 +67,7 @@ pub use server::{CheckRestart, DiscardCopies, Server};
 pub use sql::{ProtoFiles, Queries, Schema, Sql, Work, Worker, Workers};
 pub use table::Table;
 pub use tablet::{RecoverTablets, Tablet, VerifyTablet};
-pub use tls::Tls;
+pub use tls::{Tls, TlsMode};
 pub use transaction::{CommitTransaction, Transaction};
 pub use upgrade::{FinalizeUpgrade, Upgrade};
 pub use web::Web;

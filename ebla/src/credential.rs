@@ -6,7 +6,7 @@ use crate::exit::Failure;
 use anyhow::Context as _;
 use ebla_embedded::roles::{ADMIN_TOKEN, Directory};
 use ebla_keys::KeySource;
-use ebla_proto::access::{AdminSecrets, Credential, Mode};
+use ebla_proto::access::{AdminSecrets, Credential, Mode, secret_lines};
 use encoding_rs::UTF_8;
 use std::env::VarError;
 use std::fs;
@@ -35,8 +35,7 @@ impl From<AuthMode> for Mode {
 pub fn token(global: &Global) -> anyhow::Result<Option<String>> {
     if let Some(path) = &global.token_file {
         let text = read("--token-file", path)?;
-        let first = text.lines().find(|line| !line.trim().is_empty());
-        return Ok(Some(first.unwrap_or_default().to_owned()));
+        return Ok(Some(secret_lines(&text).next().unwrap_or_default().to_owned()));
     }
     match std::env::var(VARIABLE) {
         Ok(token) => Ok((!token.trim().is_empty()).then_some(token)),
@@ -179,7 +178,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("admin.token");
         let (first, second) = ("1".repeat(32), "2".repeat(32));
-        fs::write(&path, format!("\n{first}\n{second}\n")).unwrap();
+        fs::write(&path, format!("\n#{second}\n{first}\n{second}\n")).unwrap();
         let global = global(&["--token-file", path.to_str().unwrap()]);
         assert_eq!(token(&global).unwrap(), Some(first));
         assert!(!credential(&global).unwrap().is_none());

@@ -74,6 +74,8 @@ pub fn main() -> ExitCode {
     }
     let (format, restarts_max) = (cli.global.output, cli.command.restarts_max());
     if cli.command.is_server() {
+        // What a server writes is private also in a directory that it may not make so.
+        rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
         stderr::start_queue();
     } else {
         hints::start(cli.global.connection_flags());

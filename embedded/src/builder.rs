@@ -8,7 +8,7 @@ use crate::settings::{Addresses, Protection, Settings};
 use ebla_kernel::edit::Dialect;
 use ebla_keys::KeySource;
 use ebla_proto::access::{AdminSecrets, Credential, Mode};
-use ebla_proto::address::{is_wildcard, memory};
+use ebla_proto::address::{is_loopback, is_wildcard, memory};
 use ebla_proto::hooks::{Hooks, OpenCheck, OpenServices};
 use ebla_tabletserver::{MEMORY_BYTES_DEFAULT, MEMORY_BYTES_MIN};
 use ebla_tls::{Network, TlsSettings};
@@ -24,6 +24,7 @@ pub struct Builder {
     listen: Option<String>,
     advertise: Option<String>,
     tls: Option<TlsSettings>,
+    ends_tls: bool,
     auth: Option<Mode>,
     key_file: Option<PathBuf>,
     accepts_loss: bool,
@@ -40,6 +41,7 @@ impl Builder {
             listen,
             advertise,
             tls,
+            ends_tls: false,
             auth,
             key_file,
             accepts_loss: false,
@@ -65,13 +67,19 @@ impl Builder {
     }
 
     /// Encrypts the ports of [`listen`](Self::listen), as `--tls-ca`, `--tls-cert` and `--tls-key` do. Without ports
-    /// it has no effect.
+    /// it has no effect. The directory then refuses to open ports without it.
     pub fn tls(self, settings: TlsSettings) -> Self {
-        Self { tls: Some(settings), ..self }
+        Self { tls: Some(settings), ends_tls: false, ..self }
+    }
+
+    /// Lets a directory that has used [`tls`](Self::tls) open its ports in plaintext from now on, as `--tls off` does.
+    pub fn tls_off(self) -> Self {
+        Self { tls: None, ends_tls: true, ..self }
     }
 
     /// Whether callers need access tokens, as with `--auth`. The file `admin.token` in the directory has a secret
-    /// that allows everything. By default a directory requires tokens if it did at its last start.
+    /// that allows everything. By default a directory requires tokens if it did at its last start, or if it is new
+    /// and listens beyond loopback. One that has run without tokens needs this call to listen there.
     pub fn auth(self, mode: Mode) -> Self {
         Self { auth: Some(mode), ..self }
     }
@@ -135,7 +143,7 @@ impl Builder {
         let directory = Directory(&self.dir);
         let masters = directory.group().map_or(1, |group| group.len());
         let (bound, advertised) = self.addresses(masters, directory.servers().max(1))?;
-        let made = fs::create_dir_all(&self.dir).and_then(|()| self.dir.canonicalize());
+        let made = ebla_durable::create_private_dir(&self.dir).and_then(|()| self.dir.canonicalize());
         let data_dir = made.map_err(Error::file(&self.dir))?;
         let protection = self.protection(Directory(&data_dir))?;
         Ok(Settings {
@@ -186,10 +194,16 @@ impl Builder {
 
     fn protection(&self, directory: Directory<'_>) -> Result<Protection, Error> {
         let tls = self.tls.clone().filter(|_| self.listen.is_some());
-        let auth =
-            self.auth.unwrap_or_else(|| if directory.required_tokens() { Mode::Required } else { Mode::Off });
+        let (auth, is_auth_given) = (self.mode(directory)?, self.auth.is_some());
+        if self.ends_tls {
+            directory.end_tls();
+        } else if self.listen.is_some() && tls.is_none() && directory.recorded_tls() == Some(true) {
+            let hint =
+                "this data directory has used TLS: call tls() again, or tls_off() to serve in plaintext";
+            return Err(Error::Option(hint.to_owned()));
+        }
         if auth == Mode::Off {
-            return Ok(Protection { tls, ..Protection::default() });
+            return Ok(Protection { tls, is_auth_given, ..Protection::default() });
         }
         let path = directory.admin_token()?;
         let unusable = |why: String| Error::Option(format!("the file {} {why}", path.display()));
@@ -197,6 +211,21 @@ impl Builder {
         let accepted = AdminSecrets::parse(&text).map_err(unusable)?;
         let shown =
             Credential::new(accepted.first().unwrap_or_default()).map_err(|error| unusable(error.message))?;
-        Ok(Protection { tls, auth, accepted, shown, ..Protection::default() })
+        Ok(Protection { tls, auth, is_auth_given, accepted, shown, ..Protection::default() })
+    }
+
+    fn mode(&self, directory: Directory<'_>) -> Result<Mode, Error> {
+        if let Some(mode) = self.auth.or_else(|| directory.required_tokens().then_some(Mode::Required)) {
+            return Ok(mode);
+        }
+        let is_public = |listen: &&String| !is_loopback(listen).unwrap_or(false);
+        match self.listen.as_ref().filter(is_public) {
+            None => Ok(Mode::Off),
+            Some(listen) if directory.ran_open() => Err(Error::Option(format!(
+                "listen({listen:?}) serves other machines, and this data directory has not required access \
+                 tokens: call auth(Auth::Required), or auth(Auth::Off) to allow every caller"
+            ))),
+            Some(_) => Ok(Mode::Required),
+        }
     }
 }

@@ -7,7 +7,7 @@
 //! ```
 
 use crate::error::Error;
-use ebla_proto::access::{Mode, random_secret, recorded_mode};
+use ebla_proto::access::{Mode, end_tls, ran_open, random_secret, recorded_mode, recorded_tls};
 use ebla_proto::hex::to_hex;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -50,6 +50,29 @@ impl Directory<'_> {
         let modes = roles.map(|role| recorded_mode(&role));
         modes.contains(&Some(Mode::Required))
             || (modes.iter().all(Option::is_none) && ebla_tabletserver::had_admin_secrets(&self.server(1)))
+    }
+
+    /// Whether the roles have run here without requiring tokens.
+    #[must_use]
+    pub fn ran_open(self) -> bool {
+        self.roles().any(|role| ran_open(&role))
+    }
+
+    /// Whether the roles use TLS; none if none of them has a record.
+    #[must_use]
+    pub fn recorded_tls(self) -> Option<bool> {
+        self.roles().filter_map(|role| recorded_tls(&role)).max()
+    }
+
+    /// Records that an operator has turned TLS off.
+    pub fn end_tls(self) {
+        self.roles().for_each(|role| end_tls(&role));
+    }
+
+    fn roles(self) -> impl Iterator<Item = PathBuf> {
+        let masters = self.group().map_or(1, |group| group.len());
+        let masters = (1..=masters).map(move |number| self.master(number));
+        masters.chain((1..=self.servers()).map(move |number| self.server(number)))
     }
 
     /// The file with the secret of the roles, which is created if it is missing.

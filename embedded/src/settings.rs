@@ -25,6 +25,8 @@ pub struct Protection {
     pub tls: Option<TlsSettings>,
     /// Whether they ask for tokens.
     pub auth: Mode,
+    /// Whether an operator chose `auth`.
+    pub is_auth_given: bool,
     /// The secrets that allow everything.
     pub accepted: AdminSecrets,
     /// What they show to each other.
@@ -40,6 +42,7 @@ impl Default for Protection {
         Self {
             tls: None,
             auth: Mode::Off,
+            is_auth_given: false,
             accepted: AdminSecrets::default(),
             shown: Credential::default(),
             audit_keys: false,
@@ -93,7 +96,7 @@ impl Settings {
             keys: self.keys.clone(),
             tls: protection.tls.clone(),
             auth: protection.auth,
-            is_auth_given: true,
+            is_auth_given: protection.is_auth_given,
             admin_secrets: protection.accepted.clone(),
             credential: protection.shown.clone(),
             audit_keys: protection.audit_keys,

@@ -7,7 +7,9 @@ use crate::raft::view::View;
 use ebla_kernel::ids::ServerId;
 use ebla_kernel::meta::{ClusterId, SecretHash};
 use ebla_proto::access::wire::list_to_wire;
-use ebla_proto::access::{Audit, Gate, GateSettings, Mode, STAYS_CLOSED, record_mode, recorded_mode};
+use ebla_proto::access::{
+    Audit, Gate, GateSettings, Mode, STAYS_CLOSED, record_mode, record_tls, recorded_mode,
+};
 use ebla_proto::v1::AccessList;
 use ebla_tls::peer_at_gate;
 use std::collections::BTreeMap;
@@ -22,6 +24,8 @@ pub(crate) const AUDIT_DIR: &str = "audit";
 pub(crate) struct Access {
     /// Stands before all services.
     pub gate: Gate,
+    /// Whether an operator chose the mode of the gate.
+    pub is_mode_given: bool,
     data_dir: PathBuf,
     /// Secrets of the file that this master reads.
     admin: Vec<SecretHash>,
@@ -49,7 +53,8 @@ impl Access {
         }
         let admin = config.admin_secrets.hashes().to_vec();
         let (known, list, confirmed) = (Mutex::default(), watch::Sender::new(None), Mutex::default());
-        let access = Self { gate, data_dir: config.data_dir.clone(), admin, known, list, confirmed };
+        let (is_mode_given, data_dir) = (config.given_auth().is_some(), config.data_dir.clone());
+        let access = Self { gate, is_mode_given, data_dir, admin, known, list, confirmed };
         access.catch_up(view);
         access
     }
@@ -59,13 +64,16 @@ impl Access {
         let has_tokens = view.state().access_tokens().iter().next().is_some();
         match (config.given_auth(), recorded_mode(&self.data_dir)) {
             (None, Some(Mode::Required)) => tracing::warn!("{STAYS_CLOSED}"),
-            (None, None) if has_tokens => tracing::warn!(
+            (None, _) if has_tokens => tracing::warn!(
                 "the cluster has access tokens, and this master does not require them: give --auth \
                  required, or --auth off if that is intended"
             ),
             (Some(_) | None, _) => {}
         }
         record_mode(&self.data_dir, self.gate.mode());
+        if config.tls.is_some() {
+            record_tls(&self.data_dir);
+        }
     }
 
     /// Notes that another master requires tokens. A master without `--auth` then does the same.

@@ -57,7 +57,7 @@ impl Identity {
 
 /// What a master makes in its directory before the first tablet server registers. The identity is last: a
 /// directory with files and no identity is refused.
-const MADE: [&str; 7] = [LOG_DIR, "snapshots", "REACHED", "AUTH", BACKUP_SCRATCH, AUDIT_DIR, IDENTITY];
+const MADE: [&str; 8] = [LOG_DIR, "snapshots", "REACHED", "AUTH", "TLS", BACKUP_SCRATCH, AUDIT_DIR, IDENTITY];
 
 /// The order to empty a data directory when it is closed.
 #[derive(Clone, Debug, Default)]
@@ -101,7 +101,7 @@ impl DataDir {
     /// Creates the directory where needed and locks it.
     pub fn open(path: &Path) -> Result<Self, Error> {
         let doing = || format!("opening the data directory {}", path.display());
-        fs::create_dir_all(path).map_err(Error::io(doing()))?;
+        ebla_durable::create_private_dir(path).map_err(Error::io(doing()))?;
         let lock = File::create(path.join(LOCK)).map_err(Error::io(doing()))?;
         match lock.try_lock() {
             Ok(()) => {

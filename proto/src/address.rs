@@ -75,6 +75,14 @@ pub fn is_wildcard(address: &str) -> bool {
     host.split('.').all(is_zero) || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_unspecified())
 }
 
+/// Whether only this machine reaches a port that listens at HOST:PORT. It blocks while a name resolves.
+///
+/// # Errors
+/// When the name does not resolve.
+pub fn is_loopback(address: &str) -> io::Result<bool> {
+    Ok(std::net::ToSocketAddrs::to_socket_addrs(address)?.all(|it| it.ip().to_canonical().is_loopback()))
+}
+
 /// The address of a role inside an embedded database. `number` counts from 1.
 #[must_use]
 pub fn memory(number: usize) -> String {

@@ -9,7 +9,7 @@ use crate::clock::Clock;
 use crate::config::Config;
 use crate::durable_file::{self, replace_private};
 use ebla_proto::access::{
-    Audit, Gate, GateSettings, Mode, STAYS_CLOSED, record_mode, recorded_mode, start_mode, wire,
+    Audit, Gate, GateSettings, Mode, STAYS_CLOSED, record_mode, record_tls, recorded_mode, start_mode, wire,
 };
 use ebla_proto::v1::{AccessList, Protection};
 use ebla_tls::peer_at_gate;
@@ -56,6 +56,9 @@ impl Access {
             (None, _) if !config.proves_itself() => {}
             (None, Some(Mode::Off | Mode::Optional)) => gate.follow(),
             (None, None) => gate.follow_undecided(),
+        }
+        if config.tls.is_some() {
+            record_tls(&config.data_dir);
         }
         let data_dir = config.data_dir.clone();
         let access = Self { gate, data_dir, path: config.data_dir.join(FILE), stored: Mutex::default() };

@@ -203,7 +203,7 @@ impl DataDir {
     /// `InUse`, `NewerFormat`, `Garbage`, `Missing` or `Io`; nothing was changed in it.
     pub fn open(path: &Path) -> Result<Self, IdentityError> {
         let io_error = |tried| move |source| IdentityError::Io { dir: path.into(), tried, source };
-        fs::create_dir_all(path).map_err(io_error("create directories"))?;
+        ebla_durable::create_private_dir(path).map_err(io_error("create directories"))?;
         let lock = lock(path)?;
         let text = read_identity(&path.join(IDENTITY)).map_err(io_error("read IDENTITY"))?;
         let was_empty = text.is_none();

@@ -8,9 +8,9 @@ use ebla_proto::access::LOBBY_PLACES_DEFAULT;
 /// How a server treats its callers.
 #[derive(Args, Clone, Copy, Default, Debug)]
 pub struct Auth {
-    /// Whether clients must authenticate with an access token; default: `required` with `dev --secure` or if
-    /// the data directory or the masters require tokens, otherwise `off`
-    #[arg(long, value_enum, value_name = "MODE")]
+    /// Whether clients must authenticate with an access token; default: `required` with a port beyond loopback,
+    /// --http-apps or `dev --secure`, or if the data directory or the masters require tokens, otherwise `off`
+    #[arg(long, env = "EBLA_AUTH", value_enum, value_name = "MODE")]
     pub auth: Option<AuthMode>,
     /// Include row keys in the audit log
     #[arg(long)]
@@ -23,7 +23,7 @@ pub struct Auth {
 /// Whether a server asks for tokens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum AuthMode {
-    /// Allow every request.
+    /// Allow every request, and create no tokens.
     Off,
     /// Allow every request, and log those that `required` would deny.
     Optional,
@@ -41,7 +41,7 @@ pub enum Token {
     Describe(TokenName),
     /// Revoke a token: servers reject it and close its streams
     Revoke(TokenName),
-    /// Generate a new secret for a token and print it
+    /// Generate a new secret for a token and print it; the old one stops working
     Rotate(RotateToken),
     /// Change a token's rate and connection limits; its secret stays the same
     Limit(LimitToken),

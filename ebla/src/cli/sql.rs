@@ -116,8 +116,9 @@ pub struct Worker {
     pub memory: Option<u64>,
     #[command(flatten)]
     pub queries: Queries,
-    /// With `required`, refuse to work for a cluster that accepts callers without a token
-    #[arg(long, value_enum, value_name = "MODE")]
+    /// With `required`, refuse to work for a cluster that accepts callers without a token; default: `required` with a
+    /// port beyond loopback or --http-apps, otherwise `off`
+    #[arg(long, env = "EBLA_AUTH", value_enum, value_name = "MODE")]
     pub auth: Option<AuthMode>,
     /// Serve HTTP on this address; default: off
     #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
@@ -150,6 +151,9 @@ pub struct Queries {
     /// Default for the sessions of the Postgres port, such as `ebla.lenient=on`; may be repeated
     #[arg(long, value_parser = setting, value_name = "NAME=VALUE")]
     pub postgres_setting: Vec<(String, String)>,
+    /// Without certificates, let other machines send their access tokens to the Postgres port in plaintext
+    #[arg(long)]
+    pub postgres_plaintext: bool,
     /// Memory for the joins, sorts and groups of one statement; default: a quarter of the worker's
     #[arg(long, value_parser = parse::bytes, value_name = "BYTES")]
     pub query_memory: Option<u64>,

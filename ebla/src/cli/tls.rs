@@ -17,7 +17,7 @@ pub struct Tls {
     /// Private key for --tls-cert
     #[arg(long, global = true, env = "EBLA_TLS_KEY", value_name = "FILE")]
     pub tls_key: Option<OsString>,
-    /// TLS mode; default: `required` with --tls-ca, otherwise `off`
+    /// TLS mode; default: `required` with --tls-ca, otherwise `off`. A server that has used TLS needs `off` to start without it
     #[arg(long = "tls", global = true, env = "EBLA_TLS", value_enum, value_name = "MODE")]
     pub tls_mode: Option<TlsMode>,
 }

@@ -10,6 +10,7 @@ use ebla_client::Client;
 use ebla_client::v1::MetadataKeeper;
 use ebla_kernel::meta::State;
 use ebla_proto::access::{AdminSecrets, Mode, record_mode};
+use ebla_proto::address::is_loopback;
 use ebla_proto::shell;
 use ebla_tls::{TlsSettings, Transport};
 use futures::future::join_all;
@@ -95,6 +96,8 @@ impl Start {
         }
         if needs.tokens {
             start.add("--auth", "required");
+        } else if !is_loopback(args.listen.as_deref().unwrap_or(&start.address)).unwrap_or(false) {
+            start.add("--auth", "off");
         }
         start.add_secrets(global, args, needs)?;
         start.add_certificates(global, needs)?;

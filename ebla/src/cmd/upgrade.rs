@@ -106,6 +106,7 @@ fn wanted_backups(args: &FinalizeUpgrade, status: &v1::GetStatusResponse) -> Vec
         tables: schedule.tables.clone(),
         rate_bytes: schedule.rate_bytes,
         encrypted: schedule.encrypted,
+        unencrypted: !schedule.encrypted,
         by: author(),
         ..v1::CreateBackupRequest::default()
     };

@@ -50,9 +50,12 @@ pub struct CreateBackup {
     /// Upload rate limit per server, in bytes per second; default: what one idle CPU core can send
     #[arg(long, value_parser = parse::rate, value_name = "BYTES/s")]
     pub rate: Option<u64>,
-    /// Encrypt the files with the servers' backup key (EBLA_BACKUP_KEY_FILE)
+    /// Fail if the servers have no backup key; with a key, the backup is encrypted by default
     #[arg(long)]
     pub encrypt: bool,
+    /// Do not encrypt, although the servers have a backup key
+    #[arg(long, conflicts_with = "encrypt")]
+    pub no_encrypt: bool,
     /// Wait until the backup is done
     #[arg(long = "wait")]
     pub until_done: bool,
@@ -71,6 +74,7 @@ pub async fn create(context: &Context, args: &CreateBackup) -> anyhow::Result<Ba
         parent_id: args.incremental_from.clone().unwrap_or_default(),
         rate_bytes: args.rate.unwrap_or(0),
         encrypted: args.encrypt,
+        unencrypted: args.no_encrypt,
         by: context.caller.clone(),
     };
     Ok(BackupJob::from(&context.admin().create_backup(request).await?))

@@ -229,8 +229,8 @@ pub async fn set_keys(context: &Context, args: &SetKeys) -> anyhow::Result<Chang
 pub struct RotateToken {
     /// Name of the token
     pub name: String,
-    /// Grace period in which the old secret is still accepted; 0s: none
-    #[arg(long, default_value = "1h", value_parser = parse::age, value_name = "DURATION")]
+    /// Grace period in which the old secret is still accepted, such as 1h
+    #[arg(long, default_value = "0s", value_parser = parse::age, value_name = "DURATION")]
     pub keep: Duration,
     #[command(flatten)]
     pub wait: Wait,

@@ -6,7 +6,7 @@
 //! DIR/server-1 ..         one directory per tablet server
 //! DIR/worker              search indexes, and temporary files of SQL
 //! DIR/certificates        with `--secure`: a CA, and the certificate of all roles
-//! DIR/admin.token         with `--secure` or `--auth`: the secret of the roles, which allows everything
+//! DIR/admin.token         where tokens are checked: the secret of the roles, which allows everything
 //! ```
 //!
 //! The roles are those of `ebla master` and `ebla tabletserver` and talk over loopback, or by the host of
@@ -21,7 +21,7 @@ use super::role::{warn_if_open, warn_if_wildcard};
 use super::s3::S3Port;
 use super::worker::{Worker, bind, check_settings};
 use crate::cli::{Dev, Global};
-use crate::credential::{DEV_FILE, master_keys};
+use crate::credential::master_keys;
 use crate::http::{self, Pages};
 use crate::signals::Signals;
 use crate::stderr;
@@ -81,9 +81,7 @@ async fn run_plan(
         zone: None,
     };
     let gateway = Gateway::start(args.bigtable.as_deref(), &reach).await?;
-    let token = std::fs::read_to_string(args.data_dir.join(DEV_FILE))
-        .ok()
-        .and_then(|text| text.lines().next().map(str::to_owned));
+    let token = settings.protection.accepted.first().map(str::to_owned);
     let s3 = S3Port::start(&args.web, &reach, token.clone()).await?;
     let redis = RedisPorts::start(&args.web, &reach).await?;
     let tables = super::redis::create_tables(&args.web, &reach, token.clone());

@@ -37,7 +37,7 @@ impl Plan {
     /// The plan of the data directory, brought in line with the flags, and every port free.
     /// Also returns the reservations of new ports. Hold them until the roles listen.
     pub fn load_or_make(args: &Dev) -> anyhow::Result<(Self, Vec<FreePort>)> {
-        fs::create_dir_all(&args.data_dir)
+        ebla_durable::create_private_dir(&args.data_dir)
             .with_context(|| format!("cannot create the data directory {}", args.data_dir.display()))?;
         let path = args.data_dir.join(FILE);
         let kept = read(&path)?;
@@ -257,7 +257,12 @@ mod tests {
             http: None,
             web: Web::default(),
             bigtable: None,
-            queries: crate::cli::Queries { postgres: None, postgres_setting: Vec::new(), query_memory: None },
+            queries: crate::cli::Queries {
+                postgres: None,
+                postgres_setting: Vec::new(),
+                postgres_plaintext: false,
+                query_memory: None,
+            },
             accept_loss: false,
             secure: false,
             restarts: Restarts { restarts_max: 0 },

@@ -2,7 +2,8 @@
 //! data directory, and by the secret in `admin.token`.
 
 use super::dev_plan::Plan;
-use crate::cli::{Auth, AuthMode, Dev, Global};
+use super::exposure::{HAD_TLS, Ports, was_open};
+use crate::cli::{Auth, AuthMode, Dev, Global, TlsMode};
 use crate::credential::{DEV_FILE, Secrets};
 use crate::exit::Failure;
 use anyhow::Context as _;
@@ -38,32 +39,12 @@ impl Protection {
         let auth = match args.auth.auth {
             Some(given) => given,
             None if args.secure => AuthMode::Required,
-            None if Directory(&dir).required_tokens() => {
-                tracing::warn!("{STAYS_CLOSED}");
-                AuthMode::Required
-            }
-            None => AuthMode::Off,
+            None => default_auth(Directory(&dir), args, plan)?,
         };
-        let tls = if args.secure { Some(make_certificates(&dir, args, plan)?) } else { given(global)? };
-        if tls.is_none() && auth != AuthMode::Off && dir.join(CERTIFICATES).exists() {
-            tracing::warn!(
-                "an earlier start encrypted connections, and this one does not: give --secure again"
-            );
-        }
-        let protection = Self { tls, auth, secrets: Secrets::of_dev(&dir, auth)?, flags: args.auth, dir };
-        if protection.is_given_up() {
-            tracing::warn!(
-                "an earlier start protected this cluster, and now every caller that reaches its ports may do \
-                 everything: give --secure again"
-            );
-        }
-        Ok(protection)
-    }
-
-    /// Whether an earlier start protected the cluster, and this one does not.
-    fn is_given_up(&self) -> bool {
-        let had_any = [CERTIFICATES, DEV_FILE].iter().any(|name| self.dir.join(name).exists());
-        had_any && self.tls.is_none() && self.auth == AuthMode::Off
+        let makes_certificates = args.secure || stays_secure(global, &dir)?;
+        let tls =
+            if makes_certificates { Some(make_certificates(&dir, args, plan)?) } else { given(global)? };
+        Ok(Self { tls, auth, secrets: Secrets::of_dev(&dir, auth)?, flags: args.auth, dir })
     }
 
     /// This protection as the roles take it.
@@ -71,6 +52,7 @@ impl Protection {
         roles::Protection {
             tls: self.tls.clone(),
             auth: self.auth.into(),
+            is_auth_given: self.flags.auth.is_some(),
             accepted: self.secrets.accepted.clone(),
             shown: self.secrets.shown.clone(),
             audit_keys: self.flags.audit_keys,
@@ -104,6 +86,45 @@ impl Protection {
             lines.insert(0, format!("export EBLA_ENDPOINTS={}\n", shell::word(endpoint)));
         }
         lines.concat()
+    }
+}
+
+/// The mode of a start without `--auth` and `--secure`.
+fn default_auth(directory: Directory<'_>, args: &Dev, plan: &Plan) -> anyhow::Result<AuthMode> {
+    if directory.required_tokens() {
+        tracing::warn!("{STAYS_CLOSED}");
+        return Ok(AuthMode::Required);
+    }
+    let bound = plan.bound(args);
+    let ports = Ports {
+        listen: &[bound.masters, bound.servers].concat(),
+        http: args.http.as_deref(),
+        postgres: args.queries.postgres.as_deref(),
+        bigtable: args.bigtable.as_deref(),
+        web: &args.web,
+    };
+    match ports.public()? {
+        None => Ok(AuthMode::Off),
+        Some(port) if directory.ran_open() => Err(was_open(&port).into()),
+        Some(_) => Ok(AuthMode::Required),
+    }
+}
+
+/// Whether a start without `--secure` uses the CA of an earlier one. Certificates of the user must be given again.
+fn stays_secure(global: &Global, dir: &Path) -> anyhow::Result<bool> {
+    if global.tls.tls_mode == Some(TlsMode::Off) {
+        Directory(dir).end_tls();
+        return Ok(false);
+    }
+    if global.tls.settings()?.is_some_and(|tls| tls.own.is_some()) {
+        return Ok(false);
+    }
+    let has_ca = dir.join(CERTIFICATES).join("ca.key").exists();
+    match Directory(dir).recorded_tls() {
+        Some(true) if !has_ca => Err(Failure::usage(HAD_TLS).into()),
+        Some(is_on) => Ok(is_on),
+        // Releases before 0.6.0 left no record.
+        None => Ok(has_ca),
     }
 }
 
@@ -170,20 +191,20 @@ mod tests {
 
     #[test]
     fn secure_asks_for_tokens_unless_it_is_told_otherwise() {
-        let dir = tempfile::tempdir().unwrap();
         for (flags, is_encrypted, auth) in [
             (&["--secure"][..], true, AuthMode::Required),
             (&["--secure", "--auth", "off"], true, AuthMode::Off),
             (&["--auth", "optional"], false, AuthMode::Optional),
+            (&["--postgres", "0.0.0.0:1"], false, AuthMode::Required),
+            (&["--http-apps", "127.0.0.1:1"], false, AuthMode::Required),
             (&[], false, AuthMode::Off),
         ] {
-            let protection = protection(dir.path(), flags);
-            assert_eq!((protection.tls.is_some(), protection.auth), (is_encrypted, auth), "{flags:?}");
-            assert_eq!(protection.exports("h:1").is_empty(), flags.is_empty(), "{flags:?}");
-            // The directory has what the starts before have made.
-            assert_eq!(protection.is_given_up(), flags.is_empty(), "{flags:?}");
+            let dir = tempfile::tempdir().unwrap();
+            let first = protection(dir.path(), flags);
+            assert_eq!((first.tls.is_some(), first.auth), (is_encrypted, auth), "{flags:?}");
+            assert_eq!(first.exports("h:1").is_empty(), flags.is_empty(), "{flags:?}");
+            assert_eq!(protection(dir.path(), &[]).tls, first.tls, "{flags:?}");
+            assert_eq!(protection(dir.path(), &["--tls", "off"]).tls, None, "{flags:?}");
         }
-        let new = tempfile::tempdir().unwrap();
-        assert!(!protection(new.path(), &[]).is_given_up());
     }
 }

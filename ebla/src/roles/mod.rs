@@ -7,6 +7,7 @@
 //! | `role.rs` | `ebla master` and `ebla tabletserver` |
 //! | `dev.rs`, `dev_http.rs` | `ebla dev`; its HTTP port |
 //! | `dev_plan.rs`, `dev_protection.rs` | its roles and their ports; its certificates and tokens |
+//! | `exposure.rs` | what a start without `--auth` or certificates may serve |
 //! | `worker.rs` | `ebla worker`, and the worker of `ebla dev` |
 
 mod bigtable;
@@ -14,6 +15,7 @@ mod dev;
 mod dev_http;
 mod dev_plan;
 mod dev_protection;
+mod exposure;
 mod redis;
 mod role;
 mod s3;

@@ -1,6 +1,7 @@
 //! `ebla master` and `ebla tabletserver`: one role until a signal or its death.
 
 use super::bigtable::Gateway;
+use super::exposure::{Ports, Server, certificates};
 use super::redis::RedisPorts;
 use super::s3::S3Port;
 use crate::again::Died;
@@ -12,10 +13,11 @@ use crate::parse;
 use crate::signals::Signals;
 use anyhow::Context as _;
 use ebla_master::Master;
-use ebla_proto::access::{Gate, Mode, STAYS_CLOSED, start_mode};
+use ebla_proto::access::{Credential, Gate, Mode, STAYS_CLOSED, start_mode};
 use ebla_proto::address::is_wildcard;
 use ebla_tabletserver::machine;
 use ebla_tabletserver::{MemoryShares, TabletServer};
+use ebla_tls::TlsSettings;
 use futures::future::OptionFuture;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -157,9 +159,19 @@ pub async fn run_master(global: &Global, args: MasterArgs) -> anyhow::Result<Exi
         None if args.web.s3.is_some() => token(global)?,
         first => first.map(str::to_owned),
     };
+    let (tls, listen) = (certificates(global, &args.data_dir)?, master.bind.as_slice());
+    let auth = Server {
+        auth: args.auth.auth,
+        data_dir: &args.data_dir,
+        ports: Ports { listen, http: args.http.as_deref(), postgres: None, bigtable: None, web: &args.web },
+        proves_itself: secrets.accepted.first().is_some()
+            || tls.as_ref().is_some_and(TlsSettings::proves_servers),
+        secret_flag: "--admin-token-file",
+    }
+    .mode()?;
     let config = ebla_master::Config {
-        auth: args.auth.auth.map(Mode::from).unwrap_or_default(),
-        is_auth_given: args.auth.auth.is_some(),
+        auth: auth.unwrap_or_default(),
+        is_auth_given: auth.is_some(),
         audit_keys: args.auth.audit_keys,
         unauthenticated_connections: args.auth.unauthenticated_connections,
         admin_secrets: secrets.accepted,
@@ -167,7 +179,7 @@ pub async fn run_master(global: &Global, args: MasterArgs) -> anyhow::Result<Exi
         replace_after: args.replace_after.0,
         balance_interval: args.balance_interval.0,
         snapshot_entries: args.snapshot_entries,
-        tls: global.tls.settings()?,
+        tls,
         keys: master_keys(&args.master_keys),
         ..master
     };
@@ -188,10 +200,37 @@ pub async fn run_master(global: &Global, args: MasterArgs) -> anyhow::Result<Exi
 /// rows compressed, and for other processes.
 const MEMORY_SHARE: u64 = 4;
 
+/// The mode that the flags or the ports of a tablet server demand. It must be able to work in that mode.
+fn mode_of_tabletserver(
+    args: &Tabletserver,
+    credential: &Credential,
+    tls: Option<&TlsSettings>,
+) -> anyhow::Result<Option<Mode>> {
+    let (listen, http, bigtable) =
+        (std::slice::from_ref(&args.listen), args.http.as_deref(), args.bigtable.as_deref());
+    let server = Server {
+        auth: args.auth.auth,
+        data_dir: &args.data_dir,
+        ports: Ports { listen, http, postgres: None, bigtable, web: &args.web },
+        proves_itself: !credential.is_none() || tls.is_some_and(TlsSettings::proves_servers),
+        secret_flag: "--token-file",
+    };
+    let given = server.mode()?;
+    if start_mode(given, &args.data_dir) == Mode::Required && !server.proves_itself {
+        let hint = "with --auth required a tablet server shows masters and other servers who it is: give a \
+                    certificate with --tls-ca, --tls-cert and --tls-key, without --tls optional, or a secret \
+                    with --token-file or EBLA_TOKEN";
+        let hint = if given.is_some() { hint.to_owned() } else { format!("{STAYS_CLOSED}; {hint}") };
+        return Err(Failure::usage(hint).into());
+    }
+    Ok(given)
+}
+
 /// Runs a tablet server.
 pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Result<ExitCode> {
-    let (own_token, tls) = (token(global)?, global.tls.settings()?);
+    let (own_token, tls) = (token(global)?, certificates(global, &args.data_dir)?);
     let credential = own_token.as_deref().map(shown).transpose()?.unwrap_or_default();
+    let auth = mode_of_tabletserver(&args, &credential, tls.as_ref())?;
     let advertise = args.advertise.map(|advertised| advertised.of(&args.listen));
     let endpoints =
         [std::slice::from_ref(advertise.as_ref().unwrap_or(&args.listen)), &args.masters].concat();
@@ -204,8 +243,8 @@ pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Re
         zone,
     };
     let config = ebla_tabletserver::Config {
-        auth: args.auth.auth.map(Mode::from).unwrap_or_default(),
-        is_auth_given: args.auth.auth.is_some(),
+        auth: auth.unwrap_or_default(),
+        is_auth_given: auth.is_some(),
         audit_keys: args.auth.audit_keys,
         unauthenticated_connections: args.auth.unauthenticated_connections,
         credential,
@@ -231,14 +270,6 @@ pub async fn run_tabletserver(global: &Global, args: Tabletserver) -> anyhow::Re
         hooks: super::worker::hooks(),
         ..ebla_tabletserver::Config::new(args.masters, args.listen, args.data_dir)
     };
-    let given = args.auth.auth.map(Mode::from);
-    if start_mode(given, &config.data_dir) == Mode::Required && !config.proves_itself() {
-        let hint = "with --auth required a tablet server shows masters and other servers who it is: give a \
-                    certificate with --tls-ca, --tls-cert and --tls-key, without --tls optional, or a secret \
-                    with --token-file or EBLA_TOKEN";
-        let hint = if given.is_some() { hint.to_owned() } else { format!("{STAYS_CLOSED}; {hint}") };
-        return Err(Failure::usage(hint).into());
-    }
     run(
         async { Ok(TabletServer::start(config).await?) },
         (args.http.as_deref(), args.bigtable.as_deref()),

@@ -1,5 +1,6 @@
 //! A worker: runs SQL, feeds and search, and keeps no rows. It is `ebla worker`, or a part of `ebla dev`.
 
+use super::exposure::{Ports, certificates};
 use super::redis::RedisPorts;
 use super::role::{warn_if_open, warn_if_wildcard};
 use super::s3::S3Port;
@@ -13,6 +14,7 @@ use ebla_client::{Error, Reason, TlsSettings, v1};
 use ebla_feed::{Feeds, Opener};
 use ebla_gateway::{Accounts, GrpcPort, Port};
 use ebla_keys::KeySource;
+use ebla_proto::access::record_tls;
 use ebla_proto::hooks::Hooks;
 use ebla_query::Services;
 use ebla_search::SearchService;
@@ -72,8 +74,9 @@ pub fn check_settings(queries: &Queries) -> anyhow::Result<()> {
 }
 
 /// Locks the directory of temporary files, and deletes those that a killed worker has left.
-fn open_spill(spill: &Path) -> anyhow::Result<File> {
-    let opened = std::fs::create_dir_all(spill).and_then(|()| File::open(spill));
+fn open_spill(data_dir: &Path, spill: &Path) -> anyhow::Result<File> {
+    let created = [data_dir, spill].into_iter().try_for_each(ebla_durable::create_private_dir);
+    let opened = created.and_then(|()| File::open(spill));
     let lock =
         opened.with_context(|| format!("cannot create {}: give a writable --data-dir", spill.display()))?;
     // Two workers would delete each other's files. Some file systems cannot lock a directory.
@@ -148,7 +151,7 @@ impl Worker {
     pub fn start(plan: Plan<'_>) -> anyhow::Result<Self> {
         let Settings { endpoints, tls, zone, .. } = plan.cluster.clone();
         let spill = plan.data_dir.join("spill");
-        let lock = open_spill(&spill)?;
+        let lock = open_spill(plan.data_dir, &spill)?;
         let memory = plan.memory.unwrap_or_else(|| machine::memory_budget(MEMORY_SHARE));
         let builder = tls.clone().into_iter().fold(endpoints.builder(), ebla_client::Builder::tls);
         let builder = plan.addresses.into_iter().fold(builder, ebla_client::Builder::remember);
@@ -212,6 +215,8 @@ impl Worker {
                 tls.as_ref().map(|_| transport),
             )
             .with_defaults(plan.queries.postgres_setting.clone());
+            let server =
+                if plan.queries.postgres_plaintext { server.with_plaintext_tokens() } else { server };
             postgres = Some(server.start(listener.try_into()?, connection_limit()));
         }
         drop(entered);
@@ -283,7 +288,8 @@ impl Worker {
             && self.accounts.of(None).get().await?.authenticate().await.is_ok()
         {
             return Err(Failure::usage(
-                "the cluster accepts callers without a token: start its masters with --auth required",
+                "the cluster accepts callers without a token: start its masters with --auth required, or this \
+                 worker with --auth off",
             )
             .into());
         }
@@ -297,24 +303,61 @@ fn addresses_name(masters: &[String]) -> String {
     format!("addresses-{}", ebla_proto::hex::to_hex(&hash.as_ref()[..8]))
 }
 
-/// `ebla worker`.
-pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode> {
-    let (mut signals, listen, pages) =
-        (Signals::listen()?, args.listen.unwrap_or_default(), Pages::without_gate());
-    let cluster = Settings {
-        endpoints: args.masters.into(),
-        tls: global.tls.settings()?,
-        origins: args.web.origins(args.http.as_deref()),
-        apps: args.web.http_apps.clone(),
-        zone: Some(args.zone),
+/// Refuses a public port for a cluster that accepts callers without a token, and waits until a server tells.
+async fn check_public_ports(args: &cli::Worker, cluster: &Settings, addresses: &Path) -> anyhow::Result<()> {
+    let (listen, http, postgres) =
+        (args.listen.as_slice(), args.http.as_deref(), args.queries.postgres.as_deref());
+    let Some(port) = (Ports { listen, http, postgres, bigtable: None, web: &args.web }).public()? else {
+        return Ok(());
     };
+    let tls = cluster.tls.clone().map(|tls| TlsSettings { own: None, ..tls });
+    let stranger = tls.into_iter().fold(cluster.endpoints.builder(), ebla_client::Builder::tls);
+    let stranger = stranger.remember(addresses.to_owned());
+    while let Err(error) = async { stranger.clone().connect().await?.authenticate().await }.await {
+        if error.reason() == Reason::Unauthenticated {
+            return Ok(());
+        }
+        tracing::warn!(%error, "the worker opens its ports when it knows that the cluster requires tokens");
+        tokio::time::sleep(ANNOUNCE_EVERY).await;
+    }
+    Err(Failure::usage(format!(
+        "{port} serves other machines, and the cluster accepts callers without a token: start its masters and \
+         tablet servers with --auth required, or this worker with --auth off to allow every caller"
+    ))
+    .into())
+}
+
+/// Refuses flags that contradict each other.
+fn check_flags(args: &cli::Worker) -> anyhow::Result<()> {
     if args.queries.postgres.is_some() && !args.does.contains(&Work::Sql) {
         return Err(Failure::usage("--postgres needs a worker that runs SQL: add sql to --does").into());
     }
     if args.queries.postgres.is_none() && !args.queries.postgres_setting.is_empty() {
         return Err(Failure::usage("--postgres-setting needs a port: add --postgres HOST:PORT").into());
     }
-    check_settings(&args.queries)?;
+    check_settings(&args.queries)
+}
+
+/// `ebla worker`.
+pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode> {
+    check_flags(&args)?;
+    let (mut signals, pages) = (Signals::listen()?, Pages::without_gate());
+    let (listen, data_dir) =
+        (args.listen.clone().unwrap_or_default(), args.data_dir.clone().unwrap_or_default());
+    let cluster = Settings {
+        endpoints: args.masters.clone().into(),
+        tls: certificates(global, &data_dir)?,
+        origins: args.web.origins(args.http.as_deref()),
+        apps: args.web.http_apps.clone(),
+        zone: Some(args.zone.clone()),
+    };
+    let addresses = data_dir.join(addresses_name(cluster.endpoints.given()));
+    if args.auth.is_none() {
+        tokio::select! {
+            checked = check_public_ports(&args, &cluster, &addresses) => checked?,
+            () = signals.next() => return Ok(ExitCode::SUCCESS),
+        }
+    }
     let listener = bind(&listen)?;
     let listen = if listen.ends_with(":0") { listener.local_addr()?.to_string() } else { listen };
     if cluster.tls.is_none() {
@@ -327,8 +370,8 @@ pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode>
         listener,
         advertised: args.advertise.map_or_else(|| listen.clone(), |advertised| advertised.of(&listen)),
         postgres: args.queries.postgres.as_deref().map(bind).transpose()?,
-        addresses: args.data_dir.as_ref().map(|dir| dir.join(addresses_name(cluster.endpoints.given()))),
-        data_dir: &args.data_dir.unwrap_or_default(),
+        addresses: Some(addresses),
+        data_dir: &data_dir,
         memory: args.memory,
         queries: &args.queries,
         cluster: &cluster,
@@ -336,6 +379,9 @@ pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode>
         master_keys: args.master_keys.source(),
         token,
     })?;
+    if cluster.tls.is_some() {
+        record_tls(&data_dir);
+    }
     warn_if_wildcard(&worker.about.address);
     let listener = OptionFuture::from(args.http.as_deref().map(http::bind)).await.transpose()?;
     let web = http::start(listener, pages.clone(), cluster).await?;

@@ -41,6 +41,8 @@ pub struct Server {
     accounts: Arc<Accounts>,
     /// None without certificates.
     tls: Option<Transport>,
+    /// Whether other machines may send tokens without TLS.
+    takes_plaintext_tokens: bool,
     /// The names and values of the settings with which each session starts.
     defaults: Vec<(String, String)>,
     budget: Budget,
@@ -53,13 +55,27 @@ impl Server {
     #[must_use]
     pub fn new(engine: Arc<Engine>, accounts: Arc<Accounts>, tls: Option<Transport>) -> Self {
         let budget = Budget::new(BUDGET_BYTES);
-        Self { engine, accounts, tls, defaults: Vec::new(), budget, cancellers: Mutex::default() }
+        Self {
+            engine,
+            accounts,
+            tls,
+            takes_plaintext_tokens: false,
+            defaults: Vec::new(),
+            budget,
+            cancellers: Mutex::default(),
+        }
     }
 
     /// Starts each session with these settings, which must pass [`ebla_sql::check_default_settings`].
     #[must_use]
     pub fn with_defaults(self, defaults: Vec<(String, String)>) -> Self {
         Self { defaults, ..self }
+    }
+
+    /// Lets other machines send tokens in plain text, if the port has no certificates.
+    #[must_use]
+    pub fn with_plaintext_tokens(self) -> Self {
+        Self { takes_plaintext_tokens: true, ..self }
     }
 
     /// Serves until the port is stopped. Open transactions then have [`DRAIN_TIMEOUT`] to end.
@@ -162,10 +178,12 @@ impl Server {
     async fn authenticate(&self, wire: &mut Wire, is_local: bool) -> Result<(Session, TokenEnd), Error> {
         let anonymous = self.session(None).await;
         let needs_token = anonymous.as_ref().is_err_and(|error| error.reason() == Reason::Unauthenticated);
-        if (needs_token || self.tls.is_some()) && wire.socket.is_plain() && !is_local {
+        let needs_tls = self.tls.is_some() || needs_token && !self.takes_plaintext_tokens;
+        if needs_tls && wire.socket.is_plain() && !is_local {
             return Err(refusal(
                 "28000",
-                "other machines need TLS: give the worker certificates, and connect with sslmode=verify-full",
+                "other machines need TLS: give the worker certificates, and connect with sslmode=verify-full. \
+                 In a trusted network, a worker without certificates may take --postgres-plaintext instead",
             ));
         }
         if !needs_token {

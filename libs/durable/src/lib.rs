@@ -4,11 +4,13 @@
 //! and then the directory is synced. A failed write removes the temporary file, because the disk may be full. The
 //! next write replaces one that a crash has left.
 //!
+//! It also creates the files and directories that only their owner may read.
+//!
 //! This crate knows nothing of what the files hold.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 /// Replaces the content of the file `path`, or creates it. Durable on return.
@@ -61,6 +63,34 @@ pub fn create_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     })
 }
 
+/// Creates a directory if it is missing, and takes all permissions for it from the group and from others.
+///
+/// A sticky directory such as `/tmp` is shared on purpose, and stays as it is. If the directory belongs to another
+/// account, as a mount point may, its entries become private instead. Some file systems have no permissions.
+///
+/// # Errors
+/// When it cannot be created or read.
+pub fn create_private_dir(path: &Path) -> io::Result<()> {
+    const STICKY: u32 = 0o1000;
+    fs::create_dir_all(path)?;
+    if fs::metadata(path)?.permissions().mode() & STICKY == 0 && make_private(path).is_err() {
+        for entry in fs::read_dir(path)?.flatten() {
+            // It may belong to that account too, as `lost+found` does.
+            let _ = make_private(&entry.path());
+        }
+    }
+    Ok(())
+}
+
+fn make_private(path: &Path) -> io::Result<()> {
+    const NOT_OWNER: u32 = 0o077;
+    let mode = fs::metadata(path)?.permissions().mode();
+    if mode & NOT_OWNER == 0 {
+        return Ok(());
+    }
+    fs::set_permissions(path, fs::Permissions::from_mode(mode & !NOT_OWNER))
+}
+
 /// Renames the synced file or directory `new` to `path`, within one directory. Durable on return: a power cut
 /// undoes a rename whose directory is not synced.
 ///
@@ -94,7 +124,6 @@ fn put(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::PermissionsExt as _;
 
     fn names(dir: &Path) -> Vec<String> {
         fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
@@ -110,6 +139,20 @@ mod tests {
             assert_eq!((fs::read(&path).unwrap(), names(dir.path())), (b"new".into(), vec!["a.key".into()]));
         }
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn a_directory_becomes_private_unless_it_is_sticky() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a/b");
+        let mode = || fs::metadata(&path).unwrap().permissions().mode() & 0o1777;
+        create_private_dir(&path).unwrap();
+        assert_eq!(mode(), 0o700);
+        for (before, after) in [(0o755, 0o700), (0o1777, 0o1777)] {
+            fs::set_permissions(&path, fs::Permissions::from_mode(before)).unwrap();
+            create_private_dir(&path).unwrap();
+            assert_eq!(mode(), after);
+        }
     }
 
     #[test]

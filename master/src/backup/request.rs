@@ -31,7 +31,8 @@ pub(crate) async fn create_backup(
     // A master that has just begun to lead hears from them what time it is.
     shared.settle().await;
     let repository = open(&request.url).await.map_err(|error| ApiError::from(&error))?;
-    let key_id = key_id(&repository, request.encrypted)?;
+    let is_encrypted = request.encrypted || !request.unencrypted && repository.own_key().is_some();
+    let key_id = key_id(&repository, is_encrypted)?;
     let chain = parent_chain(shared, &repository, &request.parent_id, &key_id).await?;
     let parent = chain.last();
     let at = match request.ago_ms {
@@ -136,7 +137,7 @@ fn check_encryption(chain: &[Manifest], key_id: &str) -> Result<(), ApiError> {
     let Some(other) = other else { return Ok(()) };
     let hint = if key_id.is_empty() {
         format!(
-            "backup {} is encrypted, and the new one would not be: give --encrypt, or take a full backup",
+            "backup {} is encrypted, and the new one would not be: give the servers its key and omit --no-encrypt, or take a full backup",
             other.id
         )
     } else {

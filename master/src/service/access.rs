@@ -12,7 +12,7 @@ use ebla_kernel::meta::{
     Reply, SecretHash,
 };
 use ebla_proto::access::wire::{grants, limits, limits_change, token_to_wire};
-use ebla_proto::access::{Caller, Secret, random_secret};
+use ebla_proto::access::{Caller, Mode, Secret, random_secret};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::access_service_server::AccessService;
 use ebla_proto::v1::{
@@ -99,10 +99,21 @@ impl Tokens {
     ) -> Result<NewAccessToken, ApiError> {
         let grants = grants(&request.rights)?;
         self.shared.confirm_leading().await?;
+        self.refuse_unchecked()?;
         let time_ms = self.shared.now_ms();
         let expires_ms = (request.ttl_ms > 0).then(|| time_ms.saturating_add(request.ttl_ms));
         let limits = limits(request.limits);
         Ok(NewAccessToken { name: request.name, grants, secret, expires_ms, time_ms, limits })
+    }
+
+    /// A token that no server checks would only seem to limit its holder.
+    fn refuse_unchecked(&self) -> Result<(), ApiError> {
+        if self.shared.access.gate.mode() != Mode::Off {
+            return Ok(());
+        }
+        let hint = "this cluster checks no access tokens, so a token would limit nobody: restart it with --auth \
+                    required, or with --auth optional while you give tokens to its clients";
+        Err(ApiError::new(Reason::BadRequest, hint))
     }
 
     async fn set_keys(&self, request: SetTokenKeysRequest) -> Result<SetTokenKeysResponse, ApiError> {
@@ -139,6 +150,7 @@ impl Tokens {
 
     async fn rotate(&self, request: RotateTokenRequest) -> Result<RotateTokenResponse, ApiError> {
         self.shared.confirm_leading().await?;
+        self.refuse_unchecked()?;
         let (bytes, secret) = new_secret()?;
         let former_until_ms = self.shared.now_ms().saturating_add(request.former_ttl_ms);
         let command = Command::RotateAccessToken { name: request.name, secret, former_until_ms };

@@ -190,6 +190,7 @@ fn join_command(shared: &Shared, listen: &str) -> String {
     let protection = shared.transport.protection(shared.access.gate.mode());
     let (has_tls, has_secrets) = (protection.certificate_ends_ms > 0, shared.access.has_admin_secrets());
     let auth = match shared.access.gate.mode() {
+        Mode::Off if shared.access.is_mode_given => " --auth off",
         Mode::Off => "",
         Mode::Optional => " --auth optional",
         Mode::Required => " --auth required",

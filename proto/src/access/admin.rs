@@ -12,6 +12,11 @@ pub struct AdminSecrets {
     hashes: Vec<SecretHash>,
 }
 
+/// The lines of a file with secrets, without empty ones and comments, which begin with `#`.
+pub fn secret_lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
+}
+
 impl AdminSecrets {
     /// Reads a file with one secret a line. Servers show the first one to each other and accept all, so that
     /// a secret can be replaced without a pause. An access token may stand there, too: it is shown, and
@@ -20,13 +25,22 @@ impl AdminSecrets {
     /// # Errors
     /// What is wrong with a line, and what to do.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+        let lines: Vec<&str> = secret_lines(text).collect();
         if lines.is_empty() {
             return Err(
                 "has no secret: write one into it, such as the output of `openssl rand -hex 32`".to_owned()
             );
         }
         for (line, number) in lines.iter().zip(1..) {
+            // A rule of dashes, or a secret behind the comment mark of another format, must grant nothing.
+            let is_comment = [";", "//", "--"].iter().any(|mark| line.starts_with(mark))
+                || !line.bytes().any(|byte| byte.is_ascii_alphanumeric());
+            if is_comment {
+                return Err(format!(
+                    "has a secret that looks like a comment (number {number}): begin a comment with #, and a \
+                     secret with a letter or digit"
+                ));
+            }
             let is_sound = (ADMIN_SECRET_CHARS_MIN..=ADMIN_SECRET_CHARS_MAX).contains(&line.len())
                 && line.bytes().all(|byte| byte.is_ascii_graphic());
             if !is_sound {
@@ -73,6 +87,20 @@ mod tests {
         assert_eq!(secrets.hashes(), [hash(one.as_bytes()), hash(other.as_bytes())]);
         for (text, hint) in [("", "openssl"), ("short", "32"), (&format!("{one} {other}")[..], "spaces")] {
             assert!(AdminSecrets::parse(text).unwrap_err().contains(hint), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_comment_is_no_secret() {
+        let (new, old) = ("1".repeat(32), "2".repeat(32));
+        let secrets =
+            AdminSecrets::parse(&format!("#{old}\n{}\n # a note\n{new}\n", "#".repeat(40))).unwrap();
+        assert_eq!((secrets.first(), secrets.hashes()), (Some(&*new), &[hash(new.as_bytes())][..]));
+        for other in ["=".repeat(40), format!("//{old}"), format!(";{old}")] {
+            assert!(
+                AdminSecrets::parse(&format!("{new}\n{other}")).unwrap_err().contains("comment"),
+                "{other}"
+            );
         }
     }
 }

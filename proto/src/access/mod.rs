@@ -17,7 +17,7 @@
 //! | `jwt.rs`, `users.rs` | JSON Web Tokens; what the gate keeps for their users |
 //! | `missing_keys.rs` | the issuers whose keys should be fetched again |
 //! | `claimed.rs` | what a gateway reads from a token |
-//! | `recorded.rs` | the mode that a data directory remembers |
+//! | `recorded.rs` | what a data directory remembers of tokens and TLS |
 //! | `caller.rs`, `messages.rs` | the caller as services see it; which rows a request is about |
 //! | `usage.rs`, `fair_use.rs` | what a token uses of this server, and what happens at its limits |
 //! | `metered.rs` | requests and answers whose bytes count for a token |
@@ -60,7 +60,7 @@ mod usage;
 mod users;
 pub mod wire;
 
-pub use admin::AdminSecrets;
+pub use admin::{AdminSecrets, secret_lines};
 pub use audit::{Audit, AuditLog};
 pub use caller::Caller;
 pub use calls::{CALLS, Call, Needs};
@@ -73,6 +73,8 @@ pub use layer::{GateLayer, Gated};
 pub use limits::{LOBBY_PLACES_DEFAULT, OPEN_REQUEST_BYTES_MAX};
 pub use lobby::{Closed, Lobby, Newcomer, Visitor};
 pub use missing_keys::MissingKeys;
-pub use recorded::{STAYS_CLOSED, record_mode, recorded_mode, start_mode};
+pub use recorded::{
+    STAYS_CLOSED, end_tls, ran_open, record_mode, record_tls, recorded_mode, recorded_tls, start_mode,
+};
 pub use rights_service::RightsCheck;
 pub use secret::{Secret, random_secret};
