@@ -90,7 +90,7 @@ class Client:
         return answer if response.status < 300 else {**answer, "status": response.status}
 
     def connect(self, **options: Any) -> psycopg.Connection[Any]:
-        return psycopg.connect(f"postgresql://{self.postgres}", autocommit=True, **options)
+        return psycopg.connect(f"postgresql://{self.postgres}/ebla", autocommit=True, **options)
 
     def typed(self, table: str, columns: str, key: str, *flags: object) -> None:
         """Creates a table with a schema."""

@@ -245,12 +245,12 @@ def test_pgbench(dev):
 
 
 def test_catalogs_have_the_names_of_the_connection(dev):
-    with dev.connect(user="a-b", dbname="shop") as db:
+    with dev.connect(user="a-b", dbname="postgres") as db:
         db.execute("CREATE TABLE t (id int); RESET session_authorization")
         names = """SELECT current_user, tableowner, current_database(), table_catalog FROM pg_tables, information_schema.tables
-            JOIN pg_statio_all_tables ON relname = table_name WHERE relid = 'shop.public.t'::regclass"""
-        assert db.execute(names).fetchall() == [("a-b", "a-b", "shop", "shop")]
+            JOIN pg_statio_all_tables ON relname = table_name WHERE relid = 'postgres.public.t'::regclass"""
+        assert db.execute(names).fetchall() == [("a-b", "a-b", "postgres", "postgres")]
         databases = "SELECT datname FROM pg_database WHERE has_database_privilege(datname, 'connect')"
-        assert db.execute(databases).fetchall() == [("shop",), ("ebla",)]
+        assert db.execute(databases).fetchall() == [("postgres",), ("ebla",)]
         assert db.info.parameter_status("session_authorization") == "a-b"
         assert "GRANT" not in run("pg_dump", db.info.dsn)

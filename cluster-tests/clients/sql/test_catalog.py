@@ -87,7 +87,7 @@ RESULTS = """SELECT email AS e, id FROM author WHERE id = 1 | SELECT *, id + 1, 
 
 @pytest.fixture(scope="module")
 def ours():
-    with shared(Dev).connect(user="postgres") as db:
+    with shared(Dev).connect(user="postgres", dbname="postgres") as db:
         db.execute(SETUP)
         yield db
         db.execute("DROP TABLE book, author CASCADE; DROP SEQUENCE ticket; DROP TYPE mood")

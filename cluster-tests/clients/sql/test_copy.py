@@ -166,7 +166,7 @@ def test_a_dump_restores_in_postgresql(dev):
         CREATE MATERIALIZED VIEW counted AS SELECT name, count(*) FROM "Towns" GROUP BY name;
         ALTER TABLE "Towns" ADD area numeric(5,1)""")
     archive = f"{directory()}/dump"
-    subprocess.run([tool("pg_dump"), "-Fd", "--jobs=2", "-f", archive, f"postgresql://{dev.postgres}"], check=True)
+    subprocess.run([tool("pg_dump"), "-Fd", "--jobs=2", "-f", archive, f"postgresql://{dev.postgres}/ebla"], check=True)
     dump = subprocess.check_output([tool("pg_restore"), "--no-owner", "-f", "-", archive])
     subprocess.run([tool("psql"), "-q", "-v", "ON_ERROR_STOP=1", theirs.info.dsn], input=dump, check=True)
     tables = [f"TABLE {name}" for name in ('"Towns"', "whole", "a_view", "counted")]

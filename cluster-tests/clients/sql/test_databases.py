@@ -109,11 +109,10 @@ def test_databases_share_no_table_lock_or_notification(ebla):
     assert owned(ebla.connect(dbname=name)).execute("SELECT to_regclass('apart')").fetchone() == (None,)
 
 
-def test_a_name_that_was_never_created_warns_or_is_refused(ebla):
-    done = ebla.execute([tool("psql"), "-XAtc", "SELECT current_database()", f"postgresql://{ebla.postgres}/typo"])
-    assert (done.stdout, 'this session uses "ebla"' in done.stderr) == ("typo\n", True)
-    with pytest.raises(psycopg.OperationalError, match="does not exist"):
-        ebla.connect(dbname="typo", options="-c ebla.any_database=off")
+def test_a_name_that_was_never_created_is_refused(ebla):
+    for user in "app", "typo":
+        with pytest.raises(psycopg.OperationalError, match='database "typo" does not exist'):
+            ebla.connect(dbname="typo", user=user)
     assert "does not exist" in ebla.refusal("sql", "DELETE FROM typo.public.t")["message"]
 
 

@@ -5,7 +5,7 @@ from harness.postgresql import tool
 
 
 def dump(ebla, *flags, token=""):
-    url = f"postgresql://{ebla.postgres}?password={token}"
+    url = f"postgresql://{ebla.postgres}/ebla?password={token}"
     return ebla.execute([tool("pg_dump"), *flags, url])
 
 

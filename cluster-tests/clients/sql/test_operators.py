@@ -39,7 +39,7 @@ class TwoWorkers(Dev):
         self.tokens = [self.ebla("token", "create", name, "--allow", "read,write items")["secret"] for name in ("ann", "bob")]
 
     def at(self, worker, token=None):
-        return owned(psycopg.connect(f"postgresql://{self.drivers[worker]}", autocommit=True, password=token or self.secret))
+        return owned(psycopg.connect(f"postgresql://{self.drivers[worker]}/ebla", autocommit=True, password=token or self.secret))
 
 
 @pytest.fixture

@@ -126,8 +126,8 @@ class Port(unittest.TestCase):
         self.ebla.start("worker", self.ebla.workers[1], "--masters", self.ebla.master, "--postgres", address, *flags)
         self.addCleanup(self.ebla.start_worker, self.ebla.workers[1])
         self.addCleanup(self.ebla.kill, self.ebla.workers[1])
-        wait(lambda: psycopg.connect(f"postgresql://{address}")).close()
-        return f"postgresql://{address}"
+        wait(lambda: psycopg.connect(f"postgresql://{address}/ebla")).close()
+        return f"postgresql://{address}/ebla"
 
     def test_sessions_start_with_the_defaults_of_their_port(self):
         defaults = ["ebla.lenient=on", "lock_timeout=9s", "lock-timeout=1s", "timezone=Asia/Tokyo", "app.x=a=b, c"]
@@ -182,7 +182,7 @@ class Port(unittest.TestCase):
             self.assertRaises(errors.QueryCanceled, db.execute, ENDLESS)
             self.assertEqual(db.execute("SELECT 1").fetchone(), (1,))
         commands = [
-            ["psql", f"postgresql://{self.ebla.postgres}", "-c", f"SET statement_timeout = 0; {ENDLESS}"],
+            ["psql", f"postgresql://{self.ebla.postgres}/ebla", "-c", f"SET statement_timeout = 0; {ENDLESS}"],
             [EBLA, "--endpoints", self.ebla.master, "sql", "--timeout", "1h", ENDLESS],
         ]
         callers = [spawn(command, f"{self.ebla.place}/callers.log") for command in commands]

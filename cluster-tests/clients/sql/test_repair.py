@@ -184,7 +184,7 @@ def test_a_dump_fails_rather_than_lose_data(ebla):
         value.write_bytes(content)
         ebla.ebla("set", "blobs", "key", "--file", value)
         assert (outcome(db, "TABLE blobs") != Failure("55000")) == is_text, content
-    done = ebla.execute([tool("pg_dump"), "--data-only", "--table=blobs", f"postgresql://{ebla.postgres}"])
+    done = ebla.execute([tool("pg_dump"), "--data-only", "--table=blobs", f"postgresql://{ebla.postgres}/ebla"])
     assert done.returncode != 0 and "--exclude-table-data" in done.stderr
     assert ebla.rows("SELECT value FROM blobs") == [[None]]
 

@@ -58,7 +58,7 @@ def test_sql_with_its_indexes_views_and_search(pair):
     with west.connect() as session:
         wait(lambda: session.execute("SELECT pg_is_in_recovery()").fetchone() == (True,))
         assert session.execute("SHOW transaction_read_only").fetchone() == ("on",)
-        with psycopg.connect(f"postgresql://{west.postgres},{east.postgres}?target_session_attrs=primary") as primary:
+        with psycopg.connect(f"postgresql://{west.postgres},{east.postgres}/ebla?target_session_attrs=primary") as primary:
             assert f"127.0.0.1:{primary.info.port}" == east.postgres
         with session.transaction():
             assert session.execute("SELECT count(*) FROM posts").fetchone() == (2,)

@@ -209,7 +209,7 @@ fn a_redo_record_commits_a_migration_until_finalize() -> Result<()> {
     let (mut cluster, postgres) = (release.open("stopped")?, free_addresses(1).remove(0));
     cluster.node.add_flags(&["--postgres", &postgres]);
     cluster.restart()?;
-    let (cli, url) = (&cluster.cli, format!("postgresql://{postgres}"));
+    let (cli, url) = (&cluster.cli, format!("postgresql://{postgres}/ebla"));
     let migrate = |sql: &str| {
         let done =
             Command::new("psql").args(["-X", "-c", sql, &url]).env("PGPASSWORD", &cluster.token).output()?;
