@@ -239,10 +239,10 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "Rows have been waiting for the decision of a transaction for a minute: see `ebla transaction list`."}
       - alert: EblaFeedBehind
-        expr: max by (feed) (ebla_feed_lag_seconds) > 60
+        expr: max by (table_id) (ebla_feed_lag_seconds) > 60
         for: 2m
         labels: {severity: warning}
-        annotations: {summary: "A feed is more than a minute behind its table: see `ebla feed describe`."}
+        annotations: {summary: "A feed is more than a minute behind its table: see `ebla feed list`."}
       - alert: EblaWorkerDown
         expr: up{job="ebla-worker"} == 0
         for: 2m

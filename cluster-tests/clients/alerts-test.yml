@@ -26,19 +26,19 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, id: balancer-paused}
             exp_annotations: {summary: "The balancer has been paused for four hours: resume it with `ebla balancer resume`."}
-  # Every worker reports every feed, and a feed raises one alert.
+  # Every worker reports every feed, and a table raises one alert.
   - interval: 1m
     input_series:
-      - {series: 'ebla_feed_lag_seconds{feed="revenue", instance="w1"}', values: '1+60x5 1x3'}
-      - {series: 'ebla_feed_lag_seconds{feed="revenue", instance="w2"}', values: '1+60x5 1x3'}
-      - {series: 'ebla_feed_lag_seconds{feed="by_total", instance="w1"}', values: '1x9'}
+      - {series: 'ebla_feed_lag_seconds{table_id="7", instance="w1"}', values: '1+60x5 1x3'}
+      - {series: 'ebla_feed_lag_seconds{table_id="7", instance="w2"}', values: '1+60x5 1x3'}
+      - {series: 'ebla_feed_lag_seconds{table_id="8", instance="w1"}', values: '1x9'}
     alert_rule_test:
       - {eval_time: 2m, alertname: EblaFeedBehind, exp_alerts: []}
       - eval_time: 4m
         alertname: EblaFeedBehind
         exp_alerts:
-          - exp_labels: {severity: warning, feed: revenue}
-            exp_annotations: {summary: "A feed is more than a minute behind its table: see `ebla feed describe`."}
+          - exp_labels: {severity: warning, table_id: "7"}
+            exp_annotations: {summary: "A feed is more than a minute behind its table: see `ebla feed list`."}
       - {eval_time: 7m, alertname: EblaFeedBehind, exp_alerts: []}
   # A prepare that waits for an election raises no alert.
   - interval: 1m

@@ -63,7 +63,7 @@ function create(done) {
 }
 
 function rotate(token, done) {
-  const keep = choice('token-keep', [['0s', 'None'], ['1h', '1 hour'], ['1d', '1 day']], '1h')
+  const keep = choice('token-keep', [['0s', 'None'], ['1h', '1 hour'], ['1d', '1 day']], '0s')
   giveOrder({
     title: `Rotate the secret of ${token.name}`,
     fields: [['Grace period for the old secret', keep]],

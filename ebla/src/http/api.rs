@@ -94,12 +94,19 @@ pub async fn answer(
     ConnectInfo(address): ConnectInfo<SocketAddr>,
     request: Request,
 ) -> Response {
+    let is_from_stranger = site.origins().is_from_stranger(request.headers());
     let mut response = match site.origins().judge(request.headers()) {
         Err(trouble) => trouble.into_response(),
         Ok(None) => respond(site, address, request).await,
         Ok(Some(_)) => origin::with_cors(request, |request| respond(site.clone(), address, request)).await,
     };
     guard(response.headers_mut());
+    if is_from_stranger {
+        // The browser then keeps the answer from an `<img>` or `<script>` of that page. A link still works.
+        response
+            .headers_mut()
+            .insert("cross-origin-resource-policy", HeaderValue::from_static("same-origin"));
+    }
     let status = response.status().as_str().to_owned();
     metrics::counter!("ebla_http_requests_total", "status" => status).increment(1);
     response

@@ -217,9 +217,9 @@ pub async fn start(
 /// Checks the head of a request. An error is the message of a 403.
 pub type SiteGuard = Arc<dyn Fn(&HeaderMap) -> Result<(), String> + Send + Sync>;
 
-/// The checks of `Origin` and `Host` for another port, which listens at `bound`. A link or an `<img>` on any site
-/// passes, because it sends no `Origin`. Programs may use any name for a port that is not on loopback.
-pub fn site_guards(settings: &Settings, bound: SocketAddr) -> (SiteGuard, SiteGuard) {
+/// The checks of `Origin`, of `Host` and of the embedding page for another port, which listens at `bound`. A link or an
+/// `<img>` passes the first, because it sends no `Origin`. Programs may use any name for a port that is not on loopback.
+pub fn site_guards(settings: &Settings, bound: SocketAddr) -> [SiteGuard; 3] {
     let origins = Origins::new(&settings.origins, settings.endpoints.given().iter().map(String::as_str));
     let message = |trouble: Trouble| trouble.object()["message"].as_str().unwrap_or_default().to_owned();
     let names = origins.clone();
@@ -229,7 +229,19 @@ pub fn site_guards(settings: &Settings, bound: SocketAddr) -> (SiteGuard, SiteGu
         }
         Ok(())
     };
-    (Arc::new(move |headers| origins.judge(headers).map(drop).map_err(message)), Arc::new(of_host))
+    let pages = origins.clone();
+    let of_page = move |headers: &HeaderMap| {
+        if headers.get("sec-fetch-mode").is_some_and(|mode| mode == "no-cors")
+            && pages.is_from_stranger(headers)
+        {
+            return Err(
+                "a page of another origin may not embed this file: name it in --http-origins".to_owned()
+            );
+        }
+        Ok(())
+    };
+    let of_origin = move |headers: &HeaderMap| origins.judge(headers).map(drop).map_err(message);
+    [Arc::new(of_origin), Arc::new(of_host), Arc::new(of_page)]
 }
 
 impl Site {

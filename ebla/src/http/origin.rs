@@ -96,6 +96,11 @@ impl Origins {
         Err(Trouble::new(StatusCode::FORBIDDEN, Reason::PermissionDenied, hint))
     }
 
+    /// Whether a request comes from a page that may not call. Its images, media and scripts send no `Origin`.
+    pub fn is_from_stranger(&self, headers: &HeaderMap) -> bool {
+        foreign_page(headers).is_some_and(|page| self.allowed.iter().all(|allowed| allowed != page))
+    }
+
     /// Insists on a name of this server that no stranger can have. For servers that ask for no tokens.
     ///
     /// # Errors

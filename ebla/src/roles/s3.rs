@@ -41,7 +41,7 @@ impl S3Port {
             client: OnceCell::new(),
             cached: Mutex::default(),
         });
-        let (guard, host_guard) =
+        let [guard, host_guard, page_guard] =
             site_guards(&Settings { origins: web.origins(Some(address)), ..settings.clone() }, bound);
         let settings = ebla_s3::Settings {
             transport: Transport::of_server(tls.as_ref(), endpoints.given().first().unwrap_or(address))?,
@@ -51,6 +51,7 @@ impl S3Port {
             domains: web.s3_domains.clone(),
             guard,
             host_guard,
+            page_guard,
         };
         crate::stderr::print(&format!("S3 at {bound}"));
         Ok(Self(Some(ebla_s3::start(listener, connection_limit(), settings))))

@@ -67,6 +67,8 @@ pub struct Settings {
     pub guard: Guard,
     /// Checks an unknown `Host` of a request whose key has no token. Any web page can sign with such a key.
     pub host_guard: Guard,
+    /// Checks the page that embeds the answer to such a request.
+    pub page_guard: Guard,
 }
 
 /// Finds the credentials of an access key.

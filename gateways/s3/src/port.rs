@@ -32,8 +32,9 @@ struct Gateway {
 /// Serves the API until the port is stopped.
 #[must_use]
 pub fn start(listener: TcpListener, limit: ConnectionLimit, settings: Settings) -> Port {
-    let Settings { accounts, transport, needs_tls, credentials, domains, guard, host_guard } = settings;
-    let service = Service::new(accounts, credentials, &domains, host_guard);
+    let Settings { accounts, transport, needs_tls, credentials, domains, guard, host_guard, page_guard } =
+        settings;
+    let service = Service::new(accounts, credentials, &domains, [host_guard, page_guard]);
     let gateway = Arc::new(Gateway { service, transport, needs_tls, guard });
     Port::start(listener, "s3", limit, move |incoming| Arc::clone(&gateway).attend(incoming))
 }

@@ -29,17 +29,24 @@ struct Hooks {
     credentials: LookUp,
     hosts: Hosts,
     host_guard: Guard,
+    page_guard: Guard,
     budget: Budget,
 }
 
 impl Service {
-    pub fn new(accounts: Accounts, credentials: LookUp, domains: &[String], host_guard: Guard) -> Self {
+    pub fn new(
+        accounts: Accounts,
+        credentials: LookUp,
+        domains: &[String],
+        [host_guard, page_guard]: [Guard; 2],
+    ) -> Self {
         let budget = Budget::new(BUFFERED_BYTES_MAX);
         let hooks = Hooks {
             accounts: Arc::new(accounts),
             credentials,
             hosts: Hosts::new(domains),
             host_guard,
+            page_guard,
             budget,
         };
         let builder = || {
@@ -93,6 +100,9 @@ impl Hooks {
         let path = decoded(request.uri.path().strip_prefix('/').unwrap_or_default())?;
         let query = request.extensions.remove().unwrap_or_default();
         let host = self.hosts.classify(text(&request.headers, "host").unwrap_or_default());
+        if token.is_none() {
+            (self.page_guard)(&request.headers).map_err(|message| refusal!(AccessDenied, "{message}"))?;
+        }
         if token.is_none() && matches!(host, Host::Unknown(_)) {
             (self.host_guard)(&request.headers).map_err(|message| refusal!(AccessDenied, "{message}"))?;
         }

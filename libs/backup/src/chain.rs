@@ -11,7 +11,8 @@ impl Repository {
     ///
     /// # Errors
     /// `NoBackup` when there is none of this name; `Damaged` when one that it adds to is missing,
-    /// or they do not fit each other: cluster, timestamps, tables.
+    /// or they do not fit each other: cluster, timestamps, tables. `Key` when a manifest needs a key that this
+    /// process lacks.
     pub async fn chain(&self, backup: &str) -> Result<Vec<Manifest>, BackupError> {
         let mut chain = vec![self.manifest(backup).await?];
         while let Some((newest, parent)) = chain.last().and_then(|last| Some((last, last.parent.as_ref()?))) {
@@ -28,6 +29,7 @@ impl Repository {
             check_link(&found, newest)?;
             chain.push(found);
         }
+        chain.iter().try_for_each(|manifest| self.check_revealed(manifest))?;
         chain.reverse();
         Ok(chain)
     }

@@ -24,7 +24,7 @@
 //! | `manifest.rs`, `settings.rs`, `document.rs` | what is written down; a table's settings in words; JSON with a digest |
 //! | `timeline/` | continuous backups: their rounds, and what can be restored from them |
 //! | `sst.rs` | files of versions |
-//! | `encryption.rs`, `key.rs` | encrypted files and their keys |
+//! | `encryption.rs`, `key.rs`, `sealed.rs` | encrypted files and their keys; the encrypted parts of manifests |
 //! | `chain.rs`, `coverage.rs`, `check.rs` | whether backups fit each other, parts make a table, files are intact |
 //! | `prune.rs`, `sign.rs` | what no backup needs; signs of life of a backup that is being made |
 //! | `pace.rs`, `rate.rs`, `background.rs`, `moved.rs` | the rate of transfers, or their part of a core; their progress |
@@ -53,6 +53,7 @@ mod prune;
 mod rate;
 mod repository;
 mod scratch;
+mod sealed;
 mod settings;
 mod sign;
 mod sst;
@@ -71,8 +72,8 @@ pub use key::{KEY_FILE_VARIABLE, KEY_VARIABLE};
 pub use last_target::LastTarget;
 pub use location::{BadLocation, Bucket, Location};
 pub use manifest::{
-    BaseOf, CreatedBy, Encryption, FileEntry, MANIFEST_FORMAT, Manifest, Parent, Part, TableEntry, Tombstone,
-    Totals, format_of,
+    BaseOf, CreatedBy, Encryption, FileEntry, MANIFEST_FORMAT, Manifest, Parent, Part, SEALED_FORMAT,
+    TableEntry, Tombstone, Totals, format_of,
 };
 pub use moved::Moved;
 pub use names::{PROBES, check_id, new_id};

@@ -20,12 +20,18 @@ pub const DEFINED_FORMAT: u32 = 3;
 
 /// Version of manifests of cluster version 5 with Redis tables, or with encrypted tables that were rewritten. Release 0.4.0
 /// cannot read a Redis key after a large removal, and does not find keys by oid.
-pub const NEWEST_FORMAT: u32 = 4;
+pub const REDIS_FORMAT: u32 = 4;
+
+/// Version of the manifests and parts of encrypted backups from cluster version 6 on. They hide row keys and definitions.
+pub const SEALED_FORMAT: u32 = 5;
+
+/// The newest version that this release reads.
+pub const NEWEST_FORMAT: u32 = SEALED_FORMAT;
 
 /// Everything of one backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Manifest {
-    /// Its version: [`format_of`] its tables.
+    /// Its version: [`SEALED_FORMAT`], or [`format_of`] its tables.
     pub format: u32,
     /// Its name; the directory under `backups/`.
     pub id: String,
@@ -117,7 +123,7 @@ pub struct TableEntry {
 /// `parts/`, as soon as all of its files are there.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Part {
-    /// [`MANIFEST_FORMAT`].
+    /// [`MANIFEST_FORMAT`]. At the target it may have [`SEALED_FORMAT`].
     pub format: u32,
     /// Names its files; no other part of the backup has it.
     pub name: String,
@@ -219,7 +225,7 @@ pub fn format_of(tables: &[TableEntry], version: ClusterVersion) -> u32 {
     if version >= ClusterVersion::FIFTH
         && tables.iter().any(|table| table.is_redis() || table.oid().0 != table.id)
     {
-        return NEWEST_FORMAT;
+        return REDIS_FORMAT;
     }
     if tables.iter().any(|table| !table.settings.definitions.is_empty()) {
         return DEFINED_FORMAT;
@@ -233,6 +239,11 @@ impl Manifest {
     #[must_use]
     pub fn is_incremental(&self) -> bool {
         self.parent.is_some()
+    }
+
+    /// Whether its row keys and definitions are encrypted at the target.
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.format >= SEALED_FORMAT && self.encryption.is_some()
     }
 
     /// Id of the key that its files are encrypted with; empty when they are not.
@@ -264,7 +275,7 @@ impl TableEntry {
     #[must_use]
     pub fn missing_version(&self, format: u32, version: ClusterVersion) -> Option<ClusterVersion> {
         let needed = ClusterVersion::FIFTH;
-        (format >= NEWEST_FORMAT && version < needed && self.is_redis()).then_some(needed)
+        (format >= REDIS_FORMAT && version < needed && self.is_redis()).then_some(needed)
     }
 
     /// Names the keys of an encrypted table at the target.

@@ -7,12 +7,12 @@ use crate::error::BackupError;
 use crate::key::{KEY_FILE_VARIABLE, KEY_VARIABLE, keys_of_environment};
 use crate::limits::{MANIFEST_BYTES_MAX, PART_BYTES_MAX};
 use crate::location::Location;
-use crate::manifest::{FileEntry, Manifest, Part};
+use crate::manifest::{FileEntry, MANIFEST_FORMAT, Manifest, Part, SEALED_FORMAT};
 use crate::names;
+use crate::sealed;
 use crate::target::{self, Content, Target, TargetError};
 use bytes::Bytes;
 use ebla_keys::Key;
-use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufReader, BufWriter};
@@ -165,13 +165,14 @@ impl Repository {
         .await
     }
 
-    /// Puts a part that is done.
+    /// Puts a part that is done. A key, which needs cluster version 6, hides its row keys.
     ///
     /// # Errors
     /// As the target says.
-    pub async fn put_part(&self, backup: &str, part: &Part) -> Result<(), BackupError> {
+    pub async fn put_part(&self, backup: &str, part: &Part, key: Option<&Key>) -> Result<(), BackupError> {
         let place = names::part(backup, &part.name)?;
-        Ok(self.target.put(&place, document::write(PART, part).into()).await?)
+        let part = Part { format: key.map_or(part.format, |_| SEALED_FORMAT), ..part.clone() };
+        Ok(self.target.put(&place, sealed::write((PART, &place), part, key)?.into()).await?)
     }
 
     /// The parts that are done.
@@ -182,7 +183,11 @@ impl Repository {
         let mut parts = Vec::new();
         for listed in self.target.list(&names::parts(backup)?).await? {
             let bytes = self.target.get(&listed.name, PART_BYTES_MAX).await?;
-            let part: Part = document::read(PART, &listed.name, &bytes)?;
+            let mut part: Part = document::read(PART, &listed.name, &bytes)?;
+            if part.format >= SEALED_FORMAT {
+                self.reveal((PART, &listed.name), &bytes, &mut part)?;
+                part.format = MANIFEST_FORMAT;
+            }
             if names::part(backup, &part.name)? != listed.name {
                 return Err(BackupError::damaged(&listed.name, "is a different part"));
             }
@@ -199,7 +204,8 @@ impl Repository {
     pub async fn put_manifest(&self, manifest: &Manifest) -> Result<(), BackupError> {
         self.check_presence(manifest).await?;
         let place = names::manifest(&manifest.id)?;
-        self.target.put(&place, document::write(MANIFEST, manifest).into()).await?;
+        let key = if manifest.is_sealed() { self.key(manifest.key_id())? } else { None };
+        self.target.put(&place, sealed::write((MANIFEST, &place), manifest.clone(), key)?.into()).await?;
         // The backup is complete. `ebla backup prune` removes leftovers that cannot be removed now.
         if let Err(error) = self.remove_unnamed(manifest).await {
             tracing::warn!(backup = manifest.id, %error, "cannot remove files that are not in the manifest");
@@ -222,7 +228,8 @@ impl Repository {
         self.manifest_if_there(backup).await?.ok_or_else(|| BackupError::no_backup(backup))
     }
 
-    /// The manifest of a backup that may not be there, or not be finished.
+    /// The manifest of a backup that may not be there, or not be finished. Without its key, that of an encrypted
+    /// backup has placeholders for its row keys and definitions.
     ///
     /// # Errors
     /// `Damaged`, `NewerFormat`.
@@ -233,7 +240,7 @@ impl Repository {
             Err(TargetError::NotFound(_)) => return Ok(None),
             Err(error) => return Err(error.into()),
         };
-        let manifest: Manifest = read_document(place.clone(), bytes).await?;
+        let manifest: Manifest = read_manifest(self.clone(), place.clone(), bytes).await?;
         if manifest.id != backup {
             return Err(BackupError::damaged(&place, format!("belongs to the backup {}", manifest.id)));
         }
@@ -302,11 +309,15 @@ pub(crate) fn named_files(manifest: &Manifest) -> Result<BTreeSet<String>, Backu
 }
 
 /// A large manifest takes its time.
-async fn read_document<T: DeserializeOwned + Send + 'static>(
-    place: String,
-    bytes: Bytes,
-) -> Result<T, BackupError> {
-    blocking(move || document::read(MANIFEST, &place, &bytes)).await
+async fn read_manifest(repository: Repository, place: String, bytes: Bytes) -> Result<Manifest, BackupError> {
+    blocking(move || {
+        let mut manifest: Manifest = document::read(MANIFEST, &place, &bytes)?;
+        if manifest.is_sealed() && repository.key(manifest.key_id()).is_ok() {
+            repository.reveal((MANIFEST, &place), &bytes, &mut manifest)?;
+        }
+        Ok(manifest)
+    })
+    .await
 }
 
 /// A file that a manifest names is there, or the backup is damaged.

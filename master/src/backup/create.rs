@@ -11,8 +11,8 @@ use crate::liveness::Counted;
 use crate::service::{Shared, clock_warnings};
 use ebla_backup::limits::SIGN_EVERY;
 use ebla_backup::{
-    ALGORITHM, BackupError, BaseOf, CreatedBy, Encryption, Manifest, Parent, Part, Repository, Sign,
-    TableEntry, TableSettings, check_manifest, format_of,
+    ALGORITHM, BackupError, BaseOf, CreatedBy, Encryption, Manifest, Parent, Part, Repository, SEALED_FORMAT,
+    Sign, TableEntry, TableSettings, check_manifest, format_of,
 };
 use ebla_failpoints::failpoint;
 use ebla_kernel::backup::run::{BackupRun, DonePart, Order, PartId};
@@ -22,7 +22,8 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::limits::{BACKUP_PATIENCE_MS, CLOCK_OFFSET_MS_MAX};
 use ebla_kernel::meta::{
-    BackupJob, BackupStep, Command, Job, JobKind, TableKind, TableRole, Totals, encode_snapshot_without_keys,
+    BackupJob, BackupStep, ClusterVersion, Command, Job, JobKind, TableKind, TableRole, Totals,
+    encode_snapshot_without_keys,
 };
 use ebla_kernel::plan::Size;
 use ebla_kernel::range::KeyRange;
@@ -362,8 +363,9 @@ fn manifest(
     }
     let encryption = (!wish.key_id.is_empty())
         .then(|| Encryption { algorithm: ALGORITHM.to_owned(), key_id: wish.key_id.clone() });
+    let is_sealed = encryption.is_some() && state.cluster_version() >= ClusterVersion::SIXTH;
     Ok(Manifest {
-        format: format_of(&tables, state.cluster_version()),
+        format: if is_sealed { SEALED_FORMAT } else { format_of(&tables, state.cluster_version()) },
         id: wish.backup.clone(),
         cluster_id: state.cluster_id().map(|id| id.to_string()).unwrap_or_default(),
         ts: ts.0,

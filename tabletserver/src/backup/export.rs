@@ -18,6 +18,7 @@ use ebla_backup::{
 };
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, TabletId};
+use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::range_tombstones::RangeTombstone;
 use ebla_proto::convert::{non_empty, time_text};
@@ -25,6 +26,7 @@ use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 use tokio::runtime::Handle;
 
@@ -109,7 +111,8 @@ impl Export {
         export.node.wait_closed(&export.handle, export.window.upto, limits::BACKUP_CLOSE_PATIENCE).await?;
         let (backup, part) = (export.request.backup_id.clone(), export.request.part.clone());
         let pace = Arc::clone(&export.pace);
-        Ok(Destination { repository, backup, part, key, pace, answers: answers.clone() })
+        let seals_part = export.node.cluster_version.load(Ordering::Relaxed) >= ClusterVersion::SIXTH.0;
+        Ok(Destination { repository, backup, part, key, seals_part, pace, answers: answers.clone() })
     }
 
     /// Writes the part; runs on a thread of its own.

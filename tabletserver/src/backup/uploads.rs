@@ -17,6 +17,8 @@ pub(super) struct Destination {
     pub(super) backup: String,
     pub(super) part: String,
     pub(super) key: Option<Key>,
+    /// Whether the key also hides the row keys in the description of the part.
+    pub(super) seals_part: bool,
     pub(super) pace: Arc<Transfers>,
     /// Open while the part is wanted.
     pub(super) answers: Answers<v1::ExportResponse>,
@@ -75,7 +77,8 @@ impl Uploads {
     /// As the target says.
     pub(super) fn put_part(&self, part: &Part) -> Result<(), Stop> {
         failpoint!("export.part");
-        self.runtime.block_on(self.to.repository.put_part(&self.to.backup, part))?;
+        let key = self.to.key.as_ref().filter(|_| self.to.seals_part);
+        self.runtime.block_on(self.to.repository.put_part(&self.to.backup, part, key))?;
         failpoint!("export.done");
         Ok(())
     }

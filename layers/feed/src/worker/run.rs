@@ -34,7 +34,7 @@ struct Claiming {
     /// The parts whose files were kept last.
     kept: Option<Vec<PartId>>,
     /// The feeds that have a gauge.
-    gauged: BTreeSet<String>,
+    gauged: BTreeSet<u32>,
 }
 
 impl Feeds {
@@ -79,7 +79,8 @@ impl Feeds {
         let (mut unwanted, mut kept, mut lags) = (lock(&self.held).clone(), Vec::new(), BTreeMap::new());
         for feed in catalog.feeds.iter() {
             let lag_ms = if self.is_suspended(feed) { 0 } else { describe(feed, &parts, now).lag_ms };
-            lags.insert(feed.name(), lag_ms);
+            let worst_ms = lags.entry(feed.table.id).or_insert(lag_ms);
+            *worst_ms = lag_ms.max(*worst_ms);
             kept.extend(self.claim_feed(feed, (&parts, now), openers, claiming, &mut unwanted).await?);
         }
         unwanted.values().for_each(|held| held.stop.notify_one());
@@ -326,10 +327,12 @@ fn pace(sink: Kind, is_busy: bool) -> Duration {
 }
 
 impl Claiming {
-    fn publish(&mut self, lags: BTreeMap<String, u64>) {
-        let gone = self.gauged.iter().filter(|name| !lags.contains_key(*name)).map(|name| (name, &0));
-        for (name, lag_ms) in gone.chain(&lags) {
-            metrics::gauge!("ebla_feed_lag_seconds", "feed" => name.clone()).set(*lag_ms as f64 / 1_000.0);
+    /// Reports the lag by the id of the table: anyone may read metrics, so they have no names.
+    fn publish(&mut self, lags: BTreeMap<u32, u64>) {
+        let gone = self.gauged.iter().filter(|id| !lags.contains_key(*id)).map(|id| (id, &0));
+        for (id, lag_ms) in gone.chain(&lags) {
+            metrics::gauge!("ebla_feed_lag_seconds", "table_id" => id.to_string())
+                .set(*lag_ms as f64 / 1_000.0);
         }
         self.gauged = lags.into_keys().collect();
     }

@@ -266,6 +266,10 @@ impl Beside {
     fn place(root: &Path, path: &Path) -> Result<PathBuf, TargetError> {
         let folder = path.parent().unwrap_or(root);
         create_folder(folder).map_err(|error| failed("create", folder, &error))?;
+        // The root may hold the files of others. Each folder in it is ours, also one of an earlier release.
+        if let Some(top) = folder.ancestors().find(|above| above.parent() == Some(root)) {
+            ebla_durable::create_private_dir(top).map_err(|error| failed("create", top, &error))?;
+        }
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let number = UNFINISHED_NEXT.fetch_add(1, Ordering::Relaxed);
         let beside = folder.join(format!("{UNFINISHED}{}-{number}-{name}", std::process::id()));

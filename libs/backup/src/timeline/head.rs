@@ -35,6 +35,9 @@ pub struct Head {
     pub gaps: Vec<GapEntry>,
     /// Whether its source has given it up.
     pub ended: bool,
+    /// Whether its source requires access tokens. Releases before 0.6.0 do not say.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub requires_tokens: bool,
 }
 
 /// The settings of a continuous schedule, as [`Schedule`] has them.
@@ -98,6 +101,7 @@ impl Head {
             checkpoint_ts: timeline.began.0,
             gaps: Vec::new(),
             ended: false,
+            requires_tokens: false,
         }
     }
 
@@ -141,7 +145,7 @@ impl Repository {
     /// `Damaged`, `NewerFormat`, and as the target says.
     pub async fn head(&self, id: &str) -> Result<Option<Head>, BackupError> {
         let place = place(id)?;
-        match self.timeline_document::<Head>(KIND, &place).await? {
+        match self.timeline_document::<Head>(KIND, &place).await?.map(|(head, _)| head) {
             Some(head) if head.id != id => Err(BackupError::damaged(&place, "belongs to another timeline")),
             head => Ok(head),
         }

@@ -31,11 +31,15 @@ use crate::limits::ROUND_MANIFEST_BYTES_MAX;
 use crate::names;
 use crate::repository::Repository;
 use crate::target::{Between, TargetError};
+use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
 use serde::de::DeserializeOwned;
 
 /// Version of heads and of the manifests of rounds.
 const FORMAT: u32 = 1;
+
+/// Version of the manifests of rounds that hide definitions.
+const SEALED_FORMAT: u32 = 2;
 
 const TIMELINES: &str = "timelines/";
 const ROUNDS: &str = "rounds/";
@@ -63,14 +67,14 @@ fn between(folder: &str, from: Option<Hlc>, until: Option<Hlc>) -> Between {
 }
 
 impl Repository {
-    /// A head or a manifest; none if it is not there.
+    /// A head or a manifest, with its bytes; none if it is not there.
     async fn timeline_document<T: DeserializeOwned>(
         &self,
         kind: &str,
         place: &str,
-    ) -> Result<Option<T>, BackupError> {
+    ) -> Result<Option<(T, Bytes)>, BackupError> {
         match self.target().get(place, ROUND_MANIFEST_BYTES_MAX).await {
-            Ok(bytes) => document::read_upto(FORMAT, kind, place, &bytes).map(Some),
+            Ok(bytes) => Ok(Some((document::read_upto(SEALED_FORMAT, kind, place, &bytes)?, bytes))),
             Err(TargetError::NotFound(_)) => Ok(None),
             Err(error) => Err(error.into()),
         }

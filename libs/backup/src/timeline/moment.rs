@@ -199,6 +199,7 @@ impl Repository {
                 "timeline {id} has no backup before that time: see `ebla backup timelines`"
             ))
         })?;
+        self.check_revealed(base)?;
         let mut moment = Moment::new(base.clone(), ts)?;
         for (place, (head, upto)) in way.into_iter().rev().enumerate() {
             let since =

@@ -1,11 +1,11 @@
 //! The manifest of a round: `rounds/S.json`.
 
 use super::head::GapEntry;
-use super::{FORMAT, ROUNDS, between, directory};
-use crate::document;
+use super::{FORMAT, ROUNDS, SEALED_FORMAT, between, directory};
 use crate::error::BackupError;
 use crate::limits::ROUND_READS_MAX;
 use crate::repository::Repository;
+use crate::sealed::{self, Private};
 use crate::settings::{DefinitionEntry, TableSettings, UnknownWord};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
@@ -110,6 +110,13 @@ impl From<&Round> for Stored {
     }
 }
 
+impl Private for Stored {
+    fn visit(&mut self, visit: &mut dyn FnMut(&mut Vec<u8>)) {
+        let images = self.changes.iter_mut().filter_map(|change| change.image.as_mut());
+        images.for_each(|image| image.settings.visit(visit));
+    }
+}
+
 impl Stored {
     fn into_round(self) -> Result<Round, BackupError> {
         let file = |StoredFile { name, stored_bytes, sha256, key_id, versions, tables }| {
@@ -146,22 +153,32 @@ pub(super) fn missing(timeline: &str, since: Hlc) -> BackupError {
 }
 
 impl Repository {
-    /// Puts the manifest of a round whose files are there.
+    /// Puts the manifest of a round whose files are there. The key `key_id`, which needs cluster version 6, hides
+    /// its definitions; an empty id hides none.
     ///
     /// # Errors
     /// As the target says.
-    pub async fn put_round(&self, round: &Round) -> Result<(), BackupError> {
-        let bytes = document::write(KIND, &Stored::from(round));
-        Ok(self.target().put(&place(&round.timeline, round.since)?, bytes.into()).await?)
+    pub async fn put_round(&self, round: &Round, key_id: &str) -> Result<(), BackupError> {
+        let (place, mut stored) = (place(&round.timeline, round.since)?, Stored::from(round));
+        let mut has_definitions = false;
+        stored.visit(&mut |_| has_definitions = true);
+        let key = if has_definitions { self.key(key_id)? } else { None };
+        stored.format = key.map_or(FORMAT, |_| SEALED_FORMAT);
+        Ok(self.target().put(&place, sealed::write((KIND, &place), stored, key)?.into()).await?)
     }
 
     /// The round that begins at `since`; none if it is not there.
     ///
     /// # Errors
-    /// `Damaged`, `NewerFormat`, and as the target says.
+    /// `Damaged`, `NewerFormat`, `Key`, and as the target says.
     pub async fn round(&self, timeline: &str, since: Hlc) -> Result<Option<Round>, BackupError> {
         let place = place(timeline, since)?;
-        let Some(stored) = self.timeline_document::<Stored>(KIND, &place).await? else { return Ok(None) };
+        let Some((mut stored, bytes)) = self.timeline_document::<Stored>(KIND, &place).await? else {
+            return Ok(None);
+        };
+        if stored.format >= SEALED_FORMAT {
+            self.reveal((KIND, &place), &bytes, &mut stored)?;
+        }
         if stored.timeline != timeline || stored.since_ts != since.0 || stored.ts <= since.0 {
             return Err(BackupError::damaged(&place, "is a different round"));
         }

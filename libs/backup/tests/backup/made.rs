@@ -59,7 +59,7 @@ pub async fn make(repository: &Repository, wish: &Wish) -> Result<Manifest, ebla
             tombstones: Vec::new(),
             files: vec![file],
         };
-        repository.put_part(wish.id, &part).await?;
+        repository.put_part(wish.id, &part, None).await?;
         parts.push(part);
     }
     assert_eq!(repository.parts(wish.id).await?, parts);

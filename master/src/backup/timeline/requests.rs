@@ -15,6 +15,7 @@ use ebla_kernel::meta::{
     Archive, ClusterId, Command, Demotion, JobKind, Rejection, Reply, Schedule, SourceStep, Standby,
     StandbyStep, State, TableRole,
 };
+use ebla_proto::access::Mode;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{CreateStandbyRequest, PromoteRequest, StandbyState};
 use std::collections::BTreeSet;
@@ -153,6 +154,7 @@ pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Re
         ("", Some(id)) => heads.get(id).map_err(failed)?,
         (id, _) => heads.get(id).map_err(failed)?,
     };
+    refuse_open(shared, head)?;
     let id = head.id.clone();
     if head.cluster_id == own && joins.as_ref() != Some(&id) {
         return Err(ApiError::new(
@@ -188,6 +190,16 @@ pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Re
     let has_joined = |state: &State| state.archive().standby.as_ref().is_some_and(|it| it.rejoins.is_none());
     until(shared, CALL_PATIENCE.saturating_sub(began.elapsed()), has_joined).await;
     Ok(())
+}
+
+/// The rows of a source that requires tokens go to an open cluster only if its operator has chosen that mode.
+fn refuse_open(shared: &Shared, source: &Head) -> Result<(), ApiError> {
+    if !source.requires_tokens || shared.access.is_mode_given || shared.access.gate.mode() == Mode::Required {
+        return Ok(());
+    }
+    let hint = "the source requires access tokens, and this cluster would serve its rows to every caller: restart \
+                this cluster with --auth required, or with --auth off if that is intended";
+    Err(ApiError::new(Reason::BadRequest, hint))
 }
 
 /// Why a cluster cannot leave its `present` timeline for another one.

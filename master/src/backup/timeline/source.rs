@@ -12,7 +12,8 @@ use ebla_backup::{BackupError, LastTarget, Repository};
 use ebla_failpoints::failpoint;
 use ebla_kernel::backup::limits::IDLE_ROUND_MS;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::meta::{Round, SourceStep, State};
+use ebla_kernel::meta::{ClusterVersion, Round, SourceStep, State};
+use ebla_proto::access::Mode;
 use std::time::{Duration, Instant};
 use tracing::{info, warn};
 
@@ -44,12 +45,14 @@ impl Standing {
         let state = shared.raft.view().state();
         let timeline = state.archive().timeline.as_ref().ok_or(Wait::Stale)?;
         let schedule = state.schedules().find(|schedule| schedule.url == timeline.url).ok_or(Wait::Stale)?;
+        let mut head = Head::new(cluster_id, timeline, schedule);
+        head.requires_tokens = shared.access.gate.mode() == Mode::Required;
         Ok(Self {
             url: timeline.url.clone(),
             since: timeline.since,
             unsent: state.archive().unsent.clone(),
             is_demoting: timeline.demotion.is_some(),
-            head: Head::new(cluster_id, timeline, schedule),
+            head,
         })
     }
 
@@ -120,10 +123,11 @@ impl Source {
             *self = Self { head: Some((head, Instant::now())), ..Self::default() };
             self.write_head(shared, repository).await?;
         }
-        if let Some((head, _)) =
-            self.head.as_mut().filter(|(head, _)| head.schedule != standing.head.schedule)
+        let Head { schedule, requires_tokens, .. } = &standing.head;
+        if let Some((head, _)) = &mut self.head
+            && (head.schedule != *schedule || head.requires_tokens != *requires_tokens)
         {
-            head.schedule = standing.head.schedule.clone();
+            (head.schedule, head.requires_tokens) = (schedule.clone(), *requires_tokens);
             self.write_head(shared, repository).await?;
         }
         if self.heads_read.is_none_or(|at| at.elapsed() >= HEADS_READ_EVERY) {
@@ -158,7 +162,15 @@ impl Source {
         let round = shared.raft.view().state().archive().unsent.clone().ok_or(Wait::Stale)?;
         put_changed(shared, repository, &mut self.keys).await?;
         failpoint!("round.manifest");
-        repository.put_round(&round).await?;
+        let key_id = {
+            let state = shared.raft.view().state();
+            let timeline = state.archive().timeline.as_ref();
+            let schedule =
+                state.schedules().find(|it| timeline.is_some_and(|timeline| timeline.url == it.url));
+            let sealed = schedule.filter(|_| state.cluster_version() >= ClusterVersion::SIXTH);
+            sealed.map(|schedule| schedule.key_id.clone()).unwrap_or_default()
+        };
+        repository.put_round(&round, &key_id).await?;
         if let Some((head, written)) = self.head.as_mut().filter(|(head, _)| head.id == round.timeline) {
             head.advance(round.ts, &round.gaps);
             head.ended = round.end.is_some();
