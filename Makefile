@@ -227,6 +227,7 @@ chaos: build ## run all tests at full size, kill processes for ROUNDS=20, then r
 	done
 
 	$(MAKE) pairs matrix storm partitions
+	$(MAKE) partitions ARGS=--levels
 	$(MAKE) backups ROWS=1000000
 
 pairs: build ## put every kind of data through random pairs of events; PAIRS=12 SEED=1
@@ -256,7 +257,7 @@ soak: deps ## age a cluster under a steady load; no resource may keep rising; MI
 partitions: build ## disconnect real hosts from each other and check the clients' histories; ROUNDS=20 SEED=1, as root
 	@sh scripts/deps.sh partitions
 	cargo build --locked --profile test --workspace --bin ebla-partitions
-	EBLA_BIN="$(TARGET_DIR)/debug/ebla" "$(TARGET_DIR)/debug/ebla-partitions" --seed $(or $(SEED),1) --seeds $(ROUNDS)
+	EBLA_BIN="$(TARGET_DIR)/debug/ebla" "$(TARGET_DIR)/debug/ebla-partitions" --seed $(or $(SEED),1) --seeds $(ROUNDS) $(ARGS)
 
 released: deps ## keep what this release leaves on disk and answers in SQL, for the tests of later ones; VERSION=0.2.0
 	$(if $(VERSION),,$(error give the release, such as VERSION=0.2.0))

@@ -6,12 +6,12 @@
 //! before it began. Beside that, each writer adds to counters, which must be exact in the end: every add
 //! carries a token.
 //!
-//! All writes ask for the level `copies(2)`, so that a failover loses none of them.
+//! No write names a level, and a failover may lose none of them.
 
 use crate::writers::Progress;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use ebla_client::{AckLevel, Batch, Client, Hlc, Outcome, Scan, Ticket, Value, WriteOptions};
+use ebla_client::{Batch, Client, Hlc, Outcome, Scan, Ticket, Value, WriteOptions};
 use futures::TryStreamExt as _;
 use hdrhistogram::Histogram;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
@@ -290,7 +290,7 @@ impl Known {
 
     /// Writes; gives the timestamp when it stands.
     async fn write(&self, client: &Client, batch: Batch, key: &Bytes) -> Option<Hlc> {
-        let options = WriteOptions { ack: Some(AckLevel::Copies(2)) };
+        let options = WriteOptions::default();
         let began = Instant::now();
         let outcome = client.write(&self.shape.table, batch, options).await;
         let took = began.elapsed();

@@ -2,7 +2,7 @@
 
 use crate::network::{Host, Network};
 use anyhow::{Context as _, Result, ensure};
-use ebla_client::v1::{self, TableSpec};
+use ebla_client::v1;
 use ebla_client::{Admin, Client};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
@@ -71,14 +71,13 @@ impl Cluster {
         }
     }
 
-    /// Makes a table with three copies that is cut into tablets.
+    /// Makes a table with the default settings that is cut into tablets.
     ///
     /// # Errors
     /// What the masters report.
     pub async fn create_table(&self, admin: &Admin, name: &str, split_at: &[&'static str]) -> Result<()> {
-        let spec = TableSpec { replicas: 3, min_in_sync: 2, ..Default::default() };
         let split_keys = split_at.iter().map(|&key| key.into()).collect();
-        let request = v1::CreateTableRequest { name: name.to_owned(), spec: Some(spec), split_keys };
+        let request = v1::CreateTableRequest { name: name.to_owned(), spec: None, split_keys };
         admin.create_table(request).await?;
         Ok(())
     }

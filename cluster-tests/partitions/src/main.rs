@@ -50,6 +50,9 @@ struct Args {
     /// Only these faults
     #[arg(long, value_enum, value_delimiter = ',')]
     kinds: Vec<Kind>,
+    /// Let some writes name the levels `leader` and `in-sync`; otherwise all have the default
+    #[arg(long)]
+    levels: bool,
     /// A number from 0 to 99: runs with different ones do not meet
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..100))]
     instance: u8,
@@ -115,6 +118,7 @@ fn run_in_network(args: &Args, seed: u64) -> Result<bool> {
     if !kinds.is_empty() {
         command.args(["--kinds", &kinds.join(",")]);
     }
+    command.args(args.levels.then_some("--levels"));
     command.arg("--ebla").arg(&args.ebla).arg("--kept").arg(&args.kept);
     let ended = command.status();
     network.remove();
@@ -125,8 +129,15 @@ fn run_one(args: &Args) -> Result<bool> {
     let kinds = if args.kinds.is_empty() { Kind::value_variants() } else { &args.kinds };
     let dir = tempfile::tempdir()?;
     let length = Duration::from_secs(args.seconds);
-    let plan =
-        Plan { seed: args.seed, instance: args.instance, length, kinds, binary: &args.ebla, dir: dir.path() };
+    let plan = Plan {
+        seed: args.seed,
+        instance: args.instance,
+        length,
+        kinds,
+        names_levels: args.levels,
+        binary: &args.ebla,
+        dir: dir.path(),
+    };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let verdict = runtime.block_on(plan.run());
     let is_good = verdict.as_ref().is_ok_and(|verdict| verdict.violations.is_empty());

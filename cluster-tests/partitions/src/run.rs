@@ -33,6 +33,8 @@ pub struct Plan<'a> {
     pub instance: u8,
     pub length: Duration,
     pub kinds: &'a [Kind],
+    /// Whether some writes name a level.
+    pub names_levels: bool,
     pub binary: &'a Path,
     pub dir: &'a Path,
 }
@@ -65,7 +67,8 @@ impl Plan<'_> {
         for table in LISTS {
             cluster.create_table(&admin, table, &["c"]).await?;
         }
-        let clients = Clients::start(cluster.masters(), cluster.servers(), self.seed).await?;
+        let clients =
+            Clients::start(cluster.masters(), cluster.servers(), self.seed, self.names_levels).await?;
         sleep(Duration::from_secs(4)).await;
         let (merges, has_merged) = watch::channel(false);
         let operator = tokio::spawn(operator::work(admin.clone(), self.seed, merges));

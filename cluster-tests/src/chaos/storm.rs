@@ -203,7 +203,7 @@ fn shape(plan: Plan) -> Shape {
 }
 
 fn create(cluster: &Cluster, shape: &Shape) -> Result<()> {
-    let mut create: Vec<String> = ["table", "create", TABLE, "--replicas", "3"].map(str::to_owned).into();
+    let mut create: Vec<String> = ["table", "create", TABLE].map(str::to_owned).into();
     for part in 1..TABLETS_FIRST {
         let at = shape.key(shape.rows * part / TABLETS_FIRST);
         create.extend(["--split-at".to_owned(), String::from_utf8_lossy(&at).into_owned()]);

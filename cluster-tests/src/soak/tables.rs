@@ -20,11 +20,11 @@ pub fn create(cli: &Cli) -> Result<()> {
         ("counters", split_at(COUNTERS / 2)),
         ("hot", String::new()),
         ("queue", String::new()),
-        ("cache", "--kind memory --max-memory 2MiB --eviction lru --policy strict".to_owned()),
+        ("cache", "--kind memory --max-memory 2MiB --eviction lru".to_owned()),
         ("accounts", split_at(ACCOUNTS / 2)),
         ("redis", "--shape redis".to_owned()),
     ] {
-        let shared = format!("--replicas 3 --ack copies=2 --retention {RETENTION} --timeout 60s");
+        let shared = format!("--retention {RETENTION} --timeout 60s");
         command(cli, &format!("table create {table} {shared} {flags}"), &[])?;
     }
     eventually("the worker answers", DEADLINE, || command(cli, "sql", &["SELECT 1"]).is_ok())?;

@@ -1,6 +1,6 @@
 //! Clients that move money between the accounts of a bank, and sum them up.
 
-use super::{BANK, World, any, fails, pause, split, write};
+use super::{BANK, World, fails, pause, split, write};
 use crate::judge::{ACCOUNTS, MONEY};
 use crate::record::{Call, End, What, now};
 use ebla_client::{AckLevel, Batch, Client, Error, Hlc, Scan, WriteOptions};
@@ -36,7 +36,7 @@ pub async fn transfer(world: Arc<World>, client: Client, number: u64) {
             let batch =
                 Batch::new().add(format!("{bank}/{from}"), -amount).add(format!("{bank}/{to}"), amount);
             let call = Call::new(&who, What::Transfer, &format!("{bank}/{from}"));
-            world.note(write(&client, batch, any(&mut rng), call).await.0);
+            world.note(write(&client, batch, world.any(&mut rng), call).await.0);
         }
         pause(&mut rng, 20..120).await;
     }

@@ -1,6 +1,6 @@
 //! Clients that count: by the library, and by hand with one token for many requests.
 
-use super::{REGISTERS, World, get, only, pause, strong, tablet, write};
+use super::{REGISTERS, World, get, only, pause, tablet, write};
 use crate::judge::rows;
 use crate::record::{Call, End, What, now};
 use ebla_client::{AckLevel, Batch, Client, Ticket, Token, v1};
@@ -19,7 +19,7 @@ pub async fn count(world: Arc<World>, client: Client, number: u64) {
     let (me, mut seq) = (rng.random::<u128>(), 0);
     while world.goes_on() {
         let key = format!("{}/{}", tablet(&mut rng), rows::COUNTER);
-        let ack = strong(&mut rng);
+        let ack = world.strong(&mut rng);
         let call = Call::new(&who, What::Add, &key);
         if rng.random_bool(0.2) {
             world.note(get(&client, &who, &key).await);
@@ -37,20 +37,26 @@ pub async fn count(world: Arc<World>, client: Client, number: u64) {
 
 /// Sends one request to all servers, twice at the same time, until one of them says how it ended. So the
 /// leader gets the request more than once.
-pub async fn add_by_hand(world: &World, token: Token, ack: AckLevel, mut call: Call, tries: u32) -> Call {
+pub async fn add_by_hand(
+    world: &World,
+    token: Token,
+    ack: Option<AckLevel>,
+    mut call: Call,
+    tries: u32,
+) -> Call {
     let key = call.key.clone();
     let op = v1::write_op::Op::Add(v1::AddOp { key: key.clone().into(), delta: 1 });
     let request = v1::WriteRequest {
         table: REGISTERS.to_owned(),
         ops: vec![v1::WriteOp { op: Some(op), condition: None }],
-        ack: Some(convert::ack_to_wire(ack)),
+        ack: ack.map(convert::ack_to_wire),
         timeout_ms: 1_500,
         token: Some(convert::token_to_wire(token)),
         calls: 0,
     };
     let servers: Vec<_> = world.servers.iter().filter_map(|address| only(address).ok()).collect();
     call.ticket = Some(Ticket { token, table: REGISTERS.to_owned(), key: key.into() }.to_string());
-    (call.is_strong, call.begun, call.end) = (ack != AckLevel::Leader, now(), End::Unknown);
+    (call.is_strong, call.begun, call.end) = (ack != Some(AckLevel::Leader), now(), End::Unknown);
     for _ in 0..tries {
         let asked = servers.iter().chain(&servers).map(|server| {
             let (mut server, request) = (server.clone(), request.clone());

@@ -55,6 +55,8 @@ pub struct World {
     masters: Vec<String>,
     servers: Vec<String>,
     seed: u64,
+    /// Whether some writes name a level. Otherwise all have the default, and none may be lost.
+    names_levels: bool,
     begun: u64,
     stops: AtomicBool,
     /// The last questions were answered, too: watches end.
@@ -85,6 +87,19 @@ impl World {
         format!("{}/{}{}-{age}", tablet(rng), rows::STRONG, rng.random_range(0..2))
     }
 
+    /// A level above `leader`; none stands for the table's.
+    fn strong(&self, rng: &mut StdRng) -> Option<AckLevel> {
+        Some(AckLevel::InSync).filter(|_| rng.random_bool(0.34) && self.names_levels)
+    }
+
+    fn weak(&self) -> Option<AckLevel> {
+        self.names_levels.then_some(AckLevel::Leader)
+    }
+
+    fn any(&self, rng: &mut StdRng) -> Option<AckLevel> {
+        if rng.random_bool(0.4) { self.weak() } else { self.strong(rng) }
+    }
+
     fn rng(&self, kind: u64, number: u64) -> StdRng {
         rand::SeedableRng::seed_from_u64(self.seed.wrapping_mul(10_000) + kind * 100 + number)
     }
@@ -96,15 +111,6 @@ fn tablet(rng: &mut StdRng) -> char {
 
 async fn pause(rng: &mut StdRng, ms: std::ops::Range<u64>) {
     sleep(Duration::from_millis(rng.random_range(ms))).await;
-}
-
-/// A level above `leader`.
-fn strong(rng: &mut StdRng) -> AckLevel {
-    if rng.random_bool(0.66) { AckLevel::Copies(2) } else { AckLevel::InSync }
-}
-
-fn any(rng: &mut StdRng) -> AckLevel {
-    if rng.random_bool(0.4) { AckLevel::Leader } else { strong(rng) }
 }
 
 /// Clients at work.
@@ -120,11 +126,17 @@ impl Clients {
     ///
     /// # Errors
     /// When the cluster does not answer.
-    pub async fn start(masters: Vec<String>, servers: Vec<String>, seed: u64) -> Result<Self> {
+    pub async fn start(
+        masters: Vec<String>,
+        servers: Vec<String>,
+        seed: u64,
+        names_levels: bool,
+    ) -> Result<Self> {
         let world = Arc::new(World {
             masters,
             servers,
             seed,
+            names_levels,
             begun: now(),
             stops: AtomicBool::new(false),
             is_over: AtomicBool::new(false),
@@ -208,11 +220,16 @@ fn fails(call: &mut Call, error: &Error) {
 }
 
 /// Writes to one row or two of a table, and notes how it ended.
-async fn write(client: &Client, batch: Batch, ack: AckLevel, mut call: Call) -> (Call, Option<SessionToken>) {
+async fn write(
+    client: &Client,
+    batch: Batch,
+    ack: Option<AckLevel>,
+    mut call: Call,
+) -> (Call, Option<SessionToken>) {
     let table = if call.what == What::Transfer { BANK } else { REGISTERS };
-    call.is_strong = ack != AckLevel::Leader;
+    call.is_strong = ack != Some(AckLevel::Leader);
     call.begun = now();
-    let written = client.write(table, batch, WriteOptions { ack: Some(ack) }).await;
+    let written = client.write(table, batch, WriteOptions { ack }).await;
     let session = note_outcome(&mut call, written);
     (call, session)
 }

@@ -3,7 +3,7 @@
 
 use super::{REGISTERS, World};
 use crate::record::{Probe, now};
-use ebla_client::{AckLevel, Batch, Client, Outcome, WriteOptions};
+use ebla_client::{Batch, Client, Outcome, WriteOptions};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -37,7 +37,7 @@ pub async fn probe(world: Arc<World>, client: Client, tablet: char) {
 async fn once(world: Arc<World>, client: Client, tablet: char, number: u64, is_write: bool) {
     let (begun, key) = (now(), key(tablet, number));
     let is_served = if is_write {
-        let options = WriteOptions { ack: Some(AckLevel::Copies(2)) };
+        let options = WriteOptions::default();
         let batch = Batch::new().set(key, format!("p{number}"));
         matches!(client.write(REGISTERS, batch, options).await, Ok(Outcome::Committed(_)))
     } else {

@@ -1,6 +1,6 @@
 //! Clients that write rows and read them back.
 
-use super::{REGISTERS, World, any, ask_early, get, only, pause, strong, swap, tablet, write as write_call};
+use super::{REGISTERS, World, ask_early, get, only, pause, swap, tablet, write as write_call};
 use crate::clients::counters;
 use crate::judge::rows;
 use crate::record::{Call, End, Said, What, now};
@@ -18,7 +18,7 @@ pub async fn write(world: Arc<World>, client: Client, number: u64) {
     let client =
         client.with_timeout(Duration::from_millis([1_500, 3_000, 6_000, 10_000][number as usize % 4]));
     while world.goes_on() {
-        let (key, value, ack) = (world.strong_key(&mut rng), world.value(&who), strong(&mut rng));
+        let (key, value, ack) = (world.strong_key(&mut rng), world.value(&who), world.strong(&mut rng));
         match rng.random_range(0..20) {
             0..7 => world.note(get(&client, &who, &key).await),
             7..13 => {
@@ -57,7 +57,7 @@ pub async fn hurry(world: Arc<World>, client: Client, number: u64) {
         let brief =
             client.with_timeout(Duration::from_millis([3, 8, 20, 60, 200, 700][rng.random_range(0..6)]));
         let (batch, call) = some_write(&world, &who, &mut rng);
-        let ack = if call.key.contains(rows::ANY) { any(&mut rng) } else { strong(&mut rng) };
+        let ack = if call.key.contains(rows::ANY) { world.any(&mut rng) } else { world.strong(&mut rng) };
         let (mut call, _) = write_call(&brief, batch, ack, call).await;
         if let Some(ticket) = ask_early(&client, &mut call, &mut rng).await
             && call.early == Some((Said::Reverted, 0))

@@ -1,9 +1,9 @@
 //! Clients that read copies: with the session of a write, or within a bound of age.
 
-use super::{World, any, get, pause, read, swap, tablet, write};
+use super::{World, get, pause, read, swap, tablet, write};
 use crate::judge::rows;
 use crate::record::{Call, What};
-use ebla_client::{AckLevel, Batch, Client, Consistency, SessionToken};
+use ebla_client::{Batch, Client, Consistency, SessionToken};
 use rand::Rng as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub async fn follow(world: Arc<World>, client: Client, number: u64) {
         let is_any = rng.random_bool(0.3);
         let kind = if is_any { rows::ANY } else { rows::WEAK };
         let key = format!("{}/{kind}{}", tablet(&mut rng), rng.random_range(0..2));
-        let ack = if is_any { any(&mut rng) } else { AckLevel::Leader };
+        let ack = if is_any { world.any(&mut rng) } else { world.weak() };
         match rng.random_range(0..6) {
             0 | 1 => {
                 let value = world.value(&who);

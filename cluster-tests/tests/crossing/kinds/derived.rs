@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use serde_json::Value as Json;
 
 fn create_source(table: &Table) -> Result<()> {
-    ebla!(table, "table create {table} --replicas 3 --ack copies=2")?;
+    ebla!(table, "table create {table}")?;
     set_schema(table)
 }
 

@@ -10,7 +10,7 @@ pub struct Redis;
 
 impl Kind for Redis {
     fn create(&self, table: &Table) -> Result<()> {
-        ebla!(table, "table create {table} --replicas 3 --shape redis --hash-slots --retention 1h").map(drop)
+        ebla!(table, "table create {table} --shape redis --hash-slots --retention 1h").map(drop)
     }
 
     fn write(&self, table: &Table, write @ Write { action, key, number }: &Write) -> Result<()> {

@@ -22,7 +22,7 @@ fn device(table: &Table, owner: &str) -> Result<String> {
 
 impl Kind for Replica {
     fn create(&self, table: &Table) -> Result<()> {
-        ebla!(table, "table create {table} --replicas 3 --together 1").map(drop)
+        ebla!(table, "table create {table} --together 1").map(drop)
     }
 
     fn write(&self, table: &Table, write: &Write) -> Result<()> {

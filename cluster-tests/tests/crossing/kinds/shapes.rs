@@ -11,7 +11,7 @@ pub struct Log;
 
 impl Kind for Log {
     fn create(&self, table: &Table) -> Result<()> {
-        ebla!(table, "table create {table} --replicas 3 --shape log --lanes 4").map(drop)
+        ebla!(table, "table create {table} --shape log --lanes 4").map(drop)
     }
 
     fn write(&self, table: &Table, write @ Write { key, number, .. }: &Write) -> Result<()> {
@@ -48,7 +48,7 @@ pub struct Series;
 
 impl Kind for Series {
     fn create(&self, table: &Table) -> Result<()> {
-        ebla!(table, "table create {table} --replicas 3 --shape series --ack copies=2").map(drop)
+        ebla!(table, "table create {table} --shape series").map(drop)
     }
 
     fn write(&self, table: &Table, Write { key, number, .. }: &Write) -> Result<()> {
@@ -78,7 +78,7 @@ pub struct Wide;
 
 impl Kind for Wide {
     fn create(&self, table: &Table) -> Result<()> {
-        ebla!(table, "table create {table} --replicas 3 --shape wide")?;
+        ebla!(table, "table create {table} --shape wide")?;
         ebla!(table, "family create {table} ann --keep versions=1")?;
         ebla!(table, "family create {table} bob --keep versions=1").map(drop)
     }
@@ -131,7 +131,7 @@ impl Files {
 
 impl Kind for Files {
     fn create(&self, table: &Table) -> Result<()> {
-        ebla!(table, "table create {table} --replicas 3 --shape files --retention 1h").map(drop)
+        ebla!(table, "table create {table} --shape files --retention 1h").map(drop)
     }
 
     fn write(&self, table: &Table, write @ Write { action, key, number }: &Write) -> Result<()> {

@@ -11,7 +11,7 @@ pub struct Transactions;
 
 impl Kind for Transactions {
     fn create(&self, table: &Table) -> Result<()> {
-        ebla!(table, "table create {table} --replicas 3 --ack copies=2 --split-at {TWINS}").map(drop)
+        ebla!(table, "table create {table} --split-at {TWINS}").map(drop)
     }
 
     fn write(&self, table: &Table, Write { action, key, number }: &Write) -> Result<()> {
