@@ -6,8 +6,8 @@
 set -eu
 cd "$(dirname "$0")/.."
 
-# Release 0.4.0.
-from=${FROM:-cd26d8c1}
+# Release 0.5.0.
+from=${FROM:-2b7342d3}
 
 fail() {
     echo "upgrade-test: $1" >&2

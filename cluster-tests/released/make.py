@@ -13,7 +13,7 @@ DIRECTORY gets
   commands.txt    all commands, in their order
 
 With `--small`, the set has one server, one chain of backups, and the contents of `relations.py` instead of all others.
-That needs release 0.4.0 or later.
+That needs release 0.5.0 or later.
 
 The keys and tokens are made up, and protect nothing. The cluster uses six loopback ports from FIRST_PORT on.
 The script needs `openssl`, and release 0.3.0 or later.

@@ -1,10 +1,13 @@
-"""Writes a small set: constraints, sequences, an enum, exact types, transactions, Redis keys, views and synonyms."""
+"""Writes a small set: constraints, sequences, an enum, exact types, transactions, Redis keys, views, synonyms, a
+database, a schema, synchronous indexes and a timeline.
+"""
 import base64
 import hashlib
 import json
 import os
 import shlex
 import signal
+import time
 from pathlib import Path
 
 from cluster import Cluster, Json, until
@@ -18,6 +21,9 @@ def sql(statement: str) -> list[str]:
 def redis(command: str, table: str = "jobs", db: int = 0) -> list[str]:
     return ["redis", "call", "--timeout", "2m", table, "--db", str(db), *shlex.split(command)]
 
+
+# Long enough for several rounds of a continuous backup.
+ROUNDS_S = 8
 
 # Its entry has a hashed key.
 LONG_NAME = "a name that is too long to stand in the key of an entry," * 2
@@ -40,7 +46,13 @@ ALTER TABLE players DROP COLUMN old;
 CREATE TABLE goods (id int PRIMARY KEY, item text, price numeric);
 INSERT INTO goods VALUES (1, 'Lamp', 12.5), (2, 'Desk', 70.25);
 CREATE VIEW dear AS SELECT id, price / 3 AS third FROM goods WHERE price > 20;
-CREATE MATERIALIZED VIEW stock AS SELECT count(*) AS n, sum(price) AS total, max(price) AS most FROM goods
+CREATE MATERIALIZED VIEW stock AS SELECT count(*) AS n, sum(price) AS total, max(price) AS most FROM goods;
+CREATE DATABASE shop;
+CREATE SCHEMA archive;
+CREATE TABLE archive.seasons (year int PRIMARY KEY, winner text UNIQUE, goals int);
+CREATE INDEX by_goals ON archive.seasons (goals DESC) WHERE goals > 0;
+CREATE INDEX by_winner ON archive.seasons (lower(winner));
+INSERT INTO archive.seasons VALUES (1, 'Mari', 7), (2, 'Ur', 0), (3, 'Kish', 9)
 """
 
 # The columns of `kinds`. All but the last two are unique.
@@ -100,6 +112,9 @@ QUERIES = [
     sql("SELECT id FROM search('goods', 'reading light')"),
     sql("SELECT id FROM search('goods', 'furniture')"),
     sql("SELECT * FROM dear, stock"),
+    sql("SELECT year FROM archive.seasons WHERE goals > 0 ORDER BY goals DESC"),
+    sql("SELECT year FROM archive.seasons WHERE lower(winner) = 'ur'"),
+    sql("SELECT datname FROM pg_database WHERE datname = 'shop'"),
     sql(f"SELECT * FROM kinds WHERE (id, raw) = ({KEY})"),
     sql("SELECT " + ", ".join(f"(SELECT {c}::text FROM kinds WHERE {c} = {value}) AS {c}" for c, _, value in KINDS)),
     sql("""SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute
@@ -147,8 +162,8 @@ LATER: Json = {
     ],
     "drops": [
         (sql(f"DROP {what} CASCADE"), [{}])
-        for what in ("TABLE players, teams, kinds, goods", "TYPE role", "SEQUENCE tickets")
-    ],
+        for what in ("TABLE players, teams, kinds, goods", "TYPE role", "SEQUENCE tickets", "SCHEMA archive")
+    ] + [(sql("DROP DATABASE shop"), [{}])],
 }
 OUTPUTS = """
 status | transaction commit DIR/in.json | transaction list | table describe jobs | schema show players
@@ -249,11 +264,17 @@ def make(cluster: Cluster, out: str) -> Json:
     transfer(cluster, 1, "first")
 
     back_up = ("backup", "create", "--to", "file://DIR/backup/plain", "--wait")
+    timeline = "file://DIR/backup/timeline"
+    run("backup", "schedule", "set", "--to", timeline, "--every", "3650d", "--full-every", "3650d", "--continuous")
+    until("the timeline has a backup", lambda: cluster.call("backup", "verify", "--from", timeline).returncode == 0)
     full = run(*back_up)[0]["id"]
     run(*sql("INSERT INTO players (mail, team, role) VALUES ('after the full backup', 3, 'defender')"))
     run(*redis("LMOVE list300 taken LEFT RIGHT"))
     transfer(cluster, 10, "after the full backup")
     run(*back_up, "--incremental-from", full)
+    # Only the rounds of the timeline have the changes since its backup.
+    time.sleep(ROUNDS_S)
+    run("backup", "schedule", "remove", "--to", timeline)
     cluster.pack("backup", f"{out}/backup.tar.gz")
 
     delete_parent = (["delete", "teams", cluster.rows("teams")[0]["key"]], "CONSTRAINT_VIOLATED")
@@ -267,4 +288,4 @@ def make(cluster: Cluster, out: str) -> Json:
 
     relations["killed"] = commit_and_kill(cluster)
     cluster.pack("data", f"{out}/killed.tar.gz")
-    return expected | {"relations": relations, "outputs": cases(OUTPUTS)}
+    return expected | {"relations": relations, "outputs": cases(OUTPUTS), "has_timeline": True}

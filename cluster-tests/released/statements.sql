@@ -58,3 +58,11 @@ SELECT id, mood > 'sad' FROM pets FOR UPDATE
 SELECT jsonb_set('{"a": 1}', '{b}', j::jsonb), jsonb_path_query_first('[1, 2]', '$[last]') FROM t
 SELECT tz AT TIME ZONE 'Asia/Tokyo', age(ts, '2000-01-01'), to_char(n, '990.0') FROM t
 SELECT w ~ '\yWorld', regexp_split_to_array(w, '\s'), format('%I', w) FROM t
+
+-- Since 0.5.0.
+CREATE SCHEMA archive
+CREATE TABLE archive.seasons (year int PRIMARY KEY, winner text UNIQUE, goals int)
+CREATE INDEX by_goals ON archive.seasons (goals DESC) WHERE goals > 0
+INSERT INTO archive.seasons VALUES (1, 'Mari', 7), (2, 'Ur', 0), (3, 'Kish', 9)
+SET search_path = archive, public; SELECT year, current_schema() FROM seasons WHERE goals > 0 ORDER BY goals DESC
+SELECT 'seasons'::regclass::text, has_table_privilege('seasons', 'SELECT'), pg_get_indexdef('by_goals'::regclass)

@@ -66,6 +66,9 @@ fn finalize(cli: &Cli) -> Result<()> {
     }
     let done = cli.json(&["upgrade", "finalize"]);
     ensure!(done["cluster_version"] == status["all_know"], "{done} after {status}");
+    for table in contents::lines(cli, &["table", "list"]) {
+        ensure!(table["ack"] != "leader", "the upgrade has not raised {table}");
+    }
     Ok(())
 }
 
@@ -163,7 +166,7 @@ fn upgrade(release: &Release, state: &str) -> Result<()> {
 
 #[test]
 fn a_stopped_cluster_of_every_release_upgrades() -> Result<()> {
-    for_each(&sample(&["0.3.0"])?, |release| upgrade(release, "stopped"))
+    for_each(&sample(&["0.3.0", "0.4.0"])?, |release| upgrade(release, "stopped"))
 }
 
 #[test]
@@ -173,7 +176,7 @@ fn a_killed_cluster_of_every_release_upgrades() -> Result<()> {
 
 #[test]
 fn a_cluster_of_every_release_takes_writes_before_finalize() -> Result<()> {
-    for_each(&sample(&["0.1.0", "0.2.0", "0.4.0"])?, |release| {
+    for_each(&sample(&["0.1.0", "0.2.0", "0.4.0", "0.5.0"])?, |release| {
         let cluster = release.open("killed")?;
         write(release, &cluster, "killed").context("before finalize")?;
         finalize(&cluster.cli)?;
@@ -183,7 +186,7 @@ fn a_cluster_of_every_release_takes_writes_before_finalize() -> Result<()> {
 
 #[test]
 fn a_cluster_of_every_release_restores_its_backup_before_finalize() -> Result<()> {
-    for_each(&sample(&["0.1.0", "0.3.0", "0.4.0"])?, |release| {
+    for_each(&sample(&["0.1.0", "0.3.0", "0.4.0", "0.5.0"])?, |release| {
         let cluster = release.open("stopped")?;
         let cli = &cluster.cli;
         if release.has_layers() {
@@ -301,7 +304,9 @@ fn sql_keeps_the_formats_of_the_third_release_until_finalize() -> Result<()> {
 fn backups_of_every_release_restore_all_tables_in_another_cluster() -> Result<()> {
     for_each(&releases()?, |release| {
         let cluster = release.new_cluster()?;
-        restore(&cluster, if release.is_full() { "encrypted" } else { "plain" });
+        let has_timeline = release.expected["has_timeline"] == true;
+        let small = if has_timeline { "timeline" } else { "plain" };
+        restore(&cluster, if release.is_full() { "encrypted" } else { small });
         compare(release, &cluster, "backup")?;
         write(release, &cluster, "backup")
     })

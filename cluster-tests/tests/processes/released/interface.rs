@@ -144,7 +144,7 @@ fn routes(cluster: &Opened, facts: &mut Facts) -> Result<()> {
 fn commands_fields_and_routes_of_every_release_stay() -> Result<()> {
     // The help does not depend on the release, so each command prints it once.
     let mut help = Facts::new();
-    for release in sample(&["0.2.0"])?.into_iter().filter(|release| !release.is_first()) {
+    for release in sample(&["0.2.0", "0.4.0"])?.into_iter().filter(|release| !release.is_first()) {
         let recorded = fs::read_to_string(release.folder.join("interface.txt"))?;
         for command in recorded.lines().filter(|line| line.starts_with("cli ") && !line.contains(" -")) {
             if !help.contains(command) {

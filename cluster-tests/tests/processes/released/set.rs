@@ -49,7 +49,7 @@ pub fn releases() -> Result<Vec<Release>> {
             releases.push(Release { folder, expected });
         }
     }
-    ensure!(releases.len() >= 4, "a release has lost its folder");
+    ensure!(releases.len() >= 5, "a release has lost its folder");
     Ok(releases)
 }
 
@@ -182,7 +182,7 @@ impl Opened {
         self.place.path().join(name).display().to_string()
     }
 
-    /// The URL of a chain of backups: `plain` or `encrypted`.
+    /// The URL of a chain of backups: `plain`, `encrypted` or `timeline`.
     pub fn backups(&self, chain: &str) -> String {
         format!("file://{}/backup/{chain}", self.place.path().display())
     }
