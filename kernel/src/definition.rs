@@ -75,6 +75,9 @@ pub const MIRROR: &str = "mirror";
 /// The timestamp up to which the table's logs may have replayed versions, in 8 bytes. Those are not in timestamp order.
 pub const REPLAYED: &str = "replayed";
 
+/// The table's user has named no number of copies. The masters add copies as servers arrive, up to the default.
+pub const GROWS: &str = "grows";
+
 /// The definitions that only the masters set.
 pub const SET_BY_MASTERS: [&str; 6] = [OID, NAMED, RETIRED, MARK, MIRROR, REPLAYED];
 

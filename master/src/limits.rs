@@ -252,6 +252,15 @@ pub const DISK_FREE_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 /// Copies on their way in that one server is believed to have: it builds two at once.
 pub const ARRIVALS_PER_SERVER_MAX: usize = 64;
 
+/// How often the leading master looks for tables that can have more copies. Each look visits every table.
+pub const GROWTH_LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// Tables that get more copies at a time. Most are small, and operators need room for their own jobs.
+pub const GROWING_TABLES_MAX: usize = 100;
+
+/// The default limit of an in-memory table while no tablet server has reported its `--memory`.
+pub const MEMORY_TABLE_BYTES_DEFAULT: u64 = 512 << 20;
+
 /// How often the leading master looks after the system's own tables.
 pub const SYSTEM_TABLES_LOOK_EVERY: Duration = Duration::from_millis(250);
 

@@ -148,6 +148,7 @@ impl Master {
             transport,
             protection: Arc::new(PeerProtection::default()),
             versions: Arc::default(),
+            memory: Arc::default(),
             naming: Arc::default(),
             renewals: Arc::default(),
             claims: Arc::new(watch::channel(String::new()).0),
@@ -298,6 +299,7 @@ async fn open(config: &Config, dir: &DataDir, transport: &Transport) -> Result<O
 fn start_keepers(tasks: &mut JoinSet<()>, shared: &Shared, directory_id: u64, failure: &FailureSender) {
     tasks.spawn(crate::system_tables::keep(shared.clone()));
     tasks.spawn(crate::service::edit_tables::expire_leases(shared.clone()));
+    tasks.spawn(crate::service::growth::run(shared.clone()));
     tasks.spawn(crate::service::marks::recover(shared.clone()));
     tasks.spawn(crate::service::retired_tables::purge(shared.clone()));
     tasks.spawn(crate::service::key_refresh::run(shared.clone()));

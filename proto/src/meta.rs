@@ -16,7 +16,6 @@ use ebla_kernel::meta::{
     Replica, Server, State, Table, TableChange, TableKind, TableRole, TableSpec, Tablet, TransferRefusal,
     UncleanRefusal,
 };
-use ebla_kernel::op::AckLevel;
 use ebla_kernel::shape::Shape;
 
 /// Key in the metadata of an error: the id of a server that was declared dead or forgotten.
@@ -166,15 +165,8 @@ pub fn table_spec(wire: Option<&v1::TableSpec>, servers_up: usize) -> Result<Tab
         kind,
         replicas,
         min_in_sync,
-        policy: policy(wire.policy)?.unwrap_or_else(|| TableSpec::default_policy(kind)),
-        ack: convert::ack(wire.ack.as_ref())?.unwrap_or(match shape {
-            // What fewer copies have, no reader of a log sees yet.
-            Shape::Log { .. } => AckLevel::Copies(min_in_sync),
-            // Edits have no token, so a client cannot ask whether a failover has dropped one.
-            Shape::Dialect => AckLevel::Copies(min_in_sync),
-            Shape::Crdt { .. } => AckLevel::Local,
-            Shape::Rows | Shape::Series { .. } => default.ack,
-        }),
+        policy: policy(wire.policy)?.unwrap_or(default.policy),
+        ack: convert::ack(wire.ack.as_ref())?.unwrap_or(TableSpec::default_ack(shape, min_in_sync)),
         retention_ms: non_zero(wire.retention_ms).unwrap_or(retention_ms),
         split_bytes: non_zero(wire.split_bytes).unwrap_or(default.split_bytes),
         split_load: wire.split_load.unwrap_or(default.split_load),
@@ -523,13 +515,15 @@ pub fn fence_to_wire(fence: &Fence) -> v1::Fence {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ebla_kernel::op::AckLevel;
 
     #[test]
     fn zeros_take_the_defaults() {
         for wire in [None, Some(v1::TableSpec::default())] {
-            assert_eq!(table_spec(wire.as_ref(), 1), Ok(TableSpec::default()));
+            let one = TableSpec { ack: AckLevel::Copies(1), ..TableSpec::default() };
+            assert_eq!(table_spec(wire.as_ref(), 1), Ok(one));
             let three = table_spec(wire.as_ref(), 5).unwrap();
-            assert_eq!((three.replicas, three.min_in_sync), (3, 2));
+            assert_eq!((three.replicas, three.min_in_sync, three.ack), (3, 2, AckLevel::Copies(2)));
         }
     }
 

@@ -63,6 +63,13 @@ impl MemoryShares {
         Self::of((bytes / servers.max(1) as u64).max(MEMORY_BYTES_MIN))
     }
 
+    /// The budget that was divided.
+    #[must_use]
+    pub fn total_bytes(&self) -> u64 {
+        let caches = self.row_cache_bytes + self.range_cache_bytes;
+        (self.store_bytes + caches + self.log_index_bytes + self.entries_bytes) as u64
+    }
+
     /// Size of one memtable: as many as may exist at once fit into the store's share.
     #[must_use]
     pub fn memtable_bytes(&self) -> usize {

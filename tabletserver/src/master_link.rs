@@ -77,6 +77,8 @@ pub struct Registration {
     pub zone: String,
     /// Random, new at every start.
     pub boot_id: u64,
+    /// Its memory budget.
+    pub memory_bytes: u64,
 }
 
 /// The parts from which each session begins.
@@ -137,6 +139,7 @@ impl Introduction {
             seals_values: true,
             cluster_version: ClusterVersion::NEWEST.0,
             accepted_loss: crate::accepted_loss::is_unreported(self.node.disk.path()),
+            memory_bytes: self.registration.memory_bytes,
         })
     }
 

@@ -631,7 +631,8 @@ async fn link(linking: Linking) -> Result<(), Error> {
     let owed = Owed::new(opened.cut_stores());
     let replicas = opened.replicas;
     let boot_id = uuid::Uuid::now_v7().as_u64_pair().1;
-    let registration = Registration { address, zone: config.zone, boot_id };
+    let registration =
+        Registration { address, zone: config.zone, boot_id, memory_bytes: config.memory.total_bytes() };
     let dir = opened.dir;
     let introduction = Introduction {
         registration,

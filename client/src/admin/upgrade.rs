@@ -18,8 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct RestartCheck {
     /// Reasons why others could not serve meanwhile. If there are none, the process may stop.
     pub blockers: Vec<String>,
-    /// Tables with a single copy of each tablet, of which the server has some. These tablets are unavailable
-    /// during every restart of the server.
+    /// Tables that need every copy of a tablet, such as their only one, and have some on the server. These
+    /// tablets are unavailable during every restart of the server.
     pub single_copies: Vec<String>,
 }
 
@@ -131,7 +131,7 @@ fn check_server(
         if !in_sync().any(|replica| replica.server_id == server_id) {
             continue;
         }
-        if spec.replicas <= 1 {
+        if spec.replicas <= spec.min_in_sync.max(1) {
             single.insert(summary.table.clone());
             continue;
         }
@@ -221,6 +221,7 @@ mod tests {
         let free = RestartCheck::default();
         assert_eq!(told(&[2, 3], table(3, 2, 1, &[1, 2, 3])), free);
         assert_eq!(told(&[2], table(2, 1, 1, &[1, 2])), free);
+        assert_eq!(told(&[2], table(2, 2, 1, &[1, 2])).single_copies, ["t"]);
         assert_eq!(told(&[2, 3], table(3, 2, 2, &[2, 3])), free, "its copy is not in sync");
         let blocked = |check: RestartCheck, why: &str| {
             assert!(check.blockers.len() == 1 && check.blockers[0].contains(why), "{check:?}");

@@ -68,10 +68,11 @@ impl World {
     /// From the first start until the cluster is whole again without its dead servers.
     pub(super) fn run_with_deaths(&mut self) -> Result<(), Violation> {
         self.start();
-        self.meta.command(&mut self.env, Command::Finalize { version: ClusterVersion::NEWEST });
+        // Version 6 adds nothing that the simulator runs, and would change the settings of its table.
+        self.meta.command(&mut self.env, Command::Finalize { version: ClusterVersion::FIFTH });
         self.run_until(self.env.profile.chaos_us, |_| false)?;
         let state = self.meta.replay();
-        if state.tablet_count() == 0 || state.cluster_version() < ClusterVersion::NEWEST {
+        if state.tablet_count() == 0 || state.cluster_version() < ClusterVersion::FIFTH {
             return self.finish();
         }
         let mut disaster = self.strike(&state);

@@ -516,7 +516,7 @@ impl MetaNode {
         };
         let tablets = ranges.into_iter().enumerate().map(place).collect();
         if env.profile.has_transactions() {
-            self.command(env, Command::Finalize { version: ClusterVersion::NEWEST });
+            self.command(env, Command::Finalize { version: ClusterVersion::FIFTH });
         }
         let command = Command::CreateTable { name: "sim".into(), spec, tablets, time_ms: 0 };
         self.propose(env, command, Waits::Nobody);

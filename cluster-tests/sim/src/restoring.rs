@@ -347,7 +347,7 @@ impl<'a> Restorer<'a> {
         let replicas = u8::try_from(1 + self.rng.below(most)).expect("few copies");
         let spec = TableSpec {
             replicas,
-            min_in_sync: TableSpec::default_min_in_sync(replicas),
+            min_in_sync: TableSpec::least_min_in_sync(replicas),
             ..TableSpec::default()
         };
         let last = self.chain.last().map_or(&[][..], |last| &last.parts[..]);

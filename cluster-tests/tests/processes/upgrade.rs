@@ -113,6 +113,9 @@ fn finalize(cluster: &mut Cluster, old: Option<&Path>, first: u64) -> Result<()>
     }
     let done = cli.json(&["upgrade", "finalize"]);
     ensure!(done["cluster_version"] == newest, "{done}");
+    // Every release before cluster version 6 has created the table with the level `leader`.
+    ensure!((done["raised"][0]["table"] == "t") == (first < 6), "{done}");
+    ensure!(cli.json(&["table", "describe", "t"])["ack"] == "copies=2", "the table has kept its level");
     create_token(&cli, "late", exit::OK);
     let Some(old) = old else { return Ok(()) };
     use_former_client(&cli.with_program(old))?;
@@ -138,10 +141,7 @@ async fn clients_do_not_notice_an_upgrade_and_are_answered_in_time() -> Result<(
     })?;
     let client = cluster.connect(limit(CALL_MAX)).await?;
     block_in_place(|| {
-        let _ = cluster
-            .cli()
-            .run(&["table", "create", "t", "--replicas", "3", "--split-at", "0000150"])
-            .expect(exit::OK);
+        let _ = cluster.cli().run(&["table", "create", "t", "--split-at", "0000150"]).expect(exit::OK);
     });
     let shape = Shape {
         table: "t".to_owned(),

@@ -50,7 +50,7 @@ pub struct CheckRestart {
     /// Wait until it is safe to stop
     #[arg(long = "wait")]
     pub until_free: bool,
-    /// Ignore tables with a single copy, which are unavailable during any restart
+    /// Ignore tables that have a single copy or need all their copies, which are unavailable during any restart
     #[arg(long)]
     pub allow_single_copies: bool,
     /// Timeout, such as 5m; default: 10s, or no limit with --wait

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 pub enum Upgrade {
     /// Show the cluster version, and the newest version that each master and tablet server supports
     Status(Wait),
-    /// Enable the features of the new release; after this, you cannot downgrade
+    /// Enable the features and safer defaults of the new release; after this, you cannot downgrade
     Finalize(FinalizeUpgrade),
 }
 

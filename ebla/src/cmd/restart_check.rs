@@ -100,8 +100,8 @@ fn reasons(check: &RestartCheck, allows_single_copies: bool) -> Vec<String> {
     let single = check.single_copies.iter().filter(|_| !allows_single_copies);
     let single = single.map(|table| {
         format!(
-            "table {table} has a single copy there, which is unavailable during the restart: give \
-             --allow-single-copies to accept that"
+            "table {table} has a single copy there, or needs all its copies, so it is unavailable during the \
+             restart: give --allow-single-copies to accept that"
         )
     });
     check.blockers.iter().cloned().chain(single).collect()

@@ -5,14 +5,31 @@ use super::{connect, note, output, watched};
 use crate::cli::{FinalizeUpgrade, Global, Patience, Upgrade, Wait};
 use crate::exit::Failure;
 use crate::operations::cluster::Member;
+use crate::operations::table::Table;
 use ebla_client::{Admin, v1};
+use ebla_kernel::definition::{GROWS, TABLE};
+use ebla_proto::definition::definitions;
+use serde::Serialize;
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 const COLUMNS: [&str; 5] = ["kind", "id", "address", "connected", "knows"];
 
 /// The version of the cluster while a master of release 0.1.0 leads, which does not report it.
 const FIRST: u32 = 1;
+
+const RAISED_COLUMNS: [&str; 5] = ["table", "ack", "former_ack", "policy", "former_policy"];
+
+/// A table to which `ebla upgrade finalize` has given safer settings.
+#[derive(Serialize)]
+struct Raised {
+    table: String,
+    ack: String,
+    former_ack: String,
+    policy: &'static str,
+    former_policy: &'static str,
+}
 
 /// Shows an upgrade, or finalizes it.
 pub async fn run(global: &Global, command: Upgrade) -> anyhow::Result<ExitCode> {
@@ -81,16 +98,48 @@ async fn finalize(global: &Global, args: FinalizeUpgrade) -> anyhow::Result<()> 
     // Before any backup, because the masters may refuse the upgrade.
     let version = admin.check_upgrade(args.ignore_offline).await?;
     if version == status.cluster_version {
-        let object = json!({ "cluster_version": version, "backups": [] });
+        let object = json!({ "cluster_version": version, "backups": [], "raised": [] });
         return out.one(&object, || format!("the cluster works with version {version} already"));
     }
     let mut backups = Vec::new();
     for request in wanted_backups(&args, &status) {
         backups.push(back_up(&admin, request).await?);
     }
+    let before = admin.list_tables().await?;
     let version = admin.finalize_upgrade(args.ignore_offline).await?;
-    let object = json!({ "cluster_version": version, "backups": backups });
-    out.one(&object, || format!("the cluster works with version {version} from now on"))
+    let after = admin.list_tables().await?;
+    let raised = raised(&before, &after);
+    let object = json!({ "cluster_version": version, "backups": backups, "raised": raised });
+    out.one(&object, || format!("the cluster works with version {version} from now on"))?;
+    if out.is_table() && !raised.is_empty() {
+        out.list(&RAISED_COLUMNS, &raised)?;
+        note("these tables have safer settings now; `ebla table set TABLE --ack leader` takes a level back");
+    }
+    for table in after.iter().filter_map(|summary| summary.table.as_ref()).filter(|table| is_exposed(table)) {
+        let name = &table.name;
+        note(&format!(
+            "a write to table {name} is safe on only one server: `ebla table set {name} --replicas 3 --min-in-sync 2` \
+             changes that"
+        ));
+    }
+    Ok(())
+}
+
+/// The tables whose level or policy has changed, each with the old and the new settings.
+fn raised(before: &[v1::TableSummary], after: &[v1::TableSummary]) -> Vec<Raised> {
+    let before: BTreeMap<u32, Table> =
+        before.iter().map(Table::from).map(|table| (table.id, table)).collect();
+    let compare = |new: Table| {
+        let old = before.get(&new.id).filter(|old| (&old.ack, old.policy) != (&new.ack, new.policy))?;
+        let (former_ack, former_policy) = (old.ack.clone(), old.policy);
+        Some(Raised { table: new.name, ack: new.ack, former_ack, policy: new.policy, former_policy })
+    };
+    after.iter().map(Table::from).filter_map(compare).collect()
+}
+
+/// Whether one copy acknowledges the table's writes, and it gets no more copies automatically.
+fn is_exposed(table: &v1::Table) -> bool {
+    table.spec.is_some_and(|spec| spec.min_in_sync < 2) && definitions(table).get(TABLE, GROWS).is_none()
 }
 
 /// The backups to take before a step that has no way back.

@@ -37,7 +37,7 @@ impl Default for Wait {
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Ack {
     /// Acknowledgement level of writes: leader, copies=N or in-sync (crdt tables: local or copies=N);
-    /// default: the table's level, which `table create --ack` sets
+    /// default: the table's level, which is copies=2 with several copies unless `table create --ack` sets it
     #[arg(long, value_parser = parse::ack, value_name = "LEVEL")]
     pub ack: Option<AckLevel>,
 }

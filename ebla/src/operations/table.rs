@@ -227,9 +227,9 @@ pub struct Table {
     pub replicas: u32,
     min_in_sync: u32,
     /// `strict` or `degraded`.
-    policy: &'static str,
+    pub policy: &'static str,
     /// The default acknowledgement level of writes.
-    ack: String,
+    pub ack: String,
     retention_ms: u64,
     pub split_bytes: u64,
     pub split_load: Option<u64>,

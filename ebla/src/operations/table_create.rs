@@ -37,22 +37,23 @@ pub fn routes() -> Vec<Route> {
 pub struct CreateTable {
     /// Name of the table
     pub name: String,
-    /// Replication factor (copies of each tablet), 1 to 7; default: 3, or the number of tablet servers if that
-    /// is lower
+    /// Replication factor (copies of each tablet), 1 to 7; default: 3; with fewer tablet servers, one
+    /// on each, and more as servers arrive
     #[arg(long, value_parser = parse::copies, value_name = "R")]
     pub replicas: Option<u8>,
-    /// Minimum number of in-sync copies for writes above the ack level `leader`; default: 2 with three or
-    /// more copies, otherwise 1
+    /// Minimum number of in-sync copies for writes above the ack level `leader`; default: 2, or 1 with a
+    /// single copy
     #[arg(long, value_parser = parse::copies, value_name = "D")]
     pub min_in_sync: Option<u8>,
     /// What to do when too few copies are in sync: stay unavailable, or continue and risk losing writes;
-    /// default: `strict`, or `degraded` for in-memory tables
+    /// default: `strict`
     #[arg(long, value_enum, value_name = "POLICY")]
     pub policy: Option<Policy>,
     /// Where the rows are stored
     #[arg(long, value_enum, default_value_t = Kind::Durable, value_name = "KIND")]
     pub kind: Kind,
-    /// Memory limit of an in-memory table per server, such as 1GiB; default: no limit
+    /// Memory limit of an in-memory table per server, such as 1GiB; default: the smallest `--memory` of
+    /// the tablet servers
     #[arg(long, value_parser = parse::bytes, value_name = "BYTES")]
     pub max_memory: Option<u64>,
     /// Eviction policy of an in-memory table at its memory limit; default: `none`
@@ -285,8 +286,7 @@ pub fn check(args: &CreateTable) -> anyhow::Result<()> {
         replicas,
         min_in_sync: args.min_in_sync.unwrap_or_else(|| TableSpec::default_min_in_sync(replicas)),
         policy: match args.policy {
-            None => TableSpec::default_policy(kind),
-            Some(Policy::Strict) => ebla_kernel::meta::Policy::Strict,
+            None | Some(Policy::Strict) => ebla_kernel::meta::Policy::Strict,
             Some(Policy::Degraded) => ebla_kernel::meta::Policy::Degraded,
         },
         ack: args.ack.ack.unwrap_or(default.ack),

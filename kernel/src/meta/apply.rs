@@ -166,7 +166,7 @@ pub fn apply(state: &mut State, index: u64, mut command: Command) -> (Reply, Cha
             keys::create_table(state, (name, time_ms), spec, tablets, key, &mut changes)
         }
         Command::ChangeKeys { table, change } => keys::change(state, table, change, &mut changes),
-        Command::Finalize { version } => Ok(finalize(state, version)),
+        Command::Finalize { version } => Ok(finalize(state, version, &mut changes)),
         Command::ChangeMasters { founders, step } => {
             master_steps::change(state, &founders, &step, &mut changes)
         }
@@ -245,12 +245,15 @@ fn init(state: &mut State, cluster_id: ClusterId, masters: BTreeMap<u64, u64>) -
 }
 
 /// From now on every member must know `version`. There is no way back.
-fn finalize(state: &mut State, version: ClusterVersion) -> Reply {
+fn finalize(state: &mut State, version: ClusterVersion, changes: &mut Changes) -> Reply {
     if !state.is_of_version_3() && version >= ClusterVersion::THIRD {
         left_journals::record_all(state);
     }
     if !state.is_of_version_4() && version >= ClusterVersion::FOURTH {
         state.record_past_elections();
+    }
+    if state.cluster_version < ClusterVersion::SIXTH && version >= ClusterVersion::SIXTH {
+        super::safe_defaults::raise_tables(state, changes);
     }
     state.cluster_version = state.cluster_version.max(version);
     Reply::Done

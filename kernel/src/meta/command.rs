@@ -33,7 +33,10 @@ use std::fmt;
 
 /// The newest version of the command layout, the first byte of every command. A master that reads one that it
 /// does not know must halt: skipping it would split the group.
-pub const COMMAND_FORMAT: u8 = 16;
+pub const COMMAND_FORMAT: u8 = 17;
+
+/// That of commands that need version 5.
+const FORMAT_16: u8 = 16;
 
 /// That of commands that need version 4.
 const FORMAT_15: u8 = 15;
@@ -650,6 +653,7 @@ impl Command {
             ClusterVersion::FIRST | ClusterVersion::SECOND => FORMAT_13,
             ClusterVersion::THIRD => FORMAT_14,
             ClusterVersion::FOURTH => FORMAT_15,
+            ClusterVersion::FIFTH => FORMAT_16,
             _ => COMMAND_FORMAT,
         }];
         self.serialize(&mut out).expect("writing to a vector does not fail");
@@ -680,7 +684,8 @@ impl Command {
             FORMAT_13 => ClusterVersion::SECOND,
             FORMAT_14 => ClusterVersion::THIRD,
             FORMAT_15 => ClusterVersion::FOURTH,
-            COMMAND_FORMAT.. => ClusterVersion::FIFTH,
+            FORMAT_16 => ClusterVersion::FIFTH,
+            COMMAND_FORMAT.. => ClusterVersion::SIXTH,
         }
     }
 
@@ -716,10 +721,10 @@ mod tests {
     #[test]
     fn a_command_has_the_format_of_the_version_that_it_needs() {
         let format = |version| Command::Finalize { version }.encode()[0];
-        assert_eq!([2, 3, 4, 5].map(ClusterVersion).map(format), [13, 14, 15, 16]);
+        assert_eq!([2, 3, 4, 5, 6].map(ClusterVersion).map(format), [13, 14, 15, 16, 17]);
         assert_eq!(Command::PauseBalancer { paused: true }.encode()[0], 13);
-        let versions = [12, 13, 14, 15, 16].map(|format| Command::version_of_format(format).0);
-        assert_eq!(versions, [1, 2, 3, 4, 5]);
+        let versions = [12, 13, 14, 15, 16, 17].map(|format| Command::version_of_format(format).0);
+        assert_eq!(versions, [1, 2, 3, 4, 5, 6]);
     }
 
     #[test]

@@ -71,15 +71,24 @@ impl TableSpec {
         Self { replicas, min_in_sync, ack, retention_ms, ..self.clone() }
     }
 
-    /// The guarantees after a change. A setting that is not named stays, with two exceptions: a default D
-    /// follows R, and the level `copies=D` follows D.
+    /// The change with the default D for its R, if it names no D and the table has the default.
+    #[must_use]
+    pub fn complete(&self, change: GuaranteeChange) -> GuaranteeChange {
+        let has_default = self.min_in_sync == Self::default_min_in_sync(self.replicas);
+        let default = change.replicas.filter(|_| has_default).map(Self::default_min_in_sync);
+        GuaranteeChange { min_in_sync: change.min_in_sync.or(default), ..change }
+    }
+
+    /// The guarantees after a change. A setting that is not named stays, with two exceptions: the least D
+    /// follows R, and the level `copies=D` follows D. Masters apply this to the commands in their log, so
+    /// the result must be the same in every release; a default belongs into [`Self::complete`].
     ///
     /// # Errors
     /// The first setting that contradicts another one.
     pub fn resolve(&self, change: GuaranteeChange) -> Result<Guarantees, BadTable> {
         let replicas = change.replicas.unwrap_or(self.replicas);
-        let has_default = self.min_in_sync == Self::default_min_in_sync(self.replicas);
-        let unnamed = if has_default { Self::default_min_in_sync(replicas) } else { self.min_in_sync };
+        let has_least = self.min_in_sync == Self::least_min_in_sync(self.replicas);
+        let unnamed = if has_least { Self::least_min_in_sync(replicas) } else { self.min_in_sync };
         let min_in_sync = change.min_in_sync.unwrap_or(unnamed);
         let follows = self.ack == AckLevel::Copies(self.min_in_sync) && !self.shape.is_crdt();
         let ack = change.ack.unwrap_or(if follows { AckLevel::Copies(min_in_sync) } else { self.ack });
@@ -100,7 +109,7 @@ mod tests {
         let spec = TableSpec { replicas, min_in_sync, ack, ..TableSpec::default() };
         let change =
             GuaranteeChange { replicas: new_replicas, min_in_sync: new_min_in_sync, ..Default::default() };
-        spec.resolve(change).map(|to| (to.replicas, to.min_in_sync, to.ack))
+        spec.resolve(spec.complete(change)).map(|to| (to.replicas, to.min_in_sync, to.ack))
     }
 
     #[test]
@@ -109,6 +118,9 @@ mod tests {
         assert_eq!(resolved((1, 1, Leader), (Some(3), None)), Ok((3, 2, Leader)));
         assert_eq!(resolved((1, 1, Copies(1)), (Some(3), None)), Ok((3, 2, Copies(2))));
         assert_eq!(resolved((3, 2, Copies(2)), (Some(1), None)), Ok((1, 1, Copies(1))));
+        assert_eq!(resolved((3, 2, Copies(2)), (Some(2), None)), Ok((2, 2, Copies(2))));
+        assert_eq!(resolved((2, 2, Copies(2)), (Some(1), None)), Ok((1, 1, Copies(1))));
+        assert_eq!(resolved((2, 1, Copies(1)), (Some(3), None)), Ok((3, 2, Copies(2))));
         assert_eq!(resolved((3, 3, Leader), (Some(5), None)), Ok((5, 3, Leader)));
         assert_eq!(resolved((3, 2, Copies(3)), (Some(5), None)), Ok((5, 2, Copies(3))));
     }

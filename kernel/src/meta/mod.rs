@@ -40,6 +40,7 @@
 //! | `in_sync.rs`, `replicas.rs` | who joins and leaves an in-sync set; copies that come and go |
 //! | `job.rs`, `split.rs`, `merge.rs` | jobs; which splits and merges are allowed |
 //! | `guarantees.rs`, `reconfigure.rs` | R, D, level and retention of a table; the job that changes them |
+//! | `safe_defaults.rs` | which tables get more copies; what version 6 raises in older tables |
 //! | `succession.rs` | the commit of a split or a merge |
 //! | `backup.rs`, `schedule.rs` | records of backups, restores and schedules |
 //! | `backup_holds.rs`, `losses.rs` | the old versions that backups need; when a table last lost writes |
@@ -105,6 +106,7 @@ mod reply;
 mod revisions;
 mod role;
 mod rounds;
+mod safe_defaults;
 mod schedule;
 mod snapshot;
 mod spec;

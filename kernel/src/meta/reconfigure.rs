@@ -236,7 +236,7 @@ fn end_preparation(state: &mut State, table: TableId, time_ms: u64, changes: &mu
     }
 }
 
-fn tell_leaders(state: &mut State, table: TableId, changes: &mut Changes) {
+pub(super) fn tell_leaders(state: &mut State, table: TableId, changes: &mut Changes) {
     let ids: Vec<TabletId> = state.tablets_of(table).map(|tablet| tablet.id).collect();
     for id in ids {
         if let Some(tablet) = state.tablets.get_mut(&id) {

@@ -6,6 +6,7 @@
 //! format 12, which has all of these and then the records of that version. The definitions of tables and
 //! the issuers of tokens come last. A cluster of version 4 writes format 13, which release 0.3.0 refuses.
 //! Version 5 writes format 14, which adds the freed names and the records of continuous backups.
+//! Version 6 writes the same records as format 15, which release 0.5.0 refuses.
 
 use super::access_token::AccessTokens;
 use super::cluster_version::ClusterVersion;
@@ -18,7 +19,9 @@ use std::fmt;
 use xxhash_rust::xxh3::xxh3_64;
 
 const MAGIC: &[u8; 8] = b"EBLAMETA";
-const FORMAT: u8 = 14;
+const FORMAT: u8 = 15;
+/// That of a cluster of version 5.
+const FORMAT_0_5: u8 = 14;
 /// That of a cluster of version 4.
 const FORMAT_0_4: u8 = 13;
 /// That of a cluster of version 3.
@@ -82,7 +85,8 @@ fn encode(state: &State, keys: &Keyring) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEADER_BYTES + body.len());
     out.extend_from_slice(MAGIC);
     out.push(match (state.has_secrets(), state.has_news()) {
-        _ if state.is_of_version_5() => FORMAT,
+        _ if state.cluster_version >= ClusterVersion::SIXTH => FORMAT,
+        _ if state.is_of_version_5() => FORMAT_0_5,
         _ if state.is_of_version_4() => FORMAT_0_4,
         _ if state.is_of_version_3() => FORMAT_0_3,
         (true, _) => FORMAT_0_2,
@@ -299,6 +303,9 @@ mod tests {
         assert_eq!(decode_snapshot(&encode_snapshot(&state)).as_ref(), Ok(&state));
         let _ = apply(&mut state, 5, Command::Finalize { version: ClusterVersion::FIFTH });
         assert_eq!(encode_snapshot(&state)[8], 14);
+        assert_eq!(decode_snapshot(&encode_snapshot(&state)).as_ref(), Ok(&state));
+        let _ = apply(&mut state, 6, Command::Finalize { version: ClusterVersion::SIXTH });
+        assert_eq!(encode_snapshot(&state)[8], 15);
         assert_eq!(decode_snapshot(&encode_snapshot(&state)), Ok(state));
     }
 

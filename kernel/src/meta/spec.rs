@@ -416,7 +416,7 @@ impl TableSpec {
         Self {
             kind: ROOMS_KIND,
             replicas,
-            min_in_sync: Self::default_min_in_sync(replicas),
+            min_in_sync: Self::least_min_in_sync(replicas),
             policy: Policy::Degraded,
             retention_ms: ROOMS_RETENTION_MS,
             ..Self::default()
@@ -437,7 +437,7 @@ impl TableSpec {
         if self.min_in_sync > self.replicas {
             return Err(BadTable::MinInSyncAboveReplicas);
         }
-        if self.replicas >= 3 && self.min_in_sync == 1 && self.policy == Policy::Strict {
+        if self.min_in_sync < Self::least_min_in_sync(self.replicas) && self.policy == Policy::Strict {
             return Err(BadTable::OneCopyIsNotStrict(self.replicas));
         }
         self.check_memory()?;
@@ -493,19 +493,22 @@ impl TableSpec {
         u8::try_from(servers_up).map_or(REPLICAS_DEFAULT, |up| up.clamp(1, REPLICAS_DEFAULT))
     }
 
-    /// The default policy. A copy in memory is lost with its process, so a wait for it would only cost time.
-    #[must_use]
-    pub fn default_policy(kind: TableKind) -> Policy {
-        match kind {
-            TableKind::Durable => Policy::Strict,
-            TableKind::Memory => Policy::Degraded,
-        }
-    }
-
-    /// The default of D: two if an election can then do without one of the copies.
+    /// The default of D: with two copies of a write, it survives the loss of one server.
     #[must_use]
     pub fn default_min_in_sync(replicas: u8) -> u8 {
+        replicas.min(2)
+    }
+
+    /// The least D that a strict table may have. From three copies on, an election must be able to do without one.
+    #[must_use]
+    pub fn least_min_in_sync(replicas: u8) -> u8 {
         if replicas >= 3 { 2 } else { 1 }
+    }
+
+    /// The default level: `copies=D`, except where every copy takes writes.
+    #[must_use]
+    pub fn default_ack(shape: Shape, min_in_sync: u8) -> AckLevel {
+        if shape.is_crdt() { AckLevel::Local } else { AckLevel::Copies(min_in_sync) }
     }
 
     /// Size below which a leader may not shrink the in-sync set.
@@ -621,7 +624,7 @@ mod tests {
             let replicas = TableSpec::default_replicas(up);
             (replicas, TableSpec::default_min_in_sync(replicas))
         };
-        assert_eq!([0, 1, 2, 3, 4, 900].map(chosen), [(1, 1), (1, 1), (2, 1), (3, 2), (3, 2), (3, 2)]);
+        assert_eq!([0, 1, 2, 3, 4, 900].map(chosen), [(1, 1), (1, 1), (2, 2), (3, 2), (3, 2), (3, 2)]);
     }
 
     #[test]

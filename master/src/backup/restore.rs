@@ -19,7 +19,7 @@ use ebla_kernel::backup::import::{ImportOrder, RestoreRun};
 use ebla_kernel::backup::site::{Map, map_of};
 use ebla_kernel::backup::{Ended, Standing};
 use ebla_kernel::definition::{
-    Definition, LEASE, MirrorState, OID, PENDING, READ_ONLY, REWRITTEN, TABLE, UNLINKED,
+    Definition, GROWS, LEASE, MirrorState, OID, PENDING, READ_ONLY, REWRITTEN, TABLE, UNLINKED,
 };
 use ebla_kernel::ids::{JobId, ReplicaId, TableId};
 use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, PRE_SPLIT_TABLETS_MAX};
@@ -223,6 +223,9 @@ async fn set_definitions(shared: &Shared, restore: &RestoreJob, contents: &Conte
         let mut definitions = entry.settings.definitions();
         for name in [LEASE, PENDING, OID] {
             definitions.remove(TABLE, name);
+        }
+        if restore.wish.replicas.is_some() {
+            definitions.remove(TABLE, GROWS);
         }
         let history = contents
             .in_backup(*source)

@@ -6,7 +6,6 @@ use crate::service::Shared;
 use ebla_backup::{Manifest, TableEntry, TableSettings};
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{Command, State, TableSpec};
-use ebla_kernel::op::AckLevel;
 use ebla_proto::error::ApiError;
 use tokio::sync::MutexGuard;
 
@@ -16,13 +15,9 @@ pub(super) fn spec(entry: &TableEntry, replicas: Option<u8>) -> Result<TableSpec
     if let Some(replicas) = replicas.filter(|replicas| *replicas != spec.replicas) {
         spec.replicas = replicas;
         spec.min_in_sync = TableSpec::default_min_in_sync(replicas);
-        // A level, or else a policy, that only more copies can keep.
+        // A level that only another number of copies can keep.
         if spec.check().is_err() {
-            spec.ack =
-                if spec.shape.is_crdt() { AckLevel::Local } else { AckLevel::Copies(spec.min_in_sync) };
-        }
-        if spec.check().is_err() {
-            spec.policy = TableSpec::default_policy(spec.kind);
+            spec.ack = TableSpec::default_ack(spec.shape, spec.min_in_sync);
         }
     }
     spec.check().map_err(|error| format!("cannot restore the settings of table {}: {error}", entry.name))?;
@@ -98,7 +93,6 @@ fn changes(entry: &TableEntry, spec: &TableSpec) -> Vec<String> {
     let flags = [
         ("--min-in-sync", new.min_in_sync.to_string(), old.min_in_sync.to_string()),
         ("--ack", new.ack, old.ack.clone()),
-        ("--policy", new.policy, old.policy.clone()),
     ];
     let changed = flags.into_iter().filter(|(_, new, old)| new != old);
     changed.map(|(flag, new, old)| format!("{flag} {new} instead of {old}")).collect()
@@ -108,6 +102,7 @@ fn changes(entry: &TableEntry, spec: &TableSpec) -> Vec<String> {
 mod tests {
     use super::*;
     use ebla_kernel::meta::Policy;
+    use ebla_kernel::op::AckLevel;
     use ebla_kernel::shape::Shape;
 
     #[test]

@@ -6,6 +6,7 @@
 //! | `admin.rs` | `AdminService`: all calls of operators; lists and status itself |
 //! | `definitions.rs` | `DefinitionService`: the settings that features keep with a table |
 //! | `tables.rs`, `reconfigure.rs` | creates, changes and drops tables; gives them other copies, levels and retentions |
+//! | `growth.rs` | gives the tables of a small cluster their copies when servers arrive |
 //! | `drain_table.rs` | lets the transactions of a table end before it is dropped |
 //! | `edit_tables.rs` | changes several tables at once; ends abandoned leases |
 //! | `marks.rs`, `renewals.rs` | the same in two steps, for a commit that also writes rows; which of those are abandoned |
@@ -59,6 +60,7 @@ pub(crate) mod definitions;
 mod disk_warnings;
 mod drain_table;
 pub(crate) mod edit_tables;
+pub(crate) mod growth;
 mod job;
 mod journal;
 pub(crate) mod key_refresh;
@@ -93,7 +95,7 @@ pub(crate) mod warning;
 pub(crate) mod warning_counts;
 pub(crate) mod workers;
 
-use self::peer_reports::{KnownVersions, PeerProtection};
+use self::peer_reports::{KnownVersions, MemoryBudgets, PeerProtection};
 use self::renewals::Renewals;
 use crate::access::Access;
 use crate::backup::Backups;
@@ -145,6 +147,7 @@ pub(crate) struct Shared {
     pub protection: Arc<PeerProtection>,
     /// Which version of the cluster the other members know.
     pub versions: Arc<KnownVersions>,
+    pub memory: Arc<MemoryBudgets>,
     /// Address of the last master that takes this one for a member of another cluster.
     pub claims: Arc<watch::Sender<String>>,
     /// Turns true when the master stops: streams end.

@@ -26,6 +26,23 @@ impl PeerProtection {
     }
 }
 
+/// The `--memory` of each tablet server, as it reports.
+#[derive(Default)]
+pub(crate) struct MemoryBudgets {
+    bytes: Mutex<BTreeMap<ServerId, u64>>,
+}
+
+impl MemoryBudgets {
+    /// Notes the report of a server that registers; 0 stands for none.
+    pub fn note(&self, id: ServerId, bytes: u64) {
+        lock(&self.bytes).insert(id, bytes);
+    }
+
+    pub(super) fn of(&self, id: ServerId) -> Option<u64> {
+        lock(&self.bytes).get(&id).copied().filter(|bytes| *bytes > 0)
+    }
+}
+
 /// The newest version that each member knows, as it reports.
 #[derive(Default)]
 pub(crate) struct KnownVersions {

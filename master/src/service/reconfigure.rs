@@ -20,13 +20,14 @@ pub(super) async fn reconfigure(
     let change = guarantee_change(&request)?;
     shared.confirm_leading().await?;
     shared.settle().await;
-    let (table, plan, mut response) = {
+    let (table, change, plan, mut response) = {
         let state = shared.raft.view().state();
         // A dry run proposes nothing, so nothing else would refuse it.
         if state.cluster_version() < ClusterVersion::THIRD {
             return Err(Rejection::NeedsVersion(ClusterVersion::THIRD).into());
         }
         let table = state.table_named(&request.name).cloned().ok_or_else(|| no_table(&request.name))?;
+        let change = table.spec.complete(change);
         let plan = state.plan_reconfiguration(table.id, change)?;
         let mut response = described(shared, &state, &plan);
         let same = state.reconfigurations().find(|(_, job)| (job.table, job.to) == (plan.table, plan.to));
@@ -34,18 +35,24 @@ pub(super) async fn reconfigure(
             Some((job, _)) => response.job_id = job.id.0,
             None => state.check_reconfiguration(table.id)?,
         }
-        (table, plan, response)
+        (table, change, plan, response)
     };
     if response.job_id == 0 {
         check_servers(shared, &table, &plan)?;
-        if !request.dry_run {
-            let _no_lease = super::leases::unleased(shared, &request.name).await?;
-            let command = Command::StartReconfiguration { table: table.id, change, time_ms: shared.now_ms() };
-            match shared.propose(command).await? {
-                Reply::Job(job) => response.job_id = job.id.0,
-                other => return Err(unexpected(&other)),
-            }
+    }
+    if request.dry_run {
+        return Ok(response);
+    }
+    let (present, _no_lease) = super::leases::unleased(shared, &request.name).await?;
+    if response.job_id == 0 {
+        let command = Command::StartReconfiguration { table: table.id, change, time_ms: shared.now_ms() };
+        match shared.propose(command).await? {
+            Reply::Job(job) => response.job_id = job.id.0,
+            other => return Err(unexpected(&other)),
         }
+    }
+    if change.replicas.is_some() {
+        super::growth::unmark(shared, &present).await.map_err(ApiError::indefinite)?;
     }
     Ok(response)
 }

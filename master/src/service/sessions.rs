@@ -69,7 +69,7 @@ impl ServerControlService for ServerControl {
         self.shared.check_version(known, "this tablet server")?;
         let (clock, seals_values) = (register.clock, register.seals_values);
         let held = register.copies.iter().map(held_copy).collect();
-        let accepted_loss = register.accepted_loss;
+        let (accepted_loss, memory_bytes) = (register.accepted_loss, register.memory_bytes);
         let registered = self.register(register).await?;
         if accepted_loss {
             super::constraint_warnings::note_accepted_loss(&self.shared, registered.server.id).await?;
@@ -77,6 +77,7 @@ impl ServerControlService for ServerControl {
         // The version may have risen until the state had this registration.
         self.shared.check_version(known, "this tablet server")?;
         self.shared.versions.note_server(registered.server.id, known);
+        self.shared.memory.note(registered.server.id, memory_bytes);
         let servers = || self.shared.raft.view().state().servers().count();
         let time = self.shared.liveness.begin_clock(registered.server.id, clock.as_ref(), servers).await;
         let (outbox, answers) = mpsc::channel(SESSION_QUEUE_MAX);

@@ -3,25 +3,24 @@
 use super::answers::{no_table, unexpected};
 use super::drain_table::{await_dropped, date_above, drain_table};
 use super::leases::unleased;
-use super::{Shared, keys};
+use super::{Shared, growth, keys};
 use crate::backup::alter_table;
-use crate::limits::{ADMIN_TIMEOUT, CREATE_POLL, CREATE_TABLETS_PER_SECOND_MIN, CREATE_TIMEOUT_MAX};
+use crate::limits::{
+    ADMIN_TIMEOUT, CREATE_POLL, CREATE_TABLETS_PER_SECOND_MIN, CREATE_TIMEOUT_MAX, MEMORY_TABLE_BYTES_DEFAULT,
+};
 use crate::names::{Name, reserve};
 use crate::placement::{Candidate, fill_up, place, too_few_zones};
 use ebla_kernel::definition::{Definition, Definitions, SET_BY_MASTERS, TABLE};
 use ebla_kernel::ids::{ServerId, TableId, TabletId};
-use ebla_kernel::limits::REPLICAS_DEFAULT;
+use ebla_kernel::limits::{MEMORY_LIMIT_BYTES_MIN, REPLICAS_DEFAULT};
 use ebla_kernel::meta::{
-    Alteration, Command, Duty, NewTablet, Rejection, Reply, Server, Table, TableChange, TableRole, TableSpec,
+    Alteration, Command, NewTablet, Rejection, Reply, Table, TableChange, TableKind, TableRole, TableSpec,
     WrappedKey, check_first_definitions, check_table_name, cut_ranges, is_kept_by_clients, is_system_name,
 };
-use ebla_kernel::op::AckLevel;
 use ebla_kernel::range::KeyRange;
+use ebla_kernel::shape::KeepChange;
 use ebla_kernel::shape::cut::{CutRule, cuts};
-use ebla_kernel::shape::{KeepChange, Shape};
-use ebla_proto::convert;
 use ebla_proto::error::{ApiError, Reason};
-use ebla_proto::hooks::schema_of;
 use ebla_proto::meta::{table_change, table_spec, table_to_wire};
 use ebla_proto::shape::keep_change;
 use ebla_proto::v1;
@@ -60,7 +59,7 @@ pub(super) async fn create_table(
     shared: &Shared,
     request: CreateTableRequest,
     zone: &str,
-    definitions: Definitions,
+    mut definitions: Definitions,
 ) -> Result<v1::Table, ApiError> {
     // With a definition, the command waits for a finalized upgrade. Older masters refuse these names.
     if !is_kept_by_clients(&request.name) || definitions.is_empty() {
@@ -81,10 +80,12 @@ pub(super) async fn create_table(
     }
     shared.settle().await;
     let mut spec = table_spec(request.spec.as_ref(), members(shared).len())?;
-    let names_level = convert::ack(request.spec.and_then(|spec| spec.ack).as_ref())?.is_some();
-    if !names_level && shape == Shape::Rows && schema_of(&definitions).or(definitions.lease()).is_some() {
-        // SQL creates these tables, and its clients cannot choose a level.
-        spec.ack = AckLevel::Copies(spec.min_in_sync);
+    if request.spec.is_none_or(|spec| spec.replicas == 0) {
+        growth::mark(shared, &request.name, &spec, &mut definitions);
+    }
+    // A table of the system has the limit of the table that it serves.
+    if spec.kind == TableKind::Memory && !is_system_name(&request.name) {
+        spec.memory_bytes_max.get_or_insert_with(|| default_memory_limit(shared));
     }
     if shared.raft.view().state().table_named(&request.name).is_some() {
         return Err(table_exists(&request.name));
@@ -134,11 +135,16 @@ async fn propose(
     }
 }
 
+/// The `--memory` of the smallest server. That is a quarter of its machine by default, so one table leaves room.
+fn default_memory_limit(shared: &Shared) -> u64 {
+    let budgets = members(shared).into_iter().filter_map(|member| shared.memory.of(member.id));
+    budgets.min().unwrap_or(MEMORY_TABLE_BYTES_DEFAULT).max(MEMORY_LIMIT_BYTES_MIN)
+}
+
 /// The servers that stay in the cluster, including those that are offline or drained.
 fn members(shared: &Shared) -> Vec<Candidate> {
     let state = shared.raft.view().state();
-    let stays = |server: &&Server| server.duty != Duty::Leaves && !state.is_dead(server.id);
-    state.servers().filter(stays).map(|server| shared.candidate(&state, server)).collect()
+    state.staying_servers().map(|server| shared.candidate(&state, server)).collect()
 }
 
 /// Servers for each of `tablets` tablets, one of them in `zone`, if one is named.

@@ -322,6 +322,7 @@ impl Run {
             seals_values: true,
             cluster_version: ebla_kernel::meta::ClusterVersion::NEWEST.0,
             accepted_loss: false,
+            memory_bytes: 0,
         }
     }
 

@@ -108,7 +108,13 @@ impl Node {
             return undecided(v1::WriteOutcome::Unknown, write.token);
         }
         let level = match write.level {
-            AckLevel::Copies(copies) if copies > 1 => self.spread(journal, id, copies, write).await,
+            AckLevel::Copies(copies) if copies > 1 => {
+                if !self.spread(journal, id, copies, write).await {
+                    // The write stays in the journal, because others may have seen it. A retry waits again.
+                    return undecided(v1::WriteOutcome::Unknown, write.token);
+                }
+                write.level
+            }
             AckLevel::Copies(_) | AckLevel::Local | AckLevel::Leader | AckLevel::InSync => AckLevel::Local,
         };
         response(tablet, write, id, stamp, level, results)
@@ -303,11 +309,11 @@ impl Node {
         Ok(Taken { id, stamp: Hlc::new(write.token.issued_ms, 0), results, durable })
     }
 
-    /// Gives the write to other copies until enough of them have it on disk, or time is up. Tells the level
-    /// that was reached.
-    async fn spread(&self, journal: &CopyJournal, id: OpId, copies: u8, write: &CheckedWrite) -> AckLevel {
+    /// Gives the write to other copies until enough of them have it on disk, or time is up. Tells whether
+    /// they have.
+    async fn spread(&self, journal: &CopyJournal, id: OpId, copies: u8, write: &CheckedWrite) -> bool {
         let (mut asked, mut held) = (None, 1);
-        // The client is to hear of the level that was reached before it gives up.
+        // The client has time left to try another copy.
         let now = self.clock.tick();
         let left_ms = write.deadline.ms_since(now);
         let until = now.plus_ms((left_ms / 4 * 3).max(left_ms.saturating_sub(1_000)));
@@ -335,7 +341,7 @@ impl Node {
             let keepers = 1 + journal.with(|open| open.ways.keepers(id)).unwrap_or(0);
             held = u8::try_from(keepers).unwrap_or(u8::MAX).max(held);
             if held >= copies || has_left || self.clock.tick() >= until {
-                return if held > 1 { AckLevel::Copies(held.min(copies)) } else { AckLevel::Local };
+                return held >= copies;
             }
             let _ = tokio::time::timeout(limits::RETRY_PAUSE, heard).await;
         }

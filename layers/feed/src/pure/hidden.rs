@@ -14,7 +14,7 @@ pub(crate) fn sink_spec(source: &v1::Table, policy: v1::Policy) -> v1::TableSpec
     let mut spec = source.spec.unwrap_or_default();
     if policy != spec.policy() {
         // A strict table allows fewer values of D.
-        let least = TableSpec::default_min_in_sync(spec.replicas.try_into().unwrap_or(u8::MAX));
+        let least = TableSpec::least_min_in_sync(spec.replicas.try_into().unwrap_or(u8::MAX));
         (spec.policy, spec.min_in_sync) = (policy.into(), spec.min_in_sync.max(least.into()));
         spec.ack = Some(ack_to_wire(AckLevel::Leader));
     }
@@ -62,7 +62,7 @@ pub(super) fn follow_all<'a>(table: &v1::Table, specs: &[v1::TableSpec]) -> Opti
     let replicas = specs.iter().map(|spec| spec.replicas).max()?;
     // A higher D would tolerate fewer failures.
     let useful = specs.iter().map(|spec| spec.min_in_sync).max()?.min(replicas.div_ceil(2));
-    let min_in_sync = useful.max(TableSpec::default_min_in_sync(replicas.try_into().ok()?).into());
+    let min_in_sync = useful.max(TableSpec::least_min_in_sync(replicas.try_into().ok()?).into());
     let request = v1::ReconfigureTableRequest {
         name: table.name.clone(),
         replicas: Some(replicas),

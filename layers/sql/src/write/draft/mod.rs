@@ -30,7 +30,7 @@ use crate::run::transaction::lease::Lease;
 use bytes::Bytes;
 use ebla_client::v1;
 use ebla_kernel::definition::{
-    CONSTRAINTS, HOLD, LEASE, MARK, OID, PENDING, REWRITTEN, SET_BY_MASTERS, TABLE,
+    CONSTRAINTS, GROWS, HOLD, LEASE, MARK, OID, PENDING, REWRITTEN, SET_BY_MASTERS, TABLE,
 };
 use ebla_proto::definition::{definitions, to_wire};
 use std::sync::Arc;
@@ -103,7 +103,11 @@ impl Run {
             set_definition(&mut model, (TABLE, name), None);
         }
         let (stored, lease) = Lease::of_new(&self.reading.client, &model, split_keys).await?;
-        model.definitions.extend(definitions(&stored).get(TABLE, OID).map(to_wire));
+        // The masters have given it these.
+        let given = definitions(&stored);
+        model
+            .definitions
+            .extend([OID, GROWS].into_iter().filter_map(|name| given.get(TABLE, name)).map(to_wire));
         let wanted =
             Arc::new(v1::Table { name: model.name, definitions: model.definitions, ..stored.clone() });
         self.change(|changes| {
