@@ -119,7 +119,7 @@ function drop(told, done) {
   const name = input('drop-name', { required: true })
   giveOrder({
     title: `Drop ${told.name}`,
-    intro: `All its ${told.shape === 'files' ? 'files' : 'rows'} are deleted permanently. Only a backup can restore them.`,
+    intro: `All its ${told.shape === 'files' ? 'files' : 'rows'} are deleted after the table's retention. Until then, "ebla table undrop" brings the table back.`,
     fields: [['Type the table name to confirm', name]],
     verb: 'Drop table',
     check: () => {

@@ -34,6 +34,10 @@ pub const UNLINKED: &str = "the table was restored, and a worker has yet to link
 /// A [`Hold`] on the table's old versions.
 pub const HOLD: &str = "hold";
 
+/// A rule for keeping data has become shorter. Until this time, nothing is removed by the table's rules, so the change can be
+/// taken back. Its content is milliseconds since 1970 in 8 bytes, and the masters choose it.
+pub const GRACE: &str = "grace";
+
 /// The ids of the [constraints](crate::constraint) that writes must keep, in 8 bytes each. It stays when the last one
 /// goes, because the table may still have entries.
 pub const CONSTRAINTS: &str = "constraints";
@@ -213,6 +217,13 @@ impl Definitions {
     #[must_use]
     pub fn groups(&self) -> Option<RowGroups<'_>> {
         RowGroups::decode(&self.get(TABLE, GROUPS)?.bytes)
+    }
+
+    /// The end of its [`GRACE`] period; 0 if it never had one.
+    #[must_use]
+    pub fn grace_until_ms(&self) -> u64 {
+        let content = self.get(TABLE, GRACE).and_then(|grace| grace.bytes.first_chunk());
+        content.copied().map_or(0, u64::from_be_bytes)
     }
 
     /// Whether the table is [`HASHED`].

@@ -22,7 +22,7 @@
 //! | `liveness.rs` | which servers are alive, what they report, the cluster's time |
 //! | `slowness.rs` | the shell of `kernel::slow_servers`: the delays that servers report |
 //! | `refused_servers.rs` | servers that have seen newer metadata than the group has |
-//! | `names.rs` | the namespace of tables, views and feeds |
+//! | `names.rs`, `dependents.rs` | the namespace of tables, views and feeds; what needs a table that is dropped |
 //! | `placement.rs` | the servers of a new tablet |
 //! | `service/` | the gRPC services: calls of operators, sessions of servers, routes |
 //! | `clock.rs`, `limits.rs`, `error.rs` | wall clock, bounds, why a master must end |
@@ -33,6 +33,7 @@ mod balancer;
 mod clock;
 mod config;
 mod controller;
+mod dependents;
 mod error;
 mod forming;
 mod identity;

@@ -361,3 +361,9 @@ pub const JWKS_COOLDOWN: Duration = Duration::from_secs(3);
 
 /// How often the leading master checks whether a fetch is due.
 pub const JWKS_POLL: Duration = Duration::from_millis(250);
+
+/// Backups that a new schedule keeps by default: a week of daily ones.
+pub(crate) const BACKUPS_KEPT: u32 = 7;
+
+/// The default interval between the full backups of a new schedule. It bounds the chain that a restore reads.
+pub(crate) const FULL_BACKUP_EVERY_MS: u64 = 24 * 60 * 60 * 1_000;

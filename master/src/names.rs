@@ -50,6 +50,16 @@ impl Name {
         all.filter(|name| name.kind == Kind::View).map(|name| name.text).collect()
     }
 
+    /// Those of its views and materialized views.
+    pub(crate) fn all_views(table: &Table) -> impl Iterator<Item = String> {
+        let all = table.definitions.iter().filter_map(|it| Self::of(&table.name, it));
+        all.filter(|name| name.is_view).map(|name| name.text)
+    }
+
+    pub(crate) fn is(&self, text: &str) -> bool {
+        self.text == text
+    }
+
     /// Those of its views and materialized views that lie in a database or a schema.
     pub(crate) fn within(table: &Table, namespace: &str) -> impl Iterator<Item = String> {
         let similar = table.definitions.iter().filter(move |it| lies_in(&it.name, namespace));
@@ -98,7 +108,7 @@ impl Name {
     }
 }
 
-fn content(definition: &Definition) -> Value {
+pub(crate) fn content(definition: &Definition) -> Value {
     serde_json::from_slice(&definition.bytes).unwrap_or_default()
 }
 

@@ -263,7 +263,7 @@ async fn removals(dev: &Dev, rows: Rows, place: &Path) -> Result<()> {
         let before = gets(client, near, Duration::from_secs(10)).await?;
         let began = Instant::now();
         match name {
-            "dropped" => client.admin().drop_table(name).await?,
+            "dropped" => client.admin().drop_and_purge_table(name).await?,
             _ => delete_all(client, name).await?,
         }
         ensure!(sees_nothing(client, name).await?, "{what}: a row is still there");

@@ -74,7 +74,7 @@ impl Admin {
         Ok(self.ask(call).await?.attempts)
     }
 
-    /// Sets how often the cluster makes a backup automatically.
+    /// Sets how often the cluster makes a backup automatically. A setting that is 0, empty or false stays as it is.
     ///
     /// # Errors
     /// `BAD_REQUEST`, `BACKUP_TARGET` for a target or a key that cannot be used, `UNAVAILABLE` and
@@ -83,7 +83,18 @@ impl Admin {
         &self,
         schedule: v1::BackupSchedule,
     ) -> Result<v1::BackupSchedule, Error> {
-        let request = v1::SetBackupScheduleRequest { schedule: Some(schedule) };
+        let request = v1::SetBackupScheduleRequest { schedule: Some(schedule), ..Default::default() };
+        self.set_backup_schedule_with(request).await
+    }
+
+    /// As [`Self::set_backup_schedule`], with a request that can also turn settings off.
+    ///
+    /// # Errors
+    /// As [`Self::set_continuous_schedule`].
+    pub async fn set_backup_schedule_with(
+        &self,
+        request: v1::SetBackupScheduleRequest,
+    ) -> Result<v1::BackupSchedule, Error> {
         let call = |mut admin: AdminClient| {
             let request = request.clone();
             async move { admin.set_backup_schedule(request).await }

@@ -183,12 +183,28 @@ impl Admin {
         self.call(Kind::Change(self.client.timeout), &mut false, call).await
     }
 
-    /// Drops a table.
+    /// Drops a table. It is kept for its retention, and can return until then.
     ///
     /// # Errors
-    /// `TABLE_NOT_FOUND`, `UNAVAILABLE` and what a master reports.
+    /// `TABLE_NOT_FOUND`, `SCHEMA_CONFLICT` if another table or a view needs it, `UNAVAILABLE` and what a master reports.
     pub async fn drop_table(&self, name: &str) -> Result<(), Error> {
-        self.drop_named(name, None).await
+        self.drop_table_with(v1::DropTableRequest { name: name.to_owned(), ..Default::default() }).await
+    }
+
+    /// Drops a table, and deletes its rows at once.
+    ///
+    /// # Errors
+    /// As [`Self::drop_table`].
+    pub async fn drop_and_purge_table(&self, name: &str) -> Result<(), Error> {
+        self.drop_table_with(v1::DropTableRequest { name: name.to_owned(), purge: true, force: false }).await
+    }
+
+    /// Drops a table with the options of a request.
+    ///
+    /// # Errors
+    /// As [`Self::drop_table`].
+    pub async fn drop_table_with(&self, request: v1::DropTableRequest) -> Result<(), Error> {
+        self.drop_named(request, None).await
     }
 
     /// Drops this table, and never a later one of the same name.
@@ -196,14 +212,15 @@ impl Admin {
     /// # Errors
     /// As [`Self::drop_table`].
     pub async fn drop_this_table(&self, table: &v1::Table) -> Result<(), Error> {
-        self.drop_named(&table.name, Some(table)).await
+        self.drop_named(v1::DropTableRequest { name: table.name.clone(), ..Default::default() }, Some(table))
+            .await
     }
 
-    async fn drop_named(&self, name: &str, only: Option<&v1::Table>) -> Result<(), Error> {
-        let mut lost = false;
+    async fn drop_named(&self, wanted: v1::DropTableRequest, only: Option<&v1::Table>) -> Result<(), Error> {
+        let (name, mut lost) = (&wanted.name, false);
         let dropped = self
             .call(Kind::Change(self.client.timeout), &mut lost, |mut admin| {
-                let mut request = tonic::Request::new(v1::DropTableRequest { name: name.to_owned() });
+                let mut request = tonic::Request::new(wanted.clone());
                 if let Some(table) = only {
                     request.metadata_mut().insert(ebla_proto::TABLE_ID_HEADER, table.id.into());
                 }

@@ -32,7 +32,7 @@ impl Admin {
         schedule: v1::BackupSchedule,
     ) -> Result<v1::BackupSchedule, Error> {
         let request = v1::SetContinuousScheduleRequest {
-            request: Some(v1::SetBackupScheduleRequest { schedule: Some(schedule) }),
+            request: Some(v1::SetBackupScheduleRequest { schedule: Some(schedule), ..Default::default() }),
         };
         let set =
             self.order_standby(request, &mut false, |mut to, it| async move {

@@ -59,7 +59,7 @@ fn requests_of_admin_service() {
         leader_zone: None::<String>,
     });
     check(v1::ChangeTableKeyRequest { name: String::new(), action: 0_i32 });
-    check(v1::DropTableRequest { name: String::new() });
+    check(v1::DropTableRequest { name: String::new(), ..Default::default() });
     check(v1::ListTabletsRequest { table: String::new(), paged: false, resume: Bytes::new() });
     check(v1::DescribeTabletRequest { id: 0_u64 });
     check(v1::TransferLeaderRequest { tablet_id: 0_u64, server_id: 0_u64 });
@@ -86,6 +86,7 @@ fn requests_of_admin_service() {
         encrypted: false,
         by: String::new(),
         ago_ms: 0_u64,
+        ..Default::default()
     });
     check(v1::RestoreBackupRequest {
         url: String::new(),
@@ -97,7 +98,7 @@ fn requests_of_admin_service() {
         by: String::new(),
     });
     check(v1::ListBackupAttemptsRequest {});
-    check(v1::SetBackupScheduleRequest { schedule: None::<v1::BackupSchedule> });
+    check(v1::SetBackupScheduleRequest { schedule: None::<v1::BackupSchedule>, ..Default::default() });
     check(v1::RemoveBackupScheduleRequest { url: String::new() });
     check(v1::ListBackupSchedulesRequest {});
     check(v1::ListMastersRequest {});

@@ -133,7 +133,7 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
         }
         "AdminService.DescribeTable" => v1::DescribeTableRequest { name }.encode_to_vec(),
         "AdminService.DescribeTablet" => v1::DescribeTabletRequest { id: tablet_id }.encode_to_vec(),
-        "AdminService.DropTable" => v1::DropTableRequest { name }.encode_to_vec(),
+        "AdminService.DropTable" => v1::DropTableRequest { name, ..Default::default() }.encode_to_vec(),
         "AdminService.ExplainTablet" => v1::ExplainTabletRequest { tablet_id }.encode_to_vec(),
         "AdminService.ListTablets" => {
             v1::ListTabletsRequest { table: name, ..Default::default() }.encode_to_vec()

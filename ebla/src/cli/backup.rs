@@ -81,7 +81,7 @@ pub struct PruneBackups {
 
 #[derive(Subcommand, Debug)]
 pub enum Schedule {
-    /// Back up to a target at regular intervals
+    /// Back up to a target at regular intervals; an existing schedule keeps the settings that are not named
     Set(SetSchedule),
     /// List the backup schedules
     List(Wait),

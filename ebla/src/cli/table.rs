@@ -26,9 +26,9 @@ pub enum Table {
     Unprotect(TableName),
     /// Give a table another name; rights of tokens stay with the names
     Rename(RenameTable),
-    /// Drop a table and all its rows
+    /// Drop a table; it can return within its retention
     Drop(DropTable),
-    /// Bring back a table that SQL or `drop --keep` has dropped, with its sequences
+    /// Bring back a dropped table, with its sequences
     Undrop(UndropTable),
     /// Delete the rows that drops and rewrites of a table have kept; a backup that reads them fails
     Purge(PurgeTable),

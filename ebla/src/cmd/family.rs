@@ -1,6 +1,6 @@
 //! `ebla family`: create, set, drop, list.
 
-use super::{confirm, output};
+use super::{confirm, consent, output};
 use crate::cli::{Family, Global, Wait};
 use crate::operations::table::refuse_bucket;
 use crate::operations::{Context, family};
@@ -14,8 +14,10 @@ pub async fn run(global: &Global, command: Family) -> anyhow::Result<ExitCode> {
             let family = family::create(&context(global, &args.table, args.wait).await?, &args).await?;
             out.one(&family, || format!("created family {:?}, which keeps {}", family.name, family.keep))?;
         }
-        Family::Set(args) => {
-            let family = family::set(&context(global, &args.table, args.wait).await?, &args).await?;
+        Family::Set(mut args) => {
+            let context = context(global, &args.table, args.wait).await?;
+            args.consent = consent(args.consent, family::loss(&context, &args).await?)?;
+            let family = family::set(&context, &args).await?;
             out.one(&family, || format!("family {:?} keeps {}", family.name, family.keep))?;
         }
         Family::Drop(args) => {

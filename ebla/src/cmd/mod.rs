@@ -73,6 +73,7 @@ mod written;
 use crate::cli::{Cli, Command, Dev, DevCommand, Global, Keys, Module, Wait, Worker, Workers};
 use crate::exit::Failure;
 use crate::operations::Context;
+use crate::operations::consent::Consent;
 use crate::output::{Notation, Output, optional_bytes};
 use crate::{credential, roles};
 use bytes::Bytes;
@@ -203,15 +204,27 @@ fn output(global: &Global) -> Output {
 
 /// Continues only with `--yes` or, on a terminal, after the user has said so.
 fn confirm(yes: bool, what: &str) -> anyhow::Result<()> {
-    if yes {
+    if yes || agrees(&format!("{what}? This cannot be undone."))? {
         return Ok(());
     }
-    let refuse = || Failure::usage(format!("{what} cannot be undone: give --yes to do it"));
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-        return Err(refuse().into());
+    Err(Failure::usage(format!("{what} cannot be undone: give --yes to do it")).into())
+}
+
+/// Asks on a terminal whether a setting may cause a `loss`.
+fn consent(given: Consent, loss: Option<String>) -> io::Result<Consent> {
+    match loss.filter(|_| !given.is_given) {
+        Some(loss) => Ok(Consent { is_given: agrees(&format!("{loss}. Continue?"))? }),
+        None => Ok(given),
     }
-    write!(io::stderr(), "{what}? This cannot be undone. Type yes: ")?;
+}
+
+/// False without a terminal.
+fn agrees(question: &str) -> io::Result<bool> {
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return Ok(false);
+    }
+    write!(io::stderr(), "{question} Type yes: ")?;
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
-    if answer.trim() == "yes" { Ok(()) } else { Err(refuse().into()) }
+    Ok(answer.trim() == "yes")
 }

@@ -1,6 +1,6 @@
 //! `ebla table`: create, list, describe, change, drop.
 
-use super::{confirm, connect, context, note, output, reconfigure, watched};
+use super::{agrees, confirm, connect, consent, context, note, output, reconfigure, watched};
 use crate::cli::{DestroyKey, Global, Table};
 use crate::exit::Failure;
 use crate::operations::table::{self, DescribedTable, DropTable, TableKey, TableName};
@@ -118,8 +118,9 @@ fn warn_of_two_copies(described: &DescribedTable) {
     }
 }
 
-async fn set(global: &Global, args: SetTable, out: &mut Output) -> anyhow::Result<()> {
+async fn set(global: &Global, mut args: SetTable, out: &mut Output) -> anyhow::Result<()> {
     let context = context(global, args.patience.of_an_answer()).await?;
+    args.consent = consent(args.consent, table_set::loss(&context, &args).await?)?;
     let mut changed = table_set::set(&context, &args).await?;
     let (name, flags) = (&args.name, &args.guarantees);
     let job = changed.change.as_ref().and_then(|change| change.job);
@@ -228,7 +229,14 @@ async fn protect(
 }
 
 async fn drop_table(global: &Global, args: DropTable, out: &mut Output) -> anyhow::Result<()> {
-    confirm(args.yes, &format!("dropping table {:?} with all its rows", args.name))?;
+    let what = format!("dropping table {:?} with all its rows", args.name);
+    if args.purge {
+        confirm(args.yes, &what)?;
+    } else if !args.yes
+        && !agrees(&format!("{what}? `ebla table undrop` can undo this within its retention."))?
+    {
+        return Err(Failure::usage(format!("{what} needs a confirmation: give --yes to do it")).into());
+    }
     let dropped = table::drop(&context(global, args.wait).await?, &args).await?;
     out.one(&dropped, || format!("dropped table {:?}", args.name))
 }

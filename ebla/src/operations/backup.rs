@@ -56,6 +56,10 @@ pub struct CreateBackup {
     /// Do not encrypt, although the servers have a backup key
     #[arg(long, conflicts_with = "encrypt")]
     pub no_encrypt: bool,
+    /// Succeed although the backup lacks tables whose retention does not reach back to --at, or writes to crdt tables
+    /// that only cut-off servers have
+    #[arg(long)]
+    pub allow_partial: bool,
     /// Wait until the backup is done
     #[arg(long = "wait")]
     pub until_done: bool,
@@ -74,6 +78,7 @@ pub async fn create(context: &Context, args: &CreateBackup) -> anyhow::Result<Ba
         parent_id: args.incremental_from.clone().unwrap_or_default(),
         rate_bytes: args.rate.unwrap_or(0),
         encrypted: args.encrypt,
+        allow_partial: args.allow_partial,
         unencrypted: args.no_encrypt,
         by: context.caller.clone(),
     };

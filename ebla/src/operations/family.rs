@@ -1,5 +1,6 @@
 //! The column families of wide tables.
 
+use super::consent::Consent;
 use super::flags::Wait;
 use super::{Context, Route};
 use clap::{Args, ValueEnum};
@@ -54,6 +55,8 @@ pub struct SetFamily {
     /// Rule beyond which cells are dropped, such as `versions=3 or age=30d`, or `all` to keep all
     #[arg(long, value_name = "RULE")]
     pub keep: Rule,
+    #[command(flatten)]
+    pub consent: Consent,
     #[command(flatten)]
     pub wait: Wait,
 }
@@ -123,8 +126,17 @@ pub async fn create(context: &Context, args: &CreateFamily) -> anyhow::Result<Fa
     changed(&context.client.wide(&args.table).change_families(create).await?, &args.name)
 }
 
+/// What a new rule deletes, if anything.
+pub async fn loss(context: &Context, args: &SetFamily) -> anyhow::Result<Option<String>> {
+    let families = context.client.wide(&args.table).families().await?;
+    let looser = families.get(&args.name).filter(|family| args.keep.is_stricter_than(&family.rule));
+    Ok(looser
+        .map(|old| format!("family {:?} keeps {}, and {} deletes more cells", old.name, old.rule, args.keep)))
+}
+
 /// `ebla family set`.
 pub async fn set(context: &Context, args: &SetFamily) -> anyhow::Result<Family> {
+    args.consent.check(loss(context, args).await?)?;
     let set = |families: &mut Families| families.set_rule(&args.name, args.keep.clone());
     changed(&context.client.wide(&args.table).change_families(set).await?, &args.name)
 }

@@ -1,5 +1,6 @@
 //! Arguments of a command as fields of a request: the flag `--min-in-sync` is the field `min_in_sync`.
 
+use super::consent::CONSENT;
 use super::route::{Body, Call, JSON, Parameter};
 use crate::parse::{Limit, ServerName};
 use clap::{Arg, ArgAction, Command};
@@ -15,7 +16,8 @@ pub const JSON_INTEGER_MAX: u64 = (1 << 53) - 1;
 
 /// The arguments that a request may give.
 pub fn fields(command: &Command) -> impl Iterator<Item = &Arg> {
-    command.get_arguments().filter(|arg| !COMMAND_LINE_ONLY.contains(&&*field_name(arg)))
+    let is_field = |arg: &&Arg| arg.get_id() == CONSENT || !COMMAND_LINE_ONLY.contains(&&*field_name(arg));
+    command.get_arguments().filter(is_field)
 }
 
 /// The name of an argument in a request.

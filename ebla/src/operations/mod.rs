@@ -17,6 +17,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `route.rs`, `fields.rs` | the declaration of a route; arguments as fields of a request |
+//! | `consent.rs` | `--yes` for a setting that keeps less data |
 //! | `handler.rs`, `document.rs` | the handlers in `http/`; the OpenAPI document |
 //! | `flags.rs`, `wire.rs` | flags that many commands share; wire values as nullable fields |
 //! | `cluster.rs`, `server.rs`, `heat.rs` | status, masters and processes; tablet servers; load |
@@ -41,6 +42,7 @@ pub mod batch;
 pub mod cells;
 pub mod cluster;
 pub mod commit;
+pub mod consent;
 pub mod document;
 pub mod family;
 pub mod feed;

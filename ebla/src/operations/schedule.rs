@@ -1,8 +1,10 @@
 //! Backup schedules: automatic backups at regular intervals.
 
+use super::consent::Consent;
 use super::flags::Wait;
 use super::wire::{nonempty, nonzero, time_text};
 use super::{Context, Route};
+use crate::exit::Failure;
 use crate::parse;
 use clap::Args;
 use ebla_client::v1;
@@ -11,9 +13,6 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 use std::time::Duration;
-
-/// How often a full backup is made unless it is said.
-const FULL_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The routes of this file.
 pub fn routes() -> Vec<Route> {
@@ -42,52 +41,85 @@ pub struct SetSchedule {
     /// Backup target: s3://BUCKET/PREFIX or file:///DIRECTORY
     #[arg(long, alias = "from", value_name = "URL")]
     pub to: String,
-    /// Interval between backups, from start to start
+    /// Interval between backups, from start to start; a new schedule needs it
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
-    pub every: Duration,
-    /// Interval between full backups, from start to start; default: 24h
+    pub every: Option<Duration>,
+    /// Interval between full backups, from start to start; in a new schedule: 24h
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub full_every: Option<Duration>,
-    /// Number of backups to keep, in addition to the backups they depend on
-    #[arg(long, default_value = "7", value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
-    pub keep: u32,
+    /// Number of backups to keep, in addition to the backups they depend on; in a new schedule: 7
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
+    pub keep: Option<u32>,
     /// Only this table; may be repeated
     #[arg(long = "table", value_parser = parse::name, value_name = "TABLE")]
     pub tables: Vec<String>,
-    /// Upload rate limit per server, in bytes per second; default: what one idle CPU core can send
+    /// Back up all tables again
+    #[arg(long, conflicts_with = "tables")]
+    pub all_tables: bool,
+    /// Upload rate limit per server, in bytes per second; without one: what one idle CPU core can send
     #[arg(long, value_parser = parse::rate, value_name = "BYTES/s")]
     pub rate: Option<u64>,
-    /// Encrypt the files with the servers' backup key (EBLA_BACKUP_KEY_FILE)
+    /// Remove the rate limit
+    #[arg(long, conflicts_with = "rate")]
+    pub no_rate: bool,
+    /// Encrypt the files with the servers' backup key (EBLA_BACKUP_KEY_FILE); a new schedule does so if they have one
     #[arg(long)]
     pub encrypt: bool,
-    /// Also write the changes of each second, for restores to any moment and for standbys; it stays on until the
-    /// schedule is removed
+    /// Do not encrypt the files
+    #[arg(long, conflicts_with = "encrypt")]
+    pub no_encrypt: bool,
+    /// Also write the changes of each second, for restores to any moment and for standbys
     #[arg(long)]
     pub continuous: bool,
+    /// Stop writing the changes of each second; this ends the timeline
+    #[arg(long, conflicts_with = "continuous")]
+    pub no_continuous: bool,
+    #[command(flatten)]
+    pub consent: Consent,
     #[command(flatten)]
     pub wait: Wait,
 }
 
+/// What a lower `--keep` deletes, if anything.
+pub async fn loss(context: &Context, args: &SetSchedule) -> anyhow::Result<Option<String>> {
+    // The masters refuse a bad URL.
+    let (Some(keep), Ok(location)) = (args.keep, ebla_backup::Location::parse(&args.to)) else {
+        return Ok(None);
+    };
+    let (url, schedules) = (location.to_string(), context.admin().list_backup_schedules().await?);
+    let longer = schedules.iter().find(|schedule| schedule.url == url && keep < schedule.keep);
+    Ok(longer.map(|old| format!("the schedule keeps {} backups, and would delete all but {keep}", old.keep)))
+}
+
 /// `ebla backup schedule set`.
 pub async fn set(context: &Context, args: &SetSchedule) -> anyhow::Result<Schedule> {
+    // In the request, 0 stands for the present value.
+    let intervals = [args.every, args.full_every].map(|interval| interval.map(whole_ms));
+    if intervals.contains(&Some(0)) {
+        return Err(Failure::usage("an interval between backups is at least 1s: give a longer one").into());
+    }
+    args.consent.check(loss(context, args).await?)?;
+    let [every_ms, full_every_ms] = intervals.map(Option::unwrap_or_default);
     let schedule = v1::BackupSchedule {
         url: args.to.clone(),
-        every_ms: whole_ms(args.every),
-        // By default, every backup is a full one if backups are less frequent than daily.
-        full_every_ms: whole_ms(args.full_every.unwrap_or(FULL_EVERY.max(args.every))),
-        keep: args.keep,
+        every_ms,
+        full_every_ms,
+        keep: args.keep.unwrap_or(0),
         tables: args.tables.clone(),
         rate_bytes: args.rate.unwrap_or(0),
         encrypted: args.encrypt,
         by: context.caller.clone(),
         ..v1::BackupSchedule::default()
     };
-    let admin = context.admin();
-    let set = if args.continuous {
-        admin.set_continuous_schedule(schedule).await?
-    } else {
-        admin.set_backup_schedule(schedule).await?
+    let request = v1::SetBackupScheduleRequest {
+        schedule: Some(schedule),
+        all_tables: args.all_tables,
+        unlimited_rate: args.no_rate,
+        unencrypted: args.no_encrypt,
+        continuous: (args.continuous || args.no_continuous).then_some(args.continuous),
     };
+    let admin = context.admin();
+    let set = admin.set_backup_schedule_with(request).await?;
     Ok(Schedule::new(&set, admin.continuous_url().await?.as_deref()))
 }
 

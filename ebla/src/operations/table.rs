@@ -6,7 +6,7 @@ use super::{Context, Route};
 use clap::Args;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_files::{is_bucket, keep_uploads};
-use ebla_kernel::meta::{ClusterVersion, is_system_name, retired_of};
+use ebla_kernel::meta::retired_of;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert::{self, time_text};
 use ebla_proto::definition::{definitions, oid, shape_name};
@@ -26,7 +26,7 @@ pub fn routes() -> Vec<Route> {
         Route::call("POST /v1/tables/{table}:rename", "renameTable", rename)
             .about("operations", "Give a table another name, as `ebla table rename`"),
         Route::call("DELETE /v1/tables/{table}", "dropTable", drop)
-            .about("operations", "Drop a table and all its rows, as `ebla table drop`"),
+            .about("operations", "Drop a table, which can return within its retention, as `ebla table drop`"),
         Route::call("POST /v1/tables/{table}:undrop", "undropTable", undrop)
             .about("operations", "Bring a dropped table back, as `ebla table undrop`"),
         Route::call("POST /v1/tables/{table}:purge", "purgeTable", purge)
@@ -98,9 +98,15 @@ pub async fn rename(context: &Context, args: &RenameTable) -> anyhow::Result<Des
 pub struct DropTable {
     /// Name of the table
     pub name: String,
-    /// Keep its rows for its retention, as DROP TABLE does, so that `ebla table undrop` can bring it back
-    #[arg(long)]
+    /// Keep its rows for its retention, so that `ebla table undrop` can bring it back; the default
+    #[arg(long, conflicts_with = "purge")]
     pub keep: bool,
+    /// Delete its rows at once; this cannot be undone
+    #[arg(long)]
+    pub purge: bool,
+    /// Drop it although other tables or views need it; they fail until a table has its name again
+    #[arg(long)]
+    pub force: bool,
     /// Do not ask for confirmation
     #[arg(long)]
     pub yes: bool,
@@ -110,29 +116,9 @@ pub struct DropTable {
 
 /// `ebla table drop`.
 pub async fn drop(context: &Context, args: &DropTable) -> anyhow::Result<DroppedTable> {
-    let (admin, name) = (context.admin(), args.name.clone());
-    if args.keep {
-        let table = admin.table(&name).await?;
-        check_can_keep(context, &table).await?;
-        admin.edit_tables(vec![v1::TableEdit { name, table_id: table.id, ..Default::default() }]).await?;
-    } else {
-        admin.drop_table(&name).await?;
-    }
-    Ok(DroppedTable { name: args.name.clone(), state: "dropped" })
-}
-
-async fn check_can_keep(context: &Context, table: &v1::Table) -> Result<(), Error> {
-    if is_system_name(&table.name) || table.spec.is_some_and(|spec| spec.kind() == v1::TableKind::Memory) {
-        let hint = "the rows of an in-memory or system table cannot be kept: leave --keep out";
-        return Err(Error::new(Reason::BadRequest, hint));
-    }
-    if context.admin().status().await?.cluster_version < ClusterVersion::FIFTH.0 {
-        return Err(Error::new(
-            Reason::NotFinalized,
-            "--keep needs cluster version 5: run `ebla upgrade finalize`",
-        ));
-    }
-    Ok(())
+    let (name, purge) = (args.name.clone(), args.purge && !args.keep);
+    context.admin().drop_table_with(v1::DropTableRequest { name, purge, force: args.force }).await?;
+    Ok(DroppedTable { name: args.name.clone(), state: if purge { "purged" } else { "dropped" } })
 }
 
 #[derive(Args, Debug)]
@@ -150,6 +136,7 @@ pub struct UndropTable {
 pub async fn undrop(context: &Context, args: &UndropTable) -> anyhow::Result<UndroppedTable> {
     let new = args.new_name.as_ref().unwrap_or(&args.name);
     let warnings = ebla_sql::undrop_table(&context.client, &args.name, new).await?;
+    ebla_files::reopen(&context.client, new).await?;
     Ok(UndroppedTable { table: context.admin().describe_table(new).await?.into(), warnings })
 }
 

@@ -1,6 +1,7 @@
 //! Changes of a table's settings. Some take effect at once. Others need a job: the replication factor, the
 //! default acknowledgement level and the retention.
 
+use super::consent::Consent;
 use super::fields::JSON_INTEGER_MAX;
 use super::flags::Patience;
 use super::table::{DescribedTable, ack_name};
@@ -57,6 +58,8 @@ pub struct SetTable {
     pub place: PlaceFlags,
     #[command(flatten)]
     pub guarantees: GuaranteeFlags,
+    #[command(flatten)]
+    pub consent: Consent,
     #[command(flatten)]
     pub patience: Patience,
 }
@@ -119,8 +122,40 @@ pub enum AutoMerge {
     Off,
 }
 
+/// What the new settings delete, if anything.
+pub async fn loss(context: &Context, args: &SetTable) -> anyhow::Result<Option<String>> {
+    let (new, retention_ms) = (change(args), args.guarantees.retention.map(whole_ms));
+    let limits = [new.keep_ms, new.keep_lane_bytes, new.memory_bytes_max, retention_ms];
+    if args.guarantees.dry_run || limits == [None; 4] {
+        return Ok(None);
+    }
+    let old = context.admin().table(&args.name).await?.spec.unwrap_or_default();
+    // None and 0 stand for no limit.
+    let lower =
+        |new: Option<u64>, old: Option<u64>| new.filter(|new| *new > 0 && old.is_none_or(|old| *new < old));
+    let is_log = old.shape() == v1::TableShape::Log;
+    let expires = is_log || old.shape() == v1::TableShape::Series;
+    let evicts = matches!(old.eviction(), v1::Eviction::Lru | v1::Eviction::Lfu);
+    let in_words = |ms| humantime::format_duration(Duration::from_millis(ms));
+    let losses = [
+        lower(new.keep_ms, old.keep_ms)
+            .filter(|_| expires)
+            .map(|ms| format!("{} after {}", if is_log { "new messages" } else { "points" }, in_words(ms))),
+        (lower(new.keep_lane_bytes, old.keep_lane_bytes).filter(|_| is_log))
+            .map(|bytes| format!("the oldest messages of lanes above {bytes} bytes")),
+        (lower(new.memory_bytes_max, old.memory_bytes_max).filter(|_| evicts))
+            .map(|bytes| format!("rows above {bytes} bytes of memory")),
+        retention_ms
+            .filter(|ms| *ms < old.retention_ms)
+            .map(|ms| format!("old versions after {}", in_words(ms))),
+    ];
+    let losses: Vec<_> = losses.into_iter().flatten().collect();
+    Ok((!losses.is_empty()).then(|| format!("table {:?} would delete {}", args.name, losses.join(", and "))))
+}
+
 /// `ebla table set`.
 pub async fn set(context: &Context, args: &SetTable) -> anyhow::Result<ChangedTable> {
+    args.consent.check(loss(context, args).await?)?;
     let admin = context.admin();
     if let Err(refusal) = check_bucket_ack(args.guarantees.ack)
         && ebla_files::is_bucket(&admin.table(&args.name).await?)

@@ -40,7 +40,7 @@ pub(super) fn apply_edits(
             alter_table(state, id, (Alteration::Define { definition, removes }, time_ms), changes)?;
         }
         let table = state.table(id).cloned().ok_or(Rejection::NoTable(id))?;
-        let retirement = table.retirement_at(time_ms, continued.contains(&table.oid()));
+        let retirement = state.retirement_at(&table, time_ms, continued.contains(&table.oid()));
         match name {
             None if state.may_retire(&table) && retirement.until_ms > time_ms => {
                 state.retire_table(&table, retirement, changes);

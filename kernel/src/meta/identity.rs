@@ -8,6 +8,7 @@
 //!                          ▲─────────── undrop ────────┘
 //! ```
 
+use super::cluster_version::ClusterVersion;
 use super::job::JobKind;
 use super::rejection::Rejection;
 use super::reply::Changes;
@@ -20,9 +21,11 @@ use crate::definition::{Definition, Definitions, NAMED, OID, REPLACES, RETIRED, 
 use crate::hlc::Hlc;
 use crate::ids::TableId;
 use crate::limits::{
-    DEFINITIONS_BYTES_MAX, FREED_NAMES_MAX, KEYS_MAX, RETIRED_TABLES_MAX, TABLES_MAX, TABLETS_MAX,
+    DEFINITIONS_BYTES_MAX, FREED_NAMES_MAX, KEYS_MAX, RETENTION_MS_DEFAULT, RETIRED_TABLES_MAX, TABLES_MAX,
+    TABLETS_MAX,
 };
 use crate::mutated;
+use crate::shape::Shape;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -53,12 +56,6 @@ impl Table {
     pub fn is_being_altered(&self) -> bool {
         let is_leased = self.definitions.lease().is_some() && !mutated!(SettingDuringLease);
         self.definitions.is_marked() || is_leased && self.role() != TableRole::Draft
-    }
-
-    /// The retirement of storage that is dropped at `time_ms`. It lasts for the retention.
-    pub(super) fn retirement_at(&self, time_ms: u64, is_replaced: bool) -> Retirement {
-        let kept_ms = if self.spec.kind == TableKind::Durable { self.spec.retention_ms } else { 0 };
-        Retirement { time_ms, until_ms: time_ms.saturating_add(kept_ms), is_replaced }
     }
 }
 
@@ -152,6 +149,27 @@ impl State {
         self.backup_running().is_some_and(
             |job| matches!(&job.kind, JobKind::Backup(backup) if backup.wish.tables.iter().any(|(it, _)| *it == id)),
         )
+    }
+
+    /// Whether a drop keeps this table for its retention.
+    #[must_use]
+    pub fn keeps_dropped(&self, table: &Table) -> bool {
+        self.may_retire(table)
+            && (table.spec.kind == TableKind::Durable || self.cluster_version() >= ClusterVersion::SIXTH)
+    }
+
+    /// The retirement of storage that is dropped at `time_ms`. It lasts for the retention. That of a dialect is too
+    /// short for a person to notice a mistake, so it counts as at least the usual one.
+    pub(super) fn retirement_at(&self, table: &Table, time_ms: u64, is_replaced: bool) -> Retirement {
+        let keeps_all = !is_replaced && self.cluster_version() >= ClusterVersion::SIXTH;
+        let kept_ms = if keeps_all && table.spec.shape == Shape::Dialect {
+            table.spec.retention_ms.max(RETENTION_MS_DEFAULT)
+        } else if keeps_all || table.spec.kind == TableKind::Durable {
+            table.spec.retention_ms
+        } else {
+            0
+        };
+        Retirement { time_ms, until_ms: time_ms.saturating_add(kept_ms), is_replaced }
     }
 
     /// Whether a drop of this table can retire it.

@@ -73,7 +73,7 @@ impl State {
 }
 
 pub(super) const CONTINUOUS_HAS_ALL: Rejection =
-    Rejection::BadDefinition("a continuous schedule has all tables: leave --table out");
+    Rejection::BadDefinition("a continuous schedule has all tables: leave --table out, or give --all-tables");
 
 /// Sets a schedule; of one that is there, its past stays.
 pub(super) fn set(

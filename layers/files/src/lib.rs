@@ -59,7 +59,7 @@ mod wire;
 pub use chunk_check::ChunkCheck;
 pub use client::{
     Bucket, Download, FileChange, FileClient, FileEvent, GetOptions, ListOptions, PutOptions, Stored, Writer,
-    drop_if_empty, is_bucket, keep_uploads,
+    drop_if_empty, is_bucket, keep_uploads, reopen,
 };
 pub use file::{
     Attributes, ByteRange, Condition, Entry, File, Hash, Labels, Part, Upload, UploadId, check_path,

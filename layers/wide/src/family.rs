@@ -124,7 +124,7 @@ impl Families {
         Ok(())
     }
 
-    /// Changes the rule of a family. A looser rule shows cells again that were not removed yet.
+    /// Changes the rule of a family. A stricter rule only hides cells for the table's retention, so it can be taken back.
     ///
     /// # Errors
     /// `TABLE_NOT_FOUND` if there is no such family, `BAD_REQUEST` for a bad rule.

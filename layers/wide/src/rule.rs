@@ -50,6 +50,25 @@ impl Rule {
         }
     }
 
+    /// Whether it drops some cell earlier than `other` does.
+    #[must_use]
+    pub fn is_stricter_than(&self, other: &Self) -> bool {
+        // Between these numbers of newer versions it does not change, and `other` only gets stricter.
+        let mut counts = vec![0];
+        self.add_counts(&mut counts);
+        counts.into_iter().any(|newer| self.due_us(newer, 0) < other.due_us(newer, 0))
+    }
+
+    fn add_counts(&self, counts: &mut Vec<u32>) {
+        match self {
+            Self::Versions(kept) => counts.push(*kept),
+            Self::Never | Self::AgeUs(_) => {}
+            Self::Union(rules) | Self::Intersection(rules) => {
+                rules.iter().for_each(|rule| rule.add_counts(counts))
+            }
+        }
+    }
+
     /// The largest number of versions that it names; 0 for none.
     pub(crate) fn versions_named(&self) -> u32 {
         match self {
@@ -180,4 +199,24 @@ fn parse_one<'a>(words: &mut &'a [&'a str], depth_left: usize) -> Option<Rule> {
     };
     *words = rest;
     Some(rule)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rule_is_stricter_if_it_drops_any_cell_earlier() {
+        for (a, b, wanted) in [
+            ("age=6m", "all", [true, false]),
+            ("versions=2", "versions=3", [true, false]),
+            ("versions=2", "age=1d", [true, true]),
+            ("age=1d", "age=24h", [false, false]),
+            ("age=1d", "versions=1 and age=1d", [true, false]),
+            ("versions=9 or age=1d", "age=1d", [true, false]),
+        ] {
+            let [a, b]: [Rule; 2] = [a, b].map(|text| text.parse().unwrap());
+            assert_eq!([a.is_stricter_than(&b), b.is_stricter_than(&a)], wanted, "{a}, {b}");
+        }
+    }
 }

@@ -40,7 +40,7 @@ pub(crate) async fn create_backup(
         ago_ms => Some(Hlc::new(shared.now_ms().saturating_sub(ago_ms), u16::MAX)),
     };
     check_at(shared, at, parent)?;
-    let Chosen { tables, warnings } = choose(shared, &request.tables, &chain, at)?;
+    let Chosen { tables, warnings } = choose(shared, &request, &chain, at)?;
     let is_added = tables.iter().any(|(_, since)| *since != Hlc::MIN);
     let base = parent.filter(|_| is_added).map(|parent| Hlc(parent.ts));
     let wish = BackupWish {

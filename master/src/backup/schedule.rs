@@ -55,6 +55,7 @@ async fn begin(shared: &Shared, schedule: &Schedule, parent: String) -> Result<(
         encrypted: !schedule.key_id.is_empty(),
         by: schedule.by.clone(),
         ago_ms: 0,
+        allow_partial: false,
         unencrypted: schedule.key_id.is_empty(),
     };
     if !parent.is_empty() {

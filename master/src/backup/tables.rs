@@ -11,6 +11,7 @@ use ebla_kernel::meta::{State, Table, is_built_in_namespace, is_namespace, is_sy
 use ebla_kernel::range::KeyRange;
 use ebla_proto::convert::time_text;
 use ebla_proto::error::{ApiError, Reason};
+use ebla_proto::v1::CreateBackupRequest;
 use std::time::Duration;
 
 pub(super) struct Chosen {
@@ -20,13 +21,14 @@ pub(super) struct Chosen {
     pub warnings: Vec<String>,
 }
 
-/// The tables of these names, or all. `at` an earlier time, those that were there then.
+/// The tables that a request names, or all. `at` an earlier time, those that were there then.
 pub(super) fn choose(
     shared: &Shared,
-    names: &[String],
+    request: &CreateBackupRequest,
     chain: &[Manifest],
     at: Option<Hlc>,
 ) -> Result<Chosen, ApiError> {
+    let names = &request.tables[..];
     let (now_ms, state) = (shared.now_ms(), &*shared.raft.view().state());
     let mut wanted: Vec<&Table> = match (names, at) {
         ([], None) => state.tables_for_backups().collect(),
@@ -59,15 +61,15 @@ pub(super) fn choose(
             Hlc::MIN => check_retention((table, state.name_at(table, at).unwrap_or(&table.name)), at, now_ms),
             _ => Ok(()),
         };
-        // A Redis table has a short retention by default.
-        if names.is_empty() && wanted.iter().any(|table| !table.definitions.is_hashed()) {
-            wanted.retain(|table| {
-                let error = check(table).err().filter(|_| table.definitions.is_hashed());
-                warnings.extend(error.iter().map(|why| format!("the backup lacks a table: {}", why.message)));
-                error.is_none()
-            });
+        let is_optional = names.is_empty() && wanted.iter().any(|table| check(table).is_ok());
+        for mut why in wanted.iter().filter_map(|table| check(table).err()) {
+            if !is_optional || !request.allow_partial {
+                why.message.extend(is_optional.then_some(", or leave the table out with --allow-partial"));
+                return Err(why);
+            }
+            warnings.push(format!("the backup lacks a table: {}", why.message));
         }
-        wanted.iter().copied().try_for_each(check)?;
+        wanted.retain(|table| check(table).is_ok());
         check_no_gap(state, at, |id| names.is_empty() || wanted.iter().any(|table| table.id == id))
             .map_err(|hint| ApiError::new(Reason::TimestampOutOfRange, hint))?;
         for table in &wanted {

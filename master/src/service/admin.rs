@@ -242,7 +242,10 @@ impl AdminService for Admin {
         request: Request<DropTableRequest>,
     ) -> Result<Response<DropTableResponse>, Status> {
         let id = request.metadata().get(ebla_proto::TABLE_ID_HEADER).map(|id| id.as_bytes().to_vec());
-        self.admitted(ADMIN_TIMEOUT, request, |request| tables::drop_table(&self.shared, request, id)).await
+        self.admitted(ADMIN_TIMEOUT, request, |request| {
+            super::drop_table::drop_table(&self.shared, request, id)
+        })
+        .await
     }
 
     async fn list_tablets(
@@ -393,10 +396,8 @@ impl AdminService for Admin {
         &self,
         request: Request<SetBackupScheduleRequest>,
     ) -> Result<Response<SetBackupScheduleResponse>, Status> {
-        self.admitted(BACKUP_REQUEST_TIMEOUT, request, |request| {
-            backup::set_schedule(&self.shared, request, false)
-        })
-        .await
+        self.admitted(BACKUP_REQUEST_TIMEOUT, request, |request| backup::set_schedule(&self.shared, request))
+            .await
     }
 
     async fn remove_backup_schedule(

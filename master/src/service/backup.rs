@@ -6,10 +6,11 @@ use crate::backup::timeline::{self, WantedMoment};
 use crate::backup::{
     Restoring, create_backup, is_of_backups, key_of, one_url, restore_backup, schedule_to_wire, wire_schedule,
 };
+use crate::limits::{BACKUPS_KEPT, FULL_BACKUP_EVERY_MS};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::meta::{
-    BackupWish, Command, Job, RefusedWish, Rejection, Reply, RestoreWish, State, is_built_in_namespace,
-    is_system_name,
+    BackupWish, Command, Job, RefusedWish, Rejection, Reply, RestoreWish, Schedule, State,
+    is_built_in_namespace, is_system_name,
 };
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::split::job_to_wire;
@@ -114,29 +115,83 @@ pub(super) async fn attempts(shared: &Shared) -> Result<ListBackupAttemptsRespon
     Ok(ListBackupAttemptsResponse { attempts: super::job::listed(attempts) })
 }
 
-/// Sets the schedule of a target, which must be one that can be used.
+/// Sets the schedule of a target, which must be one that can be used. It keeps the settings that the request does not name.
 pub(super) async fn set_schedule(
     shared: &Shared,
     request: SetBackupScheduleRequest,
-    is_continuous: bool,
 ) -> Result<SetBackupScheduleResponse, ApiError> {
     shared.confirm_leading().await?;
-    let wanted = request.schedule.ok_or_else(|| ApiError::new(Reason::BadRequest, "name a schedule"))?;
-    if let Some(missing) = wanted.tables.iter().find(|name| is_missing(shared, name)) {
+    let named =
+        request.schedule.as_ref().ok_or_else(|| ApiError::new(Reason::BadRequest, "name a schedule"))?;
+    if let Some(missing) = named.tables.iter().find(|name| is_missing(shared, name)) {
         return Err(no_table(missing));
     }
-    let key_id = key_of(&wanted.url, wanted.encrypted).await?;
-    let url = one_url(&wanted.url)?;
-    let schedule = wire_schedule(v1::BackupSchedule { url, ..wanted }, key_id);
-    let url = schedule.url.clone();
-    if is_continuous {
-        timeline::start(shared, schedule).await?;
-    } else {
-        propose(shared, Command::SetSchedule { schedule: Box::new(schedule) }).await?;
+    let url = one_url(&named.url)?;
+    let present = all(&shared.raft.view().state(), 0).into_iter().find(|schedule| schedule.url == url);
+    let wanted = completed(&request, present.as_ref())?;
+    let encrypts_by_default =
+        present.is_none() && !request.unencrypted && key_of(&wanted.url, true).await.is_ok();
+    let key_id = key_of(&wanted.url, wanted.encrypted || encrypts_by_default).await?;
+    let schedule = wire_schedule(v1::BackupSchedule { url: url.clone(), ..wanted }, key_id);
+    let has_timeline = shared.raft.view().state().archive().timeline.as_ref().is_some_and(|it| it.url == url);
+    match request.continuous {
+        Some(true) => timeline::start(shared, schedule).await?,
+        Some(false) if has_timeline => end_timeline(shared, schedule).await?,
+        Some(false) | None => propose(shared, Command::SetSchedule { schedule: Box::new(schedule) }).await?,
     }
     let state = shared.raft.view().state();
     let set = state.schedules().find(|schedule| schedule.url == url);
     Ok(SetBackupScheduleResponse { schedule: set.map(|it| schedule_to_wire(it, shared.now_ms())) })
+}
+
+/// The schedule of a request, with the `present` settings or the defaults for those that it does not name.
+fn completed(
+    request: &SetBackupScheduleRequest,
+    present: Option<&v1::BackupSchedule>,
+) -> Result<v1::BackupSchedule, ApiError> {
+    let named = request.schedule.clone().unwrap_or_default();
+    let refuse = |hint| Err(ApiError::new(Reason::BadRequest, hint));
+    if request.all_tables && !named.tables.is_empty()
+        || request.unlimited_rate && named.rate_bytes > 0
+        || request.unencrypted && named.encrypted
+    {
+        return refuse("the request both sets a setting and turns it off: leave one out");
+    }
+    // This may be the retry of a request that has removed the schedule to end its timeline.
+    if present.is_none() && request.continuous == Some(false) {
+        return refuse("the target has no schedule: name all its settings, and leave --no-continuous out");
+    }
+    if present.is_none() && named.every_ms == 0 {
+        return refuse("the target has no schedule yet: give --every");
+    }
+    let defaults =
+        v1::BackupSchedule { full_every_ms: FULL_BACKUP_EVERY_MS, keep: BACKUPS_KEPT, ..Default::default() };
+    let (present, or) =
+        (present.unwrap_or(&defaults), |named, present| if named > 0 { named } else { present });
+    let every_ms = or(named.every_ms, present.every_ms);
+    let keeps_tables = named.tables.is_empty() && !request.all_tables;
+    Ok(v1::BackupSchedule {
+        every_ms,
+        full_every_ms: or(named.full_every_ms, present.full_every_ms.max(every_ms)),
+        keep: if named.keep > 0 { named.keep } else { present.keep },
+        tables: if keeps_tables { &present.tables } else { &named.tables }.clone(),
+        rate_bytes: if request.unlimited_rate { 0 } else { or(named.rate_bytes, present.rate_bytes) },
+        encrypted: named.encrypted || present.encrypted && !request.unencrypted,
+        ..named
+    })
+}
+
+/// A timeline ends only with its schedule, so that is removed and set again.
+async fn end_timeline(shared: &Shared, schedule: Schedule) -> Result<(), ApiError> {
+    let set = |schedule| propose(shared, Command::SetSchedule { schedule: Box::new(schedule) });
+    // Settings that are refused must not leave the target without a schedule.
+    set(Schedule { tables: Vec::new(), ..schedule.clone() }).await?;
+    let url = schedule.url.clone();
+    let replace = async {
+        propose(shared, Command::RemoveSchedule { url: url.clone() }).await?;
+        set(schedule).await
+    };
+    timeline::end_with(shared, &url, replace).await
 }
 
 /// Removes the schedule of a target.

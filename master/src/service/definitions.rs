@@ -8,7 +8,7 @@ use super::{Shared, marks};
 use crate::limits::ADMIN_TIMEOUT;
 use crate::names::{Kind, Name, check_schemas, replaces_view, reserve};
 use ebla_kernel::access::{Action, Keys, Object};
-use ebla_kernel::definition::{CONSTRAINTS, HOLD, LEASE, TABLE};
+use ebla_kernel::definition::{CONSTRAINTS, GRACE, HOLD, LEASE, TABLE};
 use ebla_kernel::meta::{Alteration, Rejection, State, Table};
 use ebla_proto::access::Caller;
 use ebla_proto::definition::from_wire;
@@ -120,7 +120,11 @@ impl DefinitionService for Definitions {
                     Some(reserved)
                 }
             };
-            let alteration = Alteration::Define { definition, removes: remove };
+            let alteration = if definition.kind == TABLE && definition.name == GRACE && !remove {
+                super::tables::grace(shared, &known)
+            } else {
+                Alteration::Define { definition, removes: remove }
+            };
             let table = table_to_wire(&propose_change(shared, &known, alteration).await?);
             Ok(DefineResponse { table: Some(table), version: shared.raft.view().state().version() })
         };

@@ -3,6 +3,7 @@
 use super::Shared;
 use super::drain_table::{date_above, drain_table};
 use super::tables::{refuse_own_definition, refuse_system_table};
+use crate::dependents::check_edits;
 use crate::limits::{PENDING_PATIENCE, PENDING_POLL};
 use crate::names::{Name, check_distinct, check_schemas, reserve};
 use ebla_kernel::definition::{Definitions, REWRITTEN};
@@ -45,6 +46,7 @@ pub(super) async fn await_turn<'a>(
             reserve(shared, names, |table, _| edits.iter().any(|edit| edit.table == table.id)).await?;
         if !edits.iter().any(|edit| edit.must_wait(&shared.raft.view().state())) {
             check_schemas(&shared.raft.view().state(), edits, names)?;
+            check_edits(&shared.raft.view().state(), edits, names)?;
             // The caller's rights are those to the names, which cannot change from here on.
             return resolve(&shared.raft.view().state(), request).map(|_| reserved);
         }

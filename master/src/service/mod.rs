@@ -5,9 +5,9 @@
 //! |---|---|
 //! | `admin.rs` | `AdminService`: all calls of operators; lists and status itself |
 //! | `definitions.rs` | `DefinitionService`: the settings that features keep with a table |
-//! | `tables.rs`, `reconfigure.rs` | creates, changes and drops tables; gives them other copies, levels and retentions |
+//! | `tables.rs`, `reconfigure.rs` | creates and changes tables; gives them other copies, levels and retentions |
 //! | `growth.rs` | gives the tables of a small cluster their copies when servers arrive |
-//! | `drain_table.rs` | lets the transactions of a table end before it is dropped |
+//! | `drop_table.rs`, `drain_table.rs` | drops a table; lets its transactions end first |
 //! | `edit_tables.rs` | changes several tables at once; ends abandoned leases |
 //! | `marks.rs`, `renewals.rs` | the same in two steps, for a commit that also writes rows; which of those are abandoned |
 //! | `leases.rs` | refuses changes to a table that a transaction is altering |
@@ -59,6 +59,7 @@ mod dead_servers;
 pub(crate) mod definitions;
 mod disk_warnings;
 mod drain_table;
+mod drop_table;
 pub(crate) mod edit_tables;
 pub(crate) mod growth;
 mod job;

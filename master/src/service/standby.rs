@@ -34,8 +34,9 @@ impl StandbyService for Standbys {
         let set = async {
             let request =
                 admitted(&self.shared, request.map(|outer| outer.request.unwrap_or_default())).await?;
+            let request = ebla_proto::v1::SetBackupScheduleRequest { continuous: Some(true), ..request };
             Ok(SetContinuousScheduleResponse {
-                schedule: backup::set_schedule(&self.shared, request, true).await?.schedule,
+                schedule: backup::set_schedule(&self.shared, request).await?.schedule,
             })
         };
         within(BACKUP_REQUEST_TIMEOUT, set).await

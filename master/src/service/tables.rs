@@ -1,7 +1,6 @@
-//! Creates, changes and drops tables for operators.
+//! Creates and changes tables for operators.
 
 use super::answers::{no_table, unexpected};
-use super::drain_table::{await_dropped, date_above, drain_table};
 use super::leases::unleased;
 use super::{Shared, growth, keys};
 use crate::backup::alter_table;
@@ -10,12 +9,12 @@ use crate::limits::{
 };
 use crate::names::{Name, reserve};
 use crate::placement::{Candidate, fill_up, place, too_few_zones};
-use ebla_kernel::definition::{Definition, Definitions, SET_BY_MASTERS, TABLE};
+use ebla_kernel::definition::{Definition, Definitions, GRACE, SET_BY_MASTERS, TABLE};
 use ebla_kernel::ids::{ServerId, TableId, TabletId};
 use ebla_kernel::limits::{MEMORY_LIMIT_BYTES_MIN, REPLICAS_DEFAULT};
 use ebla_kernel::meta::{
     Alteration, Command, NewTablet, Rejection, Reply, Table, TableChange, TableKind, TableRole, TableSpec,
-    WrappedKey, check_first_definitions, check_table_name, cut_ranges, is_kept_by_clients, is_system_name,
+    WrappedKey, check_first_definitions, check_table_name, cut_ranges, is_kept_by_clients,
 };
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::KeepChange;
@@ -24,10 +23,7 @@ use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::meta::{table_change, table_spec, table_to_wire};
 use ebla_proto::shape::keep_change;
 use ebla_proto::v1;
-use ebla_proto::v1::{
-    ChangeTableRequest, ChangeTableResponse, CreateTableRequest, CreateTableResponse, DropTableRequest,
-    DropTableResponse,
-};
+use ebla_proto::v1::{ChangeTableRequest, ChangeTableResponse, CreateTableRequest, CreateTableResponse};
 use std::time::{Duration, Instant};
 
 /// Creates a table; ready when all of its tablets serve.
@@ -240,6 +236,12 @@ pub(super) async fn change(
         check_zone(shared, zone)?;
         changed = propose_change(shared, &changed, Alteration::LeaderZone(zone.clone())).await?;
     }
+    if let Shape::Log { keep_bytes, .. } = changed.spec.shape
+        && keep.keep_bytes.is_some_and(|new| new > 0 && keep_bytes.is_none_or(|old| new < old))
+        && shared.raft.view().state().cluster_version() >= ebla_kernel::meta::ClusterVersion::THIRD
+    {
+        changed = propose_change(shared, &changed, grace(shared, &changed)).await?;
+    }
     if keep != KeepChange::default() {
         changed = propose_change(shared, &changed, Alteration::Keep(keep)).await?;
     }
@@ -248,6 +250,15 @@ pub(super) async fn change(
         changed = propose_change(shared, &changed, Alteration::Settings(change)).await?;
     }
     Ok(ChangeTableResponse { table: Some(table_to_wire(&changed)) })
+}
+
+/// Begins a [`GRACE`] period, which lasts for the table's retention.
+pub(super) fn grace(shared: &Shared, table: &Table) -> Alteration {
+    let until_ms =
+        shared.now_ms().saturating_add(table.spec.retention_ms).max(table.definitions.grace_until_ms());
+    let version = table.definitions.get(TABLE, GRACE).map_or(0, |present| present.version);
+    let definition = Definition { version, ..Definition::new(TABLE, GRACE, until_ms.to_be_bytes().to_vec()) };
+    Alteration::Define { definition, removes: false }
 }
 
 /// Refuses a table with a zone for its leaders while a member may be of a release that does not know the
@@ -275,40 +286,6 @@ pub(super) async fn propose_change(
         Reply::Changed(table) => Ok(table),
         Reply::Rejected(Rejection::NoTable(_)) => Err(no_table(name)),
         Reply::Rejected(why) => Err(why.into()),
-        other => Err(unexpected(&other)),
-    }
-}
-
-/// Drops a table, or purges retired storage.
-pub(super) async fn drop_table(
-    shared: &Shared,
-    request: DropTableRequest,
-    only_id: Option<Vec<u8>>,
-) -> Result<DropTableResponse, ApiError> {
-    let name = &request.name;
-    refuse_system_table(name)?;
-    shared.confirm_leading().await?;
-    let table = shared.raft.view().state().table_named(name).map(|table| table.id);
-    let is_meant = |table: &TableId| only_id.is_none_or(|id| id == table.0.to_string().as_bytes());
-    let table = table.filter(is_meant).ok_or_else(|| no_table(name))?;
-    // A drain closes the table for a while.
-    drop(unleased(shared, name).await?);
-    let written_ms = drain_table(shared, table).await;
-    let (known, no_lease) = unleased(shared, name).await?;
-    if known.id != table {
-        return Err(no_table(name));
-    }
-    // The time limits how far `backup create --at` reaches back, and no backup has a system table.
-    let time_ms = if is_system_name(name) { 0 } else { date_above(shared, written_ms) };
-    let reply = shared.raft.propose(Command::DropTable { table, time_ms }).await;
-    drop(no_lease);
-    match reply.map_err(|why| shared.no_answer(why))? {
-        Reply::Dropped(_) => {
-            await_dropped(shared, table).await;
-            Ok(DropTableResponse {})
-        }
-        Reply::Rejected(Rejection::NoTable(_)) => Err(no_table(name)),
-        Reply::Rejected(rejection) => Err(rejection.into()),
         other => Err(unexpected(&other)),
     }
 }

@@ -44,7 +44,7 @@ async fn one_master_forms_alone_and_creates_tables() {
     let described = admin.describe_table(v1::DescribeTableRequest { name: "t".into() }).await.unwrap();
     let summary = described.into_inner().table.unwrap();
     assert_eq!((summary.tablets, summary.tablets_serving, summary.rows_estimate), (3, 3, 21));
-    admin.drop_table(v1::DropTableRequest { name: "t".into() }).await.unwrap();
+    admin.drop_table(v1::DropTableRequest { name: "t".into(), purge: true, force: false }).await.unwrap();
     let dropped = admin.describe_table(v1::DescribeTableRequest { name: "t".into() }).await;
     assert_eq!(reason(dropped), Reason::TableNotFound);
     eventually("the copies' removal", async || server.remembered().leads.is_empty().then_some(())).await;
@@ -198,7 +198,7 @@ async fn a_server_that_has_seen_newer_metadata_is_turned_away_and_shown() {
     // With what it truly saw the masters accept it, and tell it to delete the copies of a dropped table.
     let tablet = group.tablets("t").await.remove(0);
     let mut admin = group.leader_admin().await;
-    admin.drop_table(v1::DropTableRequest { name: "t".into() }).await.unwrap();
+    admin.drop_table(v1::DropTableRequest { name: "t".into(), purge: true, force: false }).await.unwrap();
     let replica_id = tablet.replicas[0].replica_id;
     let copy = v1::HeldCopy { tablet_id: tablet.id, replica_id, ..v1::HeldCopy::default() };
     let back = Memory { copies: vec![copy], ended: None, ..before };
@@ -273,7 +273,7 @@ async fn routes_are_pushed() {
         let push = watch.message().await.unwrap().unwrap().routes.unwrap();
         leaders.extend(push.tablets.iter().map(|tablet| (tablet.id, tablet.leader_server_id)));
     }
-    let request = v1::DropTableRequest { name: "t".into() };
+    let request = v1::DropTableRequest { name: "t".into(), purge: true, force: false };
     group.leader_admin().await.drop_table(request).await.unwrap();
     loop {
         let push = watch.message().await.unwrap().unwrap();

@@ -106,6 +106,9 @@ impl Trimmer {
         let limited = led.filter_map(|tablet| {
             let table = routes.table_of(tablet.table).filter(|table| table.mirror.is_none())?;
             let Shape::Log { keep_bytes, keep_ms, .. } = table.shape else { return None };
+            // Until then, a smaller limit can be taken back.
+            let keep_bytes =
+                keep_bytes.filter(|_| table.definitions.grace_until_ms() <= self.node.clock.now_ms());
             let (tablet, table) = (Arc::clone(tablet), Arc::clone(table));
             Some(Limited { tablet, table, bytes_max: keep_bytes?, keep_ms })
         });

@@ -2,6 +2,7 @@
 
 use crate::cli::{Global, Patience};
 use crate::cmd::{context, note, output, watched};
+use crate::exit::Failure;
 use crate::operations::backup::{BackupJob, CreateBackup, create};
 use ebla_client::v1;
 
@@ -26,11 +27,16 @@ pub async fn run(global: &Global, args: CreateBackup) -> anyhow::Result<()> {
     }
     if !backup.missing_server_ids.is_empty() {
         let servers: Vec<String> = backup.missing_server_ids.iter().map(u64::to_string).collect();
-        note(&format!(
-            "warning: the backup lacks writes that only tablet servers {} have, which are cut off: \
-             reconnect them, then take another backup",
+        let lack = format!(
+            "backup {} lacks writes that only tablet servers {} have, which are cut off: reconnect them, then take \
+             another backup",
+            backup.backup_id,
             servers.join(", ")
-        ));
+        );
+        if !args.allow_partial {
+            return Err(Failure::refused(format!("{lack}, or accept that with --allow-partial")).into());
+        }
+        note(&format!("warning: {lack}"));
     }
     let mut shown = BackupJob::from(&done);
     shown.warnings = begun.warnings;

@@ -1,7 +1,7 @@
 //! `ebla backup schedule`: automatic backups.
 
 use crate::cli::{Global, Schedule};
-use crate::cmd::{context, output};
+use crate::cmd::{consent, context, output};
 use crate::operations::schedule;
 
 const COLUMNS: [&str; 9] =
@@ -11,8 +11,10 @@ const COLUMNS: [&str; 9] =
 pub async fn run(global: &Global, command: Schedule) -> anyhow::Result<()> {
     let mut out = output(global);
     match command {
-        Schedule::Set(args) => {
-            let schedule = schedule::set(&context(global, args.wait).await?, &args).await?;
+        Schedule::Set(mut args) => {
+            let context = context(global, args.wait).await?;
+            args.consent = consent(args.consent, schedule::loss(&context, &args).await?)?;
+            let schedule = schedule::set(&context, &args).await?;
             out.one(&schedule, || {
                 let rounds = if schedule.continuous { ", and its changes every second" } else { "" };
                 format!("a backup to {} every {} s{rounds}", schedule.url, schedule.every_s.floor())

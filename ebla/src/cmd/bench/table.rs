@@ -159,7 +159,7 @@ impl Table {
     }
 
     async fn drop_table(&self) -> anyhow::Result<()> {
-        match self.client.admin().drop_table(&self.name).await {
+        match self.client.admin().drop_and_purge_table(&self.name).await {
             Err(error) if error.reason() != Reason::TableNotFound => Err(error.into()),
             Ok(()) | Err(_) => Ok(()),
         }

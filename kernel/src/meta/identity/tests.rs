@@ -4,13 +4,11 @@ use super::*;
 use crate::ddl::Outcome;
 use crate::definition::PROTECTED;
 use crate::ids::{DdlId, ServerId};
-use crate::limits::RETENTION_MS_DEFAULT;
 use crate::meta::{
-    BackupWish, ClusterId, ClusterVersion, Command, JobEnd, KeyChange, NewTablet, Origin, RegisterServer,
-    Reply, TableEdit, TableSpec, Wish, WrappedKey, apply, decode_snapshot, draft_name, encode_snapshot,
+    BackupWish, ClusterId, Command, JobEnd, KeyChange, NewTablet, Origin, RegisterServer, Reply, TableEdit,
+    TableSpec, Wish, WrappedKey, apply, decode_snapshot, draft_name, encode_snapshot,
 };
 use crate::range::KeyRange;
-use crate::shape::Shape;
 
 struct Cluster(State);
 
@@ -146,6 +144,22 @@ fn a_purge_waits_for_the_retention_and_for_the_running_backup() {
     assert_eq!((next(&cluster, 50), cluster.0.table_dropped_ms), (Some(held), 0));
     cluster.edit(&[(held, None)], 60);
     assert_eq!((cluster.0.table(held), cluster.0.table_dropped_ms), (None, 20));
+}
+
+#[test]
+fn every_kind_of_table_is_kept_from_version_6_on() {
+    let hour = RETENTION_MS_DEFAULT;
+    for (version, wanted) in [(ClusterVersion::FIFTH, [0, 5]), (ClusterVersion::SIXTH, [5, hour])] {
+        let mut cluster = Cluster::of(version);
+        let id = cluster.create("t", 10, None);
+        let kept =
+            [(TableKind::Memory, Shape::Rows), (TableKind::Durable, Shape::Dialect)].map(|(kind, shape)| {
+                let mut table = cluster.0.tables[&id].clone();
+                (table.spec.kind, table.spec.shape, table.spec.retention_ms) = (kind, shape, 5);
+                cluster.0.retirement_at(&table, 0, false).until_ms
+            });
+        assert_eq!(kept, wanted);
+    }
 }
 
 #[test]

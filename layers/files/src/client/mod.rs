@@ -22,7 +22,7 @@ mod writer;
 pub use download::{Download, GetOptions};
 pub use list::ListOptions;
 pub use put::{PutOptions, Stored};
-pub use removal::drop_if_empty;
+pub use removal::{drop_if_empty, reopen};
 pub use table::{FileChange, FileClient, FileEvent, is_bucket, keep_uploads};
 pub use writer::Writer;
 

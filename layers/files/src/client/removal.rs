@@ -44,6 +44,17 @@ pub async fn drop_if_empty(client: &Client, name: &str) -> Result<bool> {
     }
 }
 
+/// Lets a table take writes again if it has returned after [`drop_if_empty`].
+///
+/// # Errors
+/// What a master reports.
+pub async fn reopen(client: &Client, name: &str) -> Result<()> {
+    match fence_of(&client.admin().table(name).await?).filter(|fence| fence.bytes == CLOSED) {
+        Some(fence) => define(client, v1::DefineRequest { remove: true, ..change(name, &fence) }).await,
+        None => Ok(()),
+    }
+}
+
 fn fence_of(table: &v1::Table) -> Option<Definition> {
     definitions(table).get(TABLE, READ_ONLY).cloned()
 }

@@ -114,7 +114,7 @@ pub async fn start(
         v1::CreateDefinedTableRequest { table, leader_zone: stored.leader_zone.clone(), definitions: first };
     match Guard::of(client, target).await {
         // An interrupted start or cancel has left it.
-        Ok(left) if left.is_target_of(source) => client.admin().drop_table(target).await?,
+        Ok(left) if left.is_target_of(source) => client.admin().drop_and_purge_table(target).await?,
         Err(error) if error.reason() != Reason::TableNotFound => return Err(error),
         Ok(_) | Err(_) => {}
     }
@@ -248,7 +248,7 @@ pub async fn cancel(client: &Client, source: &str, target: Option<&str>) -> Resu
     let is_dropped = match Guard::of(client, &target).await {
         Ok(new) if new.is_target_of(source) => {
             new.set(Some(CANCELLED.into())).await?;
-            client.admin().drop_table(&target).await.map(|()| true)?
+            client.admin().drop_and_purge_table(&target).await.map(|()| true)?
         }
         Ok(_) if Guard::of(client, source).await?.says(&replaced_by(&target)) => {
             return Err(Error::new(

@@ -1,7 +1,7 @@
 //! Creates a wide table, and reads and changes its families.
 
 use super::WideTable;
-use crate::family::{Families, WIDE};
+use crate::family::{Families, Family, WIDE};
 use crate::key::{GROUPS, HeadKey};
 use ebla_client::{Error, Reason, v1};
 use ebla_kernel::definition::{self, Definition, TABLE};
@@ -62,6 +62,19 @@ impl WideTable {
                     self.name
                 );
                 return Err(Error::new(Reason::TableProtected, hint));
+            }
+            let is_stricter = |(id, old): (u32, &Family)| {
+                families.with_id(id).is_some_and(|new| new.rule.is_stricter_than(&old.rule))
+            };
+            if before.with_ids().any(is_stricter) {
+                let definition = Some(to_wire(&Definition::new(TABLE, definition::GRACE, "")));
+                match admin
+                    .define(v1::DefineRequest { table: table.name.clone(), definition, remove: false })
+                    .await
+                {
+                    Err(error) if error.reason() == Reason::ConditionFailed => continue,
+                    begun => drop(begun?),
+                }
             }
             let version = Families::within(&definitions(&table)).map_or(0, |(_, version)| version);
             let definition = Some(to_wire(&families.definition(version)));

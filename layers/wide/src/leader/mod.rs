@@ -41,13 +41,15 @@ pub const DIALECT: Dialect = Dialect { name: WIDE, open };
 pub(crate) struct Table {
     pub families: Families,
     pub sizes: Sizes,
+    /// Until then garbage is only hidden, so that a stricter rule can be taken back.
+    pub grace_until_ms: u64,
 }
 
 fn open(definitions: &Definitions) -> Result<Arc<dyn TableDialect>, Stop> {
     let hint = "the families of the table have a format that this server does not know: upgrade the server";
     let (families, _) =
         Families::within(definitions).ok_or_else(|| Stop::Failed(Fault::Corrupt, hint.to_owned()))?;
-    Ok(Arc::new(Table { families, sizes: SIZES }))
+    Ok(Arc::new(Table { families, sizes: SIZES, grace_until_ms: definitions.grace_until_ms() }))
 }
 
 impl TableDialect for Table {

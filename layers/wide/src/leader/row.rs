@@ -148,7 +148,7 @@ impl<'a, 'r> OpenRow<'a, 'r> {
         let Self { table, rows, head, before, packed, written, now_us } = self;
         let Some(mut packed) = packed else { return Ok(()) };
         let mut live = Live::new(&table.families, now_us);
-        let keeps_all = rows.scope().is_outdated;
+        let keeps_all = rows.scope().is_outdated || rows.scope().now_ms < table.grace_until_ms;
         let mut cells = packed.sorted(|name| keeps_all || live.keeps(name));
         if cells.is_empty() {
             return if before.is_some() { rows.delete(head.0.clone()) } else { Ok(()) };

@@ -47,6 +47,9 @@ pub(super) fn step(table: &Arc<Table>, rows: &mut Rows<'_>, place: &Bytes) -> Re
     if table.families.keep_all() {
         return Ok(Tidied::default());
     }
+    if rows.scope().now_ms < table.grace_until_ms {
+        return Ok(Tidied { due_ms: Some(table.grace_until_ms), ..Tidied::default() });
+    }
     let (place, tablet): (Place, _) = (borsh::from_slice(place).unwrap_or_default(), rows.scope().tablet);
     let Some(range) = range_from(tablet, place.from.clone()) else { return Ok(Tidied::default()) };
     let chunk = rows.scan(&range, Order::Forward, table.sizes.tidy_rows)?;

@@ -100,7 +100,7 @@ impl World {
     }
 
     pub fn table(&self) -> Arc<Table> {
-        Arc::new(Table { families: self.families.clone(), sizes: self.sizes })
+        Arc::new(Table { families: self.families.clone(), sizes: self.sizes, grace_until_ms: 0 })
     }
 
     pub fn send(&mut self, request: &Request) -> Answer {
@@ -143,7 +143,7 @@ impl World {
     /// Shows a commit that is not in the store yet, or rows of the store.
     pub fn show(&mut self, events: &[(Hlc, Event)], is_snapshot: bool) {
         let families = self.awaited.as_ref().unwrap_or(&self.families).clone();
-        let (table, all) = (Table { families, sizes: self.sizes }, KeyRange::all());
+        let (table, all) = (Table { families, sizes: self.sizes, grace_until_ms: 0 }, KeyRange::all());
         for part in parts(GROUPS, events) {
             let is_past_gone = self.store.random.random_ratio(1, 8);
             let mut rows = Rows::reading(scope(&all, self.now_ms), &mut self.store);

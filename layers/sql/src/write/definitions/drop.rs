@@ -142,6 +142,9 @@ pub(super) async fn all(
     dependents.complete(run, &allowed, cascades).await?;
     // Tables go first, so that a protected one keeps its views. Each takes along what is stored with it.
     if matches!(kind, Object::Table | Object::Sequence) {
+        // The masters drop a table only together with the views of other tables that read it.
+        let is_read = dependents.views.iter().any(|view| !named.contains(&view.table));
+        run.drafts = run.drafts || is_read && is_finalized(run).await?;
         tables(run, &named, cascades).await?;
         dependents.names().for_each(|name| run.reading.note(format!("the view {name} is dropped too")));
         dependents.views.retain(|view| !named.contains(&view.table));
@@ -185,7 +188,6 @@ async fn tables(run: &mut Run, names: &BTreeSet<String>, cascades: bool) -> Resu
                 *table = run.table(table.title()).await?;
                 run.discard(table.record(), false);
             }
-            // Unlike `DropTable`, an edit keeps the rows for the retention.
             None if is_finalized(run).await? => {
                 // It conflicts if the table has got rules, and so perhaps a child.
                 let has_rules = definitions(table.record()).get(RULES, RULES).is_some();
@@ -196,7 +198,12 @@ async fn tables(run: &mut Run, names: &BTreeSet<String>, cascades: bool) -> Resu
                     ..editing(table.record())
                 });
             }
-            None => run.reading.client.admin().drop_table(table.title()).await?,
+            // A cluster of this version keeps no table, and its views go afterwards.
+            None => {
+                let request =
+                    v1::DropTableRequest { name: table.title().to_owned(), purge: true, force: true };
+                run.reading.client.admin().drop_table_with(request).await?;
+            }
         }
     }
     if !edits.is_empty() {
