@@ -1,5 +1,6 @@
 # Three masters, three tablet servers and a worker, for Kubernetes 1.31 or later: see docs/deploy.md.
-# The cluster has neither TLS nor access tokens, so every pod that reaches it may do everything.
+# The cluster requires access tokens, and has no TLS. Its pods start once their secret exists:
+#   openssl rand -hex 32 | kubectl create secret generic ebla-admin --from-file=admin.token=/dev/stdin
 
 # Gives each master and tablet server a name, also before it is ready.
 apiVersion: v1
@@ -63,6 +64,8 @@ spec:
             - --listen=0.0.0.0:7400
             - --http=0.0.0.0:7480
             - --data-dir=/var/lib/ebla/master
+            - --auth=required
+            - --admin-token-file=/run/ebla/admin.token
           env:
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -78,7 +81,7 @@ spec:
             # Waits until the others can serve without it.
             preStop:
               exec:
-                command: [sh, -c, 'ebla server restart-check "$POD.ebla.$NAMESPACE.svc:7400" --wait --allow-single-copies --timeout 60s']
+                command: [sh, -c, 'ebla server restart-check "$POD.ebla.$NAMESPACE.svc:7400" --wait --allow-single-copies --timeout 60s --token-file /run/ebla/admin.token']
           resources:
             requests: {cpu: 250m, memory: 1Gi}
             limits: {memory: 1Gi}
@@ -88,6 +91,9 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/ebla}
+            - {name: secret, mountPath: /run/ebla, readOnly: true}
+      volumes:
+        - {name: secret, secret: {secretName: ebla-admin, defaultMode: 0440}}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
@@ -145,6 +151,8 @@ spec:
             - --zone=$(NODE)
             - --http=0.0.0.0:7480
             - --data-dir=/var/lib/ebla/server
+            - --auth=required
+            - --token-file=/run/ebla/admin.token
           env:
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -160,7 +168,7 @@ spec:
             # Waits until the others can serve without it.
             preStop:
               exec:
-                command: [sh, -c, 'ebla server restart-check "$POD.ebla.$NAMESPACE.svc:7410" --wait --allow-single-copies --timeout 60s']
+                command: [sh, -c, 'ebla server restart-check "$POD.ebla.$NAMESPACE.svc:7410" --wait --allow-single-copies --timeout 60s --token-file /run/ebla/admin.token']
           resources:
             requests: {cpu: 250m, memory: 4Gi}
             limits: {memory: 4Gi}
@@ -170,6 +178,9 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/ebla}
+            - {name: secret, mountPath: /run/ebla, readOnly: true}
+      volumes:
+        - {name: secret, secret: {secretName: ebla-admin, defaultMode: 0440}}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
@@ -224,8 +235,11 @@ spec:
             - --advertise=$(IP)
             - --zone=$(NODE)
             - --postgres=0.0.0.0:7432
+            - --postgres-plaintext
             - --http=0.0.0.0:7480
             - --data-dir=/var/lib/ebla/worker
+            - --auth=required
+            - --token-file=/run/ebla/admin.token
           env:
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
@@ -252,5 +266,7 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/ebla}
+            - {name: secret, mountPath: /run/ebla, readOnly: true}
       volumes:
         - {name: data, emptyDir: {}}
+        - {name: secret, secret: {secretName: ebla-admin, defaultMode: 0440}}

@@ -7,15 +7,20 @@ unset EBLA_ENDPOINTS
 dpkg --no-triggers --install "$1" >/dev/null
 for service in ebla-master ebla-server ebla-worker; do
     # systemd makes the state directory and splits the options into words.
-    install -d -o ebla -g ebla -m 750 "/var/lib/$service"
+    install -d -o ebla -g ebla -m 700 "/var/lib/$service"
     command=$(sed -n 's/^ExecStart=//p' "/usr/lib/systemd/system/$service.service")
     (
         # shellcheck source=/dev/null
         . "/etc/default/$service"
+        # shellcheck source=/dev/null
+        . /etc/ebla/auth.env
+        export EBLA_AUTH
         eval "exec setpriv --reuid ebla --regid ebla --clear-groups $command"
     ) >"/tmp/$service.log" 2>&1 &
 done
 
+EBLA_TOKEN=$(cat /etc/ebla/admin.token)
+export EBLA_TOKEN
 tries=0
 until ebla table create packed --timeout 1s >/tmp/client.log 2>&1; do
     tries=$((tries + 1))
@@ -27,6 +32,7 @@ until ebla table create packed --timeout 1s >/tmp/client.log 2>&1; do
 done
 ebla set packed key value >/dev/null
 [ "$(ebla get packed key)" = value ]
+EBLA_TOKEN="" ebla get packed key 2>&1 | grep -q "requires a token"
 until ebla worker list | grep -q 7430 || [ $((tries += 1)) -gt 60 ]; do sleep 0.5; done
 ebla sql "SELECT upper(value) FROM packed" | grep -q VALUE
 [ -s /usr/share/man/man1/ebla-server-list.1.gz ]

@@ -46,9 +46,9 @@ at() {
 
 masters=10.77.0.1:7401,10.77.0.2:7401,10.77.0.3:7401
 for zone in 1 2 3; do
-    at $zone "$EBLA_BIN" master --id $zone --data-dir "$place/master-$zone" \
+    at $zone "$EBLA_BIN" master --auth off --id $zone --data-dir "$place/master-$zone" \
         --peers 1=10.77.0.1:7401,2=10.77.0.2:7401,3=10.77.0.3:7401 >"$place/master-$zone.log" 2>&1 &
-    at $zone "$EBLA_BIN" tabletserver --masters $masters --listen "10.77.0.$zone:7410" --zone "zone$zone" \
+    at $zone "$EBLA_BIN" tabletserver --auth off --masters $masters --listen "10.77.0.$zone:7410" --zone "zone$zone" \
         --http "10.77.0.$zone:7480" --data-dir "$place/server-$zone" >"$place/server-$zone.log" 2>&1 &
 done
 waited=0

@@ -81,6 +81,11 @@ start_cluster() {
     cat "$scratch/ready"
     listen=$(sed -n 's/^ready endpoints=//p' "$scratch/ready")
     export EBLA_ENDPOINTS="$listen"
+    # Beyond loopback, the cluster requires tokens.
+    if [ -f "$data/admin.token" ]; then
+        EBLA_TOKEN=$(cat "$data/admin.token")
+        export EBLA_TOKEN
+    fi
     show status
 }
 

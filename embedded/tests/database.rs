@@ -173,6 +173,14 @@ async fn a_directory_that_required_tokens_stays_closed() {
 }
 
 #[tokio::test]
+async fn an_open_directory_serves_other_machines_only_on_request() {
+    let dir = tempfile::tempdir().unwrap();
+    open(dir.path()).await.close().await.unwrap();
+    let refused = Database::builder(dir.path()).listen("0.0.0.0:7400").advertise("localhost").open().await;
+    assert!(refused.unwrap_err().to_string().contains("auth(Auth::Off)"));
+}
+
+#[tokio::test]
 async fn the_death_of_a_role_is_told_and_the_process_goes_on() {
     let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let db = open(dir.path()).await;

@@ -12,7 +12,7 @@ from harness import EBLA, TIMEOUT_S, Cluster, directory, free_addresses, spawn, 
 
 def test_counters_are_exact_and_watches_miss_nothing():
     cluster, logs, (worker, second_web) = Cluster(workers=1), Path(directory()), free_addresses(2)
-    cluster.start_worker(worker, "--http-apps", second_web)
+    cluster.start_worker(worker, "--http-apps", second_web, "--auth=off")
     cluster.ebla("table", "create", "t", "--ack", "copies=2")
     commands = {
         "js": ["node", os.environ["EBLA_JS_SCENARIO"], f"http://{cluster.web},http://{second_web}"],

@@ -114,7 +114,7 @@ impl Cluster {
                 command.args(["tabletserver", "--masters", &self.masters().join(","), "--listen", &listen]);
             }
         }
-        command.arg("--data-dir").arg(self.dir.join(host.name()));
+        command.args(["--auth", "off", "--data-dir"]).arg(self.dir.join(host.name()));
         command.env("LD_PRELOAD", &self.clock).env("CLOCK_SHIFT_FILE", self.shift_file(host));
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         processes.running.insert(host, command.spawn().context("cannot start a process")?);

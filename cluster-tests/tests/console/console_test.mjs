@@ -735,7 +735,7 @@ async function sessions(browser, origin) {
 async function run() {
   const manual = readFileSync('docs/http.md', 'utf8').match(/```html\n(.*?)```/s)[1]
   const origin = await servePage(() => manual.replace('http://127.0.0.1:7480', web))
-  web = await startCluster(origin)
+  web = await startCluster(origin, 'data', '--auth', 'optional')
   const browser = await chromium.launch({ executablePath, args: QUIET })
   ends.push(() => browser.close())
 

@@ -46,8 +46,8 @@ fn a_bucket_holds_encrypted_backups_that_are_looked_after() -> Result<()> {
         &full_id,
         "--wait",
     ];
-    let clear: Vec<&str> = more.into_iter().filter(|flag| *flag != "--encrypt").collect();
-    let _ = cli.run(&clear).expect(exit::USAGE).saying(&["--encrypt", "full backup"]);
+    let clear: Vec<&str> = more.map(|flag| if flag == "--encrypt" { "--no-encrypt" } else { flag }).into();
+    let _ = cli.run(&clear).expect(exit::USAGE).saying(&["--no-encrypt", "full backup"]);
     let more = cli.json(&more);
     let listed = cli.json(&["backup", "list", "--to", &url]);
     ensure!(listed[0]["id"] == full["id"] && listed[1]["id"] == more["id"], "{listed}");

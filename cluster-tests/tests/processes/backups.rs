@@ -279,7 +279,7 @@ async fn encrypted_backups_lie_in_a_bucket_that_fails_now_and_then() -> Result<(
     bucket.fail_every(3);
     // Pauses between tries follow from the time for which it may be silent.
     let to = format!("{}&timeout=10s", bucket.url("some/where"));
-    let made = json(&cli, &["backup", "create", "--to", &to, "--encrypt", "--wait"]);
+    let made = json(&cli, &["backup", "create", "--to", &to, "--wait"]);
     let restore = ["backup", "restore", "--from", &to, "--table", "t", "--as", "u"];
     let restored = json(&cli, &restore);
     ensure!(restored["rows"] == made["rows"], "{restored} of {made}");
@@ -291,6 +291,7 @@ async fn encrypted_backups_lie_in_a_bucket_that_fails_now_and_then() -> Result<(
         !shows(b"value 1999") && !shows(bucket.environment()[1].1.as_bytes()),
         "a secret lies in the bucket"
     );
+    ensure!(shows(br#""min_key":"0000"#) && shows(br#""sealed":"#), "the manifest shows row keys");
 
     environment.last_mut().context("the key")?.1 = KEYS[1].to_owned();
     let other = block_in_place(|| Dev::start_in(&environment, &["--servers", "2"]))?;

@@ -41,7 +41,11 @@ fn roles_listen_on_all_interfaces_and_advertise_one_address() -> Result<()> {
         Node::server(place, "server-2", &all[3], &at[0]),
     ];
     nodes[1].add_flags(&advertise);
-    nodes.iter_mut().try_for_each(|node| node.start().map(drop))?;
+    for node in &mut nodes {
+        is_refused_without_a_trace(node, "callers need access tokens")?;
+        node.add_flags(&["--auth", "off"]);
+        node.start()?;
+    }
     let cli = Cli::new(&at[0]);
     eventually("both servers are up", DEADLINE, || {
         cli.list(&["server", "list"])
@@ -69,7 +73,10 @@ fn a_dev_cluster_advertises_all_roles_and_outlasts_a_hangup() -> Result<()> {
 
     dev.process().signal(Signal::Hangup)?;
     eventually("the log names the signal", DEADLINE, || dev.process().log_text().contains("SIGHUP"))?;
-    let cli = Cli::new(ready.trim_start_matches("ready endpoints="));
+    let stranger = Cli::new(ready.trim_start_matches("ready endpoints="));
+    let _ = stranger.run(&["status"]).expect(exit::FAILED).saying(&["requires a token"]);
+    let cli =
+        stranger.with_environment(&[("EBLA_TOKEN", fs::read_to_string(dev.data_dir.join("admin.token"))?)]);
     // The master records its new address with a command of its own.
     eventually("all roles have the advertised host", DEADLINE, || {
         let status = cli.json(&["status"]);

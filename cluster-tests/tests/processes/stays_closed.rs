@@ -7,6 +7,7 @@ use ebla_cluster_tests::cluster::{Cluster, Dev, Node, eventually, free_addresses
 use ebla_cluster_tests::process::Process;
 use ebla_tiers::DEADLINE;
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 const SECRET: &str = "0123456789abcdef0123456789abcdef";
@@ -68,6 +69,29 @@ fn only_an_explicit_flag_opens_a_restarted_cluster() -> Result<()> {
         cluster.wait_until_serving()?;
         ensure!(!is_closed(&master)? && !is_closed(&server)?, "{flags:?}");
     }
+    Ok(())
+}
+
+#[test]
+fn an_open_cluster_takes_nothing_that_needs_tokens() -> Result<()> {
+    let (closed, open) = (Dev::start_asking()?, Dev::start(&["--servers", "1"])?);
+    let create = ["token", "create", "t", "--allow", "read"];
+    let _ = open.cli().run(&create).expect(exit::USAGE).saying(&["--auth required"]);
+
+    let (place, target) = (open.place.path(), open.place.path().join("target"));
+    let url = format!("file://{}", target.display());
+    fs::create_dir(&target)?;
+    let _ = closed.cli().json(&["backup", "schedule", "set", "--to", &url, "--every", "1h", "--continuous"]);
+    let _ =
+        open.cli().run(&["standby", "create", "--from", &url]).expect(exit::USAGE).saying(&["--auth off"]);
+    for dir in [&open.node.data_dir, &target.join("timelines")] {
+        ensure!(fs::metadata(dir)?.permissions().mode() & 0o777 == 0o700, "{}", dir.display());
+    }
+
+    let at = free_addresses(2);
+    let mut worker = Node::worker(place, &at[0], &open.node.address);
+    worker.add_flags(&["--http-apps", &at[1]]);
+    ensure!(!worker.start()?.wait(DEADLINE)?.success() && worker.process().log_text().contains("--auth off"));
     Ok(())
 }
 

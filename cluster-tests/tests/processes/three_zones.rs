@@ -96,7 +96,7 @@ impl Network {
         let data_dir = place.join(&name).to_string_lossy().into_owned();
         let args = args.iter().map(|&arg| arg.to_owned());
         let args: Vec<String> = self.line(zone).into_iter().chain(args).collect();
-        let args = [args, vec!["--data-dir".to_owned(), data_dir]].concat();
+        let args = [args, vec!["--auth=off".to_owned(), "--data-dir".to_owned(), data_dir]].concat();
         Process::start_program(Path::new("ip"), &args, &[], &place.join(format!("{name}.log")))
     }
 

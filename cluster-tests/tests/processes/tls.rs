@@ -196,6 +196,19 @@ fn a_secure_dev_cluster_says_how_to_reach_it() -> Result<()> {
     let _ = admin.run(&["set", "t", "k", "v"]).expect(exit::OK);
     let _ = dev.node.cli().run(&["get", "t", "k"]).expect(exit::USAGE).saying(&["--tls-ca"]);
     let _ = encrypted.run(&["get", "t", "k"]).expect(exit::FAILED).saying(&["EBLA_TOKEN"]);
+
+    // Only `--tls off` ends the encryption.
+    let (address, master) = (dev.node.address.clone(), dev.node.data_dir.join("master-1"));
+    dev.node.process().stop()?;
+    let mut bare = Node::master(dev.place.path(), 1, &address, &format!("1={address}")).on_directory(&master);
+    ensure!(!bare.start()?.wait(DEADLINE)?.success() && bare.process().log_text().contains("--tls off"));
+    for (flags, words) in [(&[][..], "--tls-ca"), (&["--tls", "off"], "EBLA_TOKEN"), (&[], "EBLA_TOKEN")] {
+        let mut again = Node::dev(dev.place.path(), &address, flags);
+        again.start()?;
+        again.wait_for_ready_line()?;
+        let _ = again.cli().run(&["get", "t", "k"]).saying(&[words]);
+        again.process().stop()?;
+    }
     Ok(())
 }
 

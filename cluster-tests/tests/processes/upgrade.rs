@@ -41,8 +41,9 @@ fn restart_all(cluster: &mut Cluster, program: Option<&Path>, is_up: bool) -> Re
     .map(drop)
 }
 
-fn create_token(cli: &Cli, name: &str, code: i32) {
-    let _ = cli.run(&["token", "create", name, "--allow", "read"]).expect(code);
+/// A leader zone needs cluster version 2.
+fn create_zoned_table(cli: &Cli, name: &str, code: i32) {
+    let _ = cli.run(&["table", "create", name, "--leader-zone", "default"]).expect(code);
 }
 
 /// Clients of the release before work with the new servers.
@@ -108,7 +109,7 @@ fn finalize(cluster: &mut Cluster, old: Option<&Path>, first: u64) -> Result<()>
     let is_current = status["cluster_version"] == newest;
     ensure!(status["cluster_version"] == first && (is_current || old.is_some()), "{status}");
     if status["cluster_version"] == 1 {
-        create_token(&cli, "early", exit::FAILED);
+        create_zoned_table(&cli, "early", exit::FAILED);
         let _ = cli.run(&["masters", "remove", "3"]).expect(exit::FAILED).saying(&["ebla upgrade finalize"]);
     }
     let done = cli.json(&["upgrade", "finalize"]);
@@ -116,7 +117,7 @@ fn finalize(cluster: &mut Cluster, old: Option<&Path>, first: u64) -> Result<()>
     // Every release before cluster version 6 has created the table with the level `leader`.
     ensure!((done["raised"][0]["table"] == "t") == (first < 6), "{done}");
     ensure!(cli.json(&["table", "describe", "t"])["ack"] == "copies=2", "the table has kept its level");
-    create_token(&cli, "late", exit::OK);
+    create_zoned_table(&cli, "late", exit::OK);
     let Some(old) = old else { return Ok(()) };
     use_former_client(&cli.with_program(old))?;
     if is_current {

@@ -1,7 +1,7 @@
 //! Masters that ask for tokens: they know each other by a secret, and others by access tokens.
 
 use super::{FakeServer, Group, eventually, reason};
-use ebla_proto::access::Credential;
+use ebla_proto::access::{Credential, Mode};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use ebla_proto::v1::access_service_client::AccessServiceClient;
@@ -65,7 +65,9 @@ async fn every_master_knows_the_tokens_of_the_group() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_change_of_tokens_waits_for_connected_servers() {
-    let group = Group::started(1).await;
+    let mut group = Group::new(1);
+    group.auth = Mode::Optional;
+    group.start_all().await;
     let server = FakeServer::new(&group.peers, 1);
     let id = server.registered().await;
     let mut tokens = AccessServiceClient::new(group.line(1, &Credential::default()).await);

@@ -43,6 +43,8 @@ pub struct Group {
     pub balance_interval: Duration,
     /// With it the masters ask for tokens.
     pub secret: Option<&'static str>,
+    /// The mode of masters without a secret.
+    pub auth: Mode,
 }
 
 impl Group {
@@ -56,6 +58,7 @@ impl Group {
             snapshot_entries: 5_000,
             balance_interval: Duration::from_secs(5),
             secret: None,
+            auth: Mode::Off,
         }
     }
 
@@ -69,6 +72,7 @@ impl Group {
         let mut config = Config::new(id, self.peers.clone(), self.dir.path().join(id.to_string()));
         config.snapshot_entries = self.snapshot_entries;
         config.balance_interval = Some(self.balance_interval);
+        config.auth = self.auth;
         if let Some(secret) = self.secret {
             config.auth = Mode::Required;
             config.admin_secrets = AdminSecrets::parse(secret).unwrap();

@@ -153,6 +153,10 @@ impl Release {
         let node = Node::dev(place.path(), master, &borrowed(&flags));
         let mut node = node.on_directory(&place.path().join("data")).with_pages(&free_address(stored));
         node.add_flags(&["--s3", &s3]);
+        if self.is_first() {
+            // An open cluster creates no tokens.
+            node.add_flags(&["--auth", "optional"]);
+        }
         node.environment = self.environment(place.path(), stored)?;
         node.start()?;
         node.wait_for_ready_line()?;

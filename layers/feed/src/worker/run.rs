@@ -33,7 +33,7 @@ struct Claiming {
     began: Option<Hlc>,
     /// The parts whose files were kept last.
     kept: Option<Vec<PartId>>,
-    /// The feeds that have a gauge.
+    /// The tables that have a gauge.
     gauged: BTreeSet<u32>,
 }
 
