@@ -9,6 +9,7 @@ use ebla_tiers::DEADLINE;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
+use std::process::Command;
 
 const SECRET: &str = "0123456789abcdef0123456789abcdef";
 
@@ -77,6 +78,12 @@ fn an_open_cluster_takes_nothing_that_needs_tokens() -> Result<()> {
     let (closed, open) = (Dev::start_asking()?, Dev::start(&["--servers", "1"])?);
     let create = ["token", "create", "t", "--allow", "read"];
     let _ = open.cli().run(&create).expect(exit::USAGE).saying(&["--auth required"]);
+
+    let file = closed.place.path().join("t.token");
+    let mut command = Command::new(binary::ebla());
+    command.args(create).args(["--endpoints", &closed.node.address]).envs(closed.node.environment.clone());
+    ensure!(command.stdout(fs::File::create(&file)?).output()?.status.success());
+    ensure!(fs::metadata(&file)?.permissions().mode() & 0o777 == 0o600, "others can read the secret");
 
     let (place, target) = (open.place.path(), open.place.path().join("target"));
     let url = format!("file://{}", target.display());

@@ -9,6 +9,7 @@ use ebla_client::{Client, v1};
 use ebla_kernel::access::{Action, Grant};
 use ebla_kernel::meta::Issuer;
 use ebla_schema::Schema;
+use rustix::fs::{FileType, Mode, fchmod, fstat};
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
@@ -137,6 +138,15 @@ async fn revoke(global: &Global, args: TokenName, out: &mut Output) -> anyhow::R
 }
 
 /// Prints a secret alone, so that it can go into a file. A token for a certificate or for JWTs has none.
+/// The shell creates the file of a redirection with the user's umask, which often lets everyone read it.
+fn make_stdout_private() {
+    let out = std::io::stdout();
+    if fstat(&out).is_ok_and(|file| FileType::from_raw_mode(file.st_mode).is_file()) {
+        // The file may belong to another account, and the secret cannot be shown again.
+        let _ = fchmod(&out, Mode::RUSR | Mode::WUSR);
+    }
+}
+
 fn print_secret(out: &mut Output, changed: &ChangedToken) -> anyhow::Result<()> {
     let name = &changed.token.name;
     if out.is_table() && changed.secret.is_some() {
@@ -146,6 +156,9 @@ fn print_secret(out: &mut Output, changed: &ChangedToken) -> anyhow::Result<()> 
         Some(issuer) => format!("token {name} accepts the JWTs of {issuer}"),
         None => format!("token {name} belongs to the client certificate with the name {name}"),
     };
+    if changed.secret.is_some() {
+        make_stdout_private();
+    }
     out.one(changed, || changed.secret.clone().unwrap_or_else(holder))?;
     note_open(&changed.unconfirmed_servers);
     Ok(())
