@@ -43,7 +43,7 @@ class Port(Dev):
 
     def table(self, *flags):
         """Replaces the table, and connects."""
-        self.ebla("table", "drop", "redis", "--yes")
+        self.ebla("table", "drop", "redis", "--purge", "--yes")
         self.ebla("table", "create", "redis", "--shape", "redis", *flags)
         if self.has_slots != ("--hash-slots" in flags):
             # The port's cached definition can be a second old.

@@ -14,7 +14,7 @@ class Resync(WithTable):
     def outlive(self, device):
         """Waits until the cursor is older than the retention."""
         ts = device.ebla("status")["ts"]
-        self.remote("table set", "--retention", "5s")
+        self.remote("table set", "--retention", "5s", "--yes")
         wait(lambda: self.db.refusal("get", self.table, "ann/", "--at", ts)["reason"] == "TIMESTAMP_OUT_OF_RANGE")
 
     def test_a_resync_moves_few_bytes_and_no_deleted_row_returns(self):

@@ -67,7 +67,7 @@ def test_a_restored_copy_takes_the_children_of_its_name(dev):
     dev.ebla("backup", "create", "--to", target, "--wait")
     dev.ebla("backup", "restore", "--from", target, "--table", "teams", "--as", "copy")
     dev.ebla("table", "rename", "earlier", "users")
-    dev.ebla("table", "drop", "teams", "--yes")
+    dev.ebla("table", "drop", "teams", "--force", "--yes")
     assert "foreign key" in dev.refusal("sql", "CREATE TABLE teams (id text)")["message"]
     db.execute("CREATE TABLE expiring (id text PRIMARY KEY)")
     dev.ebla("set", "expiring", "a", "{}", "--ttl", "1h")

@@ -163,7 +163,7 @@ def test_an_altered_copy_gets_back_its_foreign_keys_and_views(ebla):
     assert "kennel" in ebla.ebla("backup", "restore", "--from", target, "--table", "pets", "--as", "copy")["warnings"][0]
     db.execute("ALTER TABLE copy RENAME owner TO keeper; ALTER TABLE copy DROP CONSTRAINT pets_vet_fkey")
     db.execute("INSERT INTO copy VALUES (2, 9, 9)")
-    ebla.ebla("table", "drop", "pets", "--yes")
+    ebla.ebla("table", "drop", "pets", "--force", "--yes")
     assert "pets_owner_fkey" in ebla.refusal("table", "rename", "copy", "pets")["message"]
     db.execute("UPDATE copy SET keeper = NULL WHERE id = 2")
     ebla.ebla("table", "rename", "copy", "pets")

@@ -83,7 +83,7 @@ def test_a_target_that_is_gone_delays_no_write_and_loses_none(dev):
             dev.ebla("set", "t", "k", number)
             moments.append(now())
         waits_for(dev, str(target.path))
-        dev.ebla("table", "drop", "t", "--yes")
+        dev.ebla("table", "drop", "t", "--purge", "--yes")
         end(dev.process)
     dev.start()
     catch_up(dev)
@@ -154,7 +154,7 @@ def test_a_table_that_is_dropped_and_undropped_within_a_round_is_restored(dev):
     dev.ebla("set", "t", "k", "v")
     target = Target(dev)
     with target.gone():
-        dev.ebla("table", "drop", "t", "--yes")
+        dev.ebla("table", "drop", "t", "--purge", "--yes")
         dev.ebla("table", "undrop", "t")
     target.sync()
     target.restore(dev, "--table", "t", "--as", "u")

@@ -166,7 +166,8 @@ fn check_copies(rig: &mut Rig, known: &Arc<Known>) -> Result<()> {
 /// Drops a table, also while a process is down.
 pub(super) fn drop_table(rig: &mut Rig, table: &str) -> Result<()> {
     rig.wait("the table is dropped", SETTLE_MAX, |cluster| {
-        let dropped = cluster.cli().run(&["table", "drop", table, "--yes", "--timeout", "10s"]);
+        let dropped =
+            cluster.cli().run(&["table", "drop", table, "--purge", "--force", "--yes", "--timeout", "10s"]);
         [exit::OK, exit::NOT_FOUND].contains(&dropped.code)
     })
 }

@@ -32,7 +32,7 @@ pub(super) fn lose_home(rig: &mut Rig, case: &Case) -> Result<()> {
     let commit = cli.run_with_input(&["transaction", "commit", "-", "--timeout", "3s"], file.as_bytes());
     let node = &mut rig.cluster.servers[home];
     node.process().wait(SETTLE_MAX).with_context(|| format!("the home did not try to decide: {commit}"))?;
-    let dropped = cli.run(&["table", "drop", HOME, "--yes", "--timeout", "30s"]);
+    let dropped = cli.run(&["table", "drop", HOME, "--purge", "--yes", "--timeout", "30s"]);
     ensure!(dropped.code == exit::OK, "{dropped}");
     node.start()?;
     rig.wait("the prepare is in a loss ledger", SETTLE_MAX, |_| {

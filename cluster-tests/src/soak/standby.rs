@@ -37,7 +37,7 @@ pub fn compare(source: &Cli, standby: &Cli) -> Result<()> {
     println!("the standby after the loads: {}", status(standby)?);
     // The comparison outlasts the retention. This change also makes the idle source store a round.
     for table in SCANNED {
-        command(source, &format!("table set {table} --retention 1h --timeout 60s"), &[])?;
+        command(source, &format!("table set {table} --retention 1h --yes --timeout 60s"), &[])?;
     }
     let (rested, mut at) = (Hlc::new(wall_ms(), 0).0, 0);
     let has_caught_up = || {

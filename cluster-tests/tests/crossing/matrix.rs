@@ -6,8 +6,7 @@ use crate::kinds::{self, Kind};
 use crate::world::World;
 use crate::{events, is_chosen, setting};
 use Cell::{
-    Empties, Holds as OK, Lags, NoPeers, NoPrefix, NoSchema, NoSync, NoWorker, NotCopied, NotKept, Repeats,
-    Trails,
+    Empties, Holds as OK, Lags, NoPeers, NoPrefix, NoSchema, NoSync, NoWorker, NotCopied, Repeats, Trails,
 };
 use anyhow::Result;
 use ebla_tiers::size;
@@ -31,8 +30,6 @@ pub enum Cell {
     NoPrefix,
     /// SQL refuses to alter it, because it has no schema.
     NoSchema,
-    /// A drop cannot keep its rows, because they are in memory.
-    NotKept,
     /// It arrives without rows, because continuous backups leave out those in memory.
     NotCopied,
     /// A write may arrive after later ones to other tables, because it travels only once its leader has logged it.
@@ -85,7 +82,7 @@ macro_rules! matrix {
 matrix! {
                  [retry   failover clocks reshard restore unclean full_disk damage rollback no_masters export token    rename rewrite  undrop  moment    standby   switchover]
     Rows         [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK      OK        OK        OK]
-    Memory       [OK      OK       OK     OK      OK      Empties OK        OK     OK       Empties    OK     OK       OK     NoSchema NotKept NotCopied NotCopied NotCopied]
+    Memory       [OK      OK       OK     OK      OK      Empties OK        OK     OK       Empties    OK     OK       OK     NoSchema OK      NotCopied NotCopied NotCopied]
     Crdt         [Repeats OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK      OK        Trails    OK]
     Log          [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     OK       OK     NoSchema OK      OK        OK        OK]
     Series       [OK      OK       OK     OK      OK      OK      OK        OK     OK       OK         OK     NoPrefix OK     NoSchema OK      OK        OK        OK]

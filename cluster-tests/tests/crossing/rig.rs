@@ -202,7 +202,7 @@ impl Rig {
     pub fn clear(&self) -> Result<()> {
         let tables = patiently(|| ebla!(self, "table list"))?;
         let mut names = items(&tables).filter_map(|table| table["name"].as_str());
-        names.try_for_each(|name| ebla!(self, "table drop {name} --yes").map(drop))
+        names.try_for_each(|name| ebla!(self, "table drop {name} --purge --force --yes").map(drop))
     }
 
     pub fn keep_logs(&mut self, title: &str) -> Result<PathBuf> {

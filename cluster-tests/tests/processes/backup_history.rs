@@ -78,9 +78,11 @@ fn later_changes_of_definitions_and_settings_stay_out() -> Result<()> {
     };
     let before = settings(&run(&cli, &format!("backup create --to {to} --wait"))["id"])?;
     let running = run(&cli, &format!("backup create --to {to}"));
-    for line in
-        ["family drop users mail --yes", "table set events --keep 1d", "table set events --retention 2h"]
-    {
+    for line in [
+        "family drop users mail --yes",
+        "table set events --keep 1d --yes",
+        "table set events --retention 2h",
+    ] {
         run(&cli, line);
     }
     let _ = cli.json(&["sql", "DROP INDEX by_pay"]);

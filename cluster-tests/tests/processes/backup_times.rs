@@ -53,7 +53,7 @@ fn a_backup_of_an_earlier_time_holds_what_was_there_then() -> Result<()> {
     // What a dropped table held is gone: a backup of all of them would lack it.
     create_table(&cli, "dropped");
     let between = now(&cli)?;
-    let _ = cli.run(&["table", "drop", "dropped", "--yes"]).expect(exit::OK);
+    let _ = cli.run(&["table", "drop", "dropped", "--purge", "--yes"]).expect(exit::OK);
     let all = cli.run(&create(&to, &["--at", &between]));
     let _ = all.expect(exit::USAGE).saying(&["a table was dropped", "--table"]);
     let one = cli.json(&create(&to, &["--at", &between, "--table", "old"]));

@@ -235,7 +235,7 @@ fn a_server_outlives_a_table_that_is_dropped_on_its_full_disk() -> Result<()> {
         let _ = cli.run(&["set", table, "a", "1"]).expect(exit::OK);
     }
     let ballast = disk.fill()?;
-    let _ = cli.run(&["table", "drop", "dropped", "--yes"]).expect(exit::OK);
+    let _ = cli.run(&["table", "drop", "dropped", "--purge", "--yes"]).expect(exit::OK);
     eventually("the server notices that it has no space", DEADLINE, || {
         cluster.servers[0]
             .process()

@@ -108,7 +108,7 @@ fn an_older_directory_of_the_master_takes_no_rows() -> Result<()> {
     cluster.masters[0].start()?;
     cluster.wait_until_serving()?;
     fill(&cli, "late");
-    let _ = cli.run(&["table", "drop", "dropped", "--yes"]).expect(exit::OK);
+    let _ = cli.run(&["table", "drop", "dropped", "--purge", "--yes"]).expect(exit::OK);
 
     // Servers that run serve on, as if no master were there.
     exchange(&mut cluster, &older, &good)?;

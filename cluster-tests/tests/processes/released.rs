@@ -196,7 +196,9 @@ fn a_cluster_of_every_release_restores_its_backup_before_finalize() -> Result<()
             relations::run(cli, &recorded["drops"])?;
         }
         for table in contents::lines(cli, &["table", "list"]) {
-            let _ = cli.run(&["table", "drop", text(&table["name"])?, "--yes"]).expect(exit::OK);
+            let _ = cli
+                .run(&["table", "drop", text(&table["name"])?, "--purge", "--force", "--yes"])
+                .expect(exit::OK);
         }
         restore(&cluster, "plain");
         compare(release, &cluster, "backup").context("before finalize")?;

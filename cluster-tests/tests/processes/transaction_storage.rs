@@ -225,7 +225,7 @@ fn a_prepare_whose_home_was_lost_is_in_the_ledger_even_after_a_split() -> Result
 fn a_drop_waits_for_the_participants_of_its_table() -> Result<()> {
     let mut scene = Scene::start()?;
     let cli = scene.cli.clone();
-    let dropping = spawn(move || cli.run(&["table", "drop", "home", "--yes"]).code);
+    let dropping = spawn(move || cli.run(&["table", "drop", "home", "--purge", "--yes"]).code);
     sleep(Duration::from_millis(500));
     assert!(!dropping.is_finished());
     scene.revive(PART)?;
@@ -238,7 +238,7 @@ fn a_drop_waits_for_the_participants_of_its_table() -> Result<()> {
 fn a_dropped_participant_counts_as_resolved() -> Result<()> {
     let scene = Scene::start()?;
     assert_eq!(scene.counts(HOME)?.commit_records, 1);
-    scene.run(&["table", "drop", "part", "--yes"])?;
+    scene.run(&["table", "drop", "part", "--purge", "--yes"])?;
     scene.wait_until_finished(HOME)
 }
 
@@ -250,7 +250,7 @@ fn the_drop_of_a_home_without_a_leader_frees_the_rows_and_names_the_transaction(
     scene.run(&["set", "part", "later", "v"])?;
     let listed = scene.cli.json(&["transaction", "list", "part"]);
     let token = listed["prepared"][0]["token"].as_str().context("a prepare has a token")?;
-    let _ = scene.cli.run(&["table", "drop", "home", "--yes"]).expect(exit::OK);
+    let _ = scene.cli.run(&["table", "drop", "home", "--purge", "--yes"]).expect(exit::OK);
     assert_eq!(scene.replay_lost_part()?["token"].as_str(), token.split('.').next());
     Ok(())
 }

@@ -10,7 +10,8 @@ fn the_command_prints_the_cells_that_have_changed() -> Result<()> {
     let dev = Dev::with_servers(1)?;
     let cli = dev.cli();
     create(&cli, "--split-at ab");
-    run(&cli, "family set t f --keep versions=1");
+    run(&cli, "family drop t f --yes");
+    run(&cli, "family create t f --keep versions=1");
     run(&cli, "set t ada old --column f:x --time-us 1000");
     let watch = cli.spawn(&["watch", "t", "--prefix", "a", "--snapshot", "-o", "jsonl"])?;
     watch.wait_until(|lines| lines.iter().any(|line| line["type"] == "resolved"))?;

@@ -67,7 +67,7 @@ pub fn export(world: &mut World) -> Result<()> {
     world.each("export and load", |subject| {
         let Subject { kind, table, .. } = &*subject;
         let export = patiently(|| kind.export(table))?;
-        ebla!(table, "table drop {table} --yes")?;
+        ebla!(table, "table drop {table} --purge --force --yes")?;
         kind.create(table)?;
         kind.load(table, &export)?;
         subject.rewind(subject.model.clone())

@@ -76,7 +76,7 @@ fn scan_with_a_leader_ahead(world: &mut World, leader_of_bob: u64) -> Result<()>
         subject.check()
     })?;
     thread::sleep(Duration::from_millis(LEAD_MS));
-    ebla!(pacer, "table drop {pacer} --yes").map(drop)
+    ebla!(pacer, "table drop {pacer} --purge --yes").map(drop)
 }
 
 /// Tablets split, move to a new server and merge, all while clients write.

@@ -131,7 +131,7 @@ fn catch_up(world: &mut World, standby: &Rig) -> Result<()> {
         ensure!(Hlc(text(&status["applied_ts"]).parse()?) >= now, "the standby lags: {status}");
         Ok(())
     })?;
-    ebla!(world.rig, "table drop {marker} --yes").map(drop)
+    ebla!(world.rig, "table drop {marker} --purge --yes").map(drop)
 }
 
 /// A subject as the standby must have it.

@@ -19,7 +19,7 @@ impl Kind for Log {
     }
 
     fn redefine(&self, table: &Table, _: &mut Model) -> Result<()> {
-        ebla!(table, "table set {table} --keep {}d", table.version).map(drop)
+        ebla!(table, "table set {table} --keep {}d --yes", table.version).map(drop)
     }
 
     fn read(&self, table: &Table, prefix: &str) -> Result<Vec<Entry>> {
@@ -56,7 +56,7 @@ impl Kind for Series {
     }
 
     fn redefine(&self, table: &Table, _: &mut Model) -> Result<()> {
-        ebla!(table, "table set {table} --keep {}d", 30_000 + table.version).map(drop)
+        ebla!(table, "table set {table} --keep {}d --yes", 30_000 + table.version).map(drop)
     }
 
     fn read(&self, table: &Table, prefix: &str) -> Result<Vec<Entry>> {
