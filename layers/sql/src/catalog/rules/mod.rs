@@ -103,7 +103,7 @@ impl Rules {
         tables.filter_map(|table| Some((table.clone(), Self::of(table).ok()?))).collect()
     }
 
-    /// The tables whose foreign keys name a parent. `ebla table drop` leaves those.
+    /// The tables whose foreign keys name a parent. `ebla table drop --force` leaves those.
     pub(crate) fn children(tables: &[v1::TableSummary], parent: &str) -> impl Iterator<Item = String> {
         let refers = move |(table, rules): &(v1::Table, Self)| {
             table.name == rules.table && rules.foreign_keys().any(|(_, key)| key.parent == parent)
