@@ -13,12 +13,13 @@ use ebla_kernel::definition::{Definition, Definitions, GRACE, SET_BY_MASTERS, TA
 use ebla_kernel::ids::{ServerId, TableId, TabletId};
 use ebla_kernel::limits::{MEMORY_LIMIT_BYTES_MIN, REPLICAS_DEFAULT};
 use ebla_kernel::meta::{
-    Alteration, Command, NewTablet, Rejection, Reply, Table, TableChange, TableKind, TableRole, TableSpec,
-    WrappedKey, check_first_definitions, check_table_name, cut_ranges, is_kept_by_clients,
+    Alteration, ClusterVersion, Command, NewTablet, Rejection, Reply, Table, TableChange, TableKind,
+    TableRole, TableSpec, WrappedKey, check_first_definitions, check_table_name, cut_ranges,
+    is_kept_by_clients, is_system_name,
 };
 use ebla_kernel::range::KeyRange;
-use ebla_kernel::shape::KeepChange;
 use ebla_kernel::shape::cut::{CutRule, cuts};
+use ebla_kernel::shape::{KeepChange, Shape};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::meta::{table_change, table_spec, table_to_wire};
 use ebla_proto::shape::keep_change;
@@ -238,7 +239,7 @@ pub(super) async fn change(
     }
     if let Shape::Log { keep_bytes, .. } = changed.spec.shape
         && keep.keep_bytes.is_some_and(|new| new > 0 && keep_bytes.is_none_or(|old| new < old))
-        && shared.raft.view().state().cluster_version() >= ebla_kernel::meta::ClusterVersion::THIRD
+        && shared.raft.view().state().cluster_version() >= ClusterVersion::THIRD
     {
         changed = propose_change(shared, &changed, grace(shared, &changed)).await?;
     }
