@@ -465,6 +465,8 @@ impl Link {
     fn fence_answers(&self, answers: Vec<(TabletId, ReplicaId, FenceAnswer)>) -> v1::FenceAnswers {
         let generation =
             self.introduction.dir.lock().expect("no holder of this lock panics").identity().disk_generation;
+        // A fenced copy serves no more reads, and the clock has passed the timestamps of the earlier ones.
+        let now = self.node.clock.now();
         let wire = |(tablet, replica, answer): (TabletId, ReplicaId, FenceAnswer)| v1::FenceAnswer {
             tablet_id: tablet.0,
             replica_id: replica.0,
@@ -472,7 +474,7 @@ impl Link {
             end_epoch: answer.end.pos.epoch.0,
             end_seq: answer.end.pos.seq.0,
             end_hash: answer.end.hash,
-            ts_max: answer.end.ts.0,
+            ts_max: answer.end.ts.max(now).0,
             disk_generation: generation.0,
         };
         v1::FenceAnswers { answers: answers.into_iter().map(wire).collect() }

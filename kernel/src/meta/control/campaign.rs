@@ -5,15 +5,16 @@
 
 use super::election::{Fence, FenceAnswer, Preference, best, may_answer, tablet_quota};
 use super::{Control, Effect};
+use crate::hlc::Hlc;
 use crate::ids::{Epoch, Generation, Incarnation, ReplicaId, ServerId, TabletId, Tick};
 use crate::limits::{
-    DEGRADED_ELECTION_MS, DEGRADED_MEMORY_ELECTION_MS, ELECTION_BATCH_TABLETS_MAX, ELECTION_GRACE_MS,
-    FIRST_ELECTION_GRACE_MS, NEW_BEGINNING_WAIT_MS,
+    CLOCK_OFFSET_MS_MAX, DEGRADED_ELECTION_MS, DEGRADED_MEMORY_ELECTION_MS, ELECTION_BATCH_TABLETS_MAX,
+    ELECTION_GRACE_MS, FIRST_ELECTION_GRACE_MS, NEW_BEGINNING_WAIT_MS,
 };
 use crate::meta::command::Command;
 use crate::meta::job::{Job, JobKind};
 use crate::meta::spec::{Policy, TableKind};
-use crate::meta::state::{Replica, State, Tablet};
+use crate::meta::state::{Former, Replica, State, Tablet};
 use crate::meta::tablet_changes::{Appointment, InSyncChange, NewBeginning, ReplicaChange};
 use crate::mutated;
 use std::collections::{BTreeMap, BTreeSet};
@@ -213,11 +214,20 @@ impl Control {
             epoch: tablet.epoch,
             replica: replica.id,
             incarnation,
-            ts: answer.ts_max.max(self.wall),
+            ts: answer.ts_max.max(self.wall).max(self.clock_of_former(tablet)),
             degraded: answers == Answers::EnoughDegraded || lacks_replicas(state, tablet),
             follows: answer.end,
             has_all: self.has_all_of_former(tablet, &answer),
         });
+    }
+
+    /// The clock of the server that led before, if its copy has answered. It may have served reads up to there, and
+    /// those are in no log. A clock that is too far ahead for other servers to believe counts only up to that limit.
+    fn clock_of_former(&self, tablet: &Tablet) -> Hlc {
+        let answers = self.elections.get(&tablet.id).map(|election| &election.answers);
+        let answer = tablet.former.zip(answers).and_then(|(former, all)| all.get(&former.leader.replica));
+        let believed = Hlc::new(self.wall.ms().saturating_add(CLOCK_OFFSET_MS_MAX), 0);
+        answer.map_or(Hlc::MIN, |answer| answer.ts_max.min(believed))
     }
 
     /// Whether the copy that led before has said where its log ends, and the best one has all of that.
@@ -277,17 +287,25 @@ impl Control {
     }
 
     /// Others may answer with a longer log: they get a moment. The first copy of a new tablet gets more, because
-    /// placement has spread the first copies of a table evenly.
+    /// placement has spread the first copies of a table evenly. So does a leader that is gone before its lease has
+    /// run out: either it tells its clock, or time passes the reads that it has served.
     fn waits_for_better(&mut self, now: Tick, tablet: &Tablet) -> bool {
         let Some(election) = self.elections.get_mut(&tablet.id) else { return false };
-        if election.asked.is_empty() {
+        let is_silent = |former: Former| !election.answers.contains_key(&former.leader.replica);
+        let lacks_clock = election.gone > Epoch(0) && tablet.former.is_some_and(is_silent);
+        if election.asked.is_empty() && !lacks_clock {
             return false;
         }
         let intended = tablet.replicas.first().filter(|_| tablet.epoch == Epoch(1));
         let is_awaited =
             |first: &Replica| election.asked.contains(&first.id) && !self.repairs.is_slow(first.server);
-        let grace_ms =
-            if intended.is_some_and(is_awaited) { FIRST_ELECTION_GRACE_MS } else { ELECTION_GRACE_MS };
+        let grace_ms = if intended.is_some_and(is_awaited) {
+            FIRST_ELECTION_GRACE_MS
+        } else if lacks_clock {
+            CLOCK_OFFSET_MS_MAX
+        } else {
+            ELECTION_GRACE_MS
+        };
         let until = election.enough_since.get_or_insert(now).plus_ms(grace_ms);
         if now < until {
             self.deadlines.insert((until, tablet.id));

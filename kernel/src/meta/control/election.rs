@@ -54,7 +54,7 @@ pub struct FenceAnswer {
     pub epoch: Epoch,
     /// The end of its durable log.
     pub end: Pos,
-    /// Greatest timestamp of its log.
+    /// Greatest timestamp of its log, or of a read that its server has served.
     pub ts_max: Hlc,
     /// The data directory that it lies in.
     pub disk_generation: DiskGeneration,
