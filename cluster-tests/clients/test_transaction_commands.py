@@ -127,7 +127,7 @@ def test_a_range_is_deleted_in_all_its_tablets_or_in_none(flags, left):
     dev.ebla("table", "create", table, "--split-at", "m/", *flags)
     for key in "a/1", "h/1", "p/1":
         dev.ebla("set", table, key, "v")
-    assert dev.http(f"tables/{table}:write", [{"type": "delete_range", "from": "", "to": "b"}])["level"] == "leader"
+    assert dev.http(f"tables/{table}:write", [{"type": "delete_range", "from": "", "to": "b"}])["level"].startswith("copies=")
     answer = dev.http(f"tables/{table}:write", [{"type": "delete_range", "from": "", "to": ""}])
     assert (answer.get("reason"), len(dev.ebla("range", table))) == ("BATCH_SPANS_TABLETS" if left else None, left)
 

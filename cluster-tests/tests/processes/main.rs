@@ -66,6 +66,7 @@ mod retries;
 mod rooms;
 mod round_trips;
 mod row_groups;
+mod safe_defaults;
 mod scrub;
 mod sequencers;
 mod series;

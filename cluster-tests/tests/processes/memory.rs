@@ -76,7 +76,7 @@ fn what_makes_no_sense_is_refused_with_the_way_out() -> Result<()> {
     assert_eq!(described["kind"], "memory");
     assert_eq!(described["max_memory"], 1_u64 << 30);
     assert_eq!(described["eviction"], "lfu");
-    assert_eq!(described["policy"], "degraded");
+    assert_eq!(described["policy"], "strict");
     assert_eq!(described["replicas"], 3);
     let listed = cli.list(&["table", "list"]).context("tables are listed")?;
     assert!(listed.iter().any(|table| table["name"] == "lfu" && table["kind"] == "memory"), "{listed:?}");

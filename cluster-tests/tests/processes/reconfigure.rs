@@ -24,11 +24,11 @@ async fn a_table_grows_and_shrinks_under_load() -> Result<()> {
     let _ = cli.run(&["table", "create", "t", "--replicas", "1", "--split-at", "m"]).expect(exit::OK);
     let client = cluster.connect(DEADLINE).await?;
     let writers = Writers::start(&client, [(0, AckLevel::Leader), (1, AckLevel::InSync)]).and_scan(&client);
-    let dry = set(&cli, "t", &["--replicas", "3", "--ack", "copies=2", "--dry-run"]);
-    ensure!(guarantees(&dry) == json!([1, 1, "leader"]) && dry["job"].is_null(), "{dry}");
+    let dry = set(&cli, "t", &["--replicas", "3", "--dry-run"]);
+    ensure!(guarantees(&dry) == json!([1, 1, "copies=1"]) && dry["job"].is_null(), "{dry}");
     ensure!(guarantees(&dry["plan"]["after"]) == json!([3, 2, "copies=2"]), "{dry}");
     ensure!(dry["plan"]["copies_added"] == 4 && cluster.is_whole(1, &[]), "{dry}");
-    let grown = set(&cli, "t", &["--replicas", "3", "--ack", "copies=2"]);
+    let grown = set(&cli, "t", &["--replicas", "3"]);
     ensure!(guarantees(&grown) == json!([3, 2, "copies=2"]) && grown["failures_tolerated"] == 1, "{grown}");
     let job = cli.json(&["job", "show", &grown["job"].to_string()]);
     ensure!(job["kind"] == "reconfigure" && job["state"] == "done", "{job}");
@@ -96,7 +96,7 @@ fn a_job_that_waits_changes_nothing_and_can_be_cancelled() -> Result<()> {
     cluster.servers[follower].process().kill()?;
     eventually("the copy has left the in-sync set", DEADLINE, || !cluster.has_spare_copies(3))?;
     let begun = set(&cli, "t", &["--min-in-sync", "3", "--no-wait"]);
-    ensure!(guarantees(&begun) == json!([3, 2, "leader"]), "{begun}");
+    ensure!(guarantees(&begun) == json!([3, 2, "copies=2"]), "{begun}");
     ensure!(
         set(&cli, "t", &["--min-in-sync", "3", "--no-wait"])["job"] == begun["job"],
         "a second job began"
@@ -107,7 +107,7 @@ fn a_job_that_waits_changes_nothing_and_can_be_cancelled() -> Result<()> {
     let job = cli.json(&["job", "show", &id]);
     ensure!(job["state"] == "running" && job["waits_for"].is_string(), "{job}");
     let _ = cli.run(&["job", "cancel", &id]).expect(exit::OK);
-    ensure!(guarantees(&set(&cli, "t", &["--retention", "2h"])) == json!([3, 2, "leader"]));
+    ensure!(guarantees(&set(&cli, "t", &["--retention", "2h"])) == json!([3, 2, "copies=2"]));
     Ok(())
 }
 
