@@ -180,6 +180,7 @@ class Answers(unittest.TestCase):
             ("SELECT id FROM orders ORDER BY paid", False),
             ("SELECT row_number() OVER (), id FROM orders ORDER BY 1", False),
             ("SELECT id, count(*) FROM orders GROUP BY 1 ORDER BY 2", False),
+            ("SELECT id, count(*) FROM orders GROUP BY 1", False),
         ]:
             whole, page = EBLA.rows(sql), EBLA.ebla("sql", sql, "--page-size", 20 if seeks else size(60, 20))
             rows, first = page["rows"], page
@@ -191,6 +192,12 @@ class Answers(unittest.TestCase):
             OURS.execute("DELETE FROM orders WHERE id = -999")
             self.assertEqual(rows if seeks else sorted(rows), whole if seeks else sorted(whole))
             self.assertEqual(EBLA.refusal("sql", f"{sql} LIMIT 99", "--page", first["next"])["reason"], "BAD_QUERY")
+
+    def test_a_random_order_has_only_a_first_page(self):
+        sql = "SELECT id FROM orders ORDER BY random()"
+        token = EBLA.ebla("sql", sql, "--page-size", 20)["next"]
+        self.assertIn("only a first page", EBLA.refusal("sql", sql, "--page", token)["message"])
+        self.assertEqual(len(EBLA.rows("SELECT a.id FROM orders a, orders b", "--page-size", 20)), 20)
 
     def test_a_page_shows_a_regclass_as_its_oid(self):
         (oid,) = OURS.execute("SELECT oid FROM pg_class WHERE relname = 'orders'").fetchone()

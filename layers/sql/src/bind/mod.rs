@@ -258,6 +258,12 @@ impl Planned {
         plans.any(|plan| sharing::count_nodes(plan, &test) > 0)
     }
 
+    /// Whether two runs at one timestamp can get other rows from a subquery in an expression.
+    pub(crate) fn has_unstable_subquery(&self) -> bool {
+        self.has_node(|node| trees::has_expr(node, trees::has_subquery))
+            && (self.volatility == Volatility::Volatile || sharing::depends_on_order(&self.plan))
+    }
+
     /// A feed must compute the same at any time and in any session.
     pub(crate) fn check_immutable(&self) -> Result<()> {
         refuse_if(!self.locking.is_empty(), "a FOR clause in a stored query")?;

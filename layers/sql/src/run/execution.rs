@@ -13,6 +13,7 @@ use crate::governor::guard::guarded;
 use crate::governor::lock;
 use crate::plan::extensions::physical_planner;
 use chrono::DateTime;
+use datafusion::arrow::array::RecordBatch;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
 use datafusion::logical_expr::{LogicalPlan, Sort};
@@ -120,9 +121,20 @@ impl Run {
         if let Some(path) = &self.reading.fast_path {
             return pipeline::collect(self, path, &plan).await;
         }
+        self.collect_from(plan, |_| Ok(0)).await
+    }
+
+    /// The same with the planner, without the rows that `skip` counts at the start of each batch.
+    pub(super) async fn collect_from(
+        &self,
+        plan: LogicalPlan,
+        mut skip: impl FnMut(&RecordBatch) -> Result<usize>,
+    ) -> Result<Vec<Row>> {
         let (Executable { task, .. }, mut batches) = self.start(plan).await?;
         let (memory, mut all) = (MemoryConsumer::new("result").register(task.memory_pool()), Vec::new());
         while let Some(batch) = batches.try_next().await? {
+            let skipped = skip(&batch)?;
+            let batch = batch.slice(skipped, batch.num_rows() - skipped);
             for column in batch.columns() {
                 memory.try_grow(column.to_data().get_slice_memory_size()?)?;
             }

@@ -1,7 +1,10 @@
 //! Pages. A token holds the timestamp, a hash of the statement and its parameters, and a place. So any worker
 //! continues it. It grants nothing: each page is read with its caller's rights.
 //!
-//! While replication lags, log positions follow, each behind a dot. Older workers refuse such a token.
+//! In key order, the place is the last key. Any other page runs the statement again, and skips the rows of the pages
+//! before. It is refused unless those are the rows that were given, so all pages together are the result of one run.
+//!
+//! While replication lags, log positions follow, each behind a dot.
 
 use super::Run;
 use super::answer::Answer;
@@ -10,7 +13,8 @@ use super::read::pushdown::key_direction;
 use crate::bind::Planned;
 use crate::bind::source::Source;
 use crate::catalog::layout::KEY_BYTES;
-use crate::error::{Result, bad_query, failure};
+use crate::error::{Result, bad_query, failed, failure};
+use crate::expr::arrays::{Row, rows};
 use crate::expr::trees::any_node;
 use crate::limits::{PAGE_POSITIONS_MAX, PAGE_ROWS_MAX};
 use crate::traversal::Tree as _;
@@ -29,6 +33,12 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 /// The column in which a plan in key order carries the key.
 const PLACE: &str = "page place";
 
+/// Part of the hash in a token, so that workers with another layout refuse it.
+const TOKEN_FORMAT: u64 = 2;
+
+/// The bits of a float that a hash leaves out, because each run adds floats in another order.
+const INEXACT_BITS: u32 = 28;
+
 /// Where a page begins.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Page {
@@ -38,6 +48,8 @@ pub(crate) struct Page {
     size: u32,
     /// Rows of the pages before.
     skipped: u32,
+    /// The sum of their hashes, unless rows come in key order.
+    skipped_hash: u64,
     /// The last key before, if rows come in key order.
     last_key: Vec<u8>,
     /// What the pages before depend on, and a failover may drop.
@@ -48,7 +60,8 @@ impl Page {
     /// None if the request wants all rows.
     pub(crate) fn of(request: &v1::SqlRequest) -> Result<Option<Self>> {
         let params: Vec<_> = request.params.iter().map(|param| &param.text).collect();
-        let statement_hash = xxh3_64(serde_json::json!([request.sql.trim(), params]).to_string().as_bytes());
+        let statement_hash =
+            xxh3_64(serde_json::json!([TOKEN_FORMAT, request.sql.trim(), params]).to_string().as_bytes());
         let foreign =
             "the page token is not from this statement with these parameters: begin with the first page";
         let mut page = match request.page.as_str() {
@@ -72,8 +85,9 @@ impl Page {
         let unreplicated = parts.take(PAGE_POSITIONS_MAX).map(position).collect::<Option<_>>()?;
         let (ts, size, skipped) =
             (bytes.try_get_u64().ok()?, bytes.try_get_u32().ok()?, bytes.try_get_u32().ok()?);
+        let skipped_hash = bytes.try_get_u64().ok()?;
         let last_key = bytes.split_last_chunk::<8>()?.0.to_vec();
-        let page = Self { statement_hash, ts, size, skipped, last_key, unreplicated };
+        let page = Self { statement_hash, ts, size, skipped, skipped_hash, last_key, unreplicated };
         (page.encode() == token).then_some(page)
     }
 
@@ -81,6 +95,7 @@ impl Page {
         let mut bytes = self.ts.to_be_bytes().to_vec();
         bytes.put_u32(self.size);
         bytes.put_u32(self.skipped);
+        bytes.put_u64(self.skipped_hash);
         bytes.put_slice(&self.last_key);
         bytes.extend(xxh3_64_with_seed(&bytes, self.statement_hash).to_be_bytes());
         let mut token = BASE64_URL_SAFE_NO_PAD.encode(bytes);
@@ -92,35 +107,30 @@ impl Page {
     }
 
     /// Reads the page, and one more row to learn whether another page follows.
-    pub(crate) async fn read(mut self, run: &Run, Planned { plan, columns, .. }: Planned) -> Result<Answer> {
-        let size = self.size as usize;
+    pub(crate) async fn read(mut self, run: &Run, planned: Planned) -> Result<Answer> {
         // A change of the schema between two pages must not change how they are found.
-        let seeking = self.seek(run, &plan).filter(|_| self.skipped == 0 || !self.last_key.is_empty());
-        let (is_ordered, skipped, plan) = match seeking {
-            Some(plan) => (true, 0, plan),
+        let may_seek = (self.skipped == 0 || !self.last_key.is_empty()) && !planned.has_unstable_subquery();
+        let (Planned { plan, columns, .. }, size) = (planned, self.size as usize);
+        let mut rows = match self.seek(run, &plan).filter(|_| may_seek) {
+            Some(plan) => run.collect(first_rows(plan, size + 1)?).await?,
             None => {
                 let mut plan = break_ties(plan)?;
                 // `GET /v1/views` cannot name an order.
                 if !plan.transformed && !run.views().is_empty() {
-                    let sort = Sort { expr: Vec::new(), input: Arc::new(plan.data), fetch: None };
-                    plan = break_ties(LogicalPlan::Sort(sort))?;
+                    plan = break_ties(unordered_sort(plan.data))?;
                 }
-                (plan.transformed, self.skipped as usize, plan.data)
+                self.skip(run, plan.data).await?
             }
         };
-        let mut rows =
-            run.collect(LogicalPlanBuilder::from(plan).limit(skipped, Some(size + 1))?.build()?).await?;
         let Reading { client, positions, .. } = &*run.reading;
         for earlier in &self.unreplicated {
             positions.add(client, &earlier.table, &earlier.key, run.reading.at(), earlier.position).await?;
         }
         if rows.len() > size {
-            if !is_ordered {
-                return Err(bad_query("42P10", "the result has several pages, and no order: add ORDER BY"));
-            }
             rows.truncate(size);
-            if let Some(Datum::Bytes(key)) = rows[size - 1].get(columns.len()) {
-                self.last_key = key.to_vec();
+            match rows[size - 1].get(columns.len()) {
+                Some(Datum::Bytes(key)) => self.last_key = key.to_vec(),
+                _ => self.skipped_hash = add_hashes(self.skipped_hash, &rows),
             }
             self.unreplicated = positions.take_unreplicated(client).await;
             let next =
@@ -129,6 +139,25 @@ impl Page {
         }
         rows.iter_mut().for_each(|row| row.truncate(columns.len()));
         Ok(Answer::of("SELECT", columns, rows).with_context(run.context()).with_statistics(&run.reading))
+    }
+
+    /// The rows that follow those of the pages before.
+    async fn skip(&self, run: &Run, plan: LogicalPlan) -> Result<Vec<Row>> {
+        let (mut left, mut hash) = (self.skipped as usize, 0);
+        let plan = first_rows(plan, left + self.size as usize + 1)?;
+        let rest = run
+            .collect_from(plan, |batch| {
+                let skipped = batch.slice(0, left.min(batch.num_rows()));
+                hash = add_hashes(hash, &rows(skipped.columns(), skipped.num_rows())?);
+                left -= skipped.num_rows();
+                Ok(skipped.num_rows())
+            })
+            .await?;
+        if left > 0 || hash != self.skipped_hash {
+            let hint = "the statement gives other rows or another order in each run, so it has only a first page: add an ORDER BY that is not random, or read all rows at once";
+            return Err(failed("55000", hint));
+        }
+        Ok(rest)
     }
 
     /// The plan from the last key on, if it reads one table in key order.
@@ -147,6 +176,34 @@ impl Page {
         }
         rows.sort([ident(PLACE).sort(!is_reverse, false)]).ok()?.build().ok()
     }
+}
+
+fn first_rows(plan: LogicalPlan, count: usize) -> Result<LogicalPlan> {
+    Ok(LogicalPlanBuilder::from(plan).limit(0, Some(count))?.build()?)
+}
+
+fn add_hashes(sum: u64, rows: &[Row]) -> u64 {
+    rows.iter().fold(sum, |sum, row| sum.wrapping_add(hash_values(row)))
+}
+
+fn hash_values(values: &[Datum<'_>]) -> u64 {
+    let add = |seed, value: &Datum<'_>| match value {
+        Datum::Double(number) => {
+            // It rounds, so that a sum near a short number such as 1 has one hash.
+            let rounded = number.to_bits().wrapping_add(1 << (INEXACT_BITS - 1)) >> INEXACT_BITS;
+            xxh3_64_with_seed(&rounded.to_be_bytes(), seed)
+        }
+        Datum::List(items) => xxh3_64_with_seed(&hash_values(items).to_be_bytes(), seed),
+        Datum::Text(text) => xxh3_64_with_seed(text.as_bytes(), seed),
+        Datum::Bytes(bytes) => xxh3_64_with_seed(bytes, seed),
+        _ => xxh3_64_with_seed(format!("{value:?}").as_bytes(), seed),
+    };
+    values.iter().fold(0, add)
+}
+
+/// A sort without keys, which [`break_ties`] gives it.
+fn unordered_sort(plan: LogicalPlan) -> LogicalPlan {
+    LogicalPlan::Sort(Sort { expr: Vec::new(), input: Arc::new(plan), fetch: None })
 }
 
 /// The plan without its sorts and with the key as its last column, if each of its rows is a row of one table.
@@ -171,10 +228,12 @@ fn with_place(plan: &LogicalPlan) -> Option<LogicalPlanBuilder> {
     rebuilt.ok()
 }
 
-/// Extends the order of the result by all other columns, so that every run has the same one.
+/// Extends the order of the result by all other columns, so that every run has the same one. Groups get an order
+/// too, since they read all rows anyway. Other plans keep theirs, so that the first page ends the read.
 fn break_ties(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     Ok(plan.transform_down(|node| {
-        Ok(match node {
+        let has_groups = matches!(&node, LogicalPlan::Aggregate(it) if !it.group_expr.is_empty());
+        Ok(match if has_groups { unordered_sort(node) } else { node } {
             LogicalPlan::Sort(mut sort) => {
                 for column in sort.input.schema().iter().filter(|_| !is_seeded("TiesDropped")) {
                     let key = match column.1.data_type() {
@@ -187,11 +246,11 @@ fn break_ties(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
                 }
                 Transformed::new(LogicalPlan::Sort(sort), true, TreeNodeRecursion::Stop)
             }
-            LogicalPlan::Projection(_)
+            node @ (LogicalPlan::Projection(_)
             | LogicalPlan::Filter(_)
             | LogicalPlan::SubqueryAlias(_)
-            | LogicalPlan::Limit(_) => Transformed::no(node),
-            _ => Transformed::new(node, false, TreeNodeRecursion::Stop),
+            | LogicalPlan::Limit(_)) => Transformed::no(node),
+            node => Transformed::new(node, false, TreeNodeRecursion::Stop),
         })
     })?)
 }
@@ -206,7 +265,7 @@ mod tests {
         fn a_token_reads_back_only_whole_and_for_its_statement(ts: u64, last_key: Vec<u8>, cut in 0..32_usize) {
             let position = v1::CheckPositionRequest { table: "t".to_owned(), ..Default::default() };
             let unreplicated = vec![position; cut % 3];
-            let page = Page { statement_hash: 1, ts, size: 10, skipped: 20, last_key, unreplicated };
+            let page = Page { statement_hash: 1, ts, size: 10, skipped: 20, skipped_hash: 7, last_key, unreplicated };
             let token = page.encode();
             prop_assert_eq!(Page::decode(&token, 1), Some(page));
             prop_assert_eq!(Page::decode(&token, 2), None);
