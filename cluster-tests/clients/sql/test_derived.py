@@ -194,6 +194,9 @@ class Definitions(unittest.TestCase):
         self.ebla.load("mails", {"a": {"body": "x" * 4_500_000}, "b": {"body": "y", "n": reserved}})
         self.ebla.ebla("feed", "wait", "ends")
         self.assertEqual([row["key"] for row in self.ebla.ebla("feed", "describe", "ends")["skipped_rows"]], ["a"])
+        for sql in "SELECT count(*) FROM ends", "REFRESH MATERIALIZED VIEW ends":
+            self.assertIn("ebla feed describe ends", self.ebla.refusal("sql", sql)["message"])
+        self.assertIn("errors", self.ebla.http("graphql", {"query": "{ endsCollection { totalCount } }"}))
         self.ebla.ebla("delete", "mails", "a")
         self.assertEqual(self.ebla.rows("SELECT * FROM ends", "--fresh"), [[reserved, "y", "y"]])
         feed = self.ebla.ebla("feed", "describe", "ends")

@@ -16,6 +16,7 @@ use crate::run::transaction::locks::Locker;
 use crate::run::{Relation, Run};
 use datafusion::sql::sqlparser::ast::{ObjectName, SelectItem};
 use ebla_client::Error;
+use ebla_feed::Generation;
 use ebla_schema::{Column, Datum, Type};
 use futures::FutureExt as _;
 use std::convert::Infallible;
@@ -142,9 +143,10 @@ impl Session {
         refuse_if(is_ahead, "before COMMIT, REFRESH after a write to its table or with one snapshot")?;
         if !Materialized::is_deferred(&view) {
             let (feeds, patience) = (&self.engine.feeds, run.reading.settings.timeout());
-            feeds
-                .reach(&self.client, &view, feeds.client().await?.now(&view.table.name).await?, patience)
-                .await?;
+            let now = feeds.client().await?.now(&view.table.name).await?;
+            let (parts, _) = feeds.reach(&self.client, &view, now, patience).await?;
+            let skipped = Generation::serving(&view, &parts).map_or(0, |it| it.first().skipped.count);
+            Materialized::check_complete(&view, skipped)?;
         }
         Ok(Answer::done("REFRESH MATERIALIZED VIEW"))
     }

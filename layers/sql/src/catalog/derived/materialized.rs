@@ -4,6 +4,7 @@
 use crate::catalog::settings::StoredStyle;
 use crate::catalog::table::feed_settings;
 use crate::catalog::view::View;
+use crate::error::{Result, failed};
 use ebla_client::v1;
 use ebla_feed::{Feed, Kind};
 use ebla_schema::Column;
@@ -64,6 +65,18 @@ impl Materialized {
             }
             Some(view)
         })
+    }
+
+    /// Fails if the groups of a view lack some rows. A right to the view does not cover their keys or values.
+    pub(crate) fn check_complete(feed: &Feed, skipped: u64) -> Result<()> {
+        if skipped == 0 {
+            return Ok(());
+        }
+        let (name, table) = (feed.name(), &feed.table.name);
+        let hint = format!(
+            "the query of the view {name:?} fails on {skipped} of the rows of {table:?}: correct or delete those that `ebla feed describe {name}` names"
+        );
+        Err(failed("55000", hint))
     }
 
     pub(crate) fn as_view(&self) -> View {

@@ -2,7 +2,7 @@
 
 use super::rows::listed;
 use super::{Scan, Top, deferred, scan_of};
-use crate::catalog::derived::materialized::Stamp;
+use crate::catalog::derived::materialized::{Materialized, Stamp};
 use crate::catalog::derived::totals::{Total, row_of};
 use crate::catalog::settings::FRESH;
 use crate::catalog::table::{SCORE, Table};
@@ -42,13 +42,14 @@ pub(super) async fn groups(
         return Ok(rows_of(deferred::groups(reading, feed, reading.at()).await?, table, totals));
     }
     let part = match Generation::serving(feed, &parts) {
-        Some(serving) => serving.first(),
+        // A broken generation may have a write that was lost, or lack some groups.
+        Some(serving) if !serving.is_broken() => serving.first(),
         None if parts.is_empty() => {
             let hint =
                 format!("the view {name:?} was not built at this timestamp: see `ebla feed describe {name}`");
             return Err(failure(Reason::FeedBehind, "55000", hint));
         }
-        None => return Err(Feeds::behind(feed, &parts, at).into()),
+        Some(_) | None => return Err(Feeds::behind(feed, &parts, at).into()),
     };
     if !stamp.fits(&part.settings) {
         let hint = format!(
@@ -56,16 +57,13 @@ pub(super) async fn groups(
         );
         return Err(failure(Reason::FeedBehind, "55000", hint));
     }
+    Materialized::check_complete(feed, part.skipped.count)?;
     let is_stalled = feeds.is_stalled() && at == feeds.recent_parts().1;
     let now = if is_stalled { feeds.now().await? } else { at };
     let lag_ms = now.ms().saturating_sub(part.progress.checkpoint.ms());
-    let note =
-        |what: String| reading.note(format!("the view {name} {what}: see `ebla feed describe {name}`"));
-    if part.skipped.count > 0 {
-        note(format!("lacks {} rows on which its query fails", part.skipped.count));
-    }
-    if lag_ms > LAG_WARNED_MS || feed.spec.paused || part.is_broken || is_stalled {
-        note(format!("is {} s behind", lag_ms / 1_000));
+    if lag_ms > LAG_WARNED_MS || feed.spec.paused || is_stalled {
+        reading
+            .note(format!("the view {name} is {} s behind: see `ebla feed describe {name}`", lag_ms / 1_000));
     }
     reading.note_view(part.progress.checkpoint);
 

@@ -51,7 +51,7 @@ pub(crate) fn reads_table(stamp: &Stamp, feed: &Feed, parts: &[Part], at: Hlc) -
         }
 }
 
-/// The groups that a feed would have at a timestamp. It skips rows, as a feed does.
+/// The groups that a feed would have at a timestamp.
 pub(crate) async fn groups(
     reading: &Arc<Reading>,
     feed: &Feed,
@@ -82,9 +82,7 @@ pub(crate) async fn groups(
             charge.resize(charge.bytes() + size(group) - before)?;
         }
     }
-    if skipped > 0 {
-        reading.note(format!("the view {} lacks {skipped} rows on which its query fails", feed.name()));
-    }
+    Materialized::check_complete(feed, skipped)?;
     let groups = groups.into_values().map(move |group| {
         charge.resize(charge.bytes() - size(&group))?;
         Ok(group)
