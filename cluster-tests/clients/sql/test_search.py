@@ -1,5 +1,6 @@
 """Search, beside SQLite FTS5 and GROUP BY."""
 
+import os
 import random
 import sqlite3
 import subprocess
@@ -169,6 +170,12 @@ class Search(unittest.TestCase):
         self.assertEqual(self.ebla.refusal("search", "query", "stale", "blue", "--fresh")["reason"], "FEED_BEHIND")
         self.ebla.ebla("feed", "resume", "stale.search")
         self.assertEqual(self.ebla.found("stale", "blue", "--fresh"), ["b"])
+
+    def test_a_value_that_is_not_utf8_is_found_by_its_other_words(self):
+        self.ebla.ebla("table", "create", "latin")
+        self.ebla.ebla("set", "latin", "a", os.fsdecode(b"caf\xe9 keyboard"))
+        self.ebla.ebla("search", "set", "latin")
+        self.assertEqual(self.ebla.found("latin", "keyboard"), ["a"])
 
     def test_tables_in_memory_and_always_writable_ones(self):
         for table, flag in ("memory", "--kind"), ("crdt", "--shape"):

@@ -155,15 +155,16 @@ impl Model {
 
     pub(crate) fn read<'a>(&'a self, row: &'a v1::Row) -> Record<'a> {
         let mut values = vec![Datum::Null; self.columns.len()];
-        let misfit = match (&self.schema, std::str::from_utf8(&row.value)) {
-            (Some(schema), _) => schema
+        let misfit = match &self.schema {
+            Some(schema) => schema
                 .read(Some(&row.key), &row.value, Some(&self.wanted), &mut values, &mut 0)
                 .map(|misfit| misfit.to_string()),
-            (None, _) if row.counter => Some("the row is a counter".to_owned()),
-            (None, text) => text
-                .map(|text| values[0] = Datum::Text(text.into()))
-                .err()
-                .map(|_| "the value is not UTF-8".to_owned()),
+            None if row.counter => Some("the row is a counter".to_owned()),
+            None => {
+                // A byte that is not UTF-8 must not hide the words around it.
+                values[0] = Datum::Text(String::from_utf8_lossy(&row.value));
+                None
+            }
         };
         Record { model: self, values, misfit }
     }
@@ -172,7 +173,11 @@ impl Model {
     pub(crate) fn json(&self, row: &v1::Row) -> String {
         match &self.schema {
             Some(schema) => schema.to_json(Some(&row.key), &row.value),
-            None => ebla_schema::object([("value", self.read(row).values[0].json(&Type::Text))]),
+            None => {
+                let text = str::from_utf8(&row.value).ok().filter(|_| !row.counter);
+                let value = text.map_or(Datum::Null, |text| Datum::Text(text.into()));
+                ebla_schema::object([("value", value.json(&Type::Text))])
+            }
         }
     }
 }
