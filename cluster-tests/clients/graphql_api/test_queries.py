@@ -254,8 +254,11 @@ def test_a_missing_value_never_widens_a_mutation(api, sql):
         ("[keptFilter!]", "{and: $v}"),
         ("keptFilter", "{not: $v}"),
         ("keptFilter", "$v"),
+        ("keptFilter = {}", "$v"),
+        ("keptFilter = {}", "{n: {eq: 0}, or: [$v]}"),
     ]:
         assert "widen" in api.error(mutation(kind, where)), where
+    assert api.one(mutation("[keptFilter!]", "{or: $v}"), v=[]) == {"affectedCount": 0}
     assert "widen" in api.error(mutation("keptFilter", "$v", "updatekeptCollection(set: {n: 1}"), v={"id": {}})
     assert api.one(mutation("Int", "{or: [{id: {eq: 1}}, {id: {eq: $v}}]}")) == {"affectedCount": 1}
     assert api.one(mutation("Int = 2", "{id: {eq: $v}}")) == {"affectedCount": 1}

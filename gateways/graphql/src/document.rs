@@ -185,7 +185,7 @@ impl<'a> Expansion<'a> {
             && widening::is_widened(entity, &filter)
         {
             return Err(bad_request(format!(
-                "a missing value would widen the filter of {}: give each variable a value, and each column a test",
+                "a missing value would widen the filter of {}: give each variable a value and each part a test, or leave out `filter` to mean all rows",
                 mutation.name
             )));
         }

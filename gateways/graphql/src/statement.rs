@@ -4,6 +4,7 @@ use crate::input::Input;
 use crate::model::{Entity, NODE_ID};
 use crate::order::NodeId;
 use crate::scalar::filter_name;
+use crate::widening::is_false;
 use crate::{Result, bad_request};
 use ebla_kernel::range::KeyRange;
 use ebla_schema::Column;
@@ -115,6 +116,7 @@ impl Statement {
                 (None, "not") => {
                     all.extend(self.filter(entity, operand)?.map(|inner| format!("NOT {inner}")))
                 }
+                (None, _) if is_false(name, operand) => all.push("false".to_owned()),
                 (None, _) => {
                     let parts: Vec<_> =
                         operand.items().iter().map(|it| self.filter(entity, it)).collect::<Result<_>>()?;

@@ -14,12 +14,15 @@ pub(crate) fn missing() -> Input {
 /// What is left of a part of a filter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Remainder {
-    /// It was written without tests.
-    Empty,
-    /// All of its tests are gone.
+    /// It has no tests. `JSON.stringify` makes `{}` of `{id: undefined}`.
     Dropped,
     Tests,
     Widened,
+}
+
+/// Whether a member of a filter is `or: []`, which matches nothing.
+pub(crate) fn is_false(name: &str, operand: &Input) -> bool {
+    name == "or" && *operand != Input::Null && operand.items().is_empty()
 }
 
 pub(crate) fn is_widened(entity: &Entity, filter: &Input) -> bool {
@@ -35,8 +38,9 @@ fn remainder(entity: &Entity, filter: &Input, is_negated: bool) -> Remainder {
         if name == NODE_ID || entity.column(name).is_ok_and(|it| filter_name(&it.kind).is_some()) {
             let tests = operand.members().values();
             let tests = tests.map(|it| if *it == missing { Remainder::Dropped } else { Remainder::Tests });
-            // `JSON.stringify` makes `{}` of `{eq: undefined}`.
-            combined(tests, !is_negated).max(Remainder::Dropped)
+            combined(tests, !is_negated)
+        } else if is_false(name, operand) {
+            Remainder::Tests
         } else if name == "not" {
             remainder(entity, operand, !is_negated)
         } else {
@@ -52,5 +56,5 @@ fn combined(parts: impl Iterator<Item = Remainder>, needs_all: bool) -> Remainde
     if needs_all && parts.contains(&Remainder::Dropped) && parts.contains(&Remainder::Tests) {
         return Remainder::Widened;
     }
-    parts.into_iter().max().unwrap_or(Remainder::Empty)
+    parts.into_iter().max().unwrap_or(Remainder::Dropped)
 }
