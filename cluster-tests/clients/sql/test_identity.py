@@ -157,13 +157,23 @@ def test_a_watch_ends_with_its_name(ebla):
     assert b"confidential" not in watch.stdout.read() and watch.wait(TIMEOUT_S) != 0
 
 
-def test_vacuum_full_removes_dropped_columns(ebla, db):
-    notices = []
-    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+def test_no_reader_gets_a_dropped_column(ebla, db):
+    db.execute("CREATE TABLE wages (id text PRIMARY KEY, n int, pay text); INSERT INTO wages VALUES ('a', 1, 'secret')")
+    written = ebla.ebla("get", "wages", "a")["ts"]
+    db.execute("ALTER TABLE wages DROP pay")
+    for command in ("get", "wages", "a"), ("export", "wages"), ("sql", "SELECT convert_from(_value, 'UTF8') FROM wages"):
+        assert b"secret" not in ebla.output(*command)
+    assert ebla.refusal("get", "wages", "a", "--at", written)["reason"] == "TIMESTAMP_OUT_OF_RANGE"
+    assert ebla.refusal("set", "wages", "b", '{"pay": "secret"}')["reason"] == "SCHEMA_MISMATCH"
+    ebla.ebla("schema", "set", "wages", "--columns", "id text, n int", "--key", "{id}", "--open")
+    assert "ebla schema set" in ebla.refusal("sql", "ALTER TABLE wages DROP n")["message"]
+
+
+def test_vacuum_full_removes_the_values_of_removed_fields(ebla, db):
     db.execute("CREATE TABLE pay (id text PRIMARY KEY, pay text); INSERT INTO pay VALUES ('a', 'secret')")
-    db.execute("ALTER TABLE pay DROP pay")
+    ebla.ebla("schema", "set", "pay", "--columns", "id text not null", "--key", "{id}")
     oid, before = ebla.rows("SELECT 'pay'::regclass::oid"), ebla.ebla("table", "describe", "pay")
-    assert "VACUUM FULL pay" in notices[0] and before["dropped_columns"] == ["pay"]
+    assert before["dropped_columns"] == ["pay"]
     assert outcome(db, "BEGIN; VACUUM FULL pay") == Failure("25001")
     db.execute("ROLLBACK")
     db.execute("VACUUM (FULL false) pay")

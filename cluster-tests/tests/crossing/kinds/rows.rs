@@ -23,7 +23,7 @@ pub struct Rows;
 
 impl Kind for Rows {
     fn create(&self, table: &Table) -> Result<()> {
-        ebla!(table, "table create {table} --replicas 3 --ack copies=2").map(drop)
+        ebla!(table, "table create {table}").map(drop)
     }
 
     fn write(&self, table: &Table, write: &Write) -> Result<()> {
@@ -43,7 +43,7 @@ pub struct Memory;
 
 impl Kind for Memory {
     fn create(&self, table: &Table) -> Result<()> {
-        ebla!(table, "table create {table} --replicas 3 --kind memory --ack in-sync").map(drop)
+        ebla!(table, "table create {table} --kind memory").map(drop)
     }
 
     fn write(&self, table: &Table, write: &Write) -> Result<()> {
@@ -64,7 +64,7 @@ pub struct Crdt;
 
 impl Kind for Crdt {
     fn create(&self, table: &Table) -> Result<()> {
-        ebla!(table, "table create {table} --replicas 3 --shape crdt").map(drop)
+        ebla!(table, "table create {table} --shape crdt").map(drop)
     }
 
     fn write(&self, table: &Table, write: &Write) -> Result<()> {
@@ -91,7 +91,8 @@ pub struct Typed;
 
 impl Typed {
     fn replace_column(table: &Table, version: u64) -> Result<()> {
-        sql!(table, "ALTER TABLE {table} DROP COLUMN bob{}", version - 1)?;
+        // Unlike `DROP COLUMN`, this changes only the definition.
+        ebla!(table, "schema set {table} --key {{id}} --columns 'id text not null, ann bigint'")?;
         sql!(table, "ALTER TABLE {table} ADD COLUMN bob{version} bigint").map(drop)
     }
 }
@@ -99,7 +100,7 @@ impl Typed {
 impl Kind for Typed {
     fn create(&self, table: &Table) -> Result<()> {
         sql!(table, "CREATE TABLE {table} (id text PRIMARY KEY, ann bigint, bob0 bigint)")?;
-        // An export has the stored bytes, so it fits only a schema that knows the dropped columns too.
+        // An export has the stored bytes, so it fits only a schema that knows the removed fields too.
         (1..=table.version).try_for_each(|version| Self::replace_column(table, version))
     }
 

@@ -1,6 +1,5 @@
 //! `CREATE TABLE` and `ALTER TABLE`. Their steps change a description of the table, which is then carried out at once.
 
-use super::drop::Dependents;
 use super::feeds::build_index;
 use super::tables::{adapt, key_pattern, row_groups, schema};
 use super::{check_name, exists, is_taken, require_finalized};
@@ -15,7 +14,6 @@ use ebla_client::{Reason, v1};
 use ebla_feed::Feed;
 use ebla_kernel::definition::GROUPS;
 use ebla_kernel::meta::local_name;
-use ebla_pgtypes::strings::quote_ident;
 use ebla_proto::definition::definitions;
 use ebla_schema::{Column, Misfit, Schema, SetOptions, set_schema};
 use std::collections::BTreeMap;
@@ -75,8 +73,7 @@ fn pass(step: &Step) -> u8 {
 /// Whether `ebla schema set` can do it too, while the table takes writes.
 fn is_online(step: &Step) -> bool {
     let is_plain = |change: &ColumnChange| matches!(change, ColumnChange::NotNull(_));
-    matches!(step, Step::Drop { is_constraint: false, .. })
-        || matches!(step, Step::Column(_, change) if is_plain(change))
+    matches!(step, Step::Column(_, change) if is_plain(change))
         || matches!(step, Step::AddColumn(new) if new.constraints.is_empty() && new.changes.iter().all(is_plain))
 }
 
@@ -133,17 +130,10 @@ pub(super) async fn table(run: &mut Run, name: &str, steps: Vec<Step>) -> Result
     }
     let mut table = Alteration::of(run.table(name).await?)?;
     table.apply(run, steps).await?;
-    let dependents = table.dependents(run).await?;
-    for (column, _) in table.dropped.iter().filter(|_| !table.rewrites && table.temporary.is_none()) {
-        run.reading.note(format!(
-            "key-value readers still get the values of column {:?}: VACUUM FULL {} removes them",
-            column.name,
-            quote_ident(name)
-        ));
-    }
     if !run.drafts && !table.rewrites {
-        return table.change_online(run, dependents).await;
+        return table.change_online(run).await;
     }
+    let dependents = table.dependents(run).await?;
     require_finalized(run).await?;
     run.drafts = true;
     dependents.remove(run).await?;
@@ -265,28 +255,17 @@ impl Alteration {
     }
 
     /// Changes only the schema, without a draft.
-    async fn change_online(&self, run: &mut Run, dependents: Dependents) -> Result<()> {
-        refuse_if(self.columns.is_empty(), "a table without columns")?;
-        if !dependents.views.is_empty() || !dependents.feeds.is_empty() {
-            // Nothing is dropped if the rest of the statement fails.
-            let all = self.columns.iter().chain(self.dropped.iter().map(|(column, _)| column));
-            self.set(run, all.cloned().collect(), true).await?;
-            dependents.remove(run).await?;
+    async fn change_online(&self, run: &Run) -> Result<()> {
+        let (old, mut options) = (self.old_schema(), SetOptions::default());
+        let mut new = schema(self.columns.clone(), old.and_then(Schema::key).map(|key| key.text.as_str()))?;
+        options.is_finalized = adapt(run, &mut new, old).await?;
+        (new.is_open, options.replaces) = (old.is_some_and(|old| old.is_open), old.map(Schema::revision));
+        let report = set_schema(&run.reading.client, &self.name, new, options).await?;
+        if let Some((key, first)) = report.examples.first().filter(|_| !report.is_set) {
+            return Err(misfit(&self.name, key, first));
         }
-        self.set(run, self.columns.clone(), false).await?;
         // Prepared reads by key use the cached schema. The change holds even if this refresh fails.
         run.reading.client.current_table(&self.name).await.ok();
         Ok(())
-    }
-
-    async fn set(&self, run: &Run, columns: Vec<Column>, is_dry_run: bool) -> Result<()> {
-        let (old, mut options) = (self.old_schema(), SetOptions::default());
-        let mut new = schema(columns, old.and_then(Schema::key).map(|key| key.text.as_str()))?;
-        options.is_finalized = adapt(run, &mut new, old).await?;
-        (new.is_open, options.replaces, options.is_dry_run) =
-            (old.is_some_and(|old| old.is_open), old.map(Schema::revision), is_dry_run);
-        let report = set_schema(&run.reading.client, &self.name, new, options).await?;
-        let Some((key, first)) = report.examples.first().filter(|_| !report.is_set) else { return Ok(()) };
-        Err(misfit(&self.name, key, first))
     }
 }

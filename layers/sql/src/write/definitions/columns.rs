@@ -8,6 +8,7 @@ use super::tables::{column_type, require_fifth_version, stored_column};
 use super::views::reads_column;
 use super::{check_column_name, check_distinct, free_name, invalid, joined_name, read_by, sequences};
 use crate::bind::Purpose;
+use crate::catalog::record::has_rows_on_disk;
 use crate::catalog::rules::expressions::{self, Printer, next_value, sequence_of};
 use crate::catalog::rules::{Constraint, Referrer, Rule, Rules};
 use crate::catalog::table::no_column;
@@ -22,7 +23,7 @@ use ebla_feed::{Feed, Kind};
 use ebla_kernel::meta::name_beside;
 use ebla_pgtypes::strings::quote_literal;
 use ebla_pgtypes::types::{base, category, sql_name};
-use ebla_schema::{Column, Datum, Type};
+use ebla_schema::{Column, Datum, State, Type};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn reference(column: &str) -> Box<Expr> {
@@ -106,7 +107,7 @@ impl Alteration {
             self.change_column(run, &name, change).await?;
         }
         let (default, old) = (self.rules.defaults.get(&name).cloned(), self.old_schema());
-        // Rows still have the values of a dropped column under its name.
+        // Rows still have the values of a removed field under its name.
         let is_reused =
             old.is_some_and(|old| old.fields().is_removed(&name) || old.fields().place(&name).is_some());
         self.rechecks |= old.is_some_and(|old| old.is_open);
@@ -341,6 +342,13 @@ impl Alteration {
     pub(super) async fn drop_column(&mut self, run: &mut Run, name: &String, cascades: bool) -> Result<()> {
         self.rules.check_no_input(name)?;
         let column = self.columns.remove(self.place(name)?);
+        let is_on_disk = self.old.as_ref().is_none_or(|old| has_rows_on_disk(old.record()));
+        refuse_if(
+            !is_on_disk || self.old_schema().is_some_and(|old| old.is_open || old.state != State::Valid),
+            "`ebla schema set` removes a field and keeps its values, but DROP COLUMN of a log, in memory, or with an open schema or misfits",
+        )?;
+        // Gets, scans and watches return the stored bytes.
+        self.rewrites = true;
         self.dropped.push((column, cascades));
         let lost: Vec<_> =
             self.rules.constraints.extract_if(.., |it| it.has_column(name)).map(|it| it.id).collect();
