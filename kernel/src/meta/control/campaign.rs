@@ -14,7 +14,7 @@ use crate::limits::{
 use crate::meta::command::Command;
 use crate::meta::job::{Job, JobKind};
 use crate::meta::spec::{Policy, TableKind};
-use crate::meta::state::{Former, Replica, State, Tablet};
+use crate::meta::state::{FormerLeader, Replica, State, Tablet};
 use crate::meta::tablet_changes::{Appointment, InSyncChange, NewBeginning, ReplicaChange};
 use crate::mutated;
 use std::collections::{BTreeMap, BTreeSet};
@@ -291,7 +291,7 @@ impl Control {
     /// run out: either it tells its clock, or time passes the reads that it has served.
     fn waits_for_better(&mut self, now: Tick, tablet: &Tablet) -> bool {
         let Some(election) = self.elections.get_mut(&tablet.id) else { return false };
-        let is_silent = |former: Former| !election.answers.contains_key(&former.leader.replica);
+        let is_silent = |former: FormerLeader| !election.answers.contains_key(&former.leader.replica);
         let lacks_clock = election.gone > Epoch(0) && tablet.former.is_some_and(is_silent);
         if election.asked.is_empty() && !lacks_clock {
             return false;
