@@ -69,6 +69,7 @@ impl Target {
             backup: backup.to_owned(),
             part: part.to_owned(),
             key: None,
+            seals_part: true,
             pace: Arc::new(Budget::default().transfers(0, 1)),
             answers,
         };
