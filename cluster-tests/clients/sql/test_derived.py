@@ -26,7 +26,7 @@ class Derived(unittest.TestCase):
         self.ebla, self.draw = shared(small_cluster), random.Random(table)
         self.db, self.writer = self.enterContext(self.ebla.connect()), self.enterContext(self.ebla.connect())
         self.db.execute(f"CREATE TABLE {table} (id int PRIMARY KEY, n int, t text, d decimal(6,2), day date)")
-        self.addCleanup(self.ebla.ebla, "table", "drop", table, "--yes")
+        self.addCleanup(self.ebla.ebla, "table", "drop", table, "--force", "--yes")
         self.db.execute(f"INSERT INTO {table} VALUES " + ", ".join(map(self.row, range(500))))
 
     def row(self, number):
@@ -112,7 +112,7 @@ class Definitions(unittest.TestCase):
 
     def create(self, table, columns):
         self.db.execute(f"CREATE TABLE {table} ({columns})")
-        self.addCleanup(self.ebla.run, "table", "drop", table, "--yes")
+        self.addCleanup(self.ebla.run, "table", "drop", table, "--force", "--yes")
 
     def test_later_columns_do_not_change_a_view(self):
         self.create("grown", "a int, b int")
@@ -178,7 +178,7 @@ class Definitions(unittest.TestCase):
     def test_a_used_field_keeps_its_presence_and_its_oneof(self):
         fields = "int64 a = 1; optional int64 b = 2; oneof o { int64 c = 3; int64 d = 4; } int64 e = 5;"
         self.ebla.ebla("table", "create", "present")
-        self.addCleanup(self.ebla.run, "table", "drop", "present", "--yes")
+        self.addCleanup(self.ebla.run, "table", "drop", "present", "--force", "--yes")
         self.ebla.ebla("schema", "set", "present", *message(fields))
         self.db.execute("CREATE INDEX ON present (a, b, c)")
         for change in ("int64 a", "optional int64 a"), ("optional", ""), ("int64 d = 4;", ""):
@@ -218,7 +218,7 @@ class Definitions(unittest.TestCase):
         self.db.execute("DROP TABLE north")
         self.assertIn("one_view", ebla.refusal(*restore)["message"])
         ebla.ebla(*restore, "--as", "east")
-        self.addCleanup(ebla.run, "table", "drop", "east", "--yes")
+        self.addCleanup(ebla.run, "table", "drop", "east", "--force", "--yes")
         self.assertEqual(ebla.refusal("table", "create", "east.one_index")["reason"], "TABLE_EXISTS")
         self.db.execute("BEGIN; CREATE VIEW late AS SELECT n FROM south")
         ebla.rows("CREATE INDEX late ON south (n)")

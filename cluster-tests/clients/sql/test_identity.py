@@ -212,13 +212,49 @@ def test_a_dropped_table_returns_until_its_retention_ends(ebla, db):
     assert {"pets", "pets_id_seq"} <= {table["name"] for table in ebla.ebla("table", "list", "--dropped")}
     db.execute("CREATE TABLE pets (other int)")
     assert ebla.refusal("table", "undrop", "pets")["reason"] == "TABLE_EXISTS"
-    ebla.ebla("table", "drop", "pets", "--yes")
+    ebla.ebla("table", "drop", "pets", "--purge", "--yes")
     assert ebla.http("tables/pets:undrop", {}, "POST")["warnings"] == []
     db.execute("INSERT INTO pets (owner) VALUES (1); DELETE FROM owners WHERE id = 2")
     assert ebla.rows("SELECT owner FROM animals") == [[1], [1]]
-    ebla.ebla("table", "set", "pets", "--retention", "1s")
+    ebla.ebla("table", "set", "pets", "--retention", "1s", "--yes")
     db.execute("DROP TABLE pets CASCADE")
     wait(lambda: retired(ebla, "pets") == [])
+
+
+def test_every_drop_can_be_undone(ebla):
+    for number, kind in enumerate([("--shape", "rows"), ("--kind", "memory")]):
+        ebla.ebla("table", "create", name := f"undone{number}", *kind)
+        ebla.ebla("set", name, "k", "v")
+        assert ebla.http(f"tables/{name}", None, "DELETE")["state"] == "dropped"
+        ebla.ebla("table", "undrop", name)
+        assert ebla.ebla("get", name, "k")["value"] == "v"
+        ebla.ebla("table", "drop", name, "--purge", "--yes")
+        assert ebla.refusal("table", "undrop", name)["reason"] == "TABLE_NOT_FOUND"
+
+
+def test_no_command_drops_what_others_need(ebla, db):
+    db.execute("""CREATE TYPE mood AS ENUM ('ok'); CREATE TABLE lands (id int PRIMARY KEY); CREATE TABLE zones (z int);
+        CREATE TABLE cities (id serial PRIMARY KEY, land int REFERENCES lands, moods mood[]);
+        CREATE VIEW atlas AS SELECT id, z FROM cities, zones""")
+    needs = {"lands": "cities_land_fkey", "cities_id_seq": '"id"', "mood": "cities", "zones": "atlas", "cities": "atlas"}
+    for table, dependent in needs.items():
+        assert dependent in ebla.refusal("table", "drop", table, "--purge", "--yes")["message"]
+    db.execute("DROP TABLE zones CASCADE")
+    for table in "cities", "cities_id_seq", "lands", "mood":
+        ebla.ebla("table", "drop", table, "--yes")
+
+
+def test_a_shorter_rule_needs_consent(ebla):
+    ebla.ebla("table", "create", "lanes", "--shape", "log")
+    ebla.ebla("table", "create", "cells", "--shape", "wide")
+    ebla.ebla("family", "create", "cells", "f")
+    assert "--yes" in ebla.refusal("family", "set", "cells", "f", "--keep", "age=6m")["message"]
+    for flag, shorter, longer in ("--keep", "6m", "off"), ("--keep-lane", "1MiB", "2MiB"), ("--retention", "1m", "1h"):
+        assert "--yes" in ebla.refusal("table", "set", "lanes", flag, shorter)["message"]
+        change = {flag[2:].replace("-", "_"): shorter}
+        assert ebla.http("tables/lanes:set", change, "POST")["status"] == 400
+        assert ebla.http("tables/lanes:set", change | {"yes": True}, "POST")["name"] == "lanes"
+        ebla.ebla("table", "set", "lanes", flag, longer)
 
 
 def test_a_table_returns_beside_its_successor(ebla, db):
@@ -249,9 +285,10 @@ def test_backups_outlast_drops_and_rewrites():
     db.execute("ALTER TABLE rewritten RENAME TO renamed; DROP TABLE dropped")
     assert ebla.ebla("backup", "create", "--to", target, "--table", "renamed", "--at", then, "--wait")["tables"] == 1
     wait(lambda: int(moment(ebla)) >> 16 > (int(then) >> 16) + 1100)
-    backup = ebla.ebla("backup", "create", "--to", target, "--at", then, "--rate", "1KiB")
+    assert "--allow-partial" in ebla.refusal("backup", "create", "--to", target, "--at", then)["message"]
+    backup = ebla.ebla("backup", "create", "--to", target, "--at", then, "--rate", "1KiB", "--allow-partial")
     assert "table cache keeps old versions for 1s" in backup["warnings"][0]
-    ebla.ebla("table", "drop", "purged", "--yes")
+    ebla.ebla("table", "drop", "purged", "--purge", "--yes")
     ebla.ebla("job", "wait", backup["job"])
     wait(lambda: retired(ebla, "purged") == [])
     for name in "rewritten", "dropped", "purged":
@@ -268,6 +305,16 @@ def test_a_schedule_follows_a_rename_and_skips_a_dropped_table():
     wait(lambda: ebla.run("backup", "restore", "--from", target, "--table", "little", "--as", "copy").returncode == 0)
     status = ebla.run("status")
     assert "skip table gone" in status.stdout + status.stderr
+
+    def changed(*flags):
+        schedule = ebla.ebla("backup", "schedule", "set", "--to", target, *flags)
+        return [schedule[field] for field in ("every_s", "keep", "rate", "continuous")] + [len(schedule["tables"])]
+
+    assert changed("--keep", 100, "--rate", "1MiB") == [1, 100, 1 << 20, False, 3]
+    assert changed("--every", "1h") == [3600, 100, 1 << 20, False, 3]
+    assert "--yes" in ebla.refusal("backup", "schedule", "set", "--to", target, "--keep", 9)["message"]
+    assert changed("--all-tables", "--no-rate", "--continuous") == changed() == [3600, 100, None, True, 0]
+    assert changed("--no-continuous", "--table", "little") == [3600, 100, None, False, 1]
 
 
 @pytest.mark.parametrize(

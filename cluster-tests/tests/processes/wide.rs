@@ -235,5 +235,8 @@ fn a_stricter_rule_removes_cells_only_after_the_retention() -> Result<()> {
         run(&cli, "family set t f --keep all");
         run(&cli, "get t a") == "f:x\t3\tv\n"
     })?;
+    // An increment does not wrap around.
+    run(&cli, &format!("add t b {} --column f:n", i64::MAX));
+    let _ = cli.run(&["add", "t", "b", "1", "--column", "f:n"]).saying(&["64 bits"]);
     Ok(())
 }

@@ -21,7 +21,7 @@ const FORMAT: u8 = 1;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 #[non_exhaustive]
 pub enum Aggregate {
-    /// Their sum, which wraps around.
+    /// Their sum. An overflow is refused.
     Sum,
     /// The least.
     Min,

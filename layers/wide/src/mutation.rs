@@ -90,7 +90,7 @@ pub enum Modify {
         #[borsh(deserialize_with = "bytes")]
         value: Bytes,
     },
-    /// Adds to a signed number of eight bytes, big-endian. It wraps around, and a missing cell counts as 0.
+    /// Adds to a signed number of eight bytes, big-endian. An overflow is refused, and a missing cell counts as 0.
     Increment {
         /// Its family.
         family: String,

@@ -43,12 +43,8 @@ pub fn rewrite(world: &mut World) -> Result<()> {
 pub fn undrop(world: &mut World) -> Result<()> {
     world.each("drop and undrop", |subject| {
         let table = &subject.table;
-        let dropped = ebla!(table, "table drop {table} --keep --yes");
-        if subject.cell == Cell::NotKept {
-            expect("BAD_REQUEST", &dropped)?;
-            return subject.check();
-        }
-        dropped?;
+        // Some kinds have views or foreign keys.
+        ebla!(table, "table drop {table} --force --yes")?;
         expect("TABLE_NOT_FOUND", &ebla!(table, "table describe {table}"))?;
         ebla!(table, "table undrop {table}")?;
         subject.check_after_feed()

@@ -248,7 +248,7 @@ impl WriteEdit {
                     let combined = match (row.get(name)?.map(|value| number(&value)).transpose()?, aggregate)
                     {
                         (None, _) => input,
-                        (Some(present), Aggregate::Sum) => present.wrapping_add(input),
+                        (Some(present), Aggregate::Sum) => sum(present, input)?,
                         (Some(present), Aggregate::Min) => present.min(input),
                         (Some(present), Aggregate::Max) => present.max(input),
                     };
@@ -278,11 +278,9 @@ impl WriteEdit {
             let (time_us, present) = row.newest(column)?.unzip();
             let value = match rule {
                 Modify::Append { value, .. } => [&present.unwrap_or_default()[..], value].concat(),
-                Modify::Increment { amount, .. } => present
-                    .map_or(Ok(0), |value| number(&value))?
-                    .wrapping_add(*amount)
-                    .to_be_bytes()
-                    .to_vec(),
+                Modify::Increment { amount, .. } => {
+                    sum(present.map_or(Ok(0), |value| number(&value))?, *amount)?.to_be_bytes().to_vec()
+                }
             };
             // Many appends to one long value would copy it each time.
             bytes += value.len();
@@ -302,6 +300,12 @@ impl WriteEdit {
         cells.iter().for_each(|(name, (family, value))| page.put((family, *name), value, None));
         Ok(page.into_cells())
     }
+}
+
+fn sum(present: i64, amount: i64) -> Result<i64, Stop> {
+    let overflow =
+        || Stop::bad_request("the sum does not fit 64 bits, and nothing was written: add a smaller amount");
+    present.checked_add(amount).ok_or_else(overflow)
 }
 
 fn number(value: &[u8]) -> Result<i64, Stop> {
