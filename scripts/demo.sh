@@ -111,8 +111,8 @@ load_records() {
     if ! "$bin" table describe packages >/dev/null 2>&1; then
         show table create packages
     fi
-    say "\$ ebla load packages $records --format jsonl --key-field Package"
-    "$bin" load packages "$records" --format jsonl --key-field Package
+    say "\$ ebla load packages $records --format jsonl --key-field Package --replace"
+    "$bin" load packages "$records" --format jsonl --key-field Package --replace
 }
 
 show_reads() {

@@ -223,7 +223,7 @@ fn agrees(question: &str) -> io::Result<bool> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(false);
     }
-    write!(io::stderr(), "{question} Type yes: ")?;
+    write!(io::stderr(), "{} Type yes: ", crate::terminal::escaped(question.as_bytes()))?;
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
     Ok(answer.trim() == "yes")
