@@ -20,7 +20,7 @@ pub fn rows() -> u64 {
 /// When the command fails.
 pub fn fill(cli: &Cli, table: &str, rows: u32) {
     let lines: String = (0..rows).map(|row| format!("{row:05}\tvalue {row}\n")).collect();
-    let load = ["load", table, "-", "--format", "tsv"];
+    let load = ["load", table, "-", "--format", "tsv", "--replace"];
     let _ = cli.run_with_input(&load, lines.as_bytes()).expect(exit::OK);
 }
 

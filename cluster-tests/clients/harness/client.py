@@ -100,7 +100,7 @@ class Client:
     def load(self, table: str, rows: Mapping[str, Mapping[str, object]]) -> None:
         """Stores a dictionary of rows in a table whose key is the column `id`."""
         lines = "".join(json.dumps({"id": key, **row}) + "\n" for key, row in rows.items())
-        self.ebla("load", table, "-", "--format", "jsonl", input=lines)
+        self.ebla("load", table, "-", "--format", "jsonl", "--replace", input=lines)
 
     def search(self, table: str, query: str = "", *flags: object) -> Any:
         return self.ebla("search", "query", table, *flags, "--", query)

@@ -117,7 +117,7 @@ class WithTable(unittest.TestCase):
 
     def fill(self, rows):
         lines = "".join(json.dumps({"key": key, "value": value}) + "\n" for key, value in rows.items())
-        self.remote("load", "-", "--format", "jsonl", "--value-field", "value", input=lines)
+        self.remote("load", "-", "--format", "jsonl", "--value-field", "value", "--replace", input=lines)
 
     def stored(self, *flags):
         return by_key(self.remote("range", *flags))

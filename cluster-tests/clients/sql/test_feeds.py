@@ -148,7 +148,8 @@ class WithFeeds(unittest.TestCase):
         rows = [{"word": draw.choice(["red", "blue"]), "n": draw.randrange(99)} for _ in range(size(15, 40))]
         lines = [json.dumps({"id": f"{draw.randrange(1000):03}", **row}) for row in rows]
         prefix = f"{draw.randrange(100):02}"
-        for command in ("load", "t", "-", "--format", "jsonl"), ("delete-range", "t", prefix, f"{prefix}9", "--yes"):
+        load = "load", "t", "-", "--format", "jsonl", "--replace"
+        for command in load, ("delete-range", "t", prefix, f"{prefix}9", "--yes"):
             assert "BAD_REQUEST" not in cls.ebla.run(*command, input="\n".join(lines)).stderr
 
     def writes(self):

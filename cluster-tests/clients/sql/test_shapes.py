@@ -68,7 +68,7 @@ class Shapes(unittest.TestCase):
         self.check("SELECT key FROM pages ORDER BY key DESC LIMIT 1", [("r199",)], 2)
         token = self.ebla("sql", "SELECT key FROM pages", "--page-size", 199)["next"]
         self.assertEqual(self.ebla("sql", "SELECT key FROM pages", "--page", token)["rows"], [["r199"]])
-        self.ebla("load", "pages", "-", "--format", "jsonl", input=lines([row(190, 300000)]))
+        self.ebla("load", "pages", "-", "--format", "jsonl", "--replace", input=lines([row(190, 300000)]))
         self.check(totals, [(200, 19900, 200)], 20)
 
     def test_a_tablet_that_is_read_in_parts(self):

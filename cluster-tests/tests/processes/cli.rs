@@ -318,6 +318,8 @@ fn files_are_loaded_and_bad_lines_named() -> Result<()> {
         serde_json::from_str(cli.json(&["get", t, "y"])["value"].as_str().unwrap_or_default())?;
     assert_eq!(whole, json!({ "id": "y", "v": "vy", "more": [1, 2] }));
     let args = [&args[..], &["--value-field", "v"]].concat();
+    let _ = cli.run_with_input(&args, jsonl).expect(exit::FAILED).saying(&["--replace"]);
+    let args = [&args[..], &["--replace"]].concat();
     let _ = cli.run_with_input(&args, jsonl).expect(exit::OK);
     assert_eq!(cli.json(&["get", t, "y"])["value"], "vy");
 

@@ -82,7 +82,7 @@ fn files_of_spreadsheets_come_in_as_people_see_them() -> Result<()> {
 
     let path = cluster.place.path().join("prices.csv");
     std::fs::write(&path, "\u{feff}Prices;\r\n;\r\nkey;price\r\ncarol;1,10\r\ncarol;2,50\r\n")?;
-    let load = ["load", t, &path.to_string_lossy(), "--value-field", "price"];
+    let load = ["load", t, &path.to_string_lossy(), "--value-field", "price", "--replace"];
     let tried = cli.run(&[&load[..], &["--dry-run", "-o", "json"]].concat()).expect(exit::OK).json();
     ensure!((&tried["rows"], &tried["read_as"]["header_line"]) == (&2.into(), &3.into()), "{tried}");
     let _ = cli.run(&["get", t, "carol"]).expect(exit::NOT_FOUND);

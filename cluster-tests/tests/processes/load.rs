@@ -84,7 +84,7 @@ fn load(cluster: &Cluster, table: &str) -> Result<()> {
     let path = cluster.place.path().join("rows.tsv");
     std::fs::write(&path, rows)?;
     let path = path.to_string_lossy().into_owned();
-    let _ = cluster.cli().run(&["load", table, &path, "--format", "tsv"]).expect(exit::OK);
+    let _ = cluster.cli().run(&["load", table, &path, "--format", "tsv", "--replace"]).expect(exit::OK);
     Ok(())
 }
 

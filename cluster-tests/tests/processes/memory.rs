@@ -45,7 +45,9 @@ fn load(cli: &Cli, rows: usize) {
     for row in 0..rows {
         writeln!(text, "{row:05}\tvalue {row}").expect("a string takes everything");
     }
-    let _ = cli.run_with_input(&["load", "m", "-", "--format", "tsv"], text.as_bytes()).expect(exit::OK);
+    let _ = cli
+        .run_with_input(&["load", "m", "-", "--format", "tsv", "--replace"], text.as_bytes())
+        .expect(exit::OK);
 }
 
 fn count(cli: &Cli) -> Option<usize> {

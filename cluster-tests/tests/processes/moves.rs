@@ -25,7 +25,7 @@ fn load(cluster: &Cluster, count: usize, round: usize) -> Result<()> {
     let path = cluster.place.path().join(format!("rows-{round}.tsv"));
     std::fs::write(&path, rows)?;
     let path = path.to_string_lossy().into_owned();
-    let _ = cluster.cli().run(&["load", "t", &path, "--format", "tsv"]).expect(exit::OK);
+    let _ = cluster.cli().run(&["load", "t", &path, "--format", "tsv", "--replace"]).expect(exit::OK);
     Ok(())
 }
 
@@ -290,7 +290,7 @@ fn a_server_that_leads_hundreds_is_drained() -> Result<()> {
         let _ = cli.run(&["server", "activate", &name]).expect(exit::OK);
     }
     let all: String = keys.iter().map(|key| format!("{key}\tv\n")).collect();
-    let loaded = cli.run_with_input(&["load", "t", "-", "--format", "tsv"], all.as_bytes());
+    let loaded = cli.run_with_input(&["load", "t", "-", "--format", "tsv", "--replace"], all.as_bytes());
     let _ = loaded.expect(exit::OK);
     Ok(())
 }
@@ -361,7 +361,10 @@ fn load_noise(cluster: &Cluster, count: u64) -> Result<Vec<(String, String)>> {
     }
     let path = cluster.place.path().join("noise.tsv");
     std::fs::write(&path, text)?;
-    let _ = cluster.cli().run(&["load", "t", &path.to_string_lossy(), "--format", "tsv"]).expect(exit::OK);
+    let _ = cluster
+        .cli()
+        .run(&["load", "t", &path.to_string_lossy(), "--format", "tsv", "--replace"])
+        .expect(exit::OK);
     Ok(wanted)
 }
 

@@ -68,7 +68,7 @@ fn load(cli: &Cli, number: u64) -> bool {
         let row = row * files + number % files;
         writeln!(text, "{}\t{}", key(row), value(row)).expect("a string takes everything");
     }
-    let loaded = cli.run_with_input(&["load", "rows", "-", "--format", "tsv"], text.as_bytes());
+    let loaded = cli.run_with_input(&["load", "rows", "-", "--format", "tsv", "--replace"], text.as_bytes());
     assert!([exit::OK, exit::FAILED, exit::UNAVAILABLE].contains(&loaded.code), "{loaded}");
     loaded.code == exit::OK
 }

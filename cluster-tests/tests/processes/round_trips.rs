@@ -137,6 +137,7 @@ fn a_row_that_does_not_end_costs_one_line() -> Result<()> {
     ] {
         let file = (1..1_000).fold(first.to_owned(), |file, key| file + &row.replace('N', &key.to_string()));
         let load = ["load", "trip_unended", "-", "--format", format, "--value-field", "v", "-o", "json"];
+        let load = [&load[..], &["--replace"]].concat();
         let summary = cli.run_with_input(&load, file.as_bytes()).expect(exit::FAILED).json();
         ensure!(summary["loaded"] == 999 && summary["rejected_lines"] == json!([2]), "{first}: {summary}");
     }
