@@ -7,8 +7,8 @@ use crate::scan::Scan;
 use bytes::Bytes;
 use ebla_kernel::clocks::latest;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::key::{LARGE_MARK, successor};
-use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, KEY_BYTES_MAX};
+use ebla_kernel::key::successor;
+use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
 use ebla_proto::clock::whole_ms;
@@ -90,8 +90,8 @@ impl Client {
 
     /// A key in the tablet of `key` that cannot have a row. So a read of it waits for no prepared row.
     fn reserved_key_near(&self, table: &str, key: &Bytes) -> Option<Bytes> {
-        let (near, routes) = (Bytes::from([key, &[0; 16][..], LARGE_MARK].concat()), &self.shared.routes);
-        (near.len() < KEY_BYTES_MAX && routes.tablet_id(table, &near) == routes.tablet_id(table, key))
+        let (near, routes) = (KeyRange::rowless(key).start().clone(), &self.shared.routes);
+        (near.starts_with(key) && routes.tablet_id(table, &near) == routes.tablet_id(table, key))
             .then_some(near)
     }
 

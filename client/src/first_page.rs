@@ -8,7 +8,7 @@
 //! | ends the scan | the page, and nothing follows |
 //! | does not, and its time is that of the scan | the page, then streams continue behind its last row |
 //! | does not, and other servers lead what follows | streams read everything, at a time that all of them have reached |
-//! | is a part of a `crdt` tablet, without a timestamp | streams read everything, because only a stream keeps a snapshot |
+//! | does not, in a `crdt` table without a timestamp | streams read everything, because only a stream keeps a snapshot |
 //!
 //! A call that fails is not repeated here: streams read everything, and they try again.
 
@@ -89,9 +89,6 @@ impl Job {
         after: Option<KeyRange>,
     ) -> Result<First, Error> {
         let is_cut = !answer.resume.is_empty();
-        if is_cut && answer.ts == 0 && self.client.known_shape(&self.table).is_crdt() {
-            return Ok(self.by_streams(range, None));
-        }
         let (ts, schema_version) = (Hlc(answer.ts), Some(answer.schema_version));
         let (position, ends_tablet) = (position_of(&answer), answer.tablet_done);
         let keys_only = self.scan.keys_only;
@@ -111,7 +108,7 @@ impl Job {
         let Some(rest) = rest else {
             return Ok(First { page, more: None });
         };
-        if self.scan.at.is_none() && ts != Hlc::MIN && self.key_per_leader(&range).len() != 1 {
+        if self.scan.at.is_none() && (ts == Hlc::MIN || self.key_per_leader(&range).len() != 1) {
             return Ok(self.by_streams(range, None));
         }
         let last = page.rows.last().filter(|_| is_cut);

@@ -30,6 +30,7 @@
 // - `workers.rs`, `changes.rs`: searches and other calls of workers; what feeds read and write
 // - `pipe.rs`, `silence.rs`, `retry.rs`: calls in frames, servers that do not answer, pauses
 // - `scan.rs`, `first_page.rs`: scans over tablets, and scans that one call answers
+// - `shown.rs`: how a scan of a `crdt` table continues without its snapshot
 // - `spans.rs`: several keys and ranges of one tablet in one call
 // - `common_time.rs`: the timestamp of a read over several leaders
 // - `pin.rs`, `position.rs`: how a long read keeps its versions, and notices a failover that drops its rows
@@ -80,6 +81,7 @@ mod row;
 mod scan;
 mod series;
 mod session;
+mod shown;
 mod silence;
 mod spans;
 mod split;
@@ -136,6 +138,8 @@ pub use row::{Cell, Row, Value};
 pub use scan::{Scan, ScanCount, ScanStream};
 pub use series::SeriesQuery;
 pub use session::{MalformedSession, SessionToken};
+#[doc(hidden)]
+pub use shown::Shown;
 pub use split::Part;
 pub use transaction::{Check, LockOwner, LockWait, Locked, LockedTable, ReadSet, RowLocks, Transaction};
 pub use watch::{MalformedWatchToken, Since, Watch, WatchChange, WatchEvent, WatchStream, WatchToken};

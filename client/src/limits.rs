@@ -249,6 +249,9 @@ pub(crate) const FURTHER_SCAN_WINDOW_BYTES: u32 = 256 * 1024;
 /// Pages of one tablet that a scan reads ahead of its caller.
 pub const SCAN_PAGES_AHEAD: usize = 2;
 
+/// How often a scan of a `crdt` table begins again without getting further. Each time it reads all earlier rows.
+pub(crate) const SCAN_RESTARTS_MAX: u32 = 3;
+
 /// Tablets that a scan without limit has open at once: the one it delivers and the next
 /// ones, so that many small tablets do not cost a round trip each.
 pub const SCAN_TABLETS_OPEN: usize = 4;

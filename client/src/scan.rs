@@ -12,6 +12,7 @@
 //!   acknowledged.
 //! - A reader begins again after a lost stream exactly where its last page ended: by the
 //!   page's resume token at the same tablet, behind the last row elsewhere.
+//! - A `crdt` table has no such timestamp. Its scan begins again when it has lost a snapshot (`shown.rs`).
 //! - Readers run ahead of the caller by a few pages and a few tablets; a caller that stops
 //!   reading stops them.
 //! - The coordinator pins the timestamp (`pin.rs`). A reader fails if a failover has dropped its rows (`position.rs`).
@@ -27,6 +28,7 @@ use crate::position::{ReadPosition, await_replication, position_of};
 use crate::retry::Deadline;
 use crate::route::TabletRoute;
 use crate::row::Row;
+use crate::shown::{self, Shown};
 use crate::silence::Sent;
 use bytes::Bytes;
 use ebla_kernel::constraint::id_of;
@@ -87,7 +89,7 @@ impl Scan {
 
     /// The keys that it covers; none when prefix and range have no key in common.
     pub(crate) fn bounds(&self) -> Result<Option<KeyRange>, Error> {
-        let range = KeyRange::new(self.from.clone(), non_empty(self.to.clone()))
+        let range = KeyRange::asked(self.from.clone(), non_empty(self.to.clone()))
             .map_err(|_| BadRequest::InvertedRange)?;
         if self.limit == Some(0) {
             return Ok(None);
@@ -227,7 +229,7 @@ pub(crate) struct Page {
     pub(crate) last: bool,
 }
 
-type PageSender = mpsc::Sender<Result<Page, Error>>;
+pub(crate) type PageSender = mpsc::Sender<Result<Page, Error>>;
 
 /// Pages as they come; ends what makes them when dropped.
 #[derive(Debug)]
@@ -237,7 +239,21 @@ pub(crate) struct Pages {
 }
 
 impl Pages {
-    async fn next(&mut self) -> Result<Page, Error> {
+    fn spawn<F: Future<Output = Result<(), Error>> + Send + 'static>(
+        make: impl FnOnce(PageSender) -> F,
+    ) -> Self {
+        let (out, pages) = mpsc::channel(SCAN_PAGES_AHEAD);
+        let (making, mut tasks) = (make(out.clone()).boxed(), JoinSet::new());
+        tasks.spawn(async move {
+            if let Err(error) = making.await {
+                // A caller that is gone needs no error.
+                let _ = out.send(Err(error)).await;
+            }
+        });
+        Self { pages, _tasks: tasks }
+    }
+
+    pub(crate) async fn next(&mut self) -> Result<Page, Error> {
         self.pages.recv().await.unwrap_or_else(|| Err(cut_short()))
     }
 }
@@ -415,15 +431,15 @@ async fn coordinate(job: &Job, rest: Rest, out: &PageSender) -> Result<(), Error
 impl Job {
     /// Lets streams bring what is left of the scan.
     pub(crate) fn stream(self, rest: Rest) -> Pages {
-        let (out, pages) = mpsc::channel(SCAN_PAGES_AHEAD);
-        let mut tasks = JoinSet::new();
-        tasks.spawn(async move {
-            if let Err(error) = coordinate(&self, rest, &out).await {
-                // A caller that is gone needs no error.
-                let _ = out.send(Err(error)).await;
-            }
-        });
-        Pages { pages, _tasks: tasks }
+        if rest.at.is_none() && self.client.known_shape(&self.table).is_crdt() {
+            return Pages::spawn(|out| async move { shown::scan(&self, rest, &out).await });
+        }
+        self.stream_once(rest)
+    }
+
+    /// The same, but it never begins again.
+    pub(crate) fn stream_once(self, rest: Rest) -> Pages {
+        Pages::spawn(|out| async move { coordinate(&self, rest, &out).await })
     }
 
     /// Pins the timestamp once it is known, and notes progress. A scan of what copies show alone has none.
@@ -604,6 +620,12 @@ impl Reader {
         tries.began = tokio::time::Instant::now();
         let route = self.job.route(&rest, tries.deadline).await?;
         let (clip, after) = cut_at_tablet(&rest, &route, self.job.scan.reverse);
+        // Without a timestamp, only a token lets a server continue within a tablet.
+        if self.at == Some(Hlc::MIN)
+            && self.resume.as_ref().is_some_and(|(tablet, _)| *tablet != route.tablet_id)
+        {
+            return Err(Shown::changed());
+        }
         let server = self.job.client.server_of(&self.job.table, &route, tries).await?;
         loop {
             let request = self.request(&clip, route.tablet_id);

@@ -184,7 +184,7 @@ impl Client {
         options: WriteOptions,
     ) -> Result<Vec<Part>, Error> {
         let range =
-            KeyRange::new(from.into(), non_empty(to.into())).map_err(|_| BadRequest::InvertedRange)?;
+            KeyRange::asked(from.into(), non_empty(to.into())).map_err(|_| BadRequest::InvertedRange)?;
         let mut clips = self.clips(table, &range).await?;
         let mut parts = Vec::new();
         while !clips.is_empty() {

@@ -67,7 +67,7 @@ impl Batch {
     /// Adds any operation.
     #[must_use]
     pub fn op(mut self, condition: Option<Condition>, action: Action) -> Self {
-        self.ops.push(Op { condition, action });
+        self.ops.push(Op { condition, action: action.normalized() });
         self
     }
 

@@ -263,6 +263,18 @@ impl Action {
         }
     }
 
+    /// The same as a caller means it: a range delete from a key to the same key deletes nothing ([`KeyRange::asked`]).
+    #[must_use]
+    pub fn normalized(self) -> Self {
+        if let Self::DeleteRange { from, to: Some(to) } = &self
+            && from == to
+        {
+            let range = KeyRange::rowless(from);
+            return Self::DeleteRange { from: range.start().clone(), to: range.end().cloned() };
+        }
+        self
+    }
+
     /// Its keys.
     #[must_use]
     pub fn span(&self) -> KeyRange {
@@ -382,9 +394,7 @@ impl fmt::Display for BadRequest {
                 "a value of {bytes} bytes is above the limit of {VALUE_BYTES_MAX}: split it into several \
                  rows"
             ),
-            Self::InvertedRange => {
-                f.write_str("the range ends at or before its start: give a `to` above `from`")
-            }
+            Self::InvertedRange => f.write_str("the range ends before its start: swap `from` and `to`"),
             Self::ConditionOnRange => {
                 f.write_str("a delete range takes no condition: put the condition on a single row")
             }

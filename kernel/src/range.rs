@@ -1,5 +1,7 @@
 //! Half-open key ranges, sets of them, and their algebra. No other file compares bounds.
 
+use crate::key::LARGE_MARK;
+use crate::limits::KEY_BYTES_MAX;
 use borsh::{BorshDeserialize, BorshSerialize};
 use bytes::Bytes;
 use std::fmt;
@@ -31,6 +33,22 @@ impl KeyRange {
             Some(end) if *end <= start => Err(InvertedRange),
             _ => Ok(Self { start, end }),
         }
+    }
+
+    /// A range as a caller names it. The range from a key to the same key is empty, and a `KeyRange` never is, so
+    /// [`Self::rowless`] stands for it. The call then checks its table and its rights as usual, and finds no row.
+    ///
+    /// # Errors
+    /// `InvertedRange` when `end` is below `start`.
+    pub fn asked(start: Bytes, end: Option<Bytes>) -> Result<Self, InvertedRange> {
+        if end.as_ref() == Some(&start) { Ok(Self::rowless(&start)) } else { Self::new(start, end) }
+    }
+
+    /// One reserved key, which clients cannot write. It follows `near` closely, so it almost always has the same tablet.
+    #[must_use]
+    pub fn rowless(near: &[u8]) -> Self {
+        let suffix = [&[0; 16][..], LARGE_MARK].concat();
+        Self::only(&[&near[..near.len().min(KEY_BYTES_MAX - suffix.len() - 1)], &suffix].concat())
     }
 
     /// Exactly one key.
@@ -412,6 +430,16 @@ mod tests {
                 prop_assert!(seen.end.as_ref().is_none_or(|end| set.contains(end)));
             }
         }
+    }
+
+    #[test]
+    fn the_range_from_a_key_to_itself_holds_only_a_reserved_key() {
+        for key in [Bytes::from_static(b"k"), Bytes::from(vec![7; KEY_BYTES_MAX])] {
+            let range = KeyRange::asked(key.clone(), Some(key)).unwrap();
+            assert!(crate::key::is_large(range.only_key().unwrap()));
+            assert!(range.end().unwrap().len() <= KEY_BYTES_MAX);
+        }
+        assert_eq!(KeyRange::asked("b".into(), Some("a".into())), Err(InvertedRange));
     }
 
     #[test]

@@ -94,7 +94,9 @@ fn one_op(wire: v1::WriteOp, shape: Shape) -> Result<Op, ApiError> {
         }
         Some(WireOp::Delete(delete)) => Action::Delete { key: delete.key, cause: Cause::Deleted },
         Some(WireOp::Add(add)) => Action::Add { key: add.key, delta: add.delta },
-        Some(WireOp::DeleteRange(range)) => Action::DeleteRange { from: range.from, to: non_empty(range.to) },
+        Some(WireOp::DeleteRange(range)) => {
+            Action::DeleteRange { from: range.from, to: non_empty(range.to) }.normalized()
+        }
         Some(WireOp::Replay(replay)) if wire.condition.is_none() => return Ok(replayed(replay)),
         Some(WireOp::Replay(_)) => {
             let hint = "a replay has a condition of its own: leave the other one out";
@@ -259,6 +261,14 @@ pub fn range(start: Bytes, end: Bytes) -> Result<KeyRange, ApiError> {
     KeyRange::new(start, non_empty(end)).map_err(|_| BadRequest::InvertedRange.into())
 }
 
+/// The same for the bounds that a caller gives, which may be equal ([`KeyRange::asked`]).
+///
+/// # Errors
+/// `BAD_REQUEST` when it is inverted.
+pub fn asked_range(from: Bytes, to: Bytes) -> Result<KeyRange, ApiError> {
+    KeyRange::asked(from, non_empty(to)).map_err(|_| BadRequest::InvertedRange.into())
+}
+
 /// The keys in `[from, to)` that begin with `prefix`, of which empty ones mean unbounded; none
 /// when prefix and range have no key in common.
 ///
@@ -270,7 +280,7 @@ pub fn scan_range(from: &Bytes, to: &Bytes, prefix: &Bytes) -> Result<Option<Key
             return Err(BadRequest::KeyTooLong { bytes: key.len() }.into());
         }
     }
-    let bounds = range(from.clone(), to.clone())?;
+    let bounds = asked_range(from.clone(), to.clone())?;
     Ok(bounds.intersect(&KeyRange::prefix(prefix.clone())))
 }
 

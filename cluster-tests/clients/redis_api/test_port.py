@@ -90,6 +90,17 @@ def test_waiters_are_served_in_order_after_whole_transactions(port):
     assert waiters[2].makefile("rb").read().endswith(b"CLIENT UNBLOCK\r\n+OK\r\n")
 
 
+@pytest.mark.parametrize("ending", [("kill", "id"), ("unblock",)])
+def test_a_client_takes_nothing_once_its_wait_was_ended(port, ending):
+    client = port.table()
+    for job in range(5):
+        with send(port.address, b"bzpopmin due 0\r\n"):
+            blocked(client, 1)
+            (waiter,) = [peer["id"] for peer in client.client_list() if peer["flags"] == "b"]
+            commands = client.pipeline(transaction=False).execute_command("client", *ending, waiter)
+            assert commands.zadd("due", {job: 1}).zpopmin("due").execute() == [1, 1, [(b"%d" % job, 1)]]
+
+
 def test_each_blocked_read_of_a_pipeline_has_one_reply(port):
     """Kvrocks 831 and 3338."""
     client = port.table()

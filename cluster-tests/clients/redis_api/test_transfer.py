@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from harness import TIMEOUT_S, directory, free_addresses, shared, size, wait
+from harness.client import environment
 
 from .ports import Port, connect, real_redis
 
@@ -133,6 +134,20 @@ def test_an_export_gives_redis_the_same_keys(port, flags, db):
     pipe_export(port, address)
     assert content(target) == content(source) and target.exists("other")
     assert connect(address, db=db).get(b"\xff\r\n") == b"\0\r\n"
+
+
+def test_an_export_shows_one_moment(port):
+    source, jobs = new_table(port), range(40)
+    source.mset({f"page:{page}": bytes(1_000) for page in range(3_000)})
+    for job in jobs:
+        source.rpush(f"waiting:{job}", f"<job {job}>")
+    with subprocess.Popen(port.line("redis", "export", "redis"), stdout=subprocess.PIPE, env=environment()) as export:
+        text = export.stdout.read(1_000)
+        for job in jobs:
+            source.lmove(f"waiting:{job}", f"active:{job}")
+        text += export.stdout.read()
+    assert export.returncode == 0 and b"active:" not in text
+    assert {text.count(b"<job %d>" % job) for job in jobs} == {1}
 
 
 def test_an_export_of_one_database_reads_a_list_that_exceeds_a_reply(port):

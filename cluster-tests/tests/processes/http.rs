@@ -55,6 +55,25 @@ impl Web {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         self.ask(request, body)?.expect(200)?.json()
     }
+
+    fn lines(&self, path: &str) -> Result<Vec<Json>> {
+        let text = String::from_utf8(self.ask(&format!("GET {path}"), "")?.expect(200)?.body)?;
+        Ok(text.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
+    }
+
+    /// One field of each row, from this page to the last one.
+    fn pages(&self, path: &str, field: &str) -> Result<Vec<Json>> {
+        let (mut page, mut fields) = (path.to_owned(), Vec::new());
+        loop {
+            let lines = self.lines(&page)?;
+            let (last, rows) = lines.split_last().context("there is a last line")?;
+            fields.extend(rows.iter().map(|row| row[field].clone()));
+            match last["next"].as_str() {
+                Some(next) => next.clone_into(&mut page),
+                None => return Ok(fields),
+            }
+        }
+    }
 }
 
 fn read(mut stream: TcpStream) -> Result<Answer> {
@@ -98,6 +117,8 @@ fn a_cluster_is_used_by_http() -> Result<()> {
     let web = Web::new(&address);
     the_session_of_the_manual_runs(&address)?;
     rows_have_versions_and_ranges_have_pages(&web)?;
+    an_empty_range_has_no_rows(&web)?;
+    the_pages_of_a_crdt_table_show_whole_batches(&web)?;
     wide_rows_have_cells(&web)?;
     events_go_on_where_a_browser_was(&web)?;
     sockets_share_their_rooms(&dev, &web)?;
@@ -199,19 +220,41 @@ fn rows_have_versions_and_ranges_have_pages(web: &Web) -> Result<()> {
     for key in ["p/1", "p/2", "p/3"] {
         let _ = web.ask(&format!("PUT /v1/tables/demo/rows/{key}"), "")?.expect(200)?;
     }
-    let (mut page, mut keys) = ("/v1/tables/demo/rows?prefix=p/&limit=2".to_owned(), Vec::new());
-    loop {
-        let text = String::from_utf8(web.ask(&format!("GET {page}"), "")?.expect(200)?.body)?;
-        let lines: Vec<Json> = text.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
-        let (last, rows) = lines.split_last().context("there is a last line")?;
-        keys.extend(rows.iter().map(|row| row["key"].clone()));
-        match last["next"].as_str() {
-            Some(next) => next.clone_into(&mut page),
-            None => break,
-        }
-    }
-    assert_eq!(keys, ["p/1", "p/2", "p/3"]);
+    assert_eq!(web.pages("/v1/tables/demo/rows?prefix=p/&limit=2", "key")?, ["p/1", "p/2", "p/3"]);
+    assert_eq!(web.pages("/v1/tables/demo/rows?from=p/2&to=q&limit=2&reverse=true", "key")?, ["p/3", "p/2"]);
     Ok(())
+}
+
+fn an_empty_range_has_no_rows(web: &Web) -> Result<()> {
+    assert!(web.pages("/v1/tables/demo/rows?from=p/2&to=p/2", "key")?.is_empty());
+    let delete = json!({ "type": "delete_range", "from": "p/2", "to": "p/2" });
+    web.json("POST /v1/tables/demo:write", &json!([delete]))?;
+    web.json("POST /v1/tables/demo:write", &json!([delete, { "type": "delete", "key": "p/1" }]))?;
+    let check =
+        json!({ "type": "check", "table": "demo", "from": "p/2", "to": "p/2", "if": { "absent": true } });
+    web.json("POST /v1/transactions", &json!([check]))?;
+    assert_eq!(web.pages("/v1/tables/demo/rows?prefix=p/", "key")?, ["p/2", "p/3"]);
+    web.ask("GET /v1/tables/demo/rows?from=p/3&to=p/2", "")?.expect(400).map(drop)
+}
+
+fn the_pages_of_a_crdt_table_show_whole_batches(web: &Web) -> Result<()> {
+    web.json("POST /v1/tables", &json!({ "name": "carts", "shape": "crdt" }))?;
+    let set_all = |value: &str| {
+        let sets = ["a", "b", "c"].map(|key| json!({ "type": "set", "key": key, "value": value }));
+        web.json("POST /v1/tables/carts:write", &json!(sets))
+    };
+    set_all("old")?;
+    let first = web.lines("/v1/tables/carts/rows?limit=1")?;
+    let next = first[1]["next"].as_str().context("a second page follows")?;
+    // The first time from the open scan, and then from a new one.
+    for _ in 0..2 {
+        assert_eq!(web.pages(next, "key")?, ["b", "c"]);
+    }
+    assert_eq!(web.lines("/v1/tables/carts/rows?limit=1")?, first);
+    set_all("new")?;
+    assert_eq!(web.pages(next, "value")?, ["old", "old"]);
+    assert_eq!(web.ask(&format!("GET {next}"), "")?.expect(409)?.json()?["reason"], "CONFLICT");
+    web.json("DELETE /v1/tables/carts", &Json::Null).map(drop)
 }
 
 /// The next event with a key, and its id.

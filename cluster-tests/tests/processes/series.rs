@@ -136,7 +136,7 @@ fn other_programs_write_and_read(cli: &Cli, web: &str, scratch: &Path) -> Result
     let lines = format!("disk,host=web-1 free=7i,path=\"/\" {now_ms}\ndisk\n");
     let told = post("write-lines?precision=ms", lines.as_bytes())?;
     let told = String::from_utf8(told)?;
-    ensure!(told.contains("Line 2") && told.ends_with("400"), "{told}");
+    ensure!(told.contains("2 lines") && told.contains("string") && told.ends_with("400"), "{told}");
 
     let label =
         |name: &str, value: &str| field(1, &[field(1, name.as_bytes()), field(2, value.as_bytes())].concat());

@@ -11,7 +11,7 @@ pub enum Redis {
     Call(CallRedis),
     /// Copy the keys of a Redis server or of an RDB file into a Redis table
     Import(ImportRedis),
-    /// Print the keys of a Redis table as commands for `redis-cli --pipe`; stop its writers first
+    /// Print the keys of a Redis table at one timestamp, as commands for `redis-cli --pipe`
     Export(ExportRedis),
 }
 

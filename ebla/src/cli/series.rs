@@ -37,7 +37,7 @@ pub struct WriteSeries {
     #[arg(required_unless_present = "file")]
     pub series: Option<OsString>,
     /// Values of the point, 1 to 16
-    #[arg(value_name = "VALUE", allow_negative_numbers = true, value_parser = parse::float, required_unless_present = "file")]
+    #[arg(value_name = "VALUE", allow_negative_numbers = true, value_parser = crate::points::value::number, required_unless_present = "file")]
     pub values: Vec<f64>,
     /// Timestamp of the point: an RFC 3339 or Unix time, or a duration ago such as -5m; default: now
     #[arg(long, allow_hyphen_values = true, value_parser = parse::time_us, value_name = "TIME")]

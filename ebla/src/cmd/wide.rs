@@ -176,9 +176,11 @@ pub async fn delete_range(
     args: &DeleteRange,
 ) -> anyhow::Result<ExitCode> {
     let mut out = writing(global, args.ack)?;
-    let range = KeyRange::new(out.argument(&args.from), non_empty(out.argument(&args.to)));
-    let range = range.map_err(|_| Failure::usage("the range does not end above its start: swap its keys"))?;
-    table.delete_range(range.start().clone(), range.end().cloned()).await?;
+    let (from, to) = (out.argument(&args.from), non_empty(out.argument(&args.to)));
+    if KeyRange::asked(from.clone(), to.clone()).is_err() {
+        return Err(Failure::usage("the range ends before its start: swap its keys").into());
+    }
+    table.delete_range(from, to).await?;
     committed(&mut out, client.now(&args.table).await?)
 }
 

@@ -152,7 +152,7 @@ async fn serve(site: Site, address: SocketAddr, request: Request) -> Answer {
     session::show_cookie(&mut headers);
     let is_public = route.is_public || graphql::is_socket(route, &headers);
     let account = if is_public { site.stranger() } else { site.let_in(&headers, address).await? };
-    let (body, _verified) = admit((&parts.method, &route.target), &headers, body, site.bodies()).await?;
+    let (body, _verified) = admit((&parts.method, route), &headers, body, site.bodies()).await?;
     // A download evaluates its conditions itself, before its range.
     let is_download = matches!(route.target, Target::Http(Handler::File));
     let conditions = (parts.method.is_safe() && !is_download).then(|| Conditions::of(&headers));
@@ -250,6 +250,7 @@ mod tests {
             bodies: Capacity::default(),
             answers: Capacity::default(),
             streams: Arc::new(Semaphore::new(1)),
+            open_scans: crate::http::crdt_pages::OpenScans::default(),
             loads: Places::default(),
             replicas: replica::Places::default(),
             bookmarks: ebla_graphql::Bookmarks::default(),

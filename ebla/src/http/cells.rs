@@ -212,7 +212,7 @@ impl Listing for Rows {
         let column = self.cells.column.as_ref().map(|column| format!("&column={}", encode(column)));
         let versions = self.cells.versions.map(|versions| format!("&versions={versions}"));
         Some(
-            [Some(super::scan::rest(&self.table, &self.scan, last, Some(*ts))), column, versions]
+            [Some(super::scan::rest(&self.table, &self.scan, last, Some(*ts))?), column, versions]
                 .into_iter()
                 .flatten()
                 .collect(),

@@ -1,13 +1,15 @@
 //! Headers that change the meaning of a request. Every request passes [`admit`] before its handler runs, so a
 //! handler gets the whole, verified and decompressed body, and no condition that it does not evaluate.
 //!
-//! A new route needs no entry here. The two lists of exceptions name the routes that do more themselves.
+//! A new route needs no entry here. The lists of exceptions name the routes that do more themselves. A route takes
+//! `Idempotency-Key` only if it declares that parameter.
 
 use super::body::{Capacity, Taken, gunzip};
 use super::digest::Digests;
 use super::limits::DIGEST_BODY_BYTES_MAX;
 use super::trouble::Trouble;
-use crate::operations::{Handler, Target};
+use super::writes::IDEMPOTENCY_KEY;
+use crate::operations::{Handler, Route, Target};
 use axum::body::Body;
 use axum::http::header::{
     ACCEPT_ENCODING, CONTENT_ENCODING, EXPECT, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE,
@@ -21,6 +23,9 @@ const PARTIAL: [&str; 3] = ["content-range", "upload-offset", "x-update-range"];
 
 /// Headers with which some frameworks replace the method.
 const OVERRIDES: [&str; 3] = ["x-http-method-override", "x-http-method", "x-method-override"];
+
+/// The ids of routes that only read, although their method is `POST`. A repetition does no harm.
+const READS: [&str; 2] = ["search", "remoteRead"];
 
 /// Whether the handler evaluates the conditions of a write.
 fn evaluates_conditions(target: &Target) -> bool {
@@ -42,7 +47,7 @@ fn own_coding(target: &Target) -> Option<&'static str> {
 /// # Errors
 /// For a header that the route cannot honour, and for a body that does not match its digest.
 pub async fn admit(
-    (method, target): (&Method, &Target),
+    (method, route): (&Method, &Route),
     headers: &HeaderMap,
     body: Body,
     capacity: &Capacity,
@@ -55,13 +60,14 @@ pub async fn admit(
         let hint = format!("partial writes are not supported: send the whole body, without {name}");
         return Err(Trouble::bad_request(hint));
     }
-    if !evaluates_conditions(target) {
+    check_idempotency(route, headers)?;
+    if !evaluates_conditions(&route.target) {
         refuse_conditions(method, headers)?;
     }
     if method == Method::DELETE {
         return Ok((body, None));
     }
-    let own = own_coding(target);
+    let own = own_coding(&route.target);
     let is_gzip = is_encoded(headers, own.unwrap_or("gzip"))? && own.is_none();
     let (body, verified) = match Digests::of(headers)? {
         None => (body, None),
@@ -114,6 +120,20 @@ fn check_framing(method: &Method, headers: &HeaderMap) -> Result<(), Trouble> {
     Ok(())
 }
 
+/// Refuses `Idempotency-Key` where a repeated request would run again.
+fn check_idempotency(route: &Route, headers: &HeaderMap) -> Result<(), Trouble> {
+    let is_declared =
+        || route.parameters.iter().any(|known| known.name.eq_ignore_ascii_case(IDEMPOTENCY_KEY));
+    if !headers.contains_key(IDEMPOTENCY_KEY) || is_declared() || READS.contains(&route.id) {
+        return Ok(());
+    }
+    Err(Trouble::bad_request(format!(
+        "{} {} does not support Idempotency-Key, and nothing was changed: leave the header out, and check the outcome \
+         before you repeat the request",
+        route.method, route.path
+    )))
+}
+
 /// Refuses a conditional write to an address that has no version.
 fn refuse_conditions(method: &Method, headers: &HeaderMap) -> Result<(), Trouble> {
     let mut names = vec![IF_NONE_MATCH, IF_UNMODIFIED_SINCE];
@@ -150,7 +170,7 @@ fn is_encoded(headers: &HeaderMap, supported: &'static str) -> Result<bool, Trou
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operations::{ROUTES, Route};
+    use crate::operations::ROUTES;
     use axum::http::HeaderName;
 
     /// The status with which a route refuses these headers; 0 if it admits them.
@@ -161,7 +181,7 @@ mod tests {
         let (method, headers): (Method, _) =
             (route.method.parse().unwrap(), lines.iter().map(line).collect());
         let capacity = Capacity::default();
-        let admitted = admit((&method, &route.target), &headers, Body::from("x"), &capacity).await;
+        let admitted = admit((&method, route), &headers, Body::from("x"), &capacity).await;
         admitted.map_or_else(|trouble| trouble.status().as_u16(), |_| 0)
     }
 
@@ -171,7 +191,11 @@ mod tests {
             let (writes, has_body) = (route.method != "GET", ["PUT", "POST"].contains(&route.method));
             let has_no_version =
                 writes && !route.path.contains("/rows/{key}") && !route.path.contains("/files/");
-            let cases: [(&[_], _, _); 13] = [
+            let may_be_repeated = "setRow deleteRow addToRow write commit appendMessage putFile deleteFile graphql \
+                                   search remoteRead";
+            let runs_again = writes && may_be_repeated.split(' ').all(|id| id != route.id);
+            let cases: [(&[_], _, _); 14] = [
+                (&[("idempotency-key", "order 12")], runs_again, 400),
                 (&[("content-encoding", "identity"), ("transfer-encoding", "chunked")], false, 0),
                 (&[("transfer-encoding", "gzip"), ("transfer-encoding", "chunked")], true, 501),
                 (&[("expect", "202-accepted")], true, 417),

@@ -30,6 +30,12 @@ pub const PAGE_PINS_MAX: usize = 64;
 /// A first page is pinned only below this number, because most callers never ask for a second one.
 pub const FIRST_PAGE_PINS_MAX: usize = 16;
 
+/// Scans of `crdt` tables that a process keeps open between their pages. Each has read some megabytes ahead.
+pub const OPEN_SCANS_MAX: usize = 16;
+
+/// A scan stays open after its first page only below this number.
+pub const FIRST_OPEN_SCANS_MAX: usize = 8;
+
 /// Longest body with one value.
 pub const VALUE_BODY_BYTES_MAX: usize = VALUE_BYTES_MAX;
 

@@ -30,7 +30,7 @@
 //! | `trouble.rs` | errors as responses |
 //! | `cells.rs` | what the routes for rows do on a wide table |
 //! | `rows.rs`, `scan.rs` | single rows; rows of a range |
-//! | `page_pins.rs` | keeps a scan pinned between its pages |
+//! | `page_pins.rs`, `crdt_pages.rs` | keeps a scan pinned between its pages; the pages of a `crdt` table |
 //! | `files/` | the files of buckets |
 //! | `batch.rs`, `load.rs` | batches and transactions; files of rows |
 //! | `messages.rs`, `consumer.rs` | topics and messages of logs; one consumer |
@@ -56,6 +56,7 @@ mod cells;
 mod conditions;
 mod console;
 mod consumer;
+mod crdt_pages;
 mod deliveries;
 mod digest;
 mod endpoint;
@@ -139,6 +140,7 @@ struct Shared {
     answers: Capacity,
     /// Places for streamed answers.
     streams: Arc<Semaphore>,
+    open_scans: crdt_pages::OpenScans,
     loads: Places,
     replicas: replica::Places,
     bookmarks: ebla_graphql::Bookmarks,
@@ -192,6 +194,7 @@ pub async fn start(
         bodies: Capacity::default(),
         answers: Capacity::default(),
         streams: Arc::new(Semaphore::new(limits::STREAMS_MAX)),
+        open_scans: crdt_pages::OpenScans::default(),
         loads: Places::default(),
         replicas: replica::Places::default(),
         bookmarks: ebla_graphql::Bookmarks::default(),

@@ -4,18 +4,23 @@
 use super::answers::Answer;
 use super::api::Call;
 use super::cells::Cells;
+use super::crdt_pages::{self, Cursor};
 use super::lines::{self, Listing, address};
 use super::page_pins::PagePin;
 use super::percent::encode;
+use super::trouble::Trouble;
 use crate::operations::Returns;
 use crate::operations::rows::timestamp;
 use crate::operations::schema::Typed;
 use crate::output::{Notation, RowObject};
 use crate::parse;
 use bytes::Bytes;
-use ebla_client::{Client, Hlc, ReadPosition, Row, Scan, ScanStream, SessionToken, v1};
+use ebla_client::{Client, Hlc, ReadPosition, Row, Scan, ScanStream, SessionToken, Shown, v1};
 use ebla_kernel::key::successor;
+use ebla_kernel::limits::KEY_BYTES_MAX;
+use ebla_kernel::range::KeyRange;
 use futures::future::BoxFuture;
+use std::sync::Arc;
 
 /// `ebla range`.
 pub async fn rows(returns: Returns<RowObject>, mut call: Call) -> Answer {
@@ -26,6 +31,7 @@ pub async fn rows(returns: Returns<RowObject>, mut call: Call) -> Answer {
     let (reverse, keys_only) = (call.query.take_switch("reverse")?, call.query.take_switch("keys_only")?);
     let at = call.query.take("at", parse::at)?;
     let position = call.query.take("position", parse::session)?;
+    let shown: Option<Shown> = call.query.take("shown", str::parse)?;
     let cells = Cells::to_read(&mut call.query)?;
     call.query.end()?;
     let place = call.site.place_for_stream()?;
@@ -38,6 +44,14 @@ pub async fn rows(returns: Returns<RowObject>, mut call: Call) -> Answer {
         return cells.scan(returns, &table, scan, pin, place).await;
     }
     let typed = if keys_only { Typed(None) } else { Typed::cached(&client, &table).await? };
+    if at.is_none() && client.shape(&table).await?.is_crdt() {
+        let cursor =
+            Cursor { account: Arc::clone(&call.account), table, scan, shown: shown.unwrap_or_default() };
+        return crdt_pages::answer(returns, &call, cursor, typed, place).await;
+    }
+    if shown.is_some() {
+        return Err(Trouble::bad_request("shown continues a scan of a crdt table without at: leave it out"));
+    }
     let rows =
         client.scan_after(&table, scan.clone(), 0, position.map(|position| earlier(&scan, position)))?;
     lines::answer(returns, Rows { client, typed, table, scan, pin, last: None }, rows, place).await
@@ -86,7 +100,7 @@ impl Listing for Rows {
     }
 
     fn rest(&self, rows: &ScanStream) -> Option<String> {
-        let next = rest(&self.table, &self.scan, self.last.as_ref()?, rows.ts());
+        let next = rest(&self.table, &self.scan, self.last.as_ref()?, rows.ts())?;
         if let Some(at) = rows.ts() {
             self.pin.renew(at);
         }
@@ -97,18 +111,30 @@ impl Listing for Rows {
     }
 }
 
-/// The address of the same scan behind its `last` row, at the same time.
-pub fn rest(table: &str, scan: &Scan, last: &Bytes, ts: Option<Hlc>) -> String {
+/// The address of the same scan behind its `last` row, at the same time. None if no key can follow.
+pub fn rest(table: &str, scan: &Scan, last: &Bytes, ts: Option<Hlc>) -> Option<String> {
+    let mut rest = Scan { at: scan.at.or(ts), ..scan.clone() };
+    if scan.reverse {
+        rest.to = last.clone();
+    } else if last.len() < KEY_BYTES_MAX {
+        rest.from = successor(last);
+    } else {
+        // The successor of a longest key is too long for a bound.
+        rest.from = KeyRange::prefix(last.clone()).end()?.clone();
+    }
+    (rest.from != rest.to).then(|| address_of(table, &rest))
+}
+
+/// The address that asks for a scan.
+pub fn address_of(table: &str, scan: &Scan) -> String {
     let Scan { from, to, prefix, limit, reverse, keys_only, at } = scan;
-    let (from, to) = if *reverse { (from.clone(), last.clone()) } else { (successor(last), to.clone()) };
-    let at = at.or(ts);
     let path = format!("/v1/tables/{}/rows", encode(table.as_bytes()));
     address(
         &path,
         [
             ("prefix", (!prefix.is_empty()).then(|| encode(prefix))),
-            ("from", (!from.is_empty()).then(|| encode(&from))),
-            ("to", (!to.is_empty()).then(|| encode(&to))),
+            ("from", (!from.is_empty()).then(|| encode(from))),
+            ("to", (!to.is_empty()).then(|| encode(to))),
             ("limit", limit.map(|limit| limit.to_string())),
             ("reverse", reverse.then(|| true.to_string())),
             ("keys_only", keys_only.then(|| true.to_string())),

@@ -70,9 +70,9 @@ pub async fn write_lines(mut call: Call, body: Body) -> Answer {
         return written.map(|()| StatusCode::NO_CONTENT.into_response());
     };
     let count = counted(rejected.len() as u64, "line was", "lines were");
-    let hint = |others: &str| format!("{count} rejected, {others}. Line {number}: {why}");
+    let hint = |others: &str| format!("{count} rejected wholly or in part, {others}. Line {number}: {why}");
     Err(match written {
-        Ok(()) => in_part(Trouble::bad_request(hint("all others are written"))),
+        Ok(()) => in_part(Trouble::bad_request(hint("and everything else is written"))),
         Err(trouble) => with_more(trouble, &hint("too")),
     })
 }

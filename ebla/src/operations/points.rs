@@ -160,7 +160,7 @@ fn read_value(value: &RawValue, nan_bits: &Json) -> Result<f64, String> {
         }
         text if text.trim_matches('"') == INFINITE => Ok(f64::INFINITY),
         text if text.trim_matches('"') == LEAST => Ok(f64::NEG_INFINITY),
-        number => parse::float(number).map_err(|why| format!("the field \"value\": {why}")),
+        number => crate::points::value::number(number).map_err(|why| format!("the field \"value\": {why}")),
     }
 }
 
@@ -235,6 +235,7 @@ mod tests {
             (r#"{"series":"cpu","time":"2026-12-01T10:00:00Z","valeu":1}"#, "no field \"value\""),
             (r#"{"series":"cpu","time":86400,"value":1}"#, "1971"),
             (r#"{"series":"cpu","time":-86400,"value":1}"#, "1970"),
+            (r#"{"series":"cpu","time":1796119200,"value":9007199254740993}"#, "cannot hold"),
             (r#"{"series":"cpu","time":1796119200,"value":1e999}"#, "too large"),
             (r#"{"series":"cpu","time":1796119200,"value":[1,[2]]}"#, "not a number"),
             (r#"{"series":"cpu","time":1796119200,"value":null,"nan_bits":"3ff0000000000000"}"#, "nan_bits"),

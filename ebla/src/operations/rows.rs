@@ -51,6 +51,8 @@ fn reads() -> [Route; 2] {
                 Parameter::switch("reverse", "Read in descending key order."),
                 Parameter::switch("keys_only", "Return keys without values."),
                 Parameter::query("position", "A log position that the page before depends on. Only `next` sets it."),
+                Parameter::query("shown", "The rows of a `crdt` table that earlier pages have shown. Only `next` sets it.")
+                    .pattern("^[0-9]{1,18}-[0-9a-f]{1,16}$"),
                 at(),
                 column(),
                 versions(),

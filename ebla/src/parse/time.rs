@@ -64,7 +64,28 @@ pub fn time_us(text: &str) -> Result<u64, String> {
                 .to_owned(),
         );
     }
+    if is_finer(text) {
+        return Err("points have whole microseconds: round the time to those".to_owned());
+    }
     Ok(time_us)
+}
+
+/// Whether a valid time has digits below a microsecond, which [`time`] cuts off.
+fn is_finer(text: &str) -> bool {
+    let (fraction, places) = match decimal(text) {
+        Some((whole, fraction)) if whole >= VERSIONS.end => {
+            return whole % 1_000 > 0 || fraction.contains(|digit| digit != '0');
+        }
+        Some((whole, fraction)) => (fraction, places_of(whole)),
+        None if text.starts_with('-') => return false,
+        None => (text.split_once(['.', ',']).unwrap_or_default().1, 6),
+    };
+    fraction.bytes().take_while(u8::is_ascii_digit).skip(places).any(|digit| digit != b'0')
+}
+
+/// How many digits after the point of a Unix time are whole microseconds.
+fn places_of(whole: u64) -> usize {
+    unix_us(whole).checked_div(whole).unwrap_or(1_000_000).checked_ilog10().unwrap_or(0) as usize
 }
 
 /// Seconds, milliseconds, microseconds or nanoseconds since 1970, in microseconds.
@@ -85,8 +106,7 @@ fn time_from(text: &str, now: SystemTime) -> Result<At, &'static str> {
         Some((whole, fraction)) => {
             let whole_us = unix_us(whole);
             // Digits below a microsecond are cut off.
-            let places =
-                whole_us.checked_div(whole).unwrap_or(1_000_000).checked_ilog10().unwrap_or(0) as usize;
+            let places = places_of(whole);
             let fraction_us = format!("{fraction:0<places$.places$}").parse().unwrap_or(0);
             Ok(of(whole_us + fraction_us, None))
         }
@@ -176,7 +196,16 @@ mod tests {
             "2026-11-21T11:00:00,000500000+01:00",
         ] {
             assert_eq!(read(text).map(|at| at.time_us), Ok(TEN_US + 500), "{text}");
+            assert_eq!(time_us(text).is_err(), text.ends_with('9'), "a point has no such time: {text}");
         }
+    }
+
+    #[test]
+    fn the_time_of_a_point_is_not_rounded() {
+        assert_eq!(time_us("1795255200000500000"), Ok(TEN_US + 500));
+        assert!(
+            ["1795255200000500001", "2026-11-21T10:00:00.0005001Z"].iter().all(|text| time_us(text).is_err())
+        );
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! InfluxDB line protocol: `measurement,tag=value field=0.5,other=3i 1556813561098000000`.
 //!
-//! Each field is a series of its own, `measurement_field{tag="value"}`. Texts are no measurements: they are
-//! left out. So are lines that begin with `#`.
+//! Each field is a series of its own, `measurement_field{tag="value"}`. A field that a series cannot store,
+//! such as a text, is refused, and the other fields of its line count. Lines that begin with `#` are comments.
 //!
 //! - In names, a `\` stands before each blank, comma and equals sign. Everywhere else it is a character like
 //!   any other. So no name can end in a `\`.
@@ -9,7 +9,8 @@
 
 use super::labels::{Labels, METRIC, name_of};
 use super::limits::{REJECTED_BYTES, SERIES_BYTES};
-use crate::parse::{UNIX_TIMES_US, float, unix_us};
+use super::value;
+use crate::parse::{UNIX_TIMES_US, unix_us};
 use ebla_client::{Points, SeriesPoints};
 use std::collections::BTreeMap;
 
@@ -55,6 +56,11 @@ impl Precision {
         }
     }
 
+    /// Whether a time has nanoseconds that [`Self::to_us`] cuts off.
+    fn is_finer(self, time: u64) -> bool {
+        self.to_us(time) < time && !time.is_multiple_of(1_000)
+    }
+
     fn to_us(self, time: u64) -> u64 {
         let unit_us = match self {
             Self::Auto if unix_us(time) >= GUESSED_MIN_US => return unix_us(time),
@@ -74,11 +80,12 @@ impl Precision {
 pub struct Lines {
     /// By series.
     pub points: Vec<SeriesPoints>,
-    /// Lines that are none, by number from 1, and why.
+    /// Lines that are refused, wholly or in part, by number from 1, and why.
     pub rejected: Vec<(usize, String)>,
 }
 
-/// Reads lines. Points without a time have `now_us`, microseconds since 1970.
+/// Reads lines. The first point of a series without a time has `now_us`, microseconds since 1970, and each further one
+/// the next microsecond.
 ///
 /// `make_room` hears how much memory everything takes so far, without the text and its points: some bytes may
 /// be a series of their own, and each field of a long line has the name of the line.
@@ -91,7 +98,7 @@ pub fn read<E>(
     now_us: u64,
     mut make_room: impl FnMut(usize) -> Result<(), E>,
 ) -> Result<Lines, E> {
-    let (mut all, mut rejected): (BTreeMap<String, Points>, _) = (BTreeMap::new(), Vec::new());
+    let (mut all, mut rejected): (BTreeMap<String, (Points, u64)>, _) = (BTreeMap::new(), Vec::new());
     let mut held = 0;
     let (mut rest, mut number) = (text.strip_prefix('\u{feff}').unwrap_or(text), 1);
     while !rest.is_empty() {
@@ -101,29 +108,31 @@ pub fn read<E>(
             let whole = line_end(rest);
             let line = rest[..whole].trim();
             make_room(held + weight_of(line))?;
-            match read_line(line, precision) {
-                Ok(Line { series, time_us }) => {
+            let refusal = match read_line(line, precision) {
+                Ok(Line { series, time_us, left_out }) => {
                     end = whole;
-                    let time_us = time_us.unwrap_or(now_us);
                     for (name, value) in series {
-                        let points = all.entry(name).or_insert_with_key(|name| {
+                        let (points, untimed) = all.entry(name).or_insert_with_key(|name| {
                             held += SERIES_BYTES + name.len();
-                            Points::of_width(1)
+                            (Points::of_width(1), 0)
                         });
-                        points.push(time_us, &[value]);
+                        points.push(time_us.unwrap_or(now_us + *untimed), &[value]);
+                        *untimed += u64::from(time_us.is_none());
                     }
+                    left_out
                 }
                 // Its text may lack its end. Then the next line is one of its own.
-                Err(why) => {
-                    held += REJECTED_BYTES + why.len();
-                    rejected.push((number, why));
-                }
+                Err(why) => Some(why),
+            };
+            if let Some(why) = refusal {
+                held += REJECTED_BYTES + why.len();
+                rejected.push((number, why));
             }
         }
         number += rest[..end].matches('\n').count() + 1;
         rest = rest.get(end + 1..).unwrap_or_default();
     }
-    let points = all.into_iter().map(|(series, points)| SeriesPoints { series: series.into(), points });
+    let points = all.into_iter().map(|(series, (points, _))| SeriesPoints { series: series.into(), points });
     Ok(Lines { points: points.collect(), rejected })
 }
 
@@ -153,8 +162,10 @@ fn line_end(lines: &str) -> usize {
 }
 
 struct Line {
-    series: Vec<(String, f64)>,
+    series: BTreeMap<String, f64>,
     time_us: Option<u64>,
+    /// Why a field is not among the series.
+    left_out: Option<String>,
 }
 
 fn read_line(line: &str, precision: Precision) -> Result<Line, String> {
@@ -163,7 +174,7 @@ fn read_line(line: &str, precision: Precision) -> Result<Line, String> {
         return Err("it has no measurement".to_owned());
     }
     let measurement = plain(measurement);
-    let (mut labels, mut series) = (Labels::new(), Vec::new());
+    let (mut labels, mut series, mut left_out) = (Labels::new(), BTreeMap::new(), None);
     while let Some(tag) = rest.strip_prefix(',') {
         let (name, value) = until(tag, "=, ");
         let (value, behind) = until(value.strip_prefix('=').unwrap_or_default(), ", ");
@@ -175,6 +186,9 @@ fn read_line(line: &str, precision: Precision) -> Result<Line, String> {
                 "the value of the tag {name:?} ends in a backslash, which escapes the separator after it: remove \
                  the backslash, or write \\ before each = in the value"
             ));
+        }
+        if name == METRIC {
+            return Err(format!("the tag {METRIC} is reserved for the name of the metric: rename it"));
         }
         if labels.insert(plain(name), plain(value)).is_some() {
             return Err(format!("the tag {name:?} appears twice: give it once"));
@@ -190,9 +204,16 @@ fn read_line(line: &str, precision: Precision) -> Result<Line, String> {
         let value = value.strip_prefix('=').filter(|_| !name.is_empty());
         let value = value.ok_or_else(|| format!("{name:?} is not a field: write it as NAME=VALUE"))?;
         let (value, behind) = value_of(value)?;
-        if let Some(value) = value {
-            labels.insert(METRIC.to_owned(), format!("{measurement}_{}", plain(name)));
-            series.push((name_of(&labels), value));
+        labels.insert(METRIC.to_owned(), format!("{measurement}_{}", plain(name)));
+        match value.and_then(|value| Ok((exact_name(&labels)?, value))) {
+            Ok((series_name, value)) => {
+                if series.insert(series_name, value).is_some() {
+                    return Err(format!("the field {name:?} appears twice: give it once"));
+                }
+            }
+            Err(why) => {
+                _ = left_out.get_or_insert_with(|| format!("the field {name:?} is not stored, because {why}"))
+            }
         }
         match behind.strip_prefix(',') {
             Some(more) => rest = more,
@@ -203,7 +224,13 @@ fn read_line(line: &str, precision: Precision) -> Result<Line, String> {
         }
     }
     let time_us = if rest.is_empty() { None } else { Some(time_of(rest, precision)?) };
-    Ok(Line { series, time_us })
+    Ok(Line { series, time_us, left_out })
+}
+
+/// The name of a series, unless a replacement character stands for bytes that were not UTF-8.
+fn exact_name(labels: &Labels) -> Result<String, String> {
+    let name = Some(name_of(labels)).filter(|name| !name.contains(char::REPLACEMENT_CHARACTER));
+    name.ok_or_else(|| "its name or a tag is not UTF-8: send the lines in UTF-8".to_owned())
 }
 
 /// Whether a tag value runs on into the next tag or field: an escaped separator comes before a bare `=`. InfluxDB
@@ -214,9 +241,12 @@ fn swallows_more(value: &str) -> bool {
 
 /// A timestamp in microseconds. One in 1970, or a thousand years ahead, was meant in another unit.
 fn time_of(text: &str, precision: Precision) -> Result<u64, String> {
-    match text.parse::<u64>().map(|time| precision.to_us(time)) {
-        Ok(time_us) if UNIX_TIMES_US.contains(&time_us) => Ok(time_us),
-        Ok(time_us) => {
+    match text.parse::<u64>().map(|time| (precision.to_us(time), precision.is_finer(time))) {
+        Ok((time_us, false)) if UNIX_TIMES_US.contains(&time_us) => Ok(time_us),
+        Ok((time_us, true)) if UNIX_TIMES_US.contains(&time_us) => Err(format!(
+            "the time {text} has nanoseconds, and points have whole microseconds: set the sender's precision to us"
+        )),
+        Ok((time_us, _)) => {
             let place = if time_us < UNIX_TIMES_US.start { "in 1970" } else { "centuries ahead" };
             Err(format!(
                 "the time {text} is {place}: give its unit as `precision`, such as precision=s or \
@@ -232,8 +262,11 @@ fn time_of(text: &str, precision: Precision) -> Result<u64, String> {
     }
 }
 
-/// The value of a field, none for a text, and what follows.
-fn value_of(fields: &str) -> Result<(Option<f64>, &str), String> {
+/// A valid value, or why a series cannot store it.
+type Storable = Result<f64, String>;
+
+/// The value of a field, and what follows.
+fn value_of(fields: &str) -> Result<(Storable, &str), String> {
     if let Some(text) = fields.strip_prefix('"') {
         let mut is_escaped = false;
         let end = text.bytes().position(|byte| {
@@ -244,22 +277,22 @@ fn value_of(fields: &str) -> Result<(Option<f64>, &str), String> {
         let is_over = |behind: &&str| behind.is_empty() || behind.starts_with([',', ' ']);
         let behind = end.map(|end| &text[end + 1..]).filter(is_over);
         return Ok((
-            None,
+            Err("it is a string, and a series stores numbers: send it as a tag, or leave it out".to_owned()),
             behind.ok_or("a string is not terminated: write \" after it, and \\ before quotes in it")?,
         ));
     }
     let (value, behind) = until(fields, ", ");
     let number = match value {
-        "t" | "T" | "true" | "True" | "TRUE" => Some(1.0),
-        "f" | "F" | "false" | "False" | "FALSE" => Some(0.0),
+        "t" | "T" | "true" | "True" | "TRUE" => Some(Ok(1.0)),
+        "f" | "F" | "false" | "False" | "FALSE" => Some(Ok(0.0)),
         _ => match (value.strip_suffix('i'), value.strip_suffix('u')) {
-            (Some(whole), _) => whole.parse::<i64>().ok().map(|whole| whole as f64),
-            (None, Some(whole)) => whole.parse::<u64>().ok().map(|whole| whole as f64),
-            (None, None) => float(value).ok(),
+            (Some(whole), _) => whole.parse::<i64>().ok().map(|whole| value::integer(whole.into())),
+            (None, Some(whole)) => whole.parse::<u64>().ok().map(|whole| value::integer(whole.into())),
+            (None, None) => value.parse::<f64>().is_ok().then(|| value::number(value)),
         },
     };
     let number = number.ok_or_else(|| format!("{value:?} is not a valid field value"))?;
-    Ok((Some(number), behind))
+    Ok((number, behind))
 }
 
 /// The text up to the first of some characters that has no `\` before it, and the rest from there on.
@@ -314,7 +347,7 @@ mod tests {
     #[test]
     fn each_field_is_a_series() {
         let text = "\u{feff}# a comment\n\n  \r\n\
-            cpu,host=a,cpu=cpu0 usage_idle=98.5,procs=3i,on=t,note=\"a b,c=d\" 1556813561098000000\n\
+            cpu,host=a,cpu=cpu0 usage_idle=98.5,procs=3i,on=t 1556813561098000000\n\
             my\\ room,place=a\\,b\\=c temp=-1e2\r\n";
         assert_eq!(
             points(text),
@@ -339,10 +372,11 @@ mod tests {
     #[test]
     fn a_text_may_have_line_ends_and_one_without_an_end_spoils_its_line_only() {
         let text = "log,host=a text=\"first\nsecond \\\"third\\\", v=2\",n=1i\nlog,host=b n=2i\n";
-        assert_eq!(names(text), ["log_n{host=\"a\"}", "log_n{host=\"b\"}"]);
+        let lines = read(text, Precision::default());
+        assert_eq!((lines.points.len(), lines.rejected.len()), (2, 1));
         let text = "a text=\"no end,n=1\nb text=\"x\",n=2\nc n=x\nd text=\"no end\ne n=4";
         let lines = read(text, Precision::default());
-        assert_eq!(lines.rejected.iter().map(|(line, _)| *line).collect::<Vec<_>>(), [1, 3, 4]);
+        assert_eq!(lines.rejected.iter().map(|(line, _)| *line).collect::<Vec<_>>(), [1, 2, 3, 4]);
         let names: Vec<&[u8]> = lines.points.iter().map(|points| &points.series[..]).collect();
         assert_eq!(names, [b"b_n", b"e_n"]);
     }
@@ -418,8 +452,24 @@ mod tests {
             assert!(rejection(line, Precision::Auto).contains("backslash"), "{line}");
         }
         assert!(rejection("a,host=a,host=b v=1", Precision::Auto).contains("twice"));
-        assert!(rejection("a v=1e999", Precision::Auto).contains("1e999"));
+        assert!(rejection("a v=1e999", Precision::Auto).contains("too large"));
         assert_eq!(names(r"a,url=/?b=c,x=a\,b\=c v=1"), [r#"a_v{url="/?b=c",x="a,b=c"}"#]);
+    }
+
+    #[test]
+    fn what_would_not_read_back_is_refused() {
+        for (line, hint) in [
+            (r#"door state="a b,c=d""#, "string"),
+            ("a v=9007199254740993i", "cannot hold"),
+            ("a v=18446744073709551615u", "cannot hold"),
+            ("a v=1 1700000000000000100", "nanoseconds"),
+            ("a v=1,v=2", "twice"),
+            ("a,__name__=b v=1", "reserved"),
+            ("a,city=z\u{fffd}rich v=1", "UTF-8"),
+        ] {
+            assert!(rejection(line, Precision::Auto).contains(hint), "{line}");
+        }
+        assert_eq!(points("a v=1\na v=2"), [("a_v".to_owned(), 7, 1.0), ("a_v".to_owned(), 8, 2.0)]);
     }
 
     proptest! {

@@ -9,6 +9,7 @@
 //! | `lines.rs` | InfluxDB line protocol |
 //! | `remote.rs` | messages of Prometheus, and what they mean |
 //! | `selector.rs` | the series that a query of Prometheus selects |
+//! | `value.rs` | the numbers that a series can store |
 //! | `weight.rs`, `limits.rs` | memory that such a message takes; memory for everything else |
 //!
 //! Knows nothing of HTTP.
@@ -18,4 +19,5 @@ mod limits;
 pub mod lines;
 pub mod remote;
 pub mod selector;
+pub mod value;
 pub mod weight;

@@ -27,7 +27,10 @@ pub struct TimeSeries {
     /// In order of time.
     #[prost(message, repeated, tag = "2")]
     pub samples: Vec<Sample>,
-    /// What this release does not keep.
+    /// Refused.
+    #[prost(bytes = "vec", repeated, tag = "3")]
+    pub exemplars: Vec<Vec<u8>>,
+    /// Refused.
     #[prost(bytes = "vec", repeated, tag = "4")]
     pub histograms: Vec<Vec<u8>>,
 }
@@ -142,12 +145,20 @@ pub fn encode(message: &impl Message) -> Result<Vec<u8>, String> {
 /// The points of a request, and why some of its samples are not among them.
 pub fn points(request: WriteRequest) -> (Vec<SeriesPoints>, Option<&'static str>) {
     let (mut all, mut left_out) = (BTreeMap::<String, Points>::new(), None);
-    for TimeSeries { labels, samples, histograms } in request.series {
+    for TimeSeries { labels, samples, exemplars, histograms } in request.series {
+        if !exemplars.is_empty() {
+            left_out = Some("exemplars are not supported: set `send_exemplars: false` at the sender");
+        }
         if !histograms.is_empty() {
             left_out =
                 Some("native histograms are not supported: configure Prometheus to use classic histograms");
         }
+        let count = labels.len();
         let labels: Labels = labels.into_iter().map(|label| (label.name, label.value)).collect();
+        if labels.len() < count {
+            left_out = Some("a series has a label twice: give each label once");
+            continue;
+        }
         let points = all.entry(name_of(&labels)).or_insert_with(|| Points::of_width(1));
         for sample in samples {
             match us_of(sample.time_ms) {
@@ -183,7 +194,7 @@ pub fn answer(labels: Labels, points: &Points) -> TimeSeries {
         time_ms: i64::try_from(time_us / 1_000).unwrap_or(i64::MAX),
     });
     let labels = labels.into_iter().map(label).collect();
-    TimeSeries { labels, samples: samples.collect(), histograms: Vec::new() }
+    TimeSeries { labels, samples: samples.collect(), exemplars: Vec::new(), histograms: Vec::new() }
 }
 
 #[cfg(test)]
@@ -198,6 +209,7 @@ mod tests {
         TimeSeries {
             labels: [(METRIC, "up"), ("instance", "a:9100"), ("job", "node")].map(label).to_vec(),
             samples: vec![Sample { value: 1.0, time_ms: NOW_MS }, Sample { value: 0.0, time_ms: NOW_MS + 1 }],
+            exemplars: Vec::new(),
             histograms: Vec::new(),
         }
     }

@@ -19,6 +19,7 @@ pub struct Part {
 
 const LABEL: Part = Part { tag: 1, bytes: 160, parts: &[] };
 const SAMPLE: Part = Part { tag: 2, bytes: 80, parts: &[] };
+const EXEMPLAR: Part = Part { tag: 3, bytes: 96, parts: &[] };
 const HISTOGRAM: Part = Part { tag: 4, bytes: 96, parts: &[] };
 const MATCHER: Part = Part { tag: 3, bytes: 512, parts: &[] };
 
@@ -31,7 +32,7 @@ pub trait Weighed: Message + Default {
 impl Weighed for WriteRequest {
     /// Series.
     const PARTS: &'static [Part] =
-        &[Part { tag: 1, bytes: SERIES_BYTES, parts: &[LABEL, SAMPLE, HISTOGRAM] }];
+        &[Part { tag: 1, bytes: SERIES_BYTES, parts: &[LABEL, SAMPLE, EXEMPLAR, HISTOGRAM] }];
 }
 
 impl Weighed for ReadRequest {
@@ -100,6 +101,7 @@ mod tests {
         TimeSeries {
             labels: vec![Label::default(); labels],
             samples: vec![Sample::default(); samples],
+            exemplars: Vec::new(),
             histograms: vec![Vec::new(); histograms],
         }
     }

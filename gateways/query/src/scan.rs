@@ -1,7 +1,7 @@
 //! The pages of a scan over all tablets of its range.
 
 use crate::RESPONSE_BYTES;
-use ebla_client::{Bytes, Client, Error, Hlc, ReadPosition, Reason, Row, Scan, ScanStream, Value, v1};
+use ebla_client::{Bytes, Client, Error, Hlc, ReadPosition, Reason, Row, Scan, ScanStream, Shown, Value, v1};
 use ebla_kernel::key::successor;
 use ebla_kernel::limits::KEY_BYTES_MAX;
 use ebla_proto::convert::scan_range;
@@ -53,6 +53,10 @@ pub(crate) async fn pages(
         let key;
         (at_ts, given, key, earlier) =
             parse_resume(&resume).filter(|(.., key, _)| range.contains(key)).ok_or_else(foreign)?;
+        // Only a scan of a `crdt` table has no timestamp, and its snapshot has ended with its stream.
+        if at_ts == 0 {
+            return Err(Shown::changed());
+        }
         if reverse { scan.to = successor(&key) } else { scan.from = key }
     }
     (scan.at, scan.limit) =

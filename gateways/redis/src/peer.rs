@@ -19,6 +19,8 @@ pub(crate) struct Peer {
     pub killed: Notify,
     /// Notified after another task has changed its state.
     pub news: Notify,
+    /// Notified after its session has ended a wait, or itself.
+    pub settled: Notify,
     began: Instant,
     commands: AtomicU64,
     state: Mutex<State>,
@@ -39,6 +41,8 @@ pub(crate) struct State {
     /// Set by `CLIENT UNBLOCK`: whether the wait ends with an error.
     pub unblocked: Option<bool>,
     pub is_stopping: bool,
+    /// Its session is over, and has put back what a pop had taken.
+    pub has_ended: bool,
     mail: Vec<Bytes>,
     mail_bytes: usize,
 }
@@ -66,6 +70,7 @@ impl Peer {
             own_address,
             killed: Notify::new(),
             news: Notify::new(),
+            settled: Notify::new(),
             began: Instant::now(),
             commands: AtomicU64::new(0),
             state: Mutex::default(),
@@ -83,6 +88,17 @@ impl Peer {
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         lock(&self.state)
+    }
+
+    /// Waits until its state passes a test, or its session is over.
+    pub(crate) async fn until(&self, passes: impl Fn(&State) -> bool) {
+        loop {
+            let settled = self.settled.notified();
+            if Some(self.state()).is_some_and(|state| state.has_ended || passes(&state)) {
+                return;
+            }
+            settled.await;
+        }
     }
 
     /// Queues a message in the protocol of the connection, or closes a subscriber that does not keep up.

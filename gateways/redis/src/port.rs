@@ -144,6 +144,8 @@ impl Gateway {
             ended = session.run() => ended,
         };
         Box::pin(session.finish()).await;
+        peer.state().has_ended = true;
+        peer.settled.notify_waiters();
         ended
     }
 }

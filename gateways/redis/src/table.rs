@@ -1,7 +1,7 @@
 //! Calls to the leaders of a Redis table.
 
 use bytes::Bytes;
-use ebla_client::{Client, Error, Reason, v1};
+use ebla_client::{Client, Error, Hlc, ReadPin, Reason, v1};
 use ebla_proto::definition::{definitions, to_wire};
 use ebla_redis::protocol::{Refusal, Reply, err};
 use ebla_redis::{Call, DIALECT, Events, Outcome, Pipeline, Receipts, Request, Settings};
@@ -16,6 +16,8 @@ pub struct RedisTable {
     pub(crate) is_in_memory: bool,
     pub(crate) receipts: Receipts,
     record: Weak<v1::Table>,
+    /// It only reads, at this timestamp.
+    snapshot: Option<(Hlc, Arc<ReadPin>)>,
 }
 
 impl RedisTable {
@@ -72,7 +74,14 @@ impl RedisTable {
             Settings::of(&definitions(&table)).ok_or_else(|| none(Reason::WrongShape))?;
         let is_in_memory = table.spec.is_some_and(|spec| spec.kind() == v1::TableKind::Memory);
         let (receipts, record) = (receipts(&table.spec.unwrap_or_default()), Arc::downgrade(&table));
-        Ok(Self { client, name: name.to_owned(), has_slots, is_in_memory, receipts, record })
+        Ok(Self { client, name: name.to_owned(), has_slots, is_in_memory, receipts, record, snapshot: None })
+    }
+
+    /// The table as it is now, for reads of any duration.
+    pub(crate) async fn snapshot(self) -> Result<Self, Error> {
+        let at = self.client.now(&self.name).await?;
+        let pin = Arc::new(ReadPin::new(&self.client, &self.name, at));
+        Ok(Self { snapshot: Some((at, pin)), ..self })
     }
 
     /// False once the client has dropped its record, as when the table is changed or created again. It takes no lock.
@@ -123,6 +132,11 @@ impl RedisTable {
     }
 
     pub(crate) async fn send(&self, call: Call) -> Result<Outcome, Error> {
+        if let Some((at, pin)) = &self.snapshot {
+            pin.progress.note();
+            let request = v1::EditRequest { snapshot: true, at_ts: at.0, ..self.request(call) };
+            return Box::pin(self.client.edit(request)).await.map(ran);
+        }
         if let ([edit], true) = (&call.edits[..], call.is_read) {
             let (answer, _) =
                 self.client.edit_one((&self.name, &call.key), (DIALECT.name, edit), true).await?;

@@ -68,7 +68,10 @@ pub const CHUNK_ROWS: usize = 256;
 /// Rows among which a random one is chosen. A single one would favour those after a gap of hashes.
 pub const SAMPLE_ROWS: usize = 16;
 
-/// Keys up to which `DBSIZE` counts. Their hashes then give the rest within one percent.
+/// Keys of a tablet that `DBSIZE` reads, which takes some seconds.
+pub const DBSIZE_KEYS_MAX: usize = 5_000_000;
+
+/// Keys up to which `INFO` counts. Their hashes then give the rest within one percent.
 pub const COUNTED_KEYS_MAX: usize = 100_000;
 
 /// Rows that a step of the tidy walk reads or deletes. `FLUSHDB` deletes as many without a range tombstone.

@@ -39,7 +39,7 @@ impl Caller {
             Some(Op::Add(add)) => check(Keys::One(&add.key)),
             Some(Op::Replay(replay)) => check(Keys::One(&replay.key)),
             Some(Op::DeleteRange(range)) => {
-                check(Keys::Range(&convert::range(range.from.clone(), range.to.clone())?))
+                check(Keys::Range(&convert::asked_range(range.from.clone(), range.to.clone())?))
             }
             Some(Op::Append(append)) => check(Keys::Range(&topic_range(&append.topic))),
             // Rights to a series table hold for all of it: its rows begin with a hash.

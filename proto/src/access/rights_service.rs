@@ -21,7 +21,7 @@ impl RightsService for RightsCheck {
     ) -> Result<Response<CheckRightResponse>, Status> {
         let (caller, CheckRightRequest { table, from, to, or_operate }) =
             (Caller::of(&request)?, request.into_inner());
-        let range = convert::range(from, to)?;
+        let range = convert::asked_range(from, to)?;
         let rows = Object::Table(&table, Keys::Range(&range));
         if !(or_operate && caller.may(Action::Operate, rows)) {
             caller.check(Action::Read, rows)?;

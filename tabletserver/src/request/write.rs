@@ -511,7 +511,9 @@ fn check_groups(ops: &[Op], calls: u32, table: &TableInfo) -> Result<(), ApiErro
 /// Only dialects write large rows.
 #[inline]
 pub fn check_not_large(ops: &[Op]) -> Result<(), ApiError> {
-    if ops.iter().any(|op| ebla_kernel::key::is_large(op.action.route_key())) {
+    // An empty range delete begins at such a key.
+    let mut rows = ops.iter().filter(|op| !matches!(op.action, Action::DeleteRange { .. }));
+    if rows.any(|op| ebla_kernel::key::is_large(op.action.route_key())) {
         let hint = r"keys that end with \xffebla.large\xff are reserved: use another key";
         return Err(ApiError::new(Reason::BadRequest, hint));
     }

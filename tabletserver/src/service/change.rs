@@ -26,7 +26,7 @@ impl ChangeService for Changes {
         request: Request<ReadChangesRequest>,
     ) -> Result<Response<ReadChangesResponse>, Status> {
         let (caller, request) = (Caller::of(&request)?, request.into_inner());
-        let range = convert::range(request.from.clone(), request.to.clone())?;
+        let range = convert::asked_range(request.from.clone(), request.to.clone())?;
         caller.check(Action::Read, Object::Table(&request.table, Keys::Range(&range)))?;
         // The stored keys of other shapes are not those that rights name. They need the rights of a backup.
         if !self.node.table(&request.table)?.shape.has_keys() {

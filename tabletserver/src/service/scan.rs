@@ -63,8 +63,8 @@ const RESUME_FORMAT: u8 = 1;
 #[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub(super) struct Resume {
     format: u8,
-    /// The scan's timestamp.
-    at: Hlc,
+    /// The scan's timestamp. A scan without one has the state of its copy here (`scan_alone.rs`).
+    pub(super) at: Hlc,
     /// First key of a forward scan, exclusive upper end of a reverse one.
     pub(super) key: Bytes,
     /// Rows given so far, for the limit.

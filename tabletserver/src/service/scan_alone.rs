@@ -2,6 +2,8 @@
 //! is not folded there.
 //!
 //! A stream reads each tablet from one snapshot. Without one, a page is what the copy shows when it is read.
+//! A scan continues within a tablet only from its snapshot, or while the copy is unchanged. Anything else could show a
+//! part of a batch, and fails with `CONFLICT`.
 //! A scan at a timestamp reads folded rows only, like one of any other table (`scan.rs`).
 
 use super::scan::{Resume, cut, resume};
@@ -29,6 +31,7 @@ use ebla_proto::message::ReaderLimit;
 use ebla_proto::v1;
 use prost::Message as _;
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 /// What is left of a scan.
@@ -42,6 +45,24 @@ struct Asked {
     given: u64,
     left: Option<u64>,
     reader: ReaderLimit,
+    /// The state of the copy that the page before has shown.
+    earlier: Option<CopyState>,
+    /// That which this page shows, or an older one.
+    state: CopyState,
+}
+
+/// A hash of the writes that a copy has. It changes with each of them.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+struct CopyState(u64);
+
+impl CopyState {
+    fn of(tablet: &TabletHandle) -> Self {
+        let mut hash = DefaultHasher::new();
+        let writes =
+            tablet.journal().and_then(|copy| copy.with(|open| (open.at.pos, open.journal.unfolded())));
+        (tablet.id, writes).hash(&mut hash);
+        Self(hash.finish())
+    }
 }
 
 /// A tablet at the time when a stream reached it.
@@ -51,6 +72,7 @@ struct Snapshot {
     journal: Option<(JournalSnapshot, ReadPin)>,
     /// Decides which values have expired.
     now: Hlc,
+    state: CopyState,
 }
 
 impl Snapshot {
@@ -59,11 +81,12 @@ impl Snapshot {
         // Only a firm pin stops a floor that is above it. No `crdt` table is in memory, so none has to revoke it.
         let pin =
             node.pins.pin(tablet.table, PinKind::Firm, Hlc::new(now.ms().saturating_sub(SNAPSHOT_PIN_MS), 0));
+        let state = CopyState::of(&tablet);
         let journal = tablet.journal().and_then(|copy| JournalSnapshot::take(copy, &budget));
         if journal.is_none() {
             tracing::debug!(tablet = tablet.id.0, "a scan gets no snapshot, and reads the present");
         }
-        Self { tablet, journal: journal.map(|journal| (journal, pin)), now }
+        Self { tablet, journal: journal.map(|journal| (journal, pin)), now, state }
     }
 }
 
@@ -95,13 +118,18 @@ fn send_page(
     snapshot: &mut Option<Snapshot>,
     burst: &Burst<v1::ScanResponse>,
 ) -> Result<bool, ApiError> {
-    let Some(asked) = Asked::new(node, request)? else { return Ok(false) };
+    let Some(mut asked) = Asked::new(node, request)? else { return Ok(false) };
     let tablet = asked.tablet(node)?;
     drop(snapshot.take_if(|snapshot| !Arc::ptr_eq(&snapshot.tablet, &tablet)));
     let limits = PageLimits { bytes_max: burst.page_bytes(SCAN_PAGE.bytes_max), ..SCAN_PAGE };
-    let mut page = if snapshot.is_none() { asked.probe(node, &tablet, &limits)? } else { None };
+    let is_first = snapshot.is_none();
+    let mut page = if is_first { asked.probe(node, &tablet, &limits)? } else { None };
     if page.as_ref().is_none_or(|page| !page.tablet_done) {
         let snapshot = snapshot.get_or_insert_with(|| Snapshot::take(node, Arc::clone(&tablet)));
+        if is_first {
+            asked.check_unchanged(&tablet)?;
+        }
+        asked.state = snapshot.state;
         page = asked.read_snapshot(node, snapshot, &limits)?.or(page);
     }
     let page = page.map_or_else(|| asked.read(node, &tablet, &limits), Ok)?;
@@ -116,7 +144,7 @@ fn send_page(
 /// # Errors
 /// As the API says of `Scan`.
 pub(super) async fn page(node: &Arc<Node>, request: &v1::ScanRequest) -> Result<Bytes, ApiError> {
-    let Some(asked) = Asked::new(node, request)? else { return Ok(nothing_left()) };
+    let Some(mut asked) = Asked::new(node, request)? else { return Ok(nothing_left()) };
     asked.wait(node, request.merged_copies).await?;
     let node = Arc::clone(node);
     let read = from_file(move || {
@@ -143,7 +171,33 @@ impl Asked {
         let left = (request.limit > 0).then(|| request.limit.saturating_sub(given));
         let (keys_only, count_only) = (request.keys_only, request.count_only);
         let range = range.filter(|_| left != Some(0));
-        Ok(range.map(|range| Self { table, range, order, keys_only, count_only, given, left, reader }))
+        let (earlier, state) = (resume.map(|resume| CopyState(resume.at.0)), CopyState::default());
+        Ok(range.map(|range| Self {
+            table,
+            range,
+            order,
+            keys_only,
+            count_only,
+            given,
+            left,
+            reader,
+            earlier,
+            state,
+        }))
+    }
+
+    /// Refuses to continue within a tablet that has changed since the page before. Ask after the read.
+    fn check_unchanged(&self, tablet: &TabletHandle) -> Result<(), ApiError> {
+        let begins_tablet = match self.order {
+            Order::Forward => self.range.start() == tablet.range.start(),
+            Order::Reverse => self.range.end() == tablet.range.end(),
+        };
+        if begins_tablet || self.earlier.is_none_or(|earlier| earlier == CopyState::of(tablet)) {
+            return Ok(());
+        }
+        let hint = "the crdt table has changed since the last page, and the scan has no snapshot of it: discard its \
+                    rows, and scan again, a smaller range, or at a timestamp";
+        Err(ApiError::new(Reason::Conflict, hint))
     }
 
     async fn wait(&self, node: &Node, merged_copies: u32) -> Result<(), ApiError> {
@@ -164,7 +218,7 @@ impl Asked {
 
     /// Reads a page of what the copy shows now.
     fn read(
-        &self,
+        &mut self,
         node: &Node,
         tablet: &TabletHandle,
         limits: &PageLimits,
@@ -172,11 +226,13 @@ impl Asked {
         let journal = tablet.journal().ok_or_else(|| not_open(tablet))?;
         let whole = self.range.intersect(&tablet.range);
         let whole = whole.ok_or_else(|| node.elsewhere(&self.table, self.range.start()))?;
+        self.state = CopyState::of(tablet);
         loop {
             let at = journal.at().ok_or_else(|| not_open(tablet))?;
             let range = journal.narrowed(&whole, self.order == Order::Reverse, limits.rows_max);
             let (seen, folded) = self.folded(node, tablet, (range, at.ts), limits)?;
             if let Some(shown) = journal.show_all(&seen, folded, at.pos.seq) {
+                self.check_unchanged(tablet)?;
                 return Ok(self.answer(node, tablet, (&whole, &seen), shown, node.time_alone()));
             }
         }
@@ -184,7 +240,7 @@ impl Asked {
 
     /// The first page of a scan that may be short. If it is the only one of its tablet, the scan needs no snapshot.
     fn probe(
-        &self,
+        &mut self,
         node: &Node,
         tablet: &TabletHandle,
         limits: &PageLimits,
@@ -300,7 +356,7 @@ impl Asked {
     }
 
     fn token(&self, key: Bytes, given: u64) -> Bytes {
-        Resume::new(Hlc::MIN, key, given).encode()
+        Resume::new(Hlc(self.state.0), key, given).encode()
     }
 }
 

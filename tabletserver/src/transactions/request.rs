@@ -59,7 +59,7 @@ pub(crate) fn span(wire: &v1::Span) -> Result<KeyRange, ApiError> {
         return Ok(KeyRange::only(&wire.key));
     };
     match wire.key.len().max(to.len()) {
-        ..=BOUND_BYTES_MAX => convert::range(wire.key.clone(), to.clone()),
+        ..=BOUND_BYTES_MAX => convert::asked_range(wire.key.clone(), to.clone()),
         bytes => Err(BadRequest::KeyTooLong { bytes }.into()),
     }
 }

@@ -109,6 +109,10 @@ impl Session {
             self.gateway.forget(peer);
             if peer.id == self.peer.id { self.is_closing = true } else { peer.killed.notify_one() }
         }
+        // Until then, a blocked one could take what the caller adds next.
+        for peer in peers.iter().filter(|peer| peer.id != self.peer.id) {
+            peer.until(|state| state.has_ended).await;
+        }
         Ok(peers.len().into())
     }
 
@@ -116,9 +120,13 @@ impl Session {
         let Some(peer) = self.peers().await.into_iter().find(|peer| peer.id.cast_signed() == id) else {
             return Ok(false.into());
         };
-        let mut state = peer.state();
-        state.unblocked = state.is_blocked.then_some(with_error);
+        let is_blocked = {
+            let mut state = peer.state();
+            state.unblocked = state.is_blocked.then_some(with_error);
+            state.is_blocked
+        };
         peer.news.notify_one();
-        Ok(state.is_blocked.into())
+        peer.until(|state| state.unblocked.is_none()).await;
+        Ok(is_blocked.into())
     }
 }

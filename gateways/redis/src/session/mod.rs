@@ -378,6 +378,7 @@ impl Session {
         };
         let mut state = peer.state();
         state.is_blocked = false;
+        peer.settled.notify_waiters();
         Ok(match state.unblocked.take() {
             _ if !outcome.as_ref().is_ok_and(Outcome::is_blocked) => outcome,
             Some(true) => Ok(Outcome::Refused(Refusal::of("UNBLOCKED client unblocked via CLIENT UNBLOCK"))),

@@ -8,7 +8,7 @@ use ebla_client::{Error, Reason};
 use ebla_redis::protocol::{Reply, Resp};
 use std::io::{self, Write};
 
-/// Exports one database, or all.
+/// Exports one database, or all, at one timestamp.
 ///
 /// # Errors
 /// Those of `out`. An [`Error`] of the cluster is wrapped.
@@ -19,6 +19,7 @@ pub async fn export(table: RedisTable, only: Option<u8>, mut out: impl Write) ->
         return Err(io::Error::other(Error::new(Reason::BadRequest, hint)));
     }
     let databases: Vec<u32> = only.map_or(0..count, |db| db..db + 1).map(u32::from).collect();
+    let table = table.snapshot().await.map_err(io::Error::other)?;
     let (mut batches, reader) =
         Sink::start(count, move |sink| server::copy(&mut Link::of_table(table), &databases, sink));
     let (mut report, mut selected, mut written) = (Report::default(), None, Ok(()));

@@ -1,4 +1,4 @@
-//! Reads a running Redis or a table with `SCAN` and plain commands. That is no snapshot.
+//! Reads a running Redis or a table with `SCAN` and plain commands. A server has no snapshot for that.
 
 use super::link::{Link, Remote, words};
 use super::sink::Sink;
@@ -27,7 +27,19 @@ pub(super) fn read(remote: &Remote, target: &str, sink: &mut Sink) -> io::Result
         }
         databases.extend(only.is_none().then_some(db));
     }
-    copy(&mut link, &databases, sink)
+    copy(&mut link, &databases, sink)?;
+    // A save resets the count.
+    if ![changes(&info), Some("0")].contains(&changes(&text(link.call(&[b"info"])?.bytes()))) {
+        let what =
+            "what its writers have changed or moved meanwhile: stop them, and import again with --replace";
+        sink.batch.left_out.push(what.to_owned());
+    }
+    Ok(())
+}
+
+/// The number of writes since the last save, from the reply to `INFO`.
+fn changes(info: &str) -> Option<&str> {
+    info.lines().find_map(|line| line.strip_prefix("rdb_changes_since_last_save:"))
 }
 
 /// Finds in the reply to `INFO` what a scan would miss.

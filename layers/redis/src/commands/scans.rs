@@ -1,7 +1,7 @@
 //! Walks through the keys of a database, or the members of a key. Each covers one tablet.
 
 use super::sets::in_order;
-use crate::limits::{COUNTED_KEYS_MAX, DATABASES, SAMPLE_ROWS, TIDY_ROWS};
+use crate::limits::{COUNTED_KEYS_MAX, DATABASES, DBSIZE_KEYS_MAX, SAMPLE_ROWS, TIDY_ROWS};
 use crate::protocol::{Args, Options, Refusal, Reply, double, err, integer, is, text};
 use crate::store::keys::Slot;
 use crate::store::sorted::score_in;
@@ -80,7 +80,15 @@ pub(super) fn keys(cx: Cx, args: Args<'_>) -> Result<Reply> {
 }
 
 pub(super) fn dbsize(cx: Cx, _: Args<'_>) -> Result<Reply> {
-    count_keys(cx, |_| {}).map(Reply::from)
+    let mut count = 0_u64;
+    let rest = cx.list(first_cursor(cx.slot), DBSIZE_KEYS_MAX, |_, _| {
+        count += 1;
+        Ok(())
+    })?;
+    let too_many = || {
+        err(format!("DBSIZE counts up to {DBSIZE_KEYS_MAX} keys in a tablet: INFO keyspace has an estimate"))
+    };
+    if rest.is_some() { Err(too_many().into()) } else { Ok(count.into()) }
 }
 
 /// One row for each database, for `INFO`.
