@@ -228,7 +228,9 @@ impl Tables {
             let rows = first..self.rows.min(first + SCAN_ROWS);
             let batch =
                 rows.clone().fold(Batch::new(), |batch, row| batch.set(key(row), value(CELLS * CELL_BYTES)));
-            self.client.write_split(PLAIN, batch, WriteOptions::default()).await?;
+            for part in self.client.write_split(PLAIN, batch, WriteOptions::default()).await? {
+                part.result?.committed()?;
+            }
             let writes = rows.map(|row| RowWrite::new(key(row), cells(CELLS))).collect();
             self.wide.write_all(writes).await.into_iter().collect::<Result<(), _>>()?;
         }

@@ -21,7 +21,7 @@ async fn a_fresh_search_finds_the_last_write() -> Result<()> {
     assert_eq!(client.search(request.clone()).await.unwrap_err().reason(), Reason::FeedNotFound);
 
     let _ = dev.cli().run(&["search", "set", "searched"]).expect(exit::OK);
-    client.set("searched", "k", "red shoes").await?;
+    client.set("searched", "k", "red shoes").await?.committed()?;
     assert_eq!(client.search(request).await?.hits[0].key, "k");
     Ok(())
 }

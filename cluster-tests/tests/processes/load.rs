@@ -60,13 +60,13 @@ async fn call(client: Client, caller: Caller, stop: Arc<AtomicBool>) -> Result<u
         let hot = format!("{:06}", random.random_range(0..HOT_ROWS));
         match caller.keys {
             Keys::HotRange if calls % 8 == 0 => {
-                let _ = client.set("range", hot, "again").await.context("a set")?;
+                let _ = client.set("range", hot, "again").await.context("a set")?.committed()?;
             }
             Keys::HotRange => drop(client.get("range", hot).await.context("a get")?),
             Keys::One => drop(client.get("key", "000700").await.context("a get")?),
             Keys::Rising => {
                 let key = format!("{:06}", NEXT.fetch_add(1, Ordering::Relaxed));
-                let _ = client.set("end", key, "new").await.context("a set")?;
+                let _ = client.set("end", key, "new").await.context("a set")?.committed()?;
             }
         }
         calls += 1;

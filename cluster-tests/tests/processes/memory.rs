@@ -267,7 +267,7 @@ async fn keeps_what_is_read(eviction: &str) -> Result<()> {
     let value = Bytes::from(vec![b'v'; 1_000]);
     let hot = |number: u64| Bytes::from(format!("hot-{:03}", number % 100));
     for number in 0..100 {
-        let _ = client.set("m", hot(number), value.clone()).await?;
+        let _ = client.set("m", hot(number), value.clone()).await?.committed()?;
     }
     let mut used_max: f64 = 0.0;
     // Two or three times what fits; hot rows lie between those that are written once.

@@ -36,7 +36,7 @@ fn no_split_divides_a_group_and_no_batch_spans_two() -> Result<()> {
     assert_eq!(cli.json(&["tablet", "split", &tablet, "--at", "c3/500"])["at"][0], "c3/");
     let last = cli.json(&["tablet", "list", t])[1].clone();
     assert_eq!(last["start"], "c3/");
-    write(["c3/0", "c3/999"])?;
+    write(["c3/0", "c3/999"])?.committed()?;
     // The only cut that is left lies behind the group.
     let _ = cli.run(&["tablet", "split", &last["id"].to_string(), "--parts", "2"]).expect(exit::OK);
     let one_group = cli.json(&["tablet", "list", t])[1]["id"].to_string();
