@@ -21,6 +21,7 @@
 //! | `hints.rs` | connection flags for the commands that messages suggest |
 //! | `http/`, `logging.rs` | the HTTP server; logs |
 //! | `stderr.rs` | a stderr that never blocks a server |
+//! | `terminal.rs` | keeps stored text from acting on a terminal |
 //! | `allocator.rs`, `small_objects.rs` | bounds of the free memory that a server keeps; the allocator of small objects |
 //! | `fast_crc.rs` | a faster checksum for RocksDB |
 //! | `no_wait.rs` | system calls of RocksDB that fail instead of waiting for the disk |
@@ -51,6 +52,7 @@ mod s3_keys;
 mod signals;
 mod small_objects;
 mod stderr;
+mod terminal;
 mod transfer;
 
 use anyhow::Context as _;

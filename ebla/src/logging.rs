@@ -4,7 +4,6 @@
 use crate::cli::{Cli, Command, LogFormat};
 use crate::stderr::Stderr;
 use ebla_inspect::LastLines;
-use std::io::IsTerminal as _;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::{Layered, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -72,9 +71,8 @@ pub fn start(cli: &Cli) {
     let filter = SIGNING.iter().fold(filter, |filter, quiet| {
         filter.add_directive(quiet.parse().expect("the list holds directives only"))
     });
-    let takes_colors = std::env::var_os("NO_COLOR").is_none_or(|set| set.is_empty());
-    let has_colors = takes_colors && std::io::stderr().is_terminal();
-    let printed = fmt::layer().with_writer(|| Stderr).with_ansi(has_colors);
+    // A terminal gets no control sequences, since lines may name what users have stored.
+    let printed = fmt::layer().with_writer(|| Stderr).with_ansi(false);
     let printed: Box<dyn Layer<Chosen> + Send + Sync> = match cli.global.log_format {
         LogFormat::Text => printed.boxed(),
         LogFormat::Json => printed.json().boxed(),

@@ -3,6 +3,7 @@
 //!
 //! [`Notation`] makes the objects. The HTTP server uses it without an [`Output`].
 
+use crate::terminal::{self, Printer};
 use anyhow::Context as _;
 use clap::ValueEnum;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
@@ -132,7 +133,7 @@ pub struct ErrorObject<'a> {
 
 /// Stdout, and how to write to it.
 pub struct Output {
-    out: BufWriter<Stdout>,
+    out: BufWriter<Printer<Stdout>>,
     format: Format,
     notation: Notation,
     /// Objects of a list written so far.
@@ -142,7 +143,7 @@ pub struct Output {
 impl Output {
     /// Stdout in a format.
     pub fn new(format: Format, hex: bool) -> Self {
-        let out = BufWriter::with_capacity(BUFFER_BYTES, io::stdout());
+        let out = BufWriter::with_capacity(BUFFER_BYTES, terminal::stdout());
         Self { out, format, notation: Notation { hex }, listed: 0 }
     }
 
@@ -160,9 +161,16 @@ impl Output {
         self.finish()
     }
 
-    /// Writes bytes as they are, and nothing else.
+    /// Writes bytes as they are, also to a terminal, and nothing else.
     pub fn bytes(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
-        self.out.write_all(bytes)?;
+        self.finish()?;
+        self.out.get_mut().exact().write_all(bytes)?;
+        self.finish()
+    }
+
+    /// Writes a part of an answer, without a line end.
+    pub fn part(&mut self, text: &str) -> anyhow::Result<()> {
+        self.out.write_all(text.as_bytes())?;
         self.finish()
     }
 

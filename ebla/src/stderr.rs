@@ -4,12 +4,13 @@
 //! one thread writes them. A full queue drops new lines, and the log says how many when it moves again. A
 //! regular file has no reader to wait for. It is written directly, so that a crash loses no line.
 //!
-//! Commands that are no servers always write directly.
+//! Commands that are no servers always write directly. A terminal gets no control characters (`terminal.rs`).
 
+use crate::terminal::escaped;
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, IsTerminal as _, Write};
 use std::os::fd::AsFd as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -120,8 +121,10 @@ fn write_queued() {
     }
 }
 
-fn write_directly(mut rest: &[u8]) {
+fn write_directly(line: &[u8]) {
     let mut stderr = io::stderr().lock();
+    let shown = stderr.is_terminal().then(|| escaped(line));
+    let mut rest = shown.as_ref().map_or(line, String::as_bytes);
     while !rest.is_empty() {
         match stderr.write(rest) {
             Ok(written @ 1..) => rest = &rest[written..],

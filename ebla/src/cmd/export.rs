@@ -11,7 +11,7 @@ use crate::output::{Format, Output, counted};
 use ebla_client::{Client, Hlc, Offset, ReadLog, Scan, Shape, Value};
 use ebla_wide::WideClient as _;
 use futures::StreamExt as _;
-use std::io::{self, BufWriter, Write as _};
+use std::io::{BufWriter, Write as _};
 use std::process::ExitCode;
 
 /// Bytes that are kept in memory before they are handed to stdout.
@@ -49,7 +49,7 @@ pub async fn run(global: &Global, args: Export) -> anyhow::Result<ExitCode> {
     // Asked first, so that a missing table is an error even of an empty range.
     client.route(&args.table, &scan.from).await?;
     let mut rows = client.scan_merged(&args.table, scan, args.merged.map_or(0, u32::from))?;
-    let mut out = BufWriter::with_capacity(BUFFER_BYTES, io::stdout());
+    let mut out = BufWriter::with_capacity(BUFFER_BYTES, crate::terminal::stdout());
     // Not with --hex: bytes are written so that they can be read back.
     let plain = Output::new(Format::Jsonl, false);
     if args.format == ExportFormat::Csv {

@@ -28,7 +28,7 @@ pub async fn run(global: &Global, command: Redis) -> anyhow::Result<ExitCode> {
 /// Only commands go to stdout, whatever the output format.
 async fn export(global: &Global, args: ExportRedis) -> anyhow::Result<ExitCode> {
     let table = RedisTable::open(connect(global, args.wait).await?, &args.table).await?;
-    let report = transfer::export(table, args.db, std::io::stdout())
+    let report = transfer::export(table, args.db, crate::terminal::stdout())
         .await
         .map_err(|error| {
             error.downcast::<ebla_client::Error>().map_or_else(anyhow::Error::new, anyhow::Error::new)

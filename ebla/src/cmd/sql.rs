@@ -119,7 +119,7 @@ async fn execute(format: Format, client: &Client, args: &Sql, sql: String) -> an
         timeout_ms: whole_ms(args.timeout),
         ..request_at(args.at)
     };
-    let (rows, out) = (&mut client.query(request).await?, &mut BufWriter::new(io::stdout()));
+    let (rows, out) = (&mut client.query(request).await?, &mut BufWriter::new(crate::terminal::stdout()));
     let columns = &columns_of(rows);
     match format {
         Format::Json => return print_json(out, columns, rows).await,

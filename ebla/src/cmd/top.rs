@@ -20,11 +20,13 @@ pub async fn run(global: &Global, args: Top) -> anyhow::Result<ExitCode> {
             out.one(&heat, String::new)?;
             return Ok(ExitCode::SUCCESS);
         }
-        let clear = if io::stdout().is_terminal() { CLEAR } else { "" };
+        if io::stdout().is_terminal() {
+            out.bytes(CLEAR.as_bytes())?;
+        }
         let time = humantime::format_rfc3339_seconds(SystemTime::now());
         let Rates { reads_per_s, writes_per_s, bytes_per_s } = heat.rates;
         let total = format!("{reads_per_s} reads/s, {writes_per_s} writes/s, {bytes_per_s} bytes/s");
-        out.one(&heat, || format!("{clear}{time}  {} servers, {total}", heat.servers))?;
+        out.one(&heat, || format!("{time}  {} servers, {total}", heat.servers))?;
         let rates = ["reads_per_s", "writes_per_s", "bytes_per_s"];
         out.list(&[&["tablet", "table", "server"], &rates[..]].concat(), &heat.tablets)?;
         let columns = [&["key", "table", "tablet", "server"], &rates[..], &["tablet_percent"]].concat();

@@ -67,7 +67,7 @@ async fn look_until(
             Ok(job) => {
                 answered = Instant::now();
                 bar.set_position(u64::from(job.progress_per_mille));
-                bar.set_message(at_work(&job));
+                bar.set_message(crate::output::one_line(at_work(&job)));
             }
             Err(error) if may_pass(&error) && answered.elapsed() < MASTERS_AWAY_MAX => {}
             Err(error) => return Err(anyhow::Error::from(error).context(runs_on(id))),

@@ -79,11 +79,9 @@ async fn print_row(
             false => serde_json::to_string(&out.wide_cell(cell)),
         };
         let texts: Vec<_> = cells.iter().map(text).collect::<Result<_, _>>()?;
-        out.bytes(
-            (std::mem::replace(&mut between, separator.to_owned()) + &texts.join(separator)).as_bytes(),
-        )?;
+        out.part(&(std::mem::replace(&mut between, separator.to_owned()) + &texts.join(separator)))?;
     }
-    out.bytes(end.as_bytes())
+    out.part(&end)
 }
 
 pub async fn range(

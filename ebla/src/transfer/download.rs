@@ -4,6 +4,7 @@ use super::draft::Draft;
 use super::folder::Folder;
 use super::upload::Hashed;
 use super::{blocking, hash_of, hasher};
+use crate::terminal::Printer;
 use ebla_client::{Error, Reason};
 use ebla_files::{Download, Hash};
 use futures::TryStreamExt as _;
@@ -20,12 +21,11 @@ pub fn has_bytes_of(file: File, (size, sha256): (u64, Hash)) -> io::Result<bool>
 
 /// Writes the bytes as they arrive. A part of a file has no hash to check.
 pub async fn download(from: &mut Download, to: &Arc<File>, bar: &ProgressBar) -> anyhow::Result<()> {
-    let mut hasher = hasher();
+    let (mut hasher, mut to) = (hasher(), Printer::new(&**to, Arc::clone(to)));
     while let Some(bytes) = from.try_next().await? {
         bar.inc(bytes.len() as u64);
         hasher.update(&bytes);
-        let mut to = Arc::clone(to);
-        blocking(move || to.write_all(&bytes)).await?;
+        to = blocking(move || to.write_all(&bytes).map(|()| to)).await?;
     }
     let (file, found) = (&from.file, hash_of(hasher));
     if from.range == (0..file.size) && found != file.sha256 {

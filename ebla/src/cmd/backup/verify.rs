@@ -122,7 +122,7 @@ async fn check(repository: &Repository, backups: &[&Manifest], report: &mut Repo
     let scratch = scratch()?;
     let bar = Bar::new(totals(backups).stored_bytes);
     for backup in backups {
-        bar.0.set_message(backup.id.clone());
+        bar.0.set_message(crate::output::one_line(backup.id.clone()));
         match repository.damages(backup, scratch.path(), &bar).await {
             Ok(damages) => damages.into_iter().for_each(|damage| report.add(&backup.id, damage)),
             // The disk of this machine.

@@ -7,7 +7,7 @@ use crate::operations::points::{Point, point_text};
 use crate::operations::series::{SeriesName, Show, aggregate, time_us};
 use crate::output::{Notation, Output, argument_bytes, optional_bytes};
 use ebla_client::{Bytes, Client, Hlc, Names, SeriesPoints, SeriesQuery};
-use std::io::{self, BufWriter, Write as _};
+use std::io::{BufWriter, Write as _};
 
 /// Prints points, or what they add up to.
 pub async fn run(global: &Global, args: QuerySeries) -> anyhow::Result<()> {
@@ -69,7 +69,7 @@ pub async fn list(global: &Global, args: ListSeries) -> anyhow::Result<()> {
 /// Prints all points at a timestamp, a line each, as `ebla series write --file` reads them.
 pub async fn export(client: &Client, table: &str, prefix: Bytes, at: Option<Hlc>) -> anyhow::Result<()> {
     let query = SeriesQuery { at, ..SeriesQuery::prefix(prefix) };
-    let mut out = BufWriter::new(io::stdout());
+    let mut out = BufWriter::new(crate::terminal::stdout());
     let notation = Notation::default();
     let print = |SeriesPoints { series, points }: SeriesPoints| -> anyhow::Result<()> {
         for (time_us, values) in points.iter() {
