@@ -2,7 +2,7 @@
 
 use super::copy::value_of;
 use super::target::generated_key;
-use crate::catalog::rules::expressions::{numbered, sequence_of, varies_by_row};
+use crate::catalog::rules::expressions::{numbered, sequence_of, strict, varies_by_row};
 use crate::catalog::table::Table;
 use crate::error::{Result, unsupported};
 use crate::expr::text::DEFAULTS;
@@ -10,7 +10,9 @@ use crate::run::effects::sequences::draw_as;
 use bytes::Bytes;
 use ebla_client::{Client, Error, v1};
 use ebla_kernel::constraint::Claim;
+use ebla_kernel::meta::{DEFAULT_DATABASE, QualifiedName};
 use ebla_pgtypes::Value;
+use ebla_pgtypes::strings::quote_ident;
 use ebla_pgtypes::types::sql_name;
 use ebla_schema::{Column, Schema, Type};
 use std::ops::Range;
@@ -87,6 +89,12 @@ impl LoadTarget {
         self.table.rules.defaults.contains_key(&column.name)
     }
 
+    /// Whether a column is generated, so that `COPY` leaves it out.
+    #[must_use]
+    pub fn is_generated(&self, column: &str) -> bool {
+        self.table.rules.is_generated(column)
+    }
+
     /// Whether the rows of one statement may get different defaults.
     #[must_use]
     pub fn default_varies(&self, column: &Column) -> bool {
@@ -103,18 +111,34 @@ impl LoadTarget {
             let values = draw_as(&self.client, sequence, rows.len()).await?;
             return Ok(values.into_iter().map(|value| Some(value.to_string())).collect());
         }
-        let default = if self.is_dry_run { numbered(default, "n") } else { default.to_owned() };
+        let default = if self.is_dry_run { numbered(default, "n") } else { strict(default) };
         // An assignment rounds a number or cuts a time, where the input function refuses its text.
         let kind = column.kind.element();
         let converts = kind.is_number() || matches!(kind, Type::Date | Type::Time | Type::Interval);
         let cast = if converts { sql_name(&column.kind) } else { "text".to_owned() };
         let (first, last) = (rows.start + 1, rows.end);
-        let sql = format!("SELECT ({default})::{cast}::text FROM generate_series({first}, {last}) AS n");
+        let home = self.in_its_database(&default);
+        let sql =
+            format!("SELECT ({default})::{cast}::text FROM generate_series({first}, {last}) AS n{home}");
         let (mut answer, mut values) = (self.client.query(sql.as_str()).await?, Vec::new());
         while let Some(row) = answer.next_row().await? {
             values.extend(row);
         }
         if values.len() == rows.len() { Ok(values) } else { Err(unsupported("a set in a default").into()) }
+    }
+
+    /// A condition that is true. It names the table in three parts, so that a query runs in the table's database. That
+    /// needs the right to read, and so it is empty unless the default depends on its database.
+    fn in_its_database(&self, default: &str) -> String {
+        let QualifiedName { database, schema, name, .. } = QualifiedName::of(&self.table.name);
+        let default = default.to_ascii_lowercase();
+        let depends =
+            ["val(", "::reg", "current_database", "current_catalog"].iter().any(|it| default.contains(it));
+        if database == DEFAULT_DATABASE || !depends {
+            return String::new();
+        }
+        let table = [&database, &schema, &name].map(|part| quote_ident(part)).join(".");
+        format!(" WHERE NOT EXISTS (SELECT FROM {table} WHERE false)")
     }
 
     /// The place and the value of each generated column of a row.
