@@ -222,12 +222,11 @@ impl Control {
     }
 
     /// The clock of the server that led before, if its copy has answered. It may have served reads up to there, and
-    /// those are in no log. Its clock and a read may each be ahead by the greatest offset; more is a fault, and must not spread.
+    /// those are in no log.
     fn clock_of_former(&self, tablet: &Tablet) -> Hlc {
         let answers = self.elections.get(&tablet.id).map(|election| &election.answers);
         let answer = tablet.former.zip(answers).and_then(|(former, all)| all.get(&former.leader.replica));
-        let believed = Hlc::new(self.wall.ms().saturating_add(2 * CLOCK_OFFSET_MS_MAX), 0);
-        answer.map_or(Hlc::MIN, |answer| answer.ts_max.min(believed))
+        answer.map_or(Hlc::MIN, |answer| answer.ts_max)
     }
 
     /// Whether the copy that led before has said where its log ends, and the best one has all of that.
