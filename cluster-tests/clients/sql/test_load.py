@@ -119,6 +119,73 @@ def test_only_the_lines_that_violate_a_constraint_are_rejected(dev):
     assert db.execute("SELECT count(*) FROM fans").fetchone() == (len(lines) - len(bad),)
 
 
+def test_a_line_replaces_nothing_unless_that_is_allowed(dev):
+    dev.connect().execute("CREATE TABLE kept_sql (key text PRIMARY KEY, v text UNIQUE)")
+    for shape in "rows", "crdt", "wide":
+        dev.ebla("table", "create", f"kept_{shape}", "--shape", shape)
+    dev.ebla("family", "create", "kept_wide", "f")
+    for table in "kept_sql", "kept_rows", "kept_crdt", "kept_wide":
+
+        def rejected(pairs, *flags, table=table):
+            member = (lambda v: {"cells": [{"column": "f:q", "value": v}]}) if "wide" in table else lambda v: {"v": v}
+            text = "".join(json.dumps({"key": key, **member(v)}) + "\n" for key, v in pairs)
+            return load(dev, table, text, *flags, kind="jsonl")
+
+        assert rejected([("a", "old"), ("b", "same")]) == []
+        lines = [("a", "new"), ("b", "same"), ("c", "first"), ("c", "second")]
+        assert rejected(lines) == [1, 4]
+        stored = dev.output("range", table)
+        assert all(v in stored for v in (b"old", b"first")) and not any(v in stored for v in (b"new", b"second"))
+        assert rejected(lines, "--replace") == []
+        assert all(v in dev.output("range", table) for v in (b"new", b"second"))
+
+
+@pytest.mark.parametrize(
+    ("name", "kind", "text", "flags"),
+    [
+        ("copy_text", "tsv", '1\t"a"\\tb\\\\\t\\\\x00ff\t2026-03-01\n2\t\\N\t\\N\t\\N\n', []),
+        ("copy_csv", "csv", '1,"""a""\tb\\",\\x00ff,2026-03-01\n2,,,\n', ["--header-row", "0"]),
+        (
+            "mysql",
+            "tsv",
+            'id\tt\tb\tday\n1\t"a"\\tb\\\\\t0x00FF\t2026-03-01\n2\tNULL\tNULL\tNULL\n',
+            ["--escapes", "backslash"],
+        ),
+        ("r", "tsv", '"id"\t"t"\t"b"\t"day"\n"1"\t1\t"""a""\tb\\"\t"0x00FF"\t2026-03-01\n"2"\t2\tNA\tNA\tNA\n', []),
+        ("pandas", "csv", ',id,t,b,day\n0,1,"""a""\tb\\",00FF,2026-03-01\n1,2,,,\n', ["--binary", "hex"]),
+        (
+            "mongo",
+            "json",
+            '{"id":{"$numberInt":"1"},"t":"\\"a\\"\\tb\\\\","b":{"$binary":{"base64":"AP8=","subType":"00"}},'
+            '"day":{"$date":"2026-03-01T00:00:00Z"}}\n{"id":2}',
+            [],
+        ),
+    ],
+)
+def test_the_exports_of_other_programs_give_the_same_rows(dev, name, kind, text, flags):
+    db = dev.connect()
+    db.execute(f"CREATE TABLE of_{name} (id int PRIMARY KEY, t text, b bytea, day date)")
+    assert load(dev, f"of_{name}", text, *flags, kind=kind) == []
+    found = db.execute(f"SELECT id, t, b, day::text FROM of_{name} ORDER BY id").fetchall()
+    assert found == [(1, '"a"\tb\\', b"\x00\xff", "2026-03-01"), (2, None, None, None)]
+
+
+def test_a_cell_that_could_be_two_values_is_rejected(dev):
+    dev.connect().execute("CREATE TABLE doubts (id int PRIMARY KEY, t text, kg numeric, b bytea)")
+    text = "id\tt\tkg\tb\n1\tC:\\temp\t\t\n2\t\t1,250\t\n3\t\t\t89504E47\n4\t\t1.250\t\n"
+    assert load(dev, "doubts", text, kind="tsv") == [2, 3, 4]
+    assert load(dev, "doubts", text, "--escapes", "none", "--decimal", "point", "--binary", "hex", kind="tsv") == []
+
+
+def test_defaults_are_computed_in_the_database_of_the_table(dev):
+    dev.connect().execute("CREATE DATABASE billing")
+    dev.ebla("sql", "CREATE SEQUENCE billing.public.numbers")
+    columns = "id int PRIMARY KEY, number text DEFAULT current_database() || nextval('numbers')"
+    dev.ebla("sql", f"CREATE TABLE billing.public.bills ({columns})")
+    assert load(dev, "billing:public:bills", "id\n1\n2\n") == []
+    assert dev.rows("SELECT number FROM billing.public.bills ORDER BY 1") == [["billing1"], ["billing2"]]
+
+
 def test_rows_may_precede_their_parents(dev):
     db, count = dev.connect(), size(300, 6_000)
     db.execute("CREATE TABLE staff (id int PRIMARY KEY, boss int DEFAULT 1 REFERENCES staff)")

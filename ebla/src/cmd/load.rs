@@ -24,6 +24,7 @@ pub async fn run(global: &Global, args: Load) -> anyhow::Result<ExitCode> {
     let file = Box::new(progress.wrap_read(file));
     let mut account = Account::new(progress);
     if args.dry_run {
+        account.replaces = args.replace;
         let first = match describe(global, &args).await {
             Table::Wide => {
                 wide::check(&args, &shape)?;
@@ -81,8 +82,8 @@ async fn describe(global: &Global, args: &Load) -> Table {
 async fn count(out: &Output, account: &mut Account, mut chunks: Chunks) -> anyhow::Result<Vec<Json>> {
     let mut first = Vec::new();
     while let Some(chunk) = chunks.recv().await {
-        let chunk = chunk?;
-        account.read(&chunk);
+        let mut chunk = chunk?;
+        account.read(&mut chunk);
         let left = ROWS_SHOWN_MAX - first.len();
         first.extend(chunk.rows.iter().take(left).map(|row| row_json(out, row)));
         chunk.rows.iter().for_each(|row| account.take(row.row.bytes()));

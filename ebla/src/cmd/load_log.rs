@@ -28,6 +28,9 @@ const READ_BYTES: usize = 1 << 20;
 /// Bytes of a line: JSON writes some bytes of the longest message with six letters.
 const LINE_BYTES: u64 = 6 * VALUE_BYTES_MAX as u64 + (64 << 10);
 
+/// The fields of a message, and those that mark its encoding. Any other would be lost.
+const FIELDS: [&str; 6] = ["topic", "key", "value", "escaped", "hex", "encoded"];
+
 /// Appends the messages and tells how many.
 pub async fn run(global: &Global, args: LoadLog) -> anyhow::Result<()> {
     let topic = args.topic.as_ref().map(|topic| argument_bytes(topic, global.hex));
@@ -125,6 +128,12 @@ fn read_line(line: &[u8]) -> Result<(Option<Bytes>, Message), String> {
         },
     };
     let value = bytes("value")?.ok_or("there is no field \"value\"")?;
+    // What Ebla prints beside them describes the place of the message in its old log.
+    let is_printed = object["lane"].is_u64() && object["offset"].is_string();
+    let mut names = object.as_object().into_iter().flat_map(serde_json::Map::keys);
+    if let Some(name) = names.find(|name| !is_printed && !FIELDS.contains(&name.as_str())) {
+        return Err(format!("a message has no field {name:?}: move it into \"value\", or remove it"));
+    }
     Ok((bytes("topic")?, Message { routing_key: bytes("key")?.unwrap_or_default(), value }))
 }
 
@@ -164,6 +173,7 @@ mod tests {
             ("order 12", "JSON"),
             (r#"{"key":"a"}"#, "value"),
             (r#"{"value":1}"#, "value"),
+            (r#"{"value":"a","user":"ann"}"#, "user"),
             (r#"[{"value":"a"}]"#, "one per line"),
         ] {
             assert!(read_line(line.as_bytes()).unwrap_err().contains(hint), "{line}");

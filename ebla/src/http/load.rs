@@ -97,9 +97,7 @@ fn trouble_of(error: anyhow::Error) -> Trouble {
 fn args(call: &mut Call) -> Result<Load, Trouble> {
     let table = call.parameters.next_text()?;
     let args = args_of(table, &mut call.query)?;
-    // These fields speak of CSV.
-    let is_csv = args.separator.is_some() || args.header_row.is_some() || args.short_rows;
-    if args.format.is_none() && !is_csv {
+    if args.format.is_none() && !args.has_cells() {
         let hint = format!("cannot detect the format of the body: {FORMATS}, such as ?format=csv");
         return Err(Trouble::bad_request(hint));
     }
@@ -121,6 +119,10 @@ fn args_of(table: String, query: &mut Query) -> Result<Load, Trouble> {
         short_rows: query.take_switch("short_rows")?,
         decimal: query.take("decimal", parse::decimal_sign)?,
         dates: query.take("dates", parse::date_order)?,
+        null: query.take_text("null")?,
+        escapes: query.take("escapes", Load::escapes)?,
+        binary: query.take("binary", Load::binary)?,
+        replace: query.take_switch("replace")?,
         dry_run: false,
         ack: Ack { ack: query.take("ack", parse::ack)? },
         wait: Wait::default(),

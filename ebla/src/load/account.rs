@@ -6,7 +6,7 @@ use crate::operations::load::LoadReport;
 use crate::output::counted;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::fmt::Display;
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _};
 use std::time::Instant;
 
 /// Rejected lines whose reason is told, and whose number is kept; all are counted.
@@ -24,6 +24,8 @@ pub struct Account {
     pub is_cut_short: bool,
     /// Whether some keys are not from the file, so that the load is not idempotent.
     pub has_new_rows: bool,
+    /// Whether a line may replace a row, or an earlier line.
+    pub replaces: bool,
     rejected_lines: Vec<u64>,
     told: u64,
     /// Lines whose key had come before: the first ones, and how many.
@@ -45,6 +47,7 @@ impl Account {
             rejected: 0,
             is_cut_short: false,
             has_new_rows: false,
+            replaces: false,
             rejected_lines: Vec::new(),
             told: 0,
             repeated_lines: Vec::new(),
@@ -69,16 +72,18 @@ impl Account {
             self.tell(&read_as);
         }
         if read_as.has_implied_key {
-            let note = "column \"key\" gives the row keys, so a line replaces a loaded row with the same key: \
-                        to keep both, use COPY";
+            let note = "column \"key\" gives the row keys, so no two lines can have the same: to keep both, use COPY";
             self.tell(&format!("note: {note}"));
             self.notes.push(note.to_owned());
         }
         self.read_as = Some(read_as);
     }
 
-    /// Books what is no row of a chunk, and tells what is odd.
-    pub fn read(&mut self, chunk: &Chunk) {
+    /// Books what is no row of a chunk, and tells what is odd. The rows that remain are to be written.
+    pub fn read(&mut self, chunk: &mut Chunk) {
+        if !self.replaces {
+            chunk.reject_repeated();
+        }
         for Said { line, what } in &chunk.oddities {
             let note = format!("line {line}: {what}");
             self.tell(&format!("note: {note}"));
@@ -121,8 +126,7 @@ impl Account {
             said.push(what.to_string());
             return;
         }
-        // Nothing to be done when stderr is closed.
-        self.progress.suspend(|| writeln!(io::stderr(), "{what}").unwrap_or_default());
+        self.progress.suspend(|| crate::stderr::print(&what.to_string()));
     }
 
     /// Shows how far it is.
@@ -181,14 +185,14 @@ impl Account {
         if self.rejected > 0 {
             text.push_str(&format!("\nrejected lines: {}", numbers(&self.rejected_lines, self.rejected)));
         }
-        if self.repeated > 0 {
+        if self.repeated > 0 && self.replaces {
             text.push_str(&format!(
                 "\n{} with an earlier key of the file, and the last one counts: lines {}",
                 counted(self.repeated, "row", "rows"),
                 numbers(&self.repeated_lines, self.repeated)
             ));
         }
-        if self.rows > KEYS_REMEMBERED_MAX as u64 {
+        if self.rows > KEYS_REMEMBERED_MAX as u64 && self.replaces {
             text.push_str(&format!("\nonly the first {KEYS_REMEMBERED_MAX} keys are checked for repeats"));
         }
         text

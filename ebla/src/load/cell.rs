@@ -1,15 +1,59 @@
-//! Reads a CSV cell as `COPY` does, unless spreadsheets give its text another meaning.
+//! Reads a CSV cell for its column. What could be two values is refused, and a value that loses digits gets a note.
+//!
+//! A cell of an SQL table is read as `COPY` does, unless spreadsheets give its text another meaning.
 
 use super::oddity::Oddity;
+use ebla_proto::hex::from_hex;
 use ebla_schema::{CellStyle, Column, Datum, Type};
 use ebla_sql::LoadTarget;
 
-/// The value of a cell that is not NULL, with a note if `COPY` gives another one.
-pub fn read(
-    text: &str,
-    column: &Column,
-    style: CellStyle,
-) -> Result<(Datum<'static>, Option<Oddity>), String> {
+/// Words that other programs write for a missing value.
+const NULL_MARKS: [&str; 5] = ["NULL", "\\N", "NA", "N/A", "#N/A"];
+
+/// How a file writes its cells.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Style {
+    pub sheet: CellStyle,
+    /// Whether only the separator suggests the decimal point. That does not settle `1,250`.
+    pub assumes_point: bool,
+    /// Whether binary values are hexadecimal, and not base64. None if that is not known.
+    pub has_hex: Option<bool>,
+    /// Whether it is certain that a word such as `NULL` is text.
+    pub knows_null: bool,
+    /// Whether an empty cell is an empty text.
+    pub keeps_empty: bool,
+    /// Whether the table is one of SQL.
+    pub follows_copy: bool,
+}
+
+/// A value, and what is odd about it.
+type Read = (Datum<'static>, Option<Oddity>);
+
+/// The value of a cell that is not NULL.
+pub fn read(text: &str, column: &Column, style: Style) -> Result<Read, String> {
+    let (kind, name) = (&column.kind, || column.name.clone());
+    if kind.is_number() && style.assumes_point && text.contains(',') {
+        Datum::from_cell(text, kind, CellStyle::default())?;
+    }
+    if *kind == Type::Bytea
+        && let Some(read) = binary(text, column, style)?
+    {
+        return Ok(read);
+    }
+    let (value, oddity) = match text {
+        _ if style.follows_copy => as_copy(text, column, style.sheet)?,
+        "" if kind.is_string() && style.keeps_empty => (Datum::Text("".into()), None),
+        _ => (Datum::from_cell(text, kind, style.sheet)?, None),
+    };
+    let is_mark = kind.is_string() && !style.knows_null && NULL_MARKS.contains(&text);
+    let oddity = oddity.or_else(|| is_mark.then(|| Oddity::MarkAsText(name())));
+    let oddity =
+        oddity.or_else(|| is_rounded(text, &value, kind, style.sheet).then(|| Oddity::Rounded(name())));
+    Ok((value, oddity))
+}
+
+/// With a note if `COPY` gives another value.
+fn as_copy(text: &str, column: &Column, style: CellStyle) -> Result<Read, String> {
     let kind = &column.kind;
     let is_unambiguous = match kind {
         Type::Date | Type::Timestamp | Type::Timestamptz => {
@@ -34,25 +78,107 @@ pub fn read(
     Ok(own.map_or((copied, None), |own| (own, Some(Oddity::UnlikeCopy(column.name.clone())))))
 }
 
+/// The digits of `0x89AB` and `X'89AB'`, as SQL Server, MySQL and SQLite write bytes.
+fn marked_digits(text: &str) -> Option<&str> {
+    let quoted = || text.strip_prefix(['X', 'x'])?.strip_prefix('\'')?.strip_suffix('\'');
+    text.strip_prefix("0x")
+        .or_else(|| text.strip_prefix("0X"))
+        .or_else(quoted)
+        .filter(|digits| is_hex(digits))
+}
+
+fn is_hex(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// The bytes of a text that is hexadecimal by its mark or by the user's word.
+pub fn hexadecimal(text: &str, style: Style) -> Option<Vec<u8>> {
+    let digits = marked_digits(text).filter(|_| style.has_hex != Some(false));
+    digits.or((style.has_hex == Some(true)).then_some(text)).and_then(from_hex)
+}
+
+/// None unless the cell is hexadecimal, or the user has said what it is.
+fn binary(text: &str, column: &Column, style: Style) -> Result<Option<Read>, String> {
+    let text = text.trim();
+    if text.is_empty() || text.starts_with("\\x") || NULL_MARKS.contains(&text) {
+        return Ok(None);
+    }
+    let base64 = || Datum::parse(text, &Type::Bytea).map(Datum::into_owned);
+    match (hexadecimal(text, style), style.has_hex) {
+        (Some(bytes), said) => {
+            // A long run of such digits is no accident.
+            let may_be_base64 = said.is_none() && text.len() <= 8 && base64().is_some();
+            Ok(Some((
+                Datum::Bytes(bytes.into()),
+                may_be_base64.then(|| Oddity::ReadAsHex(column.name.clone())),
+            )))
+        }
+        (None, Some(true)) => Err("is not pairs of hexadecimal digits: correct it".to_owned()),
+        (None, Some(false)) => {
+            base64().map(|value| Some((value, None))).ok_or("is not base64: correct it".into())
+        }
+        (None, None) if is_hex(text) || marked_digits(text).is_some() => {
+            Err("could be hexadecimal or base64: give --binary hex or --binary base64".to_owned())
+        }
+        (None, None) => Ok(None),
+    }
+}
+
+/// Whether a value lacks digits of its cell, or its time of day.
+fn is_rounded(text: &str, value: &Datum<'_>, kind: &Type, style: CellStyle) -> bool {
+    fn fraction(text: &str) -> &str {
+        let rest = text.rsplit_once('.').map_or("", |(_, rest)| rest);
+        rest[..rest.bytes().take_while(u8::is_ascii_digit).count()].trim_end_matches('0')
+    }
+    let has_other_fraction =
+        |text: &str| !fraction(text).is_empty() && fraction(text) != fraction(&value.text(kind));
+    let number = |text: &str| text.trim().parse::<f64>().ok().filter(|it| it.is_finite()).map(|it| it + 0.0);
+    match kind {
+        Type::Decimal(..) | Type::Numeric | Type::Real if style.has_decimal_comma == Some(false) => {
+            let Some(given) = number(text) else { return false };
+            let is_positional = *kind != Type::Real && !text.contains(['e', 'E']);
+            number(&value.text(kind)).map(f64::to_bits) != Some(given.to_bits())
+                || (is_positional && has_other_fraction(text))
+        }
+        Type::Time | Type::Timestamp | Type::Timestamptz | Type::Interval => {
+            text.split_once(':').is_some_and(|(_, clock)| has_other_fraction(clock))
+        }
+        Type::Date => text.contains(':') && Datum::from_cell(text, kind, style).is_err(),
+        _ => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_cell_has_the_value_of_copy_or_a_note() {
-        let mut style = CellStyle::default();
-        style.has_decimal_comma = Some(false);
+        let mut style = Style { assumes_point: true, follows_copy: true, ..Style::default() };
+        style.sheet.has_decimal_comma = Some(false);
         for (text, kind, expected) in [
             ("", Type::Text, Some(("\"\"", false))),
+            ("NULL", Type::Text, Some(("\"NULL\"", true))),
             ("", Type::Bytea, Some(("\"\"", false))),
             ("", Type::Integer, Some(("null", false))),
-            ("1,234", Type::Integer, Some(("1234", false))),
+            ("1,250", Type::Integer, None),
+            ("1,250", Type::Numeric, None),
+            ("1.250", Type::Numeric, Some(("\"1.250\"", false))),
+            ("1,250,000", Type::Integer, Some(("1250000", false))),
+            ("16777217", Type::Real, Some(("16777216", true))),
             ("01/02/2026", Type::Date, None),
             ("epoch", Type::Date, Some(("\"1970-01-01\"", false))),
             ("today", Type::Date, None),
             ("NA", Type::Date, Some(("null", false))),
+            ("2026-03-01 00:00:00", Type::Date, Some(("\"2026-03-01\"", false))),
+            ("2026-03-01 10:00:00", Type::Date, Some(("\"2026-03-01\"", true))),
             ("YWJj", Type::Bytea, Some(("\"YWJj\"", true))),
+            ("0x6162636465", Type::Bytea, Some(("\"YWJjZGU=\"", false))),
+            ("X'616263'", Type::Bytea, Some(("\"YWJj\"", false))),
+            ("61626364", Type::Bytea, None),
+            ("0x61626", Type::Bytea, None),
             ("2026-01-01T12:00:00+02:00", Type::Timestamp, Some(("\"2026-01-01T10:00:00Z\"", true))),
+            ("2026-01-01 12:00:00.1234561", Type::Timestamp, Some(("\"2026-01-01T12:00:00.123456Z\"", true))),
         ] {
             let read = read(text, &Column::new("c", kind.clone()), style).ok();
             let read = read.map(|(value, note)| (value.json(&kind), note.is_some()));

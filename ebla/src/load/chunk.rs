@@ -44,6 +44,15 @@ pub struct Chunk {
     pub repeated: Vec<u64>,
 }
 
+impl Chunk {
+    /// Rejects the rows whose key had stood in the file before.
+    pub fn reject_repeated(&mut self) {
+        let why = "an earlier line has the same key: remove one, or give --replace to keep the last";
+        self.rows.retain(|row| self.repeated.binary_search(&row.line).is_err());
+        self.rejected.extend(self.repeated.iter().map(|line| Said { line: *line, what: why.to_owned() }));
+    }
+}
+
 /// Reads everything into chunks, until the end or an error of the file, or until the receiver is gone.
 pub fn read_all(lines: Lines, chunks: &mpsc::Sender<io::Result<Chunk>>) {
     let mut filling = Filling::default();
@@ -112,7 +121,13 @@ impl Filling {
         match line.parsed {
             Ok((row, oddity)) => {
                 let is_new = |oddity: &Oddity| seen.oddities.insert(oddity.clone());
-                self.chunk.oddities.extend(oddity.filter(is_new).map(|what| Said { line: number, what }));
+                self.chunk.oddities.extend(
+                    oddity
+                        .into_iter()
+                        .flat_map(Oddity::each)
+                        .filter(is_new)
+                        .map(|what| Said { line: number, what }),
+                );
                 self.chunk.repeated.extend(seen.has(&row.key).then_some(number));
                 self.bytes += row.bytes();
                 self.keys.insert(row.key.clone());
@@ -138,7 +153,8 @@ mod tests {
         drop(sender);
         let mut chunks = Vec::new();
         while let Some(chunk) = receiver.blocking_recv() {
-            let chunk = chunk.unwrap();
+            let mut chunk = chunk.unwrap();
+            chunk.reject_repeated();
             chunks.push((
                 chunk.rows.iter().map(|row| row.line).collect::<Vec<_>>(),
                 chunk.rejected.iter().map(|rejected| rejected.line).collect::<Vec<_>>(),
@@ -148,7 +164,7 @@ mod tests {
         }
         assert_eq!(
             chunks,
-            [(vec![1, 2], vec![3], vec![], vec![]), (vec![4, 6, 7, 8], vec![], vec![4, 8], vec![6])]
+            [(vec![1, 2], vec![3], vec![], vec![]), (vec![6, 7], vec![4, 8], vec![4, 8], vec![6])]
         );
     }
 }

@@ -3,8 +3,8 @@
 //! A table that refers to itself gets its parents before their children, and each cycle in one batch.
 
 use super::chunk::Loaded;
+use super::existing::{KEY_EXISTS, Table};
 use super::limits::{GROUP_BYTES, GROUP_ROWS, ROW_OVERHEAD_BYTES, WINDOW_BYTES};
-use super::patient::Destination;
 use super::row::LoadedRow;
 use super::{Chunks, End, Loading, Written, action, end_of, unreadable};
 use bytes::Bytes;
@@ -27,22 +27,36 @@ pub(super) fn links(target: &LoadTarget, row: &LoadedRow) -> RowLinks {
 }
 
 /// Writes units in their order, and tells how each row ended. Nothing is written after a failure.
-pub(super) async fn write(to: &Destination, rows: &[Loaded], units: &[Unit]) -> Vec<End> {
-    let (mut ends, mut stack) = (vec![End::Skipped; rows.len()], batches(rows, units));
-    stack.reverse();
-    while let Some(units) = stack.pop() {
+pub(super) async fn write(table: &Table, rows: &[Loaded], units: &[Unit]) -> Vec<End> {
+    let mut ends = vec![End::Skipped; rows.len()];
+    let mut stack: Vec<_> = batches(rows, units).into_iter().rev().map(<[Unit]>::to_vec).collect();
+    while let Some(mut units) = stack.pop() {
         let places = units.concat();
+        let Some(first) = places.first().map(|place| &rows[*place].row) else { continue };
         let batch = places.iter().fold(Batch::new(), |batch, place| {
             let row = &rows[*place].row;
-            batch.op(row.is_new.then_some(Condition::Absent), action(row, wall_ms()))
+            batch.op((row.is_new || !table.replaces).then_some(Condition::Absent), action(row, wall_ms()))
         });
-        let end = match to.write_atomically(batch, &rows[places[0]].row.key).await {
-            Err(error) if is_about_rows(&error) && units.len() > 1 => {
-                let (earlier, later) = units.split_at(units.len() / 2);
-                stack.extend([later, earlier]);
+        let result = table.to.write_atomically(batch, &first.key).await;
+        if !table.replaces && result.as_ref().is_err_and(|error| error.reason() == Reason::ConditionFailed) {
+            let free = table.compare(rows, places.clone(), &mut ends).await;
+            if places.iter().any(|place| matches!(ends[*place], End::Failed(_))) {
+                break;
+            }
+            if free.len() < places.len() {
+                units.iter_mut().for_each(|unit| unit.retain(|place| matches!(ends[*place], End::Skipped)));
+                units.retain(|unit| !unit.is_empty());
+                stack.push(units);
                 continue;
             }
-            Err(error) if is_about_rows(&error) => rejection(&error, places.len()),
+        }
+        let end = match result {
+            Err(error) if is_about_rows(&error) && units.len() > 1 => {
+                let later = units.split_off(units.len() / 2);
+                stack.extend([later, units]);
+                continue;
+            }
+            Err(error) if is_about_rows(&error) => rejection(&error, first, places.len()),
             result => end_of(result),
         };
         places.into_iter().for_each(|place| ends[place] = end.clone());
@@ -84,8 +98,9 @@ fn is_about_rows(error: &Error) -> bool {
     )
 }
 
-fn rejection(error: &Error, rows: usize) -> End {
+fn rejection(error: &Error, first: &LoadedRow, rows: usize) -> End {
     let mut why = match error.reason() {
+        Reason::ConditionFailed if !first.is_new => KEY_EXISTS,
         Reason::ConditionFailed => "its default key belongs to another row: give a key, or call setval",
         _ => error.message(),
     }
@@ -131,14 +146,14 @@ impl Loading<'_> {
     /// Loads a table that refers to itself, window by window.
     pub(super) async fn run_sorted(
         &mut self,
-        to: &Destination,
+        to: &Table,
         target: &LoadTarget,
         mut chunks: Chunks,
     ) -> anyhow::Result<()> {
         let (mut window, mut bytes) = (Vec::new(), 0);
         while let Some(chunk) = chunks.recv().await {
-            let chunk = chunk.map_err(unreadable)?;
-            self.account.read(&chunk);
+            let mut chunk = chunk.map_err(unreadable)?;
+            self.account.read(&mut chunk);
             bytes += chunk.rows.iter().map(weight).sum::<usize>();
             window.extend(chunk.rows);
             if bytes >= WINDOW_BYTES {
@@ -152,7 +167,7 @@ impl Loading<'_> {
     /// Returns the rows whose parents may still come, as far as they fit `room_bytes`.
     async fn write_window(
         &mut self,
-        to: &Destination,
+        to: &Table,
         target: &LoadTarget,
         rows: Vec<Loaded>,
         mut room_bytes: usize,

@@ -1,6 +1,8 @@
 //! Rows of cells below a line that names them. Cells are text as it stands: numbers, dates and what
-//! looks like a formula too. Only the cells of an export are decoded (`exported.rs`).
+//! looks like a formula too. Only the cells of an export (`exported.rs`) and of a dump (`dialect.rs`)
+//! are decoded.
 
+use super::dialect::{Backslash, Cell};
 use super::exported::Cells;
 use super::json::utf8;
 use super::layout::{Exported, Layout, Name};
@@ -21,13 +23,15 @@ pub struct CsvRows<R> {
     nameless: Vec<usize>,
     /// Whether the header stood again since the last row, as in files that were joined.
     repeats_header: bool,
+    /// The rows so far.
+    count: u64,
     layout: Layout,
 }
 
 impl<R: BufRead> CsvRows<R> {
     /// The rows of a text that begins behind the header.
     pub fn new(reader: R, layout: Layout) -> Self {
-        let records = Records::new(reader, layout.separator, layout.next_line);
+        let records = Records::new(reader, layout.separator, layout.next_line).in_dialect(&layout.dialect);
         let records = if layout.is_spaced { records.spaced() } else { records };
         // PostgreSQL writes a single NULL as an empty line.
         let has_empty_rows = layout.makes_keys && layout.names.len() == 1;
@@ -39,7 +43,7 @@ impl<R: BufRead> CsvRows<R> {
         };
         let behind_names = layout.names.iter().enumerate().skip_while(|(_, name)| !name.is_given);
         let nameless = behind_names.filter_map(is_nameless).collect();
-        Self { records, members: members.collect(), nameless, repeats_header: false, layout }
+        Self { records, members: members.collect(), nameless, repeats_header: false, count: 0, layout }
     }
 
     fn parse(&mut self) -> Result<Option<Parsed>, String> {
@@ -50,9 +54,10 @@ impl<R: BufRead> CsvRows<R> {
         if records.cells().all(is_blank) && !self.keeps_blank_row() {
             return Ok(None);
         }
+        self.count += 1;
         utf8(records.raw())?;
-        let cells: Vec<_> =
-            records.cells().map(|cell| std::str::from_utf8(cell).unwrap_or_default()).collect();
+        let (values, mut noted) = self.values()?;
+        let cells: Vec<_> = values.iter().map(|value| value.as_deref().unwrap_or_default()).collect();
         self.check_shape(&cells)?;
         if layout.follows_copy && records.raw().contains(&0) {
             return Err(
@@ -82,10 +87,10 @@ impl<R: BufRead> CsvRows<R> {
                 Cells { key, value: cell(at), kind, expires_ms }.row()?
             }
             (Some(at), None) => LoadedRow::new(key.to_owned(), cell(at).to_owned()),
-            (None, _) => LoadedRow::new(key.to_owned(), self.object(cell)),
+            (None, _) => LoadedRow::new(key.to_owned(), self.object(&values)),
         };
         row.check()?;
-        let oddity = if std::mem::take(&mut self.repeats_header) {
+        let oddity = if self.repeats_header {
             Some(Oddity::HeaderAgain)
         } else if is_header {
             Some(Oddity::HeaderAsRow)
@@ -94,7 +99,51 @@ impl<R: BufRead> CsvRows<R> {
         } else {
             self.oddity(key, &cells)
         };
-        Ok(Some((row, oddity)))
+        let is_settled = matches!(layout.dialect.backslash, Backslash::Text | Backslash::Escape);
+        let is_told = |oddity: &Oddity| match oddity {
+            Oddity::Escapes => !is_settled,
+            other => *other != Oddity::Missing || !layout.is_typed,
+        };
+        Oddity::add(&mut noted, oddity.filter(is_told));
+        self.repeats_header = false;
+        Ok(Some((row, noted)))
+    }
+
+    /// The cells of the record in its dialect, without a number that R or pandas have given the row.
+    fn values(&self) -> Result<(Vec<Cell<'_>>, Option<Oddity>), String> {
+        let (records, layout) = (&self.records, &self.layout);
+        let (mut values, mut all) = (Vec::with_capacity(layout.names.len()), None);
+        for (at, text) in records.cells().enumerate() {
+            let text = std::str::from_utf8(text).unwrap_or_default();
+            let (value, oddity) = if records.is_quoted(at) {
+                layout.dialect.quoted(text)?
+            } else {
+                layout.dialect.bare(text)?
+            };
+            values.push(value);
+            Oddity::add(&mut all, oddity);
+        }
+        // R's `write.table` leaves their column out of the header.
+        let is_extra =
+            layout.has_quoted_names && records.is_quoted(0) && values.len() == layout.names.len() + 1;
+        let ends_in_separator =
+            || records.raw().iter().rfind(|byte| !b"\r\n".contains(byte)) == Some(&layout.separator);
+        let is_extra = is_extra && !ends_in_separator();
+        if !is_extra && !layout.has_index {
+            return Ok((values, all));
+        }
+        let first = values.first().and_then(|value| value.as_deref()).unwrap_or_default();
+        if first.parse::<u64>().is_ok_and(|number| (self.count - 1..=self.count).contains(&number)) {
+            values.splice(..1, (!is_extra).then_some(None));
+            Oddity::add(&mut all, Some(Oddity::RowNumber));
+        } else if !first.is_empty() && !is_extra {
+            return Err(
+                "the first column has no name, and is more than the number of the row: name it, or export \
+                        the file without its index or row names"
+                    .to_owned(),
+            );
+        }
+        Ok((values, all))
     }
 
     /// Whether `COPY` makes a row of a blank record: it has all cells, and its key is not NULL.
@@ -169,18 +218,18 @@ impl<R: BufRead> CsvRows<R> {
     }
 
     /// The row as a JSON object; columns without a name are in it where they are not empty.
-    fn object<'a>(&self, cell: impl Fn(usize) -> &'a str) -> String {
+    fn object(&self, values: &[Cell<'_>]) -> String {
         let mut object = String::with_capacity(2 * self.records.raw().len());
         for (at, name) in &self.members {
-            let cell = cell(*at);
-            if cell.is_empty() && !self.layout.names[*at].is_given {
+            let lacking = (!self.layout.is_typed).then_some("");
+            let cell = values.get(*at).map_or(lacking, |value| value.as_deref());
+            if cell.is_none_or(str::is_empty) && !self.layout.names[*at].is_given {
                 continue;
             }
             object.push(if object.is_empty() { '{' } else { ',' });
             object.push_str(name);
             object.push(':');
-            let is_null = cell.is_empty() && self.layout.has_nulls && !self.records.is_quoted(*at);
-            object.push_str(&serde_json::Value::from((!is_null).then_some(cell)).to_string());
+            object.push_str(&serde_json::Value::from(cell).to_string());
         }
         object.push('}');
         object
@@ -216,7 +265,7 @@ mod tests {
 
     fn layout(text: &str, value: Option<&str>) -> Layout {
         let fields = Fields { key: "key".to_owned(), value: value.map(str::to_owned), ..Fields::default() };
-        let wanted = Wanted { fields, separator: None, header_row: None, takes_short_rows: false };
+        let wanted = Wanted { fields, ..Wanted::default() };
         find(text.as_bytes(), true, &wanted).unwrap()
     }
 

@@ -20,7 +20,7 @@ pub fn json_line(notation: &Notation, row: &Row) -> String {
     serde_json::to_string(&line).expect("its keys are strings") + "\n"
 }
 
-/// Key, TAB, value as they are, or escaped and marked where a line could not say them.
+/// Key, TAB, value as they are, or escaped and marked where a line could not say them, or would have a formula.
 pub fn tsv_line(row: &Row) -> String {
     let number;
     let value = match &row.value {
@@ -38,7 +38,28 @@ pub fn tsv_line(row: &Row) -> String {
             return line + "\n";
         }
     }
-    format!("{ESCAPED_LINE}{}\t{}\n", on_one_line(&row.key), on_one_line(value))
+    format!("{ESCAPED_LINE}{}\t{}\n", tsv_cell(&row.key), tsv_cell(value))
+}
+
+/// What a formula begins with.
+const FORMULA_SIGNS: [char; 4] = ['=', '+', '-', '@'];
+
+/// Escaped bytes, in which a spreadsheet finds no formula.
+fn tsv_cell(bytes: &[u8]) -> String {
+    let escape = |text: String, sign: &char| text.replace(*sign, &format!("\\x{:02x}", u32::from(*sign)));
+    let text = on_one_line(bytes);
+    if has_formula(&text) { FORMULA_SIGNS.iter().fold(text, escape) } else { text }
+}
+
+/// Whether a spreadsheet finds a formula in a part of a TSV line. LibreOffice also splits it at commas and semicolons,
+/// but takes only `=` for the beginning of one.
+fn has_formula(text: &str) -> bool {
+    let begins = |cell: &str, signs: &[char]| {
+        cell.trim_start_matches(|c: char| c == '"' || c.is_whitespace()).starts_with(signs)
+    };
+    let is_number = |cell: &str| cell.parse::<f64>().is_ok_and(f64::is_finite);
+    text.split(['\t', '\r']).any(|cell| begins(cell, &FORMULA_SIGNS) && !is_number(cell))
+        || text.split([',', ';']).any(|cell| begins(cell, &['=']))
 }
 
 /// Whether a line can say them as they are, and is taken for nothing else: NULs look like UTF-16, and
@@ -49,6 +70,8 @@ fn is_plain(key: &str, value: &str) -> bool {
         && !key.contains(|c: char| c.is_ascii_control())
         && !value.contains(['\n', '\0'])
         && !value.ends_with('\r')
+        && !has_formula(key)
+        && !has_formula(value)
 }
 
 /// The first line of a CSV export. Without a byte order mark, Excel does not read it as UTF-8.
@@ -80,7 +103,7 @@ fn csv_cell(bytes: &[u8]) -> String {
 /// Whether a spreadsheet would change control characters of a text, or find a formula inside of it. One that
 /// expects another separator ignores the quotes, and begins a cell behind that separator or a line end.
 fn needs_escapes(text: &str) -> bool {
-    let is_formula = |part: &str| part.trim_start_matches([' ', '"']).starts_with(['=', '+', '-', '@']);
+    let is_formula = |part: &str| part.trim_start_matches([' ', '"']).starts_with(FORMULA_SIGNS);
     text.contains(|c: char| c.is_ascii_control() && !matches!(c, '\t' | '\n'))
         || text.ends_with('\n')
         || text.split([';', '\t', '\n']).skip(1).any(is_formula)

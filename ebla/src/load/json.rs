@@ -1,6 +1,7 @@
 //! A JSON object as a row. Nothing is read as a number: what stood in the file is what is stored, so
 //! `1.10`, `1e400` and numbers of any length stay as they are, and so do objects and lists.
 
+use super::member::unwrapped_key;
 use super::oddity::Oddity;
 use super::row::{BYTE_ORDER_MARK, LoadedRow, NO_KEY, Parsed, is_blank};
 use ebla_client::Value;
@@ -22,6 +23,9 @@ const LOST: [&str; 2] = ["epoch", "seq"];
 
 /// Fields that such a row has in place of a value when the lost write was a delete.
 const DELETED: [&str; 2] = ["deleted", "deleted_to"];
+
+/// The key of MongoDB's documents.
+const DOCUMENT_KEY: &str = "_id";
 
 /// Which field is the key, and which the value; the whole object by default.
 #[derive(Clone, Debug, Default)]
@@ -58,7 +62,10 @@ impl Fields {
     }
 
     fn row(&self, text: &str, object: &Object<'_>) -> Result<Parsed, String> {
-        let key = match object.get(&self.key) {
+        let is_document = self.key == "key" && !self.makes_keys;
+        let given = object.get(&self.key).or_else(|| object.get(DOCUMENT_KEY).filter(|_| is_document));
+        let unwrapped = given.and_then(unwrapped_key);
+        let key = match unwrapped.as_deref().or(given) {
             Some("\"\"") if self.has_composite_key => Cow::Borrowed(NO_KEY),
             Some(key) if key.starts_with(|c: char| c == '"' || c == '-' || c.is_ascii_digit()) => {
                 text_of(key)?

@@ -2,6 +2,7 @@
 //! looking for the field of the key; where that leaves a doubt, the user is asked for a flag.
 
 use super::csv::CsvRows;
+use super::dialect::Dialect;
 use super::exported::{EXPIRY_COLUMN, TYPE_COLUMN};
 use super::input::{READ_BYTES, Source};
 use super::json::{Fields, lacks};
@@ -14,13 +15,13 @@ use std::io::{self, BufReader, Read as _};
 const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
 
 /// Rows among which the header is looked for.
-const ROWS_LOOKED_AT: usize = 20;
+pub const ROWS_LOOKED_AT: usize = 20;
 
 /// Bytes of a text within which its header ends.
 pub const HEADER_END_MAX: usize = 16 * 1024 * 1024;
 
 /// What the user has said of a file.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Wanted {
     pub fields: Fields,
     pub separator: Option<u8>,
@@ -28,6 +29,8 @@ pub struct Wanted {
     pub header_row: Option<u64>,
     /// Whether cells that a row lacks at its end are empty.
     pub takes_short_rows: bool,
+    /// The names of the cells of a file without a header, if its table has columns.
+    pub columns: Vec<String>,
 }
 
 /// How a file is laid out.
@@ -51,8 +54,15 @@ pub struct Layout {
     pub makes_keys: bool,
     /// As in [`Fields`].
     pub has_composite_key: bool,
-    /// Whether an empty cell without quotes is `null`.
-    pub has_nulls: bool,
+    /// Whether its table has a schema.
+    pub is_typed: bool,
+    /// Whether its format is `tsv`.
+    pub is_tsv: bool,
+    /// Whether all names of the header stand in quotes.
+    pub has_quoted_names: bool,
+    /// Whether the first column has no name, and no place in the table.
+    pub has_index: bool,
+    pub dialect: Dialect,
     /// Whether `COPY` decides what is a row.
     pub follows_copy: bool,
     /// Whether it would take a line that repeats the header for one.
@@ -112,6 +122,14 @@ pub fn find(head: &[u8], is_whole: bool, wanted: &Wanted) -> Result<Layout, Stri
     let layouts =
         |line| separators.iter().filter_map(move |separator| layout_at(head, line, *separator, wanted));
     let mut layout = match wanted.header_row {
+        Some(0) if !wanted.columns.is_empty() => {
+            let fits = |layout: &Layout| separators.len() == 1 || layout.names.len() == wanted.columns.len();
+            let layout = layouts(first_line).find(fits).ok_or_else(|| {
+                let columns = wanted.columns.join(", ");
+                format!("the first row does not have a cell for each of the columns {columns}: add a header")
+            })?;
+            Layout { line: first_line, is_spaced: false, ..layout }
+        }
         Some(line) => {
             let line = line.max(first_line);
             let found: Vec<_> = layouts(line).collect();
@@ -145,9 +163,10 @@ pub fn find(head: &[u8], is_whole: bool, wanted: &Wanted) -> Result<Layout, Stri
     }
     if wanted.header_row == Some(0) {
         layout.next_line = layout.line;
-        layout.line = 0;
-        let names = 1..=layout.names.len();
-        layout.names = names.map(|at| Name { text: format!("column{at}"), is_given: true }).collect();
+        (layout.line, layout.has_quoted_names) = (0, false);
+        let numbered = (1..=layout.names.len()).map(|at| format!("column{at}"));
+        let names = if wanted.columns.is_empty() { numbered.collect() } else { wanted.columns.clone() };
+        layout.names = names.into_iter().map(|text| Name { text, is_given: true }).collect();
     }
     let above = head.len() - from_line(head, layout.next_line).len();
     layout.above_bytes = above as u64;
@@ -190,6 +209,17 @@ fn with_columns(mut layout: Layout, header: &[u8], wanted: &Wanted) -> Result<La
     layout.key = key.map_err(|why| said(&layout, why + if layout.line > 0 { another } else { "" }))?;
     let [kind, expires_ms] = [TYPE_COLUMN, EXPIRY_COLUMN].map(|name| layout.column(name, "value").ok());
     let is_export = kind.or(expires_ms).is_some();
+    let is_own = |name: &str| {
+        [&wanted.fields.key[..], "value", TYPE_COLUMN, EXPIRY_COLUMN]
+            .iter()
+            .any(|own| name.eq_ignore_ascii_case(own))
+    };
+    let added = layout.names.iter().find(|name| name.is_given && !is_own(&name.text));
+    if let Some(Name { text, .. }) = added.filter(|_| is_export && wanted.fields.value.is_none()) {
+        let why =
+            format!("an export has no field {text:?}: remove it, or leave it out with --value-field value");
+        return Err(said(&layout, why));
+    }
     if let Some(field) = wanted.fields.value.as_deref().or(is_export.then_some("value")) {
         let value = layout.column(field, "value").map_err(|why| said(&layout, why))?;
         let kind = kind.filter(|_| field.eq_ignore_ascii_case("value"));
@@ -251,7 +281,11 @@ fn layout_at(head: &[u8], line: u64, separator: u8, wanted: &Wanted) -> Option<L
         takes_short_rows: wanted.takes_short_rows,
         makes_keys: wanted.fields.makes_keys,
         has_composite_key: wanted.fields.has_composite_key,
-        has_nulls: false,
+        is_typed: false,
+        is_tsv: false,
+        has_quoted_names: (0..names.len()).all(|at| records.is_quoted(at)),
+        has_index: false,
+        dialect: Dialect::default(),
         follows_copy: false,
         header_fits: false,
         exported: None,
@@ -318,7 +352,7 @@ mod tests {
 
     fn wanted(key: &str) -> Wanted {
         let fields = Fields { key: key.to_owned(), ..Fields::default() };
-        Wanted { fields, separator: None, header_row: None, takes_short_rows: false }
+        Wanted { fields, ..Wanted::default() }
     }
 
     /// Separator, line of the header, names.

@@ -1,8 +1,9 @@
 //! Loads files, for `ebla load` and for HTTP: writes the rows of a file, many at a time, and
 //! accounts for every line.
 //!
-//! - A later line of the same key wins: a row is not written while an earlier one of its key
-//!   is in flight. The same holds for a unique value, so the later line is the rejected one.
+//! - A line replaces no row and no earlier line, unless the user allows it. Then the later line of a key
+//!   wins: a row is not written while an earlier one of its key is in flight. The same holds for a unique
+//!   value, so the later line is the rejected one.
 //! - A line is loaded, rejected, or the load ends with an error that says how far it came.
 //!
 //! The way of a file:
@@ -11,14 +12,16 @@
 //! |---|---|
 //! | `input.rs`, `decode.rs`, `line.rs` | bytes to text and lines |
 //! | `shape.rs`, `layout.rs` | finds the format of the file; the separator and the header of a CSV file |
+//! | `headerless.rs`, `dialect.rs` | whether a TSV file has columns and a header; how a file writes NULL and backslashes |
 //! | `tsv.rs`, `json.rs`, `document.rs`, `csv.rs` | text to rows (`row.rs`) |
 //! | `records.rs`, `exported.rs` | the cells of a CSV file; those that `ebla export` wrote |
 //! | `oddity.rs` | what is loaded as it stands and may be meant otherwise |
 //! | `chunk.rs` | rows to groups that are written at once |
+//! | `existing.rs` | keeps the rows that the table already has |
 //! | `patient.rs` | writes a group, and waits for an overloaded server |
 //! | `account.rs` | counts and reports every line |
 //! | `export.rs` | the other way: rows as lines that a load reads back |
-//! | `typed.rs`, `cell.rs`, `defaults.rs` | converts rows for a table with a schema; one cell; fetches defaults |
+//! | `typed.rs`, `cell.rs`, `member.rs`, `defaults.rs` | converts rows for a table with a schema; one cell; one JSON member; fetches defaults |
 //! | `constrained.rs` | finds the lines that violate a constraint, and writes parents first |
 //! | `limits.rs` | the bounds of those two steps |
 //! | `wide.rs` | parses and writes the lines for a wide table |
@@ -30,14 +33,18 @@ mod constrained;
 mod csv;
 mod decode;
 mod defaults;
+mod dialect;
 mod document;
+mod existing;
 pub mod export;
 mod exported;
+mod headerless;
 mod input;
 mod json;
 mod layout;
 mod limits;
 mod line;
+mod member;
 mod oddity;
 mod patient;
 mod records;
@@ -64,11 +71,12 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use chunk::Chunk;
 use ebla_client::{
-    Action, Cause, Client, Error, Hlc, Outcome, Reason, Shape as Meaning, Value, WriteOptions,
+    Action, Cause, Client, Condition, Error, Hlc, Outcome, Reason, Shape as Meaning, Value, WriteOptions,
 };
 use ebla_proto::clock::{wall_ms, whole_ms};
 use ebla_sql::LoadTarget;
 use ebla_wide::WideClient as _;
+use existing::Table;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use patient::Ended;
 use row::LoadedRow;
@@ -84,6 +92,9 @@ const CHUNKS_IN_FLIGHT: usize = 16;
 
 /// Chunks that are read ahead.
 const CHUNKS_AHEAD: usize = 4;
+
+/// How often a chunk is written while other writers take its keys.
+const TRIES: usize = 10;
 
 /// Loads the body of a request. Returns the report, and why the load ended early, if it did.
 pub async fn load_body(
@@ -106,6 +117,7 @@ pub async fn load(
     mut account: Account,
     waits: bool,
 ) -> anyhow::Result<(Account, anyhow::Result<()>)> {
+    account.replaces = args.replace;
     // Asked first, so that a missing table is an error even of an empty file.
     let result = if is_wide(&client, &args.table).await? {
         wide::check(&args, &shape)?;
@@ -116,10 +128,13 @@ pub async fn load(
         }
         let schema = Typed::cached(&client, &args.table).await?.0;
         let target = LoadTarget::open(&client, &args.table).await?.map(Arc::new);
-        let (read_as, chunks) = read(shape.of_table(schema).with_target(target.clone()), file).await?;
+        let (read_as, chunks) =
+            read(shape.of_table(schema.clone()).with_target(target.clone()), file).await?;
         account.begin(read_as);
         let options = WriteOptions { ack: args.ack.ack };
+        let is_crdt = client.shape(&args.table).await?.is_crdt();
         let to = Destination { client, table: args.table, options, waits };
+        let to = Table { to, schema, is_crdt, replaces: args.replace };
         let mut loading = Loading { account: &mut account, clock: None };
         match target.as_deref().filter(|target| target.has_constraints()) {
             Some(target) if target.refers_to_itself() => loading.run_sorted(&to, target, chunks).await,
@@ -243,7 +258,7 @@ impl End {
 impl Loading<'_> {
     async fn run(
         &mut self,
-        to: &Destination,
+        table: &Table,
         constrained: Option<&LoadTarget>,
         mut chunks: Chunks,
     ) -> anyhow::Result<()> {
@@ -259,7 +274,7 @@ impl Loading<'_> {
                     continue;
                 }
             };
-            let chunk = match chunk {
+            let mut chunk = match chunk {
                 None => break,
                 Some(Ok(chunk)) => chunk,
                 Some(Err(error)) => {
@@ -267,7 +282,7 @@ impl Loading<'_> {
                     break;
                 }
             };
-            self.account.read(&chunk);
+            self.account.read(&mut chunk);
             let own: Vec<Bytes> = match constrained {
                 Some(target) => {
                     chunk.rows.iter().flat_map(|at| constrained::links(target, &at.row).own).collect()
@@ -288,16 +303,18 @@ impl Loading<'_> {
                 while let Some(written) = writes.next().await {
                     result = result.and(self.settle(written, &mut keys));
                 }
-                self.clock = Some(Clock::of(&to.client, &to.table).await);
+                self.clock = Some(Clock::of(&table.to.client, &table.to.table).await);
             }
             let (clock, rows) = (self.clock, chunk.rows);
             let may_be_refused = constrained.is_some() || rows.iter().any(|at| at.row.is_new);
             writes.push(async move {
                 let ends = if may_be_refused {
                     let units: Vec<_> = (0..rows.len()).map(|place| vec![place]).collect();
-                    constrained::write(to, &rows, &units).await
+                    constrained::write(table, &rows, &units).await
+                } else if table.replaces {
+                    replace(&table.to, clock, &rows).await
                 } else {
-                    write(to, clock, &rows).await
+                    insert(table, clock, &rows).await
                 };
                 Written { rows, ends, keys: own }
             });
@@ -332,7 +349,26 @@ impl Loading<'_> {
     }
 }
 
-async fn write(to: &Destination, clock: Option<Clock>, rows: &[Loaded]) -> Vec<End> {
+/// Writes the rows whose keys are free.
+async fn insert(table: &Table, clock: Option<Clock>, rows: &[Loaded]) -> Vec<End> {
+    let (mut ends, mut left) = (vec![End::Skipped; rows.len()], Vec::from_iter(0..rows.len()));
+    let make = |place: usize| action(&rows[place].row, clock.map_or_else(wall_ms, Clock::now_ms));
+    let condition = (!table.is_crdt).then_some(Condition::Absent);
+    for tried in 0..TRIES {
+        if tried > 0 || table.is_crdt {
+            left = table.compare(rows, left, &mut ends).await;
+        }
+        let ended = table.to.write_if(condition.clone(), left, make).await;
+        let is_taken =
+            |ended: &&Ended| ended.1.as_ref().is_err_and(|it| it.reason() == Reason::ConditionFailed);
+        left = ended.iter().filter(is_taken).flat_map(|(places, _)| places).copied().collect();
+        note_ends(ended, &mut ends);
+    }
+    ends
+}
+
+/// Writes all rows.
+async fn replace(to: &Destination, clock: Option<Clock>, rows: &[Loaded]) -> Vec<End> {
     let mut ends = vec![End::Loaded; rows.len()];
     // What a counter held before does not count: loading a file again is safe.
     let is_counter = |place: &usize| matches!(rows[*place].row.value, Value::Counter(_));

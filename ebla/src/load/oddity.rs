@@ -48,9 +48,39 @@ pub enum Oddity {
     UnlikeCopy(String),
     /// A quoted empty cell of this text column is NULL.
     QuotedNull(String),
+    /// This word is read as NULL, and could be a text.
+    ReadAsNull(String),
+    /// This text column gets a word that could stand for NULL.
+    MarkAsText(String),
+    /// An empty cell is an empty text, and could stand for NULL.
+    EmptyText,
+    /// A TSV cell has lost quotes that it did not need.
+    QuotesRemoved,
+    /// A cell of this column is read as hexadecimal, and could be base64.
+    ReadAsHex(String),
+    /// This column keeps fewer digits than the cell has.
+    Rounded(String),
+    /// The first cell only counts the rows, and is not loaded.
+    RowNumber,
+    /// More than one of the others.
+    Several(Vec<Self>),
 }
 
 impl Oddity {
+    /// Adds to what is odd about a row.
+    pub fn add(all: &mut Option<Self>, more: Option<Self>) {
+        let Some(more) = more else { return };
+        *all = Some(match all.take() {
+            None => more,
+            Some(earlier) => Self::Several([earlier.each(), more.each()].concat()),
+        });
+    }
+
+    /// The single ones.
+    pub fn each(self) -> Vec<Self> {
+        if let Self::Several(all) = self { all } else { vec![self] }
+    }
+
     /// Finds what its author may have meant otherwise in a key or a value, in any format.
     pub fn of_text(key: &str, values: &[&str]) -> Option<Self> {
         let any = |is_odd: fn(&str) -> bool| is_odd(key) || values.iter().any(|value| is_odd(value));
@@ -82,6 +112,25 @@ impl fmt::Display for Oddity {
             Self::QuotedNull(column) => {
                 return write!(f, "\"\" is NULL in column {column:?}: for an empty text, use COPY or JSON");
             }
+            Self::ReadAsNull(mark) => {
+                return write!(f, "{mark} without quotes is read as NULL: if it is a text, give --null ''");
+            }
+            Self::MarkAsText(column) => {
+                let how = "if it stands for NULL, name it with --null";
+                return write!(f, "column {column:?} gets a word such as NULL or NA as its text: {how}");
+            }
+            Self::ReadAsHex(column) => {
+                return write!(f, "column {column:?} is read as hexadecimal: if it is not, give --binary base64");
+            }
+            Self::Rounded(column) => {
+                return write!(f, "column {column:?} keeps fewer digits than the cell has: widen its type");
+            }
+            Self::Several(all) => return all.iter().try_for_each(|one| write!(f, "{one}. ")),
+            Self::EmptyText => "an empty cell of a text column is an empty text: if it is NULL, give --null ''",
+            Self::QuotesRemoved => {
+                "the quotes around a cell are removed: if PostgreSQL or MySQL wrote them, give --escapes backslash"
+            }
+            Self::RowNumber => "the first cell has no name and only counts the rows, so it is not loaded",
             Self::OtherBytes => {
                 "not UTF-8, loaded byte by byte: if it is text, give its encoding, such as --encoding windows-1252"
             }
@@ -107,7 +156,7 @@ impl fmt::Display for Oddity {
             }
             Self::Missing => "a missing value is loaded as the text that stands for it: null, NULL or \\N",
             Self::Escapes => {
-                "has backslashes, which are loaded too: if MySQL or PostgreSQL wrote them, export CSV or JSON instead"
+                "has backslashes, which are loaded too: if MySQL or PostgreSQL wrote a file of columns, give --escapes backslash"
             }
             Self::NamelessColumn => {
                 "has text in a column without a name, which is loaded too: a number or text that contains the separator needs quotes"
@@ -169,9 +218,11 @@ const ESCAPED: &str = "\\0bfnrtvZ\"',;|\t\r\n";
 
 /// Whether all backslashes of a text may be those of a database. JSON has its own.
 fn has_escapes(text: &str) -> bool {
-    if !text.contains('\\') || text.starts_with(['{', '[', '"']) {
-        return false;
-    }
+    text.contains('\\') && !text.starts_with(['{', '[', '"']) && is_escaped(text)
+}
+
+/// Whether each backslash of a text begins an escape of a database.
+pub fn is_escaped(text: &str) -> bool {
     let mut characters = text.chars();
     while let Some(character) = characters.next() {
         if character == '\\' && characters.next().is_none_or(|escaped| !ESCAPED.contains(escaped)) {

@@ -7,7 +7,7 @@
 //! no late write replaces a later line of the file.
 
 use bytes::Bytes;
-use ebla_client::{Action, Batch, Client, Error, Outcome, Part, Reason, Ticket, WriteOptions};
+use ebla_client::{Action, Batch, Client, Condition, Error, Outcome, Part, Reason, Ticket, WriteOptions};
 use std::sync::Once;
 use std::time::Duration;
 
@@ -30,7 +30,17 @@ pub struct Destination {
 impl Destination {
     /// Writes the action of each of `rows`, and tells once for each row how it ended.
     pub async fn write(&self, rows: Vec<usize>, action: impl Fn(usize) -> Action) -> Vec<Ended> {
-        write(self, self.waits, rows, action).await
+        self.write_if(None, rows, action).await
+    }
+
+    /// The same with a condition for each row. If one fails, so do the other rows of its tablet.
+    pub async fn write_if(
+        &self,
+        condition: Option<Condition>,
+        rows: Vec<usize>,
+        action: impl Fn(usize) -> Action,
+    ) -> Vec<Ended> {
+        write(self, self.waits, condition, rows, action).await
     }
 
     /// Writes all rows of a batch or none. `key` is one of them.
@@ -85,13 +95,14 @@ impl Table for Destination {
 async fn write(
     table: &impl Table,
     mut waits: bool,
+    condition: Option<Condition>,
     mut rows: Vec<usize>,
     action: impl Fn(usize) -> Action,
 ) -> Vec<Ended> {
     let mut ended = Vec::new();
     while !rows.is_empty() {
         let sent = std::mem::take(&mut rows);
-        let batch = sent.iter().fold(Batch::new(), |batch, row| batch.op(None, action(*row)));
+        let batch = sent.iter().fold(Batch::new(), |batch, row| batch.op(condition.clone(), action(*row)));
         let parts = match table.send(batch).await {
             Ok(parts) => parts,
             Err(error) => {
@@ -222,7 +233,7 @@ mod tests {
         answers: Vec<Answer>,
     ) -> (Vec<Batch>, Vec<Reason>) {
         let script = Script { answers: RefCell::new(answers.into()), is_up, sent: RefCell::default() };
-        let ended = write(&script, waits, rows.to_vec(), add).await;
+        let ended = write(&script, waits, None, rows.to_vec(), add).await;
         assert!(script.answers.into_inner().is_empty());
         let reason = |(_, result): Ended| result.and_then(Outcome::committed).unwrap_err().reason();
         (script.sent.into_inner(), ended.into_iter().map(reason).collect())

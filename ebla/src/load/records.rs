@@ -4,6 +4,7 @@
 //! again. A second search among those lines would fail at the same place, so it is not made. Each byte is
 //! therefore parsed at most twice, and memory is bounded by the longest row.
 
+use super::dialect::{Backslash, Dialect};
 use super::line::LINE_BYTES_MAX;
 use super::row::BYTE_ORDER_MARK;
 use std::fmt;
@@ -41,6 +42,18 @@ enum State {
     Quoted,
     /// Behind a quote in quoted text: its end, or the first half of a doubled quote.
     Closed,
+    /// Behind a backslash, outside of quotes and within them.
+    Escaped,
+    QuotedEscaped,
+    /// Behind an escaped line end outside of quotes.
+    Continued,
+}
+
+impl State {
+    /// Whether the record continues in the next line.
+    fn is_open(self) -> bool {
+        matches!(self, Self::Quoted | Self::Continued)
+    }
 }
 
 /// The records of a CSV text, one at a time.
@@ -51,6 +64,10 @@ pub struct Records<R> {
     is_spaced: bool,
     /// Whether an empty line is a record of one empty cell.
     keeps_empty_lines: bool,
+    /// Whether quotes are text.
+    keeps_quotes: bool,
+    /// Whether a backslash takes the meaning from the next byte. Both stay in the cell.
+    has_escapes: bool,
     /// Whole lines of the text. Those behind the record are read again.
     buffer: Vec<u8>,
     record: Range<usize>,
@@ -74,6 +91,8 @@ impl<R: BufRead> Records<R> {
             separator,
             is_spaced: false,
             keeps_empty_lines: false,
+            keeps_quotes: false,
+            has_escapes: false,
             buffer: Vec::new(),
             record: 0..0,
             text: Vec::new(),
@@ -95,6 +114,15 @@ impl<R: BufRead> Records<R> {
         Self { keeps_empty_lines: true, ..self }
     }
 
+    /// The same with the quotes and backslashes of a dialect.
+    pub fn in_dialect(self, dialect: &Dialect) -> Self {
+        Self {
+            keeps_quotes: dialect.keeps_quotes,
+            has_escapes: dialect.backslash == Backslash::Escape,
+            ..self
+        }
+    }
+
     /// Reads the next record, and returns the line where it begins.
     pub fn read(&mut self) -> io::Result<Option<u64>> {
         if !self.begin()? {
@@ -103,10 +131,10 @@ impl<R: BufRead> Records<R> {
         let mut state = self.split(self.record.clone(), State::Start);
         if self.record.len() > LINE_BYTES_MAX {
             self.fault = Some(Fault::TooLong);
-        } else if state == State::Quoted && self.fault.is_none() {
+        } else if (state.is_open() || state == State::QuotedEscaped) && self.fault.is_none() {
             let (bytes, cells) = (self.text.len(), self.ends.len());
             let may_close = self.lines.start >= self.searched_to;
-            while may_close && state == State::Quoted && self.fault.is_none() {
+            while may_close && state.is_open() && self.fault.is_none() {
                 let line = self.line_at(self.record.end)?;
                 (self.record.end, self.lines.end) = (line.end, self.lines.end + 1);
                 if line.is_empty() || self.record.len() > LINE_BYTES_MAX {
@@ -114,7 +142,7 @@ impl<R: BufRead> Records<R> {
                 }
                 state = self.split(line, state);
             }
-            if state == State::Quoted || self.fault.is_some() {
+            if state.is_open() || state == State::QuotedEscaped || self.fault.is_some() {
                 self.text.truncate(bytes);
                 self.ends.truncate(cells);
                 self.keep_first_line();
@@ -189,22 +217,36 @@ impl<R: BufRead> Records<R> {
     fn split(&mut self, line: Range<usize>, mut state: State) -> State {
         for &byte in &self.buffer[line] {
             state = match (state, byte) {
-                (State::Start, b'"') => {
+                (State::Start | State::Unquoted | State::Continued | State::Quoted, b'\\')
+                    if self.has_escapes =>
+                {
+                    self.text.push(byte);
+                    if state == State::Quoted { State::QuotedEscaped } else { State::Escaped }
+                }
+                (State::Escaped, _) => {
+                    self.text.push(byte);
+                    if matches!(byte, b'\r' | b'\n') { State::Continued } else { State::Unquoted }
+                }
+                (State::Start, b'"') if !self.keeps_quotes => {
                     self.quoted.push(self.ends.len());
                     State::Quoted
                 }
                 (State::Quoted, b'"') => State::Closed,
-                (State::Quoted, _) | (State::Closed, b'"') => {
+                (State::Quoted | State::QuotedEscaped, _) | (State::Closed, b'"') => {
                     self.text.push(byte);
                     State::Quoted
                 }
                 (State::Start, b' ') if self.is_spaced => State::Start,
-                (State::Start | State::Unquoted | State::Closed, b'\r' | b'\n') => break,
-                (State::Start | State::Unquoted | State::Closed, _) if byte == self.separator => {
+                (State::Start | State::Unquoted | State::Closed | State::Continued, b'\r' | b'\n') => {
+                    return State::Start;
+                }
+                (State::Start | State::Unquoted | State::Closed | State::Continued, _)
+                    if byte == self.separator =>
+                {
                     self.ends.push(self.text.len());
                     State::Start
                 }
-                (State::Start | State::Unquoted | State::Closed, _) => {
+                (State::Start | State::Unquoted | State::Closed | State::Continued, _) => {
                     if state == State::Closed {
                         self.fault = Some(Fault::TextAfterQuote);
                     }

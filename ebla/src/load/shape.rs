@@ -1,9 +1,12 @@
 //! The format of a file, by the flags, its name and its first bytes.
 
+use super::cell::Style;
+use super::dialect::{Dialect, DialectFlags};
 use super::export::csv_header;
+use super::headerless::{has_name, has_objects};
 use super::input::{HEAD_BYTES, READ_BYTES, Source, Text, has_line};
 use super::json::Fields;
-use super::layout::{self, HEADER_END_MAX, Layout, Wanted};
+use super::layout::{self, HEADER_END_MAX, Layout, Name, Wanted};
 use super::line::TextLines;
 use super::row::Lines;
 use super::typed::{Conversion, Values};
@@ -11,7 +14,7 @@ use super::{document, tsv};
 use crate::cli::{Load, LoadFormat};
 use crate::exit::Failure;
 use crate::operations::load::{CsvFormat, FileFormat};
-use ebla_schema::{CellStyle, Schema};
+use ebla_schema::Schema;
 use ebla_sql::LoadTarget;
 use encoding_rs::{Encoding, UTF_8};
 use std::fmt;
@@ -26,7 +29,10 @@ pub struct Shape {
     encoding: Option<&'static Encoding>,
     /// Whether the field of key or value was named: then a TSV file has a header.
     names_fields: bool,
-    style: CellStyle,
+    /// Whether the lines of a TSV file have any number of cells, in place of a key and a value.
+    has_cells: bool,
+    style: Style,
+    dialect: DialectFlags,
     wanted: Wanted,
     schema: Option<Arc<Schema>>,
     target: Option<Arc<LoadTarget>>,
@@ -77,8 +83,10 @@ impl Shape {
     /// # Errors
     /// When neither they nor the name of the file say what it is.
     pub fn new(args: &Load) -> Result<Self, Failure> {
-        let is_csv = args.separator.is_some() || args.header_row.is_some() || args.short_rows;
-        let format = args.format.or(is_csv.then_some(LoadFormat::Csv)).or_else(|| format_of(&args.file));
+        let has_cells = args.has_cells();
+        let by_name = format_of(&args.file)
+            .filter(|format| !has_cells || (*format == LoadFormat::Tsv && args.separator.is_none()));
+        let format = args.format.or(by_name).or(has_cells.then_some(LoadFormat::Csv));
         let format = format.ok_or_else(|| {
             let hint = "give --format tsv, csv, jsonl or json";
             if args.file.as_os_str() == "-" {
@@ -87,10 +95,10 @@ impl Shape {
             let name = args.file.display();
             Failure::usage(format!("the name {name} does not end in .tsv, .csv, .jsonl or .json: {hint}"))
         })?;
-        if is_csv && format != LoadFormat::Csv {
-            let flags = "--separator, --header-row and --short-rows";
+        if has_cells && matches!(format, LoadFormat::Json | LoadFormat::Jsonl) {
+            let flags = "--separator, --header-row, --short-rows, --null and --escapes";
             return Err(Failure::usage(format!(
-                "{flags} apply only to CSV files: give --format csv, or leave them out"
+                "{flags} apply only to CSV and TSV files: give --format csv, or leave them out"
             )));
         }
         let key = args.key_field.clone().unwrap_or_else(|| "key".to_owned());
@@ -99,11 +107,24 @@ impl Shape {
             separator: args.separator,
             header_row: args.header_row,
             takes_short_rows: args.short_rows,
+            columns: Vec::new(),
         };
         let names_fields = args.key_field.is_some() || args.value_field.is_some();
-        let mut style = CellStyle::default();
-        (style.has_decimal_comma, style.has_day_first) = (args.decimal, args.dates);
-        Ok(Self { style, format, encoding: args.encoding, names_fields, wanted, schema: None, target: None })
+        let mut style = Style { has_hex: args.binary, ..Style::default() };
+        (style.sheet.has_decimal_comma, style.sheet.has_day_first) = (args.decimal, args.dates);
+        let dialect = DialectFlags { null: args.null.clone(), has_escapes: args.escapes };
+        let encoding = args.encoding;
+        Ok(Self {
+            format,
+            encoding,
+            names_fields,
+            has_cells,
+            style,
+            dialect,
+            wanted,
+            schema: None,
+            target: None,
+        })
     }
 
     /// The format that the flags or the name of the file give.
@@ -162,11 +183,71 @@ impl Shape {
             return;
         };
         let name = &pattern.columns[0].column.name;
-        let mut cells = head.split(|byte| b"\t\r\n".contains(byte));
-        if self.format != LoadFormat::Tsv || cells.any(|cell| cell.eq_ignore_ascii_case(name.as_bytes())) {
+        if self.format != LoadFormat::Tsv || self.has_cells || has_name(head, [&name[..]].into_iter()) {
             (self.wanted.fields.key, self.names_fields) = (name.clone(), true);
             self.wanted.fields.has_composite_key = self.target.is_some() && pattern.columns.len() > 1;
         }
+    }
+
+    /// Takes the cells of a file without a header in the order of the table's columns. Tells whether it does.
+    fn follow_columns(&mut self, head: &[u8]) -> bool {
+        let Some(schema) = self.schema.clone().filter(|_| self.wanted.fields.value.is_none()) else {
+            return false;
+        };
+        let names = || schema.fields().iter().map(|column| &column.name[..]);
+        let may_have_cells =
+            self.format == LoadFormat::Tsv && !self.names_fields && schema.message().is_none();
+        if may_have_cells && !has_objects(head, &schema) {
+            self.has_cells = true;
+            self.wanted.header_row = self.wanted.header_row.or((!has_name(head, names())).then_some(0));
+        }
+        let fields = &mut self.wanted.fields;
+        if self.wanted.header_row != Some(0) || (self.names_fields && !names().any(|name| name == fields.key))
+        {
+            return false;
+        }
+        // `COPY` leaves out generated columns.
+        let is_given = |name: &&str| self.target.as_ref().is_none_or(|target| !target.is_generated(name));
+        self.wanted.columns = names().filter(is_given).map(str::to_owned).collect();
+        let makes_keys = schema.key().is_none() && self.target.is_some() && !self.names_fields;
+        if let Some(first) = self.wanted.columns.first().filter(|_| makes_keys) {
+            (fields.key, fields.makes_keys) = (first.clone(), true);
+        }
+        true
+    }
+
+    /// Reads the header of a file of cells, and finds its dialect.
+    fn layout(&mut self, text: Text) -> anyhow::Result<(Layout, Text)> {
+        let (is_tsv, mut hint) = (self.format == LoadFormat::Tsv, "");
+        if is_tsv {
+            self.wanted.separator = self.wanted.separator.or(Some(b'\t'));
+            if self.schema.is_none() {
+                hint = "; a TSV file without a header needs neither --key-field nor --value-field";
+            }
+        }
+        let (mut layout, text) = layout_of(text, &self.wanted, hint)?;
+        let (head, text) = text.peek(HEAD_BYTES, |_| false)?;
+        (layout.is_tsv, layout.is_typed) = (is_tsv, self.schema.is_some());
+        layout.dialect = Dialect::new(&head, &layout, self.dialect.clone());
+        layout.follows_copy = self.target.is_some() && layout.value.is_none();
+        let Some(schema) = self.schema.as_deref().filter(|_| layout.value.is_none()) else {
+            return Ok((layout, text));
+        };
+        layout.header_fits = layout.follows_copy
+            && schema.fields().iter().all(|column| {
+                let name = layout.names.iter().find(|it| it.text.eq_ignore_ascii_case(&column.name));
+                name.is_none_or(|name| LoadTarget::parse(&name.text, column).is_some())
+            });
+        let is_nameless = |first: &Name| !first.is_given && schema.place_of_member(&first.text).is_none();
+        layout.has_index =
+            !schema.is_open && layout.key != 0 && layout.names.first().is_some_and(is_nameless);
+        // Spreadsheets that write a decimal comma mostly separate cells by semicolons.
+        if self.style.sheet.has_decimal_comma.is_none() && layout.separator != b';' {
+            (self.style.sheet.has_decimal_comma, self.style.assumes_point) = (Some(false), true);
+        }
+        self.style.knows_null = layout.dialect.null.is_some() || layout.has_quoted_names;
+        (self.style.keeps_empty, self.style.follows_copy) = (layout.dialect.keeps_empty, layout.follows_copy);
+        Ok((layout, text))
     }
 
     /// Looks at the first bytes of a file and reads its rows as they say.
@@ -178,7 +259,8 @@ impl Shape {
         let first_line = head.split(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii();
         let is_export = self.wanted.fields.is_exported(first_line)
             || first_line == csv_header().trim_start_matches('\u{feff}').trim().as_bytes();
-        let names_keys = self.names_fields || is_export;
+        let has_no_header = !is_export && self.follow_columns(&head);
+        let names_keys = self.names_fields || is_export || has_no_header;
         self.follow_schema(&head, is_export);
         if !names_keys {
             self.allow_missing_keys(&head);
@@ -202,36 +284,21 @@ impl Shape {
             }
             LoadFormat::Json => Box::new(document::Elements::new(by_line(text), fields)),
             LoadFormat::Csv => {
-                let (mut wanted, mut hint) = (self.wanted, "");
-                if self.format == LoadFormat::Tsv {
-                    wanted.separator = Some(b'\t');
-                    hint = "; a TSV file without a header needs neither --key-field nor --value-field";
-                }
-                let (mut layout, text) = layout_of(text, &wanted, hint)?;
-                layout.has_nulls = self.schema.is_some();
-                layout.follows_copy = self.target.is_some() && layout.value.is_none();
-                let mut columns = self.schema.iter().flat_map(|schema| schema.fields().iter());
-                layout.header_fits = layout.follows_copy
-                    && columns.all(|column| {
-                        let name = layout.names.iter().find(|it| it.text.eq_ignore_ascii_case(&column.name));
-                        name.is_none_or(|name| LoadTarget::parse(&name.text, column).is_some())
-                    });
+                let (layout, text) = self.layout(text)?;
                 read_as.layout = Some(layout.clone());
                 layout.rows(text.source)?
             }
         };
         let Some(schema) = self.schema else { return Ok((read_as, lines)) };
         let values = match &read_as.layout {
-            Some(layout) if layout.value.is_none() => {
-                // Spreadsheets that write a decimal comma separate cells by semicolons.
-                self.style.has_decimal_comma =
-                    self.style.has_decimal_comma.or((layout.separator != b';').then_some(false));
-                Values::Cells(self.style)
-            }
+            Some(layout) if layout.value.is_none() => Values::Cells,
             None if !is_export && value_field.is_none() && format != LoadFormat::Tsv => Values::Objects,
             Some(_) | None => Values::Final,
         };
-        Ok((read_as, Conversion { schema, target: self.target, values, key_field }.apply(lines)))
+        Ok((
+            read_as,
+            Conversion { schema, target: self.target, values, style: self.style, key_field }.apply(lines),
+        ))
     }
 
     /// The format, unless it is certainly a kindred one: JSON that takes several lines, a TSV file of
@@ -240,7 +307,7 @@ impl Shape {
         let line = head.trim_ascii_start().split(|byte| *byte == b'\n').next().unwrap_or_default();
         match self.format {
             LoadFormat::Jsonl if line.starts_with(b"[") || line.trim_ascii() == b"{" => LoadFormat::Json,
-            LoadFormat::Tsv if self.names_fields => LoadFormat::Csv,
+            LoadFormat::Tsv if self.names_fields || self.has_cells => LoadFormat::Csv,
             format => format,
         }
     }
@@ -357,7 +424,7 @@ mod tests {
         assert_eq!((told("a.b.csv"), told("rows.json")), (Some(LoadFormat::Csv), Some(LoadFormat::Json)));
         assert_eq!((told("rows.txt"), told("tsv"), told("-"), told("a.gz")), (None, None, None, None));
         assert!(open(&["rows.txt"], "").is_err());
-        assert!(open(&["a.tsv", "--format", "tsv", "--header-row", "1"], "").is_err());
+        assert!(open(&["a.tsv", "--format", "json", "--header-row", "1"], "").is_err());
     }
 
     #[test]

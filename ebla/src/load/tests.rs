@@ -211,6 +211,24 @@ fn cells_of_an_export_stay_text_in_a_spreadsheet() {
 }
 
 #[test]
+fn a_tsv_export_has_no_formula() {
+    let line = |key: &str, value: &str| {
+        check_round_trip(&[text_row(key, value)]);
+        export::tsv_line(&text_row(key, value))
+    };
+    assert_eq!(line("k", "=1+1"), "\\:k\t\\x3d1\\x2b1\n");
+    assert_eq!(line("@k", "a\t-b"), "\\:\\x40k\ta\\x09-b\n");
+    assert_eq!(line("k", "a,\"=b"), "\\:k\ta,\"\\x3db\n");
+    assert_eq!((line("a=b", "-5"), line("k", "[1,-2]")), ("a=b\t-5\n".to_owned(), "k\t[1,-2]\n".to_owned()));
+}
+
+#[test]
+fn a_document_of_mongodb_has_its_id_as_the_key() {
+    let line = r#"{"_id":{"$oid":"64b7"},"n":{"$numberLong":"5"}}"#;
+    assert_eq!(read(&["t.json"], line.as_bytes()), Ok((vec![("64b7".to_owned(), line.to_owned())], vec![])));
+}
+
+#[test]
 fn only_the_header_of_an_export_makes_marks_count() {
     let value = |text: &str, flags: &[&str]| read(&[&["t.csv"], flags].concat(), text.as_bytes()).unwrap();
     let one = |key: &str, value: &str| (vec![(key.to_owned(), value.to_owned())], vec![]);
@@ -218,7 +236,8 @@ fn only_the_header_of_an_export_makes_marks_count() {
     assert_eq!(value("key,value,type\n'1,\\:\\x41,counter\n", &of_value), one("'1", "\\:\\x41"));
     // As a spreadsheet saves it, with a column that someone has added.
     let saved = "key;value;note;ebla_type;ebla_expires_ms\r\n'1;\\:\\x41;new; Bytes;\r\n";
-    assert_eq!((value(saved, &[]), value(saved, &of_value)), (one("1", "A"), one("1", "A")));
+    assert_eq!(value(saved, &of_value), one("1", "A"));
+    assert!(read(&["t.csv"], saved.as_bytes()).unwrap_err().contains("--value-field value"));
     let damaged = export::csv_header() + "a,1.2E+18,counter,\nb,v,bytes,1.8E+12\nc,v,text,\nd,\\:\\,bytes,\n";
     assert_eq!(value(&damaged, &[]), (vec![], vec![2, 3, 4, 5]));
 }

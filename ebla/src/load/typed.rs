@@ -1,15 +1,17 @@
 //! Rows for a table with a schema: converts cells, adds defaults and generated columns, makes the key, and encodes the value.
 
-use super::cell;
+use super::cell::{self, Style};
 use super::defaults::ColumnDefault;
 use super::limits::{GROUP_BYTES, GROUP_ROWS};
+use super::member::converted;
 use super::oddity::Oddity;
 use super::row::{Line, Lines, LoadedRow, NO_KEY, Parsed};
 use bytes::Bytes;
 use ebla_client::Value;
-use ebla_schema::{CellStyle, Datum, Misfit, Schema, members};
+use ebla_schema::{Datum, Misfit, Schema, members};
 use ebla_sql::LoadTarget;
 use ebla_sql::text::unquoted;
+use std::borrow::Cow;
 use std::io;
 use std::sync::Arc;
 
@@ -20,8 +22,8 @@ pub enum Values {
     Final,
     /// JSON objects.
     Objects,
-    /// JSON objects with the cells of a CSV file. An empty cell without quotes is `null`.
-    Cells(CellStyle),
+    /// JSON objects with the cells of a CSV file. A cell that is NULL is `null`.
+    Cells,
 }
 
 pub struct Conversion {
@@ -29,6 +31,7 @@ pub struct Conversion {
     /// Without it, the rules of SQL do not apply.
     pub target: Option<Arc<LoadTarget>>,
     pub values: Values,
+    pub style: Style,
     /// The field that gives the key. It need not be a column.
     pub key_field: String,
 }
@@ -111,7 +114,13 @@ impl Conversion {
     fn draft(&self, (row, oddity): Parsed) -> Result<Draft, Misfit> {
         let (schema, object) = (&self.schema, bytes_of(&row)?);
         let (mut others, mut all) = (serde_json::Map::new(), Vec::new());
-        members(object, |name, json| all.push((name, json)));
+        let mut is_converted = false;
+        members(object, |name, json| {
+            let column = matches!(self.values, Values::Objects).then(|| self.place(&name)).flatten();
+            let new = column.and_then(|place| converted(json, &schema.fields()[place].kind, self.style));
+            is_converted |= new.is_some();
+            all.push((name, new.map_or(Cow::Borrowed(json), Cow::Owned)));
+        });
         let is_only_key =
             |name: &str| name.eq_ignore_ascii_case(&self.key_field) && self.place(name).is_none();
         let has_own_key = all.extract_if(.., |(name, _)| is_only_key(name)).count() > 0;
@@ -126,10 +135,8 @@ impl Conversion {
             }
         }
         let (base, in_base) = match self.values {
-            Values::Cells(_) => {
-                (schema.encode_json(serde_json::Value::from(others).to_string().as_bytes())?, 0)
-            }
-            Values::Objects if has_own_key => {
+            Values::Cells => (schema.encode_json(serde_json::Value::from(others).to_string().as_bytes())?, 0),
+            Values::Objects if has_own_key || is_converted => {
                 (schema.encode_json(ebla_schema::object(all).as_bytes())?, draft.columns.len())
             }
             Values::Objects | Values::Final => (schema.encode_json(object)?, draft.columns.len()),
@@ -139,24 +146,29 @@ impl Conversion {
 
     /// Of an object, it decodes only the columns of the key.
     fn add_column(&self, draft: &mut Draft, place: usize, json: &str) -> Result<(), String> {
-        draft.given[place] = true;
-        let (style, is_copied) = match self.values {
-            Values::Cells(style) => (style, self.target.is_some()),
-            Values::Objects if self.is_in_key(place) => (CellStyle::default(), false),
+        let was_given = std::mem::replace(&mut draft.given[place], true);
+        let style = match self.values {
+            Values::Cells => self.style,
+            Values::Objects if self.is_in_key(place) => {
+                let follows_copy = self.target.is_some() && json == "\"\"";
+                Style { knows_null: true, has_hex: Some(false), follows_copy, ..Style::default() }
+            }
             Values::Objects | Values::Final => return Ok(()),
         };
+        if was_given && draft.columns.iter().any(|(other, _)| *other == place) {
+            return Err("appears twice: remove one".to_owned());
+        }
         let column = &self.schema.fields()[place];
+        let is_null = column.kind.is_string() && !style.follows_copy && !style.keeps_empty;
         let (value, oddity) = match unquoted(json) {
-            Some(text) if is_copied => cell::read(&text, column, style)?,
-            Some(text) if text.is_empty() && self.target.is_some() => cell::read("", column, style)?,
-            Some(text) if text.is_empty() && column.kind.is_string() && self.schema.message().is_none() => {
+            Some(text) if text.is_empty() && is_null && self.schema.message().is_none() => {
                 (Datum::Null, Some(Oddity::QuotedNull(column.name.clone())))
             }
-            Some(text) => (Datum::from_cell(&text, &column.kind, style)?, None),
+            Some(text) => cell::read(&text, column, style)?,
             None => (Datum::Null, None),
         };
         draft.columns.push((place, value));
-        draft.oddity = oddity.or(draft.oddity.take());
+        Oddity::add(&mut draft.oddity, oddity);
         Ok(())
     }
 

@@ -1,13 +1,20 @@
 //! Loads a wide table from lines of JSON, as `ebla export` prints them. A line is one write.
+//!
+//! Unless the load may replace cells, it first reads the columns of a batch. A cell with a time must not change the cell
+//! of that time, and one without must not change the newest.
 
+use super::existing::cannot_compare;
 use super::{Account, Object, Shape, Source, json_lines};
 use crate::cli::{Load, LoadFormat};
 use crate::exit::Failure;
 use crate::operations::cells::{Columns, refuse};
 use anyhow::Context as _;
-use ebla_client::Reason;
-use ebla_wide::limits::VALUE_BYTES_MAX;
-use ebla_wide::{Mutation, RowWrite, Time, WideTable};
+use bytes::Bytes;
+use ebla_client::{Error, Reason};
+use ebla_kernel::key::successor;
+use ebla_wide::limits::{QUALIFIER_BYTES_MAX, ROW_KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use ebla_wide::{Filter, Piece, ReadRows, RowWrite, Time, WideTable};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Read as _};
 use tokio::sync::mpsc;
 
@@ -21,6 +28,9 @@ const BATCH_BYTES: usize = 8 << 20;
 /// The fields of a cell, and those that mark its encoding.
 const CELL_FIELDS: [&str; 6] = ["column", "value", "time_us", "escaped", "hex", "encoded"];
 
+/// The fields of a line.
+const ROW_FIELDS: [&str; 6] = ["key", "cells", "ts", "escaped", "hex", "encoded"];
+
 /// The next step after a file or a line of another form.
 const FORM: &str = r#"give lines such as {"key":"ada","cells":[{"column":"info:city","value":"Uruk"}]}"#;
 
@@ -29,7 +39,19 @@ struct Line {
     number: u64,
     bytes: usize,
     /// Or why the line is rejected.
-    write: Result<RowWrite, String>,
+    row: Result<Row, String>,
+}
+
+struct Row {
+    key: Bytes,
+    cells: Vec<Cell>,
+}
+
+struct Cell {
+    family: String,
+    qualifier: Bytes,
+    time_us: Option<i64>,
+    value: Bytes,
 }
 
 /// Refuses the formats and options that are for other tables.
@@ -71,7 +93,7 @@ fn read(file: Source, batches: &mpsc::Sender<Vec<Line>>) -> io::Result<()> {
             let hint = format!("line {number} has more than {LINE_BYTES_MAX} bytes: split it");
             return Err(io::Error::new(ErrorKind::InvalidData, hint));
         }
-        batch.extend(row_write(text.trim_ascii()).transpose().map(|write| Line { number, bytes, write }));
+        batch.extend(row(text.trim_ascii()).transpose().map(|row| Line { number, bytes, row }));
         batch_bytes += bytes;
         if bytes == 0 || batch.len() >= BATCH_LINES || batch_bytes >= BATCH_BYTES {
             batch_bytes = 0;
@@ -85,10 +107,19 @@ fn read(file: Source, batches: &mpsc::Sender<Vec<Line>>) -> io::Result<()> {
 
 /// Writes a batch and counts its lines. The error is that of the first line that is neither written nor rejected.
 async fn write(table: Option<&WideTable>, batch: Vec<Line>, account: &mut Account) -> anyhow::Result<()> {
+    let replacing = if account.replaces { HashSet::new() } else { replacing(table, &batch).await? };
     let (mut lines, mut writes) = (Vec::new(), Vec::new());
-    for Line { number, bytes, write } in batch {
-        match write {
-            Ok(write) => {
+    for Line { number, bytes, row } in batch {
+        match row {
+            Ok(_) if replacing.contains(&number) => account.reject(
+                number,
+                "the table or an earlier line has another value in one of its cells: give --replace to overwrite it",
+            ),
+            Ok(Row { key, cells }) => {
+                let mut write = RowWrite::with_capacity(key, bytes);
+                for Cell { family, qualifier, time_us, value } in cells {
+                    write.set(&family, &qualifier, time_us.map_or(Time::Server, Time::Exact), &value);
+                }
                 lines.push((number, bytes));
                 writes.push(write);
             }
@@ -123,8 +154,57 @@ async fn write(table: Option<&WideTable>, batch: Vec<Line>, account: &mut Accoun
     ended
 }
 
+/// The numbers of the lines that would replace a cell of the table, or one that precedes them in the batch.
+async fn replacing(table: Option<&WideTable>, batch: &[Line]) -> Result<HashSet<u64>, Error> {
+    let (mut found, mut read) = (HashSet::new(), ReadRows::default());
+    // By key, column and time: the value, and the lines that have it.
+    let mut given = HashMap::<_, (&Bytes, Vec<u64>)>::new();
+    let mut qualifiers = BTreeMap::<&str, (&Bytes, &Bytes)>::new();
+    for Line { number, row, .. } in batch {
+        // The write refuses what is beyond the limits.
+        let Some(Row { key, cells }) =
+            row.as_ref().ok().filter(|row| (1..=ROW_KEY_BYTES_MAX).contains(&row.key.len()))
+        else {
+            continue;
+        };
+        read = read.key(key.clone());
+        for Cell { family, qualifier, time_us, value } in cells {
+            let place = (key.clone(), family.clone(), qualifier.clone(), *time_us);
+            let (first, lines) = given.entry(place).or_insert((value, Vec::new()));
+            if *first == value {
+                lines.push(*number)
+            } else {
+                found.extend([*number])
+            }
+            if qualifier.len() <= QUALIFIER_BYTES_MAX {
+                let (least, greatest) = qualifiers.entry(family).or_insert((qualifier, qualifier));
+                (*least, *greatest) = (qualifier.min(*least), qualifier.max(*greatest));
+            }
+        }
+    }
+    let Some(table) = table.filter(|_| !qualifiers.is_empty()) else { return Ok(found) };
+    let columns = qualifiers.into_iter().map(|(family, (least, greatest))| Filter::Columns {
+        family: family.to_owned(),
+        from: least.clone(),
+        to: Some(successor(greatest)),
+    });
+    let mut scan = table.scan(read.filter(Filter::Interleave(columns.collect())))?;
+    while let Some(piece) = scan.next_piece().await.map_err(cannot_compare)? {
+        let Piece::Cells(row, _) = piece else { continue };
+        for cell in row.cells {
+            // The newest cell of a column comes first.
+            for time_us in [Some(cell.time_us), None] {
+                let place = (row.key.clone(), cell.family.to_string(), cell.qualifier.clone(), time_us);
+                let other = given.remove(&place).filter(|(value, _)| **value != cell.value);
+                found.extend(other.into_iter().flat_map(|(_, lines)| lines));
+            }
+        }
+    }
+    Ok(found)
+}
+
 /// None for an empty line.
-fn row_write(line: &[u8]) -> Result<Option<RowWrite>, String> {
+fn row(line: &[u8]) -> Result<Option<Row>, String> {
     if line.is_empty() {
         return Ok(None);
     }
@@ -132,20 +212,23 @@ fn row_write(line: &[u8]) -> Result<Option<RowWrite>, String> {
         serde_json::from_slice(line).map_err(|error| format!("it is no JSON object ({error}): {FORM}"))?;
     let cells = row.get("cells").and_then(|cells| serde_json::from_str::<Vec<Object<'_>>>(cells).ok());
     let cells = cells.ok_or_else(|| format!("it has no list of objects \"cells\": {FORM}"))?;
-    Ok(Some(RowWrite::new(row.bytes("key")?, cells.iter().map(set).collect::<Result<_, _>>()?)))
+    if let Some(name) = row.names().find(|name| !ROW_FIELDS.contains(name)) {
+        return Err(format!("it has the unknown field {name:?}: {FORM}"));
+    }
+    Ok(Some(Row { key: row.bytes("key")?.into(), cells: cells.iter().map(cell).collect::<Result<_, _>>()? }))
 }
 
-fn set(cell: &Object<'_>) -> Result<Mutation, String> {
+fn cell(cell: &Object<'_>) -> Result<Cell, String> {
     if let Some(name) = cell.names().find(|name| !CELL_FIELDS.contains(name)) {
         return Err(format!("a cell has the unknown field {name:?}: give column, value and time_us"));
     }
     let Columns { family, qualifier } = Columns::parse(&cell.bytes("column")?);
     let qualifier = qualifier.ok_or("a column has no colon: give FAMILY:QUALIFIER")?;
-    let time = match cell.get("time_us").map(|time| time.trim_matches('"')) {
-        None | Some("null") => Time::Server,
-        Some(time) => Time::Exact(
-            time.parse().map_err(|_| "a time_us is no whole number: give microseconds since 1970")?,
-        ),
+    let time_us = match cell.get("time_us").map(|time| time.trim_matches('"')) {
+        None | Some("null") => None,
+        Some(time) => {
+            Some(time.parse().map_err(|_| "a time_us is no whole number: give microseconds since 1970")?)
+        }
     };
-    Ok(Mutation::Set { family, qualifier, time, value: cell.bytes("value")?.into() })
+    Ok(Cell { family, qualifier, time_us, value: cell.bytes("value")?.into() })
 }

@@ -27,7 +27,7 @@ pub fn flags_of<A: Args>() -> Vec<String> {
     fields(&command)
         .filter(|arg| !arg.is_positional())
         .map(field_name)
-        .filter(|name| name != "dry_run")
+        .filter(|name| name != "dry_run" && name != "replace")
         .collect()
 }
 

@@ -27,6 +27,15 @@ pub fn routes() -> Vec<Route> {
                     .pattern("^(point|comma)$"),
                 Parameter::query("dates", "The order of its dates.").pattern("^(dmy|mdy)$"),
                 Parameter::switch("short_rows", "Accept CSV rows that end before the last column."),
+                Parameter::query("null", "The only cell of a CSV or TSV file that stands for NULL."),
+                Parameter::query("escapes", "Whether a backslash begins an escape in such a file.")
+                    .pattern("^(backslash|none)$"),
+                Parameter::query("binary", "The encoding of bytea values without a prefix.")
+                    .pattern("^(hex|base64)$"),
+                Parameter::switch(
+                    "replace",
+                    "Overwrite existing rows, and keep the last of several lines with one key.",
+                ),
                 ack(),
             ])
             .body(Body::bytes(BYTES, "The file, which may be compressed with gzip."))
