@@ -67,6 +67,11 @@ class Users(unittest.TestCase):
         for user, status in ("a|b", 200), ("a%2Fb", 401), ("a%25", 401), ("a%", 401):
             self.assertEqual(self.ask("GET", "tables", bearer(signed(user))).status, status)
 
+    def test_only_allowed_pages_may_embed_an_answer(self):
+        for page, policy in (APP, None), ("https://other.example", "same-origin"):
+            answer = self.ask("GET", "tables", {**bearer(signed("ann")), "referer": f"{page}/"})
+            self.assertEqual(answer.headers.get("cross-origin-resource-policy"), policy)
+
     def test_a_session_belongs_to_its_origin(self):
         console, admin = f"http://{self.db.web}", self.db.token_file.read_text().strip()
         cookies = [

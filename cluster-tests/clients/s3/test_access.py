@@ -50,6 +50,9 @@ class Signatures(Case):
             other = send(method, link, headers={"origin": "https://other.example"})
             self.assertEqual((other.status, other.headers["access-control-allow-origin"]), (403, None))
         self.assertEqual(send("PUT", link, headers={"host": "other.example"}).status, 403)
+        for page, status in (ORIGIN, 200), ("https://other.example", 403):
+            image = {"referer": f"{page}/", "sec-fetch-mode": "no-cors", "sec-fetch-site": "cross-site"}
+            self.assertEqual(send("GET", self.link("get_object"), headers=image).status, status)
 
 
 class Rights(unittest.TestCase):

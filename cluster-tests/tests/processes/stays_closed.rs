@@ -84,6 +84,11 @@ fn an_open_cluster_takes_nothing_that_needs_tokens() -> Result<()> {
     command.args(create).args(["--endpoints", &closed.node.address]).envs(closed.node.environment.clone());
     ensure!(command.stdout(fs::File::create(&file)?).output()?.status.success());
     ensure!(fs::metadata(&file)?.permissions().mode() & 0o777 == 0o600, "others can read the secret");
+    let holder =
+        Cli::new(&closed.node.address).with_environment(&[("EBLA_TOKEN", fs::read_to_string(&file)?)]);
+    let _ = holder.run(&["table", "list"]).expect(exit::OK);
+    let _ = closed.cli().json(&["token", "rotate", "t"]);
+    eventually("the old secret has ended", DEADLINE, || holder.run(&["table", "list"]).code != exit::OK)?;
 
     let (place, target) = (open.place.path(), open.place.path().join("target"));
     let url = format!("file://{}", target.display());

@@ -185,7 +185,7 @@ impl Repository {
             let bytes = self.target.get(&listed.name, PART_BYTES_MAX).await?;
             let mut part: Part = document::read(PART, &listed.name, &bytes)?;
             if part.format >= SEALED_FORMAT {
-                self.reveal((PART, &listed.name), &bytes, &mut part)?;
+                sealed::reveal((PART, &listed.name), &bytes, &mut part, |id| self.key(id))?;
                 part.format = MANIFEST_FORMAT;
             }
             if names::part(backup, &part.name)? != listed.name {
@@ -245,6 +245,11 @@ impl Repository {
             return Err(BackupError::damaged(&place, format!("belongs to the backup {}", manifest.id)));
         }
         Ok(Some(manifest))
+    }
+
+    /// Refuses a manifest that has ranks in place of its texts, because this process lacks its key.
+    pub(crate) fn check_revealed(&self, manifest: &Manifest) -> Result<(), BackupError> {
+        if manifest.is_sealed() { self.key(manifest.key_id()).map(drop) } else { Ok(()) }
     }
 
     /// The manifest of a backup as it lies there, and its name. Servers compare them to find out whether they
@@ -313,7 +318,7 @@ async fn read_manifest(repository: Repository, place: String, bytes: Bytes) -> R
     blocking(move || {
         let mut manifest: Manifest = document::read(MANIFEST, &place, &bytes)?;
         if manifest.is_sealed() && repository.key(manifest.key_id()).is_ok() {
-            repository.reveal((MANIFEST, &place), &bytes, &mut manifest)?;
+            sealed::reveal((MANIFEST, &place), &bytes, &mut manifest, |id| repository.key(id))?;
         }
         Ok(manifest)
     })

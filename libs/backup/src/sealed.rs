@@ -14,7 +14,6 @@ use crate::document;
 use crate::encryption;
 use crate::error::BackupError;
 use crate::manifest::{Manifest, Part};
-use crate::repository::Repository;
 use crate::settings::TableSettings;
 use ebla_kernel::definition::{DIALECT, GROUPS, HASHED, OID, TABLE};
 use ebla_keys::Key;
@@ -68,43 +67,35 @@ pub(crate) fn write<T: Private + Serialize>(
     Ok(document::write(name, &Both { content, key_id: key.id(), sealed: crate::hex::to_hex(&sealed) }))
 }
 
-impl Repository {
-    /// Puts the hidden texts back into `content`, which was read from these `bytes`.
-    ///
-    /// # Errors
-    /// `Key` and `Damaged`.
-    pub(crate) fn reveal(
-        &self,
-        (name, place): (&str, &str),
-        bytes: &[u8],
-        content: &mut impl Private,
-    ) -> Result<(), BackupError> {
-        let Sealed { key_id, sealed } = document::read(name, place, bytes)?;
-        let damaged = || BackupError::damaged(place, "does not fit its encrypted part");
-        let mut plain = Vec::new();
-        encryption::open(self.key(&key_id)?.ok_or_else(damaged)?, place, &mut &sealed[..], &mut plain)?;
-        let (mut rest, mut texts) = (&plain[..], Vec::new());
-        while let Some((length, more)) = rest.split_first_chunk() {
-            let (text, more) =
-                more.split_at_checked(u32::from_be_bytes(*length) as usize).ok_or_else(damaged)?;
-            texts.push(text);
-            rest = more;
+/// Puts the hidden texts back into `content`, which was read from these `bytes`. `key` finds a key by its id.
+///
+/// # Errors
+/// `Damaged`, and that of `key`.
+pub(crate) fn reveal<'a>(
+    (name, place): (&str, &str),
+    bytes: &[u8],
+    content: &mut impl Private,
+    key: impl FnOnce(&str) -> Result<Option<&'a Key>, BackupError>,
+) -> Result<(), BackupError> {
+    let Sealed { key_id, sealed } = document::read(name, place, bytes)?;
+    let damaged = || BackupError::damaged(place, "does not fit its encrypted part");
+    let mut plain = Vec::new();
+    encryption::open(key(&key_id)?.ok_or_else(damaged)?, place, &mut &sealed[..], &mut plain)?;
+    let (mut rest, mut texts) = (&plain[..], Vec::new());
+    while let Some((length, more)) = rest.split_first_chunk() {
+        let (text, more) = more.split_at_checked(u32::from_be_bytes(*length) as usize).ok_or_else(damaged)?;
+        texts.push(text);
+        rest = more;
+    }
+    let mut is_whole = true;
+    content.visit(&mut |text| {
+        let rank = <[u8; 4]>::try_from(&text[..]).ok().map(u32::from_be_bytes);
+        match rank.and_then(|rank| texts.get(rank as usize)) {
+            Some(found) => *text = found.to_vec(),
+            None => is_whole &= text.is_empty(),
         }
-        let mut is_whole = true;
-        content.visit(&mut |text| {
-            let rank = <[u8; 4]>::try_from(&text[..]).ok().map(u32::from_be_bytes);
-            match rank.and_then(|rank| texts.get(rank as usize)) {
-                Some(found) => *text = found.to_vec(),
-                None => is_whole &= text.is_empty(),
-            }
-        });
-        if is_whole { Ok(()) } else { Err(damaged()) }
-    }
-
-    /// Refuses a manifest that has ranks in place of its texts, because this process lacks its key.
-    pub(crate) fn check_revealed(&self, manifest: &Manifest) -> Result<(), BackupError> {
-        if manifest.is_sealed() { self.key(manifest.key_id()).map(drop) } else { Ok(()) }
-    }
+    });
+    if is_whole { Ok(()) } else { Err(damaged()) }
 }
 
 impl Private for Manifest {
@@ -142,11 +133,8 @@ mod tests {
     use super::*;
     use crate::manifest::{NEWEST_FORMAT, Tombstone};
 
-    #[tokio::test]
-    async fn only_the_key_reveals_the_row_keys_of_a_part() {
-        let dir = tempfile::tempdir().unwrap();
-        let location = crate::Location::parse(&format!("file://{}", dir.path().display())).unwrap();
-        let target = crate::target::open(&location).await.unwrap();
+    #[test]
+    fn only_the_key_reveals_the_row_keys_of_a_part() {
         let key = Key::parse(&"5b".repeat(32)).unwrap();
         let part = Part {
             format: NEWEST_FORMAT,
@@ -168,11 +156,10 @@ mod tests {
         let mut read: Part = document::read("part", "here", &bytes).unwrap();
         assert!(read.start.is_empty() && Some(&read.tombstones[0].from) < read.end.as_ref());
 
-        let keyless = Repository::new(target.clone(), None);
-        assert!(matches!(keyless.reveal(("part", "here"), &bytes, &mut read), Err(BackupError::Key(_))));
-        let repository = Repository::new(target, Some(key));
-        assert!(repository.reveal(("part", "elsewhere"), &bytes, &mut read).is_err());
-        repository.reveal(("part", "here"), &bytes, &mut read).unwrap();
+        let other = Key::parse(&"5c".repeat(32)).unwrap();
+        assert!(reveal(("part", "here"), &bytes, &mut read, |_| Ok(Some(&other))).is_err());
+        assert!(reveal(("part", "elsewhere"), &bytes, &mut read, |_| Ok(Some(&key))).is_err());
+        reveal(("part", "here"), &bytes, &mut read, |_| Ok(Some(&key))).unwrap();
         assert_eq!(read, part);
     }
 }

@@ -177,7 +177,7 @@ impl Repository {
             return Ok(None);
         };
         if stored.format >= SEALED_FORMAT {
-            self.reveal((KIND, &place), &bytes, &mut stored)?;
+            sealed::reveal((KIND, &place), &bytes, &mut stored, |id| self.key(id))?;
         }
         if stored.timeline != timeline || stored.since_ts != since.0 || stored.ts <= since.0 {
             return Err(BackupError::damaged(&place, "is a different round"));
