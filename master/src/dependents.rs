@@ -37,7 +37,8 @@ pub(crate) fn check_edits(state: &State, edits: &[TableEdit], new: &[Name]) -> R
         .filter(|it| it.role() == TableRole::User && !is_replaced(&it.name))
         .map(Dropped::of)
         .collect();
-    if dropped.is_empty() {
+    // The metadata refuses stale edits as a conflict, after which their author sees the new dependents itself.
+    if dropped.is_empty() || edits.iter().any(|edit| is_stale(state, edit)) {
         return Ok(());
     }
     for table in state.tables() {
@@ -49,6 +50,13 @@ pub(crate) fn check_edits(state: &State, edits: &[TableEdit], new: &[Name]) -> R
         }
     }
     Ok(())
+}
+
+/// Whether the rules of a table have changed since an edit was made.
+fn is_stale(state: &State, edit: &TableEdit) -> bool {
+    let present = state.table(edit.table).and_then(|table| table.definitions.get(RULES, RULES));
+    let mut rules = edit.definitions.iter().filter(|(it, _)| it.kind == RULES && it.name == RULES);
+    rules.any(|(it, _)| it.version != present.map_or(0, |present| present.version))
 }
 
 /// The name and the definitions of a table after the edits; none unless it is then a table of users.

@@ -91,6 +91,10 @@ pub(crate) async fn edit_tables(client: &Client, edits: Vec<v1::TableEdit>) -> R
 
 /// Why the masters have not taken some edits.
 pub(super) fn refusal(error: Error) -> Failure {
+    // They see dependents that the caller may not know.
+    if error.reason() == Reason::SchemaConflict {
+        return failure(Reason::SchemaConflict, "2BP01", error.message().to_owned());
+    }
     if error.reason() == Reason::ConditionFailed && error.is_definite() { overtaken() } else { error.into() }
 }
 
