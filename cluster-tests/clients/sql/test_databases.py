@@ -113,7 +113,8 @@ def test_a_name_that_was_never_created_is_refused(ebla):
     for user in "app", "typo":
         with pytest.raises(psycopg.OperationalError, match='database "typo" does not exist'):
             ebla.connect(dbname="typo", user=user)
-    assert "does not exist" in ebla.refusal("sql", "DELETE FROM typo.public.t")["message"]
+    for sql in "DELETE FROM typo.public.t", "REINDEX DATABASE typo":
+        assert ebla.refusal("sql", sql)["sqlstate"] == "3D000"
 
 
 @pytest.mark.parametrize("is_default", [True, False])

@@ -134,8 +134,7 @@ def test_a_drop_that_has_waited_keeps_a_new_parent(ebla, db, begin):
 @pytest.mark.parametrize(
     ("name", "first", "second"),
     [
-        ("unindexed", "ALTER TABLE {0} DROP v", "CREATE INDEX ON {0} (v)"),
-        ("unviewed", "ALTER TABLE {0} DROP v", "CREATE VIEW {0}_v AS SELECT v FROM {0}"),
+        ("unindexed", "CREATE INDEX ON {0} (v)", "ALTER TABLE {0} DROP v"),
         ("narrowed", "CREATE VIEW {0}_v AS SELECT v FROM {0}", "ALTER TABLE {0} DROP v"),
         ("unjoined", "CREATE VIEW {0}_v AS SELECT v, w FROM {0}, {0}_w", "DROP TABLE {0}_w"),
     ],
@@ -145,6 +144,17 @@ def test_no_view_or_index_commits_without_its_columns(ebla, db, name, first, sec
     db.execute("BEGIN; " + first.format(name))
     ebla.rows(second.format(name))
     assert outcome(db, "COMMIT") == Failure("40001")
+
+
+def test_no_view_or_index_overtakes_the_drop_of_its_column(ebla, db):
+    db.execute("CREATE TABLE slimmed (id int PRIMARY KEY, v int)")
+    db.execute("BEGIN; ALTER TABLE slimmed DROP v")
+    assert ebla.refusal("sql", "CREATE VIEW slimmed_v AS SELECT v FROM slimmed")["sqlstate"] == "40001"
+    with ThreadPoolExecutor() as pool:
+        index = pool.submit(ebla.refusal, "sql", "CREATE INDEX ON slimmed (v)")
+        assert not concurrent.futures.wait([index], timeout=0.5).done
+        db.execute("COMMIT")
+        assert index.result()["sqlstate"] == "42703"
 
 
 def test_a_watch_ends_with_its_name(ebla):
@@ -160,6 +170,9 @@ def test_a_watch_ends_with_its_name(ebla):
 def test_no_reader_gets_a_dropped_column(ebla, db):
     db.execute("CREATE TABLE wages (id text PRIMARY KEY, n int, pay text); INSERT INTO wages VALUES ('a', 1, 'secret')")
     written = ebla.ebla("get", "wages", "a")["ts"]
+    ebla.ebla("table", "protect", "wages")
+    assert ebla.refusal("sql", "ALTER TABLE wages DROP pay")["reason"] == "TABLE_PROTECTED"
+    ebla.ebla("table", "unprotect", "wages")
     db.execute("ALTER TABLE wages DROP pay")
     for command in ("get", "wages", "a"), ("export", "wages"), ("sql", "SELECT convert_from(_value, 'UTF8') FROM wages"):
         assert b"secret" not in ebla.output(*command)

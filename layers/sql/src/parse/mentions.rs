@@ -285,7 +285,11 @@ impl Replacer<'_> {
             Ddl::AlterEnum { name, .. } | Ddl::Comment { table: name, .. } | Ddl::Reindex(Some(name)) => {
                 self.string(name, Role::Required);
             }
-            Ddl::Reindex(None) | Ddl::Extension { .. } | Ddl::Namespaces(_) | Ddl::SetConstraints { .. } => {}
+            Ddl::Reindex(None)
+            | Ddl::ReindexDatabase(_)
+            | Ddl::Extension { .. }
+            | Ddl::Namespaces(_)
+            | Ddl::SetConstraints { .. } => {}
         }
     }
 

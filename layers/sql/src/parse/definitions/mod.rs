@@ -178,13 +178,17 @@ impl Syntax<'_> {
     fn reindex(self, parser: &mut Parser<'_>) -> Result<Ddl> {
         enclosed(parser, super::copy::option)?;
         refuse_if(is_next(parser, 0, "system"), "REINDEX SYSTEM")?;
-        let is_all = eat(parser, "database|schema") || expect(parser, "table|index").map(|()| false)?;
+        let is_database = eat(parser, "database");
+        let is_all = is_database || eat(parser, "schema") || expect(parser, "table|index").map(|()| false)?;
         eat(parser, "concurrently");
         if !is_all {
             return relation(parser).map(|name| Ddl::Reindex(Some(name)));
         }
         if matches!(parser.peek_token_ref().token, Token::Word(_)) {
-            name(parser)?;
+            let name = name(parser)?;
+            if is_database {
+                return Ok(Ddl::ReindexDatabase(name));
+            }
         }
         Ok(Ddl::Reindex(None))
     }

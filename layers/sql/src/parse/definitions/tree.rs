@@ -55,6 +55,8 @@ pub(crate) enum Ddl {
     },
     /// Of a table or an index, or else of the database.
     Reindex(Option<String>),
+    /// `REINDEX DATABASE` with a name.
+    ReindexDatabase(String),
     Namespaces(Namespaces),
     /// Without names, of all tables.
     VacuumFull(Vec<ObjectName>),
@@ -81,6 +83,7 @@ impl Ddl {
             Self::AlterEnum { .. }
                 | Self::Drop { .. }
                 | Self::Reindex(_)
+                | Self::ReindexDatabase(_)
                 | Self::Namespaces(_)
                 | Self::Extension { change: ExtensionChange::Drop { .. }, .. }
         )

@@ -106,6 +106,10 @@ pub(crate) fn run_ddl(run: &mut Run, statement: Ddl) -> BoxFuture<'_, Result<Ans
                 build::remove_dropped_columns(run, names).await.map(|()| "VACUUM")
             }
             Ddl::Reindex(name) => repair::statement(run, name).await.map(|()| "REINDEX"),
+            Ddl::ReindexDatabase(name) => {
+                namespaces::check_open(run, &name).await?;
+                repair::statement(run, None).await.map(|()| "REINDEX")
+            }
             Ddl::Namespaces(change) => Box::pin(namespaces::change(run, change)).await,
             Ddl::SetConstraints { names, is_deferred } => {
                 set_constraints(run, names, is_deferred).await.map(|()| "SET CONSTRAINTS")

@@ -29,6 +29,18 @@ pub(crate) fn no_database(name: &str) -> Failure {
     bad_query("3D000", hint)
 }
 
+/// Refuses any database but that of the session.
+pub(super) async fn check_open(run: &Run, name: &str) -> Result<()> {
+    let name = if DEFAULT_NAMES.contains(&name) { DEFAULT_DATABASE } else { name };
+    if name == run.reading.settings.database() {
+        return Ok(());
+    }
+    if !run.has_namespace(&namespace_name(&[name])).await? {
+        return Err(no_database(name));
+    }
+    Err(unsupported(format!("a session of {name:?} reaches it, but a reference to another database")))
+}
+
 pub(super) async fn change(
     run: &mut Run,
     Namespaces { level, names, change }: Namespaces,
