@@ -217,18 +217,20 @@ fn batches_merge_their_cells_into_rows_that_are_not_cached() -> Result<()> {
 fn a_stricter_rule_removes_cells_only_after_the_retention() -> Result<()> {
     let dev = Dev::with_servers(1)?;
     let cli = dev.cli();
-    create(&cli, "--micros");
-    for time_us in 1..=3 {
-        run(&cli, &format!("set t a v --column f:x --time-us {time_us}"));
-    }
+    let fill = |flags| {
+        create(&cli, flags);
+        (1..=3).for_each(|time_us| drop(run(&cli, &format!("set t a v --column f:x --time-us {time_us}"))));
+    };
+    fill("--micros");
     // A write removes the garbage of its row at once, unless the rule can still be taken back.
     run(&cli, "family set t f --keep versions=1 --yes");
     run(&cli, "set t a v --column f:x --time-us 3");
     assert_eq!(run(&cli, "get t a"), "f:x\t3\tv\n");
     run(&cli, "family set t f --keep all");
     assert_eq!(run(&cli, "get t a").lines().count(), 3);
+    run(&cli, "table drop t --yes");
+    fill("--micros --retention 300ms");
     // A looser rule shows the cells that are still stored.
-    run(&cli, "table set t --retention 1ms --yes");
     eventually("the old cells are removed", DEADLINE, || {
         run(&cli, "family set t f --keep versions=1 --yes");
         std::thread::sleep(Duration::from_millis(1_500));
