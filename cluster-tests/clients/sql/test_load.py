@@ -1,6 +1,9 @@
 """`ebla load` gives a table the rows that COPY gives it, and rejects exactly the lines that violate a constraint."""
 
 import json
+import os
+import pty
+import subprocess
 
 import pytest
 
@@ -156,8 +159,10 @@ def test_a_line_replaces_nothing_unless_that_is_allowed(dev):
         (
             "mongo",
             "json",
-            '{"id":{"$numberInt":"1"},"t":"\\"a\\"\\tb\\\\","b":{"$binary":{"base64":"AP8=","subType":"00"}},'
-            '"day":{"$date":"2026-03-01T00:00:00Z"}}\n{"id":2}',
+            (
+                '{"id":{"$numberInt":"1"},"t":"\\"a\\"\\tb\\\\","b":{"$binary":{"base64":"AP8=","subType":"00"}},'
+                '"day":{"$date":"2026-03-01T00:00:00Z"}}\n{"id":2}'
+            ),
             [],
         ),
     ],
@@ -195,3 +200,20 @@ def test_rows_may_precede_their_parents(dev):
     db.execute("TRUNCATE staff")
     assert load(dev, "staff", export, kind="jsonl") == []
     assert db.execute("SELECT * FROM staff ORDER BY id").fetchall() == rows and len(rows) == count + 1
+
+
+def test_loaded_text_does_not_act_on_a_terminal(dev):
+    text = "\x1b]0;x\x07"
+    dev.ebla("table", "create", "titles")
+    assert load(dev, "titles", f"k\t{text}\n", kind="tsv") == []
+
+    def shown(*arguments):
+        near, far = pty.openpty()
+        subprocess.run(dev.line(*arguments), stdout=far, stderr=far, check=False)
+        os.close(far)
+        with os.fdopen(near, "rb", buffering=0) as terminal:
+            return terminal.read(4096).decode()
+
+    for command in ("get", "titles", "k"), ("export", "titles", "--format", "tsv"), ("load", "titles", f"{text}.csv"):
+        assert r"\x1b]0;x\x07" in shown(*command)
+    assert shown("get", "titles", "k", "--raw") == dev.output("get", "titles", "k").decode().strip() == text

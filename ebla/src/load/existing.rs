@@ -76,5 +76,5 @@ pub fn cannot_compare(error: Error) -> Error {
     if error.reason() != Reason::PermissionDenied {
         return error;
     }
-    error.context("a load reads the rows that it must not replace, unless you give --replace".to_owned())
+    error.context("a load reads the rows that it must not replace, unless you give --replace")
 }
