@@ -11,6 +11,8 @@ use crate::{Result, bad_request};
 use bytes::Bytes;
 use ebla_client::{Client, Hlc, Value, Watch, WatchChange, WatchEvent, WatchToken, v1};
 use ebla_kernel::definition::{self, Definition, TABLE};
+use ebla_kernel::key::is_large;
+use ebla_kernel::range::KeyRange;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::definition::{definitions, to_wire};
 use futures::StreamExt as _;
@@ -103,8 +105,13 @@ impl FileClient for Client {
     }
 
     fn watch_files(&self, bucket: &str, watch: Watch) -> Result<BoxStream<'static, Result<FileEvent>>> {
-        let range = stored_range(&watch.bounds()?)
-            .ok_or_else(|| bad_request("a path has no zero byte: correct the range"))?;
+        let mut paths = watch.bounds()?;
+        if paths.only_key().is_some_and(|key| is_large(key)) {
+            // It stands for an empty range. Paths are UTF-8, so no file has this one.
+            paths = KeyRange::only(&[path_of(paths.start()), &[0xff]].concat());
+        }
+        let range =
+            stored_range(&paths).ok_or_else(|| bad_request("a path has no zero byte: correct the range"))?;
         let event = |WatchEvent { change, token }| {
             Ok(FileEvent { change: of_paths(change).ok_or_else(malformed)?, token })
         };
