@@ -86,7 +86,7 @@ fn both_sides_of_a_cut_write_and_agree_afterwards() -> Result<()> {
     let _ = cli.run(&["tablet", "split", &tablet, "--at", "m"]).expect(exit::OK);
     let to = format!("file://{}", cluster.place.path().join("backups").display());
     eventually("a backup says that a server did not hand over what it has", DEADLINE, || {
-        let made = cli.run(&["backup", "create", "--to", &to, "--wait"]);
+        let made = cli.run(&["backup", "create", "--to", &to, "--wait", "--allow-partial"]);
         made.code == exit::OK && made.stderr.contains("which are cut off")
     })?;
     eventually("each tablet names the copy that may have more", DEADLINE, || {
