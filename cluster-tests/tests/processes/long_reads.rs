@@ -112,24 +112,22 @@ async fn a_paused_scan_of_a_crdt_table_shows_no_later_batch() -> Result<()> {
         let _ = client.set("t", format!("k{row:02}"), vec![1_u8; 1 << 20]).await?.committed()?;
         batch = batch.set(format!("k{row:02}"), "new");
     }
-    let (scans, split) = (paused_scans(&client).await?, paused_scans(&client).await?);
+    let scans = paused_scans(&client).await?;
     let _ = client.write("t", batch, WriteOptions::default()).await?.committed()?;
     let lengths = |rows: ScanStream| rows.map_ok(|row| row.value.into_bytes().len()).try_collect::<Vec<_>>();
     assert_eq!(lengths(client.scan("t", Scan::all())?).await?, [3_usize; ROWS]);
     for rows in scans {
         assert_eq!(lengths(rows).await?, [1_usize << 20; ROWS - 1]);
     }
-    // A split ends the snapshots. Only a scan whose rows are unchanged may continue.
-    for row in 0..ROWS {
+    // A split ends the snapshots. Only the reverse scan may continue, because the rows that it has shown are unchanged.
+    for row in 0..2 * ROWS {
         let _ = client.set("t", format!("k{row:02}"), vec![2_u8; 1 << 20]).await?.committed()?;
     }
-    let unchanged = paused_scans(&client).await?;
-    run(&cluster, &format!("tablet split {} --at k20", cluster.tablet_ids()[0]));
-    for rows in split {
-        assert_eq!(rest(rows).await.map(|rows| rows.len()), Err(Reason::Conflict));
-    }
-    for rows in unchanged {
-        assert_eq!(rest(rows).await.map(|rows| rows.len()), Ok(ROWS - 1));
+    let scans = paused_scans(&client).await?;
+    let _ = client.set("t", "k00", "new").await?.committed()?;
+    run(&cluster, &format!("tablet split {} --at k40", cluster.tablet_ids()[0]));
+    for (rows, expected) in scans.into_iter().zip([Err(Reason::Conflict), Ok(2 * ROWS - 1)]) {
+        assert_eq!(rest(rows).await.map(|rows| rows.len()), expected);
     }
     Ok(())
 }
