@@ -94,6 +94,7 @@ function schedule(found, done) {
   const every = choice('backup-every', [['1h', '1 hour'], ['6h', '6 hours'], ['24h', '1 day'], ['168h', '1 week']], '24h')
   const keep = make('input', { id: 'backup-keep', type: 'number', min: 1, value: 7, required: true })
   const sealed = tick('backup-sealed')
+  let keepsFewer = false
   giveOrder({
     title: 'New schedule',
     intro: 'The cluster runs these backups automatically. Each target can have one schedule.',
@@ -101,11 +102,13 @@ function schedule(found, done) {
     verb: 'Schedule',
     check: async () => {
       checkTarget(to.value)
-      const known = (await get('backups/schedules')).some(({ url }) => url === to.value)
-      return known ? 'This will replace the existing schedule for this target.' : 'The first backup will start immediately.'
+      const known = (await get('backups/schedules')).find(({ url }) => url === to.value)
+      keepsFewer = Number(keep.value) < known?.keep
+      if (keepsFewer) return `The existing schedule keeps ${known.keep} backups. All but the newest ${keep.value} will be deleted.`
+      return known ? 'This will change the existing schedule for this target. Its other settings stay.' : 'The first backup will start immediately.'
     },
     run: async () => {
-      await order('backups/schedules', { to: to.value, every: every.value, keep: Number(keep.value), encrypt: sealed.checked })
+      await order('backups/schedules', { to: to.value, every: every.value, keep: Number(keep.value), encrypt: sealed.checked, yes: keepsFewer })
       done()
       return 'Schedule saved.'
     },

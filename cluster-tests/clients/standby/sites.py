@@ -62,9 +62,9 @@ class Target:
     def expire(self):
         """Lets retention delete the present rounds."""
         old = self.objects("data") + self.objects("rounds")
-        self.schedule("--every", "1s", "--full-every", "1s", "--keep", 1)
+        self.schedule("--every", "1s", "--full-every", "1s", "--keep", 1, "--yes")
         wait(lambda: not any(path.exists() for path in old))
-        self.schedule("--every", "1h")
+        self.schedule("--every", "1h", "--full-every", "24h", "--keep", 7)
         wait(lambda: all(job["state"] != "running" for job in self.source.ebla("job", "list")))
 
     @contextlib.contextmanager
