@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 159] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 160] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
@@ -115,6 +115,7 @@ const LIMITS_IN_ERRORS: [(&str, &str); 159] = [
     ("COPIES_MAX", "a statement with its views expanded"),
     ("COPIES_OF_CELL_MAX", "what a filter makes of one cell"),
     ("COPY_LINE_BYTES_MAX", "a row or a message of `COPY`"),
+    ("DBSIZE_KEYS_MAX", "a Redis table"),
     ("DEFINITIONS_BYTES_MAX", "definitions of tables"),
     ("DEFINITION_BYTES_MAX", "definitions of tables"),
     ("DEFINITION_NAME_BYTES_MAX", "definitions of tables"),
