@@ -31,7 +31,7 @@ fn the_tables_of_one_server_grow_and_then_survive_its_loss() -> Result<()> {
     eventually("the worker answers", DEADLINE, || cli.run(&["sql", "SELECT 1"]).code == exit::OK)?;
     // A rewrite gives the table other storage.
     for sql in ["CREATE TABLE typed (id serial PRIMARY KEY, n int)", "TRUNCATE typed"] {
-        cli.json(&["sql", sql]);
+        let _ = cli.run(&["sql", sql]).expect(exit::OK);
     }
     let growing = ["rows", "locks", "typed", "typed_id_seq"];
     for copies in [2, 3] {

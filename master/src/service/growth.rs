@@ -4,31 +4,10 @@
 
 use super::Shared;
 use super::leases::unleased;
-use super::tables::propose_change;
 use crate::limits::{GROWING_TABLES_MAX, GROWTH_LOOK_EVERY};
 use crate::placement::too_few_zones;
-use ebla_kernel::definition::{Definition, Definitions, GROWS, TABLE};
-use ebla_kernel::limits::REPLICAS_DEFAULT;
-use ebla_kernel::meta::{
-    Alteration, ClusterVersion, Command, GuaranteeChange, Table, TableSpec, is_feed_table,
-};
+use ebla_kernel::meta::{Command, GuaranteeChange, Table};
 use ebla_proto::error::ApiError;
-
-/// Lets a new table grow, if it has fewer copies than the default. Workers give the tables of feeds their copies.
-pub(super) fn mark(shared: &Shared, name: &str, spec: &TableSpec, definitions: &mut Definitions) {
-    let has_definitions = shared.raft.view().state().cluster_version() >= ClusterVersion::THIRD;
-    if spec.replicas < REPLICAS_DEFAULT && has_definitions && !is_feed_table(name) {
-        definitions.set(Definition::new(TABLE, GROWS, ""));
-    }
-}
-
-/// An operator has named the table's number of copies, so it grows no further.
-pub(super) async fn unmark(shared: &Shared, table: &Table) -> Result<(), ApiError> {
-    if let Some(definition) = table.definitions.get(TABLE, GROWS).cloned() {
-        propose_change(shared, table, Alteration::Define { definition, removes: true }).await?;
-    }
-    Ok(())
-}
 
 /// Starts the jobs that are due. Never returns.
 pub(crate) async fn run(shared: Shared) {

@@ -2,10 +2,12 @@
 
 use super::Shared;
 use super::answers::{no_table, unexpected};
-use super::tables::refuse_system_table;
+use super::tables::{propose_change, refuse_system_table};
 use crate::placement::too_few_zones;
+use ebla_kernel::definition::{GROWS, TABLE};
 use ebla_kernel::meta::{
-    ClusterVersion, Command, Job, PROGRESS_IN_SYNC, ReconfigureJob, Rejection, Replica, Reply, State, Table,
+    Alteration, ClusterVersion, Command, Job, PROGRESS_IN_SYNC, ReconfigureJob, Rejection, Replica, Reply,
+    State, Table,
 };
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::reconfigure::{guarantee_change, guarantees_to_wire};
@@ -51,8 +53,10 @@ pub(super) async fn reconfigure(
             other => return Err(unexpected(&other)),
         }
     }
-    if change.replicas.is_some() {
-        super::growth::unmark(shared, &present).await.map_err(ApiError::indefinite)?;
+    // A table grows no further once its number of copies has been named.
+    if let Some(definition) = change.replicas.and(present.definitions.get(TABLE, GROWS)).cloned() {
+        let removal = Alteration::Define { definition, removes: true };
+        propose_change(shared, &present, removal).await.map_err(ApiError::indefinite)?;
     }
     Ok(response)
 }

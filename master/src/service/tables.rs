@@ -2,19 +2,19 @@
 
 use super::answers::{no_table, unexpected};
 use super::leases::unleased;
-use super::{Shared, growth, keys};
+use super::{Shared, keys};
 use crate::backup::alter_table;
 use crate::limits::{
     ADMIN_TIMEOUT, CREATE_POLL, CREATE_TABLETS_PER_SECOND_MIN, CREATE_TIMEOUT_MAX, MEMORY_TABLE_BYTES_DEFAULT,
 };
 use crate::names::{Name, reserve};
 use crate::placement::{Candidate, fill_up, place, too_few_zones};
-use ebla_kernel::definition::{Definition, Definitions, GRACE, SET_BY_MASTERS, TABLE};
+use ebla_kernel::definition::{Definition, Definitions, GRACE, GROWS, SET_BY_MASTERS, TABLE};
 use ebla_kernel::ids::{ServerId, TableId, TabletId};
 use ebla_kernel::limits::{MEMORY_LIMIT_BYTES_MIN, REPLICAS_DEFAULT};
 use ebla_kernel::meta::{
     Alteration, ClusterVersion, Command, NewTablet, Rejection, Reply, Table, TableChange, TableKind,
-    TableRole, TableSpec, WrappedKey, check_first_definitions, check_table_name, cut_ranges,
+    TableRole, TableSpec, WrappedKey, check_first_definitions, check_table_name, cut_ranges, is_feed_table,
     is_kept_by_clients, is_system_name,
 };
 use ebla_kernel::range::KeyRange;
@@ -77,8 +77,8 @@ pub(super) async fn create_table(
     }
     shared.settle().await;
     let mut spec = table_spec(request.spec.as_ref(), members(shared).len())?;
-    if request.spec.is_none_or(|spec| spec.replicas == 0) {
-        growth::mark(shared, &request.name, &spec, &mut definitions);
+    if request.spec.is_none_or(|spec| spec.replicas == 0) && may_grow(shared, &request.name, &spec) {
+        definitions.set(Definition::new(TABLE, GROWS, ""));
     }
     // A table of the system has the limit of the table that it serves.
     if spec.kind == TableKind::Memory && !is_system_name(&request.name) {
@@ -130,6 +130,12 @@ async fn propose(
         Reply::Created(table, tablets) => Ok((table, tablets)),
         other => Err(unexpected(&other)),
     }
+}
+
+/// Whether a table with the default number of copies can get more later. Workers give the tables of feeds theirs.
+fn may_grow(shared: &Shared, name: &str, spec: &TableSpec) -> bool {
+    let has_definitions = shared.raft.view().state().cluster_version() >= ClusterVersion::THIRD;
+    spec.replicas < REPLICAS_DEFAULT && has_definitions && !is_feed_table(name)
 }
 
 /// The `--memory` of the smallest server. That is a quarter of its machine by default, so one table leaves room.
