@@ -39,7 +39,8 @@ pub fn unclean(world: &mut World) -> Result<()> {
     stop(world.rig.server(0))?;
     expect_copies(world, 2)?;
     world.each("write what will be lost", Subject::advance)?;
-    let parent = back_up(world, "")?;
+    // The stopped server may have writes to the `crdt` table.
+    let parent = back_up(world, "--allow-partial")?;
     for server in &mut world.rig.cluster.servers[1..] {
         server.process().kill()?;
         fs::remove_dir_all(&server.data_dir)?;
