@@ -50,10 +50,11 @@ impl State {
 pub(super) fn raise_tables(state: &mut State, changes: &mut Changes) {
     let servers = state.staying_servers().count();
     let tables = state.tables().filter(|table| !SYSTEM_TABLES.contains(&table.name.as_str()));
-    let tables: Vec<_> = tables.map(|table| (table.id, raised(&table.spec), grows(table, servers))).collect();
-    for (id, spec, grows) in tables {
+    let tables: Vec<_> = tables.map(|table| (table.id, grows(table, servers))).collect();
+    for (id, grows) in tables {
         let Some(table) = state.tables.get_mut(&id) else { continue };
-        let before = std::mem::replace(&mut table.spec, spec);
+        let before = table.spec.clone();
+        raise(&mut table.spec, grows);
         let has_new_policy = before.policy != table.spec.policy;
         if before != table.spec {
             changes.tables.insert(id);
@@ -76,16 +77,15 @@ pub(super) fn raise_tables(state: &mut State, changes: &mut Changes) {
     }
 }
 
-fn raised(spec: &TableSpec) -> TableSpec {
-    let mut spec = spec.clone();
+fn raise(spec: &mut TableSpec, grows: bool) {
     if spec.ack == AckLevel::Leader {
         spec.ack = AckLevel::Copies(spec.min_in_sync);
     }
     // With a lower D, a strict election needs every copy, and one in memory never returns after a restart.
-    if spec.kind == TableKind::Memory && spec.min_in_sync >= TableSpec::default_min_in_sync(spec.replicas) {
+    let gets_default = grows || spec.min_in_sync >= TableSpec::default_min_in_sync(spec.replicas);
+    if spec.kind == TableKind::Memory && gets_default {
         spec.policy = Policy::Strict;
     }
-    spec
 }
 
 /// Whether the table has few copies only because the cluster was small. With fewer copies than there are servers,
@@ -150,6 +150,22 @@ mod tests {
             assert_eq!(((table.spec.ack, table.spec.policy), table.spec.check()), (wanted, Ok(())), "{name}");
             assert_eq!(state.growth(table, 3), None, "{name}");
         }
+    }
+
+    #[test]
+    fn a_table_of_two_servers_gets_both_copies_for_each_write() {
+        let spec = TableSpec {
+            kind: TableKind::Memory,
+            replicas: 2,
+            policy: Policy::Degraded,
+            ..TableSpec::default()
+        };
+        let state = upgraded(2, &[("t", spec)]);
+        let table = state.table_named("t").unwrap();
+        assert_eq!(
+            (table.spec.policy, state.growth(table, 2).unwrap().min_in_sync),
+            (Policy::Strict, Some(2))
+        );
     }
 
     #[test]

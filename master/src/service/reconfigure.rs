@@ -53,8 +53,10 @@ pub(super) async fn reconfigure(
             other => return Err(unexpected(&other)),
         }
     }
-    // A table grows no further once its number of copies has been named.
-    if let Some(definition) = change.replicas.and(present.definitions.get(TABLE, GROWS)).cloned() {
+    // Growth would undo a number of copies that has been named, or a D below the default.
+    let is_lower = change.min_in_sync.is_some_and(|it| it < TableSpec::default_min_in_sync(plan.to.replicas));
+    let grows = present.definitions.get(TABLE, GROWS);
+    if let Some(definition) = grows.filter(|_| change.replicas.is_some() || is_lower).cloned() {
         let removal = Alteration::Define { definition, removes: true };
         propose_change(shared, &present, removal).await.map_err(ApiError::indefinite)?;
     }

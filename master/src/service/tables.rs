@@ -132,10 +132,12 @@ async fn propose(
     }
 }
 
-/// Whether a table with the default number of copies can get more later. Workers give the tables of feeds theirs.
+/// Whether a table with the default number of copies can get more later. That would undo a lower D, which its user has
+/// named. Workers give the tables of feeds their copies.
 fn may_grow(shared: &Shared, name: &str, spec: &TableSpec) -> bool {
     let has_definitions = shared.raft.view().state().cluster_version() >= ClusterVersion::THIRD;
-    spec.replicas < REPLICAS_DEFAULT && has_definitions && !is_feed_table(name)
+    let has_default = spec.min_in_sync >= TableSpec::default_min_in_sync(spec.replicas);
+    spec.replicas < REPLICAS_DEFAULT && has_default && has_definitions && !is_feed_table(name)
 }
 
 /// The `--memory` of the smallest server. That is a quarter of its machine by default, so one table leaves room.
