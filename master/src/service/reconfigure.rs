@@ -7,7 +7,7 @@ use crate::placement::too_few_zones;
 use ebla_kernel::definition::{GROWS, TABLE};
 use ebla_kernel::meta::{
     Alteration, ClusterVersion, Command, Job, PROGRESS_IN_SYNC, ReconfigureJob, Rejection, Replica, Reply,
-    State, Table,
+    State, Table, TableSpec,
 };
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::reconfigure::{guarantee_change, guarantees_to_wire};
