@@ -138,7 +138,7 @@ fn a_table_that_lost_writes_is_taken_in_full() -> Result<()> {
 fn a_degraded_election_counts_after_later_elections() -> Result<()> {
     let mut cluster = Cluster::start(1, 3)?;
     let (cli, to) = (cluster.cli(), url(&cluster.place.path().join("backups")));
-    run(&cli, "table create d --policy degraded");
+    run(&cli, "table create d --policy degraded --ack leader");
     run(&cli, "table create s");
     succeeds(&cli, "set d k v --ack copies=3")?;
     let mut last = run(&cli, &format!("backup create --to {to} --wait"));

@@ -247,7 +247,7 @@ fn what_a_failover_takes_is_in_the_ledger() -> Result<()> {
 /// Returns whether the write came within the lease. Only then is there a row to lose.
 fn fail_over_after_a_lone_write() -> Result<bool> {
     let mut cluster = Cluster::start(1, 3)?;
-    let _ = cluster.cli().run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
+    let _ = cluster.cli().run(&["table", "create", "t", "--ack", "leader"]).expect(exit::OK);
     cluster.wait_until_whole(3, &[])?;
     let tablet = id_in(&cluster.first_tablet()?)?;
     let leader = cluster.leader_of(tablet)?;
@@ -465,7 +465,7 @@ fn a_degraded_table_goes_on_with_its_last_copy() -> Result<()> {
     let mut cluster = Cluster::start(1, 3)?;
     let cli = cluster.cli();
     for (name, policy) in [("d", "degraded"), ("s", "strict")] {
-        let _ = cli.run(&["table", "create", name, "--replicas", "3", "--policy", policy]).expect(exit::OK);
+        let _ = cli.run(&["table", "create", name, "--ack", "leader", "--policy", policy]).expect(exit::OK);
     }
     cluster.wait_until_whole(3, &[])?;
     let degraded = id_in(&cli.json(&["tablet", "list", "d"])[0])?;

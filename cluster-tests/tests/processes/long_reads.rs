@@ -135,7 +135,7 @@ async fn a_paused_scan_of_a_crdt_table_shows_no_later_batch() -> Result<()> {
 /// Reads the first row of a batch that only the leader has, and lets a failover drop it. None if the lease ended first.
 async fn read_half_of_a_lost_batch(cluster: &mut Cluster) -> Result<Option<(ScanStream, ReadPositions)>> {
     cluster.cli().pause_balancer();
-    run(cluster, "table create t --replicas 3");
+    run(cluster, "table create t --ack leader");
     cluster.wait_until_whole(3, &[])?;
     run(cluster, "set t z 100 --ack in-sync");
     let (client, leader) = (connect(cluster).await?, cluster.leader_of(cluster.tablet_ids()[0])?);

@@ -40,7 +40,7 @@ async fn lose_two_rows(start: impl Fn() -> Result<Cluster>) -> Result<Lossy> {
 /// Two tablets, cut at `m`, with their copies on the same servers, led by one of them; it writes `a` and
 /// `z` when both other copies have just died, and dies itself before they are back.
 async fn try_to_lose_two_rows(mut cluster: Cluster) -> Result<Option<Lossy>> {
-    let _ = cluster.cli().run(&["table", "create", "t", "--replicas", "3"]).expect(exit::OK);
+    let _ = cluster.cli().run(&["table", "create", "t", "--ack", "leader"]).expect(exit::OK);
     cluster.wait_until_whole(3, &[])?;
     let whole = id_in(&cluster.first_tablet()?)?.to_string();
     let _ = cluster.cli().run(&["tablet", "split", &whole, "--at", "m"]).expect(exit::OK);

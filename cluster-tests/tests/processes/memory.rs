@@ -90,7 +90,9 @@ fn rows_outlive_two_servers_but_not_all_and_serve_in_time() -> Result<()> {
     let mut cluster = Cluster::start(1, 3)?;
     let cli = cluster.cli();
     cli.pause_balancer();
-    let _ = cli.run(&["table", "create", "m", "--kind", "memory", "--split-at", "00500"]).expect(exit::OK);
+    let _ = cli
+        .run(&["table", "create", "m", "--kind", "memory", "--policy", "degraded", "--split-at", "00500"])
+        .expect(exit::OK);
     load(&cli, 1_000);
     // The last write to each tablet waits for all copies, so every copy has the earlier writes, too.
     for key in ["0-all", "all"] {
@@ -345,7 +347,6 @@ fn a_limit_is_changed_while_the_table_is_used() -> Result<()> {
     let _ = cli.run(&["table", "create", "d"]).expect(exit::OK);
     let _ = set(&["d", "--max-memory", "1GiB"]).expect(exit::USAGE).saying(&["kind memory"]);
     let _ = cli.run(&["table", "create", "m", "--kind", "memory"]).expect(exit::OK);
-    let _ = set(&["m", "--eviction", "lru"]).expect(exit::USAGE).saying(&["--max-memory"]);
     let _ = set(&["m", "--max-memory", "1000"]).expect(exit::USAGE).saying(&["1MiB"]);
     let rows: String = (0..4_000).map(|row| format!("{row:05}\t{}\n", "v".repeat(1_000))).collect();
     let _ = cli.run_with_input(&["load", "m", "-", "--format", "tsv"], rows.as_bytes()).expect(exit::OK);
@@ -376,7 +377,7 @@ async fn copies_with_another_history_are_built_anew() -> Result<()> {
     let mut cluster = Cluster::start(1, 3)?;
     let cli = cluster.cli();
     cli.pause_balancer();
-    let _ = cli.run(&["table", "create", "m", "--kind", "memory"]).expect(exit::OK);
+    let _ = cli.run(&["table", "create", "m", "--kind", "memory", "--policy", "degraded"]).expect(exit::OK);
     let _ = cli.run(&["set", "m", "kept", "by all", "--ack", "in-sync"]).expect(exit::OK);
     let client = cluster.connect(DEADLINE).await?;
     let _ = client.get("m", "kept").await?;

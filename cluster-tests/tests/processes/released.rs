@@ -66,9 +66,6 @@ fn finalize(cli: &Cli) -> Result<()> {
     }
     let done = cli.json(&["upgrade", "finalize"]);
     ensure!(done["cluster_version"] == status["all_know"], "{done} after {status}");
-    for table in contents::lines(cli, &["table", "list"]) {
-        ensure!(table["ack"] != "leader", "the upgrade has not raised {table}");
-    }
     Ok(())
 }
 
@@ -156,7 +153,7 @@ fn upgrade(release: &Release, state: &str) -> Result<()> {
     compare(release, &cluster, state).context("before finalize")?;
     finalize(&cluster.cli)?;
     cluster.restart()?;
-    compare(release, &cluster, state).context("after finalize")?;
+    compare(&release.finalized(), &cluster, state).context("after finalize")?;
     write(release, &cluster, state)?;
     for (_, command) in FEATURES {
         let _ = cluster.cli.run(command).expect(exit::OK);
@@ -203,7 +200,7 @@ fn a_cluster_of_every_release_restores_its_backup_before_finalize() -> Result<()
         restore(&cluster, "plain");
         compare(release, &cluster, "backup").context("before finalize")?;
         finalize(cli)?;
-        compare(release, &cluster, "backup").context("after finalize")
+        compare(&release.finalized(), &cluster, "backup").context("after finalize")
     })
 }
 

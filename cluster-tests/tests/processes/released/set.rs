@@ -10,7 +10,7 @@ use ebla_cluster_tests::cluster::{Node, free_addresses};
 use ebla_cluster_tests::preload;
 use ebla_kernel::hlc::Hlc;
 use ebla_tiers::size;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -93,6 +93,23 @@ impl Release {
     /// Whether it has wide rows, files, SQL objects and an offline replica. Every full set after 0.2.0 has.
     pub fn has_layers(&self) -> bool {
         self.is_full() && !self.folder.ends_with("0.2.0")
+    }
+
+    /// What is expected after `ebla upgrade finalize`, which gives the recorded tables the safe defaults.
+    pub fn finalized(&self) -> Self {
+        let mut expected = self.expected.clone();
+        let states = expected.get_mut("answers").and_then(Value::as_object_mut).into_iter().flatten();
+        let answers = states.filter_map(|(_, answers)| answers.as_array_mut()).flatten();
+        let lists = answers.filter(|answer| answer[0] == json!(["table", "list"]));
+        for table in lists.filter_map(|answer| answer[1].as_array_mut()).flatten() {
+            if table["ack"] == "leader" {
+                table["ack"] = format!("copies={}", table["min_in_sync"]).into();
+            }
+            if table["kind"] == "memory" {
+                table["policy"] = "strict".into();
+            }
+        }
+        Self { folder: self.folder.clone(), expected }
     }
 
     pub fn unpack(&self, name: &str, place: &Path) -> Result<()> {
