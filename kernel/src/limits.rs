@@ -150,8 +150,8 @@ pub const MASTERS_MAX: usize = 5;
 /// Most tables of a cluster: each has a name in every client's route map.
 pub const TABLES_MAX: usize = 10_000;
 
-/// Most dropped or replaced tables that wait for their purge: every server has them in its map.
-pub const RETIRED_TABLES_MAX: usize = 1_000;
+/// Most replaced tables that wait for their purge: every server has them in its map.
+pub const REPLACED_TABLES_MAX: usize = 1_000;
 
 /// Most names whose last drop or rename the metadata remembers, about 50 bytes each.
 pub const FREED_NAMES_MAX: usize = TABLES_MAX;

@@ -69,7 +69,7 @@ impl State {
     }
 
     /// How many servers must be left without `id`, for the copies of every table that has some on
-    /// it. The cluster's own tables have fewer copies in a smaller cluster, and retired ones are purged.
+    /// it. The cluster's own tables have fewer copies in a smaller cluster, and retired ones are purged in time.
     fn servers_needed_without(&self, id: ServerId) -> u8 {
         let tables = self.tablets_on(id).filter_map(|tablet| self.table(tablet.table));
         let replicas = |table: &Table| match SYSTEM_TABLES.contains(&table.name.as_str()) {

@@ -21,7 +21,7 @@ use crate::definition::{Definition, Definitions, NAMED, OID, REPLACES, RETIRED, 
 use crate::hlc::Hlc;
 use crate::ids::TableId;
 use crate::limits::{
-    DEFINITIONS_BYTES_MAX, FREED_NAMES_MAX, KEYS_MAX, RETENTION_MS_DEFAULT, RETIRED_TABLES_MAX, TABLES_MAX,
+    DEFINITIONS_BYTES_MAX, FREED_NAMES_MAX, KEYS_MAX, REPLACED_TABLES_MAX, RETENTION_MS_DEFAULT, TABLES_MAX,
     TABLETS_MAX,
 };
 use crate::mutated;
@@ -56,6 +56,14 @@ impl Table {
     pub fn is_being_altered(&self) -> bool {
         let is_leased = self.definitions.lease().is_some() && !mutated!(SettingDuringLease);
         self.definitions.is_marked() || is_leased && self.role() != TableRole::Draft
+    }
+
+    /// How long its drop, or a stricter rule for its data, can be taken back: for the retention. That of a dialect is too
+    /// short for a person to notice a mistake, so it counts as at least the usual one.
+    #[must_use]
+    pub fn undo_ms(&self) -> u64 {
+        let least_ms = if self.spec.shape == Shape::Dialect { RETENTION_MS_DEFAULT } else { 0 };
+        self.spec.retention_ms.max(least_ms)
     }
 }
 
@@ -111,19 +119,23 @@ impl State {
         named.max_by_key(|(_, retirement)| retirement.time_ms).map(|(table, _)| table)
     }
 
-    /// The oldest retired storage that must go: its retention has passed, the metadata runs short, too few servers stay
-    /// for its copies, or it `needs_space`.
+    /// The oldest retired storage that must go: its retention has passed, the metadata runs short, or it `needs_space`.
+    /// Replaced storage cannot return. So it goes first, and also if there is too much of it, or too few servers stay for
+    /// its copies.
     #[must_use]
     pub fn next_purge(&self, now_ms: u64, needs_space: impl Fn(TableId) -> bool) -> Option<TableId> {
         let unheld: Vec<_> =
             self.retired_tables().filter(|(table, _)| !self.is_in_backup(table.id)).collect();
-        let is_short = !unheld.is_empty() && (unheld.len() > RETIRED_TABLES_MAX || self.is_nearly_full());
+        let is_short = !unheld.is_empty() && self.is_nearly_full();
+        let are_many = unheld.iter().filter(|(_, it)| it.is_replaced).count() > REPLACED_TABLES_MAX;
         let staying = self.servers().filter(|server| server.duty != Duty::Leaves).count();
         let is_due = |(table, it): &(&Table, Retirement)| {
             let holds_server = staying < self.servers.len() && staying < self.replicas_wanted(table.id);
-            is_short || it.until_ms <= now_ms || holds_server || needs_space(table.id)
+            let is_in_the_way = it.is_replaced && (are_many || holds_server);
+            is_short || it.until_ms <= now_ms || is_in_the_way || needs_space(table.id)
         };
-        unheld.into_iter().filter(is_due).min_by_key(|(_, it)| it.time_ms).map(|(table, _)| table.id)
+        let order = |(_, it): &(&Table, Retirement)| (!it.is_replaced && it.until_ms > now_ms, it.time_ms);
+        unheld.into_iter().filter(is_due).min_by_key(order).map(|(table, _)| table.id)
     }
 
     fn retired_tables(&self) -> impl Iterator<Item = (&Table, Retirement)> {
@@ -158,13 +170,12 @@ impl State {
             && (table.spec.kind == TableKind::Durable || self.cluster_version() >= ClusterVersion::SIXTH)
     }
 
-    /// The retirement of storage that is dropped at `time_ms`. It lasts for the retention. That of a dialect is too
-    /// short for a person to notice a mistake, so it counts as at least the usual one.
+    /// The retirement of storage that is dropped at `time_ms`.
     pub(super) fn retirement_at(&self, table: &Table, time_ms: u64, is_replaced: bool) -> Retirement {
         let keeps_all = !is_replaced && self.cluster_version() >= ClusterVersion::SIXTH;
-        let kept_ms = if keeps_all && table.spec.shape == Shape::Dialect {
-            table.spec.retention_ms.max(RETENTION_MS_DEFAULT)
-        } else if keeps_all || table.spec.kind == TableKind::Durable {
+        let kept_ms = if keeps_all {
+            table.undo_ms()
+        } else if table.spec.kind == TableKind::Durable {
             table.spec.retention_ms
         } else {
             0

@@ -3,7 +3,7 @@
 use super::Shared;
 use super::dead_servers::{undelivered, way_out};
 use ebla_kernel::ids::TableId;
-use ebla_kernel::meta::{Duty, Server, State, Tablet};
+use ebla_kernel::meta::{Duty, Server, State, Tablet, retired_of};
 use ebla_proto::v1::ServerState;
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ const TABLES_NAMED: usize = 5;
 pub(super) fn held(shared: &Shared, state: &State, server: &Server) -> Option<String> {
     let tables = holding(shared, state, server);
     if tables.is_empty() {
-        held_offline(shared, state, server)
+        held_offline(shared, state, server).or_else(|| held_by_dropped(state, server))
     } else {
         Some(text(server, &names(state, &tables)))
     }
@@ -40,6 +40,27 @@ fn held_offline(shared: &Shared, state: &State, server: &Server) -> Option<Strin
         "server {} cannot leave yet: it is down, and {why}; start it with its data directory; {}",
         server.id.0,
         way_out(server.id)
+    ))
+}
+
+/// Why a server waits for the purge of dropped tables, whose copies no other server can take.
+fn held_by_dropped(state: &State, server: &Server) -> Option<String> {
+    if server.duty != Duty::Leaves || state.is_dead(server.id) {
+        return None;
+    }
+    let staying = state.staying_servers().count();
+    let tables = state.tablets_on(server.id).filter_map(|tablet| state.table(tablet.table));
+    let dropped: BTreeSet<_> = tables
+        .filter(|table| table.definitions.retirement().is_some_and(|it| !it.is_replaced))
+        .filter(|table| staying < state.replicas_wanted(table.id))
+        .filter_map(|table| retired_of(&table.name))
+        .collect();
+    Some(format!(
+        "server {} cannot leave yet: too few servers stay for the copies of dropped tables that can still return ({}); \
+         wait for the end of their retention, start another tablet server, or run `ebla table purge {}`",
+        server.id.0,
+        list(&Vec::from_iter(dropped.iter().copied())),
+        dropped.first()?
     ))
 }
 

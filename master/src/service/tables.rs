@@ -261,10 +261,9 @@ pub(super) async fn change(
     Ok(ChangeTableResponse { table: Some(table_to_wire(&changed)) })
 }
 
-/// Begins a [`GRACE`] period, which lasts for the table's retention.
+/// Begins a [`GRACE`] period, which lasts as long as a drop of the table could be undone.
 pub(super) fn grace(shared: &Shared, table: &Table) -> Alteration {
-    let until_ms =
-        shared.now_ms().saturating_add(table.spec.retention_ms).max(table.definitions.grace_until_ms());
+    let until_ms = shared.now_ms().saturating_add(table.undo_ms()).max(table.definitions.grace_until_ms());
     let version = table.definitions.get(TABLE, GRACE).map_or(0, |present| present.version);
     let definition = Definition { version, ..Definition::new(TABLE, GRACE, until_ms.to_be_bytes().to_vec()) };
     Alteration::Define { definition, removes: false }

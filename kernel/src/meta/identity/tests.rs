@@ -147,6 +147,20 @@ fn a_purge_waits_for_the_retention_and_for_the_running_backup() {
 }
 
 #[test]
+fn a_dropped_table_is_the_last_to_be_purged_early() {
+    let mut cluster = Cluster::of(ClusterVersion::SIXTH);
+    let (dropped, replaced) = (cluster.create("a", 10, None), cluster.create("b", 10, None));
+    cluster.edit(&[(dropped, None)], 20);
+    let live = cluster.rewrite(replaced, 30);
+    assert_eq!(cluster.0.next_purge(40, |_| true), Some(replaced));
+    cluster.edit(&[(live, None)], 40);
+    cluster.run(Command::SetDuty { server: ServerId(1), duty: Duty::Leaves });
+    assert_eq!(cluster.0.next_purge(50, |_| false), Some(replaced));
+    cluster.edit(&[(replaced, None)], 50);
+    assert_eq!(cluster.0.next_purge(60, |_| false), None);
+}
+
+#[test]
 fn every_kind_of_table_is_kept_from_version_6_on() {
     let hour = RETENTION_MS_DEFAULT;
     for (version, wanted) in [(ClusterVersion::FIFTH, [0, 5]), (ClusterVersion::SIXTH, [5, hour])] {
