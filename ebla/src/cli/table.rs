@@ -20,7 +20,7 @@ pub enum Table {
     RotateKey(TableName),
     /// Destroy the keys of an encrypted table; its values become permanently unreadable
     DestroyKey(DestroyKey),
-    /// Refuse to drop or truncate a table, or to destroy its keys, until it is unprotected
+    /// Refuse to drop a table, its columns or its families, to truncate it, or to destroy its keys, until it is unprotected
     Protect(TableName),
     /// Allow a protected table to be dropped
     Unprotect(TableName),
