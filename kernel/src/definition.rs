@@ -35,7 +35,8 @@ pub const UNLINKED: &str = "the table was restored, and a worker has yet to link
 pub const HOLD: &str = "hold";
 
 /// A rule for keeping data has become shorter. Until this time, nothing is removed by the table's rules, so the change can be
-/// taken back. Its content is milliseconds since 1970 in 8 bytes, and the masters choose it.
+/// taken back. Its content is milliseconds since 1970 in 8 bytes, and the masters choose it. The former limit of
+/// a lane follows in 8 bytes, if there was one: that stays in force meanwhile.
 pub const GRACE: &str = "grace";
 
 /// The ids of the [constraints](crate::constraint) that writes must keep, in 8 bytes each. It stays when the last one
@@ -224,6 +225,16 @@ impl Definitions {
     pub fn grace_until_ms(&self) -> u64 {
         let content = self.get(TABLE, GRACE).and_then(|grace| grace.bytes.first_chunk());
         content.copied().map_or(0, u64::from_be_bytes)
+    }
+
+    /// The limit of a lane that is in force, if the table's own is `keep_bytes`. A [`GRACE`] period defers a lower one.
+    #[must_use]
+    pub fn lane_limit(&self, keep_bytes: Option<u64>, now_ms: u64) -> Option<u64> {
+        if self.grace_until_ms() <= now_ms {
+            return keep_bytes;
+        }
+        let former = self.get(TABLE, GRACE)?.bytes.get(8..)?.first_chunk()?;
+        Some(keep_bytes?.max(u64::from_be_bytes(*former)))
     }
 
     /// Whether the table is [`HASHED`].

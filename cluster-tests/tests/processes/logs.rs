@@ -466,10 +466,10 @@ async fn consume_late(client: &Client, cli: &Cli, keep_s: u64) -> Result<bool> {
 async fn fill_a_lane(client: &Client, cli: &Cli) -> Result<()> {
     let create = ["table", "create", "small", "--shape", "log", "--keep-lane", "1KiB"];
     let _ = cli.run(&create).expect(exit::OK);
-    let _ = cli.run(&["table", "create", "spared", "--shape", "log"]).expect(exit::OK);
+    let _ = cli.run(&["table", "create", "spared", "--shape", "log", "--keep-lane", "2KiB"]).expect(exit::OK);
     let _ = cli.run(&["table", "set", "spared", "--keep-lane", "1KiB", "--yes"]).expect(exit::OK);
     for number in 0..10 {
-        client.append("spared", "t", "", "x".repeat(200)).await?.committed()?;
+        client.append("spared", "t", "", "x".repeat(400)).await?.committed()?;
         client.append("small", "t", "", format!("{number}{}", "x".repeat(199))).await?.committed()?;
         if number == 0 {
             let mut consumer = client.consume("small", "t", "g", ConsumeOptions::default())?;
@@ -484,8 +484,10 @@ async fn fill_a_lane(client: &Client, cli: &Cli) -> Result<()> {
 async fn lost_the_oldest(client: &Client, cli: &Cli) -> Result<()> {
     let read = || cli.json(&["log", "read", "small", "--topic", "t"]);
     eventually("the oldest are deleted", DEADLINE, || read().as_array().map(Vec::len) == Some(5))?;
-    let spared = cli.json(&["log", "read", "spared", "--topic", "t"]);
-    ensure!(spared.as_array().map(Vec::len) == Some(10), "a new limit can still be taken back: {spared}");
+    let spared = || cli.json(&["log", "read", "spared", "--topic", "t"]).as_array().map(Vec::len);
+    eventually("the former limit holds while the new one can be taken back", DEADLINE, || {
+        spared() == Some(5)
+    })?;
     let mut consumer = client.consume("small", "t", "g", ConsumeOptions::default())?;
     ensure!(matches!(hear(&mut consumer).await?, Consumed::Gap { lane: 0, .. }), "the gap is told first");
     let Consumed::Message(next) = hear(&mut consumer).await? else { anyhow::bail!("another gap") };

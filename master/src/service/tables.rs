@@ -265,7 +265,10 @@ pub(super) async fn change(
 pub(super) fn grace(shared: &Shared, table: &Table) -> Alteration {
     let until_ms = shared.now_ms().saturating_add(table.undo_ms()).max(table.definitions.grace_until_ms());
     let version = table.definitions.get(TABLE, GRACE).map_or(0, |present| present.version);
-    let definition = Definition { version, ..Definition::new(TABLE, GRACE, until_ms.to_be_bytes().to_vec()) };
+    let keep_bytes = if let Shape::Log { keep_bytes, .. } = table.spec.shape { keep_bytes } else { None };
+    let former = table.definitions.lane_limit(keep_bytes, shared.now_ms());
+    let content: Vec<u8> = [until_ms].into_iter().chain(former).flat_map(u64::to_be_bytes).collect();
+    let definition = Definition { version, ..Definition::new(TABLE, GRACE, content) };
     Alteration::Define { definition, removes: false }
 }
 

@@ -106,9 +106,7 @@ impl Trimmer {
         let limited = led.filter_map(|tablet| {
             let table = routes.table_of(tablet.table).filter(|table| table.mirror.is_none())?;
             let Shape::Log { keep_bytes, keep_ms, .. } = table.shape else { return None };
-            // Until then, a smaller limit can be taken back.
-            let keep_bytes =
-                keep_bytes.filter(|_| table.definitions.grace_until_ms() <= self.node.clock.now_ms());
+            let keep_bytes = table.definitions.lane_limit(keep_bytes, self.node.clock.now_ms());
             let (tablet, table) = (Arc::clone(tablet), Arc::clone(table));
             Some(Limited { tablet, table, bytes_max: keep_bytes?, keep_ms })
         });
@@ -124,11 +122,13 @@ impl Trimmer {
         }
         let at = closed_at(&self.node, tablet, Hlc::MIN).await?;
         let _pin = self.node.pin(&limited.table, at)?;
+        let since_ms = at.ms().saturating_sub(LANE_LOOK_BACK_MS);
+        let is_lowered_lately = limited.table.definitions.grace_until_ms() > since_ms;
         let mut counts = match self.tablets.remove(&tablet.id) {
             Some(counts) if counts.bytes_max == bytes_max => counts,
+            None if !is_lowered_lately => Counts::new(bytes_max, Hlc::new(since_ms, 0)),
             // Under another limit, every lane may be too large.
-            Some(_) => Counts::new(bytes_max, Hlc::MIN),
-            None => Counts::new(bytes_max, Hlc::new(at.ms().saturating_sub(LANE_LOOK_BACK_MS), 0)),
+            Some(_) | None => Counts::new(bytes_max, Hlc::MIN),
         };
         let mut rest = Some(tablet.range.clone());
         while let Some(range) = rest {
