@@ -66,7 +66,8 @@ fn a_backup_has_the_schema_and_the_views() -> Result<()> {
         ])
         .expect(exit::OK);
     let _ = cli.run(&["backup", "create", "--to", &target, "--wait"]).expect(exit::OK);
-    let _ = cli.run(&["sql", "DROP TABLE t"]).expect(exit::OK);
+    let _ = cli.run(&["sql", "DROP TABLE t"]).saying(&["add CASCADE"]);
+    let _ = cli.run(&["sql", "DROP TABLE t CASCADE"]).expect(exit::OK);
     let _ = cli.run(&["backup", "restore", "--from", &target, "--table", "t"]).expect(exit::OK);
     assert_eq!(cli.json(&["sql", "SELECT * FROM v"])["rows"], json!([[3]]));
     Ok(())

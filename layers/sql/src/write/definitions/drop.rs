@@ -4,7 +4,6 @@ use super::alter::Alteration;
 use super::constraints::link;
 use super::{Object, alter, index_table, is_finalized, object, sequences};
 use crate::catalog::record::editing;
-use crate::catalog::settings::LENIENT;
 use crate::catalog::view::View;
 use crate::error::{Result, bad_query};
 use crate::parse::definitions::Step;
@@ -135,9 +134,7 @@ pub(super) async fn all(
             .collect(),
         feeds: Feed::listed(listed).into_iter().filter(is_concerned).collect(),
     };
-    // Release 0.3.0 dropped a table with the views that it stores.
-    let takes_views = kind != Object::Table || (behavior.is_none() && run.reading.settings.is_on(LENIENT));
-    let implied = dependents.names().filter(|_| takes_views);
+    let implied = dependents.names().filter(|_| kind != Object::Table);
     let allowed = implied.chain(named.iter().cloned()).collect();
     dependents.complete(run, &allowed, cascades).await?;
     // Tables go first, so that a protected one keeps its views. Each takes along what is stored with it.
