@@ -5,51 +5,44 @@
 
 use crate::names::{Name, VIEW, content};
 use ebla_kernel::definition::{Definition, Definitions};
-use ebla_kernel::meta::{State, Table, TableEdit, TableRole, local_name};
+use ebla_kernel::meta::{ClusterVersion, State, Table, TableEdit, TableRole, local_name};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::hooks::SCHEMA;
 use serde_json::Value;
+use std::collections::{HashMap, HashSet};
 
 /// Kind and name of the definition with a table's constraints and defaults.
 const RULES: &str = "sql";
 
-/// A table that is to be dropped.
+/// The tables that are to be dropped.
 struct Dropped<'a> {
-    name: &'a str,
-    rules: Value,
+    /// By the names of the tables.
+    rules: HashMap<&'a str, Value>,
+    has_enum: bool,
+    /// Whether the views of other tables count as dependents.
+    counts_views: bool,
 }
 
-/// Checks the drop of a single table. The views that it stores need it, too.
-pub(crate) fn check_drop(state: &State, table: &Table) -> Result<(), ApiError> {
+/// Checks the drop of a single table. The views that it stores need it, too. A refusal names a dependent only if the
+/// caller `sees` its table.
+pub(crate) fn check_drop(state: &State, table: &Table, sees: impl Fn(&str) -> bool) -> Result<(), ApiError> {
     if let Some(view) = Name::all_views(table).next() {
         return Err(needed(&table.name, &format!("view {view:?}")));
     }
-    check_edits(state, &[TableEdit { table: table.id, name: None, definitions: Vec::new() }], &[])
+    let edits = [TableEdit { table: table.id, name: None, definitions: Vec::new() }];
+    Dropped::of(state, &edits, &[], true).check(state, &edits, sees)
 }
 
 /// Checks that nothing needs the tables that these edits drop, once they are applied. They take the `new` names.
 pub(crate) fn check_edits(state: &State, edits: &[TableEdit], new: &[Name]) -> Result<(), ApiError> {
-    let is_replaced = |name: &str| {
-        edits.iter().any(|edit| edit.name.as_deref() == Some(name)) || new.iter().any(|it| it.is(name))
-    };
-    let dropped = edits.iter().filter(|edit| edit.name.is_none()).filter_map(|edit| state.table(edit.table));
-    let dropped: Vec<_> = dropped
-        .filter(|it| it.role() == TableRole::User && !is_replaced(&it.name))
-        .map(Dropped::of)
-        .collect();
     // The metadata refuses stale edits as a conflict, after which their author sees the new dependents itself.
-    if dropped.is_empty() || edits.iter().any(|edit| is_stale(state, edit)) {
+    if edits.iter().any(|edit| is_stale(state, edit)) {
         return Ok(());
     }
-    for table in state.tables() {
-        let Some((name, definitions)) = after(table, edits) else { continue };
-        for gone in &dropped {
-            if let Some(dependent) = definitions.iter().find_map(|it| gone.needed_by(name, it)) {
-                return Err(needed(gone.name, &dependent));
-            }
-        }
-    }
-    Ok(())
+    // Workers of release 0.5.0 drop a table first, and the views of other tables afterwards.
+    let counts_views = state.cluster_version() >= ClusterVersion::SIXTH;
+    // SQL names the dependents that its user sees.
+    Dropped::of(state, edits, new, counts_views).check(state, edits, |_| false)
 }
 
 /// Whether the rules of a table have changed since an edit was made.
@@ -59,9 +52,8 @@ fn is_stale(state: &State, edit: &TableEdit) -> bool {
     rules.any(|(it, _)| it.version != present.map_or(0, |present| present.version))
 }
 
-/// The name and the definitions of a table after the edits; none unless it is then a table of users.
-fn after<'a>(table: &'a Table, edits: &'a [TableEdit]) -> Option<(&'a str, Definitions)> {
-    let edit = edits.iter().find(|edit| edit.table == table.id);
+/// The name and the definitions of a table after its edit; none unless it is then a table of users.
+fn after<'a>(table: &'a Table, edit: Option<&'a TableEdit>) -> Option<(&'a str, Definitions)> {
     let name = edit.map_or(Some(&table.name), |edit| edit.name.as_ref())?;
     let mut definitions = (TableRole::of(name) == TableRole::User).then(|| table.definitions.clone())?;
     for (definition, removes) in edit.iter().flat_map(|edit| &edit.definitions) {
@@ -75,66 +67,94 @@ fn after<'a>(table: &'a Table, edits: &'a [TableEdit]) -> Option<(&'a str, Defin
 }
 
 impl<'a> Dropped<'a> {
-    fn of(table: &'a Table) -> Self {
-        Self {
-            name: &table.name,
-            rules: table.definitions.get(RULES, RULES).map(content).unwrap_or_default(),
-        }
+    /// Without those whose names other tables take.
+    fn of(state: &'a State, edits: &[TableEdit], new: &[Name], counts_views: bool) -> Self {
+        let taken: HashSet<_> =
+            edits.iter().filter_map(|edit| edit.name.as_deref()).chain(new.iter().map(Name::text)).collect();
+        let dropped =
+            edits.iter().filter(|edit| edit.name.is_none()).filter_map(|edit| state.table(edit.table));
+        let rules: HashMap<_, _> = dropped
+            .filter(|it| it.role() == TableRole::User && !taken.contains(it.name.as_str()))
+            .map(|it| (it.name.as_str(), it.definitions.get(RULES, RULES).map(content).unwrap_or_default()))
+            .collect();
+        Self { has_enum: rules.values().any(|it| it["is_type"] == true), rules, counts_views }
     }
 
-    /// What needs it in a definition of another table.
-    fn needed_by(&self, table: &str, definition: &Definition) -> Option<String> {
-        // This saves parsing the other definitions.
-        let mentions = || memchr::memmem::find(&definition.bytes, self.name.as_bytes()).is_some();
+    /// It parses each definition at most once, and looks up the names in it.
+    fn check(&self, state: &State, edits: &[TableEdit], sees: impl Fn(&str) -> bool) -> Result<(), ApiError> {
+        if self.rules.is_empty() {
+            return Ok(());
+        }
+        let edits: HashMap<_, _> = edits.iter().map(|edit| (edit.table, edit)).collect();
+        for (table, definitions) in state.tables().filter_map(|it| after(it, edits.get(&it.id).copied())) {
+            if let Some((gone, dependent)) = definitions.iter().find_map(|it| self.needed_by(table, it)) {
+                return Err(needed(gone, if sees(table) { &dependent } else { "another table or a view" }));
+            }
+        }
+        Ok(())
+    }
+
+    fn get(&self, name: &str) -> Option<(&'a str, &Value)> {
+        self.rules.get_key_value(name).map(|(name, rules)| (*name, rules))
+    }
+
+    /// The dropped table that a definition of another table needs, and what in it does so.
+    fn needed_by(&self, table: &str, definition: &Definition) -> Option<(&'a str, String)> {
+        // For the drop of a single table, this saves parsing the other definitions.
+        let is_mentioned = |name: &&str| memchr::memmem::find(&definition.bytes, name.as_bytes()).is_some();
+        let may_mention = || self.rules.len() > 1 || self.rules.keys().any(is_mentioned);
         match definition.kind.as_str() {
-            RULES if mentions() => {
+            RULES if may_mention() => {
                 let rules = content(definition);
-                let what = self.foreign_key(table, &rules).or_else(|| self.default(&rules))?;
-                Some(format!("{what} of table {table:?}"))
+                let (gone, what) = self.foreign_key(table, &rules).or_else(|| self.default(&rules))?;
+                Some((gone, format!("{what} of table {table:?}")))
             }
-            SCHEMA if self.rules["is_type"] == true && has_enum(&content(definition), self.name) => {
-                Some(format!("a column of table {table:?}"))
+            SCHEMA if self.has_enum => {
+                Some((self.enum_in(&content(definition))?, format!("a column of table {table:?}")))
             }
-            VIEW if mentions() => {
-                let view = content(definition);
+            VIEW if self.counts_views && may_mention() => {
+                let view = Some(content(definition)).filter(|view| view["table"] == table)?;
+                let sql = view["sql"].as_str()?;
                 // The inputs also have what it reads through other views, which may have been replaced since.
-                let reads = view["table"] == table
-                    && view["inputs"].get(self.name).is_some()
-                    && has_word(view["sql"].as_str()?, &local_name(self.name));
-                reads.then(|| format!("view {:?}", definition.name))
+                let mut inputs = view["inputs"].as_object()?.keys().filter_map(|input| self.get(input));
+                let (gone, _) = inputs.find(|(gone, _)| has_word(sql, &local_name(gone)))?;
+                Some((gone, format!("view {:?}", definition.name)))
             }
             _ => None,
         }
     }
 
     /// Only one that both tables know is in force.
-    fn foreign_key(&self, child: &str, rules: &Value) -> Option<String> {
-        let is_linked = self.rules["table"] == self.name
-            && self.rules["referrers"].as_array()?.iter().any(|referrer| referrer["child"] == child);
-        let key = rules["constraints"]
-            .as_array()?
-            .iter()
-            .find(|it| it["rule"]["foreign"]["parent"] == self.name)?;
-        (is_linked && rules["table"] == child).then(|| format!("the foreign key {}", key["name"]))
+    fn foreign_key(&self, child: &str, rules: &Value) -> Option<(&'a str, String)> {
+        rules["constraints"].as_array().filter(|_| rules["table"] == child)?.iter().find_map(|key| {
+            let (gone, parent) = self.get(key["rule"]["foreign"]["parent"].as_str()?)?;
+            let is_linked = parent["table"] == gone
+                && parent["referrers"].as_array()?.iter().any(|referrer| referrer["child"] == child);
+            is_linked.then(|| (gone, format!("the foreign key {}", key["name"])))
+        })
     }
 
-    fn default(&self, rules: &Value) -> Option<String> {
-        let calls = ["", "\""].map(|quote| format!("nextval('{quote}{}{quote}'::regclass)", self.name));
-        let draws =
-            |default: &Value| default.as_str().is_some_and(|it| calls.iter().any(|call| it.contains(call)));
-        let (column, _) = rules["defaults"].as_object()?.iter().find(|(_, default)| draws(default))?;
-        self.rules["sequence"].is_object().then(|| format!("column {column:?}"))
+    fn default(&self, rules: &Value) -> Option<(&'a str, String)> {
+        rules["defaults"].as_object()?.iter().find_map(|(column, default)| {
+            let calls = default.as_str()?.split("nextval('").skip(1);
+            let names = calls.filter_map(|call| Some(call.split_once("'::regclass)")?.0.trim_matches('"')));
+            let (gone, _) =
+                names.filter_map(|name| self.get(name)).find(|(_, it)| it["sequence"].is_object())?;
+            Some((gone, format!("column {column:?}")))
+        })
     }
-}
 
-/// Whether some type within a schema is this enum.
-fn has_enum(schema: &Value, name: &str) -> bool {
-    match schema {
-        Value::Object(fields) => {
-            schema["enum"]["name"] == name || fields.values().any(|it| has_enum(it, name))
+    /// A dropped enum among the types within a schema.
+    fn enum_in(&self, schema: &Value) -> Option<&'a str> {
+        match schema {
+            Value::Object(fields) => {
+                let own = schema["enum"]["name"].as_str().and_then(|name| self.get(name));
+                let own = own.filter(|(_, rules)| rules["is_type"] == true).map(|(gone, _)| gone);
+                own.or_else(|| fields.values().find_map(|it| self.enum_in(it)))
+            }
+            Value::Array(items) => items.iter().find_map(|it| self.enum_in(it)),
+            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => None,
         }
-        Value::Array(items) => items.iter().any(|it| has_enum(it, name)),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => false,
     }
 }
 

@@ -13,6 +13,7 @@ use ebla_proto::definition::marked;
 use ebla_proto::error::{ApiError, Reason};
 use serde_json::Value;
 use std::cell::LazyCell;
+use std::collections::HashSet;
 use tokio::sync::MutexGuard;
 
 /// The kind of the definitions of views, and the sink of materialized ones.
@@ -56,8 +57,8 @@ impl Name {
         all.filter(|name| name.is_view).map(|name| name.text)
     }
 
-    pub(crate) fn is(&self, text: &str) -> bool {
-        self.text == text
+    pub(crate) fn text(&self) -> &str {
+        &self.text
     }
 
     /// Those of its views and materialized views that lie in a database or a schema.
@@ -164,8 +165,8 @@ pub(crate) fn check_schemas(state: &State, edits: &[TableEdit], new: &[Name]) ->
         let hint = format!("the schema of view {:?} does not exist: run CREATE SCHEMA", view.text);
         return Err(ApiError::new(Reason::BadRequest, hint));
     }
-    let stays =
-        |table: &&Table| table.role() != TableRole::Retired && edits.iter().all(|it| it.table != table.id);
+    let edited: HashSet<_> = edits.iter().map(|edit| edit.table).collect();
+    let stays = |table: &&Table| table.role() != TableRole::Retired && !edited.contains(&table.id);
     let dropped = edits.iter().filter(|edit| edit.name.is_none()).filter_map(|edit| state.table(edit.table));
     for namespace in dropped.filter(|table| is_namespace(&table.name) && !is_built_in_namespace(&table.name))
     {

@@ -87,6 +87,9 @@ def test_rights():
     assert "users_team_fkey" in app.refusal("sql", "INSERT INTO users VALUES ('w', 'z')")["message"]
     for command in ("sql", "ALTER TABLE users DROP CONSTRAINT users_team_fkey"), ("table", "rename", "teams", "users2"):
         assert app.refusal(*command)["reason"] == "PERMISSION_DENIED"
+    token.write_text(ebla.ebla("token", "create", "owner", "--allow", "read,write,operate teams")["secret"])
+    refusal = app.refusal("table", "drop", "teams", "--yes")
+    assert refusal["reason"] == "SCHEMA_CONFLICT" and "users" not in refusal["message"]
 
 
 def test_a_right_to_a_prefix():

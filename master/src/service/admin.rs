@@ -24,7 +24,7 @@ use crate::limits::{
 };
 use bytes::Bytes;
 use ebla_kernel::ids::TabletId;
-use ebla_kernel::meta::{Table, TableRole, Tablet};
+use ebla_kernel::meta::{ClusterVersion, Table, TableRole, Tablet};
 use ebla_kernel::range::KeyRange;
 use ebla_proto::access::{Action, Caller};
 use ebla_proto::error::ApiError;
@@ -126,6 +126,7 @@ impl Admin {
             table: Some(summary::table(&self.shared, &state, table, caller)),
             failures_tolerated: table.spec.failures_tolerated(),
             key: state.keyring().of(table.id).and_then(|keys| keys.last()).map(key_to_wire),
+            master_version: ClusterVersion::NEWEST.0,
         })
     }
 
@@ -242,8 +243,9 @@ impl AdminService for Admin {
         request: Request<DropTableRequest>,
     ) -> Result<Response<DropTableResponse>, Status> {
         let id = request.metadata().get(ebla_proto::TABLE_ID_HEADER).map(|id| id.as_bytes().to_vec());
+        let caller = Caller::of(&request)?;
         self.admitted(ADMIN_TIMEOUT, request, |request| {
-            super::drop_table::drop_table(&self.shared, request, id)
+            super::drop_table::drop_table(&self.shared, &caller, request, id)
         })
         .await
     }

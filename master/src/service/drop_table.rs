@@ -8,12 +8,14 @@ use super::tables::refuse_system_table;
 use crate::dependents::check_drop;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{Command, Rejection, Reply, Table, TableEdit, TableRole};
+use ebla_proto::access::{Action, Caller};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{DropTableRequest, DropTableResponse};
 
 /// Drops a table, or purges retired storage.
 pub(super) async fn drop_table(
     shared: &Shared,
+    caller: &Caller,
     request: DropTableRequest,
     only_id: Option<Vec<u8>>,
 ) -> Result<DropTableResponse, ApiError> {
@@ -24,13 +26,13 @@ pub(super) async fn drop_table(
     let is_meant = |table: &TableId| only_id.is_none_or(|id| id == table.0.to_string().as_bytes());
     let table = table.filter(is_meant).ok_or_else(|| no_table(name))?;
     // A drain closes the table for a while.
-    check(shared, &unleased(shared, name).await?.0, &request)?;
+    check(shared, caller, &unleased(shared, name).await?.0, &request)?;
     let written_ms = drain_table(shared, table).await;
     let (known, no_lease) = unleased(shared, name).await?;
     if known.id != table {
         return Err(no_table(name));
     }
-    check(shared, &known, &request)?;
+    check(shared, caller, &known, &request)?;
     let time_ms = date_above(shared, written_ms);
     let command = if known.role() != TableRole::User {
         // The time limits how far `backup create --at` reaches back, and no backup has a system table.
@@ -54,7 +56,12 @@ pub(super) async fn drop_table(
 }
 
 /// Refuses a drop that would destroy or break more than the request allows.
-fn check(shared: &Shared, table: &Table, request: &DropTableRequest) -> Result<(), ApiError> {
+fn check(
+    shared: &Shared,
+    caller: &Caller,
+    table: &Table,
+    request: &DropTableRequest,
+) -> Result<(), ApiError> {
     if table.definitions.is_protected() {
         return Err(Rejection::TableProtected(table.name.clone()).into());
     }
@@ -63,7 +70,7 @@ fn check(shared: &Shared, table: &Table, request: &DropTableRequest) -> Result<(
     }
     let state = shared.raft.view().state();
     if !request.force {
-        check_drop(&state, table)?;
+        check_drop(&state, table, |name| caller.may_with_some(Action::Read, name))?;
     }
     if request.purge || table.role() != TableRole::User || state.keeps_dropped(table) {
         return Ok(());
