@@ -95,6 +95,7 @@ impl Admin {
         &self,
         request: v1::SetBackupScheduleRequest,
     ) -> Result<v1::BackupSchedule, Error> {
+        self.check_keeps_settings().await?;
         let call = |mut admin: AdminClient| {
             let request = request.clone();
             async move { admin.set_backup_schedule(request).await }

@@ -47,6 +47,7 @@ use crate::limits::{ADMIN_READ_TIMEOUT, CREATE_TABLE_TIMEOUT, MESSAGE_BYTES_MAX,
 use crate::retry::{Backoff, Deadline};
 use crate::survey::unreachable;
 use bytes::Bytes;
+use ebla_kernel::meta::TableRole;
 use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
@@ -186,7 +187,8 @@ impl Admin {
     /// Drops a table. It is kept for its retention, and can return until then.
     ///
     /// # Errors
-    /// `TABLE_NOT_FOUND`, `SCHEMA_CONFLICT` if another table or a view needs it, `UNAVAILABLE` and what a master reports.
+    /// `TABLE_NOT_FOUND`, `SCHEMA_CONFLICT` if another table or a view needs it, `NOT_FINALIZED` if it could not return,
+    /// `UNAVAILABLE` and what a master reports.
     pub async fn drop_table(&self, name: &str) -> Result<(), Error> {
         self.drop_table_with(v1::DropTableRequest { name: name.to_owned(), ..Default::default() }).await
     }
@@ -218,6 +220,9 @@ impl Admin {
 
     async fn drop_named(&self, wanted: v1::DropTableRequest, only: Option<&v1::Table>) -> Result<(), Error> {
         let (name, mut lost) = (&wanted.name, false);
+        if !wanted.purge && TableRole::of(name) == TableRole::User {
+            self.check_keeps_dropped(name).await?;
+        }
         let dropped = self
             .call(Kind::Change(self.client.timeout), &mut lost, |mut admin| {
                 let mut request = tonic::Request::new(wanted.clone());

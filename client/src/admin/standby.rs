@@ -31,6 +31,7 @@ impl Admin {
         &self,
         schedule: v1::BackupSchedule,
     ) -> Result<v1::BackupSchedule, Error> {
+        self.check_keeps_settings().await?;
         let request = v1::SetContinuousScheduleRequest {
             request: Some(v1::SetBackupScheduleRequest { schedule: Some(schedule), ..Default::default() }),
         };

@@ -6,12 +6,19 @@
 
 use crate::admin::{Admin, Kind};
 use crate::error::Error;
-use ebla_kernel::meta::{is_system_name, retired_of};
+use ebla_kernel::meta::{ClusterVersion, is_system_name, retired_of};
 use ebla_proto::access::Line;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
 use ebla_proto::v1::upgrade_service_client::UpgradeServiceClient;
 use std::collections::{BTreeMap, BTreeSet};
+
+fn older_leader(harm: &str, other_way: &str) -> Error {
+    let hint = format!(
+        "nothing was changed: the leading master runs an older release, and {harm}: upgrade the masters, or {other_way}"
+    );
+    Error::new(Reason::NotFinalized, hint)
+}
 
 /// What would be unavailable if a process stopped now.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -24,6 +31,32 @@ pub struct RestartCheck {
 }
 
 impl Admin {
+    /// Refuses a drop while the leading master would purge the table.
+    pub(super) async fn check_keeps_dropped(&self, name: &str) -> Result<(), Error> {
+        match self.describe_table(name).await {
+            Ok(described) if described.master_version < ClusterVersion::SIXTH.0 => {
+                Err(older_leader("would purge the table", "use `ebla table drop --purge`"))
+            }
+            Err(error) if error.reason() != Reason::PermissionDenied => Err(error),
+            // The masters refuse the drop for a missing right too, and record that.
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Refuses a schedule while the leading master would reset the settings that it does not name.
+    pub(super) async fn check_keeps_settings(&self) -> Result<(), Error> {
+        let status = match self.status().await {
+            Err(error) if error.reason() == Reason::PermissionDenied => return Ok(()),
+            status => status?,
+        };
+        let leads = |id| status.masters.iter().any(|master| master.leader && master.id == id);
+        let leader = status.members.iter().find(|member| leads(member.master_id));
+        if status.cluster_version.max(leader.map_or(0, |it| it.cluster_version)) >= ClusterVersion::SIXTH.0 {
+            return Ok(());
+        }
+        Err(older_leader("would ignore some settings of the schedule", "use the program of its release"))
+    }
+
     /// Says whether a tablet server may stop now and others serve its tablets meanwhile. Ask again for each
     /// process, after the one before has come back.
     ///

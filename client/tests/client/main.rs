@@ -578,6 +578,8 @@ async fn operators_calls_find_the_leading_master() {
         Client::builder().endpoints([fake.addresses[0].clone()]).timeout(DEADLINE).connect().await.unwrap();
     assert_eq!(client.admin().list_tables().await.unwrap().len(), 1);
     assert_eq!(client.admin().drop_table("x").await.unwrap_err().reason(), Reason::TableNotFound);
+    // This master does not say that it keeps a dropped table.
+    assert_eq!(client.admin().drop_table("t").await.unwrap_err().reason(), Reason::NotFinalized);
     let slow = client.with_timeout(Duration::from_millis(200));
     assert_eq!(slow.admin().status().await.unwrap_err().reason(), Reason::Unavailable);
     fake.faults(Faults { old_release: true, ..Faults::default() });
