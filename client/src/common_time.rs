@@ -3,15 +3,14 @@
 use crate::client::Client;
 use crate::error::Error;
 use crate::limits::LEADER_TIME_PATIENCE;
+use crate::retry::Deadline;
 use crate::scan::Scan;
 use bytes::Bytes;
 use ebla_kernel::clocks::latest;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::key::successor;
-use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
-use ebla_proto::clock::whole_ms;
 use ebla_proto::error::Reason;
 use futures::future::{BoxFuture, join_all, select_ok};
 
@@ -34,7 +33,7 @@ impl Client {
     /// acknowledged. With none, the first leader chooses the timestamp.
     ///
     /// # Errors
-    /// As [`Self::route`], and when no leader answers.
+    /// As [`Self::route`], when no leader answers, and when one stays too far ahead of the others.
     pub async fn common_time(&self, table: &str, range: &KeyRange) -> Result<Option<Hlc>, Error> {
         self.route(table, range.start()).await?;
         match self.shared.routes.key_per_leader(table, range) {
@@ -55,37 +54,51 @@ impl Client {
         Ok(first.leader.filter(|_| is_alone))
     }
 
-    /// A time above all that the leaders of `keys` have acknowledged: the latest of their clocks. One that is too far
-    /// ahead is left out, because the others would refuse its time.
+    /// A time above all that the leaders of `keys` have acknowledged: the latest of their clocks. If one is so far
+    /// ahead that the others would refuse its time, it waits until they have passed its first answer.
     ///
     /// A silent leader must not block a scan that may never reach its tablets. After the greatest clock offset, every
     /// other clock has passed its writes. So any reading from then on will do.
     async fn latest(&self, table: &str, keys: Vec<Bytes>) -> Result<Option<Hlc>, Error> {
-        let began = tokio::time::Instant::now();
+        let deadline = Deadline::after(self.timeout);
         let ask = |key| tokio::time::timeout(LEADER_TIME_PATIENCE, self.time_at(table, key));
+        let mut next_round = tokio::time::Instant::now() + LEADER_TIME_PATIENCE;
         let answers = join_all(keys.clone().into_iter().map(ask)).await;
-        let chosen = latest(answers.iter().flatten().flatten().copied().collect());
-        // A late answer can make a clock seem too far ahead.
-        let plausible_ms = chosen.map_or(0, Hlc::ms) + CLOCK_OFFSET_MS_MAX + whole_ms(began.elapsed());
         let misses_one = answers.iter().any(|answer| match answer {
-            Ok(Ok(time)) => Some(*time) > chosen && time.ms() <= plausible_ms,
+            Ok(Ok(_)) => false,
             Ok(Err(error)) => matches!(error.reason(), Reason::TimedOut | Reason::Unavailable),
             Err(_) => true,
         });
-        if !misses_one {
+        let heard: Vec<(Hlc, Bytes)> = (answers.into_iter().zip(keys.clone()))
+            .filter_map(|(answer, key)| Some((answer.ok()?.ok()?, key)))
+            .collect();
+        let foremost = heard.iter().max();
+        let chosen = latest(heard.iter().map(|(time, _)| *time).collect());
+        if !misses_one && chosen == foremost.map(|(time, _)| *time) {
             return Ok(chosen);
         }
-        tokio::time::sleep_until(began + LEADER_TIME_PATIENCE).await;
-        let again: Vec<_> = (keys.iter().zip(answers))
-            .filter(|(_, answer)| matches!(answer, Ok(Ok(_))))
-            .map(|(key, _)| ask(key.clone()))
-            .collect();
-        let times = join_all(again).await;
-        if let Some(time) = latest(times.into_iter().flatten().flatten().collect()) {
-            return Ok(Some(time));
+        loop {
+            tokio::time::sleep_until(next_round).await;
+            next_round = tokio::time::Instant::now() + LEADER_TIME_PATIENCE;
+            let again: Vec<_> = heard.iter().map(|(_, key)| ask(key.clone())).collect();
+            let times = join_all(again).await;
+            let time = match latest(times.into_iter().flatten().flatten().collect()) {
+                Some(time) => time,
+                None => select_ok(keys.clone().into_iter().map(|key| self.time_at(table, key))).await?.0,
+            };
+            let Some((ahead, key)) = foremost.filter(|(ahead, _)| *ahead > time) else {
+                return Ok(Some(time));
+            };
+            if deadline.left() <= LEADER_TIME_PATIENCE {
+                let server = self.route(table, key).await?.leader.unwrap_or_default();
+                let message = format!(
+                    "the timestamps of tablet server {server} are at least {} ms ahead of the others, so a read of \
+                     {table} could miss its writes: try again then, or stop that server if `ebla status` names it",
+                    ahead.ms() - time.ms()
+                );
+                return Err(Error::new(Reason::Unavailable, message));
+            }
         }
-        let (time, _) = select_ok(keys.into_iter().map(|key| self.time_at(table, key))).await?;
-        Ok(Some(time))
     }
 
     /// A key in the tablet of `key` that cannot have a row. So a read of it waits for no prepared row.
