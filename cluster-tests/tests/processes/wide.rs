@@ -1,15 +1,15 @@
 //! Wide tables through commands and the Rust client. `clients/test_bigtable.py` has the gateway, and failovers.
 
 use anyhow::{Context as _, Result};
-use ebla_client::{Hlc, Reason};
+use ebla_client::{Hlc, Reason, v1};
 use ebla_cluster_tests::backups::url;
 use ebla_cluster_tests::cli::{Cli, exit};
-use ebla_cluster_tests::cluster::{Dev, eventually};
+use ebla_cluster_tests::cluster::Dev;
 use ebla_tiers::DEADLINE;
 use ebla_wide::limits::{QUALIFIER_BYTES_MAX, ROW_KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use ebla_wide::{Cells, Filter, Mutation, ReadRows, RowWrite, Time, WideClient as _};
 use serde_json::json;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::runtime::Runtime;
 
 /// Runs a command whose arguments have no spaces, and gives its output.
@@ -214,29 +214,34 @@ fn batches_merge_their_cells_into_rows_that_are_not_cached() -> Result<()> {
 }
 
 #[test]
-fn a_stricter_rule_removes_cells_only_after_the_retention() -> Result<()> {
+fn a_stricter_rule_removes_cells_only_after_its_grace_period() -> Result<()> {
     let dev = Dev::with_servers(1)?;
     let cli = dev.cli();
-    let fill = |flags| {
-        create(&cli, flags);
-        (1..=3).for_each(|time_us| drop(run(&cli, &format!("set t a v --column f:x --time-us {time_us}"))));
-    };
-    fill("--micros");
+    create(&cli, "--micros --retention 300ms");
+    for time_us in 1..=3 {
+        run(&cli, &format!("set t a v --column f:x --time-us {time_us}"));
+    }
     // A write removes the garbage of its row at once, unless the rule can still be taken back.
     run(&cli, "family set t f --keep versions=1 --yes");
     run(&cli, "set t a v --column f:x --time-us 3");
     assert_eq!(run(&cli, "get t a"), "f:x\t3\tv\n");
     run(&cli, "family set t f --keep all");
     assert_eq!(run(&cli, "get t a").lines().count(), 3);
-    run(&cli, "table drop t --yes");
-    fill("--micros --retention 300ms");
-    // A looser rule shows the cells that are still stored.
-    eventually("the old cells are removed", DEADLINE, || {
-        run(&cli, "family set t f --keep versions=1 --yes");
-        std::thread::sleep(Duration::from_millis(1_500));
-        run(&cli, "family set t f --keep all");
-        run(&cli, "get t a") == "f:x\t3\tv\n"
+    // The period lasts for an hour, whatever the retention. Here it ends with its definition.
+    run(&cli, "family set t f --keep versions=1 --yes");
+    Runtime::new()?.block_on(async {
+        let admin = dev.connect(DEADLINE).await?.admin();
+        let table = admin.table("t").await?;
+        let grace = table.definitions.into_iter().find(|it| it.name == "grace").context("no grace period")?;
+        let until = UNIX_EPOCH + Duration::from_millis(u64::from_be_bytes(grace.content[..].try_into()?));
+        assert!(until > SystemTime::now() + Duration::from_mins(50), "{until:?}");
+        admin.define(v1::DefineRequest { table: table.name, definition: Some(grace), remove: true }).await?;
+        anyhow::Ok(())
     })?;
+    run(&cli, "set t a v --column f:x --time-us 3");
+    // A looser rule shows the cells that are still stored.
+    run(&cli, "family set t f --keep all");
+    assert_eq!(run(&cli, "get t a"), "f:x\t3\tv\n");
     // An increment does not wrap around.
     run(&cli, &format!("add t b {} --column f:n", i64::MAX));
     let _ = cli.run(&["add", "t", "b", "1", "--column", "f:n"]).saying(&["64 bits"]);

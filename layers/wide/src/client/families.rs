@@ -67,7 +67,10 @@ impl WideTable {
                 families.with_id(id).is_some_and(|new| new.rule.is_stricter_than(&old.rule))
             };
             if before.with_ids().any(is_stricter) {
-                let definition = Some(to_wire(&Definition::new(TABLE, definition::GRACE, "")));
+                // A master of release 0.5.0 stores it as it is, and only with the present version.
+                let present = definitions(&table).get(TABLE, definition::GRACE).cloned();
+                let grace = present.unwrap_or_else(|| Definition::new(TABLE, definition::GRACE, ""));
+                let definition = Some(to_wire(&grace));
                 match admin
                     .define(v1::DefineRequest { table: table.name.clone(), definition, remove: false })
                     .await
