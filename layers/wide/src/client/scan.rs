@@ -16,7 +16,7 @@ pub struct RowScan {
     cursor: Cursor,
     /// Its timestamp; 0 before the first page.
     at_ts: u64,
-    /// The caller has named the timestamp.
+    /// It must keep its timestamp: the caller has named it, or may have other rows of it.
     is_fixed: bool,
     needs_timestamp: bool,
     /// It may need several leaders, and has not asked them for their time.
@@ -31,8 +31,8 @@ pub struct RowScan {
 }
 
 impl WideTable {
-    /// Begins a scan. If its versions are no longer kept, it continues at a new timestamp between two rows, unless
-    /// the caller has named one.
+    /// Begins a scan. It fails if its versions are no longer kept. Only a read of one row begins again at a new
+    /// timestamp, unless the caller has named one.
     ///
     /// # Errors
     /// `BAD_REQUEST` for a filter with too many levels.
@@ -43,7 +43,7 @@ impl WideTable {
         Ok(RowScan {
             table: self.clone(),
             at_ts: at.map_or(0, |at| at.0),
-            is_fixed: at.is_some(),
+            is_fixed: at.is_some() || !cursor.is_one_row(),
             needs_timestamp: at.is_some() || !cursor.is_one_row(),
             needs_common_time: at.is_none() && !cursor.is_one_row(),
             cursor,
@@ -168,7 +168,7 @@ impl RowScan {
         Ok(())
     }
 
-    /// Continues at a new timestamp, from the beginning of the current row.
+    /// Reads its only row again, at a new timestamp.
     fn restart_row(&mut self) {
         (self.at_ts, self.pin, self.position) = (0, None, ReadPosition::default());
         self.cursor.restart_row(&mut self.pieces);
