@@ -34,6 +34,9 @@ pub struct Load {
     /// Accept CSV rows with fewer cells than the header; missing cells are empty
     #[arg(long)]
     pub short_rows: bool,
+    /// Accept a quoted CSV cell whose lines look like rows; default: reject it, because stray quotes make such cells
+    #[arg(long)]
+    pub trust_quotes: bool,
     /// The decimal sign of numbers such as 1,234, for a table with a schema; default: reject those that could have either
     #[arg(long, value_parser = parse::decimal_sign, value_name = "point|comma")]
     pub decimal: Option<bool>,

@@ -59,6 +59,11 @@ impl<R: BufRead> CsvRows<R> {
         let (values, mut noted) = self.values()?;
         let cells: Vec<_> = values.iter().map(|value| value.as_deref().unwrap_or_default()).collect();
         self.check_shape(&cells)?;
+        if !layout.trusts_quotes && layout.exported.is_none() && records.merges_rows(layout.names.len()) {
+            return Err("a quoted cell holds lines that look like rows: remove the stray quotes, or give \
+                        --trust-quotes if it is one value"
+                .to_owned());
+        }
         if layout.follows_copy && records.raw().contains(&0) {
             return Err(
                 "text cannot contain a zero byte: remove it, or give the file's --encoding".to_owned()
@@ -175,7 +180,7 @@ impl<R: BufRead> CsvRows<R> {
         if layout.exported.is_some() {
             return None;
         }
-        if self.records.looks_like_rows(layout.names.len()) {
+        if !layout.trusts_quotes && self.records.looks_like_rows(layout.names.len()) {
             return Some(Oddity::RowsInCell);
         }
         let is_key = |name: &Name| name.is_given && name.text == key.trim();
@@ -373,8 +378,15 @@ mod tests {
         assert_eq!(lines(text), [(2, None), (3, some("1\n2")), (5, some("3"))]);
         // Two of them make valid CSV.
         assert_eq!(lines("key,v\n\"a,1\nb,2\nc,5\"\n"), [(2, None), (3, some("2")), (4, some("5\""))]);
-        let mut valid = CsvRows::new(&b"a,\"1\nb,2\nc,5\"\n"[..], layout("key,v\n", Some("v")));
-        assert_eq!(valid.next().unwrap().unwrap().parsed.unwrap().1, Some(Oddity::RowsInCell));
+        assert_eq!(lines("key,v\na,\"1\nb,2\nc,5\"\nd,6\n"), [(2, None), (5, some("6"))]);
+        assert_eq!(lines("key,v,w\r\na,\"1,x\r\nb,2\",y\r\n"), [(2, None)]);
+        for text in ["Dear Ann\nyes, gladly", "1 Main St\nSalem, OR\nUSA"] {
+            assert_eq!(lines(&format!("key,v\na,\"{text}\"\n")), [(2, some(text))]);
+        }
+        let mut trusting = layout("key,v\n", Some("v"));
+        trusting.trusts_quotes = true;
+        let mut valid = CsvRows::new(&b"a,\"1\nb,2\nc,5\"\n"[..], trusting);
+        assert_eq!(valid.next().unwrap().unwrap().parsed.unwrap().1, None);
         // The lines of a cell that is meant so do not become rows.
         let rows = rows("key,v\n,\"1\nb,2\nc,3\"\n", Some("v"));
         assert!(rows.len() == 1 && rows[0].1.as_ref().unwrap_err().contains("to line 4"), "{rows:?}");

@@ -29,6 +29,8 @@ pub struct Wanted {
     pub header_row: Option<u64>,
     /// Whether cells that a row lacks at its end are empty.
     pub takes_short_rows: bool,
+    /// Whether a quoted cell may hold lines that look like rows.
+    pub trusts_quotes: bool,
     /// The names of the cells of a file without a header, if its table has columns.
     pub columns: Vec<String>,
 }
@@ -50,6 +52,7 @@ pub struct Layout {
     pub key: usize,
     pub value: Option<usize>,
     pub takes_short_rows: bool,
+    pub trusts_quotes: bool,
     /// As in [`Fields`].
     pub makes_keys: bool,
     /// As in [`Fields`].
@@ -279,6 +282,7 @@ fn layout_at(head: &[u8], line: u64, separator: u8, wanted: &Wanted) -> Option<L
         key: 0,
         value: None,
         takes_short_rows: wanted.takes_short_rows,
+        trusts_quotes: wanted.trusts_quotes,
         makes_keys: wanted.fields.makes_keys,
         has_composite_key: wanted.fields.has_composite_key,
         is_typed: false,

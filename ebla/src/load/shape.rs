@@ -107,6 +107,7 @@ impl Shape {
             separator: args.separator,
             header_row: args.header_row,
             takes_short_rows: args.short_rows,
+            trusts_quotes: args.trust_quotes,
             columns: Vec::new(),
         };
         let names_fields = args.key_field.is_some() || args.value_field.is_some();

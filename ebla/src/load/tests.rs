@@ -267,7 +267,7 @@ proptest! {
             text += &format!("{}{separator}{}\n", quoted(&format!("{at}{key}")), quoted(value));
         }
         let want = cells.iter().enumerate().map(|(at, (key, value))| (format!("{at}{key}"), value.clone())).collect();
-        prop_assert_eq!(read(&["t.csv", "--value-field", "v"], text.as_bytes()), Ok((want, vec![])));
+        prop_assert_eq!(read(&["t.csv", "--value-field", "v", "--trust-quotes"], text.as_bytes()), Ok((want, vec![])));
     }
 
     #[test]
