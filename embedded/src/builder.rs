@@ -143,7 +143,7 @@ impl Builder {
         let directory = Directory(&self.dir);
         let masters = directory.group().map_or(1, |group| group.len());
         let (bound, advertised) = self.addresses(masters, directory.servers().max(1))?;
-        let made = ebla_durable::create_private_dir(&self.dir).and_then(|()| self.dir.canonicalize());
+        let made = directory.create().and_then(|()| self.dir.canonicalize());
         let data_dir = made.map_err(Error::file(&self.dir))?;
         let protection = self.protection(Directory(&data_dir))?;
         Ok(Settings {

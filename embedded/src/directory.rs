@@ -21,6 +21,18 @@ pub const ADMIN_TOKEN: &str = "admin.token";
 pub struct Directory<'a>(pub &'a Path);
 
 impl Directory<'_> {
+    /// Creates it if it is missing, and makes it private. Beside files of other programs, only Ebla's become private.
+    ///
+    /// # Errors
+    /// When it cannot be created or read.
+    pub fn create(self) -> io::Result<()> {
+        ebla_durable::create_private_entries(self.0, |name| {
+            let kind = name.trim_end_matches(|letter: char| letter.is_ascii_digit());
+            matches!(kind, "master-" | "server-")
+                || matches!(name, ADMIN_TOKEN | "dev.json" | "worker" | "certificates")
+        })
+    }
+
     pub(crate) fn master(self, number: usize) -> PathBuf {
         self.0.join(format!("master-{number}"))
     }

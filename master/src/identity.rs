@@ -101,18 +101,27 @@ impl DataDir {
     /// Creates the directory where needed and locks it.
     pub fn open(path: &Path) -> Result<Self, Error> {
         let doing = || format!("opening the data directory {}", path.display());
-        ebla_durable::create_private_dir(path).map_err(Error::io(doing()))?;
+        fs::create_dir_all(path).map_err(Error::io(doing()))?;
         let lock = File::create(path.join(LOCK)).map_err(Error::io(doing()))?;
         match lock.try_lock() {
             Ok(()) => {
                 let discard = Discard::default();
                 let mut dir = Self { path: path.to_owned(), was_empty: false, discard, _lock: lock };
                 dir.was_empty = dir.first_file()?.is_none();
+                if dir.was_empty {
+                    dir.make_private()?;
+                }
                 Ok(dir)
             }
             Err(TryLockError::WouldBlock) => Err(Error::InUse(path.to_owned())),
             Err(TryLockError::Error(error)) => Err(Error::io(doing())(error)),
         }
+    }
+
+    /// Only for a directory that is empty or a master's: other programs may need any other.
+    fn make_private(&self) -> Result<(), Error> {
+        ebla_durable::create_private_dir(&self.path)
+            .map_err(Error::io(format!("making {} private", self.path.display())))
     }
 
     pub fn path(&self) -> &Path {
@@ -140,6 +149,7 @@ impl DataDir {
         };
         let damaged = |what| Error::Damaged { what, masters: config.peers.len() };
         let stored = parse(&text, &path)?.ok_or_else(|| damaged(format!("{} is damaged", path.display())))?;
+        self.make_private()?;
         self.check(&stored, config)?;
         Ok(stored)
     }

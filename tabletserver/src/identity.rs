@@ -203,7 +203,7 @@ impl DataDir {
     /// `InUse`, `NewerFormat`, `Garbage`, `Missing` or `Io`; nothing was changed in it.
     pub fn open(path: &Path) -> Result<Self, IdentityError> {
         let io_error = |tried| move |source| IdentityError::Io { dir: path.into(), tried, source };
-        ebla_durable::create_private_dir(path).map_err(io_error("create directories"))?;
+        fs::create_dir_all(path).map_err(io_error("create directories"))?;
         let lock = lock(path)?;
         let text = read_identity(&path.join(IDENTITY)).map_err(io_error("read IDENTITY"))?;
         let was_empty = text.is_none();
@@ -220,6 +220,7 @@ impl DataDir {
                 Identity::new()
             }
         };
+        ebla_durable::create_private_dir(path).map_err(io_error("make it private"))?;
         let follows = u64::from(!identity.runs.registered.is_empty());
         let identity = Identity { starts: identity.starts.saturating_add(follows), ..identity };
         write(path, &identity)?;
@@ -659,7 +660,10 @@ mod tests {
     fn data_without_an_identity_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join("oplog")).unwrap();
+        let shared: fs::Permissions = std::os::unix::fs::PermissionsExt::from_mode(0o40755);
+        fs::set_permissions(dir.path(), shared.clone()).unwrap();
         assert!(matches!(DataDir::open(dir.path()).map(drop), Err(IdentityError::Missing { .. })));
+        assert_eq!(fs::metadata(dir.path()).unwrap().permissions(), shared);
         assert!(!dir.path().join(IDENTITY).exists());
     }
 

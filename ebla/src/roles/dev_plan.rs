@@ -37,7 +37,8 @@ impl Plan {
     /// The plan of the data directory, brought in line with the flags, and every port free.
     /// Also returns the reservations of new ports. Hold them until the roles listen.
     pub fn load_or_make(args: &Dev) -> anyhow::Result<(Self, Vec<FreePort>)> {
-        ebla_durable::create_private_dir(&args.data_dir)
+        Directory(&args.data_dir)
+            .create()
             .with_context(|| format!("cannot create the data directory {}", args.data_dir.display()))?;
         let path = args.data_dir.join(FILE);
         let kept = read(&path)?;

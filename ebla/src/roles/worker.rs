@@ -75,7 +75,9 @@ pub fn check_settings(queries: &Queries) -> anyhow::Result<()> {
 
 /// Locks the directory of temporary files, and deletes those that a killed worker has left.
 fn open_spill(data_dir: &Path, spill: &Path) -> anyhow::Result<File> {
-    let created = [data_dir, spill].into_iter().try_for_each(ebla_durable::create_private_dir);
+    let is_own = |name: &str| matches!(name, "search" | "spill") || name.starts_with("addresses-");
+    let created = ebla_durable::create_private_entries(data_dir, is_own)
+        .and_then(|()| ebla_durable::create_private_dir(spill));
     let opened = created.and_then(|()| File::open(spill));
     let lock =
         opened.with_context(|| format!("cannot create {}: give a writable --data-dir", spill.display()))?;

@@ -82,6 +82,25 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// As [`create_private_dir`], for a directory that may hold the files of other programs too. Then it keeps its
+/// permissions, and only the entries whose names pass `is_own` become private.
+///
+/// # Errors
+/// When it cannot be created or read.
+pub fn create_private_entries(path: &Path, is_own: impl Fn(&str) -> bool) -> io::Result<()> {
+    fs::create_dir_all(path)?;
+    let names = fs::read_dir(path)?.flatten().map(|entry| entry.file_name());
+    let (own, foreign): (Vec<_>, Vec<_>) = names.partition(|name| name.to_str().is_some_and(&is_own));
+    if foreign.iter().all(|name| name == "lost+found") {
+        return create_private_dir(path);
+    }
+    for name in own {
+        // Some file systems have no permissions.
+        let _ = make_private(&path.join(name));
+    }
+    Ok(())
+}
+
 fn make_private(path: &Path) -> io::Result<()> {
     const NOT_OWNER: u32 = 0o077;
     let mode = fs::metadata(path)?.permissions().mode();
@@ -142,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_becomes_private_unless_it_is_sticky() {
+    fn a_directory_becomes_private_unless_it_is_shared() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a/b");
         let mode = || fs::metadata(&path).unwrap().permissions().mode() & 0o1777;
@@ -153,6 +172,14 @@ mod tests {
             create_private_dir(&path).unwrap();
             assert_eq!(mode(), after);
         }
+        fs::create_dir(path.join("own")).unwrap();
+        fs::create_dir(path.join("other")).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+        create_private_entries(&path, |name| name == "own").unwrap();
+        let own = fs::metadata(path.join("own")).unwrap().permissions().mode() & 0o777;
+        assert_eq!((mode(), own), (0o755, 0o700));
+        create_private_entries(&path, |_| true).unwrap();
+        assert_eq!(mode(), 0o700);
     }
 
     #[test]
