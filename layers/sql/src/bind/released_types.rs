@@ -60,7 +60,7 @@ impl Binder<'_> {
                 Type::Json | Type::Jsonb if !from.is_string() && *from != Type::Unknown => {
                     self.typer.call("to_json", vec![value])?
                 }
-                Type::Regclass if is_excused && self.is_lenient() => nodes::null(),
+                Type::Regclass if is_excused => self.is_inherited.then(nodes::null).ok_or(failure)?,
                 _ if is_excused && let Some(read) = self.engine_cast(&value, to) => read,
                 _ if is_textual(from) => value,
                 Type::Boolean if is_explicit => self.typer.call("<>", vec![value, nodes::integer(0)])?,

@@ -2,7 +2,7 @@
 
 use super::copy::value_of;
 use super::target::generated_key;
-use crate::catalog::rules::expressions::{numbered, sequence_of, strict, varies_by_row};
+use crate::catalog::rules::expressions::{numbered, sequence_of, varies_by_row};
 use crate::catalog::table::Table;
 use crate::error::{Result, unsupported};
 use crate::expr::text::DEFAULTS;
@@ -111,7 +111,7 @@ impl LoadTarget {
             let values = draw_as(&self.client, sequence, rows.len()).await?;
             return Ok(values.into_iter().map(|value| Some(value.to_string())).collect());
         }
-        let default = if self.is_dry_run { numbered(default, "n") } else { strict(default) };
+        let default = if self.is_dry_run { numbered(default, "n") } else { default.to_owned() };
         // An assignment rounds a number or cuts a time, where the input function refuses its text.
         let kind = column.kind.element();
         let converts = kind.is_number() || matches!(kind, Type::Date | Type::Time | Type::Interval);

@@ -68,11 +68,6 @@ pub(crate) fn numbered(default: &str, column: &str) -> String {
     with_sequences(default, |_| column.to_owned())
 }
 
-/// A default that fails if its caller finds no such sequence. The cast to `regclass` would give NULL.
-pub(crate) fn strict(default: &str) -> String {
-    with_sequences(default, |name| format!("{NEXT_VALUE}{name}')"))
-}
-
 /// Whether a default may be volatile: it calls another function than `now`.
 pub(crate) fn varies_by_row(default: &str) -> bool {
     let is_call = |pair: &[u8]| pair[1] == b'(' && !b" (".contains(&pair[0]);
