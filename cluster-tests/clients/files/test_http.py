@@ -104,6 +104,7 @@ class Http(unittest.TestCase):
             for form in ["", "-?path="]:
                 self.assertEqual(self.ask(f"GET files/{form}{quote(path, safe='')}").body, path.encode())
         self.assertEqual(self.names("files?limit=2"), sorted(paths))
+        self.assertIn("&at=", json.loads(self.ask("GET files?limit=1").body.splitlines()[-1])["next"])
         self.assertEqual(self.names("files?prefix=a/&folders=true&limit=1"), ["a/", "a/../", "a//"])
         for path in ["%00", "%FF", "x" * 1025, "-?path="]:
             self.ask(f"PUT files/{path}", b"x", 400)

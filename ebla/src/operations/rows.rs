@@ -245,3 +245,11 @@ pub async fn timestamp(client: &Client, table: &str, at: Option<At>) -> anyhow::
     let now = client.now(table).await?;
     Ok(Some(Hlc::new(now.ms().saturating_sub(ago_ms), u16::MAX)))
 }
+
+/// As [`timestamp`], for pages that share no snapshot by themselves.
+pub async fn timestamp_or_now(client: &Client, table: &str, at: Option<At>) -> anyhow::Result<Hlc> {
+    match timestamp(client, table, at).await? {
+        Some(at) => Ok(at),
+        None => Ok(client.now(table).await?),
+    }
+}

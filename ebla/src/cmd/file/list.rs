@@ -4,8 +4,8 @@ use super::open;
 use crate::cli::{DescribeFile, Global, ListFiles, ListUploads};
 use crate::cmd::output;
 use crate::operations::files::{FileObject, FolderObject, UploadObject};
-use crate::operations::rows::timestamp;
-use ebla_client::{Error, Reason};
+use crate::operations::rows::{timestamp, timestamp_or_now};
+use ebla_client::{Error, ReadPin, Reason};
 use ebla_files::{Entry, ListOptions};
 use ebla_proto::convert::time_text;
 use futures::TryStreamExt as _;
@@ -16,10 +16,13 @@ pub async fn files(global: &Global, args: ListFiles) -> anyhow::Result<()> {
     let mut options = ListOptions::default();
     (options.prefix, options.limit) = (args.prefix.unwrap_or_default(), args.limit);
     options.delimiter = if args.folders { "/" } else { "" }.to_owned();
-    options.at = timestamp(&client, &args.bucket, args.read.at).await?;
+    let at = timestamp_or_now(&client, &args.bucket, args.read.at).await?;
+    options.at = Some(at);
+    let pin = ReadPin::new(&client, &args.bucket, at);
     let (mut entries, mut out) = (bucket.list_files(&options), output(global));
     let line = |time: &str, size: &str, path: &str| format!("{time:24} {size:>11}  {}", printable(path));
     while let Some(entry) = entries.try_next().await? {
+        pin.progress.note();
         match entry {
             Entry::Item(file) => out.stream(&FileObject::listed(&file), || {
                 line(&time_text(file.ts.ms()), &file.size.to_string(), &file.path)

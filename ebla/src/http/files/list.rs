@@ -6,7 +6,7 @@ use crate::http::lines::{self, Listing, address};
 use crate::http::percent::encode;
 use crate::operations::Returns;
 use crate::operations::files::{EntryObject, FileObject, FolderObject, UploadObject};
-use crate::operations::rows::timestamp;
+use crate::operations::rows::timestamp_or_now;
 use crate::parse;
 use ebla_client::Error;
 use ebla_files::{Entry, FileClient as _, ListOptions, Upload};
@@ -23,7 +23,7 @@ pub async fn list(returns: Returns<EntryObject>, mut call: Call) -> Answer {
     let at = call.query.take("at", parse::at)?;
     call.query.end()?;
     let (place, client) = (call.site.place_for_stream()?, call.client().await?);
-    options.at = timestamp(&client, &table, at).await?;
+    options.at = Some(timestamp_or_now(&client, &table, at).await?);
     let entries = client.bucket(&table).list_files(&options);
     lines::answer(returns, Files { table, options }, entries, place).await
 }
