@@ -272,5 +272,5 @@ class Workers(WithFeeds):
         for feed in "copy.search", "copy.by_n", "copy.totals":
             self.assertEqual(self.ebla.ebla("feed", "verify", feed)["differences"], 0)
         self.assertEqual(self.ebla.found("copy"), self.ebla.found("t", "", "--fresh"))
-        self.ebla.ebla("table", "drop", "copy", "--yes")
+        self.ebla.ebla("table", "drop", "copy", "--force", "--yes")
         self.assertCountEqual([feed["feed"] for feed in self.ebla.ebla("feed", "list")], FEEDS)

@@ -67,6 +67,8 @@ def test_tables_that_lose_writes_are_exported_and_restored_in_full():
     east.ebla("table", "create", "t", "--replicas", 1)
     east.ebla("set", "t", "old", "v")
     target = Target(east)
+    # It must take writes with the one server that is left.
+    east.ebla("table", "set", "beat", "--min-in-sync", 1)
     target.follow(west, "--replicas", 1)
     for site, rows in ((west, {"old": "v", "new": "v"}), (east, {"new": "v"})):
         (tablet,) = site.ebla("tablet", "list", "t")
