@@ -10,6 +10,7 @@ use crate::operations::{table_create, table_set};
 use crate::output::Output;
 use crate::parse::duration_text;
 use ebla_client::v1;
+use ebla_kernel::limits::REPLICAS_DEFAULT;
 use serde_json::json;
 use std::process::ExitCode;
 
@@ -79,8 +80,13 @@ async fn create(global: &Global, args: CreateTable, out: &mut Output) -> anyhow:
         };
         let up = servers.iter().filter(|summary| is_up(summary)).count();
         let (are, copies) = (if up == 1 { "server is" } else { "servers are" }, copies(replicas));
-        let later =
-            if up < replicas as usize { ", and an offline server catches up when it returns" } else { "" };
+        let later = if up < replicas as usize {
+            ", and an offline server catches up when it returns"
+        } else if replicas < REPLICAS_DEFAULT.into() && args.min_in_sync.is_none() {
+            ", and up to 3 when more servers arrive"
+        } else {
+            ""
+        };
         note(&format!("{up} {are} up: the table gets {copies} of each tablet{later}"));
     }
     warn_of_two_copies(&described);
@@ -113,7 +119,7 @@ pub(super) fn tolerates(failures: u32) -> String {
 fn warn_of_two_copies(described: &DescribedTable) {
     if described.table.shape != "crdt" && described.table.replicas == 2 {
         note(
-            "warning: with 2 copies no failed server is tolerated with failover: one copy cannot tell whether the other still leads; give --replicas 3",
+            "warning: with 2 copies no failed server is tolerated: a tablet waits until it has both again; three copies on three servers tolerate one",
         );
     }
 }
