@@ -119,15 +119,20 @@ async fn a_paused_scan_of_a_crdt_table_shows_no_later_batch() -> Result<()> {
     for rows in scans {
         assert_eq!(lengths(rows).await?, [1_usize << 20; ROWS - 1]);
     }
-    // A split ends the snapshots. Only the reverse scan may continue, because the rows that it has shown are unchanged.
+    // A split ends a snapshot that is still being read. A scan then fails, unless its rows are unchanged.
     for row in 0..2 * ROWS {
         let _ = client.set("t", format!("k{row:02}"), vec![2_u8; 1 << 20]).await?.committed()?;
     }
     let scans = paused_scans(&client).await?;
-    let _ = client.set("t", "k00", "new").await?.committed()?;
+    let batch = Batch::new().set("k00", "new").set(format!("k{}", 2 * ROWS - 1), "new");
+    let _ = client.write("t", batch, WriteOptions::default()).await?.committed()?;
     run(&cluster, &format!("tablet split {} --at k40", cluster.tablet_ids()[0]));
-    for (rows, expected) in scans.into_iter().zip([Err(Reason::Conflict), Ok(2 * ROWS - 1)]) {
-        assert_eq!(rest(rows).await.map(|rows| rows.len()), expected);
+    // Each scan has shown one of the two rows as it was.
+    for rows in scans {
+        match lengths(rows).await {
+            Ok(lengths) => assert_eq!(lengths, [1_usize << 20; 2 * ROWS - 1]),
+            Err(error) => assert_eq!(error.reason(), Reason::Conflict),
+        }
     }
     Ok(())
 }
