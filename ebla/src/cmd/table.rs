@@ -234,14 +234,15 @@ async fn protect(
     out.one(&json!({ "name": args.name, "protected": is_protected }), || line)
 }
 
-async fn drop_table(global: &Global, args: DropTable, out: &mut Output) -> anyhow::Result<()> {
+async fn drop_table(global: &Global, mut args: DropTable, out: &mut Output) -> anyhow::Result<()> {
     let what = format!("dropping table {:?} with all its rows", args.name);
     if args.purge {
         confirm(args.yes, &what)?;
-    } else if !args.yes
-        && !agrees(&format!("{what}? `ebla table undrop` can undo this within its retention."))?
-    {
-        return Err(Failure::usage(format!("{what} needs a confirmation: give --yes to do it")).into());
+    } else if !args.yes {
+        args.keep = agrees(&format!("{what}? `ebla table undrop` can undo this within its retention."))?;
+        if !args.keep {
+            return Err(Failure::usage(format!("{what} needs a confirmation: give --yes to do it")).into());
+        }
     }
     let dropped = table::drop(&context(global, args.wait).await?, &args).await?;
     out.one(&dropped, || format!("dropped table {:?}", args.name))

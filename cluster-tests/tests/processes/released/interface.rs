@@ -78,8 +78,6 @@ fn outputs(release: &Release, cluster: &Opened, facts: &mut Facts) -> Result<()>
         let (label, format) = case[0].as_str().zip(case[1].as_str()).context("a label and a format")?;
         let mut args = words(&case[2], place);
         args.iter_mut().filter(|word| *word == "URL").for_each(|word| *word = cluster.url());
-        // Before cluster version 5 no drop can be undone, so it must be a purge.
-        args.extend(label.starts_with("table drop").then(|| "--purge".to_owned()));
         let output = cluster.cli.run(&[&["-o", format], &borrowed(&args)[..]].concat());
         facts.insert(format!("exit {label}: {}", output.code));
         let printed = Some(output.text()).filter(|text| !text.trim().is_empty()).unwrap_or(output.stderr);
