@@ -51,7 +51,7 @@ impl Kind for Memory {
     }
 
     fn redefine(&self, table: &Table, _: &mut Model) -> Result<()> {
-        ebla!(table, "table set {table} --max-memory {}GiB --yes", table.version).map(drop)
+        ebla!(table, "table set {table} --max-memory {}GiB", table.version).map(drop)
     }
 
     fn read(&self, table: &Table, prefix: &str) -> Result<Vec<Entry>> {

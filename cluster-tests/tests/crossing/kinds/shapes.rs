@@ -7,6 +7,12 @@ use anyhow::{Context as _, Result, ensure};
 use std::fs;
 
 /// Each owner has a topic, and each write appends a message. The key of an entry is its place in the topic.
+/// The command of the previous release asks nothing, and does not know `--yes`.
+fn keep_days(table: &Table, days: u64) -> Result<()> {
+    let set = |flags: &str| ebla!(table, "table set {table} --keep {days}d {flags}").map(drop);
+    set("").or_else(|_| set("--yes"))
+}
+
 pub struct Log;
 
 impl Kind for Log {
@@ -19,7 +25,7 @@ impl Kind for Log {
     }
 
     fn redefine(&self, table: &Table, _: &mut Model) -> Result<()> {
-        ebla!(table, "table set {table} --keep {}d --yes", table.version).map(drop)
+        keep_days(table, table.version)
     }
 
     fn read(&self, table: &Table, prefix: &str) -> Result<Vec<Entry>> {
@@ -56,7 +62,7 @@ impl Kind for Series {
     }
 
     fn redefine(&self, table: &Table, _: &mut Model) -> Result<()> {
-        ebla!(table, "table set {table} --keep {}d --yes", 30_000 + table.version).map(drop)
+        keep_days(table, 30_000 + table.version)
     }
 
     fn read(&self, table: &Table, prefix: &str) -> Result<Vec<Entry>> {
