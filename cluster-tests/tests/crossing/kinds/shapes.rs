@@ -6,13 +6,13 @@ use crate::shell::{ebla, items, text};
 use anyhow::{Context as _, Result, ensure};
 use std::fs;
 
-/// Each owner has a topic, and each write appends a message. The key of an entry is its place in the topic.
 /// The command of the previous release asks nothing, and does not know `--yes`.
 fn keep_days(table: &Table, days: u64) -> Result<()> {
     let set = |flags: &str| ebla!(table, "table set {table} --keep {days}d {flags}").map(drop);
     set("").or_else(|_| set("--yes"))
 }
 
+/// Each owner has a topic, and each write appends a message. The key of an entry is its place in the topic.
 pub struct Log;
 
 impl Kind for Log {
