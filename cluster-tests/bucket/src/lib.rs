@@ -70,6 +70,9 @@ struct Shared {
 /// Chooses requests by their method and URI.
 type Filter = Box<dyn FnMut(&str, &str) -> bool + Send>;
 
+/// Gives a status and a body in place of the true answer, by the method and URI of a request.
+type Interceptor = Box<dyn FnMut(&str, &str) -> Option<(u16, String)> + Send>;
+
 /// What the server does wrong.
 #[derive(Default)]
 struct Faults {
@@ -83,12 +86,19 @@ struct Faults {
     behind_s: AtomicU64,
     held: Mutex<Option<Filter>>,
     released: Notify,
+    interceptor: Mutex<Option<Interceptor>>,
 }
 
 impl Faults {
     fn holds(&self, request: &Request<Incoming>) -> bool {
         let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
         held.as_mut().is_some_and(|filter| filter(request.method().as_str(), &request.uri().to_string()))
+    }
+
+    fn intercepted(&self, request: &Request<Incoming>) -> Option<Response<Body>> {
+        let mut interceptor = self.interceptor.lock().unwrap_or_else(PoisonError::into_inner);
+        let (status, body) = interceptor.as_mut()?(request.method().as_str(), &request.uri().to_string())?;
+        Response::builder().status(status).body(Body::from(body)).ok()
     }
 }
 
@@ -181,6 +191,13 @@ impl Bucket {
         self.shared.faults.released.notify_waiters();
     }
 
+    /// Answers with the status and body that `interceptor` returns for a method and URI, if it returns any.
+    /// It replaces the previous interceptor.
+    pub fn intercept(&self, interceptor: impl FnMut(&str, &str) -> Option<(u16, String)> + Send + 'static) {
+        *self.shared.faults.interceptor.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some(Box::new(interceptor));
+    }
+
     /// Sets the clock of its answers behind that of this machine. Times of objects are those of their
     /// files.
     pub fn set_clock_behind(&self, behind: Duration) {
@@ -249,6 +266,9 @@ async fn answer(request: Request<Incoming>, shared: &Shared) -> Result<Response<
             return Err(HttpError::new(Box::new(io::Error::other("a fault of the test"))));
         }
         return Ok(refusal(StatusCode::SERVICE_UNAVAILABLE, "SlowDown"));
+    }
+    if let Some(answer) = faults.intercepted(&request) {
+        return Ok(answer);
     }
     let released = faults.released.notified();
     if faults.holds(&request) {
