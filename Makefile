@@ -34,7 +34,7 @@ BENCHES = $(addprefix bench-,backup files logs memory ops peers rooms search ser
 .PHONY: changed latency test test-deps test-rust test-clients upgrade-test
 .PHONY: check check-deps check-files check-lint check-doc check-sim check-package check-embedding check-browser check-sdk
 .PHONY: bench bench-meta bench-redis bench-replicas bench-zones $(BENCHES)
-.PHONY: sim sim-mutants sql-mutants chaos chaos-bin pairs matrix storm soak partitions backups
+.PHONY: sim sim-mutants sql-mutants chaos chaos-bin pairs matrix storm operators soak partitions backups
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -226,7 +226,7 @@ chaos: build ## run all tests at full size, kill processes for ROUNDS=20, then r
 			--test-threads=1 copies:: restarts:: faults:: splits:: merges:: moves:: || exit 1; \
 	done
 
-	$(MAKE) pairs matrix storm partitions
+	$(MAKE) pairs matrix storm operators partitions
 	$(MAKE) partitions ARGS=--levels
 	$(MAKE) backups ROWS=1000000
 
@@ -247,6 +247,9 @@ matrix: build chaos-bin ## crash at each durable step; CASES=60 or all, SEED=1, 
 storm: build ## split, move, drain and kill at random under load; clients must see no error; MINUTES=10 SEED=1
 	EBLA_BIN="$(TARGET_DIR)/debug/ebla" "$(TARGET_DIR)/debug/chaos" storm --seed $(or $(SEED),1) \
 		--seconds $$(( $(MINUTES) * 60 ))
+
+operators: build ## run the procedures of backups and standbys at random, with a faulty bucket; ROUNDS=20 SEED=1 EBLA_BIN=PROGRAM
+	EBLA_BIN="$(or $(EBLA_BIN),$(TARGET_DIR)/debug/ebla)" "$(TARGET_DIR)/debug/chaos" operators --seed $(or $(SEED),1) --cases $(ROUNDS)
 
 soak: deps ## age a cluster under a steady load; no resource may keep rising; MINUTES=30 SEED=1 EBLA_BIN=PROGRAM
 	$(if $(EBLA_BIN),,cargo build --locked --release --bin ebla)
