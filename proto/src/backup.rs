@@ -2,7 +2,7 @@
 
 use crate::v1;
 use ebla_kernel::ids::{ServerId, TableId};
-use ebla_kernel::meta::{BackupJob, JobKind, RestoreJob, RoundFile};
+use ebla_kernel::meta::{BackupJob, JobKind, MissingServers, RestoreJob, RoundFile};
 use std::collections::BTreeSet;
 
 /// What a job is about, if it is a backup or a restore.
@@ -19,9 +19,22 @@ pub fn backup_work(kind: &JobKind) -> Option<v1::BackupWork> {
     }
 }
 
+/// The end of a sentence about what a backup lacks; none if it is complete.
+#[must_use]
+pub fn lacking_writes(missing: &MissingServers) -> Option<String> {
+    let servers: BTreeSet<&ServerId> = missing.values().flatten().collect();
+    let servers = servers.iter().map(|server| server.0.to_string()).collect::<Vec<_>>().join(", ");
+    (!servers.is_empty()).then(|| {
+        format!(
+            "writes that only tablet servers {servers} have, which are cut off: reconnect them, then take another backup"
+        )
+    })
+}
+
 fn backup_to_wire(backup: &BackupJob) -> v1::BackupWork {
     let wish = &backup.wish;
     let missing: BTreeSet<ServerId> = backup.missing.values().flatten().copied().collect();
+    let lack = lacking_writes(&backup.missing).map(|lack| format!("backup {} lacks {lack}", wish.backup));
     v1::BackupWork {
         backup_id: wish.backup.clone(),
         url: wish.url.clone(),
@@ -36,7 +49,7 @@ fn backup_to_wire(backup: &BackupJob) -> v1::BackupWork {
         restored_tables: Vec::new(),
         left_out: Vec::new(),
         cluster_id: String::new(),
-        warnings: Vec::new(),
+        warnings: lack.into_iter().collect(),
         timeline: String::new(),
         missing_server_ids: missing.into_iter().map(|server| server.0).collect(),
     }

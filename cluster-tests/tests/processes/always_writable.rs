@@ -89,6 +89,8 @@ fn both_sides_of_a_cut_write_and_agree_afterwards() -> Result<()> {
         let made = cli.run(&["backup", "create", "--to", &to, "--wait", "--allow-partial"]);
         made.code == exit::OK && made.stderr.contains("which are cut off")
     })?;
+    let refused = cli.run(&["backup", "create", "--to", &to, "--wait"]);
+    let _ = refused.expect(exit::FAILED).saying(&["would lack writes", "--allow-partial"]);
     eventually("each tablet names the copy that may have more", DEADLINE, || {
         let tablets = cli.list(&["tablet", "list"]).unwrap_or_default();
         !tablets.is_empty() && tablets.iter().all(|tablet| tablet["unfolded"][0]["silent_since"].is_string())

@@ -101,7 +101,7 @@ pub struct BackupJob {
     /// The state of the job.
     state: &'static str,
     url: String,
-    /// The tables that a backup of an earlier time leaves out. Absent if there are none.
+    /// The tables or writes that a partial backup leaves out. Absent if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

@@ -167,7 +167,7 @@ async fn choose(shared: &Shared, job: &Job, backup: &BackupJob) -> Result<(Hlc, 
         }
         // What is folded later is not in the backup, so copies first deliver their journals. The record names the
         // servers that did not: a master that continues the backup cannot find them any more.
-        let missing = deliver(shared, &backup).await;
+        let missing = deliver(shared, job.id, &backup).await?;
         let ts = present(shared).await?;
         if let Err(why) = check_tables(shared, &backup, ts).await {
             postpone(why)?;

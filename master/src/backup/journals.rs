@@ -1,11 +1,13 @@
 //! Asks all copies of tables whose every copy takes writes to deliver their journals, before a backup chooses
 //! its time. A backup contains only what leaders have folded by then.
 
+use super::Stop;
 use super::servers::{connected, fold_journals};
 use crate::service::Shared;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::ids::{ServerId, TableId};
+use ebla_kernel::ids::{JobId, ServerId, TableId};
 use ebla_kernel::meta::{BackupJob, MissingServers, State};
+use ebla_proto::backup::lacking_writes;
 use std::collections::BTreeSet;
 use tokio::task::JoinSet;
 use tracing::warn;
@@ -14,16 +16,19 @@ use tracing::warn;
 type Holders = BTreeSet<(TableId, ServerId)>;
 
 /// Waits until leaders have folded what copies had, or for so long as a backup waits. Names the servers whose
-/// copies may have more.
-pub(super) async fn deliver(shared: &Shared, backup: &BackupJob) -> MissingServers {
+/// copies may have more. That fails the backup, unless its caller has accepted it. A schedule has nobody to ask, and a
+/// partial backup is better than none.
+pub(super) async fn deliver(shared: &Shared, job: JobId, backup: &BackupJob) -> Result<MissingServers, Stop> {
     let tables = shared.raft.view().state().backup_tables(backup, Hlc::MAX);
     let missing = fold(shared, tables.into_iter().map(|(table, _)| table)).await;
-    let servers: BTreeSet<ServerId> = missing.values().flatten().copied().collect();
-    if !servers.is_empty() {
-        let id = &backup.wish.backup;
-        warn!(backup = id, ?servers, "a backup lacks writes of copies that are cut off");
+    if let Some(lack) = lacking_writes(&missing) {
+        if !backup.wish.scheduled && *shared.backups.may_be_partial.lock().await != Some(job) {
+            let why = format!("the backup would lack {lack}, or accept that with --allow-partial");
+            return Err(Stop::Failed(why));
+        }
+        warn!(backup = backup.wish.backup, ?missing, "a backup lacks writes of copies that are cut off");
     }
-    missing
+    Ok(missing)
 }
 
 /// The same for any tables.

@@ -70,6 +70,8 @@ pub(crate) struct Backups {
     start: Instant,
     /// Tells of a new job.
     begun: Notify,
+    /// The last backup whose caller has accepted that it lacks writes. Another master does not know that, and fails it.
+    may_be_partial: tokio::sync::Mutex<Option<JobId>>,
     timelines: timeline::Timelines,
 }
 
@@ -97,6 +99,7 @@ impl Backups {
     pub fn new(scratch: PathBuf) -> Self {
         Self {
             begun: Notify::new(),
+            may_be_partial: tokio::sync::Mutex::default(),
             timelines: timeline::Timelines::default(),
             progress: Mutex::default(),
             revisions: Mutex::default(),

@@ -58,7 +58,10 @@ pub(crate) async fn create_backup(
     let origin = if scheduled { Origin::Automatic } else { Origin::Operator };
     let kind =
         if request.tables.is_empty() && can_list_later(shared) { Wish::BackupAll } else { Wish::Backup };
-    Ok((begin(shared, kind(Box::new(wish)), origin).await?, warnings))
+    let mut may_be_partial = shared.backups.may_be_partial.lock().await;
+    let job = begin(shared, kind(Box::new(wish)), origin).await?;
+    *may_be_partial = request.allow_partial.then_some(job.id);
+    Ok((job, warnings))
 }
 
 /// Whether a backup can list its tables at its timestamp. It must not wait for a drop that a wrong clock has dated.

@@ -10,6 +10,7 @@ use crate::liveness::Unfolded;
 use ebla_kernel::ids::{ServerId, TabletId};
 use ebla_kernel::meta::{JobKind, Origin, Server, State, Table, TableRole, Tablet};
 use ebla_proto::access::{Caller, Keys, Object};
+use ebla_proto::backup::lacking_writes;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert::time_text;
 use ebla_proto::meta::{server_to_wire, table_to_wire, tablet_to_wire};
@@ -230,6 +231,14 @@ pub(super) fn warnings(shared: &Shared, state: &State, faults: &TabletFaults) ->
         warnings.push(WarningId::BackupsFail.says(text));
     }
     for schedule in state.schedules() {
+        let last = state.jobs().find_map(|job| {
+            let JobKind::Backup(backup) = &job.kind else { return None };
+            schedule.past.last.as_ref().is_some_and(|(id, _)| *id == backup.wish.backup).then_some(backup)
+        });
+        if let Some(lack) = last.and_then(|backup| lacking_writes(&backup.missing)) {
+            let text = format!("scheduled backups to {} lack {lack}", schedule.url);
+            warnings.push(WarningId::BackupsFail.says(text));
+        }
         for name in schedule.tables.iter().filter(|name| state.table_named(name).is_none()) {
             let text = format!(
                 "scheduled backups to {} skip table {name}, which was dropped or renamed: name the present tables with `ebla backup schedule set`",

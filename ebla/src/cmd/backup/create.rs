@@ -2,7 +2,6 @@
 
 use crate::cli::{Global, Patience};
 use crate::cmd::{context, note, output, watched};
-use crate::exit::Failure;
 use crate::operations::backup::{BackupJob, CreateBackup, create};
 use ebla_client::v1;
 
@@ -25,21 +24,9 @@ pub async fn run(global: &Global, args: CreateBackup) -> anyhow::Result<()> {
             "warning: no table existed at that time, so the backup is empty: `ebla table list` shows what there is now",
         );
     }
-    if !backup.missing_server_ids.is_empty() {
-        let servers: Vec<String> = backup.missing_server_ids.iter().map(u64::to_string).collect();
-        let lack = format!(
-            "backup {} lacks writes that only tablet servers {} have, which are cut off: reconnect them, then take \
-             another backup",
-            backup.backup_id,
-            servers.join(", ")
-        );
-        if !args.allow_partial {
-            return Err(Failure::refused(format!("{lack}, or accept that with --allow-partial")).into());
-        }
-        note(&format!("warning: {lack}"));
-    }
+    backup.warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
     let mut shown = BackupJob::from(&done);
-    shown.warnings = begun.warnings;
+    shown.warnings.extend(begun.warnings);
     output(global).one(&shown, || match done.state() {
         v1::JobState::Done => format!(
             "backup {} of {} tables at {}: {} rows, {} bytes in {} files",
