@@ -210,7 +210,7 @@ impl Controller {
         }
     }
 
-    /// Tells the core which servers are slow. It follows every trigger, because steady events keep the timer
+    /// Tells the core the time, and which servers are slow. It follows every trigger, because steady events keep the timer
     /// from firing.
     fn compare_servers(&mut self) {
         let now = self.now();
@@ -218,6 +218,7 @@ impl Controller {
             return;
         }
         self.compared = now;
+        self.tell_time();
         let changed = self.liveness.slowness.look(now, &self.raft.view().state());
         let Some(servers) = changed else { return };
         if servers.is_empty() {

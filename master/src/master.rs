@@ -148,7 +148,6 @@ impl Master {
             transport,
             protection: Arc::new(PeerProtection::default()),
             versions: Arc::default(),
-            memory: Arc::default(),
             naming: Arc::default(),
             renewals: Arc::default(),
             claims: Arc::new(watch::channel(String::new()).0),

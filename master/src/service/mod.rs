@@ -96,7 +96,7 @@ pub(crate) mod warning;
 pub(crate) mod warning_counts;
 pub(crate) mod workers;
 
-use self::peer_reports::{KnownVersions, MemoryBudgets, PeerProtection};
+use self::peer_reports::{KnownVersions, PeerProtection};
 use self::renewals::Renewals;
 use crate::access::Access;
 use crate::backup::Backups;
@@ -148,7 +148,6 @@ pub(crate) struct Shared {
     pub protection: Arc<PeerProtection>,
     /// Which version of the cluster the other members know.
     pub versions: Arc<KnownVersions>,
-    pub memory: Arc<MemoryBudgets>,
     /// Address of the last master that takes this one for a member of another cluster.
     pub claims: Arc<watch::Sender<String>>,
     /// Turns true when the master stops: streams end.

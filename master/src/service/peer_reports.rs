@@ -26,29 +26,12 @@ impl PeerProtection {
     }
 }
 
-/// The `--memory` of each tablet server, as it reports.
-#[derive(Default)]
-pub(crate) struct MemoryBudgets {
-    bytes: Mutex<BTreeMap<ServerId, u64>>,
-}
-
-impl MemoryBudgets {
-    /// Notes the report of a server that registers; 0 stands for none.
-    pub fn note(&self, id: ServerId, bytes: u64) {
-        lock(&self.bytes).insert(id, bytes);
-    }
-
-    pub(super) fn of(&self, id: ServerId) -> Option<u64> {
-        lock(&self.bytes).get(&id).copied().filter(|bytes| *bytes > 0)
-    }
-}
-
-/// The newest version that each member knows, as it reports.
+/// The newest version that each member knows, and the `--memory` of each tablet server, as they report.
 #[derive(Default)]
 pub(crate) struct KnownVersions {
     /// Each with the time of its last report: another release may run there now.
     masters: Mutex<BTreeMap<u64, (ClusterVersion, Instant)>>,
-    servers: Mutex<BTreeMap<ServerId, ClusterVersion>>,
+    servers: Mutex<BTreeMap<ServerId, (ClusterVersion, u64)>>,
 }
 
 impl KnownVersions {
@@ -57,9 +40,9 @@ impl KnownVersions {
         lock(&self.masters).insert(id, (version, Instant::now()));
     }
 
-    /// Notes the version that a tablet server reports when it registers.
-    pub fn note_server(&self, id: ServerId, version: ClusterVersion) {
-        lock(&self.servers).insert(id, version);
+    /// Notes what a tablet server reports when it registers; 0 bytes stand for unknown.
+    pub fn note_server(&self, id: ServerId, version: ClusterVersion, memory_bytes: u64) {
+        lock(&self.servers).insert(id, (version, memory_bytes));
     }
 
     /// None if the master is silent.
@@ -69,7 +52,11 @@ impl KnownVersions {
     }
 
     pub(super) fn of_server(&self, id: ServerId) -> Option<ClusterVersion> {
-        lock(&self.servers).get(&id).copied()
+        lock(&self.servers).get(&id).map(|(version, _)| *version)
+    }
+
+    pub(super) fn memory_of(&self, id: ServerId) -> Option<u64> {
+        lock(&self.servers).get(&id).map(|(_, bytes)| *bytes).filter(|bytes| *bytes > 0)
     }
 
     pub(super) fn has_heard(&self, id: u64, since: Instant) -> bool {

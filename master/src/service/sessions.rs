@@ -76,8 +76,7 @@ impl ServerControlService for ServerControl {
         }
         // The version may have risen until the state had this registration.
         self.shared.check_version(known, "this tablet server")?;
-        self.shared.versions.note_server(registered.server.id, known);
-        self.shared.memory.note(registered.server.id, memory_bytes);
+        self.shared.versions.note_server(registered.server.id, known, memory_bytes);
         let servers = || self.shared.raft.view().state().servers().count();
         let time = self.shared.liveness.begin_clock(registered.server.id, clock.as_ref(), servers).await;
         let (outbox, answers) = mpsc::channel(SESSION_QUEUE_MAX);

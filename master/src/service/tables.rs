@@ -142,7 +142,7 @@ fn may_grow(shared: &Shared, name: &str, spec: &TableSpec) -> bool {
 
 /// The `--memory` of the smallest server. That is a quarter of its machine by default, so one table leaves room.
 fn default_memory_limit(shared: &Shared) -> u64 {
-    let budgets = members(shared).into_iter().filter_map(|member| shared.memory.of(member.id));
+    let budgets = members(shared).into_iter().filter_map(|member| shared.versions.memory_of(member.id));
     budgets.min().unwrap_or(MEMORY_TABLE_BYTES_DEFAULT).max(MEMORY_LIMIT_BYTES_MIN)
 }
 

@@ -209,33 +209,30 @@ impl Control {
         if mutated!(ElectionEditsInSync) {
             batch.alter.push(self.cut_to_answers(tablet, (replica.server, incarnation)));
         }
+        // The server that led before may have served reads up to its clock, and those are in no log.
+        let clock_of_former = self.answer_of_former(tablet).map_or(Hlc::MIN, |former| former.ts_max);
         batch.appoint.push(Appointment {
             tablet: tablet.id,
             epoch: tablet.epoch,
             replica: replica.id,
             incarnation,
-            ts: answer.ts_max.max(self.wall).max(self.clock_of_former(tablet)),
+            ts: answer.ts_max.max(self.wall).max(clock_of_former),
             degraded: answers == Answers::EnoughDegraded || lacks_replicas(state, tablet),
             follows: answer.end,
             has_all: self.has_all_of_former(tablet, &answer),
         });
     }
 
-    /// The clock of the server that led before, if its copy has answered. It may have served reads up to there, and
-    /// those are in no log.
-    fn clock_of_former(&self, tablet: &Tablet) -> Hlc {
-        let answers = self.elections.get(&tablet.id).map(|election| &election.answers);
-        let answer = tablet.former.zip(answers).and_then(|(former, all)| all.get(&former.leader.replica));
-        answer.map_or(Hlc::MIN, |answer| answer.ts_max)
+    /// The answer of the copy that led before.
+    fn answer_of_former(&self, tablet: &Tablet) -> Option<&FenceAnswer> {
+        self.elections.get(&tablet.id)?.answers.get(&tablet.former?.leader.replica)
     }
 
     /// Whether the copy that led before has said where its log ends, and the best one has all of that.
     /// Ends in one epoch are ends of one log.
     fn has_all_of_former(&self, tablet: &Tablet, best: &FenceAnswer) -> bool {
-        let Some(former) = tablet.former else { return true };
-        let answers = self.elections.get(&tablet.id).map(|election| &election.answers);
-        let answer = answers.and_then(|answers| answers.get(&former.leader.replica));
-        answer.is_some_and(|answer| answer.end.epoch == best.end.epoch && answer.end <= best.end)
+        let has_all = |former: &FenceAnswer| former.end.epoch == best.end.epoch && former.end <= best.end;
+        tablet.former.is_none() || self.answer_of_former(tablet).is_some_and(has_all)
     }
 
     /// The seeded bug of m4: the in-sync set becomes those who answered.
