@@ -119,9 +119,9 @@ impl State {
         named.max_by_key(|(_, retirement)| retirement.time_ms).map(|(table, _)| table)
     }
 
-    /// The oldest retired storage that must go: its retention has passed, the metadata runs short, or it `needs_space`.
-    /// Replaced storage cannot return. So it goes first, and also if there is too much of it, or too few servers stay for
-    /// its copies.
+    /// The oldest retired storage that must go: its retention has passed, or the metadata runs short.
+    /// Replaced storage cannot return. So it goes first, and also if it `needs_space`, there is too much of it, or too few
+    /// servers stay for its copies.
     #[must_use]
     pub fn next_purge(&self, now_ms: u64, needs_space: impl Fn(TableId) -> bool) -> Option<TableId> {
         let unheld: Vec<_> =
@@ -131,8 +131,8 @@ impl State {
         let staying = self.servers().filter(|server| server.duty != Duty::Leaves).count();
         let is_due = |(table, it): &(&Table, Retirement)| {
             let holds_server = staying < self.servers.len() && staying < self.replicas_wanted(table.id);
-            let is_in_the_way = it.is_replaced && (are_many || holds_server);
-            is_short || it.until_ms <= now_ms || is_in_the_way || needs_space(table.id)
+            let is_in_the_way = it.is_replaced && (are_many || holds_server || needs_space(table.id));
+            is_short || it.until_ms <= now_ms || is_in_the_way
         };
         let order = |(_, it): &(&Table, Retirement)| (!it.is_replaced && it.until_ms > now_ms, it.time_ms);
         unheld.into_iter().filter(is_due).min_by_key(order).map(|(table, _)| table.id)

@@ -8,6 +8,8 @@ use ebla_kernel::meta::{Server, State};
 
 const MIB: u64 = 1024 * 1024;
 
+const PURGE_HINT: &str = "; it keeps dropped tables: see `ebla table list --dropped`, and free their space with `ebla table purge NAME`";
+
 /// What an operator should know of disks.
 pub(super) fn warnings(shared: &Shared, state: &State) -> Vec<Warning> {
     let name = |id: ServerId| {
@@ -22,13 +24,20 @@ pub(super) fn warnings(shared: &Shared, state: &State) -> Vec<Warning> {
         (health.connected && is_almost_full(bytes, free)).then(|| {
             WarningId::DiskFull.says(format!(
                 "{} has only {} MiB of its disk free: it accepts no more copies, and rejects writes now or \
-                 soon",
+                 soon{}",
                 name(server.id),
-                free / MIB
+                free / MIB,
+                if has_dropped_table(state, server.id) { PURGE_HINT } else { "" }
             ))
         })
     });
     hung.chain(full).collect()
+}
+
+fn has_dropped_table(state: &State, server: ServerId) -> bool {
+    let dropped =
+        state.tables().filter(|table| table.definitions.retirement().is_some_and(|it| !it.is_replaced));
+    dropped.flat_map(|table| state.tablets_of(table.id)).any(|tablet| tablet.replica_on(server).is_some())
 }
 
 /// That the disk of a server hangs; none if it answers, as far as is known. Such a server is silent, and its

@@ -138,7 +138,7 @@ fn a_purge_waits_for_the_retention_and_for_the_running_backup() {
     cluster.edit(&[(held, None)], 31);
     let next = |cluster: &Cluster, now_ms| cluster.0.next_purge(now_ms, |_| false);
     assert_eq!([29, 30].map(|ms| next(&cluster, RETENTION_MS_DEFAULT + ms)), [None, Some(kept)]);
-    assert_eq!(cluster.0.next_purge(40, |_| true), Some(kept));
+    assert_eq!(cluster.0.next_purge(40, |_| true), None, "a full disk ends no chance to undrop");
     let end = JobEnd::Failed { error: String::new() };
     cluster.run(Command::EndJob { job: job.id, attempt: None, end, time_ms: 50 });
     assert_eq!((next(&cluster, 50), cluster.0.table_dropped_ms), (Some(held), 0));
