@@ -39,6 +39,11 @@ pub const HOLD: &str = "hold";
 /// a lane follows in 8 bytes, if there was one: that stays in force meanwhile.
 pub const GRACE: &str = "grace";
 
+/// The retention was lowered. Until a time, garbage is collected by the former one, so the change can be taken back. Its
+/// content is that time and the former retention, both in milliseconds and 8 bytes. It is no [`GRACE`] period, which lasts
+/// for the retention, and so could defer the change for years.
+pub const FORMER_RETENTION: &str = "former_retention";
+
 /// The ids of the [constraints](crate::constraint) that writes must keep, in 8 bytes each. It stays when the last one
 /// goes, because the table may still have entries.
 pub const CONSTRAINTS: &str = "constraints";
@@ -223,8 +228,18 @@ impl Definitions {
     /// The end of its [`GRACE`] period; 0 if it never had one.
     #[must_use]
     pub fn grace_until_ms(&self) -> u64 {
-        let content = self.get(TABLE, GRACE).and_then(|grace| grace.bytes.first_chunk());
-        content.copied().map_or(0, u64::from_be_bytes)
+        self.leading_bytes(GRACE).map_or(0, u64::from_be_bytes)
+    }
+
+    /// The retention by which garbage is collected, if the table's own is `retention_ms`. See [`FORMER_RETENTION`].
+    #[must_use]
+    pub fn collected_after_ms(&self, retention_ms: u64, now_ms: u64) -> u64 {
+        let former = self
+            .leading_bytes(FORMER_RETENTION)
+            .map(u64::from_be_bytes)
+            .filter(|until_ms| now_ms < *until_ms);
+        let former = former.and_then(|_| self.get(TABLE, FORMER_RETENTION)?.bytes.get(8..)?.first_chunk());
+        former.map_or(retention_ms, |former| retention_ms.max(u64::from_be_bytes(*former)))
     }
 
     /// The limit of a lane that is in force, if the table's own is `keep_bytes`. A [`GRACE`] period defers a lower one.

@@ -126,7 +126,19 @@ impl TableInfo {
         self.mirror.is_some_and(Mirror::is_replayed)
     }
 
-    /// The garbage floor by its retention and its hold.
+    /// The retention by which garbage is collected. It stays for a while after the table's own was lowered.
+    #[must_use]
+    pub fn collected_after_ms(&self, now: Hlc) -> u64 {
+        self.definitions.collected_after_ms(self.retention_ms, now.ms())
+    }
+
+    /// The garbage floor by that retention and its hold.
+    #[must_use]
+    pub fn floor_at(&self, now: Hlc) -> Hlc {
+        self.kept_from(now).min(Hlc::new(now.ms().saturating_sub(self.collected_after_ms(now)), 0))
+    }
+
+    /// How far back its retention or its hold reaches.
     #[must_use]
     pub fn kept_from(&self, now: Hlc) -> Hlc {
         let kept = Hlc::new(now.ms().saturating_sub(self.retention_ms), 0);

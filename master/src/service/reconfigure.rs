@@ -4,7 +4,8 @@ use super::Shared;
 use super::answers::{no_table, unexpected};
 use super::tables::{propose_change, refuse_system_table};
 use crate::placement::too_few_zones;
-use ebla_kernel::definition::{GROWS, TABLE};
+use ebla_kernel::definition::{Definition, FORMER_RETENTION, GROWS, TABLE};
+use ebla_kernel::limits::RETENTION_MS_DEFAULT;
 use ebla_kernel::meta::{
     Alteration, ClusterVersion, Command, Job, PROGRESS_IN_SYNC, ReconfigureJob, Rejection, Replica, Reply,
     State, Table, TableSpec,
@@ -47,6 +48,9 @@ pub(super) async fn reconfigure(
     }
     let (present, _no_lease) = super::leases::unleased(shared, &request.name).await?;
     if response.job_id == 0 {
+        if plan.to.retention_ms < plan.from.retention_ms {
+            propose_change(shared, &present, former_retention(&present, shared.now_ms())).await?;
+        }
         let command = Command::StartReconfiguration { table: table.id, change, time_ms: shared.now_ms() };
         match shared.propose(command).await? {
             Reply::Job(job) => response.job_id = job.id.0,
@@ -61,6 +65,15 @@ pub(super) async fn reconfigure(
         propose_change(shared, &present, removal).await.map_err(ApiError::indefinite)?;
     }
     Ok(response)
+}
+
+/// Keeps the old versions of the present retention for an hour, or for that retention if it is shorter.
+fn former_retention(table: &Table, now_ms: u64) -> Alteration {
+    let former_ms = table.definitions.collected_after_ms(table.spec.retention_ms, now_ms);
+    let content = [now_ms + former_ms.min(RETENTION_MS_DEFAULT), former_ms].map(u64::to_be_bytes).concat();
+    let version = table.definitions.get(TABLE, FORMER_RETENTION).map_or(0, |present| present.version);
+    let definition = Definition { version, ..Definition::new(TABLE, FORMER_RETENTION, content) };
+    Alteration::Define { definition, removes: false }
 }
 
 fn described(shared: &Shared, state: &State, plan: &ReconfigureJob) -> ReconfigureTableResponse {

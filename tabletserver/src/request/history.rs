@@ -12,7 +12,9 @@ impl Node {
     pub fn complete_from(&self, table: &TableInfo) -> Hlc {
         match self.retentions.of(table) {
             None => Hlc::MIN,
-            Some(record) if record.retention_ms == table.retention_ms => record.complete_from,
+            Some(record) if record.retention_ms == table.collected_after_ms(self.clock.now()) => {
+                record.complete_from
+            }
             // What a backup holds now, it may not have held then.
             Some(record) => {
                 record.complete_from.max(self.ago(record.retention_ms)).max(self.floors.floor(table.id))
@@ -23,7 +25,7 @@ impl Node {
     /// The timestamp up to which this server may have collected garbage of a table, by any retention.
     #[must_use]
     pub fn collected_until(&self, table: &TableInfo) -> Hlc {
-        let kept = self.oldest_held(table).min(self.routes.now().held_at(table));
+        let kept = table.floor_at(self.now_of(table)).min(self.routes.now().held_at(table));
         let floor = self.floors.floor(table.id).max(self.pins.inherited.floor(table.id));
         kept.min(self.pins.oldest(table.id, PinKind::Shared, floor)).max(floor).max(self.complete_from(table))
     }
@@ -45,12 +47,13 @@ impl Node {
     /// When the registry fails. The server must not collect by this retention then.
     pub fn record_retention(&self, table: &TableInfo, arrived_from: Hlc) -> Result<(), RegistryError> {
         self.retentions.change(table, |known| {
-            if known.retention_ms == table.retention_ms && known.complete_from >= arrived_from {
+            let retention_ms = table.collected_after_ms(self.clock.now());
+            if known.retention_ms == retention_ms && known.complete_from >= arrived_from {
                 return None;
             }
             let has_rows = self.directory.load().tablets().any(|tablet| tablet.table == table.id);
             let own = if has_rows { self.complete_from(table) } else { known.complete_from };
-            Some(RetentionRecord { retention_ms: table.retention_ms, complete_from: own.max(arrived_from) })
+            Some(RetentionRecord { retention_ms, complete_from: own.max(arrived_from) })
         })
     }
 }

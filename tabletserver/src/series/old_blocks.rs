@@ -51,7 +51,7 @@ impl OldBlocks {
     /// When the tablet cannot be read or written now: look again later.
     pub async fn look_at(&mut self, node: &Arc<Node>, tablet: &Arc<TabletHandle>) -> Result<(), ApiError> {
         let Some((table, blocks)) = kept(node, tablet.table) else { return Ok(()) };
-        let time_ms = (node.clock.now_ms(), table.retention_ms);
+        let time_ms = (node.clock.now_ms(), table.collected_after_ms(node.clock.now()));
         let Some(first) = self.due(tablet.id, blocks, time_ms) else { return Ok(()) };
         let at = closed_at(node, tablet, Hlc::MIN).await?;
         let _pin = node.pin(&table, at)?;

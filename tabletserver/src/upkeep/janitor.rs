@@ -115,6 +115,8 @@ impl Janitor {
                 *least = journal.reads_at(tablet.applied_seq()).min(*least);
             }
         }
+        // Taken first: the floors must not follow a lower retention that has come into force after the record.
+        let now = self.node.clock.now();
         if let Err(error) = routes.tables().try_for_each(|table| self.node.record_retention(table, Hlc::MIN))
         {
             error!(
@@ -123,7 +125,7 @@ impl Janitor {
             );
             return;
         }
-        let floors = floors(&routes, |table| self.node.now_of(table), oldest_read, &unsafe_above);
+        let floors = floors(&routes, |table| self.node.now_of(table).min(now), oldest_read, &unsafe_above);
         if !floors.is_empty() {
             self.node.floors.publish(floors);
         }
@@ -252,7 +254,7 @@ fn floors(
     unsafe_above: &BTreeMap<TableId, Hlc>,
 ) -> BTreeMap<TableId, TableGarbage> {
     let floor = |table: &Arc<TableInfo>| {
-        let kept = table.kept_from(now(table));
+        let kept = table.floor_at(now(table));
         let held = oldest_read(table.id).min(routes.held_at(table));
         let undecided = unsafe_above.get(&table.id).copied().unwrap_or(Hlc::MAX);
         (table.id, TableGarbage::Below(kept.min(held).min(undecided)))

@@ -209,8 +209,9 @@ impl MemoryKeeper {
 
     /// Up to where versions that were replaced may go now.
     fn floor_without_readers(&self, info: &TableInfo, table: &MemoryTable, short: u64) -> Hlc {
-        let kept_ms = if is_tight(table, short) { limits::MEMORY_HISTORY_MS } else { info.retention_ms };
-        let kept = Hlc::new(self.node.now_of(info).ms().saturating_sub(kept_ms.min(info.retention_ms)), 0);
+        let now = self.node.now_of(info);
+        let kept_ms = if is_tight(table, short) { limits::MEMORY_HISTORY_MS } else { u64::MAX };
+        let kept = Hlc::new(now.ms().saturating_sub(kept_ms.min(info.collected_after_ms(now))), 0);
         let directory = self.node.directory.load();
         let tablets = directory.table(info.id).into_iter().flat_map(|tablets| tablets.iter());
         let undecided = tablets.map(|tablet| tablet.kept_ts()).min().unwrap_or(Hlc::MAX);
