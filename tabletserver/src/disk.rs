@@ -147,7 +147,7 @@ impl DiskGauge {
         }
         let hint = format!(
             "the server's disk has {free} bytes free, and the server keeps {wanted} in reserve: delete rows, \
-             drop tables or add disk space"
+             drop tables with --purge, run `ebla table purge` for dropped ones, or add disk space"
         );
         Err(ApiError::new(Reason::DiskFull, hint))
     }

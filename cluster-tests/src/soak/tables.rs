@@ -29,7 +29,7 @@ pub fn create(cli: &Cli) -> Result<()> {
     }
     eventually("the worker answers", DEADLINE, || command(cli, "sql", &["SELECT 1"]).is_ok())?;
     command(cli, "sql", &["CREATE TABLE orders (id bigint PRIMARY KEY, amount bigint NOT NULL)"])?;
-    command(cli, "table set orders --yes --retention", &[RETENTION])
+    command(cli, "table set orders --yes --purge --retention", &[RETENTION])
 }
 
 /// Leaves out the archive, so that only its readers hold its versions.

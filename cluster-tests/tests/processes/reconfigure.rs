@@ -129,6 +129,11 @@ fn a_longer_retention_never_answers_from_collected_versions() -> Result<()> {
     is_refused();
     let kept = write("kept")?;
     write("newest")?;
+    // A lower retention hides versions, but they return if it is taken back.
+    set(&cli, "t", &["--retention", "1ms", "--yes"]);
+    eventually("the lower retention is in force", DEADLINE, || read_at(&kept).code == exit::FAILED)?;
+    set(&cli, "t", &["--retention", "1h"]);
+    eventually("the version has returned", DEADLINE, || read_at(&kept).code == exit::OK)?;
     let first = cluster.leader_of(cluster.tablet_ids()[0])?;
     set(&cli, "t", &["--replicas", "2"]);
     cluster.servers[first].kill_and_restart()?;

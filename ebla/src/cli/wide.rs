@@ -1,7 +1,7 @@
 //! Commands and flags for wide tables.
 
 use super::Wait;
-use crate::operations::family::{CreateFamily, DropFamily, ListFamilies, SetFamily};
+use crate::operations::family::{CreateFamily, DropFamily, ListFamilies, SetFamily, UndropFamily};
 use crate::parse;
 use clap::{Args, Subcommand};
 use std::ffi::OsString;
@@ -14,6 +14,8 @@ pub enum Family {
     Set(SetFamily),
     /// Drop a family and all its cells
     Drop(DropFamily),
+    /// Bring back a dropped family with its cells, within an hour or the table's retention
+    Undrop(UndropFamily),
     /// List the families of a table
     List(ListFamilies),
 }

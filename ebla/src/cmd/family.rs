@@ -1,7 +1,8 @@
-//! `ebla family`: create, set, drop, list.
+//! `ebla family`: create, set, drop, undrop, list.
 
-use super::{confirm, consent, output};
+use super::{agrees, consent, output};
 use crate::cli::{Family, Global, Wait};
+use crate::exit::Failure;
 use crate::operations::table::refuse_bucket;
 use crate::operations::{Context, family};
 use std::process::ExitCode;
@@ -16,14 +17,23 @@ pub async fn run(global: &Global, command: Family) -> anyhow::Result<ExitCode> {
         }
         Family::Set(mut args) => {
             let context = context(global, &args.table, args.wait).await?;
-            args.consent = consent(args.consent, family::loss(&context, &args).await?)?;
+            args.consent = consent(args.consent, family::loss(&context, &args)).await?;
             let family = family::set(&context, &args).await?;
             out.one(&family, || format!("family {:?} keeps {}", family.name, family.keep))?;
         }
         Family::Drop(args) => {
-            confirm(args.yes, &format!("dropping family {:?} with all its cells", args.name))?;
+            let what = format!("dropping family {:?} with all its cells", args.name);
+            if !args.yes && !agrees(&format!("{what}?"))? {
+                return Err(
+                    Failure::usage(format!("{what} needs a confirmation: give --yes to do it")).into()
+                );
+            }
             let dropped = family::drop(&context(global, &args.table, args.wait).await?, &args).await?;
             out.one(&dropped, || format!("dropped family {:?}", args.name))?;
+        }
+        Family::Undrop(args) => {
+            let family = family::undrop(&context(global, &args.table, args.wait).await?, &args).await?;
+            out.one(&family, || format!("family {:?} is back", family.name))?;
         }
         Family::List(args) => {
             out.list(

@@ -210,12 +210,16 @@ fn confirm(yes: bool, what: &str) -> anyhow::Result<()> {
     Err(Failure::usage(format!("{what} cannot be undone: give --yes to do it")).into())
 }
 
-/// Asks on a terminal whether a setting may cause a `loss`.
-fn consent(given: Consent, loss: Option<String>) -> io::Result<Consent> {
-    match loss.filter(|_| !given.is_given) {
-        Some(loss) => Ok(Consent { is_given: agrees(&format!("{loss}. Continue?"))? }),
-        None => Ok(given),
-    }
+/// Asks on a terminal whether a setting may cause a `loss`. The operation then need not look for one again.
+async fn consent(
+    given: Consent,
+    loss: impl Future<Output = anyhow::Result<Option<String>>>,
+) -> anyhow::Result<Consent> {
+    let refused = async {
+        let Some(loss) = loss.await? else { return Ok(None) };
+        Ok((!agrees(&format!("{loss}. Continue?"))?).then_some(loss))
+    };
+    given.check(refused).await.map(|()| Consent { is_given: true })
 }
 
 /// False without a terminal.

@@ -126,7 +126,7 @@ fn warn_of_two_copies(described: &DescribedTable) {
 
 async fn set(global: &Global, mut args: SetTable, out: &mut Output) -> anyhow::Result<()> {
     let context = context(global, args.patience.of_an_answer()).await?;
-    args.consent = consent(args.consent, table_set::loss(&context, &args).await?)?;
+    args.consent = consent(args.consent, table_set::loss(&context, &args)).await?;
     let mut changed = table_set::set(&context, &args).await?;
     let (name, flags) = (&args.name, &args.guarantees);
     let job = changed.change.as_ref().and_then(|change| change.job);

@@ -16,12 +16,17 @@ pub struct Consent {
 
 impl Consent {
     /// Refuses a change that has a `loss`, unless it is confirmed.
-    pub fn check(self, loss: Option<String>) -> Result<(), Failure> {
-        match loss.filter(|_| !self.is_given) {
-            Some(loss) => {
-                Err(Failure::usage(format!("{loss}: give --yes to do it, or \"yes\":true over HTTP")))
-            }
-            None => Ok(()),
+    pub async fn check(
+        self,
+        loss: impl Future<Output = anyhow::Result<Option<String>>>,
+    ) -> anyhow::Result<()> {
+        if !self.is_given
+            && let Some(loss) = loss.await?
+        {
+            return Err(
+                Failure::usage(format!("{loss}: give --yes to do it, or \"yes\":true over HTTP")).into()
+            );
         }
+        Ok(())
     }
 }

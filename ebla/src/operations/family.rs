@@ -19,6 +19,8 @@ pub fn routes() -> Vec<Route> {
             .about("operations", "Change which cells a family keeps, as `ebla family set`"),
         Route::call("DELETE /v1/tables/{table}/families/{name}", "dropFamily", drop)
             .about("operations", "Drop a family and all its cells, as `ebla family drop`"),
+        Route::call("POST /v1/tables/{table}/families/{name}:undrop", "undropFamily", undrop)
+            .about("operations", "Bring a dropped family back, as `ebla family undrop`"),
     ]
 }
 
@@ -70,6 +72,19 @@ pub struct DropFamily {
     /// Do not ask for confirmation
     #[arg(long)]
     pub yes: bool,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+#[derive(Args, Debug)]
+pub struct UndropFamily {
+    /// Name of the table
+    pub table: String,
+    /// Name that the family had; the one that was dropped last returns
+    pub name: String,
+    /// Bring it back under this name
+    #[arg(long = "as", value_name = "NEWNAME")]
+    pub new_name: Option<String>,
     #[command(flatten)]
     pub wait: Wait,
 }
@@ -136,7 +151,7 @@ pub async fn loss(context: &Context, args: &SetFamily) -> anyhow::Result<Option<
 
 /// `ebla family set`.
 pub async fn set(context: &Context, args: &SetFamily) -> anyhow::Result<Family> {
-    args.consent.check(loss(context, args).await?)?;
+    args.consent.check(loss(context, args)).await?;
     let set = |families: &mut Families| families.set_rule(&args.name, args.keep.clone());
     changed(&context.client.wide(&args.table).change_families(set).await?, &args.name)
 }
@@ -145,6 +160,12 @@ pub async fn set(context: &Context, args: &SetFamily) -> anyhow::Result<Family> 
 pub async fn drop(context: &Context, args: &DropFamily) -> anyhow::Result<DroppedFamily> {
     context.client.wide(&args.table).change_families(|families| families.remove(&args.name)).await?;
     Ok(DroppedFamily { name: args.name.clone() })
+}
+
+/// `ebla family undrop`.
+pub async fn undrop(context: &Context, args: &UndropFamily) -> anyhow::Result<Family> {
+    let new = args.new_name.as_ref().unwrap_or(&args.name);
+    changed(&context.client.wide(&args.table).undrop_family(&args.name, new).await?, new)
 }
 
 fn changed(table: &ebla_client::v1::Table, name: &str) -> anyhow::Result<Family> {

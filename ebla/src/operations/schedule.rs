@@ -98,7 +98,7 @@ pub async fn set(context: &Context, args: &SetSchedule) -> anyhow::Result<Schedu
     if intervals.contains(&Some(0)) {
         return Err(Failure::usage("an interval between backups is at least 1s: give a longer one").into());
     }
-    args.consent.check(loss(context, args).await?)?;
+    args.consent.check(loss(context, args)).await?;
     let [every_ms, full_every_ms] = intervals.map(Option::unwrap_or_default);
     let schedule = v1::BackupSchedule {
         url: args.to.clone(),

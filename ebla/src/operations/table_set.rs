@@ -11,8 +11,10 @@ use super::{Context, Route};
 use crate::parse;
 use clap::{Args, ValueEnum};
 use ebla_client::{AckLevel, Admin, v1};
+use ebla_kernel::definition::{FORMER_RETENTION, TABLE};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert;
+use ebla_proto::definition::{definitions, to_wire};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::time::Duration;
@@ -94,6 +96,9 @@ pub struct GuaranteeFlags {
     /// How long old versions are kept, such as 1h
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     pub retention: Option<Duration>,
+    /// Let a lower --retention delete old versions at once, not after an hour; this cannot be undone
+    #[arg(long, requires = "retention", conflicts_with = "dry_run")]
+    pub purge: bool,
     /// Only show the effect and cost of --replicas, --min-in-sync, --ack and --retention
     #[arg(long, conflicts_with_all = ["split_size", "split_load", "auto_merge", "publish_changes", "max_memory", "eviction", "keep", "keep_lane", "leader_zone"])]
     pub dry_run: bool,
@@ -155,7 +160,7 @@ pub async fn loss(context: &Context, args: &SetTable) -> anyhow::Result<Option<S
 
 /// `ebla table set`.
 pub async fn set(context: &Context, args: &SetTable) -> anyhow::Result<ChangedTable> {
-    args.consent.check(loss(context, args).await?)?;
+    args.consent.check(loss(context, args)).await?;
     let admin = context.admin();
     if let Err(refusal) = check_bucket_ack(args.guarantees.ack)
         && ebla_files::is_bucket(&admin.table(&args.name).await?)
@@ -163,6 +168,12 @@ pub async fn set(context: &Context, args: &SetTable) -> anyhow::Result<ChangedTa
         return Err(refusal.into());
     }
     let plan = begin(&admin, args).await?;
+    if args.guarantees.purge
+        && let Some(former) = definitions(&admin.table(&args.name).await?).get(TABLE, FORMER_RETENTION)
+    {
+        let (table, definition) = (args.name.clone(), Some(to_wire(former)));
+        admin.define(v1::DefineRequest { table, definition, remove: true }).await?;
+    }
     Ok(ChangedTable {
         described: admin.describe_table(&args.name).await?.into(),
         change: plan.map(Into::into),

@@ -1,6 +1,7 @@
 //! The families of a table. They are one definition, so a change of several is atomic.
 //!
-//! Cells name their family by an id, and no id is used twice. So dropping a family only removes its name.
+//! Cells name their family by an id, and no id is used twice. So dropping a family only removes its name, and
+//! its cells return with the id until the leaders remove them.
 
 use crate::bug::{Bug, is_seeded};
 use crate::codec::encode;
@@ -15,6 +16,7 @@ use std::collections::BTreeMap;
 /// The name of the dialect, and the kind of its definition.
 pub(crate) const WIDE: &str = "wide";
 const DEFINITION: &str = "families";
+const DROPPED: &str = "dropped";
 const FORMAT: u8 = 1;
 
 /// How writes to one cell are combined. The cell is a signed number of eight bytes, big-endian.
@@ -97,6 +99,17 @@ impl Families {
     /// # Errors
     /// `TABLE_EXISTS` if the name is taken, `BAD_REQUEST` for a bad name or rule and past the limit of families.
     pub fn create(&mut self, name: &str, rule: Rule, aggregate: Option<Aggregate>) -> Result<(), Error> {
+        if is_seeded(Bug::FamilyIdReused) {
+            self.next_id = self.by_id.keys().last().map_or(0, |last| last + 1);
+        }
+        self.insert(self.next_id, Family { name: name.to_owned(), rule, aggregate })?;
+        self.next_id += 1;
+        Ok(())
+    }
+
+    /// Adds a family with an id that is new or was dropped.
+    pub(crate) fn insert(&mut self, id: u32, family: Family) -> Result<(), Error> {
+        let name = &family.name;
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
         if !(1..=FAMILY_NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
             let hint = format!(
@@ -111,16 +124,12 @@ impl Families {
             ));
         }
         // The last id stays free as the end of a range.
-        if self.by_id.len() >= FAMILIES_MAX || self.next_id == u32::MAX {
+        if self.by_id.len() >= FAMILIES_MAX || id == u32::MAX {
             let hint = format!("a table has at most {FAMILIES_MAX} families: drop one first");
             return Err(Error::new(Reason::BadRequest, hint));
         }
-        rule.check().map_err(|hint| Error::new(Reason::BadRequest, hint))?;
-        if is_seeded(Bug::FamilyIdReused) {
-            self.next_id = self.by_id.keys().last().map_or(0, |last| last + 1);
-        }
-        self.by_id.insert(self.next_id, Family { name: name.to_owned(), rule, aggregate });
-        self.next_id += 1;
+        family.rule.check().map_err(|hint| Error::new(Reason::BadRequest, hint))?;
+        self.by_id.insert(id, family);
         Ok(())
     }
 
@@ -134,7 +143,7 @@ impl Families {
         Ok(())
     }
 
-    /// Removes a family with all its cells.
+    /// Removes a family with all its cells. [`crate::WideTable::undrop_family`] can bring it back for a while.
     ///
     /// # Errors
     /// `TABLE_NOT_FOUND` if there is no such family.
@@ -176,6 +185,33 @@ impl Families {
     pub(crate) fn definition(&self, version: u64) -> Definition {
         let bytes: Bytes = encode(&(FORMAT, self));
         Definition { version, ..Definition::new(WIDE, DEFINITION, bytes) }
+    }
+}
+
+/// A dropped family, whose cells stay at least until the end of a grace period.
+#[derive(BorshSerialize, BorshDeserialize)]
+pub(crate) struct Dropped {
+    pub id: u32,
+    pub family: Family,
+    pub until_ms: u64,
+}
+
+impl Dropped {
+    /// Those of a table, oldest first. Some may have returned, or failed to be dropped.
+    pub(crate) fn within(definitions: &Definitions) -> Vec<Self> {
+        let bytes =
+            definitions.get(WIDE, DROPPED).and_then(|definition| definition.bytes.strip_prefix(&[FORMAT]));
+        bytes.and_then(|bytes| borsh::from_slice(bytes).ok()).unwrap_or_default()
+    }
+
+    /// The definition that adds `new` to those of a table. It forgets the oldest beyond [`FAMILIES_MAX`].
+    pub(crate) fn definition(definitions: &Definitions, new: Vec<Self>) -> Definition {
+        let mut all = Self::within(definitions);
+        all.retain(|old| new.iter().all(|new| new.id != old.id));
+        all.extend(new);
+        let version = definitions.get(WIDE, DROPPED).map_or(0, |present| present.version);
+        let newest = &all[all.len().saturating_sub(FAMILIES_MAX)..];
+        Definition { version, ..Definition::new(WIDE, DROPPED, encode(&(FORMAT, newest))) }
     }
 }
 

@@ -421,6 +421,22 @@ mod tests {
     }
 
     #[test]
+    fn a_former_retention_holds_the_floor_until_its_time() {
+        use ebla_kernel::definition::{self, Definition, FORMER_RETENTION};
+        let content = [6_000, 3_000].map(u64::to_be_bytes).concat();
+        let former =
+            ebla_proto::definition::to_wire(&Definition::new(definition::TABLE, FORMER_RETENTION, content));
+        let spec = Some(v1::TableSpec { retention_ms: 1_000, ..Default::default() });
+        let table =
+            v1::Table { id: 1, name: "t".into(), spec, definitions: vec![former], ..Default::default() };
+        let routes = Some(v1::RouteMap { version: 1, tables: vec![table], ..Default::default() });
+        let cache = RouteCache::default();
+        let _ = cache.take(v1::WatchRoutesResponse { full: true, routes, ..Default::default() });
+        let floor = |ms| floors(&cache.now(), |_| Hlc::new(ms, 0), |_| Hlc::MAX, &BTreeMap::new())[&TABLE];
+        assert_eq!([5_999, 6_000].map(floor), [2_999, 5_000].map(|ms| TableGarbage::Below(Hlc::new(ms, 0))));
+    }
+
+    #[test]
     fn a_backup_holds_only_its_tables() {
         let at = |ms| Hlc::new(ms, 0);
         let tables = (1..).zip(["a", "b", "ebla.feeds"]);

@@ -13,7 +13,7 @@ pub async fn run(global: &Global, command: Schedule) -> anyhow::Result<()> {
     match command {
         Schedule::Set(mut args) => {
             let context = context(global, args.wait).await?;
-            args.consent = consent(args.consent, schedule::loss(&context, &args).await?)?;
+            args.consent = consent(args.consent, schedule::loss(&context, &args)).await?;
             let schedule = schedule::set(&context, &args).await?;
             out.one(&schedule, || {
                 let rounds = if schedule.continuous { ", and its changes every second" } else { "" };

@@ -1,10 +1,11 @@
 //! Creates a wide table, and reads and changes its families.
 
 use super::WideTable;
-use crate::family::{Families, Family, WIDE};
+use crate::family::{Dropped, Families, Family, WIDE};
 use crate::key::{GROUPS, HeadKey};
 use ebla_client::{Error, Reason, v1};
 use ebla_kernel::definition::{self, Definition, TABLE};
+use ebla_kernel::meta::ClusterVersion;
 use ebla_proto::definition::{definitions, to_wire};
 
 impl WideTable {
@@ -63,25 +64,12 @@ impl WideTable {
                 );
                 return Err(Error::new(Reason::TableProtected, hint));
             }
-            let is_stricter = |(id, old): (u32, &Family)| {
-                families.with_id(id).is_some_and(|new| new.rule.is_stricter_than(&old.rule))
-            };
-            if before.with_ids().any(is_stricter) {
-                // A master of release 0.5.0 stores it as it is, and only with the present version.
-                let present = definitions(&table).get(TABLE, definition::GRACE).cloned();
-                let grace = present.unwrap_or_else(|| Definition::new(TABLE, definition::GRACE, ""));
-                let definition = Some(to_wire(&grace));
-                match admin
-                    .define(v1::DefineRequest { table: table.name.clone(), definition, remove: false })
-                    .await
-                {
-                    Err(error) if error.reason() == Reason::ConditionFailed => continue,
-                    begun => drop(begun?),
-                }
+            match self.keep_cells(&table, &before, &families).await {
+                Err(error) if error.reason() == Reason::ConditionFailed => continue,
+                kept => kept?,
             }
             let version = Families::within(&definitions(&table)).map_or(0, |(_, version)| version);
-            let definition = Some(to_wire(&families.definition(version)));
-            match admin.define(v1::DefineRequest { table: table.name, definition, remove: false }).await {
+            match self.define(&table, &families.definition(version)).await {
                 // The change that came first may be this one, if an answer was lost.
                 Err(error) if error.reason() == Reason::ConditionFailed => {
                     tried = (!error.is_definite()).then_some(families);
@@ -89,5 +77,73 @@ impl WideTable {
                 defined => return defined,
             }
         }
+    }
+
+    /// Brings back the family that was dropped last with this `name`, with its cells. It is then called `new_name`.
+    ///
+    /// # Errors
+    /// As [`Self::change_families`] and [`Families::create`]; `TABLE_NOT_FOUND` if its cells may have been removed.
+    pub async fn undrop_family(&self, name: &str, new_name: &str) -> Result<v1::Table, Error> {
+        let gone = || {
+            let hint = format!(
+                "table {:?} has no dropped family {name:?} that can return: restore a backup, see `ebla backup list`",
+                self.name
+            );
+            Error::new(Reason::TableNotFound, hint)
+        };
+        let table = self.client.admin().table(&self.name).await?;
+        let (families, known) = (Families::of(&table)?, definitions(&table));
+        let is_wanted = |it: &Dropped| it.family.name == name && families.is_dropped(it.id);
+        let Dropped { id, family, until_ms } =
+            Dropped::within(&known).into_iter().rfind(is_wanted).ok_or_else(gone)?;
+        let until_ms = until_ms.min(known.grace_until_ms());
+        // The first period may end before the leaders know the family again. The second must begin within it.
+        if self.client.now(&self.name).await?.ms() >= until_ms {
+            return Err(gone());
+        }
+        self.begin_grace(&table).await?;
+        if self.client.now(&self.name).await?.ms() >= until_ms {
+            return Err(gone());
+        }
+        let family = Family { name: new_name.to_owned(), ..family };
+        self.change_families(|families| match families.is_dropped(id) {
+            true => families.insert(id, family.clone()),
+            false => Err(gone()),
+        })
+        .await
+    }
+
+    /// Prepares a change that hides cells, so that it can be taken back.
+    async fn keep_cells(&self, table: &v1::Table, before: &Families, after: &Families) -> Result<(), Error> {
+        let hides_cells = |(id, old): (u32, &Family)| {
+            after.with_id(id).is_none_or(|new| new.rule.is_stricter_than(&old.rule))
+        };
+        if !before.with_ids().any(hides_cells) {
+            return Ok(());
+        }
+        let known = definitions(&self.begin_grace(table).await?);
+        let dropped: Vec<_> = (before.with_ids().filter(|(id, _)| after.is_dropped(*id)))
+            .map(|(id, family)| Dropped { id, family: family.clone(), until_ms: known.grace_until_ms() })
+            .collect();
+        if dropped.is_empty() {
+            return Ok(());
+        }
+        // A tablet server of release 0.5.0 removes the cells at once.
+        match self.client.admin().status().await {
+            Ok(status) if status.cluster_version < ClusterVersion::SIXTH.0 => Ok(()),
+            Err(error) if error.reason() != Reason::PermissionDenied => Err(error),
+            Ok(_) | Err(_) => self.define(table, &Dropped::definition(&known, dropped)).await.map(drop),
+        }
+    }
+
+    async fn begin_grace(&self, table: &v1::Table) -> Result<v1::Table, Error> {
+        // A master of release 0.5.0 stores it as it is, and only with the present version.
+        let present = definitions(table).get(TABLE, definition::GRACE).cloned();
+        self.define(table, &present.unwrap_or_else(|| Definition::new(TABLE, definition::GRACE, ""))).await
+    }
+
+    async fn define(&self, table: &v1::Table, definition: &Definition) -> Result<v1::Table, Error> {
+        let (table, definition) = (table.name.clone(), Some(to_wire(definition)));
+        self.client.admin().define(v1::DefineRequest { table, definition, remove: false }).await
     }
 }
