@@ -421,6 +421,18 @@ async fn a_scan_sees_the_writes_of_a_leader_that_does_not_tell_its_time() {
 }
 
 #[tokio::test]
+async fn a_scan_waits_for_a_leader_whose_clock_is_far_ahead() {
+    let fake = Fake::start(2, &["h"]);
+    let names = fill(&fake);
+    let client = connect(&fake).await;
+    let ahead = ebla_kernel::hlc::Hlc::new(100 * CLOCK_OFFSET_MS_MAX, 0).0;
+    let reached = Instant::now() + Duration::from_millis(CLOCK_OFFSET_MS_MAX);
+    fake.faults(Faults { ahead: Some((ahead, reached)), ..Faults::default() });
+    assert_eq!(keys(&client, Scan::all()).await, names);
+    assert_eq!(fake.state.lock().unwrap().scanned_at.last(), Some(&ahead));
+}
+
+#[tokio::test]
 async fn a_short_scan_is_one_call() {
     let fake = Fake::start(2, &["h"]);
     let names = fill(&fake);

@@ -19,6 +19,7 @@ use crate::store::scan::{Order, PageLimits, Projection, Row};
 use crate::store::user_key;
 use crate::tablets::TabletHandle;
 use bytes::Bytes;
+use ebla_kernel::definition::Definitions;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TabletId;
 use ebla_kernel::key::successor;
@@ -122,14 +123,7 @@ impl Trimmer {
         }
         let at = closed_at(&self.node, tablet, Hlc::MIN).await?;
         let _pin = self.node.pin(&limited.table, at)?;
-        let since_ms = at.ms().saturating_sub(LANE_LOOK_BACK_MS);
-        let is_lowered_lately = limited.table.definitions.grace_until_ms() > since_ms;
-        let mut counts = match self.tablets.remove(&tablet.id) {
-            Some(counts) if counts.bytes_max == bytes_max => counts,
-            None if !is_lowered_lately => Counts::new(bytes_max, Hlc::new(since_ms, 0)),
-            // Under another limit, every lane may be too large.
-            Some(_) | None => Counts::new(bytes_max, Hlc::MIN),
-        };
+        let mut counts = resume(self.tablets.remove(&tablet.id), bytes_max, &limited.table.definitions, at);
         let mut rest = Some(tablet.range.clone());
         while let Some(range) = rest {
             let (node, tablet) = (Arc::clone(&self.node), Arc::clone(tablet));
@@ -315,11 +309,38 @@ fn failed(error: &JoinError) -> ApiError {
     ApiError::new(Reason::Internal, format!("counting messages failed: {error}"))
 }
 
+/// The counts with which a look at `at` begins.
+fn resume(known: Option<Counts>, bytes_max: u64, definitions: &Definitions, at: Hlc) -> Counts {
+    let since_ms = at.ms().saturating_sub(LANE_LOOK_BACK_MS);
+    let is_lowered_lately = definitions.grace_until_ms() > since_ms;
+    match known {
+        Some(counts) if counts.bytes_max == bytes_max => counts,
+        None if !is_lowered_lately => Counts::new(bytes_max, Hlc::new(since_ms, 0)),
+        // Under another limit, every lane may be too large.
+        Some(_) | None => Counts::new(bytes_max, Hlc::MIN),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::logs::tests::{Server, message};
     use ebla_kernel::op::Change;
+
+    #[test]
+    fn a_lower_limit_reaches_quiet_lanes_after_its_grace_period() {
+        use ebla_kernel::definition::{Definition, GRACE, TABLE};
+        let until_ms = 3 * LANE_LOOK_BACK_MS;
+        let grace = Definition::new(TABLE, GRACE, [until_ms, 2_000].map(u64::to_be_bytes).concat());
+        let (lowered, at) = (Definitions::from_iter([grace]), Hlc::new(until_ms, 0));
+        let limits = [until_ms - 1, until_ms].map(|now_ms| lowered.lane_limit(Some(1_000), now_ms));
+        assert_eq!(limits, [Some(2_000), Some(1_000)]);
+        // Neither the leader that has counted by the former limit nor a new one skips old messages.
+        for known in [Some(Counts::new(2_000, at)), None] {
+            assert_eq!(resume(known, 1_000, &lowered, at).upto, Hlc::MIN);
+        }
+        assert_eq!(resume(None, 1_000, &Definitions::default(), at).upto.ms(), 2 * LANE_LOOK_BACK_MS);
+    }
 
     /// An idle topic costs no memory, and a new leader does not read again what a row says.
     #[test]

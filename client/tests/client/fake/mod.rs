@@ -48,6 +48,8 @@ pub struct Faults {
     pub vanished: Option<u64>,
     /// Until then, the clock of server 1 is behind the last write.
     pub lags_until: Option<Instant>,
+    /// Server 2 tells this time, and the others tell it only from that instant on.
+    pub ahead: Option<(u64, Instant)>,
     /// Servers know no scans in frames, and masters no list of masters, as those of older releases.
     pub old_release: bool,
     /// Servers take no frames of a client whose token was revoked.
@@ -358,7 +360,9 @@ impl Server {
         let mut state = self.state.lock().unwrap();
         state.scanned_at.push(request.at_ts);
         let lags = self.id == 1 && state.faults.lags_until.is_some_and(|until| Instant::now() < until);
-        let ts = if request.at_ts == 0 { state.clock - u64::from(lags) } else { request.at_ts };
+        let ahead = state.faults.ahead.filter(|(_, from)| self.id == 2 || Instant::now() >= *from);
+        let now = ahead.map_or(state.clock - u64::from(lags), |(ts, _)| ts);
+        let ts = if request.at_ts == 0 { now } else { request.at_ts };
         let inside = |key: &Bytes| {
             let resumed = |key: &Bytes| {
                 request.resume.is_empty()
