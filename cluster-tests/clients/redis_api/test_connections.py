@@ -78,7 +78,7 @@ def test_patterns_hear_the_scripts_and_transactions_of_every_tablet(port):
     subscriber = Connection(port.address).call("psubscribe n*", "subscribe news")
     for number, key in enumerate("ab"):
         assert client.eval(f"redis.call('publish', 'news', '<{number}>') return 7", 1, key) == 7
-        assert client.pipeline().incr(key).publish("notes", f"<{number}>").execute() == [1, 0]
+        assert client.pipeline().incr(key).publish("notes", f"<{number}>").execute() == [1, number]
     client.publish("notes", "end")
     assert subscriber.hears("end") and elements(subscriber.received) == [0, 0, 0, 1, 1, 1]
 

@@ -147,6 +147,25 @@ def test_a_script_keeps_its_writes_after_an_error_and_leaves_nothing_in_the_sand
     assert b"stack limit" in transcript(port.address, b"eval 'local t = {} t[1] = t return t' 0\r\n")
 
 
+def test_exec_fails_if_a_watched_key_came_and_went_in_a_large_flush(port):
+    client = port.table()
+    with client.pipeline() as watcher:
+        watcher.watch("brief")
+        client.mset({str(key): 1 for key in range(5_000)} | {"brief": 1})
+        client.flushdb()
+        watcher.multi()
+        with pytest.raises(redis.WatchError):
+            watcher.incr("n").execute()
+
+
+def test_dbsize_is_exact_where_info_estimates(port):
+    client, count = port.table(), 101_001
+    for start in range(0, count, 30_000):
+        client.mset({str(key): 1 for key in range(start, min(count, start + 30_000))})
+    client.set("expired", 1, px=1)
+    wait(lambda: client.dbsize() == count)
+
+
 def test_messages_and_expiries_reach_subscribers_and_a_slow_one_is_closed(port):
     client = port.table()
     client.config_set("notify-keyspace-events", "Ex")
@@ -154,7 +173,8 @@ def test_messages_and_expiries_reach_subscribers_and_a_slow_one_is_closed(port):
     subscriber.psubscribe("n*s", "__keyevent@0__:*")
     assert [subscriber.get_message(timeout=TIMEOUT_S)["data"] for _ in range(2)] == [1, 2] and slow.recv(99)
     assert client.publish("news", "one") == 2
-    client.pipeline().publish("news", "two").set("session", 1, px=1).execute()
+    replies = client.pipeline().get("a").publish("news", "two").publish("b", 1).set("session", 1, px=1).execute()
+    assert replies == [None, 2, 0, True]
     assert [subscriber.get_message(timeout=TIMEOUT_S)["data"] for _ in range(3)] == [b"one", b"two", b"session"]
     assert any(client.publish("flood", bytes(500_000)) == 0 for _ in range(400))
 

@@ -1,6 +1,9 @@
 """An import touches only what it names and reports what it leaves out. An export gives Redis the same keys."""
 
+import select
+import socket
 import subprocess
+import threading
 from pathlib import Path
 
 import pytest
@@ -8,7 +11,7 @@ import pytest
 from harness import TIMEOUT_S, directory, free_addresses, shared, size, wait
 from harness.client import environment
 
-from .ports import Port, connect, real_redis
+from .ports import Port, connect, real_redis, send
 
 IMPORT = "redis", "import", "redis"
 
@@ -51,6 +54,27 @@ def test_an_import_keeps_expiry_times(port):
     source.execute_command("acl", "setuser", "default", "-pexpiretime")
     port.ebla(*IMPORT, "--from", f"redis://{address}", "--replace")
     assert abs(target.pexpiretime(1) - expiry_ms) < TIMEOUT_S * 1_000
+
+
+@pytest.mark.parametrize("command", ["get", "incr"])
+def test_an_import_reports_the_writes_that_a_save_hides(port, command):
+    new_table(port)
+    address, _ = real_redis()
+    source = connect(address)
+    assert source.set("n", 1)
+
+    def relay(listener):
+        with listener.accept()[0] as near, send(address, b"") as far:
+            ends = {near: far, far: near}
+            while data := (end := select.select(list(ends), [], [])[0][0]).recv(65_536):
+                if b"\r\nscan\r\n" in data:
+                    assert source.execute_command(command, "n") and source.save()
+                ends[end].sendall(data)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=relay, args=[listener], daemon=True).start()
+        done = port.run(*IMPORT, "--from", f"redis://127.0.0.1:{listener.getsockname()[1]}")
+    assert (done.returncode, "its writers" in done.stdout) == ((1, True) if command == "incr" else (0, False))
 
 
 def test_a_table_is_not_imported_into_itself(port):

@@ -43,7 +43,7 @@ def test_a_load_gives_the_rows_of_copy(dev):
         with db.cursor().copy(f"COPY {copied} ({FILE.split()[0]}) FROM STDIN CSV HEADER") as copy:
             copy.write(FILE)
         db.execute(f"INSERT INTO {copied} (nick) VALUES (DEFAULT), (NULL)")
-        assert load(dev, loaded, FILE, "--dry-run") == load(dev, loaded, FILE) == []
+        assert load(dev, loaded, FILE, "--dry-run") == [2] and load(dev, loaded, FILE, "--round") == []
         assert load(dev, loaded, '{}\n{"nick": null}\n', kind="jsonl") == []
         expected, found = (db.execute(f"SELECT t::text FROM {table} t ORDER BY id").fetchall() for table in tables)
         assert found == expected
@@ -61,7 +61,7 @@ def test_other_typed_tables_keep_the_rules_for_spreadsheets(dev):
         assert dev.rows(f"SELECT nick FROM {table}") == [[None]]
     dev.ebla("sql", f"CREATE TABLE plain ({columns}, PRIMARY KEY (id))")
     dev.ebla("sql", "ALTER TABLE plain ADD COLUMN more text")
-    assert load(dev, "plain", text) == []
+    assert load(dev, "plain", text, "--round") == []
     assert dev.rows("SELECT nick, price FROM plain ORDER BY id") == [["", "1.00"], ["x", "1.01"]]
 
 
@@ -180,6 +180,41 @@ def test_a_cell_that_could_be_two_values_is_rejected(dev):
     text = "id\tt\tkg\tb\n1\tC:\\temp\t\t\n2\t\t1,250\t\n3\t\t\t89504E47\n4\t\t1.250\t\n"
     assert load(dev, "doubts", text, kind="tsv") == [2, 3, 4]
     assert load(dev, "doubts", text, "--escapes", "none", "--decimal", "point", "--binary", "hex", kind="tsv") == []
+
+
+def test_a_value_loses_digits_only_if_that_is_allowed(dev):
+    columns = "n numeric(6,2), r real, d float8, ts timestamp, day date, ns numeric(6,2)[]"
+    dev.connect().execute(f"CREATE TABLE digits (id int PRIMARY KEY, {columns})")
+    cells = [
+        ("n", "1.5000", "1.005"),
+        ("r", "0.100000001", "16777217"),
+        ("d", "0.30000000000000004", "9007199254740993"),
+        ("ts", "2026-03-01 10:00:00.1234560", "2026-03-01 10:00:00.1234567"),
+        ("day", "2026-03-01 00:00:00", "2026-03-01 10:00:00"),
+        ("ns", '"{1.50,NULL,2}"', '"{1.5,1.005}"'),
+    ]
+    for name, exact, rounded in cells:
+        text = f"id,{name}\n1,{exact}\n2,{rounded}\n"
+        assert load(dev, "digits", text, "--replace") == [3], name
+        assert load(dev, "digits", text, "--replace", "--round") == [], name
+    text = '{"id":3,"r":0.5}\n{"id":4,"r":16777217}\n{"id":5,"d":9007199254740993}\n'
+    assert load(dev, "digits", text, kind="jsonl") == [2, 3]
+    assert load(dev, "digits", text, "--round", kind="jsonl") == []
+
+
+def test_a_word_that_could_be_null_is_rejected(dev):
+    dev.connect().execute("CREATE TABLE lands (code text PRIMARY KEY, region text, n int)")
+    text = 'code,region,n\nNA,"NA",NA\nUS,NA,1\nXX,NULL,2\n'
+    assert load(dev, "lands", text) == [3, 4]
+    assert load(dev, "lands", text, "--null", "") == []
+    assert load(dev, "lands", "code,region\nYY,NA\n", "--null", "NA") == []
+    assert dev.rows("SELECT region FROM lands ORDER BY code") == [["NA"], ["NA"], ["NULL"], [None]]
+
+
+def test_two_stray_quotes_merge_no_rows(dev):
+    dev.ebla("table", "create", "pipes")
+    text = 'key,size\na,"1\nb,5"\n'
+    assert load(dev, "pipes", text) == [2] and load(dev, "pipes", text, "--trust-quotes") == []
 
 
 def test_defaults_are_computed_in_the_database_of_the_table(dev):

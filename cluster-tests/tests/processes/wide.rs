@@ -4,13 +4,13 @@ use anyhow::{Context as _, Result};
 use ebla_client::{Hlc, Reason, v1};
 use ebla_cluster_tests::backups::url;
 use ebla_cluster_tests::cli::{Cli, exit};
-use ebla_cluster_tests::cluster::Dev;
+use ebla_cluster_tests::cluster::{Dev, eventually};
 use ebla_tiers::DEADLINE;
 use ebla_wide::limits::{QUALIFIER_BYTES_MAX, ROW_KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use ebla_wide::{Cells, Filter, Mutation, ReadRows, RowWrite, Time, WideClient as _};
 use serde_json::json;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, Runtime};
 
 /// Runs a command whose arguments have no spaces, and gives its output.
 pub fn run(cli: &Cli, command: &str) -> String {
@@ -210,6 +210,26 @@ fn batches_merge_their_cells_into_rows_that_are_not_cached() -> Result<()> {
         let cells = runtime.block_on(scan.next_row())?.context("a row is missing")?.cells;
         assert_eq!(cells.len(), 1 + usize::from(row % 2 == 0 && row / 100 != 1), "row {row}");
     }
+    Ok(())
+}
+
+#[test]
+fn a_scan_that_has_lost_its_pin_fails() -> Result<()> {
+    // The task of the pin runs only while this runtime is in a call.
+    let (dev, runtime) = (Dev::with_servers(1)?, Builder::new_current_thread().enable_all().build()?);
+    let cli = dev.cli();
+    create(&cli, "--split-at b --retention 300ms");
+    run(&cli, "set t a v --column f:x");
+    run(&cli, "set t b v --column f:x");
+    let table = runtime.block_on(dev.connect(DEADLINE))?.wide("t");
+    let mut scan = table.scan(ReadRows::all())?;
+    let first = runtime.block_on(scan.next_row());
+    let at = scan.timestamp().context("the scan has no timestamp")?.0.to_string();
+    eventually("the retention passes", DEADLINE, || {
+        cli.run(&["get", "t", "b", "--at", &at]).code != exit::OK
+    })?;
+    let second = first.and_then(|_| runtime.block_on(scan.next_row()));
+    assert_eq!(second.err().map(|error| error.reason()), Some(Reason::TimestampOutOfRange));
     Ok(())
 }
 

@@ -37,6 +37,9 @@ pub struct Load {
     /// Accept a quoted CSV cell whose lines look like rows; default: reject it, because stray quotes make such cells
     #[arg(long)]
     pub trust_quotes: bool,
+    /// Round numbers and times that have more digits than their column keeps; default: reject such lines
+    #[arg(long)]
+    pub round: bool,
     /// The decimal sign of numbers such as 1,234, for a table with a schema; default: reject those that could have either
     #[arg(long, value_parser = parse::decimal_sign, value_name = "point|comma")]
     pub decimal: Option<bool>,

@@ -1,4 +1,4 @@
-//! Reads a CSV cell for its column. What could be two values is refused, and a value that loses digits gets a note.
+//! Reads a CSV cell for its column. What could be two values is refused, and so is a value that would lose digits.
 //!
 //! A cell of an SQL table is read as `COPY` does, unless spreadsheets give its text another meaning.
 
@@ -10,6 +10,9 @@ use ebla_sql::LoadTarget;
 /// Words that other programs write for a missing value.
 const NULL_MARKS: [&str; 5] = ["NULL", "\\N", "NA", "N/A", "#N/A"];
 
+/// The significant digits that the exact decimal of a float can have.
+const FLOAT_DIGITS_MAX: usize = 767;
+
 /// How a file writes its cells.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Style {
@@ -18,8 +21,8 @@ pub struct Style {
     pub assumes_point: bool,
     /// Whether binary values are hexadecimal, and not base64. None if that is not known.
     pub has_hex: Option<bool>,
-    /// Whether it is certain that a word such as `NULL` is text.
-    pub knows_null: bool,
+    /// Whether a value may lose digits.
+    pub rounds: bool,
     /// Whether an empty cell is an empty text.
     pub keeps_empty: bool,
     /// Whether the table is one of SQL.
@@ -31,7 +34,7 @@ type Read = (Datum<'static>, Option<Oddity>);
 
 /// The value of a cell that is not NULL.
 pub fn read(text: &str, column: &Column, style: Style) -> Result<Read, String> {
-    let (kind, name) = (&column.kind, || column.name.clone());
+    let kind = &column.kind;
     if kind.is_number() && style.assumes_point && text.contains(',') {
         Datum::from_cell(text, kind, CellStyle::default())?;
     }
@@ -45,10 +48,7 @@ pub fn read(text: &str, column: &Column, style: Style) -> Result<Read, String> {
         "" if kind.is_string() && style.keeps_empty => (Datum::Text("".into()), None),
         _ => (Datum::from_cell(text, kind, style.sheet)?, None),
     };
-    let is_mark = kind.is_string() && !style.knows_null && NULL_MARKS.contains(&text);
-    let oddity = oddity.or_else(|| is_mark.then(|| Oddity::MarkAsText(name())));
-    let oddity =
-        oddity.or_else(|| is_rounded(text, &value, kind, style.sheet).then(|| Oddity::Rounded(name())));
+    check_digits(text, &value, kind, style)?;
     Ok((value, oddity))
 }
 
@@ -124,28 +124,73 @@ fn binary(text: &str, column: &Column, style: Style) -> Result<Option<Read>, Str
     }
 }
 
-/// Whether a value lacks digits of its cell, or its time of day.
-fn is_rounded(text: &str, value: &Datum<'_>, kind: &Type, style: CellStyle) -> bool {
+/// Whether a value of this type can have fewer digits than its text.
+pub fn may_round(kind: &Type) -> bool {
+    let kind = kind.element();
+    matches!(kind, Type::Decimal(..) | Type::Numeric | Type::Real | Type::Double | Type::Date)
+        || has_clock(kind)
+}
+
+fn has_clock(kind: &Type) -> bool {
+    matches!(kind, Type::Time | Type::Timestamp | Type::Timestamptz | Type::Interval)
+}
+
+/// Refuses a value that lacks digits of its text, or its time of day, unless the user allows that.
+pub fn check_digits(text: &str, value: &Datum<'_>, kind: &Type, style: Style) -> Result<(), String> {
+    if style.rounds || value.is_null() || !may_round(kind) {
+        return Ok(());
+    }
+    let stored = value.text(kind);
+    let differs = |(text, stored): (&str, &str)| is_rounded(text, stored, kind.element(), style.sheet);
+    let is_changed = match kind {
+        Type::Array(_) => elements(text).zip(elements(&stored)).any(differs),
+        _ => differs((text, &stored)),
+    };
+    if is_changed {
+        return Err("would lose digits or a time of day: widen its type, or give --round".to_owned());
+    }
+    Ok(())
+}
+
+/// The elements of an array of numbers or times, in JSON or as PostgreSQL writes it.
+fn elements(array: &str) -> impl Iterator<Item = &str> {
+    let without_bounds = array.rsplit('=').next().unwrap_or_default();
+    without_bounds
+        .split(',')
+        .map(|element| element.trim_matches(|c: char| c.is_whitespace() || "{}[]\"".contains(c)))
+}
+
+/// The significant digits of a number, whatever its decimal sign and exponent.
+fn digits(number: &str) -> String {
+    let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
+    mantissa.replace(|c: char| !c.is_ascii_digit(), "").trim_matches('0').to_owned()
+}
+
+fn is_rounded(text: &str, stored: &str, kind: &Type, style: CellStyle) -> bool {
     fn fraction(text: &str) -> &str {
         let rest = text.rsplit_once('.').map_or("", |(_, rest)| rest);
         rest[..rest.bytes().take_while(u8::is_ascii_digit).count()].trim_end_matches('0')
     }
-    let has_other_fraction =
-        |text: &str| !fraction(text).is_empty() && fraction(text) != fraction(&value.text(kind));
-    let number = |text: &str| text.trim().parse::<f64>().ok().filter(|it| it.is_finite()).map(|it| it + 0.0);
-    match kind {
-        Type::Decimal(..) | Type::Numeric | Type::Real if style.has_decimal_comma == Some(false) => {
-            let Some(given) = number(text) else { return false };
-            let is_positional = *kind != Type::Real && !text.contains(['e', 'E']);
-            number(&value.text(kind)).map(f64::to_bits) != Some(given.to_bits())
-                || (is_positional && has_other_fraction(text))
-        }
-        Type::Time | Type::Timestamp | Type::Timestamptz | Type::Interval => {
-            text.split_once(':').is_some_and(|(_, clock)| has_other_fraction(clock))
-        }
-        Type::Date => text.contains(':') && Datum::from_cell(text, kind, style).is_err(),
-        _ => false,
+    if *kind == Type::Date {
+        return text.contains(':') && Datum::from_cell(text, kind, style).is_err();
     }
+    if has_clock(kind) {
+        let given = text.split_once(':').map_or("", |(_, clock)| fraction(clock));
+        return !given.is_empty() && given != fraction(stored);
+    }
+    let given = digits(text);
+    let is_decimal = !text.contains(|c: char| c.is_ascii_alphabetic() && !"eE".contains(c));
+    // Some programs print more digits of a float than its shortest text has.
+    let is_longer_text = || {
+        let float = match kind {
+            Type::Real => stored.parse::<f32>().ok().map(f64::from),
+            Type::Double => stored.parse().ok(),
+            _ => None,
+        };
+        let places = given.len().saturating_sub(1).min(FLOAT_DIGITS_MAX);
+        float.is_some_and(|float| digits(&format!("{float:.places$e}")) == given)
+    };
+    is_decimal && given != digits(stored) && !is_longer_text()
 }
 
 #[cfg(test)]
@@ -158,27 +203,32 @@ mod tests {
         style.sheet.has_decimal_comma = Some(false);
         for (text, kind, expected) in [
             ("", Type::Text, Some(("\"\"", false))),
-            ("NULL", Type::Text, Some(("\"NULL\"", true))),
+            ("NULL", Type::Text, Some(("\"NULL\"", false))),
             ("", Type::Bytea, Some(("\"\"", false))),
             ("", Type::Integer, Some(("null", false))),
             ("1,250", Type::Integer, None),
             ("1,250", Type::Numeric, None),
             ("1.250", Type::Numeric, Some(("\"1.250\"", false))),
             ("1,250,000", Type::Integer, Some(("1250000", false))),
-            ("16777217", Type::Real, Some(("16777216", true))),
+            ("16777217", Type::Real, None),
+            ("0.100000001", Type::Real, Some(("0.1", false))),
+            ("9007199254740993", Type::Double, None),
+            ("0.10000000000000001", Type::Double, Some(("0.1", false))),
+            ("1.0050", Type::Decimal(6, 2), None),
+            ("150e-2", Type::Decimal(6, 2), Some(("\"1.50\"", false))),
             ("01/02/2026", Type::Date, None),
             ("epoch", Type::Date, Some(("\"1970-01-01\"", false))),
             ("today", Type::Date, None),
             ("NA", Type::Date, Some(("null", false))),
             ("2026-03-01 00:00:00", Type::Date, Some(("\"2026-03-01\"", false))),
-            ("2026-03-01 10:00:00", Type::Date, Some(("\"2026-03-01\"", true))),
+            ("2026-03-01 10:00:00", Type::Date, None),
             ("YWJj", Type::Bytea, Some(("\"YWJj\"", true))),
             ("0x6162636465", Type::Bytea, Some(("\"YWJjZGU=\"", false))),
             ("X'616263'", Type::Bytea, Some(("\"YWJj\"", false))),
             ("61626364", Type::Bytea, None),
             ("0x61626", Type::Bytea, None),
             ("2026-01-01T12:00:00+02:00", Type::Timestamp, Some(("\"2026-01-01T10:00:00Z\"", true))),
-            ("2026-01-01 12:00:00.1234561", Type::Timestamp, Some(("\"2026-01-01T12:00:00.123456Z\"", true))),
+            ("2026-01-01 12:00:00.1234561", Type::Timestamp, None),
         ] {
             let read = read(text, &Column::new("c", kind.clone()), style).ok();
             let read = read.map(|(value, note)| (value.json(&kind), note.is_some()));

@@ -70,6 +70,11 @@ impl<R: BufRead> CsvRows<R> {
             );
         }
         let is_header = self.is_header(&cells);
+        if let Some(word) = self.doubtful_word().filter(|_| !is_header) {
+            return Err(format!(
+                "{word} could be a text or NULL: give --null '' for a text, or --null {word}"
+            ));
+        }
         if is_header && !layout.header_fits {
             self.repeats_header = true;
             return Ok(None);
@@ -149,6 +154,15 @@ impl<R: BufRead> CsvRows<R> {
             );
         }
         Ok((values, all))
+    }
+
+    /// A cell such as `NA` whose column takes both readings.
+    fn doubtful_word(&self) -> Option<&str> {
+        let (records, layout) = (&self.records, &self.layout);
+        let cells = records.cells().zip(&layout.optional_texts).enumerate();
+        let bare = cells.filter(|(at, (_, is_optional))| **is_optional && !records.is_quoted(*at));
+        bare.filter_map(|(_, (cell, _))| std::str::from_utf8(cell).ok())
+            .find(|text| layout.dialect.may_be_null(text))
     }
 
     /// Whether `COPY` makes a row of a blank record: it has all cells, and its key is not NULL.
@@ -380,7 +394,9 @@ mod tests {
         assert_eq!(lines("key,v\n\"a,1\nb,2\nc,5\"\n"), [(2, None), (3, some("2")), (4, some("5\""))]);
         assert_eq!(lines("key,v\na,\"1\nb,2\nc,5\"\nd,6\n"), [(2, None), (5, some("6"))]);
         assert_eq!(lines("key,v,w\r\na,\"1,x\r\nb,2\",y\r\n"), [(2, None)]);
-        for text in ["Dear Ann\nyes, gladly", "1 Main St\nSalem, OR\nUSA"] {
+        assert_eq!(lines("key,v\na,\"1\nb,5\"\n"), [(2, None)]);
+        assert_eq!(lines("key,v\na,\"1\nshort\nb,5\"\n"), [(2, None)]);
+        for text in ["Dear Ann,\nyes, gladly", "1 Main St\nSalem, OR\nUSA"] {
             assert_eq!(lines(&format!("key,v\na,\"{text}\"\n")), [(2, some(text))]);
         }
         let mut trusting = layout("key,v\n", Some("v"));

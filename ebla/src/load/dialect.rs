@@ -124,6 +124,11 @@ impl Dialect {
         Ok((Some(self.unescaped(text)?), oddity))
     }
 
+    /// Whether a cell without quotes is a word that some programs write for NULL, and nothing shows that this one does not.
+    pub fn may_be_null(&self, text: &str) -> bool {
+        matches!(text, "NULL" | "NA") && self.null.is_none() && !self.has_null_escape && !self.is_null(text)
+    }
+
     fn is_null(&self, text: &str) -> bool {
         match (&self.null, text) {
             (Some(mark), _) => mark == text,

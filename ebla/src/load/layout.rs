@@ -65,6 +65,8 @@ pub struct Layout {
     pub has_quoted_names: bool,
     /// Whether the first column has no name, and no place in the table.
     pub has_index: bool,
+    /// For each cell, whether its column takes both a text and NULL. It is empty without a schema.
+    pub optional_texts: Vec<bool>,
     pub dialect: Dialect,
     /// Whether `COPY` decides what is a row.
     pub follows_copy: bool,
@@ -289,6 +291,7 @@ fn layout_at(head: &[u8], line: u64, separator: u8, wanted: &Wanted) -> Option<L
         is_tsv: false,
         has_quoted_names: (0..names.len()).all(|at| records.is_quoted(at)),
         has_index: false,
+        optional_texts: Vec::new(),
         dialect: Dialect::default(),
         follows_copy: false,
         header_fits: false,

@@ -50,16 +50,12 @@ pub enum Oddity {
     QuotedNull(String),
     /// This word is read as NULL, and could be a text.
     ReadAsNull(String),
-    /// This text column gets a word that could stand for NULL.
-    MarkAsText(String),
     /// An empty cell is an empty text, and could stand for NULL.
     EmptyText,
     /// A TSV cell has lost quotes that it did not need.
     QuotesRemoved,
     /// A cell of this column is read as hexadecimal, and could be base64.
     ReadAsHex(String),
-    /// This column keeps fewer digits than the cell has.
-    Rounded(String),
     /// The first cell only counts the rows, and is not loaded.
     RowNumber,
     /// More than one of the others.
@@ -115,15 +111,8 @@ impl fmt::Display for Oddity {
             Self::ReadAsNull(mark) => {
                 return write!(f, "{mark} without quotes is read as NULL: if it is a text, give --null ''");
             }
-            Self::MarkAsText(column) => {
-                let how = "if it stands for NULL, name it with --null";
-                return write!(f, "column {column:?} gets a word such as NULL or NA as its text: {how}");
-            }
             Self::ReadAsHex(column) => {
                 return write!(f, "column {column:?} is read as hexadecimal: if it is not, give --binary base64");
-            }
-            Self::Rounded(column) => {
-                return write!(f, "column {column:?} keeps fewer digits than the cell has: widen its type");
             }
             Self::Several(all) => return all.iter().try_for_each(|one| write!(f, "{one}. ")),
             Self::EmptyText => "an empty cell of a text column is an empty text: if it is NULL, give --null ''",

@@ -294,19 +294,14 @@ impl<R: BufRead> Records<R> {
         lines > 2 && columns > 1 && 2 * rows() as u64 > lines
     }
 
-    /// Whether each line of a cell would be a row of `columns` cells without the quotes of that cell. One line break
-    /// and one separator are too common in text to count.
+    /// Whether the first and the last line of a cell would each be a row of `columns` cells without the quotes of that cell.
     pub fn merges_rows(&self, columns: usize) -> bool {
         let lines = self.lines.end - self.lines.start;
         let merges = |(at, cell): (usize, &[u8])| {
             let count = |line: &[u8]| line.split(|byte| *byte == self.separator).count();
             let mut lines = cell.split(|byte| matches!(byte, b'\r' | b'\n'));
             let (Some(first), Some(last)) = (lines.next(), lines.next_back()) else { return false };
-            let mut between = lines.filter(|line| !line.is_empty()).peekable();
-            (columns > 2 || between.peek().is_some())
-                && at + count(first) == columns
-                && count(last) == at + 1
-                && between.all(|line| count(line) == columns)
+            at + count(first) == columns && count(last) == at + 1
         };
         lines > 1 && columns > 1 && self.cells().enumerate().any(merges)
     }

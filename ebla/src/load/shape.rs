@@ -111,7 +111,7 @@ impl Shape {
             columns: Vec::new(),
         };
         let names_fields = args.key_field.is_some() || args.value_field.is_some();
-        let mut style = Style { has_hex: args.binary, ..Style::default() };
+        let mut style = Style { has_hex: args.binary, rounds: args.round, ..Style::default() };
         (style.sheet.has_decimal_comma, style.sheet.has_day_first) = (args.decimal, args.dates);
         let dialect = DialectFlags { null: args.null.clone(), has_escapes: args.escapes };
         let encoding = args.encoding;
@@ -246,7 +246,11 @@ impl Shape {
         if self.style.sheet.has_decimal_comma.is_none() && layout.separator != b';' {
             (self.style.sheet.has_decimal_comma, self.style.assumes_point) = (Some(false), true);
         }
-        self.style.knows_null = layout.dialect.null.is_some() || layout.has_quoted_names;
+        let is_optional_text = |name: &Name| {
+            let column = schema.fields().iter().find(|it| it.name.eq_ignore_ascii_case(&name.text));
+            column.is_some_and(|column| column.kind.is_string() && !column.not_null)
+        };
+        layout.optional_texts = layout.names.iter().map(is_optional_text).collect();
         (self.style.keeps_empty, self.style.follows_copy) = (layout.dialect.keeps_empty, layout.follows_copy);
         Ok((layout, text))
     }

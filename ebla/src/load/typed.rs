@@ -8,7 +8,7 @@ use super::oddity::Oddity;
 use super::row::{Line, Lines, LoadedRow, NO_KEY, Parsed};
 use bytes::Bytes;
 use ebla_client::Value;
-use ebla_schema::{Datum, Misfit, Schema, members};
+use ebla_schema::{Datum, Misfit, Schema, Type, members};
 use ebla_sql::LoadTarget;
 use ebla_sql::text::unquoted;
 use std::borrow::Cow;
@@ -151,9 +151,10 @@ impl Conversion {
             Values::Cells => self.style,
             Values::Objects if self.is_in_key(place) => {
                 let follows_copy = self.target.is_some() && json == "\"\"";
-                Style { knows_null: true, has_hex: Some(false), follows_copy, ..Style::default() }
+                Style { rounds: self.style.rounds, has_hex: Some(false), follows_copy, ..Style::default() }
             }
-            Values::Objects | Values::Final => return Ok(()),
+            Values::Objects => return self.check_member(&self.schema.fields()[place].kind, json),
+            Values::Final => return Ok(()),
         };
         if was_given && draft.columns.iter().any(|(other, _)| *other == place) {
             return Err("appears twice: remove one".to_owned());
@@ -170,6 +171,12 @@ impl Conversion {
         draft.columns.push((place, value));
         Oddity::add(&mut draft.oddity, oddity);
         Ok(())
+    }
+
+    /// Refuses a member that would lose digits. The schema finds those that do not fit at all.
+    fn check_member(&self, kind: &Type, json: &str) -> Result<(), String> {
+        let value = cell::may_round(kind).then(|| Datum::from_json(json, kind)).flatten();
+        value.map_or(Ok(()), |value| cell::check_digits(json.trim_matches('"'), &value, kind, self.style))
     }
 
     fn row(&self, Draft { key, base, columns, in_base, given, .. }: Draft) -> Result<LoadedRow, Misfit> {

@@ -1,7 +1,7 @@
 //! Loads a wide table from lines of JSON, as `ebla export` prints them. A line is one write.
 //!
-//! Unless the load may replace cells, it first reads the columns of a batch. A cell with a time must not change the cell
-//! of that time, and one without must not change the newest.
+//! Unless the load may replace cells, the leader refuses a line that would. A cell with a time must not change the
+//! cell of that time, and one without must not change the newest.
 
 use super::existing::cannot_compare;
 use super::{Account, Object, Shape, Source, json_lines};
@@ -10,11 +10,9 @@ use crate::exit::Failure;
 use crate::operations::cells::{Columns, refuse};
 use anyhow::Context as _;
 use bytes::Bytes;
-use ebla_client::{Error, Reason};
-use ebla_kernel::key::successor;
-use ebla_wide::limits::{QUALIFIER_BYTES_MAX, ROW_KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use ebla_wide::{Filter, Piece, ReadRows, RowWrite, Time, WideTable};
-use std::collections::{BTreeMap, HashMap, HashSet};
+use ebla_client::Reason;
+use ebla_wide::limits::VALUE_BYTES_MAX;
+use ebla_wide::{RowWrite, Time, WideTable};
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Read as _};
 use tokio::sync::mpsc;
 
@@ -107,21 +105,16 @@ fn read(file: Source, batches: &mpsc::Sender<Vec<Line>>) -> io::Result<()> {
 
 /// Writes a batch and counts its lines. The error is that of the first line that is neither written nor rejected.
 async fn write(table: Option<&WideTable>, batch: Vec<Line>, account: &mut Account) -> anyhow::Result<()> {
-    let replacing = if account.replaces { HashSet::new() } else { replacing(table, &batch).await? };
     let (mut lines, mut writes) = (Vec::new(), Vec::new());
     for Line { number, bytes, row } in batch {
         match row {
-            Ok(_) if replacing.contains(&number) => account.reject(
-                number,
-                "the table or an earlier line has another value in one of its cells: give --replace to overwrite it",
-            ),
             Ok(Row { key, cells }) => {
                 let mut write = RowWrite::with_capacity(key, bytes);
                 for Cell { family, qualifier, time_us, value } in cells {
                     write.set(&family, &qualifier, time_us.map_or(Time::Server, Time::Exact), &value);
                 }
                 lines.push((number, bytes));
-                writes.push(write);
+                writes.push(if account.replaces { write } else { write.unless_replacing() });
             }
             Err(why) => account.reject(number, &why),
         }
@@ -146,61 +139,13 @@ async fn write(table: Option<&WideTable>, batch: Vec<Line>, account: &mut Accoun
                 account.reject(number, error.message());
             }
             Err(error) if ended.is_ok() => {
+                let error = if account.replaces { error } else { cannot_compare(error) };
                 ended = Err(error).context(format!("line {number} could not be written"))
             }
             Err(_) => {}
         }
     }
     ended
-}
-
-/// The numbers of the lines that would replace a cell of the table, or one that precedes them in the batch.
-async fn replacing(table: Option<&WideTable>, batch: &[Line]) -> Result<HashSet<u64>, Error> {
-    let (mut found, mut read) = (HashSet::new(), ReadRows::default());
-    // By key, column and time: the value, and the lines that have it.
-    let mut given = HashMap::<_, (&Bytes, Vec<u64>)>::new();
-    let mut qualifiers = BTreeMap::<&str, (&Bytes, &Bytes)>::new();
-    for Line { number, row, .. } in batch {
-        // The write refuses what is beyond the limits.
-        let Some(Row { key, cells }) =
-            row.as_ref().ok().filter(|row| (1..=ROW_KEY_BYTES_MAX).contains(&row.key.len()))
-        else {
-            continue;
-        };
-        read = read.key(key.clone());
-        for Cell { family, qualifier, time_us, value } in cells {
-            let place = (key.clone(), family.clone(), qualifier.clone(), *time_us);
-            let (first, lines) = given.entry(place).or_insert((value, Vec::new()));
-            if *first == value {
-                lines.push(*number)
-            } else {
-                found.extend([*number])
-            }
-            if qualifier.len() <= QUALIFIER_BYTES_MAX {
-                let (least, greatest) = qualifiers.entry(family).or_insert((qualifier, qualifier));
-                (*least, *greatest) = (qualifier.min(*least), qualifier.max(*greatest));
-            }
-        }
-    }
-    let Some(table) = table.filter(|_| !qualifiers.is_empty()) else { return Ok(found) };
-    let columns = qualifiers.into_iter().map(|(family, (least, greatest))| Filter::Columns {
-        family: family.to_owned(),
-        from: least.clone(),
-        to: Some(successor(greatest)),
-    });
-    let mut scan = table.scan(read.filter(Filter::Interleave(columns.collect())))?;
-    while let Some(piece) = scan.next_piece().await.map_err(cannot_compare)? {
-        let Piece::Cells(row, _) = piece else { continue };
-        for cell in row.cells {
-            // The newest cell of a column comes first.
-            for time_us in [Some(cell.time_us), None] {
-                let place = (row.key.clone(), cell.family.to_string(), cell.qualifier.clone(), time_us);
-                let other = given.remove(&place).filter(|(value, _)| **value != cell.value);
-                found.extend(other.into_iter().flat_map(|(_, lines)| lines));
-            }
-        }
-    }
-    Ok(found)
 }
 
 /// None for an empty line.

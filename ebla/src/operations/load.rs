@@ -28,6 +28,10 @@ pub fn routes() -> Vec<Route> {
                 Parameter::query("dates", "The order of its dates.").pattern("^(dmy|mdy)$"),
                 Parameter::switch("short_rows", "Accept CSV rows that end before the last column."),
                 Parameter::switch("trust_quotes", "Accept a quoted CSV cell whose lines look like rows."),
+                Parameter::switch(
+                    "round",
+                    "Round numbers and times that have more digits than their column.",
+                ),
                 Parameter::query("null", "The only cell of a CSV or TSV file that stands for NULL."),
                 Parameter::query("escapes", "Whether a backslash begins an escape in such a file.")
                     .pattern("^(backslash|none)$"),

@@ -8,10 +8,9 @@ use crate::parse;
 use bytes::Bytes;
 use ebla_client::{Points, SeriesPoints};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
-use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Words for infinite values, as JavaScript and Protobuf have them.
@@ -118,30 +117,49 @@ pub fn point_text(notation: &Notation, series: &[u8], time_us: u64, values: &[f6
     format!("{}\t{}\t{values}", notation.text(series), time_text(time_us))
 }
 
+/// The fields of a serialized [`Point`]. Another field, or one that stands twice, would be lost.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Line<'a> {
+    series: Json,
+    /// Numbers stay text here: `serde_json` rounds some of them wrongly.
+    #[serde(borrow)]
+    time: &'a RawValue,
+    #[serde(borrow)]
+    value: &'a RawValue,
+    #[serde(default)]
+    nan_bits: Json,
+    escaped: Option<bool>,
+    hex: Option<bool>,
+    encoded: Option<Vec<String>>,
+}
+
 /// Reads a serialized [`Point`].
 ///
 /// # Errors
 /// Names the field that is wrong.
 pub fn read_line(line: &str) -> Result<SeriesPoints, String> {
-    // Numbers stay text here: `serde_json` rounds some of them wrongly.
-    let mut fields: BTreeMap<String, &RawValue> = serde_json::from_str(line)
-        .map_err(|error| format!("not a JSON object ({error}): give one per line"))?;
-    let (time, value) = (fields.remove("time"), fields.remove("value"));
-    let others =
-        fields.into_iter().map(|(name, raw)| (name, serde_json::from_str(raw.get()).unwrap_or(Json::Null)));
-    let others = Json::Object(others.collect());
+    if !line.trim_start().starts_with('{') {
+        return Err("not a JSON object: give one per line".to_owned());
+    }
+    let Line { series, time, value, nan_bits, escaped, hex, encoded } =
+        serde_json::from_str(line).map_err(|error| {
+            format!("not a point ({error}): give one JSON object per line, with series, time and value")
+        })?;
+    let others = json!({ "series": series, "escaped": escaped, "hex": hex, "encoded": encoded });
     let series = read_bytes(&others, "series")
         .ok_or("the field \"series\" is not a string as `ebla export` prints it")?;
-    let time = time.ok_or("there is no field \"time\"")?.get();
+    let time = time.get();
     let time_us = parse::time_us(serde_json::from_str::<String>(time).as_deref().unwrap_or(time))
         .map_err(|why| format!("the field \"time\": {why}"))?;
-    // Null is a value: without this, a point with a misspelt field would be written as one that is no number.
-    let (value, bits) = (value.ok_or("there is no field \"value\"")?, &others[NAN_BITS]);
     let values = if value.get().starts_with('[') {
         let list: Vec<&RawValue> = serde_json::from_str(value.get()).map_err(|error| error.to_string())?;
-        list.iter().enumerate().map(|(at, value)| read_value(value, &bits[at])).collect::<Result<_, _>>()?
+        list.iter()
+            .enumerate()
+            .map(|(at, value)| read_value(value, &nan_bits[at]))
+            .collect::<Result<_, _>>()?
     } else {
-        vec![read_value(value, bits)?]
+        vec![read_value(value, &nan_bits)?]
     };
     Ok(SeriesPoints { series: Bytes::from(series), points: Points::one(time_us, &values) })
 }
@@ -230,9 +248,12 @@ mod tests {
             ("cpu 5", "JSON"),
             (r#"{"time":"2026-12-01T10:00:00Z","value":1}"#, "series"),
             (r#"{"series":"cpu","time":"noon","value":1}"#, "time"),
-            (r#"{"series":"cpu","value":1}"#, "no field \"time\""),
+            (r#"{"series":"cpu","value":1}"#, "missing field `time`"),
             (r#"{"series":"cpu","time":"2026-12-01T10:00:00Z","value":"1"}"#, "value"),
-            (r#"{"series":"cpu","time":"2026-12-01T10:00:00Z","valeu":1}"#, "no field \"value\""),
+            (r#"{"series":"cpu","time":"2026-12-01T10:00:00Z","valeu":1}"#, "unknown field `valeu`"),
+            (r#"{"series":"cpu","time":1796119200}"#, "missing field `value`"),
+            (r#"{"series":"cpu","time":1796119200,"value":1,"host":"a"}"#, "unknown field `host`"),
+            (r#"{"series":"cpu","time":1796119200,"value":1,"value":2}"#, "duplicate field `value`"),
             (r#"{"series":"cpu","time":86400,"value":1}"#, "1971"),
             (r#"{"series":"cpu","time":-86400,"value":1}"#, "1970"),
             (r#"{"series":"cpu","time":1796119200,"value":9007199254740993}"#, "cannot hold"),

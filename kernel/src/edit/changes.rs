@@ -21,8 +21,9 @@ pub struct Message {
     pub room: Bytes,
     /// Its content.
     pub body: Bytes,
-    /// Whether the caller waits for the number of its subscribers.
-    pub is_counted: bool,
+    /// Set if the caller waits for the number of its subscribers. That is added to a count of the call, so many places
+    /// after the count of its edit. Only the last edit of a call may use later places.
+    pub count_offset: Option<usize>,
 }
 
 /// Deleted ranges, and the rows that were changed after them. A later change of a row replaces the earlier one.

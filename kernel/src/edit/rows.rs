@@ -58,6 +58,11 @@ pub trait Stored {
         Ok(self.get_dated(key)?.map_or(Hlc::MIN, |(_, ts)| ts))
     }
 
+    /// The store may have no trace of deletions up to this timestamp.
+    fn garbage_floor(&self) -> Hlc {
+        Hlc::MIN
+    }
+
     /// Up to `rows_max` rows of a range, which is at least one. Large rows are left out.
     ///
     /// # Errors
@@ -238,6 +243,12 @@ impl<'a> Rows<'a> {
     #[must_use]
     pub fn fill_percent(&self, more_bytes: usize) -> Option<u64> {
         self.stored.fill_percent((self.changes().map(Changes::bytes).sum::<usize>() + more_bytes) as u64)
+    }
+
+    /// As [`Stored::garbage_floor`].
+    #[must_use]
+    pub fn garbage_floor(&self) -> Hlc {
+        self.stored.garbage_floor()
     }
 
     /// As [`Stored::cluster_version`].

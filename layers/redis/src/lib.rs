@@ -47,7 +47,7 @@ mod tests;
 mod tickets;
 mod undo;
 
-pub use commands::{Command, database};
+pub use commands::{Command, database, watched_since};
 pub use edit::Request;
 pub use leader::DIALECT;
 pub use lease::{PatternLease, Renewal};

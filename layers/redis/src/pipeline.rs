@@ -252,7 +252,10 @@ impl Pipeline {
             Outcome::Ran(answers, delivered) => (answers, delivered),
             Outcome::Refused(refusal) => (vec![Err(refusal); count], Vec::new()),
             Outcome::Unknown => {
-                let writes = self.requests.iter().take(count).any(|request| request.command.has_receipt());
+                // The client already has the reply of the transaction whose messages `ppublish` forwards.
+                let is_write =
+                    |request: &Request| !request.command.is_read() && request.command.name != "ppublish";
+                let writes = self.requests.iter().take(count).any(is_write);
                 let is_in_doubt = writes && !Bug::UnknownSentAgain.is_seeded();
                 self.stage = if is_in_doubt { Stage::InDoubt } else { Stage::Answered };
                 return if is_in_doubt && header.ticket.is_none() { Err(Lost) } else { Ok(()) };
@@ -309,6 +312,7 @@ impl Pipeline {
         if self.sent.1.has_small_receipt {
             self.receipt_bytes = answers.iter().flatten().map(Bytes::len).sum();
         }
+        let within = delivered.get(answers.len()..).unwrap_or_default();
         for (at, answer) in answers.into_iter().enumerate() {
             let answer = answer.unwrap_or_else(|refusal| Reply::Error(refusal).encode(self.resp));
             match (Interim::decode(&answer), delivered.get(at)) {
@@ -316,7 +320,7 @@ impl Pipeline {
                     Reply::NullArray.write(self.resp, out)
                 }
                 (Some(Interim::Unmatched(mut messages, reply)), _) => {
-                    out.extend_from_slice(reply);
+                    write_counted(reply, within, out);
                     while let Some((channel, body)) =
                         packed::take(&mut messages).zip(packed::take(&mut messages))
                     {
@@ -332,7 +336,7 @@ impl Pipeline {
                     self.requests.extend(requests.into_iter().filter(|_| !Bug::PopNotUndone.is_seeded()));
                 }
                 (None, Some(&subscribers @ 1..)) => Reply::from(subscribers).write(self.resp, out),
-                (None, _) if self.earlier.is_none() => out.extend_from_slice(&answer),
+                (None, _) if self.earlier.is_none() => write_counted(&answer, within, out),
                 (None, _) => merge(decode(&answer), self.earlier.take().into()).write(self.resp, out),
             }
             self.requests.pop_front();
@@ -360,6 +364,26 @@ impl Pipeline {
         }
         Ok(())
     }
+}
+
+/// Appends a reply. That of a transaction gets the numbers of subscribers that its commands have reached.
+fn write_counted(mut reply: &[u8], counts: &[u64], out: &mut Vec<u8>) {
+    if let Some(end) = counts.first().and_then(|_| reply.iter().position(|byte| *byte == b'\n')) {
+        out.extend_from_slice(&reply[..=end]);
+        reply = &reply[end + 1..];
+    }
+    for count in counts {
+        let mut rest = reply;
+        if Reply::read(&mut rest).is_err() {
+            break;
+        }
+        match count {
+            0 => out.extend_from_slice(&reply[..reply.len() - rest.len()]),
+            _ => Reply::from(*count).write(Resp::Two, out),
+        }
+        reply = rest;
+    }
+    out.extend_from_slice(reply);
 }
 
 fn is_transient(Refusal(text): &Refusal) -> bool {

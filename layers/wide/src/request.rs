@@ -18,6 +18,9 @@ use std::io;
 /// The kind of a get that at most limits versions, as most do: `07 · versions (4 LE) · row key`.
 const PLAIN_GET: u8 = 7;
 
+/// The kind of a [`Request::Insert`]. The rest is that of a [`Request::Mutate`].
+pub(crate) const INSERT: u8 = 8;
+
 /// An edit. At the leader, a list of mutations `M` is still bytes.
 #[derive(Clone, Debug)]
 pub(crate) enum Request<M = Vec<Mutation>> {
@@ -27,6 +30,8 @@ pub(crate) enum Request<M = Vec<Mutation>> {
     Get { row: Bytes, filter: Filter },
     /// Answered by nothing. An empty token is none.
     Mutate { row: Bytes, mutations: M, token: Option<Bytes> },
+    /// The same, but it fails if it would replace the value of a cell.
+    Insert { row: Bytes, mutations: M, token: Option<Bytes> },
     /// Answered by one byte: 1 if the predicate gave a cell.
     Check { row: Bytes, predicate: Filter, then: M, otherwise: M },
     /// Answered by the new cells.
@@ -49,8 +54,11 @@ impl Request {
         match self {
             Self::Read(read) => put(read, begin(0, &[], 128, &mut out)),
             Self::Get { row, filter } => out = get(row, filter).into_vec(),
-            Self::Mutate { row, mutations, token } => {
+            Self::Mutate { row, mutations, token } | Self::Insert { row, mutations, token } => {
                 out = mutate(row, 0);
+                if matches!(self, Self::Insert { .. }) {
+                    out[0] = INSERT;
+                }
                 set_token(&mut out, token.as_deref().unwrap_or_default());
                 put_all(mutations, &mut out);
             }
@@ -128,9 +136,14 @@ impl Request<Bytes> {
         Ok(match kind {
             0 => Self::Read(borsh::from_slice(from)?),
             1 => Self::Get { row, filter: borsh::from_slice(from)? },
-            2 => {
+            2 | INSERT => {
                 let token = Some(part(from)?).filter(|token| !token.is_empty());
-                Self::Mutate { row, token, mutations: edit.slice_ref(from) }
+                let mutations = edit.slice_ref(from);
+                if kind == INSERT {
+                    Self::Insert { row, token, mutations }
+                } else {
+                    Self::Mutate { row, token, mutations }
+                }
             }
             3 => {
                 let (predicate, then) = (BorshDeserialize::deserialize(from)?, part(from)?);

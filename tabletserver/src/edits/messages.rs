@@ -41,7 +41,7 @@ impl Outlet {
 
 type Delivery = oneshot::Receiver<Result<PublishResponse, ApiError>>;
 
-/// The messages that a call waits for. Those that are counted have the place of their edit in the call.
+/// The messages that a call waits for. Those that are counted have the place of their count.
 #[derive(Default)]
 pub(super) struct Deliveries(Vec<(Option<usize>, Delivery)>);
 
@@ -67,9 +67,10 @@ pub(super) fn publish(node: &Node, table: &str, messages: Vec<(usize, Message)>)
     let rooms = messages.first().and_then(|_| node.extensions.get::<Outlet>().0.get()?.upgrade());
     let Some(rooms) = rooms else { return deliveries };
     let bytes: usize = messages.iter().map(|(_, message)| message.room.len() + message.body.len()).sum();
-    for (edit, Message { room, body, is_counted }) in messages {
-        let (to, count) = (is_counted || bytes >= PACED_MESSAGES_BYTES).then(oneshot::channel).unzip();
-        deliveries.0.extend(count.map(|count| (is_counted.then_some(edit), count)));
+    for (edit, Message { room, body, count_offset }) in messages {
+        let place = count_offset.map(|offset| edit + offset);
+        let (to, count) = (place.is_some() || bytes >= PACED_MESSAGES_BYTES).then(oneshot::channel).unzip();
+        deliveries.0.extend(count.map(|count| (place, count)));
         Arc::clone(&rooms).send(room_of(table, &room).into(), body, to);
     }
     deliveries
@@ -86,15 +87,15 @@ pub(super) fn lose(node: &Node, table: &str, messages: &[(usize, Message)]) {
 impl Deliveries {
     /// For `EditResponse.delivered`. A message that was lost has reached nobody.
     pub(super) async fn counts(self) -> Vec<u64> {
-        let last = self.0.iter().rev().find_map(|(edit, _)| *edit);
-        let (mut counts, mut deadline) = (vec![0; last.map_or(0, |edit| edit + 1)], None);
-        for (edit, count) in self.0 {
-            let Some(edit) = edit else {
+        let last = self.0.iter().filter_map(|(place, _)| *place).max();
+        let (mut counts, mut deadline) = (vec![0; last.map_or(0, |place| place + 1)], None);
+        for (place, count) in self.0 {
+            let Some(place) = place else {
                 let deadline = *deadline.get_or_insert_with(|| Instant::now() + PACED_MESSAGES_TIMEOUT);
                 Box::pin(timeout_at(deadline, count)).await.ok();
                 continue;
             };
-            counts[edit] += count.await.ok().and_then(Result::ok).map_or(0, |published| published.delivered);
+            counts[place] += count.await.ok().and_then(Result::ok).map_or(0, |published| published.delivered);
         }
         counts
     }

@@ -170,7 +170,13 @@ impl Stored for TabletRows<'_> {
     }
 
     fn changed_at(&mut self, key: &[u8]) -> Result<Hlc, Stop> {
-        Ok(self.read(key)?.map_or(Hlc::MIN, |version| version.ts))
+        let written = self.read(key)?.map(|version| version.ts);
+        let covered = || self.tablet.overlay.tombstones.load().newest_covering(key, self.at);
+        Ok(written.or_else(covered).unwrap_or(Hlc::MIN))
+    }
+
+    fn garbage_floor(&self) -> Hlc {
+        self.node.floors.floor(self.tablet.table)
     }
 
     fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Stop> {

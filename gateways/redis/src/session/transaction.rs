@@ -2,15 +2,18 @@
 
 use super::{Answer, Session};
 use crate::table::RedisTable;
-use ebla_redis::Request;
+use ebla_client::ReadPin;
 use ebla_redis::limits::COMMAND_BYTES_MAX;
 use ebla_redis::protocol::{Args, Refusal, Reply, err};
+use ebla_redis::{Request, watched_since};
 use std::io;
 
 #[derive(Default)]
 pub(super) struct Transaction {
     /// The leader's replies to `WATCH`.
     watches: Vec<u8>,
+    /// Keeps the tombstones of watched keys that were missing.
+    pin: Option<ReadPin>,
     /// None before `MULTI`.
     commands: Option<Vec<Request>>,
     command_bytes: usize,
@@ -79,6 +82,10 @@ impl Session {
         if self.transaction.bytes() + watches.bytes().len() > COMMAND_BYTES_MAX {
             return Err(Request::too_long());
         }
+        if let Some(since) = watched_since(watches.bytes()).filter(|_| self.transaction.pin.is_none()) {
+            let table = self.table().await?;
+            self.transaction.pin = Some(ReadPin::new(&table.client, &table.name, since));
+        }
         self.transaction.watches.extend(watches.bytes());
         Ok(())
     }
@@ -120,6 +127,7 @@ impl Session {
     }
 
     pub(super) async fn exec(&mut self) -> io::Result<()> {
+        let _pin = self.transaction.queued().and_then(|_| self.transaction.pin.take());
         let (request, commands) = match self.close().await {
             Ok((request, commands)) if commands.iter().any(|queued| queued.command.is_local()) => {
                 (request, commands)

@@ -5,6 +5,7 @@ use super::sink::Sink;
 use crate::limits::IMPORT_BATCH;
 use ebla_proto::clock::wall_ms;
 use ebla_redis::protocol::{Args, Reply, text};
+use std::collections::BTreeSet;
 use std::io;
 
 /// Reads the database that the URL names, or else all that have keys. `target` is the identity of the table that gets them.
@@ -27,9 +28,9 @@ pub(super) fn read(remote: &Remote, target: &str, sink: &mut Sink) -> io::Result
         }
         databases.extend(only.is_none().then_some(db));
     }
+    let before = write_counts(&mut link)?;
     copy(&mut link, &databases, sink)?;
-    // A save resets the count.
-    if ![changes(&info), Some("0")].contains(&changes(&text(link.call(&[b"info"])?.bytes()))) {
+    if write_counts(&mut link)? != before {
         let what =
             "what its writers have changed or moved meanwhile: stop them, and import again with --replace";
         sink.batch.left_out.push(what.to_owned());
@@ -37,9 +38,28 @@ pub(super) fn read(remote: &Remote, target: &str, sink: &mut Sink) -> io::Result
     Ok(())
 }
 
-/// The number of writes since the last save, from the reply to `INFO`.
-fn changes(info: &str) -> Option<&str> {
-    info.lines().find_map(|line| line.strip_prefix("rdb_changes_since_last_save:"))
+/// What changes with every write: the calls of each command that writes. A server that does not tell them may still
+/// count the changes since its last save. A save resets that count, so it is taken for a write.
+fn write_counts(link: &mut Link) -> io::Result<BTreeSet<String>> {
+    let mut counts = BTreeSet::new();
+    let is_told =
+        link.accepts(&[b"command", b"info", b"set"])? && link.accepts(&[b"info", b"commandstats"])?;
+    let reply = if is_told { link.call(&[b"info", b"commandstats"])? } else { Reply::Null };
+    let statistics = text(reply.bytes());
+    for line in statistics.lines().filter_map(|line| line.strip_prefix("cmdstat_")?.split(',').next()) {
+        let name = line.split(':').next().unwrap_or_default();
+        let about = link.call(&[b"command", b"info", name.as_bytes()])?;
+        let flags = about.items().first().and_then(|command| command.items().get(2));
+        if flags.is_some_and(|flags| words(flags).contains(&&b"write"[..])) {
+            counts.insert(line.to_owned());
+        }
+    }
+    if !statistics.contains("cmdstat_") {
+        let names = ["rdb_changes_since_last_save:", "rdb_last_save_time:", "rdb_saves:"];
+        let is_count = |line: &&str| names.iter().any(|name| line.starts_with(name));
+        counts.extend(text(link.call(&[b"info"])?.bytes()).lines().filter(is_count).map(str::to_owned));
+    }
+    Ok(counts)
 }
 
 /// Finds in the reply to `INFO` what a scan would miss.

@@ -129,7 +129,11 @@ impl Command {
 
     /// Whether it may change rows. A receipt would make a message wait for the disk.
     pub(crate) fn has_receipt(&self) -> bool {
-        !self.is_read() && !self.name.ends_with("publish")
+        !self.is_read() && !self.is_publish()
+    }
+
+    pub(crate) fn is_publish(&self) -> bool {
+        self.name.ends_with("publish")
     }
 
     /// Whether it waits for an element of a list or sorted set.

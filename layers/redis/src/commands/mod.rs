@@ -38,3 +38,4 @@ mod transaction;
 pub use command::Command;
 pub(crate) use command::flags;
 pub use server::database;
+pub use transaction::watched_since;

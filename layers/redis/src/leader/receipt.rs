@@ -105,7 +105,7 @@ fn replay(cx: Cx, kept: &[u8]) -> Result<Bytes> {
         .try_for_each(|[channel, body]| cx.publish(Topic::Channel, channel, body))?;
     for pair in messages.as_chunks::<2>().0 {
         let [room, body] = pair.map(Bytes::copy_from_slice);
-        cx.rows.publish(Message { room, body, is_counted: false })?;
+        cx.rows.publish(Message { room, body, count_offset: None })?;
     }
     Ok(Bytes::copy_from_slice(answer))
 }

@@ -67,7 +67,7 @@ impl Context<'_, '_> {
         if self.is_nested() && topic == Topic::Channel {
             self.published.extend(packed::pack([channel, body]));
         }
-        self.send(topic, channel, body, !self.is_nested())
+        self.send(topic, channel, body, if self.is_nested() { self.count_offset } else { Some(0) })
     }
 
     /// Publishes a keyspace event about the key of a head, if the table has its class.
@@ -84,19 +84,19 @@ impl Context<'_, '_> {
                     Topic::Channel,
                     &[format!("__{kind}@{db}__:").as_bytes(), subject].concat(),
                     body,
-                    false,
+                    None,
                 )?;
             }
         }
         Ok(())
     }
 
-    fn send(&mut self, topic: Topic, channel: &[u8], body: &[u8], is_counted: bool) -> Result<()> {
+    fn send(&mut self, topic: Topic, channel: &[u8], body: &[u8], count_offset: Option<usize>) -> Result<()> {
         self.has_effect = true;
         if topic != Topic::Pattern
             && let Ok(room) = topic.room(channel)
         {
-            self.rows.publish(Message { room, body: Bytes::copy_from_slice(body), is_counted })?;
+            self.rows.publish(Message { room, body: Bytes::copy_from_slice(body), count_offset })?;
         }
         if topic == Topic::Shard {
             return Ok(());
@@ -104,7 +104,7 @@ impl Context<'_, '_> {
         for (pattern, _) in live(&self.get(&PATTERNS)?.unwrap_or_default(), self.now_ms) {
             if self.fits(pattern, channel)? {
                 let body = [&packed::pack([channel])[..], body].concat().into();
-                self.rows.publish(Message { room: Topic::Pattern.room(pattern)?, body, is_counted })?;
+                self.rows.publish(Message { room: Topic::Pattern.room(pattern)?, body, count_offset })?;
             }
         }
         Ok(())

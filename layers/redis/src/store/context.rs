@@ -93,6 +93,8 @@ pub(crate) struct Context<'a, 'r> {
     pub counts_lookups: bool,
     /// The channels and messages of its `PUBLISH` commands, packed.
     pub published: Vec<u8>,
+    /// While a transaction runs a `PUBLISH`: its place there, from 1. The port puts the number of subscribers into the reply.
+    pub count_offset: Option<usize>,
     /// A script has called a write command, or declares `allow-oom`. As in Redis, a full table lets it finish.
     pub may_overfill: bool,
     work: usize,
@@ -117,6 +119,7 @@ impl<'a, 'r> Context<'a, 'r> {
             has_effect: false,
             counts_lookups: false,
             published: Vec::new(),
+            count_offset: None,
             may_overfill: false,
             work: 0,
             held_bytes: 0,

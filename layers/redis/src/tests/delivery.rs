@@ -120,6 +120,13 @@ fn the_next_leader_sends_the_messages_of_a_pipeline() {
 }
 
 #[test]
+fn a_message_whose_reply_is_lost_is_not_sent_again() {
+    let mut world = World::new(TINY_PAGES);
+    let mut pipeline = connection(&world, &["publish a 1"]);
+    assert_eq!(fail_over(&mut world, &mut pipeline), Err(Lost));
+}
+
+#[test]
 fn a_long_reply_leaves_memory_once_the_port_has_it() {
     let mut world = World::new(TINY_PAGES);
     let mut pipeline = connection(&world, &["setrange job 9999 x", "getdel job"]);

@@ -103,6 +103,21 @@ fn r4_exec_fails_if_a_watched_key_has_changed() {
 }
 
 #[test]
+fn r4_exec_fails_if_a_tombstone_may_have_been_collected() {
+    let mut world = World::new(super::world::TINY_PAGES);
+    let runs = |world: &mut World, watches: &[u8]| {
+        world.send(Request::transaction(watches, &[request("incr n")]).unwrap()) != b"*-1\r\n"
+    };
+    world.call("set old 1");
+    let [old, new] = ["watch old", "watch new"].map(|line| world.call(line));
+    world.call("set new 1");
+    world.call("del new");
+    world.collect_garbage();
+    let later = world.call("watch new");
+    assert_eq!([old, new, later].map(|watches| runs(&mut world, watches.bytes())), [true, false, true]);
+}
+
+#[test]
 fn r5_a_scan_returns_every_key_that_was_there_throughout() {
     let mut hashes = HashMap::new();
     let twins =

@@ -23,6 +23,7 @@ pub struct Store {
     pub rows: BTreeMap<Bytes, Bytes>,
     changed: BTreeMap<Bytes, Hlc>,
     commits: u64,
+    floor: Hlc,
     pub caller: u64,
     /// Set if the table is full.
     pub fill_percent: Option<u64>,
@@ -57,6 +58,10 @@ impl Stored for Store {
 
     fn changed_at(&mut self, key: &[u8]) -> Result<Hlc, Stop> {
         Ok(self.changed.get(key).copied().unwrap_or(Hlc::MIN))
+    }
+
+    fn garbage_floor(&self) -> Hlc {
+        self.floor
     }
 
     fn scan(&mut self, range: &KeyRange, _: Order, rows_max: usize) -> Result<Chunk, Stop> {
@@ -156,6 +161,14 @@ impl World {
 
     pub fn call(&mut self, line: &str) -> Reply {
         Reply::read(&mut &self.send(request(line))[..]).unwrap()
+    }
+
+    /// Lets time pass, and removes all tombstones.
+    pub fn collect_garbage(&mut self) {
+        let store = &mut self.store;
+        store.changed.retain(|key, _| store.rows.contains_key(key));
+        store.floor = Hlc::new(self.now_ms, u16::MAX);
+        self.now_ms += 1;
     }
 
     /// One whole walk.

@@ -33,6 +33,13 @@ impl RowWrite {
         MutationRef::Set((family, qualifier), time, value).put(&mut self.edit);
     }
 
+    /// Makes the write fail with `BAD_REQUEST` if a set finds another value in the cell of its time, or without a time in
+    /// the newest cell of its column. A set that finds its own value is skipped. The write then needs the right `read` too.
+    pub fn unless_replacing(mut self) -> Self {
+        self.edit[0] = request::INSERT;
+        self
+    }
+
     /// Names the write. For 15 minutes, another write of the row with this token succeeds and changes nothing.
     pub fn token(mut self, token: impl AsRef<[u8]>) -> Self {
         request::set_token(&mut self.edit, token.as_ref());

@@ -32,6 +32,7 @@ use ebla_kernel::definition::Definitions;
 use ebla_kernel::edit::{Context, Dialect, Fault, GroupChange, RowEdit, Rows, Stop, TableDialect, Tidied};
 use ebla_kernel::range::KeyRange;
 use std::sync::Arc;
+use write::Existing;
 
 /// Lets a tablet server serve wide tables.
 pub const DIALECT: Dialect = Dialect { name: WIDE, open };
@@ -61,7 +62,12 @@ impl TableDialect for Table {
             Request::Get { row, filter } => Ok(Box::new(read::Get::new(self, row, &filter)?)),
             Request::Describe { row } => Ok(Box::new(read::Describe::new(&row))),
             Request::DropRows { rows } => Ok(Box::new(write::DropRows::new(rows)?)),
-            Request::Mutate { row, mutations, token } => write::mutate(self, row, mutations, token),
+            Request::Mutate { row, mutations, token } => {
+                write::mutate(self, row, (mutations, Existing::Replace), token)
+            }
+            Request::Insert { row, mutations, token } => {
+                write::mutate(self, row, (mutations, Existing::Keep), token)
+            }
             Request::Check { row, predicate, then, otherwise } => {
                 write::check(self, row, &predicate, [then, otherwise])
             }

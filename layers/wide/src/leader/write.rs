@@ -25,6 +25,9 @@ use ebla_kernel::range::KeyRange;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+const CELL_EXISTS: &str =
+    "the row has another value in one of these cells: load with --replace to overwrite it";
+
 /// A mutation that was checked. A time of none is that of the leader.
 enum Change<'a> {
     Set(ColumnRef<'a>, Option<i64>, &'a [u8]),
@@ -35,8 +38,16 @@ enum Change<'a> {
     DeleteRow,
 }
 
+/// What a set does to the cell of its time, or without a time to the newest of its column.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Existing {
+    Replace,
+    /// The set is skipped if that cell has the same value. Otherwise the write fails.
+    Keep,
+}
+
 enum What {
-    Mutate { mutations: Bytes, token: Option<Bytes> },
+    Mutate { mutations: Bytes, existing: Existing, token: Option<Bytes> },
     Check { predicate: Box<Sieve>, then: Bytes, otherwise: Bytes },
     Modify(Vec<Modify>),
 }
@@ -50,9 +61,14 @@ struct WriteEdit {
 
 type Decoded = Result<Box<dyn RowEdit>, Stop>;
 
-pub(super) fn mutate(table: Arc<Table>, row: Bytes, mutations: Bytes, token: Option<Bytes>) -> Decoded {
+pub(super) fn mutate(
+    table: Arc<Table>,
+    row: Bytes,
+    (mutations, existing): (Bytes, Existing),
+    token: Option<Bytes>,
+) -> Decoded {
     check_request(&row, mutations.is_empty())?;
-    Ok(edit(table, row, What::Mutate { mutations, token }))
+    Ok(edit(table, row, What::Mutate { mutations, existing, token }))
 }
 
 pub(super) fn check(
@@ -189,13 +205,14 @@ impl RowEdit for WriteEdit {
     }
 
     fn needs(&self) -> Vec<(Action, Keys<'_>)> {
-        let reads = (!matches!(self.what, What::Mutate { .. })).then_some(Action::Read);
+        let reads =
+            (!matches!(self.what, What::Mutate { existing: Existing::Replace, .. })).then_some(Action::Read);
         reads.into_iter().chain([Action::Write]).map(|action| (action, Keys::One(&self.row))).collect()
     }
 
     fn run(&self, rows: &mut Rows<'_>) -> Result<Bytes, Stop> {
         match &self.what {
-            What::Mutate { mutations, token } => {
+            What::Mutate { mutations, existing, token } => {
                 if let Some(token) = token.as_ref().map(|token| self.head.token(token)) {
                     if rows.get(&token)?.is_some() {
                         return Ok(Bytes::new());
@@ -204,11 +221,12 @@ impl RowEdit for WriteEdit {
                         rows.put(token, Bytes::new(), Some(TOKEN_KEPT_MS))?;
                     }
                 }
-                self.apply(rows, mutations).map(|()| Bytes::new())
+                self.apply(rows, mutations, *existing).map(|()| Bytes::new())
             }
             What::Check { predicate, then, otherwise } => {
                 let holds = self.holds(rows, predicate)?;
-                self.apply(rows, if holds { then } else { otherwise }).map(|()| encode(&holds))
+                self.apply(rows, if holds { then } else { otherwise }, Existing::Replace)
+                    .map(|()| encode(&holds))
             }
             What::Modify(rules) => self.modify(rows, rules),
         }
@@ -232,7 +250,7 @@ impl WriteEdit {
         ))
     }
 
-    fn apply(&self, rows: &mut Rows<'_>, mutations: &[u8]) -> Result<(), Stop> {
+    fn apply(&self, rows: &mut Rows<'_>, mutations: &[u8], existing: Existing) -> Result<(), Stop> {
         if mutations.is_empty() {
             return Ok(());
         }
@@ -241,7 +259,16 @@ impl WriteEdit {
         for change in changes(&self.table, mutations) {
             match change? {
                 Change::Set(column, time_us, value) => {
-                    row.set(column.at(time_us.unwrap_or(row.now_us)), value.into())?
+                    let kept = match (existing, time_us) {
+                        (Existing::Replace, _) => None,
+                        (Existing::Keep, Some(time_us)) => row.get(column.at(time_us))?,
+                        (Existing::Keep, None) => row.newest(column)?.map(|(_, value)| value),
+                    };
+                    match kept {
+                        None => row.set(column.at(time_us.unwrap_or(row.now_us)), value.into())?,
+                        Some(kept) if kept[..] == *value => {}
+                        Some(_) => return Err(Stop::bad_request(CELL_EXISTS)),
+                    }
                 }
                 Change::Aggregate(column, time_us, aggregate, input) => {
                     let name = column.at(time_us.unwrap_or(row.now_us));

@@ -241,6 +241,43 @@ fn a_sample_has_its_share_of_rows_and_garbage_has_a_due_time() {
 }
 
 #[test]
+fn hidden_cells_are_removed_when_the_grace_period_ends() {
+    let mut world = world();
+    let versions = |world: &mut World, rule: &str| {
+        world.families.set_rule("f", rule.parse().unwrap()).unwrap();
+        let due_ms = world.tidy();
+        world.families.set_rule("f", Rule::Never).unwrap();
+        (world.scan(ReadRows::all()).unwrap().0[0].cells.len(), due_ms)
+    };
+    world.send(&write("r", vec![set_at(Time::Exact(1_000)), set_at(Time::Exact(2_000))])).unwrap();
+    (world.now_ms, world.grace_until_ms) = (499, 500);
+    assert_eq!(versions(&mut world, "versions=1"), (2, Some(500)));
+    world.now_ms = 500;
+    assert_eq!(versions(&mut world, "versions=1"), (1, None));
+}
+
+#[test]
+fn an_insert_replaces_no_value() {
+    for packed_bytes in [SIZES.packed_bytes, 0] {
+        let mut world = world();
+        (world.sizes.packed_bytes, world.sizes.whole_packed_bytes) = (packed_bytes, packed_bytes);
+        world.send(&write("r", vec![set_at(Time::Exact(1_000))])).unwrap();
+        let before = world.store.rows.clone();
+        for (time, value) in
+            [(Time::Exact(1_000), "v"), (Time::Exact(1_000), "w"), (Time::Server, "v"), (Time::Server, "w")]
+        {
+            let mut write = RowWrite::with_capacity("r", 0);
+            write.set("f", b"q", time, value.as_bytes());
+            assert_eq!(world.send_bytes(&write.unless_replacing().edit.into()).is_ok(), value == "v");
+            assert_eq!(world.store.rows, before);
+        }
+        let mutations = vec![set_at(Time::Exact(2_000))];
+        world.send(&Request::Insert { row: "r".into(), mutations, token: None }).unwrap();
+        assert_ne!(world.store.rows, before);
+    }
+}
+
+#[test]
 fn a_row_write_is_the_same_however_it_is_built() {
     let (row, time, long) = (Bytes::from(vec![0; 200]), Time::Exact(1_000), [7; 300]);
     let mut built = RowWrite::new(row.clone(), vec![Mutation::DeleteRow]).token(long);

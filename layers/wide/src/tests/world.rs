@@ -66,6 +66,7 @@ pub struct World {
     pub awaited: Option<Families>,
     pub sizes: Sizes,
     pub now_ms: u64,
+    pub grace_until_ms: u64,
     tablets: Vec<KeyRange>,
     /// What a watch has shown and nobody has taken.
     pub events: Vec<Shown>,
@@ -87,6 +88,7 @@ impl World {
             awaited: None,
             sizes,
             now_ms: 10,
+            grace_until_ms: 0,
             tablets: vec![KeyRange::all()],
             events: Vec::new(),
         }
@@ -100,7 +102,11 @@ impl World {
     }
 
     pub fn table(&self) -> Arc<Table> {
-        Arc::new(Table { families: self.families.clone(), sizes: self.sizes, grace_until_ms: 0 })
+        Arc::new(Table {
+            families: self.families.clone(),
+            sizes: self.sizes,
+            grace_until_ms: self.grace_until_ms,
+        })
     }
 
     pub fn send(&mut self, request: &Request) -> Answer {
