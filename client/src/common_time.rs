@@ -1,8 +1,9 @@
 //! The timestamp of a read over several leaders: the latest of their clocks.
 
+use crate::channel::Lane;
 use crate::client::Client;
 use crate::error::Error;
-use crate::limits::LEADER_TIME_PATIENCE;
+use crate::limits::{LEADER_TIME_PATIENCE, SILENT_CLOCK_PATIENCE};
 use crate::retry::Deadline;
 use crate::scan::Scan;
 use bytes::Bytes;
@@ -12,7 +13,12 @@ use ebla_kernel::key::successor;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
 use ebla_proto::error::Reason;
+use ebla_proto::v1::ReadClockRequest;
+use ebla_proto::v1::clock_service_client::ClockServiceClient;
 use futures::future::{BoxFuture, join_all, select_ok};
+use std::collections::HashMap;
+use std::sync::{MutexGuard, PoisonError};
+use tokio::time::{Instant, sleep_until, timeout};
 
 impl Client {
     /// The time of the cluster, above everything that was acknowledged before. It is not the wall
@@ -27,6 +33,45 @@ impl Client {
             Some(latest) => Ok(latest),
             None => self.time_at(table, first).await,
         }
+    }
+
+    /// The latest clock of all tablet servers, for a snapshot whose tables are not known yet. After the greatest clock
+    /// offset, the others have passed the writes of a silent one. Servers before release 0.6.0 are left out.
+    #[doc(hidden)]
+    pub async fn latest_clock(&self) -> Option<Hlc> {
+        let (began, servers) = (Instant::now(), self.shared.servers());
+        let ask = |address: &String| {
+            let was_silent = self.silent_clocks().contains_key(address);
+            // The call goes on after the wait, and so finds a distant server that has returned.
+            let call = tokio::spawn(self.clone().read_clock(address.clone()));
+            timeout(if was_silent { SILENT_CLOCK_PATIENCE } else { LEADER_TIME_PATIENCE }, call)
+        };
+        let mut answers = join_all(servers.iter().map(ask)).await;
+        let since = |address: &String| *self.silent_clocks().entry(address.clone()).or_insert(began);
+        let silent = servers.iter().zip(&answers).filter(|(_, answer)| !matches!(answer, Ok(Ok(Ok(_)))));
+        let passed_at = silent.map(|(address, _)| since(address) + LEADER_TIME_PATIENCE).max();
+        if let Some(passed_at) = passed_at.filter(|at| *at > began) {
+            sleep_until(passed_at).await;
+            answers = join_all(servers.iter().map(ask)).await;
+        }
+        self.silent_clocks().retain(|address, _| servers.contains(address));
+        latest(answers.into_iter().filter_map(|answer| answer.ok()?.ok()?.ok()?).collect())
+    }
+
+    /// None if the server's release lacks the call.
+    async fn read_clock(self, address: String) -> Result<Option<Hlc>, Error> {
+        let mut service = ClockServiceClient::new(self.shared.channels.get(&address, Lane::Calls)?);
+        let time = match timeout(LEADER_TIME_PATIENCE, service.read_clock(ReadClockRequest {})).await {
+            Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => None,
+            Ok(response) => Some(Hlc(response?.get_ref().now_ts)),
+            Err(_) => return Err(Error::timed_out("the read of a clock", LEADER_TIME_PATIENCE, None)),
+        };
+        self.silent_clocks().remove(&address);
+        Ok(time)
+    }
+
+    fn silent_clocks(&self) -> MutexGuard<'_, HashMap<String, Instant>> {
+        self.shared.silent_clocks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The timestamp for a read of `range`, if several servers lead it: the first one may be behind what another has
@@ -61,8 +106,8 @@ impl Client {
     /// other clock has passed its writes. So any reading from then on will do.
     async fn latest(&self, table: &str, keys: Vec<Bytes>) -> Result<Option<Hlc>, Error> {
         let deadline = Deadline::after(self.timeout);
-        let ask = |key| tokio::time::timeout(LEADER_TIME_PATIENCE, self.time_at(table, key));
-        let mut next_round = tokio::time::Instant::now() + LEADER_TIME_PATIENCE;
+        let ask = |key| timeout(LEADER_TIME_PATIENCE, self.time_at(table, key));
+        let mut next_round = Instant::now() + LEADER_TIME_PATIENCE;
         let answers = join_all(keys.clone().into_iter().map(ask)).await;
         let misses_one = answers.iter().any(|answer| match answer {
             Ok(Ok(_)) => false,
@@ -78,8 +123,8 @@ impl Client {
             return Ok(chosen);
         }
         loop {
-            tokio::time::sleep_until(next_round).await;
-            next_round = tokio::time::Instant::now() + LEADER_TIME_PATIENCE;
+            sleep_until(next_round).await;
+            next_round = Instant::now() + LEADER_TIME_PATIENCE;
             let again: Vec<_> = heard.iter().map(|(_, key)| ask(key.clone())).collect();
             let times = join_all(again).await;
             let time = match latest(times.into_iter().flatten().flatten().collect()) {

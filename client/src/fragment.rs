@@ -13,7 +13,6 @@ use ebla_kernel::range::KeyRange;
 use ebla_proto::v1;
 use ebla_proto::v1::fragment_service_client::FragmentServiceClient;
 use ebla_proto::v1::run_request::Input;
-use futures::future::join_all;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -144,18 +143,19 @@ impl Client {
         }
     }
 
-    /// Waits until the leaders of a table have its current definitions. It skips one that does not answer soon.
+    /// Waits until every leader of a table has its current definitions.
+    ///
+    /// # Errors
+    /// As [`Self::confirm_definition`].
+    #[doc(hidden)]
+    pub async fn confirm_current(&self, table: &str) -> Result<(), Error> {
+        self.current_table(table).await?;
+        self.confirm_definition(table, self.shared.routes.version(table)).await
+    }
+
+    /// The same for at most two seconds, and without an error.
     pub async fn await_definitions(&self, table: &str) {
-        let all = async {
-            self.current_table(table).await.ok()?;
-            let routes = &self.shared.routes;
-            let version = routes.version(table);
-            let confirm = |key| async move {
-                self.confirm(&v1::ConfirmRequest { table: table.to_owned(), key, version }).await
-            };
-            Some(join_all(routes.key_per_leader(table, &KeyRange::all()).into_iter().map(confirm)).await)
-        };
-        _ = tokio::time::timeout(DEFINITION_PATIENCE, Box::pin(all)).await;
+        _ = tokio::time::timeout(DEFINITION_PATIENCE, Box::pin(self.confirm_current(table))).await;
     }
 
     async fn confirm(&self, request: &v1::ConfirmRequest) -> Result<v1::ConfirmResponse, Error> {

@@ -42,7 +42,7 @@ pub const ROUTE_NEWS_EVERY: Duration = Duration::from_millis(500);
 /// one command of the command line, never pays for a stream.
 pub const ROUTE_WATCH_AFTER: Duration = Duration::from_millis(500);
 
-/// How long a change of a schema waits for its leaders. It has taken effect, so a failover must not make it fail.
+/// How long a caller waits for the leaders of a table if it can do without their confirmation.
 pub const DEFINITION_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Most tables whose routes are kept and watched. Above it the client still fetches routes, and drops those
@@ -263,6 +263,9 @@ pub const SHORT_SCAN_ROWS: u64 = 256;
 /// How long a scan over tablets of several leaders waits for the clock of one. It is the greatest clock offset: by
 /// then the other clocks have passed every write that a silent leader had acknowledged.
 pub const LEADER_TIME_PATIENCE: Duration = Duration::from_millis(ebla_kernel::limits::CLOCK_OFFSET_MS_MAX);
+
+/// How long a snapshot waits for the clock of a server that was silent before. A dead one must not delay each of them.
+pub const SILENT_CLOCK_PATIENCE: Duration = Duration::from_millis(20);
 
 /// Tablets that a scan which only counts has open at once; it holds no rows.
 pub const COUNT_TABLETS_OPEN: usize = 16;

@@ -152,29 +152,28 @@ impl Client {
     /// `BAD_QUERY`, `SQL_UNSUPPORTED`, `QUERY_FAILED`, `NO_WORKER`, and what reads and writes report.
     pub async fn query(&self, query: impl Into<Query>) -> Result<QueryRows, Error> {
         let Query(request) = query.into();
-        self.query_typed(request, Vec::new()).await
+        self.query_typed(v1::TypedSqlRequest { request: Some(request), ..Default::default() }).await
     }
 
-    /// As [`Self::query`], with the `types` of [`v1::TypedSqlRequest`]. A worker before release 0.5.0 gets none.
+    /// As [`Self::query`], with further fields. A worker ignores those that its release lacks.
     ///
     /// # Errors
     /// As [`Self::query`].
     #[doc(hidden)]
-    pub async fn query_typed(&self, request: v1::SqlRequest, types: Vec<String>) -> Result<QueryRows, Error> {
-        let has_types = !types.iter().all(String::is_empty);
+    pub async fn query_typed(&self, typed: v1::TypedSqlRequest) -> Result<QueryRows, Error> {
+        let is_plain = typed.types.iter().chain([&typed.request_id, &typed.database]).all(String::is_empty);
         let call = |line: Line| async {
-            if has_types {
+            if !is_plain {
                 let mut service = TypedQueryServiceClient::new(line.clone())
                     .max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX);
-                let typed = v1::TypedSqlRequest { request: Some(request.clone()), types: types.clone() };
-                match service.query_typed(typed).await {
+                match service.query_typed(typed.clone()).await {
                     Err(status) if is_unknown_call(&status) => {}
                     response => return response,
                 }
             }
             QueryServiceClient::new(line)
                 .max_decoding_message_size(FRAGMENT_OUTPUT_BYTES_MAX)
-                .query(request.clone())
+                .query(typed.request.clone().unwrap_or_default())
                 .await
         };
         let (columns, rows, summary) = Default::default();

@@ -20,8 +20,19 @@ pub async fn statement(call: Call, body: Body) -> Result<SqlResult, Trouble> {
             r#"the body is malformed ({error}): send JSON such as {{"sql":"SELECT 1"}}"#
         ))
     };
-    let Statement { sql, params, mut types, at, page_size, page, partial, fresh, bounded, timeout } =
-        serde_json::from_slice(&body.bytes).map_err(malformed)?;
+    let Statement {
+        sql,
+        params,
+        mut types,
+        at,
+        page_size,
+        page,
+        partial,
+        fresh,
+        bounded,
+        timeout,
+        request_id,
+    } = serde_json::from_slice(&body.bytes).map_err(malformed)?;
     if !types.is_empty() && types.len() != params.len() {
         return Err(Trouble::bad_request("types and params differ in length: give a type or null for each"));
     }
@@ -49,7 +60,8 @@ pub async fn statement(call: Call, body: Body) -> Result<SqlResult, Trouble> {
             .map_or(0, whole_ms),
         ..request_at(at.as_deref().map(parse::at).transpose().map_err(Trouble::bad_request)?)
     };
-    run(&call, request, types).await
+    let request_id = request_id.unwrap_or_default();
+    run(&call, v1::TypedSqlRequest { request: Some(request), types, request_id, ..Default::default() }).await
 }
 
 /// Reads a view. Names are quoted and values are parameters, so neither can become SQL.
@@ -66,7 +78,8 @@ pub async fn view(mut call: Call) -> Result<SqlResult, Trouble> {
         request.params.push(v1::QueryValue { text: call.query.take_text(&column)? });
         request.sql += &format!(" AND {} = ${}", quoted(&column), request.params.len());
     }
-    run(&call, request, Vec::new()).await.map_err(|trouble| match trouble.object()["sqlstate"].as_str() {
+    let request = v1::TypedSqlRequest { request: Some(request), ..Default::default() };
+    run(&call, request).await.map_err(|trouble| match trouble.object()["sqlstate"].as_str() {
         Some("42P01") => {
             Error::new(Reason::TableNotFound, "there is no such view: see information_schema.views").into()
         }
@@ -74,8 +87,8 @@ pub async fn view(mut call: Call) -> Result<SqlResult, Trouble> {
     })
 }
 
-async fn run(call: &Call, request: v1::SqlRequest, types: Vec<String>) -> Result<SqlResult, Trouble> {
-    let mut result = call.client().await?.query_typed(request, types).await?;
+async fn run(call: &Call, request: v1::TypedSqlRequest) -> Result<SqlResult, Trouble> {
+    let mut result = call.client().await?.query_typed(request).await?;
     let (columns, mut rows, mut bytes, mut memory) = (columns_of(&result), Vec::new(), 0, None);
     while let Some(row) = result.next_row().await? {
         if rows.len() == PAGE_ROWS_MAX {

@@ -69,6 +69,8 @@ pub struct Statement {
     pub bounded: bool,
     /// Such as `10s`; default: one minute.
     pub timeout: Option<String>,
+    /// Any text that is unique to this request. For four minutes a repeat is refused, unless it had no effect.
+    pub request_id: Option<String>,
 }
 
 /// A request that reads at this time.

@@ -96,7 +96,8 @@ impl QueryService for Services {
     type QueryStream = BoxStream<'static, Result<v1::SqlResponse, Status>>;
 
     async fn query(&self, request: Request<v1::SqlRequest>) -> Result<Response<Self::QueryStream>, Status> {
-        self.query_typed(request.map(|it| v1::TypedSqlRequest { request: Some(it), types: Vec::new() })).await
+        self.query_typed(request.map(|it| v1::TypedSqlRequest { request: Some(it), ..Default::default() }))
+            .await
     }
 }
 
@@ -115,11 +116,8 @@ impl TypedQueryService for Services {
             self.accounts.of(bearer_token(request.metadata())).token_end().await.map_err(status)?;
         let session = Session::new(engine, client);
         session.register(&bearer_token(request.metadata()).unwrap_or_default());
-        let v1::TypedSqlRequest { request, types } = request.into_inner();
-        let answer = session
-            .query(request.unwrap_or_default(), &types, Box::pin(token_end.clone()))
-            .await
-            .map_err(status)?;
+        let answer =
+            session.query(request.into_inner(), Box::pin(token_end.clone())).await.map_err(status)?;
         let columns = answer
             .columns
             .iter()

@@ -114,8 +114,7 @@ pub async fn set_schema(
         report.check(client, name, checked_at).await?;
     }
     report.store(client, name).await?;
-    // SQL uses a cached schema until a leader reports another one.
-    client.await_definitions(name).await;
+    confirm(client, name).await?;
     Ok(report)
 }
 
@@ -131,8 +130,21 @@ pub async fn drop_schema(client: &Client, name: &str) -> Result<bool, Error> {
     }
     crate::used::check(&table, None, None)?;
     client.admin().define(v1::DefineRequest { table: name.to_owned(), definition, remove: true }).await?;
-    client.await_definitions(name).await;
-    Ok(true)
+    confirm(client, name).await.map(|()| true)
+}
+
+/// SQL uses a cached schema until a leader reports another one. So a change succeeds only once all leaders have it.
+async fn confirm(client: &Client, name: &str) -> Result<(), Error> {
+    match Box::pin(client.confirm_current(name)).await {
+        Err(error) if error.reason() != Reason::TableNotFound => {
+            let hint = format!(
+                "the change is stored, but a tablet of {name:?} may still be read with the old schema ({}): see `ebla status`",
+                error.message()
+            );
+            Err(Error::new(error.reason(), hint).indefinite())
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
 }
 
 fn overtaken() -> Error {

@@ -51,8 +51,7 @@ pub(crate) const LIST_MAX: usize = 64;
 /// Text fields of an index. A word is searched in each.
 pub(crate) const TEXTS_MAX: usize = 64;
 
-/// The bytes that count of a text field, of a word, and of a filter's value.
-pub(crate) const TEXT_BYTES: usize = 1 << 20;
+/// The bytes that count of a word, and of a filter's value. No constant of a filter is as long as that.
 pub(crate) const WORD_BYTES: usize = 64;
 pub(crate) const VALUE_BYTES: usize = 4 << 10;
 

@@ -5,7 +5,7 @@
 //! A filter is a column of ordered bytes, whatever its type.
 
 use crate::analyzer::TOKENIZER;
-use crate::limits::{TEXT_BYTES, VALUE_BYTES};
+use crate::limits::VALUE_BYTES;
 use crate::settings::{Leaf, Settings, columns, find, leaves, stemmer};
 use crate::synonyms::Synonyms;
 use crate::words::Revision;
@@ -183,18 +183,14 @@ impl Model {
 }
 
 impl<'a> Record<'a> {
-    /// The strings of a text field, up to its limit.
+    /// The strings of a text field.
     pub(crate) fn texts(&self, text: usize) -> impl Iterator<Item = Cow<'_, str>> {
         let may_be_json = self.model.schema.is_none() || self.model.texts[text].leaf.kind.is_json();
         let strings = self
             .values_of(&self.model.texts[text].leaf)
             .into_iter()
             .filter_map(|value| if let Datum::Text(text) = value { Some(text) } else { None });
-        strings.scan(TEXT_BYTES, move |left, text| {
-            let kept = &text[..text.floor_char_boundary(*left)];
-            (std::mem::replace(left, left.saturating_sub(1 + text.len())) > 0)
-                .then(|| if may_be_json { unescaped(kept) } else { kept.into() })
-        })
+        strings.map(move |text| if may_be_json { unescaped(text) } else { Cow::Borrowed(&**text) })
     }
 
     /// The distinct values of a filter, in order.

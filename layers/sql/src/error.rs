@@ -152,6 +152,15 @@ pub(crate) fn read_only() -> Failure {
     )
 }
 
+pub(crate) fn row_named(key: &[u8]) -> String {
+    format!("row \"{}\"", ebla_kernel::text::escape(key))
+}
+
+pub(crate) fn not_text(column: &str, row: &str) -> Failure {
+    let hint = "leave the column out, or read _key_bytes and _value";
+    failed("22021", format!("the column {column:?} of {row} is not UTF-8: {hint}"))
+}
+
 pub(crate) fn incomplete_dump(table: &str, why: &str) -> Failure {
     let hint = format!(
         "table {table:?} {why}, so a dump would lose data: save it with `ebla backup create`, and give \

@@ -387,6 +387,11 @@ pub(crate) const DEFINITION_RETRIES: usize = 5;
 /// `LISTEN` and `NOTIFY` statements of one transaction. They wait in memory for its commit.
 pub(crate) const NOTIFICATIONS_MAX: usize = 10_000;
 
+/// How often a worker renews the announcement of a commit with notifications, and how long a listener waits for that.
+/// A shorter wait would disconnect listeners whenever a worker stalls.
+pub(crate) const ANNOUNCEMENT_RENEWAL: Duration = Duration::from_secs(1);
+pub(crate) const ANNOUNCEMENT_PATIENCE: Duration = Duration::from_secs(5);
+
 /// Channels whose right a session remembers. Each other one costs a request.
 pub(crate) const ALLOWED_CHANNELS_MAX: usize = 1_000;
 

@@ -183,6 +183,7 @@ pub static CALLS: &[Call] = &[
     Call::new("/ebla.v1.ChangeService/GetWrappedKey", Cluster(Admin), CLUSTER),
     Call::new("/ebla.v1.ChangeService/ReadChanges", Named(Read), "the range"),
     Call::new("/ebla.v1.ChangeService/WriteWithin", Cluster(Admin), CLUSTER),
+    Call::new("/ebla.v1.ClockService/ReadClock", Token, "reads the clock of a server"),
     Call::new("/ebla.v1.DebugService/Inspect", Cluster(Admin), CLUSTER).streaming().act(),
     Call::new(
         "/ebla.v1.DefinitionService/CreateDefinedTable",

@@ -1,6 +1,6 @@
 // SQL statements. The server has no idempotency keys for them, so only harmless ones are repeated.
 
-import { duration, fromBinary, isByteArray, toBinary, toBytes } from './bytes.js'
+import { duration, fromBinary, isByteArray, toBinary, toBytes, toHex } from './bytes.js'
 import type { Cluster } from './cluster.js'
 import { check, type EblaError } from './error.js'
 import { type Json, stringify } from './json.js'
@@ -51,17 +51,24 @@ export async function run<R>(cluster: Cluster, sql: string, params: readonly Sql
   const { at, pageSize, page, partial, fresh, bounded, idempotent } = options
   const timeout = duration(Math.min(options.timeout ?? cluster.timeout, TIMER_MS_MAX))
   const fields = { sql, params: params.map(encodeParam), at: at?.toString(), page_size: pageSize, page, partial, fresh, bounded, timeout }
-  const requestWith = (types?: (string | null)[]) => ({ method: 'POST', path: '/v1/sql', body: toBytes(stringify({ ...fields, types })) })
-  let request = requestWith(params.some(typeOf) ? params.map(typeOf) : undefined)
-  // A server before release 0.5.0 takes no types.
+  const sent = isQuery(sql) ? 'read' : idempotent ? 'idempotent' : 'once'
+  const newer: Record<string, unknown> = {
+    types: params.some(typeOf) ? params.map(typeOf) : undefined,
+    request_id: sent === 'once' && cluster.transport.resends ? toHex(cluster.transport.randomBytes(16)) : undefined,
+  }
+  const encode = () => ({ method: 'POST', path: '/v1/sql', body: toBytes(stringify({ ...fields, ...newer })) })
+  let request = encode()
+  // A server of an earlier release lacks these fields.
   const recovers = ({ reason, message }: EblaError) => {
-    const isOld = reason === 'BAD_REQUEST' && message.startsWith('the body is malformed (unknown field `types`')
-    if (isOld) request = requestWith()
-    return isOld
+    const unknown = Object.keys(newer).find(name => message.startsWith(`the body is malformed (unknown field \`${name}\``))
+    if (reason !== 'BAD_REQUEST' || !unknown) return false
+    delete newer[unknown]
+    request = encode()
+    return true
   }
   const { columns, rows, command, changed, ts, next, notes } = await cluster.retry({ ...options, recovers }, async attempt => {
     await cluster.probe(attempt)
-    attempt.sent = isQuery(sql) ? 'read' : idempotent ? 'idempotent' : 'once'
+    attempt.sent = sent
     // A statement is silent while it runs. One that cannot be repeated waits until its deadline.
     const stop = attempt.sent === 'once' ? undefined : cluster.monitor(attempt)
     return cluster.send({ ...attempt, silenceMs: Infinity }, request).then(readJson<WireResult>).finally(stop)

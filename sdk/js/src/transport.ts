@@ -35,6 +35,8 @@ export interface RawSocket {
 export interface Transport {
   /** Whether the platform allows only a few HTTP connections to a host. */
   readonly hasFewConnections?: boolean
+  /** Whether the platform may itself resend a request when its connection breaks. */
+  readonly resends?: boolean
   /** Rejects with a definite `EblaError` only if nothing was sent. */
   fetch(url: string, request: Request, signal: AbortSignal): Promise<Response>
   openSocket(url: string, options: SocketOptions): Promise<RawSocket>

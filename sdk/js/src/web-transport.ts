@@ -6,6 +6,7 @@ import { bearer, readError, type Transport } from './transport.js'
 
 export const webTransport: Transport = {
   hasFewConnections: true,
+  resends: true,
 
   async fetch(url, { method, path, headers, body }, signal) {
     // Without cookies, a request cannot get the rights of a console session.

@@ -30,6 +30,7 @@ use ebla_proto::v1::audit_service_server::AuditServiceServer;
 use ebla_proto::v1::backup_service_server::BackupServiceServer;
 use ebla_proto::v1::bootstrap_service_server::BootstrapServiceServer;
 use ebla_proto::v1::change_service_server::ChangeServiceServer;
+use ebla_proto::v1::clock_service_server::ClockServiceServer;
 use ebla_proto::v1::debug_service_server::DebugServiceServer;
 use ebla_proto::v1::digest_service_server::DigestServiceServer;
 use ebla_proto::v1::edit_service_server::EditServiceServer;
@@ -133,7 +134,7 @@ impl Services {
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
         let fragments = FragmentServiceServer::new(Fragments::new(Arc::clone(&node)));
-        let readers = ReaderServiceServer::new(Readers::new(Arc::clone(&node), ended.clone()));
+        let readers = Arc::new(Readers::new(Arc::clone(&node), ended.clone()));
         let heat = HeatServiceServer::new(HeatReport { node: Arc::clone(&node) });
         let lost = LostServiceServer::new(Lost { node: Arc::clone(&node), ledger });
         let replication = ReplicationServiceServer::new(replication)
@@ -165,7 +166,8 @@ impl Services {
             .add_service(spans)
             .add_service(changes)
             .add_service(fragments)
-            .add_service(readers)
+            .add_service(ReaderServiceServer::from_arc(Arc::clone(&readers)))
+            .add_service(ClockServiceServer::from_arc(readers))
             .add_service(route)
             .add_service(watch)
             .add_service(log)

@@ -12,7 +12,7 @@
 //! | `scan.rs`, `scan_call.rs`, `scan_messages.rs` | its scans: streams of pages; one page as a call; messages that fit |
 //! | `scan_alone.rs` | scans of what the copy here shows alone |
 //! | `spans.rs` | `SpanService`: several keys and ranges in one call |
-//! | `reader.rs` | `ReaderService`: pins and positions of long reads |
+//! | `reader.rs` | `ReaderService`, `ClockService`: pins, positions and timestamps of long reads |
 //! | `transaction.rs` | `TransactionService`; the work is in `transactions/` |
 //! | `route.rs` | `RouteService` from the cached map |
 //! | `watch.rs` | `WatchService`; the work is in `watch/` |

@@ -8,7 +8,7 @@ use ebla_client::v1;
 use std::ops::Range;
 use tantivy::query::Occur;
 
-/// The default is the gap between two elements of an array.
+/// The default is a gap: between two elements of an array, or in place of words that the plan lacks.
 #[derive(Default)]
 struct Word {
     form: String,
@@ -82,7 +82,12 @@ impl<'a> Matcher<'a> {
     }
 
     fn words(&mut self, record: &Record<'_>, text: usize) -> Vec<Word> {
-        let (mut all, mut chars) = (Vec::new(), 0);
+        let (mut all, mut chars) = (Vec::<Word>::new(), 0);
+        let spellings = self.plan.clauses.iter().flat_map(|(_, choices)| choices.iter().flatten());
+        let spellings: Vec<_> = spellings.filter(|spelling| spelling.slot.text == text).collect();
+        let is_wanted = |word: &Word| {
+            spellings.iter().any(|it| (0..it.words.len()).any(|place| word.matching(it, place).is_some()))
+        };
         for string in record.texts(text) {
             let mut counted = 0;
             let mut chars_upto = |byte: usize| {
@@ -105,7 +110,12 @@ impl<'a> Matcher<'a> {
                         span.end - string[start..word.bytes.end].chars().count() as u32..span.end,
                     ))
                 });
-                all.push(Word { accented, joined, ..new(word.text, span) });
+                let word = Word { accented, joined, ..new(word.text, span) };
+                if is_wanted(&word) {
+                    all.push(word);
+                } else if all.last().is_some_and(|last| !last.form.is_empty()) {
+                    all.push(Word::default());
+                }
             });
             chars = chars_upto(string.len()) + 1;
             all.push(Word::default());

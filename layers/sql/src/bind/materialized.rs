@@ -34,6 +34,7 @@ pub(crate) struct Parts {
     pub(crate) totals: Vec<Total>,
     /// What each total takes of a row.
     pub(crate) inputs: Vec<Expr>,
+    pub(crate) checks_text: bool,
     revision: u32,
 }
 
@@ -116,7 +117,16 @@ impl Materialized {
             .collect::<Result<_>>()?;
         let revision =
             if is_portable(&query, &totals, &inputs, filter.as_ref()) { PORTABLE } else { REVISION };
-        Ok(Parts { plan, columns, aggregate, filter, totals, inputs, revision })
+        Ok(Parts {
+            plan,
+            columns,
+            aggregate,
+            filter,
+            totals,
+            inputs,
+            checks_text: self.checks_text,
+            revision,
+        })
     }
 
     /// The plan that reads the view, and its columns.

@@ -5,9 +5,11 @@ use crate::error::{Failure, Result, bad_query, refuse_if, unsupported};
 use crate::expr::aggregates::Window;
 use crate::expr::arrays::field;
 use crate::expr::typed::{Bound, Typed};
+use crate::parse::names::DEFAULT_NAMES;
 use datafusion::common::TableReference;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::Query;
+use ebla_kernel::meta::QualifiedName;
 use ebla_pgtypes::resolve;
 use ebla_schema::{Column, Type};
 
@@ -146,11 +148,8 @@ pub(super) fn refuse_call_as_field(kind: &Type, name: &str) -> Result<()> {
     )
 }
 
-fn no_range(names: &[String]) -> Failure {
-    bad_query(
-        "42P01",
-        format!("no table {:?} is visible here: add it to FROM, or use its alias", names.join(".")),
-    )
+fn is_name_of(database: &str, name: &str) -> bool {
+    name == database || [database, name].iter().all(|it| DEFAULT_NAMES.contains(it))
 }
 
 /// A column as a query sees it that lies `depth` levels further in.
@@ -234,7 +233,7 @@ impl Binder<'_> {
                 Some(output) => self.copy(&output.value),
                 None => Err(no_column(&names[0])),
             },
-            (_, rest) => Err(no_range(&names[..rest.len()])),
+            (_, rest) => Err(self.no_range(&names[..rest.len()])),
         }
     }
 
@@ -259,9 +258,19 @@ impl Binder<'_> {
     }
 
     fn range(&self, names: &[String]) -> Option<(&Range, usize)> {
-        let (name, schemas) = names.split_last()?;
+        let (name, qualifiers) = names.split_last()?;
+        let is_in = |range: &Range, database: &str| match &range.stored[..] {
+            "" => is_name_of(self.env.settings.database(), database),
+            stored => is_name_of(&QualifiedName::of(stored).database, database),
+        };
         let is_meant = |range: &&Range| {
-            range.name == *name && (schemas.is_empty() || schemas.last() == range.schema.as_ref())
+            range.name == *name
+                && match qualifiers {
+                    [] => true,
+                    [schema] => Some(schema) == range.schema.as_ref(),
+                    [database, schema] => Some(schema) == range.schema.as_ref() && is_in(range, database),
+                    _ => false,
+                }
         };
         self.levels
             .iter()
@@ -270,15 +279,29 @@ impl Binder<'_> {
             .find_map(|(level, depth)| Some((level.scope.ranges.iter().find(is_meant)?, depth)))
     }
 
+    fn no_range(&self, names: &[String]) -> Failure {
+        let name = names.join(".");
+        match names {
+            [database, _, _] if !is_name_of(self.env.settings.database(), database) => {
+                unsupported(format!("the reference {name} to another database"))
+            }
+            [_, _, _, _, ..] => bad_query("42601", format!("the name {name} has too many parts: shorten it")),
+            _ => bad_query(
+                "42P01",
+                format!("no table {name:?} is visible here: add it to FROM, or use its alias"),
+            ),
+        }
+    }
+
     /// What `t.*` stands for.
     pub(super) fn items_of(&self, names: &[String]) -> Result<Vec<Item>> {
-        let (range, depth) = self.range(names).ok_or_else(|| no_range(names))?;
+        let (range, depth) = self.range(names).ok_or_else(|| self.no_range(names))?;
         range.items.iter().try_for_each(|item| item.present().map(drop))?;
         Ok(all_seen(&range.items, depth))
     }
 
     pub(super) fn whole_row(&self, names: &[String]) -> Result<Typed> {
-        let (range, depth) = self.range(names).ok_or_else(|| no_range(names))?;
+        let (range, depth) = self.range(names).ok_or_else(|| self.no_range(names))?;
         if let (true, [only]) = (range.is_scalar, &range.items[..]) {
             return Ok(seen(&only.value, depth));
         }

@@ -9,6 +9,9 @@ use datafusion::sql::sqlparser::ast::ObjectName;
 use ebla_kernel::meta::{DEFAULT_DATABASE, PUBLIC_SCHEMA, QualifiedName, stored_name};
 use ebla_pgtypes::objects::names::Namespace;
 
+/// The names of the default database. Tools connect to the second one to create another.
+pub(crate) const DEFAULT_NAMES: [&str; 2] = [DEFAULT_DATABASE, "postgres"];
+
 /// The one table of the catalog that `public` can qualify too.
 pub(crate) const STATISTICS_VIEW: &str = "pg_stat_statements";
 

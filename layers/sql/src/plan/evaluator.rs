@@ -69,6 +69,12 @@ impl Evaluator {
         Ok(Self { decoder, filters, computed, kinds, fields })
     }
 
+    /// Takes a key or a value that is not UTF-8 as NULL.
+    fn skipping_binary(mut self) -> Self {
+        self.decoder.skips_binary = true;
+        self
+    }
+
     /// The function of a sink. `finish` takes a row that passes the filter, with its values and their types.
     pub(crate) fn derive<T>(
         self,
@@ -129,7 +135,9 @@ impl Evaluator {
 impl IndexKeys {
     pub(crate) fn evaluator(&self, table: &Table) -> Result<Evaluator> {
         let filter = conjunction(self.predicate.clone()).map(lazy_value).transpose()?;
+        // One binary row must not disable an index. A query that reaches the row fails by itself.
         Evaluator::new(table, filter, self.expressions().map(lazy_value).collect::<Result<_, _>>()?)
+            .map(Evaluator::skipping_binary)
     }
 }
 
@@ -160,6 +168,7 @@ impl Parts {
 
     pub(crate) fn evaluator(&self, table: &Table) -> Result<Evaluator> {
         let evaluator = Evaluator::new(table, self.filter.clone(), self.inputs.clone())?;
+        let evaluator = if self.checks_text { evaluator } else { evaluator.skipping_binary() };
         let Some(kind) = evaluator.kinds.iter().find(|kind| !kind.is_ordered()) else { return Ok(evaluator) };
         Err(unsupported(format!("a group or total of type {} in a materialized view", kind.name())))
     }

@@ -8,8 +8,9 @@ use crate::catalog::settings::{BOUNDED, FRESH};
 use crate::error::Result;
 use crate::limits::{BOUNDED_LAG_MS, GETS_AT_ONCE, SNAPSHOT_TIMEOUT};
 use ebla_client::Hlc;
-use ebla_feed::Generation;
+use ebla_feed::{Feed, Generation};
 use ebla_proto::clock::wall_ms;
+use ebla_proto::definition::is_mirror;
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
@@ -22,12 +23,26 @@ impl Run {
             let past = |now: Hlc| {
                 if self.ago_ms == 0 { now } else { Hlc::new(now.ms().saturating_sub(self.ago_ms), u16::MAX) }
             };
-            let latest =
-                try_join_all(times).await?.into_iter().chain(of_views).max().map(|now| self.observe(now));
+            let (times, of_others) =
+                futures::join!(try_join_all(times), Box::pin(self.time_of_later_tables()));
+            let latest = times?.into_iter().chain(of_views).max().map(|now| self.observe(now.max(of_others)));
             self.reading.summary().ts = latest.map_or(0, |now| past(now).min(self.bounded(now)).0);
         }
         self.offer_snapshot(self.reading.at());
         Ok(())
+    }
+
+    /// A snapshot must also be above the writes of the tables that later statements name. A standby has one time for all.
+    async fn time_of_later_tables(&self) -> Hlc {
+        let tables = self.tables().filter_map(|table| table.stored.as_deref()).map(is_mirror);
+        let has_mirror = tables.chain(self.views().into_iter().map(Feed::is_mirrored)).max();
+        if self.snapshot.is_some()
+            && has_mirror == Some(false)
+            && let Ok(own) = self.engine.feeds.client().await
+        {
+            return own.latest_clock().await.unwrap_or(Hlc::MIN);
+        }
+        Hlc::MIN
     }
 
     /// Whether a query can leave the choice to its read, unless it depends on the time.

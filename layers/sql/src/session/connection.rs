@@ -65,7 +65,7 @@ impl Session {
         }
         self.activity().into_iter().for_each(|activity| activity.rest(self.status()));
         self.release_advisory_locks().await;
-        Ok(self.state.caller.backend.channels.flush(&self.client).await?)
+        Ok(self.state.caller.backend.channels.flush(&self.client, &self.engine.feeds).await?)
     }
 
     /// Releases those that a rollback or a commit has ended, and all after `DISCARD ALL`.

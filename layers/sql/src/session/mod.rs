@@ -53,6 +53,7 @@ use crate::run::read::{Confinement, Reading};
 use crate::run::statement::Terms;
 use crate::run::transaction::changes::Progress;
 use crate::run::transaction::locks::{Locker, Locks};
+use crate::run::transaction::receipt::RequestClaim;
 use crate::write::copy::{Copied, CopyInput};
 use bytes::Bytes;
 use datafusion::common::runtime::SpawnedTask;
@@ -131,23 +132,22 @@ impl Session {
     }
 
     /// Runs the one statement of a request. A query fails if `token_end` comes before its first rows.
-    /// `types` are those of [`v1::TypedSqlRequest`].
     ///
     /// # Errors
     /// As `docs/sql.md` lists them.
     pub async fn query(
         mut self,
-        request: v1::SqlRequest,
-        types: &[String],
+        v1::TypedSqlRequest { request, types, request_id, database }: v1::TypedSqlRequest,
         token_end: BoxFuture<'_, Error>,
     ) -> Result<Answer, Error> {
+        let request = request.unwrap_or_default();
         let activity = self.activity().cloned().inspect(|it| it.begin_request(&request.sql));
         self.set(LENIENT, "on")?;
         let statement = self.parse_one(&request.sql).await?;
         if let Some(kind) = statement.command.needs_connection() {
             return Err(unsupported(format!("{kind} outside of the Postgres port")).into());
         }
-        self.open_named_database(&statement).await?;
+        self.open_named_database(&database, &statement).await?;
         let (page, ago_ms) = (Page::of(&request)?, request.ago_ms);
         let at = page.as_ref().map(|page| page.ts).filter(|ts| *ts > 0).unwrap_or(request.at_ts);
         self.current = Execution { page, ago_ms, reports_timestamp: true, ..Execution::default() };
@@ -164,12 +164,25 @@ impl Session {
             self.set(name, &value.to_string())?;
         }
         let mut values: Vec<_> = request.params.into_iter().map(|param| param.text).collect();
-        let prepared = self.prepare_hinted(statement, &mut values, types).boxed().await?;
-        tokio::select! {
+        let prepared = self.prepare_hinted(statement, &mut values, &types).boxed().await?;
+        let (only_reads, feeds) = (prepared.statement.command.only_reads(), Arc::clone(&self.engine.feeds));
+        let claim = match RequestClaim::take(&feeds, &request_id, &request.sql).boxed().await {
+            // A standby answers queries, and stores nothing.
+            Err(failure) if only_reads && failure.error.is_definite() => None,
+            claim => claim?,
+        };
+        let answer = tokio::select! {
             answer = self.execute(&prepared, &values) => answer.map(|it| it.with_activity(activity)),
             // The caller of a write must learn its outcome.
-            refusal = token_end, if prepared.statement.command.only_reads() => Err(refusal),
+            refusal = token_end, if only_reads => Err(refusal),
+        };
+        if let Some(claim) = claim
+            && answer.as_ref().is_err_and(Error::is_definite)
+            && !request.partial
+        {
+            claim.release().boxed().await;
         }
+        answer
     }
 
     /// Whether it is in a transaction that needs a commit.

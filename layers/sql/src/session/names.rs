@@ -10,10 +10,10 @@ use crate::error::{Result, bad_query, unsupported};
 use crate::governor::lock;
 use crate::limits::{ABSENT_SCHEMA_KEPT, SCHEMA_PROBE_TIMEOUT};
 use crate::parse::mentions::{self, Mention, Role, SEPARATOR};
-use crate::parse::names::{STATISTICS_VIEW, is_of_users, no_schema, qualified_temporary};
+use crate::parse::names::{DEFAULT_NAMES, STATISTICS_VIEW, is_of_users, no_schema, qualified_temporary};
 use crate::parse::{Command, Statement, parts, table_name};
 use crate::write::definitions::is_taken;
-use crate::write::definitions::namespaces::{DEFAULT_NAMES, no_database};
+use crate::write::definitions::namespaces::no_database;
 use datafusion::common::TableReference;
 use datafusion::sql::sqlparser::ast::ObjectName;
 use ebla_client::Error;
@@ -58,11 +58,18 @@ impl Session {
         Ok(())
     }
 
-    /// A request has no login. It runs in the first database that its statement names.
-    pub(super) async fn open_named_database(&self, statement: &Statement) -> Result<(), Error> {
+    /// A request has no login. Unless it has a `database`, it runs in the first that its statement names.
+    pub(super) async fn open_named_database(
+        &self,
+        database: &str,
+        statement: &Statement,
+    ) -> Result<(), Error> {
         let mentions = if statement.has_long_path { collect(statement.command()) } else { Vec::new() };
-        let Some(named) = mentions.iter().find(|mention| mention.parts.len() == 3) else { return Ok(()) };
-        self.log_in(Login { database: &named.parts[0], ..Login::default() });
+        let named = mentions.iter().filter(|it| it.parts.len() == 3).map(|it| it.parts[0].as_str());
+        let Some(database) = [database].into_iter().chain(named).find(|name| !name.is_empty()) else {
+            return Ok(());
+        };
+        self.log_in(Login { database, ..Login::default() });
         self.open_database().boxed().await
     }
 

@@ -99,9 +99,7 @@ impl Session {
         changes.draft = Arc::clone(&run.reading.uncommitted.draft);
         let scope =
             if self.current.attempt.locks { Scope::LockingStatement } else { Scope::OptimisticStatement };
-        Commit { changes: &changes, reading: &run.reading, locker, scope }
-            .run_in_session(&mut self.state.temporary, &mut self.current.progress)
-            .await?;
+        self.run_commit(Commit { changes: &changes, reading: &run.reading, locker, scope }).await?;
         Ok(answer.with_statistics(&run.reading))
     }
 
@@ -111,6 +109,16 @@ impl Session {
         self.state.transaction = None;
         let commit =
             Commit { changes: &reading.uncommitted, reading: &reading, locker, scope: Scope::Transaction };
-        commit.run_in_session(&mut self.state.temporary, &mut self.current.progress).await
+        self.run_commit(commit).await
+    }
+
+    async fn run_commit(&mut self, commit: Commit<'_>) -> Result<()> {
+        let writes = !commit.changes.is_empty() || !commit.changes.draft.is_empty();
+        let run = commit.run_in_session(&mut self.state.temporary, &mut self.current.progress).boxed();
+        if writes {
+            self.state.caller.backend.channels.announce(&self.engine.feeds, run).await
+        } else {
+            run.await
+        }
     }
 }

@@ -10,9 +10,8 @@ use crate::run::effects::sequences::draw_as;
 use bytes::Bytes;
 use ebla_client::{Client, Error, v1};
 use ebla_kernel::constraint::Claim;
-use ebla_kernel::meta::{DEFAULT_DATABASE, QualifiedName};
+use ebla_kernel::meta::QualifiedName;
 use ebla_pgtypes::Value;
-use ebla_pgtypes::strings::quote_ident;
 use ebla_pgtypes::types::sql_name;
 use ebla_schema::{Column, Schema, Type};
 use std::ops::Range;
@@ -117,28 +116,17 @@ impl LoadTarget {
         let converts = kind.is_number() || matches!(kind, Type::Date | Type::Time | Type::Interval);
         let cast = if converts { sql_name(&column.kind) } else { "text".to_owned() };
         let (first, last) = (rows.start + 1, rows.end);
-        let home = self.in_its_database(&default);
-        let sql =
-            format!("SELECT ({default})::{cast}::text FROM generate_series({first}, {last}) AS n{home}");
-        let (mut answer, mut values) = (self.client.query(sql.as_str()).await?, Vec::new());
+        let sql = format!("SELECT ({default})::{cast}::text FROM generate_series({first}, {last}) AS n");
+        let request = v1::TypedSqlRequest {
+            request: Some(v1::SqlRequest { sql, ..Default::default() }),
+            database: QualifiedName::of(&self.table.name).database.into_owned(),
+            ..Default::default()
+        };
+        let (mut answer, mut values) = (self.client.query_typed(request).await?, Vec::new());
         while let Some(row) = answer.next_row().await? {
             values.extend(row);
         }
         if values.len() == rows.len() { Ok(values) } else { Err(unsupported("a set in a default").into()) }
-    }
-
-    /// A condition that is true. It names the table in three parts, so that a query runs in the table's database. That
-    /// needs the right to read, and so it is empty unless the default depends on its database.
-    fn in_its_database(&self, default: &str) -> String {
-        let QualifiedName { database, schema, name, .. } = QualifiedName::of(&self.table.name);
-        let default = default.to_ascii_lowercase();
-        let depends =
-            ["val(", "::reg", "current_database", "current_catalog"].iter().any(|it| default.contains(it));
-        if database == DEFAULT_DATABASE || !depends {
-            return String::new();
-        }
-        let table = [&database, &schema, &name].map(|part| quote_ident(part)).join(".");
-        format!(" WHERE NOT EXISTS (SELECT FROM {table} WHERE false)")
     }
 
     /// The place and the value of each generated column of a row.

@@ -163,6 +163,27 @@ impl<'a> View<'a> {
         references.retain(|it| {
             self.change(self.stored_name(&it.child), it.claim.key()).is_none_or(|it| !it.deletes)
         });
+        // A parent may commit while the lock of another one is awaited. So the last round must find none.
+        loop {
+            let before = references.len();
+            self.remove_with_parents(&mut references).await?;
+            if references.len() == before {
+                break;
+            }
+        }
+        for family in self.families(references, 1).await? {
+            // Another transaction may be deleting the child.
+            let mut families = vec![family];
+            Box::pin(self.lock_children(&mut families, LockMode::KeyShare)).await?;
+            if let Some((Reference { claim, source: (table, row), .. }, _)) = families.pop() {
+                return Err(table.enforcer()?.failure(claim, Some(row)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Locks the parents that exist, and leaves the other references.
+    async fn remove_with_parents(self, references: &mut Vec<&'a Reference>) -> Result<()> {
         let mut parents = BTreeMap::<&String, BTreeSet<Bytes>>::new();
         for (table, key) in references.iter().copied().flat_map(|it| &it.parent) {
             parents.entry(table).or_default().insert(key.clone());
@@ -178,14 +199,6 @@ impl<'a> View<'a> {
                 name == table && found.as_ref().is_none_or(|it| it.contains_key(key))
             };
             references.retain(|it| !it.parent.as_ref().is_some_and(exists));
-        }
-        for family in self.families(references, 1).await? {
-            // Another transaction may be deleting the child.
-            let mut families = vec![family];
-            Box::pin(self.lock_children(&mut families, LockMode::KeyShare)).await?;
-            if let Some((Reference { claim, source: (table, row), .. }, _)) = families.pop() {
-                return Err(table.enforcer()?.failure(claim, Some(row)));
-            }
         }
         Ok(())
     }

@@ -31,6 +31,9 @@ pub(crate) struct Materialized {
     /// As that of a [`View`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_lenient: bool,
+    /// Whether its query fails on a key or a value that is not UTF-8. The groups of release 0.5.0 count that as NULL.
+    #[serde(default)]
+    pub(crate) checks_text: bool,
 }
 
 /// Identifies the meaning and the layout of stored groups.

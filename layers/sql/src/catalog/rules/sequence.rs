@@ -25,7 +25,7 @@ pub(crate) struct Sequence {
 }
 
 /// Its row.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Position {
     pub(crate) last_value: i64,
     pub(crate) is_called: bool,

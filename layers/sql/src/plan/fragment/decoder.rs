@@ -1,7 +1,7 @@
 //! Rows, messages, points and wide rows as Arrow batches.
 
 use crate::catalog::layout::{Family, Layout, Origin};
-use crate::error::{Result, failure, unsupported};
+use crate::error::{Result, failure, not_text, row_named, unsupported};
 use crate::expr::arrays::batch;
 use crate::expr::builder::Builder;
 use crate::expr::text::DEFAULTS;
@@ -10,6 +10,7 @@ use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Schema as ArrowSchema, SchemaRef};
 use ebla_client::{Reason, v1};
 use ebla_kernel::shape::log::StoredMessage;
+use ebla_kernel::text::escape;
 use ebla_proto::page::PlainRow;
 use ebla_schema::{ColumnSink as _, Datum, Schema, Type};
 use std::sync::Arc;
@@ -78,6 +79,8 @@ pub(crate) struct Decoder {
     schema: Option<Arc<Schema>>,
     wanted: Vec<bool>,
     origins: Vec<Origin>,
+    /// Whether a key or a value that is not UTF-8 is NULL. Otherwise it is an error.
+    pub(crate) skips_binary: bool,
 }
 
 impl Decoder {
@@ -90,7 +93,7 @@ impl Decoder {
         let wanted: Vec<_> = places.map(|place| origins.contains(&Origin::Field(place))).collect();
         let (output, schema) =
             (Arc::new(ArrowSchema::new(fields)), schema.filter(|_| wanted.contains(&true)));
-        Self { output, layout, schema, wanted, origins }
+        Self { output, layout, schema, wanted, origins, skips_binary: false }
     }
 
     /// Whether it needs a field of the schema, or a family.
@@ -112,21 +115,26 @@ impl Decoder {
                 for (column, origin) in columns.iter_mut().zip(&self.origins) {
                     points.iter().for_each(|point| column.push(&mut of_point(point, *origin)));
                 }
-                if self.origins.contains(&Origin::Key) {
-                    counts.misfits =
-                        points.iter().filter(|point| text(point.series).is_null()).count() as u64;
-                }
+                self.check_keys(points.iter().map(|point| point.series))?;
             }
             (Records::Wide(rows), Layout::Wide(families)) => {
                 for (column, origin) in columns.iter_mut().zip(&self.origins) {
                     rows.iter().for_each(|row| column.push(&mut of_wide_row(row, *origin, families)));
                 }
+                self.check_keys(rows.iter().map(|row| &row.key[..]))?;
             }
             _ => return Err(unsupported("a fragment for another shape of table")),
         }
         total.rows += counts.rows;
         total.misfits += counts.misfits;
         batch(&self.output, columns.into_iter().map(Builder::finish).collect::<Result<_>>()?, counts.rows)
+    }
+
+    fn check_keys<'a>(&self, mut keys: impl Iterator<Item = &'a [u8]>) -> Result<()> {
+        if !self.origins.contains(&Origin::Key) {
+            return Ok(());
+        }
+        keys.find(|key| text(key).is_null()).map_or(Ok(()), |key| Err(not_text("key", &row_named(key))))
     }
 
     fn builders<'a>(&self, rows: usize) -> Vec<Builder<'a>> {
@@ -160,7 +168,7 @@ impl Decoder {
                 None if is_log => continue,
                 None => (row.key, row.value),
             };
-            let mut is_misfit = self.schema.as_ref().is_some_and(|schema| {
+            let is_misfit = self.schema.as_ref().is_some_and(|schema| {
                 schema.read(Some(key), value, Some(&self.wanted), &mut fields, &mut elements).is_some()
             });
             for (column, origin) in self.origins.iter().enumerate() {
@@ -170,9 +178,12 @@ impl Decoder {
                     own = message
                         .as_ref()
                         .map_or_else(|| of_row(row, *origin), |message| of_message(message, *origin));
-                    is_misfit |= own.is_null()
-                        && (matches!(origin, Origin::Key | Origin::Topic)
-                            || (*origin == Origin::Value && !row.counter));
+                    let is_text = matches!(origin, Origin::Key | Origin::Topic)
+                        || (*origin == Origin::Value && !row.counter);
+                    if is_text && own.is_null() && !self.skips_binary {
+                        let named = message.as_ref().map_or_else(|| row_named(key), message_named);
+                        return Err(not_text(self.output.field(column).name(), &named));
+                    }
                     &mut own
                 };
                 put(column, datum);
@@ -187,6 +198,10 @@ impl Decoder {
         }
         Ok(counts)
     }
+}
+
+fn message_named(message: &StoredMessage<'_>) -> String {
+    format!("message {} in the topic \"{}\"", message.offset, escape(message.topic))
 }
 
 fn of_row<'a>(row: &PlainRow<'a>, origin: Origin) -> Datum<'a> {

@@ -3,10 +3,12 @@
 
 pub(crate) use crate::parse::ChannelRequest as Request;
 
-use crate::error::{Result, bad_query, failure};
+use super::announcements::{Announcement, Expected};
+use crate::error::{Cause, Failure, Result, bad_query, failure};
 use crate::governor::lock;
 use crate::limits::{ALLOWED_CHANNELS_MAX, NOTIFICATIONS_MAX, PAYLOAD_BYTES_MAX};
 use ebla_client::{Client, Reason, RoomEvent, RoomSubscriber};
+use ebla_feed::Feeds;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::room::ROOMS_TABLE;
 use ebla_pgtypes::objects::names::truncated;
@@ -52,7 +54,16 @@ pub(crate) struct Channels {
     committed: Mutex<Vec<Request>>,
     /// The channels that have passed `check_room`.
     allowed: Mutex<HashSet<String>>,
-    listener: tokio::sync::Mutex<Option<(RoomSubscriber, BTreeSet<String>)>>,
+    /// Those of the commits whose notifications are yet to be published.
+    announced: Mutex<Vec<Announcement>>,
+    listener: tokio::sync::Mutex<Option<Listener>>,
+}
+
+#[derive(Debug)]
+struct Listener {
+    subscriber: RoomSubscriber,
+    expected: Expected,
+    channels: BTreeSet<String>,
 }
 
 impl Channels {
@@ -78,7 +89,7 @@ impl Channels {
                 allowed.insert(channel.to_owned());
             }
             Err(error) if error.reason() == Reason::PermissionDenied => return Err(error.into()),
-            // An outage of rooms does not abort the transaction.
+            // An outage of rooms may have ended by the commit.
             Err(_) => {}
         }
         Ok(())
@@ -104,30 +115,63 @@ impl Channels {
         lock(&self.committed).extend(requests);
     }
 
-    /// Carries out the committed requests.
-    pub(crate) async fn flush(&self, client: &Client) -> Result<()> {
-        let requests = std::mem::take(&mut *lock(&self.committed));
-        for request in requests {
-            Box::pin(self.run(client, request)).await?;
+    /// Runs the commit of a transaction that writes. Listeners expect its notifications from then on.
+    pub(crate) async fn announce(
+        &self,
+        feeds: &Feeds,
+        commit: impl Future<Output = Result<()>>,
+    ) -> Result<()> {
+        let room = |request: &Request| match request {
+            Request::Notify(channel, _) => Some(self.room(channel)),
+            Request::Listen(_) | Request::Unlisten(_) => None,
+        };
+        let rooms: BTreeSet<_> = lock(&self.pending).iter().filter_map(room).collect();
+        if rooms.is_empty() {
+            return commit.await;
         }
+        let opened = Box::pin(Announcement::open(feeds.client().await?, &Vec::from_iter(rooms))).await;
+        let announcement = opened.map_err(|why| Failure::from(why.error.definite()).context("NOTIFY"))?;
+        let result = commit.await;
+        match &result {
+            Ok(()) => lock(&self.announced).push(announcement),
+            Err(why) if why.error.is_definite() && !why.is(Cause::OutcomeUnknown) => announcement.close(),
+            Err(_) => {}
+        }
+        result
+    }
+
+    /// Carries out the committed requests.
+    pub(crate) async fn flush(&self, client: &Client, feeds: &Feeds) -> Result<()> {
+        let requests = std::mem::take(&mut *lock(&self.committed));
+        let announced = std::mem::take(&mut *lock(&self.announced));
+        for request in requests {
+            Box::pin(self.run(client, feeds, request)).await?;
+        }
+        announced.into_iter().for_each(Announcement::close);
         Ok(())
     }
 
-    async fn run(&self, client: &Client, request: Request) -> Result<()> {
+    async fn run(&self, client: &Client, feeds: &Feeds, request: Request) -> Result<()> {
         let mut listener = self.listener.lock().await;
         if listener.is_none() && matches!(request, Request::Listen(_)) {
-            *listener = Some((client.subscriber().await?, BTreeSet::new()));
+            let (subscriber, expected) =
+                (client.subscriber().await?, Expected::new(feeds.client().await?).await?);
+            *listener = Some(Listener { subscriber, expected, channels: BTreeSet::new() });
         }
         match (request, &mut *listener) {
             (Request::Notify(channel, payload), _) => {
                 client.publish(self.room(&channel), payload).await.map(drop)?
             }
-            (Request::Listen(channel), Some((subscriber, channels))) => {
+            (Request::Listen(channel), Some(Listener { subscriber, expected, channels })) => {
                 subscriber.join([self.room(&channel)]).await?;
+                expected.join(&self.room(&channel)).await?;
                 channels.insert(channel);
             }
-            (Request::Unlisten(Some(channel)), Some((subscriber, channels))) => {
-                subscriber.leave(channels.take(&channel).map(|channel| self.room(&channel))).await?
+            (Request::Unlisten(Some(channel)), Some(Listener { subscriber, expected, channels })) => {
+                if channels.remove(&channel) {
+                    subscriber.leave([self.room(&channel)]).await?;
+                    expected.leave(&self.room(&channel)).await?;
+                }
             }
             (Request::Listen(_) | Request::Unlisten(_), _) => *listener = None,
         }
@@ -140,10 +184,15 @@ impl Channels {
 
     /// The next channel and payload. It fails if it may have missed one.
     pub(crate) async fn next(&self) -> Result<[String; 2]> {
-        let Some((subscriber, channels)) = &mut *self.listener.lock().await else {
+        let Some(Listener { subscriber, expected, channels }) = &mut *self.listener.lock().await else {
             return std::future::pending().await;
         };
-        while let RoomEvent::Message(heard) = subscriber.next().await? {
+        loop {
+            let event = tokio::select! {
+                event = subscriber.next() => event?,
+                () = expected.loss() => break,
+            };
+            let RoomEvent::Message(heard) = event else { break };
             let channel = heard.room.get(self.prefix().len()..).unwrap_or_default();
             let texts =
                 [channel, &heard.message[..]].map(|bytes| String::from_utf8_lossy(bytes).into_owned());
@@ -151,7 +200,7 @@ impl Channels {
                 return Ok(texts);
             }
         }
-        let hint = "notifications may have been lost with their server: connect and listen again";
+        let hint = "notifications may have been lost with their server or worker: connect and listen again";
         Err(failure(Reason::Unavailable, "57P01", hint))
     }
 }

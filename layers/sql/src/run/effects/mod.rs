@@ -5,8 +5,10 @@
 //! | `sequences.rs` | `nextval` and its relatives |
 //! | `advisory.rs` | advisory locks |
 //! | `channels.rs` | `LISTEN` and `NOTIFY` |
+//! | `announcements.rs` | how listeners learn of a lost notification |
 
 pub(crate) mod advisory;
+mod announcements;
 pub(crate) mod channels;
 pub(crate) mod sequences;
 

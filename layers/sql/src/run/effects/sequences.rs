@@ -34,7 +34,7 @@ pub(crate) struct Drawn {
     overtaken: HashMap<String, bool>,
 }
 
-/// The values of one sequence for a statement. A run that is repeated gets the same.
+/// The values of one sequence for a statement. A run that is repeated gets the same, and does not set them again.
 #[derive(Debug, Default)]
 struct Supply {
     values: Vec<i64>,
@@ -45,6 +45,31 @@ struct Supply {
     single_writes: usize,
     /// `currval` before the statement.
     before: Option<i64>,
+    /// The calls of `setval`, each after so many values.
+    resets: Vec<(usize, Position)>,
+    /// Those that the current run has made.
+    resets_used: usize,
+}
+
+impl Supply {
+    /// Whether an earlier run has made this call. Another write would give out the values that others have drawn since.
+    fn replays(&mut self, position: Position) -> bool {
+        let next = self.resets.get(self.resets_used);
+        let Some(&(used, _)) = next.filter(|(used, earlier)| *earlier == position && self.used <= *used)
+        else {
+            return false;
+        };
+        (self.used, self.resets_used) = (used, self.resets_used + 1);
+        true
+    }
+
+    fn note_reset(&mut self, position: Position) {
+        self.values.truncate(self.used);
+        // A larger statement cannot run again.
+        self.resets.truncate(self.resets_used.min(TRANSACTION_OPS_MAX));
+        self.resets.push((self.used, position));
+        (self.resets_used, self.single_writes) = (self.resets.len(), 0);
+    }
 }
 
 impl Drawn {
@@ -52,6 +77,11 @@ impl Drawn {
         self.of_statement.clear();
         self.overtaken.clear();
         self.last_before.clone_from(&self.last);
+    }
+
+    fn supply(&mut self, name: &str) -> &mut Supply {
+        let new = || Supply { before: self.current.get(name).copied(), ..Supply::default() };
+        self.of_statement.entry(name.to_owned()).or_insert_with(new)
     }
 
     pub(crate) fn end_part(&mut self) {
@@ -65,7 +95,7 @@ impl Drawn {
         self.overtaken.clear();
         self.last.clone_from(&self.last_before);
         for (name, supply) in &mut self.of_statement {
-            (supply.used, supply.used_by_part) = (0, 0);
+            (supply.used, supply.used_by_part, supply.resets_used) = (0, 0, 0);
             self.current.extend(supply.before.map(|value| (name.clone(), value)));
         }
     }
@@ -260,9 +290,7 @@ impl Actor {
     /// One write fetches the values of all `rows` that are known to need one.
     pub(crate) async fn draw(&self, name: &str, rows: usize, inserted: Option<&Table>) -> Result<i64> {
         let drawn = &mut *self.backend.drawn.lock().await;
-        let new = || Supply { before: drawn.current.get(name).copied(), ..Supply::default() };
-        let Supply { values, used, used_by_part, single_writes, .. } =
-            drawn.of_statement.entry(name.to_owned()).or_insert_with(new);
+        let Supply { values, used, used_by_part, single_writes, .. } = drawn.supply(name);
         let count = if rows == 1 && *single_writes >= SEQUENCE_BLOCK { SEQUENCE_BLOCK } else { rows };
         while values.len() == *used {
             *single_writes += usize::from(rows == 1);
@@ -292,21 +320,27 @@ impl Actor {
 
     pub(super) async fn set_value(&self, name: &str, last_value: i64, is_called: bool) -> Result<()> {
         self.reading.check_writable()?;
-        let (client, mut drawn) = (&self.reading.client, self.backend.drawn.lock().await);
-        let outcome = loop {
-            let table = self.reading.decode(self.reading.stored(name).await?)?;
-            settings(&table)?.check_bounds(last_value, "22003")?;
-            match store((client, self.wait_of(&table)), &table, Position { last_value, is_called }, None)
-                .await
-            {
-                Err(error) if error.reason() == Reason::Locked => self.queue_for(client, &table).await?,
-                stored => break stored?,
-            }
-        };
-        outcome.committed()?;
-        drawn.of_statement.remove(name);
+        let (position, mut drawn) = (Position { last_value, is_called }, self.backend.drawn.lock().await);
+        let supply = drawn.supply(name);
+        if !supply.replays(position) {
+            self.reset(name, position).await?;
+            supply.note_reset(position);
+        }
+        supply.used_by_part = 0;
         drawn.overtaken.remove(name);
         drawn.current.extend(is_called.then(|| (name.to_owned(), last_value)));
         Ok(())
+    }
+
+    async fn reset(&self, name: &str, position: Position) -> Result<()> {
+        let client = &self.reading.client;
+        loop {
+            let table = self.reading.decode(self.reading.stored(name).await?)?;
+            settings(&table)?.check_bounds(position.last_value, "22003")?;
+            match store((client, self.wait_of(&table)), &table, position, None).await {
+                Err(error) if error.reason() == Reason::Locked => self.queue_for(client, &table).await?,
+                stored => return Ok(stored?.committed().map(drop)?),
+            }
+        }
     }
 }

@@ -6,15 +6,15 @@ use crate::catalog::derived::materialized::{Materialized, Stamp};
 use crate::catalog::derived::totals::{Total, row_of};
 use crate::catalog::settings::FRESH;
 use crate::catalog::table::{SCORE, Table};
-use crate::error::{Failure, Result, failure};
+use crate::error::{Failure, Result, failure, not_text, row_named};
 use crate::expr::arrays::Row;
 use crate::limits::{BATCH_ROWS, GETS_AT_ONCE};
 use crate::plan::access::operands::sorted_column;
 use crate::plan::access::seeks::seeks;
-use ebla_client::{Reason, v1};
+use ebla_client::{Cell, Reason, Value, v1};
 use ebla_feed::limits::LAG_WARNED_MS;
 use ebla_feed::{Feed, Feeds, Generation, Group, Layout};
-use ebla_schema::{Datum, members};
+use ebla_schema::{Column, Datum, members};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::sync::Arc;
@@ -147,6 +147,7 @@ impl Best {
 /// A hit has its row as one line of JSON. Only the stored row has the white space of its `json` columns.
 async fn verbatim_row(scan: &Scan, hit: &v1::SearchHit) -> Result<Row> {
     let (table, mut row) = (&scan.table, hit_row(scan, hit));
+    check_text(scan, hit, &row).await?;
     let verbatim: Vec<_> = row
         .iter_mut()
         .zip(&table.columns)
@@ -169,6 +170,26 @@ async fn verbatim_row(scan: &Scan, hit: &v1::SearchHit) -> Result<Row> {
         }
     }
     Ok(row)
+}
+
+/// A hit has NULL for a key or a plain value that is not UTF-8, and also for the value of a counter.
+async fn check_text(scan: &Scan, hit: &v1::SearchHit, row: &Row) -> Result<()> {
+    let Scan { table, reading, output, .. } = scan;
+    for (value, Column { name, .. }) in row.iter().zip(&table.columns) {
+        if !value.is_null() || output.column_with_name(name).is_none() {
+            continue;
+        }
+        let is_binary =
+            |cell: Cell| matches!(cell.value, Value::Bytes(bytes) if str::from_utf8(&bytes).is_err());
+        if table.is_key(name)
+            || table.schema.is_none()
+                && name == "value"
+                && reading.client.get(&table.name, hit.key.clone()).await?.is_some_and(is_binary)
+        {
+            return Err(not_text(name, &row_named(&hit.key)));
+        }
+    }
+    Ok(())
 }
 
 /// Whether JSON has any outside of its strings.

@@ -227,7 +227,7 @@ impl Scan {
             return Ok(());
         };
         let why = match layout {
-            _ if misfits > 0 => "has a key or a value that is not text, or does not fit its column",
+            _ if misfits > 0 => "has a key or a value that has a zero byte, or does not fit its column",
             _ if schema.as_ref().is_some_and(|it| it.is_open || it.state != State::Valid) => {
                 "may have fields that its schema does not declare"
             }

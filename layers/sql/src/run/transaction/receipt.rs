@@ -3,18 +3,23 @@
 //! A receipt is stored before the commit, and has its ticket. A retry asks for the outcome of that ticket, which also
 //! fences a commit that has not arrived. A conditional write replaces only a receipt whose commit was reverted. So at
 //! most one attempt commits. Receipts share the tables of redo records, which only workers read.
+//!
+//! A request whose response is not kept has a claim instead. That makes it run at most once.
 
 use super::changes::resolve;
-use crate::error::{Result, changed};
+use super::locks::lacks_transactions;
+use crate::error::{Result, SQLSTATE, changed};
 use crate::limits::RECEIPT_KEPT;
 use crate::run::system_tables::{create_redo_table, request};
 use bytes::Bytes;
 use ebla_client::{Action, Client, Condition, Error, Outcome, Reason, v1};
+use ebla_feed::Feeds;
 use ebla_kernel::meta::REDO_TABLES;
 use ebla_kernel::op::Op;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert::token_to_wire;
 use ebla_proto::hex::to_hex;
+use sha2::{Digest as _, Sha256};
 
 /// The receipt of one named transaction.
 #[derive(Debug)]
@@ -83,5 +88,49 @@ impl Receipt {
             Err(error) if error.reason() == Reason::ConditionFailed => Err(changed()),
             stored => Ok(stored?.committed().map(drop)?),
         }
+    }
+}
+
+/// Proves that no other request with the same id and statement has begun.
+pub(crate) struct RequestClaim {
+    client: Client,
+    table: &'static str,
+    key: Bytes,
+}
+
+impl RequestClaim {
+    /// None without an id, and in a cluster without transactions.
+    pub(crate) async fn take(feeds: &Feeds, id: &str, sql: &str) -> Result<Option<Self>> {
+        if id.is_empty() {
+            return Ok(None);
+        }
+        let client = feeds.client().await?.clone();
+        let name = Sha256::new().chain_update(Sha256::digest(id)).chain_update(sql).finalize();
+        let key = Bytes::from(format!("receipt.{}", to_hex(&name)));
+        let action =
+            Action::Set { key: key.clone(), value: Bytes::new(), ttl_ms: Some(whole_ms(RECEIPT_KEPT)) };
+        let stored = async {
+            let table = create_redo_table(&client, false).await?;
+            let write = request(table, [Op { condition: Some(Condition::Absent), action }]);
+            resolve(&client, client.commit(write).await?).await.committed().map(|_| table)
+        };
+        match stored.await {
+            Ok(table) => Ok(Some(Self { client, table, key })),
+            Err(error) if lacks_transactions(&error) => Ok(None),
+            Err(error) if error.reason() == Reason::ConditionFailed => {
+                let hint = "this request has arrived before, and may have taken effect: read the rows before you retry";
+                Err(Error::new(Reason::ConditionFailed, hint)
+                    .with_fact(SQLSTATE, "40003")
+                    .indefinite()
+                    .into())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Lets the request run again, because it has had no effect. If this fails, a repeat is refused.
+    pub(crate) async fn release(self) {
+        let delete = Op { condition: None, action: Action::Delete { key: self.key } };
+        drop(self.client.commit(request(self.table, [delete])).await);
     }
 }

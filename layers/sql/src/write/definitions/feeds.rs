@@ -122,6 +122,7 @@ pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()>
         columns: planned.columns,
         sources: Some(Vec::new()),
         stamp: None,
+        checks_text: true,
         is_lenient,
         style: StoredStyle::of(&run.reading.settings),
     };

@@ -8,6 +8,7 @@ use crate::catalog::system::load::oid_of;
 use crate::catalog::view::View;
 use crate::error::{Failure, Result, bad_query, failed, failure, unsupported};
 use crate::parse::definitions::{Level, NamespaceChange, Namespaces};
+use crate::parse::names::DEFAULT_NAMES;
 use crate::parse::names::{is_of_users, no_schema, shown};
 use crate::run::Run;
 use crate::write::draft::publish::edit_tables;
@@ -18,9 +19,6 @@ use ebla_kernel::meta::{
     DEFAULT_DATABASE, PUBLIC_SCHEMA, check_table_name, is_built_in_namespace, lies_in, namespace_name,
 };
 use ebla_pgtypes::session::Session as _;
-
-/// The names of the default database. Tools connect to the second one to create another.
-pub(crate) const DEFAULT_NAMES: [&str; 2] = [DEFAULT_DATABASE, "postgres"];
 
 pub(crate) fn no_database(name: &str) -> Failure {
     let hint = format!(
