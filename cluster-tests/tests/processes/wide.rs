@@ -71,6 +71,14 @@ fn commands_read_and_write_cells() -> Result<()> {
     run(&cli, "delete-range t b c --yes");
     run(&cli, "family drop t last --yes");
     run(&cli, "family create t last");
+    // A write would remove the hidden cells of its row, if the drop were final.
+    run(&cli, "set t a v --column f:y --time-us 0");
+    run(&cli, "delete t a --column f:y");
+    let _ = cli.run(&["family", "undrop", "t", "last"]).saying(&["exists"]);
+    run(&cli, "family undrop t last --as back");
+    assert_eq!(run(&cli, "get t a"), "back:\t2000\t2\n");
+    let _ = cli.run(&["family", "undrop", "t", "last"]).expect(exit::NOT_FOUND).saying(&["backup"]);
+    run(&cli, "family drop t back --yes");
     assert_eq!(run(&cli, "range t --keys-only"), "c\n");
     let at = before["ts"].as_str().context("a write has a timestamp")?;
     assert_eq!(run(&cli, &format!("range t --keys-only --at {at}")), "a\nb\n");

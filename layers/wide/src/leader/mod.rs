@@ -42,7 +42,7 @@ pub const DIALECT: Dialect = Dialect { name: WIDE, open };
 pub(crate) struct Table {
     pub families: Families,
     pub sizes: Sizes,
-    /// Until then garbage is only hidden, so that a stricter rule can be taken back.
+    /// Until then garbage is only hidden, so that a stricter rule or a drop can be taken back.
     pub grace_until_ms: u64,
 }
 
