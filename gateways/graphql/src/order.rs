@@ -93,7 +93,7 @@ impl Order {
                 });
             }
         }
-        // A key that is no text, or does not fit its columns, is read as NULL.
+        // A key may be no text, and one that does not fit its columns is read as NULL.
         if entity.key.iter().any(|(_, column)| !column.not_null) {
             keys.push(SortKey::ascending(if is_search { KEY } else { "_key_bytes" }, !is_search));
         }

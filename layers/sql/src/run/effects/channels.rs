@@ -4,7 +4,7 @@
 pub(crate) use crate::parse::ChannelRequest as Request;
 
 use super::announcements::{Announcement, Expected};
-use crate::error::{Cause, Failure, Result, bad_query, failure};
+use crate::error::{Cause, Result, bad_query, failure};
 use crate::governor::lock;
 use crate::limits::{ALLOWED_CHANNELS_MAX, NOTIFICATIONS_MAX, PAYLOAD_BYTES_MAX};
 use ebla_client::{Client, Reason, RoomEvent, RoomSubscriber};
@@ -130,7 +130,13 @@ impl Channels {
             return commit.await;
         }
         let opened = Box::pin(Announcement::open(feeds.client().await?, &Vec::from_iter(rooms))).await;
-        let announcement = opened.map_err(|why| Failure::from(why.error.definite()).context("NOTIFY"))?;
+        let announcement = opened.map_err(|why| {
+            let hint = format!(
+                "notifications cannot be sent, and nothing was written ({}): try again",
+                why.error.message()
+            );
+            failure(Reason::Unavailable, "58000", hint)
+        })?;
         let result = commit.await;
         match &result {
             Ok(()) => lock(&self.announced).push(announcement),

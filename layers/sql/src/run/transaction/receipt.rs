@@ -12,7 +12,7 @@ use crate::error::{Result, SQLSTATE, changed};
 use crate::limits::RECEIPT_KEPT;
 use crate::run::system_tables::{create_redo_table, request};
 use bytes::Bytes;
-use ebla_client::{Action, Client, Condition, Error, Outcome, Reason, v1};
+use ebla_client::{Action, Cause, Client, Condition, Error, Outcome, Reason, v1};
 use ebla_feed::Feeds;
 use ebla_kernel::meta::REDO_TABLES;
 use ebla_kernel::op::Op;
@@ -130,7 +130,7 @@ impl RequestClaim {
 
     /// Lets the request run again, because it has had no effect. If this fails, a repeat is refused.
     pub(crate) async fn release(self) {
-        let delete = Op { condition: None, action: Action::Delete { key: self.key } };
+        let delete = Op { condition: None, action: Action::Delete { key: self.key, cause: Cause::Deleted } };
         drop(self.client.commit(request(self.table, [delete])).await);
     }
 }
