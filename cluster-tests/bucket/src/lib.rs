@@ -279,6 +279,10 @@ async fn answer(request: Request<Incoming>, shared: &Shared) -> Result<Response<
     if is_upload && faults.is_full.load(Ordering::Relaxed) {
         return Ok(refusal(StatusCode::INSUFFICIENT_STORAGE, "XMinioStorageFull"));
     }
+    // As Google Cloud Storage does.
+    if is_upload && !request.headers().contains_key("content-length") {
+        return Ok(refusal(StatusCode::LENGTH_REQUIRED, "MissingContentLength"));
+    }
     let lacks_checksum = request.method() == Method::PUT && !request.headers().contains_key("content-md5");
     if lacks_checksum && faults.is_locked.load(Ordering::Relaxed) {
         return Ok(refusal(StatusCode::BAD_REQUEST, "InvalidRequest"));

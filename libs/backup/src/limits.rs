@@ -56,7 +56,7 @@ pub const S3_REMOVALS_MAX: usize = 8;
 /// URL says otherwise: longer than it takes to put the parts of a large object together.
 pub const S3_PATIENCE: Duration = Duration::from_secs(60);
 
-/// Tries of one request.
+/// The fewest tries of a request, unless the bucket is silent.
 pub const S3_TRIES: u32 = 10;
 
 /// The first pause between two tries is one nth of the patience with a bucket. It doubles up to ...
@@ -64,6 +64,12 @@ pub const S3_BACKOFF_PART: u32 = 300;
 
 /// ... one in so many of it, and each is taken at random below that.
 pub const S3_BACKOFF_MAX_PART: u32 = 6;
+
+/// A process keeps the client of a bucket for so long. Then it reads the profile again, whose keys may have been rotated.
+pub const BUCKET_KEPT_FOR: Duration = Duration::from_secs(3_600);
+
+/// The buckets whose clients a process keeps: far more than a cluster has schedules.
+pub const BUCKETS_KEPT_MAX: usize = 16;
 
 /// Bytes that leave at once: how finely it shows how far a part is.
 pub const S3_PIECE_BYTES: usize = 64 << 10;

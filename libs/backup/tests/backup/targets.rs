@@ -435,13 +435,13 @@ async fn a_dead_line_is_noticed_in_time() {
     }
     let took = began.elapsed();
     assert!(
-        (Duration::from_secs(2)..ebla_tiers::limit(Duration::from_secs(10))).contains(&took),
-        "ten tries each took {took:?}"
+        (Duration::from_millis(400)..ebla_tiers::limit(Duration::from_secs(2))).contains(&took),
+        "two tries each took {took:?}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_request_has_ten_tries_whatever_becomes_of_others() {
+async fn every_request_is_repeated_for_its_timeout_whatever_becomes_of_others() {
     let dir = crate::scratch();
     let bucket = Bucket::start(dir.path()).unwrap();
     // Long enough that no try ends before it reaches the bucket, also on a busy machine.
@@ -451,9 +451,64 @@ async fn every_request_has_ten_tries_whatever_becomes_of_others() {
         let target = Arc::clone(&target);
         async move { target.put(&format!("{at}"), Bytes::from_static(b"x")).await }
     });
+    let began = Instant::now();
     let failed = futures::future::join_all(puts).await;
+    assert!(began.elapsed() >= Duration::from_secs(2));
     assert!(failed.iter().all(|put| matches!(put, Err(TargetError::Unavailable(_)))), "{failed:?}");
-    assert_eq!(bucket.requests(), 600);
+    assert!((600..3_000).contains(&bucket.requests()), "{}", bucket.requests());
+}
+
+fn s3_error(code: &str) -> String {
+    format!("<Error><Code>{code}</Code><Message>refused</Message></Error>")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_answer_that_may_pass_is_asked_again_and_never_taken_for_absence() {
+    let place = Place::bucket().await;
+    place.target.put("d/a", Bytes::from_static(b"a")).await.unwrap();
+    let answers = [
+        (404, "404 page not found".to_owned()),
+        (404, String::new()),
+        (429, s3_error("TooManyRequests")),
+        (400, s3_error("RequestTimeout")),
+        (502, "<html>Bad Gateway</html>".to_owned()),
+    ];
+    for answer in answers {
+        let mut is_odd = false;
+        place.bucket.as_ref().unwrap().intercept(move |_, _| {
+            is_odd = !is_odd;
+            is_odd.then(|| answer.clone())
+        });
+        place.target.put("d/b", Bytes::from_static(b"b")).await.unwrap();
+        place.target.delete(&["d/b".to_owned()]).await.unwrap();
+        assert_eq!(place.target.get("d/a", 1).await.unwrap(), &b"a"[..]);
+        assert_eq!(names(&place.target.list("d/").await.unwrap()), [("d/a", 1)]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fault_of_the_setup_is_refused_with_advice_that_fits() {
+    let place = Place::bucket().await;
+    let bucket = place.bucket.as_ref().unwrap();
+    for (status, code, advice) in [
+        (301, "PermanentRedirect", "region="),
+        (400, "AuthorizationHeaderMalformed", "region="),
+        (400, "XMinioAdminBucketQuotaExceeded", "free some space"),
+        (403, "InvalidObjectState", "archive"),
+        (403, "RequestTimeTooSkewed", "NTP"),
+        (403, "AccessDenied", "permissions"),
+        (403, "InvalidAccessKeyId", "AWS_ACCESS_KEY_ID"),
+    ] {
+        bucket.intercept(move |_, _| Some((status, s3_error(code))));
+        let error = place.target.get("a", 1).await.unwrap_err();
+        assert!(
+            matches!(&error, TargetError::Refused(why) | TargetError::Full(why) if why.contains(advice)),
+            "{error}"
+        );
+    }
+    let endless = "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>";
+    bucket.intercept(|_, _| Some((200, endless.to_owned())));
+    assert!(matches!(place.target.list("").await, Err(TargetError::Refused(_))));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,11 +1,9 @@
 //! From a location and the environment to a client of S3.
 
-use super::certificate::OnceOnly;
 use super::http::{self, Clock};
 use super::proxy::Proxies;
-use crate::limits::{
-    CREDENTIALS_TIMEOUT, S3_BACKOFF_MAX_PART, S3_BACKOFF_PART, S3_CONNECT_TIMEOUT, S3_PATIENCE, S3_TRIES,
-};
+use super::retry::Patience;
+use crate::limits::{CREDENTIALS_TIMEOUT, S3_CONNECT_TIMEOUT, S3_TRIES};
 use crate::location::{self, Bucket};
 use crate::target::TargetError;
 use aws_config::environment::EnvironmentVariableRegionProvider;
@@ -15,9 +13,9 @@ use aws_config::retry::RetryConfig;
 use aws_config::timeout::TimeoutConfig;
 use aws_config::{BehaviorVersion, Region, SdkConfig};
 use aws_sdk_s3::Client;
-use aws_sdk_s3::config::retry::{RetryPartition, TokenBucket};
 use aws_sdk_s3::config::{
-    RequestChecksumCalculation, ResponseChecksumValidation, SharedHttpClient, StalledStreamProtectionConfig,
+    IdentityCache, RequestChecksumCalculation, ResponseChecksumValidation, SharedHttpClient,
+    StalledStreamProtectionConfig,
 };
 use futures::future::BoxFuture;
 use rustls::RootCertStore;
@@ -25,27 +23,9 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 /// Region of those who name none: any is signed for alike, and servers of one's own ask for none.
 const REGION_DEFAULT: &str = "us-east-1";
-
-/// How long a bucket may be silent or away.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Patience(Duration);
-
-impl Patience {
-    /// As the URL of a bucket says.
-    pub(super) fn of(bucket: &Bucket) -> Self {
-        Self(bucket.timeout.unwrap_or(S3_PATIENCE))
-    }
-
-    /// Some time below a bound that doubles with every try.
-    pub(super) fn pause(self, tries: u32) -> Duration {
-        let bound = (self.0 / S3_BACKOFF_PART).saturating_mul(1_u32 << tries.min(16));
-        bound.min(self.0 / S3_BACKOFF_MAX_PART).mul_f64(rand::random::<f64>())
-    }
-}
 
 /// A client for a bucket. Nothing is sent yet.
 ///
@@ -62,20 +42,14 @@ pub(super) async fn connect(
     let tls = http::tls(roots).map_err(|error| no_tls(&error))?;
     let http = http::client(&tls, proxies.clone(), patience.0, clock);
     let shared = shared_config(bucket, http::credentials_client(tls, &proxies)).await;
-    let retries = RetryConfig::standard()
-        .with_max_attempts(S3_TRIES)
-        .with_initial_backoff(patience.0 / S3_BACKOFF_PART)
-        .with_max_backoff(patience.0 / S3_BACKOFF_MAX_PART);
-    // Every request has all its tries, however many others fail at the same time.
-    let each = RetryPartition::custom("ebla").token_bucket(TokenBucket::unlimited()).build();
     let endpoint = endpoint.or_else(|| shared.endpoint_url().map(str::to_owned));
     let mut config = aws_sdk_s3::config::Builder::from(&shared)
         // A checksum that many other servers do not know. Uploads send `Content-MD5`.
         .request_checksum_calculation(RequestChecksumCalculation::WhenRequired)
         .response_checksum_validation(ResponseChecksumValidation::WhenRequired)
-        .retry_config(retries)
-        .retry_partition(each)
-        .retry_classifier(OnceOnly)
+        .retry_config(RetryConfig::disabled())
+        // The default of this limit follows from the retries, and an issuer's own retries need longer.
+        .identity_cache(IdentityCache::lazy().load_timeout(2 * CREDENTIALS_TIMEOUT).build())
         // Connections have their own time limit when nothing moves.
         .http_client(http)
         .timeout_config(TimeoutConfig::disabled())

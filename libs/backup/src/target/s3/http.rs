@@ -16,8 +16,8 @@ use aws_smithy_runtime_api::client::result::ConnectorError;
 use bytes::Bytes;
 use ebla_proto::clock::whole_ms;
 use http_body::{Body, Frame, SizeHint};
-use hyper::StatusCode;
-use hyper::header::PROXY_AUTHORIZATION;
+use hyper::header::{CONTENT_LENGTH, HeaderValue, PROXY_AUTHORIZATION};
+use hyper::{Method, StatusCode};
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
@@ -113,6 +113,12 @@ impl HttpConnector for Http {
             Ok(request) => request,
             Err(error) => return HttpConnectorFuture::ready(Err(ConnectorError::user(error.into()))),
         };
+        // Google Cloud Storage refuses a POST or PUT without a length, also if it has no body.
+        if matches!(*request.method(), Method::POST | Method::PUT)
+            && request.body().content_length() == Some(0)
+        {
+            request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(0));
+        }
         if let Some(counted) = counted {
             let whole = std::mem::replace(request.body_mut(), SdkBody::taken());
             *request.body_mut() =

@@ -1,24 +1,23 @@
 //! A bucket of S3, or of a server that speaks it, as a target.
 //!
-//! Whole or not at all is what S3 promises of every object. Each request is tried some times,
-//! with pauses that grow and are drawn at random; downloads that break off within an answer are
-//! asked for again. A try may take as long as bytes move. Nothing here relies on conditional requests, which some servers ignore.
+//! S3 stores each object whole or not at all. An attempt may take as long as bytes move.
+//! Nothing here relies on conditional requests, which some servers ignore.
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `connect.rs` | from the environment to a client |
+//! | `connect.rs`, `kept.rs` | from the environment to a client; the clients that a process keeps |
 //! | `http.rs`, `line.rs` | connections, which end when no bytes move |
-//! | `certificate.rs` | the certificates that it trusts |
 //! | `proxy.rs`, `route.rs` | which proxy the environment names; connections through it |
 //! | `upload.rs` | large files in parts; the checksum of an upload |
-//! | `failure.rs` | what error answers mean |
+//! | `failure.rs`, `retry.rs` | what error answers mean; how long a request is repeated |
 
-mod certificate;
 mod connect;
 mod failure;
 mod http;
+mod kept;
 mod line;
 mod proxy;
+mod retry;
 mod route;
 mod upload;
 
@@ -26,28 +25,33 @@ use super::directory::too_long;
 use super::{Between, Content, Listed, Target, TargetError, Unfinished};
 use crate::Pace;
 use crate::hex::to_hex;
-use crate::limits::{S3_PART_BYTES, S3_REMOVALS_MAX, S3_TRANSFERS_MAX, S3_TRIES};
+use crate::limits::{S3_PART_BYTES, S3_REMOVALS_MAX, S3_TRANSFERS_MAX};
 use crate::location::Bucket;
 use crate::moved::{Moved, Once};
 use async_trait::async_trait;
 use aws_sdk_s3::Client;
+use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 use aws_sdk_s3::operation::get_object::GetObjectOutput;
 use aws_sdk_s3::primitives::{ByteStream, ByteStreamError, DateTime};
 use bytes::{Bytes, BytesMut};
-use connect::Patience;
-use failure::{failed, is_unknown_request};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use failure::{Failure, is_unknown_request};
+use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
 use http::Clock;
+use retry::Patience;
 use ring::digest;
+use std::error::Error;
 use std::fs::File;
 use std::io::Write as _;
 use std::path::Path;
 use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::task::spawn_blocking;
 use tracing::debug;
 use upload::{Source, content_md5};
 
 /// A bucket, or what of it has a prefix.
+#[derive(Clone)]
 pub(super) struct S3 {
     client: Client,
     bucket: String,
@@ -55,6 +59,8 @@ pub(super) struct S3 {
     prefix: String,
     clock: Clock,
     patience: Patience,
+    /// Whether its credentials or certificates may be out of date.
+    was_refused: Arc<AtomicBool>,
 }
 
 /// Bytes of an object, and how many it has.
@@ -64,11 +70,11 @@ struct Piece {
 }
 
 impl S3 {
-    pub(super) async fn open(bucket: &Bucket) -> Result<Self, TargetError> {
+    async fn connect(bucket: &Bucket) -> Result<Self, TargetError> {
         let (patience, clock) = (Patience::of(bucket), Clock::default());
         let client = connect::connect(bucket, patience, clock.clone()).await?;
         let prefix = if bucket.prefix.is_empty() { String::new() } else { format!("{}/", bucket.prefix) };
-        Ok(Self { client, bucket: bucket.name.clone(), prefix, clock, patience })
+        Ok(Self { client, bucket: bucket.name.clone(), prefix, clock, patience, was_refused: Arc::default() })
     }
 
     fn key(&self, name: &str) -> String {
@@ -80,14 +86,39 @@ impl S3 {
         format!("s3://{}/{}{name}", self.bucket, self.prefix)
     }
 
-    async fn put_whole(&self, name: &str, bytes: Bytes) -> Result<(), TargetError> {
-        let request = self.client.put_object().bucket(&self.bucket).key(self.key(name));
-        let request = request.content_md5(content_md5(bytes.clone()).await?);
-        let put = request.body(ByteStream::from(bytes)).send().await;
-        put.map(|_| ()).map_err(|error| failed("put", &self.shown(name), &error))
+    /// Repeats an attempt while the bucket is unavailable.
+    async fn retry<T, F>(&self, attempt: impl Fn() -> F) -> Result<T, TargetError>
+    where
+        F: Future<Output = Result<T, Failure>>,
+    {
+        let done = self.patience.retry(attempt).await;
+        self.was_refused.fetch_or(matches!(done, Err(TargetError::Refused(_))), Ordering::Relaxed);
+        done
     }
 
-    /// Reads an object or a part of it, again when an answer breaks off.
+    /// The same for one request. Its error says what it has `tried` with the object `name`.
+    async fn send<T, E, F>(&self, tried: &str, name: &str, request: impl Fn() -> F) -> Result<T, TargetError>
+    where
+        E: ProvideErrorMetadata + Error + 'static,
+        F: Future<Output = Result<T, SdkError<E>>>,
+    {
+        self.retry(|| request().map_err(|error| Failure::of(tried, &self.shown(name), &error))).await
+    }
+
+    async fn put_whole(&self, name: &str, bytes: Bytes) -> Result<(), TargetError> {
+        let md5 = content_md5(bytes.clone()).await?;
+        let put = || {
+            let request = self.client.put_object().bucket(&self.bucket).key(self.key(name));
+            request.content_md5(&md5).body(ByteStream::from(bytes.clone())).send()
+        };
+        let put = self.send("put", name, put).await.map(drop);
+        // A write-once bucket refuses to replace an object, even after an attempt whose answer was lost.
+        let is_stored = matches!(put, Err(TargetError::Refused(_)))
+            && self.get(name, bytes.len() as u64).await.is_ok_and(|stored| stored == bytes);
+        if is_stored { Ok(()) } else { put }
+    }
+
+    /// Reads an object or a part of it.
     async fn read(
         &self,
         name: &str,
@@ -95,34 +126,26 @@ impl S3 {
         bytes_max: u64,
         counted: Once,
     ) -> Result<Piece, TargetError> {
-        let mut tries = 0;
-        loop {
+        let (place, counted) = (&self.shown(name), &counted);
+        let attempt = || async move {
             let request = self.client.get_object().bucket(&self.bucket).key(self.key(name));
             let range = part.map(|(first, end)| format!("bytes={first}-{}", end - 1));
-            let got = request.set_range(range).send().await;
-            let got = got.map_err(|error| failed("get", &self.shown(name), &error))?;
-            let all = all_bytes(&got);
-            if got
-                .content_length()
-                .and_then(|bytes| u64::try_from(bytes).ok())
-                .is_none_or(|bytes| bytes > bytes_max)
-            {
-                return Err(too_long(&self.shown(name), bytes_max));
+            let got =
+                request.set_range(range).send().await.map_err(|error| Failure::of("get", place, &error))?;
+            let (all, length) = (all_bytes(&got), got.content_length().and_then(|it| u64::try_from(it).ok()));
+            if length.is_none_or(|bytes| bytes > bytes_max) {
+                return Err(too_long(place, bytes_max).into());
             }
-            tries += 1;
-            match collect(got.body, &counted).await {
-                Ok(bytes) => return Ok(Piece { bytes, all }),
-                Err(error) if tries >= S3_TRIES => {
-                    let place = self.shown(name);
-                    return Err(TargetError::Unavailable(format!(
-                        "cannot get {place}: the answer was cut off {tries} times ({error}); check the S3 \
-                         server and the network"
-                    )));
-                }
-                Err(error) => debug!(name, %error, "an answer was cut off"),
-            }
-            tokio::time::sleep(self.patience.pause(tries)).await;
-        }
+            let bytes = collect(got.body, counted).await.map_err(|error| Failure::cut_off(place, &error))?;
+            Ok(Piece { bytes, all })
+        };
+        self.retry(attempt).await
+    }
+
+    async fn abort(&self, name: &str, upload: &str) -> Result<(), TargetError> {
+        let request = self.client.abort_multipart_upload().bucket(&self.bucket).key(self.key(name));
+        let request = request.upload_id(upload);
+        gone(self.send("abort the upload of", name, || request.clone().send()).await)
     }
 
     /// Names with a prefix, of one level only or of all.
@@ -134,10 +157,11 @@ impl S3 {
     ) -> Result<Page, TargetError> {
         let request = self.client.list_objects_v2().bucket(&self.bucket).prefix(self.key(prefix));
         let request = request.set_start_after(names.after.as_ref().map(|after| self.key(after)));
-        let mut pages = request.set_delimiter(delimiter.map(str::to_owned)).into_paginator().send();
-        let mut all = Page::default();
-        while let Some(page) = pages.next().await {
-            let page = page.map_err(|error| match failed("list", &self.shown(prefix), &error) {
+        let request = request.set_delimiter(delimiter.map(str::to_owned));
+        let (mut all, mut token) = (Page::default(), None);
+        loop {
+            let list = || request.clone().set_continuation_token(token.clone()).send();
+            let page = self.send("list", prefix, list).await.map_err(|error| match error {
                 TargetError::NotFound(place) => {
                     TargetError::Refused(format!("cannot list {place}: check that the bucket exists"))
                 }
@@ -153,9 +177,19 @@ impl S3 {
             all.folders.extend(
                 folders.filter_map(|name| Some(name.strip_prefix(prefix)?.trim_end_matches('/').to_owned())),
             );
-            if all.listed.last().is_some_and(|last| names.is_past(&last.name)) {
+            if page.is_truncated() != Some(true)
+                || all.listed.last().is_some_and(|last| names.is_past(&last.name))
+            {
                 break;
             }
+            // A part of a listing must never pass for the whole.
+            let next = page.next_continuation_token.filter(|next| token.as_ref() != Some(next));
+            token = Some(next.ok_or_else(|| {
+                let place = self.shown(prefix);
+                TargetError::Refused(format!(
+                    "the listing of {place} has no next page: use a server that has ListObjectsV2"
+                ))
+            })?);
         }
         all.listed.retain(|listed| names.has(&listed.name));
         all.listed.sort_unstable_by(|a, b| a.name.cmp(&b.name));
@@ -216,7 +250,7 @@ impl Target for S3 {
 
     async fn now_ms(&self) -> Result<u64, TargetError> {
         let asked = self.client.list_objects_v2().bucket(&self.bucket).prefix(self.key("")).max_keys(1);
-        asked.send().await.map_err(|error| failed("list", &self.shown(""), &error))?;
+        self.send("list", "", || asked.clone().send()).await?;
         self.clock.now_ms().ok_or_else(|| {
             let what = format!("{} does not send its time", self.shown(""));
             TargetError::Refused(format!(
@@ -236,11 +270,11 @@ impl Target for S3 {
     async fn delete(&self, names: &[String]) -> Result<(), TargetError> {
         // One by one: the request for many needs a checksum that not every server knows.
         let removals = stream::iter(names.to_vec()).map(|name| async move {
-            let removed = self.client.delete_object().bucket(&self.bucket).key(self.key(&name)).send().await;
-            match removed.map_err(|error| failed("remove", &self.shown(&name), &error)) {
-                Ok(_) | Err(TargetError::NotFound(_)) => Ok(()),
-                Err(error) => Err(error),
-            }
+            let request = self.client.delete_object().bucket(&self.bucket).key(self.key(&name));
+            // A write-once bucket refuses every delete. That says nothing about the credentials.
+            let remove =
+                || request.clone().send().map_err(|error| Failure::of("remove", &self.shown(&name), &error));
+            gone(self.patience.retry(remove).await)
         });
         removals.buffer_unordered(S3_REMOVALS_MAX).try_collect().await
     }
@@ -251,13 +285,15 @@ impl Target for S3 {
         loop {
             let request = self.client.list_multipart_uploads().bucket(&self.bucket).prefix(self.key(prefix));
             let request = request.set_key_marker(key_marker).set_upload_id_marker(upload_marker);
-            let page = match request.send().await {
-                Ok(page) => page,
-                Err(error) if is_unknown_request(&error) => {
-                    debug!(bucket = self.bucket, "the target cannot list unfinished uploads");
-                    return Ok(found);
-                }
-                Err(error) => return Err(failed("list uploads of", &self.shown(prefix), &error)),
+            let list = || {
+                request.clone().send().map(|page| match page {
+                    Err(error) if is_unknown_request(&error) => Ok(None),
+                    page => page.map(Some),
+                })
+            };
+            let Some(page) = self.send("list uploads of", prefix, list).await? else {
+                debug!(bucket = self.bucket, "the target cannot list unfinished uploads");
+                return Ok(found);
             };
             found.extend(page.uploads().iter().filter_map(|upload| {
                 let name = upload.key()?.strip_prefix(&self.prefix)?.to_owned();
@@ -274,15 +310,17 @@ impl Target for S3 {
 
     async fn remove_unfinished(&self, uploads: &[Unfinished]) -> Result<(), TargetError> {
         for upload in uploads {
-            let request =
-                self.client.abort_multipart_upload().bucket(&self.bucket).key(self.key(&upload.name));
-            let aborted = request.upload_id(&upload.upload).send().await;
-            match aborted.map_err(|error| failed("abort the upload of", &self.shown(&upload.name), &error)) {
-                Ok(_) | Err(TargetError::NotFound(_)) => {}
-                Err(error) => return Err(error),
-            }
+            self.abort(&upload.name, &upload.upload).await?;
         }
         Ok(())
+    }
+}
+
+/// The result of a removal. What is not there needs none.
+fn gone<T>(removed: Result<T, TargetError>) -> Result<(), TargetError> {
+    match removed {
+        Ok(_) | Err(TargetError::NotFound(_)) => Ok(()),
+        Err(error) => Err(error),
     }
 }
 

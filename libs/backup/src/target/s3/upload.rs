@@ -1,14 +1,11 @@
 //! Large objects: in parts, some at once, whole or not at all.
 
-use super::failure::failed;
 use super::{S3, on_disk};
 use crate::Pace;
 use crate::hex::to_hex;
 use crate::limits::{S3_PART_BYTES, S3_PARTS_MAX, S3_TRANSFERS_MAX};
-use crate::moved::Once;
+use crate::moved::{Moved, Once};
 use crate::target::{Content, TargetError};
-use aws_sdk_s3::Client;
-use aws_sdk_s3::operation::abort_multipart_upload::builders::AbortMultipartUploadFluentBuilder;
 use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart};
 use base64::Engine as _;
@@ -81,14 +78,12 @@ struct Upload {
     is_ended: bool,
 }
 
-/// An object that is on its way up, and how messages call it.
+/// An object that is on its way up.
 #[derive(Clone)]
 struct Object {
-    client: Client,
-    bucket: String,
-    key: String,
+    s3: S3,
+    name: String,
     upload: String,
-    shown: String,
 }
 
 impl S3 {
@@ -99,11 +94,10 @@ impl S3 {
         source: Source,
         pace: &dyn Pace,
     ) -> Result<Content, TargetError> {
-        let (key, shown) = (self.key(name), self.shown(name));
-        let begun = self.client.create_multipart_upload().bucket(&self.bucket).key(&key).send().await;
-        let begun = begun.map_err(|error| failed("begin to upload", &shown, &error))?;
-        let upload = begun.upload_id().unwrap_or_default().to_owned();
-        let object = Object { client: self.client.clone(), bucket: self.bucket.clone(), key, upload, shown };
+        let begin = self.client.create_multipart_upload().bucket(&self.bucket).key(self.key(name));
+        let begun = self.send("begin to upload", name, || begin.clone().send()).await?;
+        let object =
+            Object { s3: self.clone(), name: name.to_owned(), upload: begun.upload_id.unwrap_or_default() };
         let upload = Upload { object, is_ended: false };
         match upload.object.send(source, pace).await {
             Ok(content) => {
@@ -150,7 +144,8 @@ impl Object {
         &self,
         sending: &mut JoinSet<Result<CompletedPart, TargetError>>,
     ) -> Result<Option<CompletedPart>, TargetError> {
-        let lost = |error| TargetError::Unavailable(format!("cannot upload {}: {error}", self.shown));
+        let lost =
+            |error| TargetError::Unavailable(format!("cannot upload {}: {error}", self.s3.shown(&self.name)));
         sending.join_next().await.transpose().map_err(lost)?.transpose()
     }
 
@@ -160,11 +155,14 @@ impl Object {
         bytes: Bytes,
         counted: Once,
     ) -> Result<CompletedPart, TargetError> {
-        let request = self.client.upload_part().bucket(&self.bucket).key(&self.key).upload_id(&self.upload);
-        let request = request.content_md5(content_md5(bytes.clone()).await?);
-        let request = request.part_number(number).body(ByteStream::from(bytes)).customize();
-        let sent = request.mutate_request(move |request| request.add_extension(counted.clone())).send().await;
-        let sent = sent.map_err(|error| match failed("put", &self.shown, &error) {
+        let (Self { s3, name, upload }, md5) = (self, content_md5(bytes.clone()).await?);
+        let put = || {
+            let request = s3.client.upload_part().bucket(&s3.bucket).key(s3.key(name)).upload_id(upload);
+            let request = request.part_number(number).content_md5(&md5).body(ByteStream::from(bytes.clone()));
+            let counted = counted.clone();
+            request.customize().mutate_request(move |request| request.add_extension(counted.clone())).send()
+        };
+        let sent = s3.send("put", name, put).await.map_err(|error| match error {
             TargetError::NotFound(_) => self.is_gone(),
             other => other,
         })?;
@@ -173,30 +171,29 @@ impl Object {
     }
 
     async fn complete(&self, parts: Vec<CompletedPart>, bytes: u64) -> Result<(), TargetError> {
-        let request = self
-            .client
-            .complete_multipart_upload()
-            .bucket(&self.bucket)
-            .key(&self.key)
-            .upload_id(&self.upload);
+        let Self { s3, name, upload } = self;
+        let request = s3.client.complete_multipart_upload().bucket(&s3.bucket).key(s3.key(name));
         let parts = CompletedMultipartUpload::builder().set_parts(Some(parts)).build();
-        let Err(error) = request.multipart_upload(parts).send().await else { return Ok(()) };
-        let failed = failed("put", &self.shown, &error);
-        if !matches!(failed, TargetError::NotFound(_)) {
-            return Err(failed);
+        let request = request.upload_id(upload).multipart_upload(parts);
+        match s3.send("put", name, || request.clone().send()).await {
+            // The answer of an attempt that did its work may have been lost.
+            Err(TargetError::NotFound(_)) => {
+                let found = s3.read(name, Some((0, 1)), 1, Moved::default().once()).await;
+                if found.is_ok_and(|found| found.all == bytes) { Ok(()) } else { Err(self.is_gone()) }
+            }
+            completed => completed.map(drop),
         }
-        // The answer of a try that did its work may have been lost.
-        let head = self.client.head_object().bucket(&self.bucket).key(&self.key).send().await;
-        let found = head.ok().and_then(|head| u64::try_from(head.content_length()?).ok());
-        if found == Some(bytes) { Ok(()) } else { Err(self.is_gone()) }
     }
 
     fn is_gone(&self) -> TargetError {
-        TargetError::Unavailable(format!("cannot upload {}: its upload was aborted; try again", self.shown))
+        let place = self.s3.shown(&self.name);
+        TargetError::Unavailable(format!("cannot upload {place}: its upload was aborted; try again"))
     }
 
-    fn abort(&self) -> AbortMultipartUploadFluentBuilder {
-        self.client.abort_multipart_upload().bucket(&self.bucket).key(&self.key).upload_id(&self.upload)
+    async fn abort(self) {
+        if self.s3.abort(&self.name, &self.upload).await.is_err() {
+            warn!(name = self.name, "cannot abort a failed upload: remove it with `ebla backup prune`");
+        }
     }
 }
 
@@ -207,9 +204,7 @@ impl Upload {
 
     async fn abort(mut self) {
         self.is_ended = true;
-        if self.object.abort().send().await.is_err() {
-            warn!(key = self.object.key, "cannot abort a failed upload: remove it with `ebla backup prune`");
-        }
+        self.object.clone().abort().await;
     }
 }
 
@@ -218,9 +213,7 @@ impl Drop for Upload {
     fn drop(&mut self) {
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         if !self.is_ended {
-            let abort = self.object.abort();
-            // If it cannot be aborted, `ebla backup prune` finds it.
-            runtime.spawn(async move { drop(abort.send().await) });
+            runtime.spawn(self.object.clone().abort());
         }
     }
 }
