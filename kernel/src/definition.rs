@@ -88,6 +88,9 @@ pub const REPLAYED: &str = "replayed";
 /// The table's user has named no number of copies. The masters add copies as servers arrive, up to the default.
 pub const GROWS: &str = "grows";
 
+/// The R, D and level that the table's user has declared, if a standby has given it others.
+pub const DECLARED: &str = "declared";
+
 /// The definitions that only the masters set.
 pub const SET_BY_MASTERS: [&str; 6] = [OID, NAMED, RETIRED, MARK, MIRROR, REPLAYED];
 

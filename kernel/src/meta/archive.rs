@@ -67,7 +67,7 @@ pub struct Timeline {
     pub history: Vec<DatedImage>,
     /// The migrations after `since`.
     pub gaps: Vec<Gap>,
-    /// What `since` was when the latest scheduled backup began. A restore from it reads the rounds from there on.
+    /// What `since` was when the latest backup of all tables to this target began. A restore from it reads the rounds from there on.
     pub backup_since: Option<Hlc>,
     /// Set while the cluster refuses writes, until its last round is stored.
     pub demotion: Option<Demotion>,

@@ -19,6 +19,7 @@
 //!
 //! [`crate::backup`] decides which copy exports which range, and which copies still import rows.
 
+use super::cluster_version::ClusterVersion;
 use super::job::{Job, JobKind, JobState};
 use super::keys::{self, WrappedKey};
 use super::rejection::Rejection;
@@ -416,8 +417,10 @@ pub(super) fn plan_backup(
     }
     schedule::note_start(state, &wish, time_ms);
     state.backs_up_all = backs_up_all;
+    // A standby that waits at a damaged round continues after an operator's backup, too.
+    let counts = wish.scheduled || wish.at.is_none() && state.cluster_version() >= ClusterVersion::SIXTH;
     if let Some(timeline) = &mut state.archive.timeline {
-        let is_base = backs_up_all && wish.scheduled && wish.url == timeline.url;
+        let is_base = backs_up_all && counts && wish.url == timeline.url;
         timeline.backup_since = is_base.then_some(timeline.since);
     }
     let totals = Totals { tables: wish.tables.len() as u64, ..Totals::default() };

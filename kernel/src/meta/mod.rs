@@ -41,6 +41,7 @@
 //! | `job.rs`, `split.rs`, `merge.rs` | jobs; which splits and merges are allowed |
 //! | `guarantees.rs`, `reconfigure.rs` | R, D, level and retention of a table; the job that changes them |
 //! | `safe_defaults.rs` | which tables get more copies; what version 6 raises in older tables |
+//! | `copies.rs` | the copies of a standby's tables, and those that their users have declared |
 //! | `succession.rs` | the commit of a split or a merge |
 //! | `backup.rs`, `schedule.rs` | records of backups, restores and schedules |
 //! | `backup_holds.rs`, `losses.rs` | the old versions that backups need; when a table last lost writes |
@@ -73,6 +74,7 @@ mod cluster_version;
 mod command;
 mod command_12;
 mod control;
+mod copies;
 mod dead_servers;
 mod define;
 mod duty;

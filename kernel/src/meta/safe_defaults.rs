@@ -10,7 +10,7 @@ use super::reply::Changes;
 use super::role::TableRole;
 use super::spec::{Policy, SYSTEM_TABLES, TableKind, TableSpec, is_feed_table};
 use super::state::{Duty, Server, State, Table};
-use crate::definition::{Definition, GROWS, TABLE};
+use crate::definition::{Definition, GROWS, MirrorState, TABLE};
 use crate::limits::REPLICAS_DEFAULT;
 use crate::op::AckLevel;
 
@@ -20,24 +20,29 @@ impl State {
         self.servers().filter(|server| server.duty != Duty::Leaves && !self.is_dead(server.id))
     }
 
-    /// The reconfiguration that gives a growing table the default R and D for so many servers. None if it has
+    /// The reconfiguration that gives a table the copies that it lacks, as far as servers are up. None if it has
     /// them, if something else is changing it, or if an operator has cancelled its last reconfiguration.
     #[must_use]
     pub fn growth(&self, table: &Table, servers_up: usize) -> Option<GuaranteeChange> {
-        let replicas = TableSpec::default_replicas(servers_up);
-        let min_in_sync = TableSpec::default_min_in_sync(replicas);
-        let is_below = (table.spec.replicas, table.spec.min_in_sync) < (replicas, min_in_sync);
-        if !is_below || table.definitions.get(TABLE, GROWS).is_none() {
-            return None;
-        }
+        let change =
+            self.owed_copies(table, servers_up).or_else(|| self.default_copies(table, servers_up))?;
         let is_free = matches!(table.role(), TableRole::User | TableRole::System)
             && table.restoring.is_none()
-            && table.definitions.mirror().is_none()
+            && table.mirror_state().is_none_or(|state| state == MirrorState::Following)
             && !table.is_being_altered();
         let own = self.jobs().filter(|job| job.kind.reconfiguration().is_some_and(|it| it.table == table.id));
         let last = own.max_by_key(|job| job.id);
         let is_held = last.is_some_and(|job| matches!(job.state, JobState::Running | JobState::Cancelled));
-        (is_free && !is_held).then_some(GuaranteeChange {
+        (is_free && !is_held).then_some(change)
+    }
+
+    /// The default R and D for so many servers, if the table grows and has less.
+    fn default_copies(&self, table: &Table, servers_up: usize) -> Option<GuaranteeChange> {
+        let replicas = TableSpec::default_replicas(servers_up);
+        let min_in_sync = TableSpec::default_min_in_sync(replicas);
+        let is_below = (table.spec.replicas, table.spec.min_in_sync) < (replicas, min_in_sync);
+        let grows = table.definitions.get(TABLE, GROWS).is_some() && self.chosen_replicas(table).is_none();
+        (is_below && grows).then_some(GuaranteeChange {
             replicas: Some(replicas),
             min_in_sync: Some(min_in_sync),
             ..GuaranteeChange::default()
