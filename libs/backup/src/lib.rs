@@ -20,6 +20,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `repository.rs`, `names.rs`, `inventory.rs` | backups by name; names at a target; all backups there |
+//! | `absence.rs` | when an object counts as absent |
 //! | `location.rs`, `target/`, `last_target.rs` | URLs of targets; directories and buckets behind one trait; keeps one open |
 //! | `manifest.rs`, `settings.rs`, `document.rs` | what is written down; a table's settings in words; JSON with a digest |
 //! | `timeline/` | continuous backups: their rounds, and what can be restored from them |
@@ -31,6 +32,7 @@
 //! | `table_keys.rs`, `metadata.rs` | keys of encrypted tables; the masters' metadata |
 //! | `scratch.rs`, `hex.rs` | directories for temporary files; bytes in JSON |
 
+mod absence;
 pub mod background;
 mod chain;
 mod check;

@@ -109,6 +109,9 @@ pub const SIGN_EVERY: Duration = Duration::from_secs(15);
 /// whose target does not answer for a minute, is not.
 pub const SIGN_DEAD_AFTER: Duration = Duration::from_secs(120);
 
+/// Reads of an object that the target lists, but claims not to have. A proxy or cache errs only now and then.
+pub const DENIED_READS_MAX: u32 = 10;
+
 /// A block of a round's file is closed at this size: large enough to compress, small enough for one log entry.
 pub const ROUND_BLOCK_BYTES: usize = 256 << 10;
 

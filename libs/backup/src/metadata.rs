@@ -10,7 +10,6 @@ use crate::limits::METADATA_BYTES_MAX;
 use crate::manifest::Manifest;
 use crate::names;
 use crate::repository::{Repository, blocking};
-use crate::target::TargetError;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{SnapshotError, State, decode_snapshot};
 use std::collections::BTreeMap;
@@ -75,11 +74,7 @@ impl Repository {
     /// `Damaged`, `NewerFormat`, `Key`, and as the target says.
     pub async fn metadata(&self, backup: &str, key_id: &str) -> Result<Option<State>, BackupError> {
         let (place, key) = (names::metadata(backup)?, self.key(key_id)?.cloned());
-        let bytes = match self.target().get(&place, METADATA_BYTES_MAX).await {
-            Ok(bytes) => bytes,
-            Err(TargetError::NotFound(_)) => return Ok(None),
-            Err(error) => return Err(error.into()),
-        };
+        let Some(bytes) = self.get_if_there(&place, METADATA_BYTES_MAX).await? else { return Ok(None) };
         let name = names::sealed(backup, names::METADATA);
         let open = move || {
             let mut opened = Vec::new();

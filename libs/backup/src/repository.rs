@@ -235,11 +235,7 @@ impl Repository {
     /// `Damaged`, `NewerFormat`.
     pub async fn manifest_if_there(&self, backup: &str) -> Result<Option<Manifest>, BackupError> {
         let place = names::manifest(backup)?;
-        let bytes = match self.target.get(&place, MANIFEST_BYTES_MAX).await {
-            Ok(bytes) => bytes,
-            Err(TargetError::NotFound(_)) => return Ok(None),
-            Err(error) => return Err(error.into()),
-        };
+        let Some(bytes) = self.get_if_there(&place, MANIFEST_BYTES_MAX).await? else { return Ok(None) };
         let manifest: Manifest = read_manifest(self.clone(), place.clone(), bytes).await?;
         if manifest.id != backup {
             return Err(BackupError::damaged(&place, format!("belongs to the backup {}", manifest.id)));
@@ -259,8 +255,8 @@ impl Repository {
     /// As the target says, also when it has more than `bytes_max`.
     pub async fn manifest_bytes(&self, backup: &str, bytes_max: u64) -> Result<(String, Bytes), BackupError> {
         let place = names::manifest(backup)?;
-        let bytes = self.target.get(&place, bytes_max).await?;
-        Ok((place, bytes))
+        let bytes = self.get_if_there(&place, bytes_max).await?;
+        Ok((place.clone(), bytes.ok_or(TargetError::NotFound(place))?))
     }
 
     /// Every backup, oldest first by timestamp.

@@ -10,7 +10,6 @@ use crate::limits::KEYS_BYTES_MAX;
 use crate::manifest::{MANIFEST_FORMAT, Manifest};
 use crate::names;
 use crate::repository::Repository;
-use crate::target::TargetError;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::WrappedKey;
 use serde::{Deserialize, Serialize};
@@ -130,11 +129,7 @@ impl Repository {
     /// `Damaged`, `NewerFormat`, and as the target says.
     pub async fn table_keys(&self, cluster_id: &str, table: TableId) -> Result<Vec<WrappedKey>, BackupError> {
         let place = names::table_keys(cluster_id, table)?;
-        let bytes = match self.target().get(&place, KEYS_BYTES_MAX).await {
-            Ok(bytes) => bytes,
-            Err(TargetError::NotFound(_)) => return Ok(Vec::new()),
-            Err(error) => return Err(error.into()),
-        };
+        let Some(bytes) = self.get_if_there(&place, KEYS_BYTES_MAX).await? else { return Ok(Vec::new()) };
         let stored: Stored = document::read(KEYS, &place, &bytes)?;
         if (stored.cluster_id.as_str(), stored.table) != (cluster_id, table.0) {
             return Err(BackupError::damaged(&place, "belongs to another table"));

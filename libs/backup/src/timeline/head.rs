@@ -1,9 +1,9 @@
 //! The head of a timeline. Its source rewrites it about once a minute.
 
-use super::{FORMAT, TIMELINES, directory};
+use super::{FORMAT, SEALED_FORMAT, TIMELINES, directory};
 use crate::document;
 use crate::error::BackupError;
-use crate::limits::HEAD_GAPS_MAX;
+use crate::limits::{HEAD_GAPS_MAX, ROUND_MANIFEST_BYTES_MAX};
 use crate::names;
 use crate::repository::Repository;
 use ebla_kernel::hlc::Hlc;
@@ -145,7 +145,11 @@ impl Repository {
     /// `Damaged`, `NewerFormat`, and as the target says.
     pub async fn head(&self, id: &str) -> Result<Option<Head>, BackupError> {
         let place = place(id)?;
-        match self.timeline_document::<Head>(KIND, &place).await?.map(|(head, _)| head) {
+        let bytes = self.get_if_there(&place, ROUND_MANIFEST_BYTES_MAX).await?;
+        match bytes
+            .map(|bytes| document::read_upto::<Head>(SEALED_FORMAT, KIND, &place, &bytes))
+            .transpose()?
+        {
             Some(head) if head.id != id => Err(BackupError::damaged(&place, "belongs to another timeline")),
             head => Ok(head),
         }

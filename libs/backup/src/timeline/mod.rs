@@ -25,15 +25,10 @@ pub use moment::{Moment, MomentFile, MomentTable, table_entry};
 pub use summary::Summary;
 pub use upkeep::Checked;
 
-use crate::document;
 use crate::error::BackupError;
-use crate::limits::ROUND_MANIFEST_BYTES_MAX;
 use crate::names;
-use crate::repository::Repository;
-use crate::target::{Between, TargetError};
-use bytes::Bytes;
+use crate::target::Between;
 use ebla_kernel::hlc::Hlc;
-use serde::de::DeserializeOwned;
 
 /// Version of heads and of the manifests of rounds.
 const FORMAT: u32 = 1;
@@ -64,19 +59,4 @@ pub fn no_timeline(id: &str) -> BackupError {
 fn between(folder: &str, from: Option<Hlc>, until: Option<Hlc>) -> Between {
     let name = |ts: Hlc| format!("{folder}{}", ts.0);
     Between { after: from.map(name), before: until.map(name) }
-}
-
-impl Repository {
-    /// A head or a manifest, with its bytes; none if it is not there.
-    async fn timeline_document<T: DeserializeOwned>(
-        &self,
-        kind: &str,
-        place: &str,
-    ) -> Result<Option<(T, Bytes)>, BackupError> {
-        match self.target().get(place, ROUND_MANIFEST_BYTES_MAX).await {
-            Ok(bytes) => Ok(Some((document::read_upto(SEALED_FORMAT, kind, place, &bytes)?, bytes))),
-            Err(TargetError::NotFound(_)) => Ok(None),
-            Err(error) => Err(error.into()),
-        }
-    }
 }

@@ -2,11 +2,13 @@
 
 use super::head::GapEntry;
 use super::{FORMAT, ROUNDS, SEALED_FORMAT, between, directory};
+use crate::document;
 use crate::error::BackupError;
-use crate::limits::ROUND_READS_MAX;
+use crate::limits::{ROUND_MANIFEST_BYTES_MAX, ROUND_READS_MAX};
 use crate::repository::Repository;
 use crate::sealed::{self, Private};
 use crate::settings::{DefinitionEntry, TableSettings, UnknownWord};
+use crate::target::TargetError;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{ClusterId, DatedImage, End, Gap, Round, RoundFile, TableImage, TableSpec};
@@ -167,22 +169,36 @@ impl Repository {
         Ok(self.target().put(&place, sealed::write((KIND, &place), stored, key)?.into()).await?)
     }
 
-    /// The round that begins at `since`; none if it is not there.
+    /// The round that begins at `since`; none if the target denies it. This costs one request, and so suits polling.
     ///
     /// # Errors
     /// `Damaged`, `NewerFormat`, `Key`, and as the target says.
     pub async fn round(&self, timeline: &str, since: Hlc) -> Result<Option<Round>, BackupError> {
+        match self.target().get(&place(timeline, since)?, ROUND_MANIFEST_BYTES_MAX).await {
+            Err(TargetError::NotFound(_)) => Ok(None),
+            bytes => self.decode_round(timeline, since, &bytes?).map(Some),
+        }
+    }
+
+    /// The round that begins at `since`, and that must be there.
+    ///
+    /// # Errors
+    /// As [`Self::round`]; `Damaged` if it is absent.
+    pub async fn stored_round(&self, timeline: &str, since: Hlc) -> Result<Round, BackupError> {
+        let bytes = self.get_if_there(&place(timeline, since)?, ROUND_MANIFEST_BYTES_MAX).await?;
+        self.decode_round(timeline, since, &bytes.ok_or_else(|| missing(timeline, since))?)
+    }
+
+    fn decode_round(&self, timeline: &str, since: Hlc, bytes: &[u8]) -> Result<Round, BackupError> {
         let place = place(timeline, since)?;
-        let Some((mut stored, bytes)) = self.timeline_document::<Stored>(KIND, &place).await? else {
-            return Ok(None);
-        };
+        let mut stored: Stored = document::read_upto(SEALED_FORMAT, KIND, &place, bytes)?;
         if stored.format >= SEALED_FORMAT {
-            sealed::reveal((KIND, &place), &bytes, &mut stored, |id| self.key(id))?;
+            sealed::reveal((KIND, &place), bytes, &mut stored, |id| self.key(id))?;
         }
         if stored.timeline != timeline || stored.since_ts != since.0 || stored.ts <= since.0 {
             return Err(BackupError::damaged(&place, "is a different round"));
         }
-        stored.into_round().map(Some)
+        stored.into_round()
     }
 
     /// Where the stored rounds begin, from `from` on and before `until`.
@@ -220,10 +236,7 @@ impl Repository {
         let (repository, timeline) = (self.clone(), timeline.to_owned());
         let read = move |since| {
             let (repository, timeline) = (repository.clone(), timeline.clone());
-            async move {
-                let round = repository.round(&timeline, since).await;
-                (since, round.and_then(|round| round.ok_or_else(|| missing(&timeline, since))))
-            }
+            async move { (since, repository.stored_round(&timeline, since).await) }
         };
         stream::iter(starts).map(read).buffered(ROUND_READS_MAX).boxed()
     }
