@@ -45,6 +45,9 @@ pub struct CreateStandby {
     /// Store this cluster's last writes in its own timeline, drop all its tables, and follow a related timeline
     #[arg(long)]
     pub rejoin: bool,
+    /// Rejoin although the target cannot restore the writes that this cluster drops
+    #[arg(long, requires = "rejoin")]
+    pub accept_loss: bool,
     /// Rejoin without a prompt
     #[arg(long)]
     pub yes: bool,
@@ -62,6 +65,7 @@ pub async fn create(context: &Context, args: &CreateStandby) -> anyhow::Result<S
         timeline: args.timeline.clone().unwrap_or_default(),
         replicas: args.replicas.map_or(0, u32::from),
         rejoin: args.rejoin,
+        accept_loss: args.accept_loss,
     };
     Ok(context.admin().create_standby(request).await?.into())
 }

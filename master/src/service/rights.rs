@@ -492,7 +492,7 @@ about_the_cluster! {
     RemoveMasterRequest(it) format!("master {}", it.id);
     PauseBalancerRequest(it) if it.paused { "pause".to_owned() } else { "resume".to_owned() };
     RemoveBackupScheduleRequest(it) format!("schedule at {}", it.url);
-    CreateStandbyRequest(it) format!("standby of {}{}", it.url, if it.rejoin { ", rejoin" } else { "" });
+    CreateStandbyRequest(it) format!("standby of {}{}{}", it.url, if it.rejoin { ", rejoin" } else { "" }, if it.accept_loss { ", accept loss" } else { "" });
     DemoteRequest(it) format!("successor {}", it.successor);
     PromoteRequest(it) format!("force {}, accept loss {}", it.force, it.accept_loss);
 }
