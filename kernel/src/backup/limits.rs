@@ -20,3 +20,18 @@ pub const HISTORY_BYTES_MAX: usize = 2 * crate::limits::DEFINITIONS_BYTES_MAX;
 
 /// The hold ends at this age already while a disk is almost full. It is usually up to one step old.
 pub const HOLD_MS_ON_FULL_DISK: u64 = 3 * HOLD_STEP_MS;
+
+/// Backups and rounds wait this long for an unavailable table. An election or a quick restart takes less.
+pub const DOWN_PATIENCE_MS: u64 = 10_000;
+
+/// The same for a dropped table, whose last writes matter less than the present ones of the others.
+pub const DROPPED_PATIENCE_MS: u64 = 2_000;
+
+/// Rounds wait one more millisecond for so many bytes of the table. Its return costs a full export at about this rate.
+pub const FULL_EXPORT_BYTES_PER_MS: u64 = 20_000;
+
+/// Rounds wait no longer than this for any table.
+pub const DOWN_PATIENCE_MS_MAX: u64 = 5 * 60_000;
+
+/// A backup may be stuck for this long at least, before it fails so that another one can run.
+pub const STUCK_PATIENCE_MS: u64 = 5_000;

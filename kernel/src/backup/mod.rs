@@ -13,6 +13,7 @@
 //! | `import.rs` | which copies of a restored table still take their rows |
 //! | `schedule.rs`, `retention.rs` | when a backup is due, and of which kind; which backups may be deleted |
 //! | `round.rs` | which leaders a round of a continuous backup still asks, and what a leader answers |
+//! | `outage.rs` | when backups go on without an unavailable table, a stuck backup gives way, and a hold ends |
 //! | `batch.rs`, `mirror.rs` | where the versions of rounds go on a standby; when its tables take them, and their present |
 //! | `limits.rs`, `bug.rs` | the bounds and the seeded bugs of continuous backups and standbys |
 //! | `site.rs`, `effort.rs` | the map of tablets; limits for each server, pauses, and when to give up |
@@ -33,6 +34,7 @@ mod effort;
 pub mod import;
 pub mod limits;
 pub mod mirror;
+pub mod outage;
 pub mod retention;
 pub mod round;
 pub mod run;

@@ -36,6 +36,23 @@ pub struct Archive {
     pub restores: BTreeMap<JobId, String>,
 }
 
+impl Archive {
+    /// The stalled tables of the timeline and of the unsent round.
+    pub(super) fn stalls(&self) -> (Option<&Stalls>, Option<&Stalls>) {
+        (self.timeline.as_ref().map(|it| &it.stalled), self.unsent.as_ref().map(|it| &it.stalled))
+    }
+
+    /// Puts them back after decoding.
+    pub(super) fn set_stalls(&mut self, (of_timeline, of_round): (Option<Stalls>, Option<Stalls>)) {
+        if let Some((timeline, stalled)) = self.timeline.as_mut().zip(of_timeline) {
+            timeline.stalled = stalled;
+        }
+        if let Some((round, stalled)) = self.unsent.as_mut().zip(of_round) {
+            round.stalled = stalled;
+        }
+    }
+}
+
 /// The timeline of a source.
 #[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub struct Timeline {
@@ -71,6 +88,22 @@ pub struct Timeline {
     pub backup_since: Option<Hlc>,
     /// Set while the cluster refuses writes, until its last round is stored.
     pub demotion: Option<Demotion>,
+    /// The tables that the rounds leave out (y14). One that is also `broken` comes back with the open round. Release 0.5.0
+    /// does not know them, so snapshots name them beside the rest.
+    #[borsh(skip)]
+    pub stalled: Stalls,
+}
+
+/// By table.
+pub type Stalls = BTreeMap<TableId, Stall>;
+
+/// A table that is unavailable, so that the rounds go on without its writes.
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub struct Stall {
+    /// Its name at that time.
+    pub name: String,
+    /// The rounds have its versions up to here.
+    pub since: Hlc,
 }
 
 /// Where a timeline has left its parent.
@@ -168,6 +201,9 @@ pub struct Round {
     pub gaps: Vec<Gap>,
     /// Set if it is the last round of its timeline.
     pub end: Option<End>,
+    /// The tables whose versions it lacks. Stored as [`Timeline::stalled`] is.
+    #[borsh(skip)]
+    pub stalled: Stalls,
 }
 
 /// The end of a timeline.
@@ -279,6 +315,11 @@ pub enum SourceStep {
     Release,
     /// Refuses writes from now on.
     Demote(Demotion),
+    /// The rounds leave these tables out, and no others. Since format 17.
+    Stall {
+        /// The tables.
+        tables: BTreeSet<TableId>,
+    },
 }
 
 /// A step of a standby.

@@ -575,6 +575,9 @@ impl Command {
             {
                 ClusterVersion::FOURTH
             }
+            Self::ChangeSource { step, .. } if matches!(**step, super::archive::SourceStep::Stall { .. }) => {
+                ClusterVersion::SIXTH
+            }
             Self::PrepareTables { .. }
             | Self::ResolveTables { .. }
             | Self::ChangeSource { .. }

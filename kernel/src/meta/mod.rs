@@ -126,7 +126,7 @@ pub use access_token::{
 pub use apply::apply;
 pub use archive::{
     Archive, Batch, DatedImage, Demotion, End, Fork, Gap, LostWrites, Round, RoundFile, SourceStep,
-    StagedFile, Standby, StandbyStep, TableImage, Timeline,
+    StagedFile, Stall, Stalls, Standby, StandbyStep, TableImage, Timeline,
 };
 pub use backup::{
     BackupJob, BackupStep, BackupWish, Ledger, MissingServers, NewTable, RefusedWish, RestoreJob,

@@ -1,4 +1,4 @@
-//! The source's side of a continuous backup: its rounds, and the history of its tables (rules y1 to y7 and y11).
+//! The source's side of a continuous backup: its rounds, and the history of its tables (rules y1 to y7, y11 and y14).
 //!
 //! ```text
 //!   Open T ──▶ (servers export) ──▶ Commit ──▶ (the manifest) ──▶ Stored ──▶ Open T' ...
@@ -7,15 +7,16 @@
 //! A round in which nothing has happened needs no commit: the next `Open` only moves its end.
 
 use super::archive::{
-    Archive, DatedImage, Demotion, End, Fork, Gap, Round, RoundFile, SourceStep, Standby, TableImage,
-    Timeline,
+    Archive, DatedImage, Demotion, End, Fork, Gap, Round, RoundFile, SourceStep, Stall, Stalls, Standby,
+    TableImage, Timeline,
 };
+use super::cluster_version::ClusterVersion;
 use super::job::{self, JobEnd, JobKind};
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
 use super::role::TableRole;
 use super::schedule::{self, Schedule, SchedulePast};
-use super::spec::{TableKind, TableSpec};
+use super::spec::{TableKind, TableSpec, retired_of};
 use super::state::{State, Table};
 use crate::backup::limits::{HISTORY_BYTES_MAX, HISTORY_CHANGES_MAX, HOLD_STEP_MS};
 use crate::definition::{Definition, HOLD, LEASE, Mirror, MirrorState, OID, SET_BY_MASTERS, TABLE};
@@ -47,6 +48,7 @@ impl Timeline {
             gaps: Vec::new(),
             backup_since: None,
             demotion: None,
+            stalled: Stalls::new(),
         }
     }
 
@@ -61,9 +63,17 @@ impl Timeline {
         !self.exported.contains(&table) && !mutated!(archive ImportIgnored) || self.broken.contains(&table)
     }
 
+    /// Whether the open round leaves a table out (y14).
+    #[must_use]
+    pub fn leaves_out(&self, table: TableId) -> bool {
+        self.stalled.contains_key(&table) && !self.broken.contains(&table)
+    }
+
     /// Whether a round that is not committed yet reads this storage.
     pub(super) fn needs(&self, table: TableId) -> bool {
-        self.exported.contains(&table) || self.history.iter().any(|change| change.table == table)
+        let is_named =
+            self.exported.contains(&table) || self.history.iter().any(|change| change.table == table);
+        is_named && !self.leaves_out(table)
     }
 
     /// Cancels the open round, and makes the next one a gap.
@@ -138,6 +148,7 @@ impl State {
         let Some(timeline) = &self.archive.timeline else { return BTreeSet::new() };
         let named = timeline.changes().map(|change| change.table).chain(timeline.exported.iter().copied());
         named
+            .filter(|id| !timeline.leaves_out(*id))
             .filter(|id| self.table(*id).is_some_and(|table| table.spec.kind == TableKind::Durable))
             .collect()
     }
@@ -277,6 +288,7 @@ pub(super) fn step(
             }
         }
         SourceStep::Demote(demotion) => demote(state, demotion, changes)?,
+        SourceStep::Stall { tables } => stall(state, &tables)?,
     }
     Ok(Reply::Done)
 }
@@ -340,7 +352,11 @@ fn open(state: &mut State, time_ms: u64, changes: &mut Changes) -> Result<(), Re
     // First, so that the tables which are new in this round count.
     timeline(state)?.opened = ts;
     for id in if was_released { state.round_tables() } else { BTreeSet::new() } {
-        if state.tables[&id].spec.retention_ms < ts.ms().saturating_sub(since.ms()) + HOLD_STEP_MS {
+        // Leaders report what they lack of the changes. A needless full export would outlast the next hold, too.
+        let is_checked = state.cluster_version >= ClusterVersion::SIXTH && !timeline(state)?.is_full(id);
+        if !is_checked
+            && state.tables[&id].spec.retention_ms < ts.ms().saturating_sub(since.ms()) + HOLD_STEP_MS
+        {
             state.break_history(id, "lost old versions while the target was behind");
         }
     }
@@ -376,7 +392,11 @@ fn commit(
         return Err(STALE);
     }
     let (since, full) = (timeline.since, tables.into_iter().filter(|id| timeline.is_full(*id)).collect());
-    let dated: Vec<_> = timeline.history.extract_if(.., |change| change.ts <= ts).collect();
+    let mut stalled = timeline.stalled.clone();
+    stalled.retain(|id, _| timeline.leaves_out(*id));
+    let mut dated: Vec<_> = timeline.history.extract_if(.., |change| change.ts <= ts).collect();
+    // A table appears together with its first rows.
+    dated.retain(|change| timeline.exported.contains(&change.table) || !stalled.contains_key(&change.table));
     let mut gaps: Vec<_> = timeline.gaps.extract_if(.., |gap| gap.until < ts).collect();
     if let Some(reason) = timeline.loss.take().filter(|_| !mutated!(archive GapRestored)) {
         gaps = vec![Gap { from: since.next(), until: ts.prev(), reason }];
@@ -387,7 +407,12 @@ fn commit(
             None => timeline.exported.remove(&change.table),
         };
     }
-    let is_last = is_quiet && timeline.history.is_empty() || mutated!(archive LeaderStillWrites);
+    timeline.stalled.retain(|id, _| {
+        let is_named = timeline.known.contains_key(id) || timeline.history.iter().any(|it| it.table == *id);
+        is_named && stalled.contains_key(id)
+    });
+    let is_last = is_quiet && timeline.history.is_empty() && timeline.stalled.is_empty()
+        || mutated!(archive LeaderStillWrites);
     let end =
         timeline.demotion.as_ref().filter(|_| is_last).map(|demotion| End { successor: demotion.successor });
     (timeline.since, timeline.is_open) = (ts, false);
@@ -395,8 +420,28 @@ fn commit(
     if timeline.held.is_some_and(|held| held.ms() + HOLD_STEP_MS <= ts.ms()) {
         (timeline.held, changes.schedules) = (Some(ts), true);
     }
-    let round = Round { timeline: timeline.id.clone(), since, ts, files, full, changes: dated, gaps, end };
+    let round =
+        Round { timeline: timeline.id.clone(), since, ts, files, full, changes: dated, gaps, end, stalled };
     state.archive.unsent = Some(round);
+    Ok(())
+}
+
+/// Cancels the open round, whose files may have a part of these tables. A table that comes back is exported in full.
+fn stall(state: &mut State, tables: &BTreeSet<TableId>) -> Result<(), Rejection> {
+    let since = timeline(state)?.since;
+    let stall = |id: &TableId| {
+        let table = state.table(*id)?;
+        let name = retired_of(&table.name).unwrap_or(&table.name).to_owned();
+        Some((*id, Stall { name, since }))
+    };
+    let stalls: Stalls = tables.iter().filter_map(stall).collect();
+    let timeline = timeline(state)?;
+    timeline.broken.extend(timeline.stalled.keys());
+    for (id, stall) in stalls {
+        timeline.stalled.entry(id).or_insert(stall);
+    }
+    timeline.broken.retain(|id| !(tables.contains(id) && timeline.stalled.contains_key(id)));
+    timeline.is_open = false;
     Ok(())
 }
 

@@ -6,7 +6,7 @@
 //! format 12, which has all of these and then the records of that version. The definitions of tables and
 //! the issuers of tokens come last. A cluster of version 4 writes format 13, which release 0.3.0 refuses.
 //! Version 5 writes format 14, which adds the freed names and the records of continuous backups.
-//! Version 6 writes the same records as format 15, which release 0.5.0 refuses.
+//! Version 6 writes format 15, which adds the tables that rounds leave out. Release 0.5.0 refuses it.
 
 use super::access_token::AccessTokens;
 use super::cluster_version::ClusterVersion;
@@ -150,6 +150,9 @@ fn read(mut body: &[u8], format: u8) -> std::io::Result<State> {
             state.freed_names = BTreeMap::deserialize(&mut body)?;
             state.archive = BorshDeserialize::deserialize(&mut body)?;
         }
+        if format > FORMAT_0_5 {
+            state.archive.set_stalls(BorshDeserialize::deserialize(&mut body)?);
+        }
         while !body.is_empty() && !body.starts_with(&ISSUERS_MARK) {
             let (id, definitions) = BorshDeserialize::deserialize(&mut body)?;
             let table =
@@ -212,6 +215,9 @@ fn body(state: &State, keys: &Keyring) -> Vec<u8> {
         if state.is_of_version_5() {
             put(&state.freed_names, &mut body);
             put(&state.archive, &mut body);
+        }
+        if state.cluster_version >= ClusterVersion::SIXTH {
+            put(&state.archive.stalls(), &mut body);
         }
         for table in state.tables().filter(|table| !table.definitions.is_empty()) {
             put(&(table.id, &table.definitions), &mut body);

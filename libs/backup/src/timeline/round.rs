@@ -11,7 +11,7 @@ use crate::settings::{DefinitionEntry, TableSettings, UnknownWord};
 use crate::target::TargetError;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
-use ebla_kernel::meta::{ClusterId, DatedImage, End, Gap, Round, RoundFile, TableImage, TableSpec};
+use ebla_kernel::meta::{ClusterId, DatedImage, End, Gap, Round, RoundFile, Stall, TableImage, TableSpec};
 use ebla_kernel::shape::Shape;
 use futures::{Stream, StreamExt as _, stream};
 use serde::{Deserialize, Serialize};
@@ -31,6 +31,15 @@ struct Stored {
     gaps: Vec<GapEntry>,
     ended: bool,
     successor: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    stalled: Vec<StoredStall>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredStall {
+    table: u32,
+    name: String,
+    since_ts: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -97,6 +106,11 @@ impl From<&Round> for Stored {
             table: change.table.0,
             image: change.image.as_ref().map(image),
         };
+        let stall = |(table, stall): (&TableId, &Stall)| StoredStall {
+            table: table.0,
+            name: stall.name.clone(),
+            since_ts: stall.since.0,
+        };
         Self {
             format: FORMAT,
             timeline: round.timeline.clone(),
@@ -108,6 +122,7 @@ impl From<&Round> for Stored {
             gaps: round.gaps.iter().map(GapEntry::from).collect(),
             ended: round.end.is_some(),
             successor: round.end.and_then(|end| end.successor).map(|id| id.to_string()),
+            stalled: round.stalled.iter().map(stall).collect(),
         }
     }
 }
@@ -132,7 +147,10 @@ impl Stored {
         };
         let gap =
             |GapEntry { from_ts, until_ts, reason }| Gap { from: Hlc(from_ts), until: Hlc(until_ts), reason };
+        let stall =
+            |StoredStall { table, name, since_ts }| (TableId(table), Stall { name, since: Hlc(since_ts) });
         Ok(Round {
+            stalled: self.stalled.into_iter().map(stall).collect(),
             timeline: self.timeline,
             since: Hlc(self.since_ts),
             ts: Hlc(self.ts),
