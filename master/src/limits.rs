@@ -274,6 +274,13 @@ pub const BACKUP_LOOK_EVERY: Duration = Duration::from_millis(200);
 /// How often to look which scheduled backups are due: the least period is as long.
 pub const BACKUP_SCHEDULE_EVERY: Duration = Duration::from_secs(1);
 
+/// How long a schedule may take to delete old backups, or to begin a new one. A target that keeps answering, but
+/// very slowly, never reaches its own timeout.
+pub const BACKUP_STEP_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// How long a new backup waits to learn whether the target of the running one is silent. An operator may wait for it.
+pub const BACKUP_GIVE_WAY_WAIT_MAX: Duration = Duration::from_secs(30);
+
 /// Time between two plans of a backup or a restore while nothing ends.
 pub const BACKUP_PLAN_EVERY: Duration = Duration::from_millis(100);
 

@@ -1,7 +1,8 @@
 //! The shell of backups and restores: carries out what [`ebla_kernel::backup`] plans.
 //!
-//! One task looks at the jobs of the leading master and runs one task for each backup and
-//! restore. Nothing in memory here is needed: the target has the finished parts of a backup, the
+//! One task looks at the metadata of the leading master, and runs one task for each backup, restore and schedule.
+//! It never waits for a target itself, so a silent target stops only the tasks that use it.
+//! Nothing in memory here is needed: the target has the finished parts of a backup, the
 //! metadata has the ledger of a restore, so that another master continues where this one stopped.
 //! The end of a job ends its task, and with it the streams to the servers that work at it.
 //!
@@ -20,6 +21,7 @@
 //! | `keys.rs` | keys of encrypted tables at targets |
 //! | `orders.rs` | the orders to servers that are under way for a job |
 //! | `servers.rs` | calls to tablet servers |
+//! | `outage.rs` | a stuck backup gives way to the next one; which tables are unavailable |
 //! | `schedule.rs` | starts scheduled backups and deletes old ones |
 
 mod choice;
@@ -29,6 +31,7 @@ mod history;
 mod journals;
 mod keys;
 mod orders;
+mod outage;
 mod related;
 mod request;
 mod restore;
@@ -45,7 +48,7 @@ pub(crate) use revisions::alter_table;
 pub(crate) use schedule::{schedule_to_wire, wire_schedule};
 
 use crate::clock;
-use crate::limits::{BACKUP_LOOK_EVERY, BACKUP_SCHEDULE_EVERY};
+use crate::limits::{BACKUP_LOOK_EVERY, BACKUP_STEP_TIMEOUT};
 use crate::service::Shared;
 use ebla_backup::{BackupError, Location, Repository};
 use ebla_kernel::ids::{JobId, Tick};
@@ -61,7 +64,8 @@ use tracing::{info, warn};
 
 /// What the leading master knows of the backups and restores under way.
 pub(crate) struct Backups {
-    progress: Mutex<BTreeMap<JobId, Copied>>,
+    /// With the time at which the job last moved bytes.
+    progress: Mutex<BTreeMap<JobId, (Copied, Instant)>>,
     revisions: Mutex<Revisions>,
     /// The last term that this master led, and since when.
     led_since: Mutex<(u64, Instant)>,
@@ -111,16 +115,18 @@ impl Backups {
 
     /// How far a job is, if this master drives it.
     pub fn progress(&self, job: JobId) -> Option<Copied> {
-        self.lock().get(&job).cloned()
+        self.lock().get(&job).map(|(copied, _)| copied.clone())
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<JobId, Copied>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<JobId, (Copied, Instant)>> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn note(&self, job: JobId, (bytes, bytes_total): (u64, u64), waits_for: Option<&str>) {
-        let waits_for = waits_for.map(str::to_owned);
-        self.lock().insert(job, Copied { bytes, bytes_total, waits_for });
+        let (waits_for, mut progress) = (waits_for.map(str::to_owned), self.lock());
+        let unmoved = progress.get(&job).filter(|(copied, _)| copied.bytes == bytes);
+        let moved = unmoved.map_or_else(Instant::now, |(_, moved)| *moved);
+        progress.insert(job, (Copied { bytes, bytes_total, waits_for }, moved));
     }
 
     fn now(&self) -> Tick {
@@ -128,36 +134,46 @@ impl Backups {
     }
 }
 
-/// Drives every backup and restore while this master leads, and begins those that are due. Ends
-/// with the master.
+/// What has a task of its own.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Task {
+    /// A backup or a restore.
+    Job(JobId),
+    /// The schedule with this URL.
+    Schedule(String),
+}
+
+/// Keeps one task for everything that the leading master drives. Ends with the master.
 pub(crate) async fn run(shared: Shared) {
     let mut tasks = JoinSet::new();
-    let mut driven: BTreeMap<JobId, AbortHandle> = BTreeMap::new();
-    let mut looked = Instant::now();
+    let mut driven: BTreeMap<Task, AbortHandle> = BTreeMap::new();
     loop {
         revisions::led_for_ms(&shared);
-        let wanted = if shared.role().leading { running(&shared) } else { BTreeSet::new() };
-        for (id, task) in driven.extract_if(.., |id, _| !wanted.contains(id)) {
-            task.abort();
-            tasks.spawn(clear_ended(shared.clone(), id));
+        let wanted = if shared.role().leading { wanted(&shared) } else { BTreeSet::new() };
+        for (task, handle) in driven.extract_if(.., |task, _| !wanted.contains(task)) {
+            handle.abort();
+            if let Task::Job(id) = task {
+                tasks.spawn(clear_ended(shared.clone(), id));
+            }
         }
-        driven.retain(|_, task| !task.is_finished());
-        shared.backups.lock().retain(|id, _| wanted.contains(id));
-        for id in wanted {
-            driven.entry(id).or_insert_with(|| tasks.spawn(drive(shared.clone(), id)));
+        driven.retain(|_, handle| !handle.is_finished());
+        shared.backups.lock().retain(|id, _| wanted.contains(&Task::Job(*id)));
+        for task in wanted {
+            driven.entry(task).or_insert_with_key(|task| match task {
+                Task::Job(id) => tasks.spawn(drive(shared.clone(), *id)),
+                Task::Schedule(url) => tasks.spawn(schedule::run(shared.clone(), url.clone())),
+            });
         }
         while tasks.try_join_next().is_some() {}
-        if looked.elapsed() >= BACKUP_SCHEDULE_EVERY && shared.role().leading {
-            looked = Instant::now();
-            schedule::look(&shared).await;
-        }
         let _ = tokio::time::timeout(BACKUP_LOOK_EVERY, shared.backups.begun.notified()).await;
     }
 }
 
-fn running(shared: &Shared) -> BTreeSet<JobId> {
+fn wanted(shared: &Shared) -> BTreeSet<Task> {
     let state = shared.raft.view().state();
-    state.jobs_running().filter(|job| is_of_backups(job)).map(|job| job.id).collect()
+    let jobs = state.jobs_running().filter(|job| is_of_backups(job)).map(|job| Task::Job(job.id));
+    let schedules = state.schedules().filter(|_| !state.refuses_writes());
+    jobs.chain(schedules.map(|schedule| Task::Schedule(schedule.url.clone()))).collect()
 }
 
 /// Whether a job is a backup or a restore.
@@ -200,7 +216,8 @@ async fn clear_ended(shared: Shared, id: JobId) {
         Some(_) | None => return,
     };
     if let Ok(repository) = open(&wish.url).await {
-        create::clear(&repository, &wish.backup).await;
+        // `ebla backup prune` removes what is left.
+        let _ = tokio::time::timeout(BACKUP_STEP_TIMEOUT, create::clear(&repository, &wish.backup)).await;
     }
 }
 

@@ -4,7 +4,7 @@
 use super::servers::cluster_id;
 use super::tables::{Chosen, choose};
 use super::timeline::{self, WantedMoment};
-use super::{choice, open, related, settings};
+use super::{choice, open, outage, related, settings};
 use crate::service::Shared;
 use crate::service::answers::unexpected;
 use ebla_backup::limits::CHAIN_MAX;
@@ -33,6 +33,7 @@ pub(crate) async fn create_backup(
     let repository = open(&request.url).await.map_err(|error| ApiError::from(&error))?;
     let is_encrypted = request.encrypted || !request.unencrypted && repository.own_key().is_some();
     let key_id = key_id(&repository, is_encrypted)?;
+    outage::make_way(shared).await;
     let chain = parent_chain(shared, &repository, &request.parent_id, &key_id).await?;
     let parent = chain.last();
     let at = match request.ago_ms {

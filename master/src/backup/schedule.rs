@@ -1,43 +1,74 @@
 //! Automatic backups, and the deletion of old ones.
 
 use super::servers::cluster_id;
-use super::{create_backup, open};
+use super::{create_backup, open, outage};
+use crate::limits::{BACKUP_SCHEDULE_EVERY, BACKUP_STEP_TIMEOUT};
 use crate::service::Shared;
 use ebla_backup::{BackupError, Repository};
 use ebla_kernel::backup::retention::{Kept, deletable};
 use ebla_kernel::backup::schedule::{Due, due};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::meta::{Command, JobKind, Schedule, SchedulePast, is_built_in_namespace};
-use ebla_proto::error::ApiError;
+use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{self, CreateBackupRequest};
 use std::collections::BTreeSet;
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-/// Begins what is due, one after the other, and deletes what is kept no longer.
-pub(super) async fn look(shared: &Shared) {
-    let schedules: Vec<Schedule> = {
-        let state = shared.raft.view().state();
-        if state.backup_running().is_some() || state.refuses_writes() {
-            return;
-        }
-        state.schedules().cloned().collect()
-    };
-    for schedule in schedules {
-        let parent = match due(shared.now_ms(), schedule.rhythm(), schedule.so_far()) {
-            Due::Later(_) => continue,
-            Due::Full => String::new(),
-            Due::Incremental(_) => schedule.past.last.as_ref().map(|(id, _)| id.clone()).unwrap_or_default(),
-        };
-        if schedule.past.last.is_some()
-            && let Err(error) = delete_old(shared, &schedule).await
+/// The task of the schedule at `url`. Never returns.
+pub(super) async fn run(shared: Shared, url: String) {
+    loop {
+        if let Err(error) = look(&shared, &url).await
+            // Another backup was faster.
+            && error.reason != Reason::JobConflict
         {
-            warn!(url = schedule.url, error, "cannot delete old backups of a schedule");
+            not_begun(&shared, &url, &error).await;
         }
-        match begin(shared, &schedule, parent).await {
-            Ok(()) => return,
-            Err(error) => not_begun(shared, &schedule, &error).await,
+        sleep(BACKUP_SCHEDULE_EVERY).await;
+    }
+}
+
+/// If a backup is due, deletes what is kept no longer, and begins it.
+async fn look(shared: &Shared, url: &str) -> Result<(), ApiError> {
+    let Some((schedule, _)) = due_now(shared, url).filter(|_| outage::may_be_free(shared)) else {
+        return Ok(());
+    };
+    // A backup to a silent target would only be in the way of the others.
+    let answers = async { open(url).await?.timeline_ids().await };
+    in_time(url, answers).await?.map_err(|error| ApiError::from(&error))?;
+    outage::make_way(shared).await;
+    if shared.raft.view().state().backup_running().is_some() {
+        return Ok(());
+    }
+    if schedule.past.last.is_some() {
+        let deleted = in_time(url, delete_old(shared, &schedule)).await;
+        if let Err(error) = deleted.unwrap_or_else(|late| Err(late.message)) {
+            warn!(url, error, "cannot delete old backups of a schedule");
         }
     }
+    // It may have changed meanwhile.
+    let Some((schedule, parent)) = due_now(shared, url) else { return Ok(()) };
+    in_time(url, begin(shared, &schedule, parent)).await?
+}
+
+/// The schedule if a backup is due, and the parent of that; empty for a full one.
+fn due_now(shared: &Shared, url: &str) -> Option<(Schedule, String)> {
+    let schedule = shared.raft.view().state().schedules().find(|schedule| schedule.url == url)?.clone();
+    let parent = match due(shared.now_ms(), schedule.rhythm(), schedule.so_far()) {
+        Due::Later(_) => return None,
+        Due::Full => String::new(),
+        Due::Incremental(_) => schedule.past.last.as_ref().map(|(id, _)| id.clone()).unwrap_or_default(),
+    };
+    Some((schedule, parent))
+}
+
+async fn in_time<T>(url: &str, step: impl Future<Output = T>) -> Result<T, ApiError> {
+    timeout(BACKUP_STEP_TIMEOUT, step).await.map_err(|_| {
+        ApiError::new(
+            Reason::Unavailable,
+            format!("{url} answers too slowly: check the target and the network"),
+        )
+    })
 }
 
 async fn begin(shared: &Shared, schedule: &Schedule, parent: String) -> Result<(), ApiError> {
@@ -61,6 +92,7 @@ async fn begin(shared: &Shared, schedule: &Schedule, parent: String) -> Result<(
     if !parent.is_empty() {
         match create_backup(shared, request(parent.clone()), true).await {
             Ok(_) => return Ok(()),
+            Err(error) if error.reason == Reason::JobConflict => return Err(error),
             // The parent may be deleted, have another key, or end a chain that is full.
             Err(error) => info!(
                 parent,
@@ -73,9 +105,9 @@ async fn begin(shared: &Shared, schedule: &Schedule, parent: String) -> Result<(
 }
 
 /// Records the failure: `ebla status` shows it, and the leading master tries again later.
-async fn not_begun(shared: &Shared, schedule: &Schedule, error: &ApiError) {
-    warn!(url = schedule.url, error = error.message, "a scheduled backup did not start");
-    let (url, error, time_ms) = (schedule.url.clone(), error.message.clone(), shared.now_ms());
+async fn not_begun(shared: &Shared, url: &str, error: &ApiError) {
+    warn!(url, error = error.message, "a scheduled backup did not start");
+    let (url, error, time_ms) = (url.to_owned(), error.message.clone(), shared.now_ms());
     // The next leading master looks again.
     let _ = shared.raft.propose(Command::FailSchedule { url, error, time_ms }).await;
 }
