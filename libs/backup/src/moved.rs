@@ -7,7 +7,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 #[derive(Clone, Default, Debug)]
 pub struct Moved(Arc<AtomicU64>);
 
+tokio::task_local! {
+    static HEARER: Moved;
+}
+
+/// A bucket has sent so many bytes of an object or a listing.
+pub(crate) fn received(bytes: usize) {
+    // Most callers do not listen.
+    let _ = HEARER.try_with(|moved| moved.add(bytes as u64));
+}
+
 impl Moved {
+    /// Runs `work`, and counts what buckets send for it.
+    pub async fn hear<T>(&self, work: impl Future<Output = T>) -> T {
+        HEARER.scope(self.clone(), work).await
+    }
+
     /// So many more were sent or received.
     pub fn add(&self, bytes: u64) {
         self.0.fetch_add(bytes, Ordering::Relaxed);

@@ -240,7 +240,9 @@ impl Repository {
     /// # Errors
     /// `Damaged`, and as the target says.
     pub async fn check_no_hole(&self, head: &super::Head, since: Hlc) -> Result<(), BackupError> {
-        let next = self.round_starts(&head.id, Some(since), None).await?.first().copied();
+        // The head proves that there are later rounds, so they need not be listed.
+        let until = (head.checkpoint_ts > since.0).then(|| since.next());
+        let next = self.round_starts(&head.id, Some(since), until).await?.first().copied();
         let has_hole = next.map_or(head.checkpoint_ts > since.0, |next| next > since);
         if has_hole { Err(missing(&head.id, since)) } else { Ok(()) }
     }

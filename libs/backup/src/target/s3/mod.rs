@@ -27,7 +27,7 @@ use crate::Pace;
 use crate::hex::to_hex;
 use crate::limits::{S3_PART_BYTES, S3_REMOVALS_MAX, S3_TRANSFERS_MAX};
 use crate::location::Bucket;
-use crate::moved::{Moved, Once};
+use crate::moved::{Moved, Once, received};
 use async_trait::async_trait;
 use aws_sdk_s3::Client;
 use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
@@ -167,6 +167,7 @@ impl S3 {
                 }
                 other => other,
             })?;
+            received(1 + page.contents().len());
             let own = |key: &str| key.strip_prefix(&self.prefix).map(str::to_owned);
             for object in page.contents() {
                 let Some(name) = object.key().and_then(own) else { continue };
@@ -383,6 +384,7 @@ async fn collect(mut body: ByteStream, counted: &Once) -> Result<Bytes, ByteStre
     while let Some(more) = body.try_next().await? {
         bytes.extend_from_slice(&more);
         counted.upto(bytes.len() as u64);
+        received(more.len());
     }
     Ok(bytes.freeze())
 }
