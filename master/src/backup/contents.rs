@@ -41,6 +41,7 @@ impl Contents {
         if shared.raft.view().state().archive().standby.is_some() {
             // The publication brings the other definitions. Until then their names belong to the present tables.
             for table in moment.iter_mut().flat_map(|moment| moment.tables.values_mut()) {
+                table.image = super::timeline::to_restore(shared, &table.image);
                 table.image.definitions = table.image.fixed_definitions().cloned().collect();
             }
         }

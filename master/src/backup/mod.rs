@@ -189,7 +189,9 @@ async fn drive(shared: Shared, id: JobId) {
     }
     let done = match &job.kind {
         JobKind::Backup(backup) => create::run(&shared, &job, backup).await,
-        JobKind::Restore(restore) => restore::run(&shared, &job, restore).await,
+        JobKind::Restore(restore) => {
+            shared.backups.timelines.listen(restore::run(&shared, &job, restore)).await
+        }
         JobKind::Split(_)
         | JobKind::Merge(_)
         | JobKind::Move(_)

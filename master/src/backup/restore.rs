@@ -7,7 +7,7 @@ use super::servers::{Sight, cluster_id, connected, import, probe};
 use super::settings::{has_leader_zones, leader_zone, reserve_names, spec};
 use super::{Stop, keys, open, related, step, timeline};
 use crate::limits::{BACKUP_PLAN_EVERY, BACKUP_SCRATCH, RESTORE_SERVERS_PATIENCE};
-use crate::placement::{place, too_few_zones};
+use crate::placement::{Candidate, place, too_few_zones};
 use crate::service::Shared;
 use async_trait::async_trait;
 use ebla_backup::limits::RESTORE_CORE_PARTS;
@@ -19,7 +19,7 @@ use ebla_kernel::backup::import::{ImportOrder, RestoreRun};
 use ebla_kernel::backup::site::{Map, map_of};
 use ebla_kernel::backup::{Ended, Standing};
 use ebla_kernel::definition::{
-    Definition, GROWS, LEASE, MirrorState, OID, PENDING, READ_ONLY, REWRITTEN, TABLE, UNLINKED,
+    DECLARED, Definition, GROWS, LEASE, MirrorState, OID, PENDING, READ_ONLY, REWRITTEN, TABLE, UNLINKED,
 };
 use ebla_kernel::ids::{JobId, ReplicaId, TableId};
 use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, PRE_SPLIT_TABLETS_MAX};
@@ -226,6 +226,7 @@ async fn set_definitions(shared: &Shared, restore: &RestoreJob, contents: &Conte
         }
         if restore.wish.replicas.is_some() {
             definitions.remove(TABLE, GROWS);
+            definitions.remove(TABLE, DECLARED);
         }
         let history = contents
             .in_backup(*source)
@@ -264,7 +265,8 @@ async fn placed_table(
 ) -> Result<NewTable, String> {
     let until = Instant::now() + RESTORE_SERVERS_PATIENCE;
     loop {
-        let made = new_table(shared, replicas, entry, name);
+        let replicas = timeline::restored_replicas(shared, entry, replicas);
+        let made = new_table(shared.candidates(), replicas, entry, name);
         let replicas = replicas.unwrap_or(entry.settings.replicas);
         let stay = shared.raft.view().state().servers().filter(|server| server.duty == Duty::Serves).count();
         if made.is_ok() || stay < usize::from(replicas) || Instant::now() >= until {
@@ -276,7 +278,7 @@ async fn placed_table(
 
 /// Places a table, cut as its parts are.
 pub(super) fn new_table(
-    shared: &Shared,
+    mut candidates: Vec<Candidate>,
     replicas: Option<u8>,
     entry: &TableEntry,
     name: &str,
@@ -289,7 +291,6 @@ pub(super) fn new_table(
     }
     keys.truncate(PRE_SPLIT_TABLETS_MAX - 1);
     let ranges = cut_ranges(&keys).map_err(|error| error.to_string())?;
-    let mut candidates = shared.candidates();
     for candidate in &mut candidates {
         candidate.is_home = leader_zone(entry) == Some(candidate.zone.as_str());
     }

@@ -11,15 +11,8 @@ use tokio::sync::MutexGuard;
 
 /// What the table promised, with as many copies as are wanted now.
 pub(super) fn spec(entry: &TableEntry, replicas: Option<u8>) -> Result<TableSpec, String> {
-    let mut spec = entry.settings.spec().map_err(|error| error.to_string())?;
-    if let Some(replicas) = replicas.filter(|replicas| *replicas != spec.replicas) {
-        spec.replicas = replicas;
-        spec.min_in_sync = TableSpec::default_min_in_sync(replicas);
-        // A level that only another number of copies can keep.
-        if spec.check().is_err() {
-            spec.ack = TableSpec::default_ack(spec.shape, spec.min_in_sync);
-        }
-    }
+    let spec = entry.settings.spec().map_err(|error| error.to_string())?;
+    let spec = spec.with_replicas(replicas.unwrap_or(spec.replicas));
     spec.check().map_err(|error| format!("cannot restore the settings of table {}: {error}", entry.name))?;
     Ok(spec)
 }

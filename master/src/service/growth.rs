@@ -1,6 +1,7 @@
 //! Tables whose users named no number of copies get more of them as servers arrive, up to the default.
 //!
-//! Such a table has the definition `GROWS`. It grows by the job that `ebla table set --replicas` would start.
+//! Such a table has the definition `GROWS`, or `DECLARED` if a standby lacked servers for it. It grows by the job
+//! that `ebla table set --replicas` would start.
 
 use super::Shared;
 use super::leases::unleased;

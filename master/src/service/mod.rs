@@ -245,6 +245,12 @@ impl Shared {
         up.map(|server| self.candidate(state, server)).collect()
     }
 
+    /// The servers that stay in the cluster, including those that are offline or drained.
+    pub fn members(&self) -> Vec<Candidate> {
+        let state = self.raft.view().state();
+        state.staying_servers().map(|server| self.candidate(&state, server)).collect()
+    }
+
     fn candidate(&self, state: &State, server: &Server) -> Candidate {
         let serves = server.duty == Duty::Serves && self.liveness.health(server.id).connected;
         Candidate {

@@ -4,7 +4,7 @@ use super::Shared;
 use super::answers::{no_table, unexpected};
 use super::tables::{propose_change, refuse_system_table};
 use crate::placement::too_few_zones;
-use ebla_kernel::definition::{Definition, FORMER_RETENTION, GROWS, TABLE};
+use ebla_kernel::definition::{DECLARED, Definition, FORMER_RETENTION, GROWS, TABLE};
 use ebla_kernel::limits::RETENTION_MS_DEFAULT;
 use ebla_kernel::meta::{
     Alteration, ClusterVersion, Command, Job, PROGRESS_IN_SYNC, ReconfigureJob, Rejection, Replica, Reply,
@@ -63,6 +63,15 @@ pub(super) async fn reconfigure(
     if let Some(definition) = grows.filter(|_| change.replicas.is_some() || is_lower).cloned() {
         let removal = Alteration::Define { definition, removes: true };
         propose_change(shared, &present, removal).await.map_err(ApiError::indefinite)?;
+    }
+    // What is named here also holds in the cluster to which the table returns.
+    let removes = change.replicas.is_some();
+    let declared =
+        if removes { present.definitions.get(TABLE, DECLARED).cloned() } else { present.redeclared(change) };
+    if let Some(definition) = declared {
+        propose_change(shared, &present, Alteration::Define { definition, removes })
+            .await
+            .map_err(ApiError::indefinite)?;
     }
     Ok(response)
 }

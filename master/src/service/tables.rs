@@ -8,7 +8,7 @@ use crate::limits::{
     ADMIN_TIMEOUT, CREATE_POLL, CREATE_TABLETS_PER_SECOND_MIN, CREATE_TIMEOUT_MAX, MEMORY_TABLE_BYTES_DEFAULT,
 };
 use crate::names::{Name, reserve};
-use crate::placement::{Candidate, fill_up, place, too_few_zones};
+use crate::placement::{fill_up, place, too_few_zones};
 use ebla_kernel::definition::{Definition, Definitions, GRACE, GROWS, SET_BY_MASTERS, TABLE};
 use ebla_kernel::ids::{ServerId, TableId, TabletId};
 use ebla_kernel::limits::{MEMORY_LIMIT_BYTES_MIN, REPLICAS_DEFAULT};
@@ -76,7 +76,7 @@ pub(super) async fn create_table(
         check_can_name_zones(shared)?;
     }
     shared.settle().await;
-    let mut spec = table_spec(request.spec.as_ref(), members(shared).len())?;
+    let mut spec = table_spec(request.spec.as_ref(), shared.members().len())?;
     if request.spec.is_none_or(|spec| spec.replicas == 0) && may_grow(shared, &request.name, &spec) {
         definitions.set(Definition::new(TABLE, GROWS, ""));
     }
@@ -142,14 +142,8 @@ fn may_grow(shared: &Shared, name: &str, spec: &TableSpec) -> bool {
 
 /// The `--memory` of the smallest server. That is a quarter of its machine by default, so one table leaves room.
 fn default_memory_limit(shared: &Shared) -> u64 {
-    let budgets = members(shared).into_iter().filter_map(|member| shared.versions.memory_of(member.id));
+    let budgets = shared.members().into_iter().filter_map(|member| shared.versions.memory_of(member.id));
     budgets.min().unwrap_or(MEMORY_TABLE_BYTES_DEFAULT).max(MEMORY_LIMIT_BYTES_MIN)
-}
-
-/// The servers that stay in the cluster, including those that are offline or drained.
-fn members(shared: &Shared) -> Vec<Candidate> {
-    let state = shared.raft.view().state();
-    state.staying_servers().map(|server| shared.candidate(&state, server)).collect()
 }
 
 /// Servers for each of `tablets` tablets, one of them in `zone`, if one is named.
@@ -167,7 +161,7 @@ fn place_copies(
     if !zone.is_empty() && !candidates.iter().any(|candidate| candidate.is_home) {
         return Err(no_server_in(zone));
     }
-    fill_up(&mut candidates, &members(shared), spec);
+    fill_up(&mut candidates, &shared.members(), spec);
     let placed = place(table, tablets, usize::from(spec.replicas), &candidates).ok_or_else(|| {
         let (up, needed) = (candidates.len(), spec.replicas);
         let hint = format!(

@@ -32,13 +32,18 @@ pub(super) struct Replay {
     pub staged: PathBuf,
 }
 
-/// Counts the bytes that arrive.
+/// Shows that bytes arrive. It may count them twice.
 struct Counting(Moved);
 
 #[async_trait]
 impl Pace for Counting {
     async fn wait(&self, bytes: usize) {
         self.0.add(bytes as u64);
+    }
+
+    /// A bucket calls `wait` only after a whole part.
+    fn moved(&self) -> Moved {
+        self.0.clone()
     }
 }
 

@@ -15,7 +15,7 @@ use crate::plan::evaluator::{Evaluator, feed_context};
 use bytes::Bytes;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_feed::{Feed, Kind, Layout, Mapped, Spec, control};
-use ebla_kernel::definition::{Definition, GROUPS, GROWS, READ_ONLY, TABLE};
+use ebla_kernel::definition::{DECLARED, Definition, GROUPS, GROWS, READ_ONLY, TABLE};
 use ebla_kernel::limits::PRE_SPLIT_TABLETS_MAX;
 use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::range::KeyRange;
@@ -97,7 +97,9 @@ pub async fn start(
     let mut first = vec![schema.definition(), to_wire(&Definition::new(TABLE, READ_ONLY, filled_by(source)))];
     first.push(to_wire(&migration.consent()));
     first.extend(
-        [GROUPS, GROWS].into_iter().filter_map(|name| definitions(&stored).get(TABLE, name).map(to_wire)),
+        [GROUPS, GROWS, DECLARED]
+            .into_iter()
+            .filter_map(|name| definitions(&stored).get(TABLE, name).map(to_wire)),
     );
     if is_source(&stored) {
         return Err(Error::new(

@@ -1,12 +1,11 @@
 //! Turns rounds into a batch: creates the storage of new tables, and brings their keys.
 
 use super::super::keys::remove_from_targets;
-use super::super::restore::new_table;
-use super::{Wait, of_standby, propose};
+use super::{Wait, copies, of_standby, propose};
 use crate::service::Shared;
 use crate::service::keys::{masters_of_all, wrap_all};
 use ebla_backup::Repository;
-use ebla_backup::timeline::{Head, table_entry};
+use ebla_backup::timeline::Head;
 use ebla_kernel::backup::batch::BatchPlan;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
@@ -62,8 +61,7 @@ impl Following<'_> {
         image: &TableImage,
         keys: Option<Vec<WrappedKey>>,
     ) -> Result<TableId, Wait> {
-        let table = new_table(self.shared, self.standby.replicas, &table_entry(source, image), &image.name)
-            .map_err(Wait::For)?;
+        let table = copies::place(self.shared, source, image).map_err(Wait::For)?;
         let step = StandbyStep::Create { source, table, image: image.clone(), keys };
         match propose(self.shared, of_standby(self.shared, step)).await? {
             Reply::Created(table, _) => Ok(table.id),

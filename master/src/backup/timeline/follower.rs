@@ -1,15 +1,13 @@
 //! The turn of a standby: it reads the next rounds, stages their files, applies them, and publishes them.
 
-use super::super::settings::spec;
 use super::batch::Following;
 use super::limits::{
     BATCH_BYTES_MAX, BATCH_ROUNDS_MAX, HEADS_READ_EVERY, OVERDUE_LOOK_EVERY, OVERDUE_MS, POLL_EVERY,
-    TARGET_PATIENCE,
 };
-use super::{Wait, calls, of_standby, propose, rejoin, replay};
+use super::{Wait, calls, copies, of_standby, propose, rejoin, replay};
 use crate::service::Shared;
-use ebla_backup::timeline::{Head, table_entry};
-use ebla_backup::{BackupError, LastTarget, Repository};
+use ebla_backup::timeline::Head;
+use ebla_backup::{LastTarget, Repository};
 use ebla_failpoints::failpoint;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
@@ -31,14 +29,8 @@ pub(super) struct Follower {
     attempts: usize,
     /// A batch up to here has failed. Its rounds are taken one by one, so that the good ones are applied.
     doubtful: Hlc,
-    /// The guarantees that tables have in the source, until a job has given them here.
+    /// The guarantees that tables are to have, until a job has given them.
     guarantees: BTreeMap<TableId, Guarantees>,
-}
-
-/// A promotion must not wait long for a target that is gone.
-pub(super) async fn briefly<T>(read: impl Future<Output = Result<T, BackupError>>) -> Result<T, Wait> {
-    let read = tokio::time::timeout(TARGET_PATIENCE, read).await;
-    Ok(read.map_err(|_| Wait::For("the target does not answer: check the network".to_owned()))??)
 }
 
 impl Follower {
@@ -69,7 +61,7 @@ impl Follower {
                 finished => return finished.map(|()| Duration::ZERO),
             }
         }
-        let repository = &briefly(target.open(&standby.schedule.url)).await?;
+        let repository = &target.open(&standby.schedule.url).await?;
         if let Some(timeline) = &standby.rejoins {
             return rejoin::join(shared, repository, &standby, timeline).await.map(|()| Duration::ZERO);
         }
@@ -82,7 +74,7 @@ impl Follower {
             }
         }
         self.overdue = None;
-        let batch = following.rebuild(damage).await?;
+        let batch = copies::fit(shared, following.rebuild(damage).await?);
         propose(shared, of_standby(shared, StandbyStep::Begin(batch))).await.map(|_| Duration::ZERO)
     }
 
@@ -104,7 +96,7 @@ impl Follower {
                 "{url} lacks timeline {id}: bring the target back, or see `ebla backup timelines`"
             ))
         };
-        let head = briefly(repository.head(id)).await?.ok_or_else(missing)?;
+        let head = repository.head(id).await?.ok_or_else(missing)?;
         if head.schedule != (&standby.schedule).into() {
             propose(shared, of_standby(shared, StandbyStep::Inherit(head.schedule.at(url)))).await?;
         }
@@ -125,7 +117,7 @@ impl Follower {
         self.overdue = None;
         let stage = async {
             let mut batch = following.batch(rounds).await?;
-            replay::stage(shared, standby, &mut batch).await.map(|()| batch)
+            replay::stage(shared, standby, &mut batch).await.map(|()| copies::fit(shared, batch))
         };
         let batch = match stage.await {
             Err(Wait::Damage(_) | Wait::For(_)) if count > 1 => {
@@ -140,13 +132,8 @@ impl Follower {
 
     /// Applies and publishes the batch that has begun.
     async fn finish(&mut self, shared: &Shared, standby: &Standby, batch: &Batch) -> Result<(), Wait> {
-        for (source, (table, image)) in
-            batch.changes.iter().filter_map(|(source, it)| Some((*source, it.as_ref()?)))
-        {
-            self.guarantees.extend(
-                spec(&table_entry(source, image), standby.replicas).map(|spec| (*table, spec.guarantees())),
-            );
-        }
+        let images = batch.changes.values().flatten();
+        self.guarantees.extend(images.map(|(table, image)| (*table, image.spec.guarantees())));
         // Before the publication, because the next master or a promotion would not know the changes.
         self.reconfigure(shared).await;
         let timelines = &shared.backups.timelines;
@@ -215,7 +202,7 @@ impl Follower {
         {
             return Ok(POLL_EVERY);
         }
-        let heads = briefly(repository.heads()).await?;
+        let heads = repository.heads().await?;
         let children: Vec<&Head> = heads.children(&head.id).collect();
         let successor = standby.end.and_then(|end| end.successor).map(|id| id.to_string());
         let continues = |child: &&&Head| {
@@ -230,7 +217,7 @@ impl Follower {
             return self.switch(following, child, inherited).await.map(|()| Duration::ZERO);
         }
         note_drained();
-        briefly(repository.check_no_hole(head, standby.applied)).await?;
+        repository.check_no_hole(head, standby.applied).await?;
         let cause = match (heads.successors(&head.id).next(), successor) {
             (Some(next), _) => left_for(next),
             (None, Some(successor)) => {
@@ -271,6 +258,7 @@ impl Follower {
         for (source, image, keys) in in_memory {
             batch.changes.insert(source, Some((following.create(source, &image, keys).await?, image)));
         }
+        let batch = copies::fit(shared, batch);
         propose(shared, of_standby(shared, StandbyStep::Begin(batch.clone()))).await?;
         self.finish(shared, standby, &batch).await?;
         propose(shared, of_standby(shared, StandbyStep::Switch { timeline: child.id.clone(), inherited }))
@@ -294,7 +282,7 @@ async fn next_rounds(
     let (mut rounds, mut since, mut has_ended, mut bytes) =
         (Vec::new(), standby.applied, standby.end.is_some(), 0);
     while !has_ended && rounds.len() < rounds_max && bytes < BATCH_BYTES_MAX {
-        let read = briefly(repository.round(&standby.timeline, since)).await;
+        let read = repository.round(&standby.timeline, since).await.map_err(Wait::from);
         let round = match read
             .and_then(|round| round.map(|round| check_clock(shared, round.ts).map(|()| round)).transpose())
         {

@@ -29,9 +29,17 @@ pub const BATCH_BYTES_MAX: u64 = 128 << 20;
 /// Files that one call replays.
 pub const CALL_FILES_MAX: usize = 256;
 
-/// How long a standby waits for one small object, or for the next bytes of a file. A promotion waits as long for a
-/// target that is gone.
+/// How long a promotion waits for a target that fails or sends no byte. The status names such a target, too.
 pub const TARGET_PATIENCE: Duration = Duration::from_secs(5);
+
+/// How long it waits for a batch or a restore that does not get on. An election takes less.
+pub const STEP_PATIENCE: Duration = Duration::from_secs(12);
+
+/// A caller repeats a promotion at once if it has no result yet. A later call begins another one.
+pub const PROMOTION_RESUMED_WITHIN: Duration = Duration::from_secs(2);
+
+/// If a server gets no byte of its files for so long, another one stages them. It is the default patience with a bucket.
+pub const STAGE_SILENCE: Duration = Duration::from_secs(60);
 
 /// A server says every second that it works.
 pub const SERVER_SILENCE: Duration = Duration::from_secs(5);

@@ -8,6 +8,7 @@
 //! | `source.rs`, `export.rs` | the turn of a source; its calls to the leaders |
 //! | `follower.rs`, `batch.rs` | the turn of a standby; what a batch of rounds needs before it is applied |
 //! | `rebuild.rs`, `rejoin.rs` | a standby restores all its tables; it changes to a related timeline |
+//! | `copies.rs`, `progress.rs` | how many copies its tables get; whether it gets on |
 //! | `replay.rs` | lets servers stage and replay files |
 //! | `requests.rs`, `moment.rs` | the requests of operators; the moment that a restore takes |
 //! | `status.rs` | the lag and its cause; the end of the hold |
@@ -16,10 +17,12 @@
 
 mod batch;
 mod calls;
+mod copies;
 mod export;
 mod follower;
 mod limits;
 mod moment;
+mod progress;
 mod rebuild;
 mod rejoin;
 mod replay;
@@ -28,6 +31,7 @@ mod source;
 mod status;
 
 pub(crate) use calls::publication;
+pub(super) use copies::{restored_replicas, to_restore};
 pub(crate) use moment::{WantedMoment, choose_moment};
 pub(super) use replay::replay_moment;
 pub(crate) use requests::{create, demote, end_with, note_loss, promote, start};
@@ -55,6 +59,8 @@ pub(super) struct Timelines {
     /// Held while a head is written.
     head: tokio::sync::Mutex<()>,
     clients: calls::Clients,
+    /// Grows while a standby gets on.
+    progress: ebla_backup::Moved,
 }
 
 /// What this master has learnt in its term.
@@ -72,6 +78,12 @@ struct Known {
     drained: Option<Instant>,
     /// When the first and the last of the turns have failed since the last good one.
     failed: Option<(Instant, Instant)>,
+    /// The count of [`Timelines::progress`], and since when it has stood there.
+    progressed: Option<(u64, Instant)>,
+    /// When the last promotion was asked for.
+    asked: Option<Instant>,
+    /// A promotion whose call has returned without a result, and when.
+    unanswered: Option<(progress::Asked, Instant)>,
 }
 
 impl Timelines {
@@ -182,7 +194,7 @@ async fn take_turns(shared: &Shared) {
         };
         let turn = match (is_source, is_standby) {
             (true, _) => Box::pin(source.turn(shared, &target)).await,
-            (false, true) => Box::pin(follower.turn(shared, &target)).await,
+            (false, true) => progress::watch(shared, Box::pin(follower.turn(shared, &target))).await,
             (false, false) => Ok(ROUND_EVERY),
         };
         let pause = match turn {

@@ -5,9 +5,9 @@
 use super::super::contents::moment_of;
 use super::super::request::begin;
 use super::batch::Following;
-use super::follower::{briefly, check_clock, left_for};
-use super::limits::POLL_EVERY;
-use super::{Wait, of_standby, propose};
+use super::follower::{check_clock, left_for};
+use super::limits::{POLL_EVERY, SERVER_SILENCE};
+use super::{Wait, copies, of_standby, propose};
 use ebla_backup::timeline::Moment;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{JobId, TableId};
@@ -16,6 +16,7 @@ use ebla_kernel::meta::{
     hidden_mirror_name,
 };
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 impl Following<'_> {
     /// Gives the batch that replaces all tables. If there is `damage` at the target, the restore must begin after it.
@@ -51,7 +52,7 @@ impl Following<'_> {
     /// The last moment of the timeline.
     async fn plan(&self, damage: Option<String>) -> Result<Moment, Wait> {
         let Self { repository, standby, head, .. } = self;
-        let heads = briefly(repository.heads()).await?;
+        let heads = repository.heads().await?;
         let inventory = repository.inventory().await?;
         let is_after = |base: &&ebla_backup::Manifest| {
             base.timeline.as_ref().is_some_and(|of| Hlc(of.since_ts) > standby.applied)
@@ -104,11 +105,16 @@ impl Following<'_> {
         self.await_job(job.id).await.map(Some)
     }
 
+    /// Gives a restore up that waits for a server, so that the next one does without it. A long one waits longer.
     async fn await_job(&self, id: JobId) -> Result<RestoreJob, Wait> {
+        let (shared, began) = (self.shared, Instant::now());
+        let (mut had_servers, mut bytes) = (began, 0);
         loop {
             let job = self.shared.raft.view().state().job(id).cloned().ok_or(Wait::Stale)?;
             match (job.state, job.kind) {
-                (JobState::Running, _) => {}
+                (JobState::Running, JobKind::Restore(it)) if copies::lacks_server(shared, id, &it.tables) => {
+                }
+                (JobState::Running, _) => had_servers = Instant::now(),
                 (JobState::Done, JobKind::Restore(restore)) => return Ok(restore),
                 (JobState::Failed, _) => {
                     return Err(Wait::For(format!(
@@ -119,11 +125,15 @@ impl Following<'_> {
                 }
                 _ => return Err(Wait::Stale),
             }
-            let waits_for = self.shared.backups.progress(id).and_then(|progress| progress.waits_for);
-            self.shared
-                .backups
-                .timelines
-                .note(waits_for.unwrap_or_else(|| format!("job {} restores the tables", id.0)));
+            if had_servers.elapsed() > SERVER_SILENCE.max(began.elapsed() / 4) {
+                propose(shared, of_standby(shared, StandbyStep::Discard)).await?;
+                return Err(Wait::Stale);
+            }
+            let (done, waits_for) =
+                shared.backups.progress(id).map_or((0, None), |it| (it.bytes, it.waits_for));
+            let timelines = &shared.backups.timelines;
+            timelines.progress.add(done.abs_diff(std::mem::replace(&mut bytes, done)));
+            timelines.note(waits_for.unwrap_or_else(|| format!("job {} restores the tables", id.0)));
             tokio::time::sleep(POLL_EVERY).await;
         }
     }

@@ -1,6 +1,5 @@
 //! A cluster leaves its timeline for a related one (y13). Its own last round is stored by then.
 
-use super::follower::briefly;
 use super::{Wait, of_standby, propose};
 use crate::service::Shared;
 use ebla_backup::{BackupError, Repository};
@@ -16,7 +15,7 @@ pub(super) async fn join(
     standby: &Standby,
     timeline: &str,
 ) -> Result<(), Wait> {
-    let heads = briefly(repository.heads()).await?;
+    let heads = repository.heads().await?;
     let schedule = heads.get(timeline)?.schedule.at(&standby.schedule.url);
     let lost = match heads.fork_of(&standby.timeline, timeline).filter(|fork| *fork < standby.applied) {
         Some(from) => {

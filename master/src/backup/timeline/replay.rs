@@ -1,7 +1,8 @@
 //! Lets tablet servers stage and replay the files of rounds.
 
 use super::super::servers::{cluster_id, connected};
-use super::limits::{BATCH_BYTES_MAX, CALL_FILES_MAX, REPLAY_PATIENCE, TARGET_PATIENCE};
+use super::limits::{BATCH_BYTES_MAX, CALL_FILES_MAX, REPLAY_PATIENCE, STAGE_SILENCE};
+use super::progress::SILENT_TARGET;
 use super::{Wait, calls, pause_after};
 use crate::service::Shared;
 use ebla_backup::timeline::{Moment, MomentFile};
@@ -32,10 +33,11 @@ async fn call(shared: &Shared, server: ServerId, request: ReplayRequest) -> Resu
     let (only_stages, mut last) = (request.only_stages, (0, Instant::now()));
     let is_last = |said: &ReplayResponse| {
         if said.bytes > last.0 {
+            shared.backups.timelines.progress.add(said.bytes - last.0);
             last = (said.bytes, Instant::now());
         }
-        if only_stages && !said.done && last.1.elapsed() > TARGET_PATIENCE {
-            return Err(ApiError::new(Reason::Unavailable, "the target does not answer: check the network"));
+        if only_stages && !said.done && last.1.elapsed() > STAGE_SILENCE {
+            return Err(ApiError::new(Reason::Unavailable, SILENT_TARGET));
         }
         Ok(said.done)
     };

@@ -4,7 +4,7 @@ use super::super::open;
 use super::super::request::{one_url, replicas};
 use super::super::servers::cluster_id;
 use super::limits::{CALL_PATIENCE, FRESH_ROUND_PATIENCE, RETRY_PAUSE_MIN, TARGET_PATIENCE};
-use super::{calls, new_id, of_source, of_standby, status};
+use super::{calls, new_id, of_source, of_standby, progress, status};
 use crate::service::Shared;
 use ebla_backup::BackupError;
 use ebla_backup::timeline::{Head, Heads};
@@ -285,7 +285,8 @@ pub(crate) async fn demote(shared: &Shared, successor: &str) -> Result<(), ApiEr
                 return Err(ApiError::new(Reason::BadRequest, hint));
             }
             (Some(_), _) => {
-                let step = SourceStep::Demote(Demotion { successor, ..Demotion::default() });
+                let replicas = shared.raft.view().state().standby_replicas();
+                let step = SourceStep::Demote(Demotion { successor, rejoins: None, replicas });
                 was_demoting = try_step(shared, of_source(shared, step)).await?;
                 if !was_demoting {
                     shared.backups.timelines.note(is_migrating().message);
@@ -313,17 +314,22 @@ pub(crate) async fn promote(
     PromoteRequest { force, accept_loss }: PromoteRequest,
 ) -> Result<(), ApiError> {
     shared.confirm_leading().await?;
-    let (timelines, began) = (&shared.backups.timelines, Instant::now());
+    let (timelines, called) = (&shared.backups.timelines, Instant::now());
+    let asked = timelines.ask(shared.now_ms());
+    let began = asked.at;
     timelines.wake();
-    while began.elapsed() < CALL_PATIENCE {
+    while called.elapsed() < CALL_PATIENCE {
         let (state, is_complete) = {
             let state = shared.raft.view().state();
-            // With `force`, the timeline may have a child with further rounds.
-            let is_complete = state
-                .archive()
-                .standby
-                .as_ref()
-                .is_none_or(|it| !force && it.end.is_some() && it.begun.is_none());
+            // With `force`, the timeline may have a child with further rounds, or a source that outruns the standby.
+            let is_complete = state.archive().standby.as_ref().is_none_or(|it| {
+                it.begun.is_none()
+                    && if force {
+                        it.applied.ms() > asked.at_ms + CLOCK_OFFSET_MS_MAX
+                    } else {
+                        it.end.is_some()
+                    }
+            });
             (status(shared, &state).state(), is_complete && state.damaged_mirror().is_none())
         };
         if state == StandbyState::Source {
@@ -335,12 +341,12 @@ pub(crate) async fn promote(
                 is_stored(state) || timelines.known().failed.is_some()
             })
             .await;
-            break;
+            return Ok(());
         }
         let (is_drained, is_stuck) = {
-            let known = timelines.known();
+            let (is_stalled, known) = (progress::is_stalled(shared, began), timelines.known());
             let is_stuck = |(first, last)| last >= began && last >= first + TARGET_PATIENCE;
-            (known.drained >= Some(began), known.failed.is_some_and(is_stuck))
+            (known.drained >= Some(began), is_stalled || known.failed.is_some_and(is_stuck))
         };
         if is_complete || is_drained || is_stuck {
             let step = StandbyStep::Promote {
@@ -362,5 +368,6 @@ pub(crate) async fn promote(
         }
         sleep(RETRY_PAUSE_MIN).await;
     }
+    timelines.known().unanswered = Some((asked, Instant::now()));
     Ok(())
 }
