@@ -25,12 +25,14 @@ pub struct Summary {
 }
 
 impl Inventory {
-    /// The readable backups with which restores of a timeline can begin, oldest first.
+    /// The readable backups with which restores of a timeline can begin, oldest first. Rounds are kept from its
+    /// oldest scheduled backup on, so earlier ones of operators do not count.
     #[must_use]
     pub fn bases(&self, timeline: &str) -> Vec<&Manifest> {
         let ids = self.ids();
         let whole = ids.iter().filter(|id| self.fault(id).is_none()).filter_map(|id| self.manifest(id));
-        whole.filter(|manifest| manifest.timeline.as_ref().is_some_and(|of| of.id == timeline)).collect()
+        let own = whole.filter(|manifest| manifest.timeline.as_ref().is_some_and(|of| of.id == timeline));
+        own.skip_while(|manifest| !manifest.created.scheduled).collect()
     }
 }
 

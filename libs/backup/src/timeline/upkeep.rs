@@ -118,13 +118,19 @@ impl Repository {
         Ok(self.target().delete(&[head::place(id)?]).await?)
     }
 
-    /// What the removal of a timeline deletes: its files, and its backups on which no other backup depends. Children
-    /// come before their parents.
+    /// What the removal of a timeline deletes: its files, and its scheduled backups on which no other backup depends.
+    /// Children come before their parents.
     ///
     /// # Errors
     /// As the target says.
     pub async fn timeline_garbage(&self, id: &str, inventory: &Inventory) -> Result<Garbage, BackupError> {
-        let own: Vec<_> = inventory.bases(id).iter().rev().map(|base| base.id.clone()).collect();
+        let own: Vec<_> = inventory
+            .bases(id)
+            .iter()
+            .rev()
+            .filter(|it| it.created.scheduled)
+            .map(|it| it.id.clone())
+            .collect();
         let others = inventory.ids().into_iter().filter(|other| !own.contains(other));
         let needed: BTreeSet<_> =
             others.flat_map(|other| inventory.chain(&other).unwrap_or_default()).collect();
