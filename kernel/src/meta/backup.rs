@@ -248,6 +248,12 @@ pub enum RestoreStep {
     /// Every copy of a restore to a moment has the rows of the backup. Rounds follow, and no copy imports again. Since
     /// format 16.
     Imported,
+    /// The backup of a restore to a moment is damaged, so it begins with an older one. Only before its tables exist.
+    /// Since format 17.
+    FallBack {
+        /// The older backup.
+        backup: String,
+    },
 }
 
 impl RestoreStep {
@@ -558,6 +564,12 @@ pub(super) fn step_restore(
                 if let Some(mirror) = mirror.filter(|mirror| mirror.state == MirrorState::Importing) {
                     state.set_mirror(*table, Mirror { state: MirrorState::Filling, ..mirror }, changes);
                 }
+            }
+        }
+        RestoreStep::FallBack { backup } => {
+            check_texts(&[&backup])?;
+            if restore.tables.is_empty() && state.archive.restores.contains_key(&id) {
+                restore.wish.backup = backup;
             }
         }
         RestoreStep::Activate { time_ms } => {

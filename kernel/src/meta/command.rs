@@ -578,6 +578,7 @@ impl Command {
             Self::ChangeSource { step, .. } if matches!(**step, super::archive::SourceStep::Stall { .. }) => {
                 ClusterVersion::SIXTH
             }
+            Self::ChangeRestore { step: RestoreStep::FallBack { .. }, .. } => ClusterVersion::SIXTH,
             Self::PrepareTables { .. }
             | Self::ResolveTables { .. }
             | Self::ChangeSource { .. }
