@@ -110,6 +110,11 @@ impl Inventory {
         }
     }
 
+    /// Treats a backup as unreadable, because its files are damaged.
+    pub fn note_damage(&mut self, id: String, damage: BackupError) {
+        self.found.insert(id, Err(damage));
+    }
+
     /// Takes out what was wrong with a manifest that cannot be read.
     pub fn take_error(&mut self, id: &str) -> Option<BackupError> {
         self.found.get(id)?.as_ref().err()?;

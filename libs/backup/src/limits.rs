@@ -129,3 +129,6 @@ pub const ROUND_READS_MAX: usize = 16;
 
 /// Gaps that the head of a timeline lists. Older ones are joined.
 pub const HEAD_GAPS_MAX: usize = 1_000;
+
+/// A source that has stored no round for so long has stopped. An idle one stores a round every 10 s.
+pub const SOURCE_SILENCE_MS: u64 = 30_000;

@@ -2,8 +2,9 @@
 
 use crate::error::BackupError;
 use crate::limits::ID_BYTES_MAX;
+use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Where backups lie.
 pub(crate) const BACKUPS: &str = "backups/";
@@ -20,6 +21,7 @@ const SIGN: &str = "sign.json";
 pub(crate) const METADATA: &str = "metadata";
 const PARTS: &str = "parts/";
 const DATA: &str = "data/";
+const YEAR_9999_MS: u64 = 253_370_764_800_000;
 
 /// Checks the name of a backup: it becomes part of paths.
 ///
@@ -61,8 +63,17 @@ pub(crate) fn is_own(name: &str) -> bool {
 /// once.
 #[must_use]
 pub fn new_id(now: SystemTime) -> String {
-    let now = humantime::format_rfc3339_seconds(now).to_string();
-    format!("{}-{:08x}", now.replace(['-', ':'], ""), rand::random::<u32>())
+    format!("{}-{:08x}", second(now), rand::random::<u32>())
+}
+
+fn second(time: SystemTime) -> String {
+    humantime::format_rfc3339_seconds(time).to_string().replace(['-', ':'], "")
+}
+
+/// What [`second_of`] gives for an id that was made at `ts`.
+pub(crate) fn second_at(ts: Hlc) -> String {
+    // Later years have no such text.
+    second(UNIX_EPOCH + Duration::from_millis(ts.ms().min(YEAR_9999_MS)))
 }
 
 /// The part of an id that tells the second in which the backup began. It sorts by time.

@@ -4,8 +4,9 @@ use super::Stop;
 use crate::service::Shared;
 use ebla_backup::timeline::Moment;
 use ebla_backup::{BackupError, KeyPlaces, Manifest, Repository, TableEntry, retain_tables};
+use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{JobId, TableId};
-use ebla_kernel::meta::RestoreWish;
+use ebla_kernel::meta::{ClusterVersion, RestoreWish};
 
 pub(super) struct Contents {
     /// Only the backups and tables that the restore needs.
@@ -22,8 +23,40 @@ pub(super) async fn moment_of(
     timeline: &str,
     wish: &RestoreWish,
 ) -> Result<Moment, BackupError> {
-    let (heads, inventory) = (repository.heads().await?, repository.inventory().await?);
-    repository.moment((timeline, wish.ts), (&heads, &inventory), |base| base.id == wish.backup).await
+    plan(repository, (timeline, wish.ts), |base| base.id == wish.backup).await
+}
+
+async fn plan(
+    repository: &Repository,
+    moment: (&str, Hlc),
+    is_base: impl Fn(&Manifest) -> bool + Send,
+) -> Result<Moment, BackupError> {
+    let (heads, inventory, _) = repository.for_restore().await?;
+    repository.moment(moment, (&heads, &inventory), is_base).await
+}
+
+/// The backup before a `damaged` one, if a restore to a moment can begin there instead.
+pub(super) async fn older_base(
+    shared: &Shared,
+    repository: &Repository,
+    (job, wish): (JobId, &RestoreWish),
+    damaged: Hlc,
+) -> Result<Option<String>, BackupError> {
+    let timeline = {
+        let state = shared.raft.view().state();
+        state
+            .archive()
+            .restores
+            .get(&job)
+            .cloned()
+            .filter(|_| state.cluster_version() >= ClusterVersion::SIXTH)
+    };
+    let Some(timeline) = timeline else { return Ok(None) };
+    match plan(repository, (&timeline, wish.ts), |base| base.ts < damaged.0).await {
+        Ok(moment) => Ok(Some(moment.base.id)),
+        Err(BackupError::NoBackup(_) | BackupError::Damaged(_)) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 impl Contents {

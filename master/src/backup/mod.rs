@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `request.rs` | checks a request of an operator or a schedule, and starts the job |
 //! | `create.rs`, `restore.rs` | a backup and a restore, from the record of the job to its end |
-//! | `tables.rs`, `choice.rs` | which storage a backup reads; which backup a restore takes |
+//! | `tables.rs` | which storage a backup reads |
 //! | `contents.rs` | what a restore reads: a backup, or a moment of a timeline |
 //! | `timeline/` | continuous backups and standbys |
 //! | `settings.rs` | the settings of restored tables, and what differs from the backup |
@@ -24,7 +24,6 @@
 //! | `outage.rs` | a stuck backup gives way to the next one; which tables are unavailable |
 //! | `schedule.rs` | starts scheduled backups and deletes old ones |
 
-mod choice;
 mod contents;
 mod create;
 mod history;

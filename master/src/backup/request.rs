@@ -4,10 +4,11 @@
 use super::servers::cluster_id;
 use super::tables::{Chosen, choose};
 use super::timeline::{self, WantedMoment};
-use super::{choice, open, outage, related, settings};
+use super::{open, outage, related, settings};
 use crate::service::Shared;
 use crate::service::answers::unexpected;
 use ebla_backup::limits::CHAIN_MAX;
+use ebla_backup::timeline::Found;
 use ebla_backup::{BackupError, KeyPlaces, Location, Manifest, Repository};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
@@ -219,13 +220,18 @@ pub(crate) async fn restore_backup(
     }
     let replicas = replicas(request.replicas)?;
     let repository = open(&request.url).await.map_err(|error| ApiError::from(&error))?;
-    let (timeline, moment) = timeline::choose_moment(shared, &repository, &request, moment).await?.unzip();
-    let own = cluster_id(shared);
-    let (manifest, mut warnings) = match &moment {
-        Some(moment) => (moment.manifest(), foreign(&moment.base, &own).into_iter().collect()),
-        None => chosen(&repository, &request.backup_id, &own).await?,
+    let (found, mut warnings) = timeline::choose_restored(shared, &repository, &request, moment).await?;
+    let (manifest, timeline, moment) = match found {
+        Found::Moment(timeline, moment) => (moment.manifest(), Some(timeline), Some(moment)),
+        Found::Backup(id) => (manifest_of(&repository, &id).await?, None, None),
     };
-    let mut tables = restored(&manifest, &request.table, &request.new_name)?;
+    // The table may be in what the restore leaves out.
+    let mut tables = restored(&manifest, &request.table, &request.new_name).map_err(|error| {
+        let message =
+            std::iter::once(&error.message).chain(&warnings).cloned().collect::<Vec<_>>().join("; ");
+        ApiError { message, ..error }
+    })?;
+    warnings.extend(foreign(&manifest, &cluster_id(shared)));
     let left_out = if request.table.is_empty() {
         let keys = moment.map_or_else(|| manifest.key_places(), |moment| moment.key_places());
         leave_out_unreadable(&repository, (&manifest, keys), &mut tables).await?
@@ -288,17 +294,12 @@ async fn leave_out_unreadable(
     Ok(left_out)
 }
 
-/// The backup `id`, or the newest one for the cluster `own` if `id` is empty, with warnings about the choice.
-async fn chosen(repository: &Repository, id: &str, own: &str) -> Result<(Manifest, Vec<String>), ApiError> {
+/// The manifest of a backup whose chain is whole.
+async fn manifest_of(repository: &Repository, id: &str) -> Result<Manifest, ApiError> {
     let failed = |error: BackupError| ApiError::from(&error);
-    let (id, warning) = match id {
-        "" => choice::newest(&repository.inventory().await.map_err(failed)?, own)?,
-        id => (id.to_owned(), None),
-    };
-    let mut manifest = repository.chain(&id).await.map_err(failed)?.pop().ok_or_else(|| no_backup(&id))?;
+    let mut manifest = repository.chain(id).await.map_err(failed)?.pop().ok_or_else(|| no_backup(id))?;
     repository.complete_settings(&mut manifest).await.map_err(failed)?;
-    let warning = foreign(&manifest, own).or(warning);
-    Ok((manifest, warning.into_iter().collect()))
+    Ok(manifest)
 }
 
 /// The warning about a backup of another cluster than `own`.

@@ -1,6 +1,6 @@
 //! A restore, from its record to the opening of its tables.
 
-use super::contents::Contents;
+use super::contents::{Contents, older_base};
 use super::history::history_ts;
 use super::orders::{Heard, Orders};
 use super::servers::{Sight, cluster_id, connected, import, probe};
@@ -12,7 +12,8 @@ use crate::service::Shared;
 use async_trait::async_trait;
 use ebla_backup::limits::RESTORE_CORE_PARTS;
 use ebla_backup::{
-    Crew, Held, Manifest, Pace, Rate, Repository, Scratch, TableEntry, Totals, Worker, boundaries,
+    BackupError, Crew, Held, Manifest, Pace, Rate, Repository, Scratch, TableEntry, Totals, Worker,
+    boundaries,
 };
 use ebla_failpoints::failpoint;
 use ebla_kernel::backup::import::{ImportOrder, RestoreRun};
@@ -21,6 +22,7 @@ use ebla_kernel::backup::{Ended, Standing};
 use ebla_kernel::definition::{
     DECLARED, Definition, GROWS, LEASE, MirrorState, OID, PENDING, READ_ONLY, REWRITTEN, TABLE, UNLINKED,
 };
+use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{JobId, ReplicaId, TableId};
 use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, PRE_SPLIT_TABLETS_MAX};
 use ebla_kernel::meta::{
@@ -35,21 +37,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use tracing::info;
+use tracing::{info, warn};
 
 /// Takes a restore from where it stands to its end.
 pub(super) async fn run(shared: &Shared, job: &Job, restore: &RestoreJob) -> Result<(), Stop> {
     let repository = open(&restore.wish.url).await?;
-    let contents = Contents::read(shared, &repository, job.id, &restore.wish).await?;
-    let Contents { chain, newest, .. } = &contents;
-    let created = if restore.tables.is_empty() {
-        let keys = keys::bring(shared, &repository, restore, &contents).await?;
-        check(shared, job, restore, &repository, chain).await?;
-        failpoint!("restore.create");
-        create(shared, job, restore, newest, keys).await?
-    } else {
-        restore.clone()
-    };
+    let (created, contents) = prepare(shared, job, restore.clone(), &repository).await?;
+    let newest = &contents.newest;
     set_leader_zones(shared, &created, newest).await?;
     set_definitions(shared, &created, &contents).await?;
     let is_imported = |table: &TableId| {
@@ -76,18 +70,43 @@ pub(super) async fn run(shared: &Shared, job: &Job, restore: &RestoreJob) -> Res
     Ok(())
 }
 
+/// Checks the backup and creates the tables, unless they exist. A restore to a moment passes over damaged backups.
+async fn prepare(
+    shared: &Shared,
+    job: &Job,
+    mut restore: RestoreJob,
+    repository: &Repository,
+) -> Result<(RestoreJob, Contents), Stop> {
+    loop {
+        let contents = Contents::read(shared, repository, job.id, &restore.wish).await?;
+        if !restore.tables.is_empty() {
+            return Ok((restore, contents));
+        }
+        let keys = keys::bring(shared, repository, &restore, &contents).await?;
+        let Some((damaged, damage)) = check(shared, job, &restore, repository, &contents.chain).await? else {
+            failpoint!("restore.create");
+            return Ok((create(shared, job, &restore, &contents.newest, keys).await?, contents));
+        };
+        let Some(backup) = older_base(shared, repository, (job.id, &restore.wish), damaged).await? else {
+            return Err(Stop::Failed(damage));
+        };
+        warn!(job = %job.id, damage, backup, "a restore begins with an older backup");
+        restore = restore_of(change(shared, job, RestoreStep::FallBack { backup }).await?)?;
+    }
+}
+
 async fn change(shared: &Shared, job: &Job, step_to: RestoreStep) -> Result<Job, Stop> {
     step(shared, Command::ChangeRestore { job: job.id, attempt: job.attempt, step: step_to }).await
 }
 
-/// Everything that can be wrong is found before anything is touched.
+/// Finds what is wrong before anything is touched. Gives the timestamp of a damaged backup, and its damage.
 async fn check(
     shared: &Shared,
     job: &Job,
     restore: &RestoreJob,
     repository: &Repository,
     chain: &[Manifest],
-) -> Result<(), Stop> {
+) -> Result<Option<(Hlc, String)>, Stop> {
     let wish = &restore.wish;
     let ahead_ms = wish.ts.ms().saturating_sub(shared.now_ms());
     if ahead_ms > CLOCK_OFFSET_MS_MAX {
@@ -120,10 +139,13 @@ async fn check(
         Checking { held, shared, job: job.id, checked: AtomicU64::new(0), total: totals(chain).stored_bytes };
     pace.tell();
     for manifest in chain {
-        repository.check(manifest, &scratch.0, &pace).await?;
+        match repository.check(manifest, &scratch.0, &pace).await {
+            Err(BackupError::Damaged(damage)) => return Ok(Some((Hlc(manifest.ts), damage))),
+            checked => checked?,
+        }
     }
     info!(job = %job.id, backup = wish.backup, checked = pace.total, "the files of the backup are intact");
-    Ok(())
+    Ok(None)
 }
 
 fn totals(chain: &[Manifest]) -> Totals {
@@ -181,7 +203,10 @@ async fn create(
         }
         tables.push(placed_table(shared, restore.wish.replicas, entry, name).await.map_err(Stop::Failed)?);
     }
-    let job = change(shared, job, RestoreStep::create(tables, keys)).await?;
+    restore_of(change(shared, job, RestoreStep::create(tables, keys)).await?)
+}
+
+fn restore_of(job: Job) -> Result<RestoreJob, Stop> {
     match job.kind {
         JobKind::Restore(restore) => Ok(restore),
         JobKind::Split(_)
@@ -349,7 +374,8 @@ async fn import_all(
         }
         for order in run.plan(now(), &map, &ledger, &connected(shared)) {
             let (request, shared) = (request(shared, restore, &sources, &order), shared.clone());
-            let has_rows = sources.contains_key(&order.table);
+            // Rounds change the number of rows, and nobody counts them again.
+            let (has_rows, counts) = (sources.contains_key(&order.table), contents.moment.is_none());
             imports.begin(order.replica, |note| async move {
                 let done = if has_rows {
                     import(&shared, order.server, request, note).await?
@@ -357,7 +383,12 @@ async fn import_all(
                     ImportResponse::default()
                 };
                 let (tablet, replica) = (order.tablet, order.replica);
-                Ok(RestoredReplica { tablet, replica, rows: done.rows, bytes: done.bytes })
+                Ok(RestoredReplica {
+                    tablet,
+                    replica,
+                    rows: if counts { done.rows } else { 0 },
+                    bytes: done.bytes,
+                })
             });
         }
         match imports.hear(BACKUP_PLAN_EVERY).await {

@@ -1,10 +1,11 @@
-//! The family of timelines at a target, and which of them a command takes when its user names none.
+//! The family of timelines at a target.
 
-use super::{Head, no_timeline};
+use super::{GapEntry, Head, no_timeline};
 use crate::error::BackupError;
+use crate::inventory::Inventory;
+use crate::manifest::Manifest;
 use crate::repository::Repository;
 use ebla_kernel::hlc::Hlc;
-use ebla_proto::error::{ApiError, Reason};
 use std::collections::BTreeMap;
 
 /// The heads of all timelines at a target.
@@ -27,10 +28,25 @@ impl Repository {
                 Err(BackupError::Damaged(why) | BackupError::NewerFormat(why)) => {
                     heads.unreadable.insert(id, why);
                 }
+                Ok(None) if !self.round_starts(&id, None, None).await?.is_empty() => {
+                    let why = format!("{} is missing: bring it back", super::head::place(&id)?);
+                    heads.unreadable.insert(id, why);
+                }
                 head => heads.readable.extend(head?.map(|head| (id, head))),
             }
         }
         Ok(heads)
+    }
+
+    /// The heads and backups, with a warning for each unreadable head that was rebuilt from the timeline's backups.
+    /// Such a head has no parent and no schedule, so it serves only to read rounds.
+    ///
+    /// # Errors
+    /// As the target says.
+    pub async fn for_restore(&self) -> Result<(Heads, Inventory, Vec<String>), BackupError> {
+        let (mut heads, inventory) = (self.heads().await?, self.inventory().await?);
+        let warnings = heads.recover(&inventory);
+        Ok((heads, inventory, warnings))
     }
 }
 
@@ -92,35 +108,29 @@ impl Heads {
         one.iter().filter_map(|(id, left)| Some(Hlc(*left.min(other.get(id)?)))).max()
     }
 
-    /// The only open timeline among those that are `wanted`, or the newest if all have ended.
-    ///
-    /// # Errors
-    /// `BACKUP_NOT_FOUND`; `WRONG_CLUSTER` if several are open; `CORRUPT` if an unreadable one may be the right one.
-    pub fn choose(&self, wanted: impl Fn(&Head) -> bool) -> Result<&Head, ApiError> {
-        if let Some((id, why)) = self.unreadable.first_key_value() {
-            let hint =
-                format!("{why}; name a timeline with --timeline, or see `ebla backup prune --timeline {id}`");
-            return Err(ApiError::new(Reason::Corrupt, hint));
+    fn recover(&mut self, inventory: &Inventory) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (id, why) in self.unreadable.clone() {
+            let bases = inventory.bases(&id);
+            let since = |base: &Manifest| base.timeline.as_ref().map_or(base.ts, |of| of.since_ts);
+            let Some((oldest, newest)) = bases.first().zip(bases.last()) else { continue };
+            let mut head = Head::bare(id.clone(), newest.cluster_id.clone(), Hlc(since(oldest)));
+            head.checkpoint_ts = since(newest);
+            // Only the head knew the gaps of the earlier rounds.
+            let reason = "its head is lost".to_owned();
+            head.gaps.push(GapEntry {
+                from_ts: head.began_ts,
+                until_ts: newest.ts.saturating_sub(1),
+                reason,
+            });
+            warnings.push(format!("timeline {id} is read without its head: {why}"));
+            self.insert(head);
         }
-        let all: Vec<&Head> = self.all().into_iter().filter(|head| wanted(head)).collect();
-        match (&all.iter().copied().filter(|head| !head.ended).collect::<Vec<_>>()[..], all.last()) {
-            ([only], _) | ([], Some(only)) => Ok(only),
-            ([], None) => {
-                let hint = "the target has no timeline for this command: run `ebla backup schedule set --continuous` \
-                            in the source cluster";
-                Err(ApiError::new(Reason::BackupNotFound, hint))
-            }
-            (several, _) => {
-                let listed: Vec<_> = several
-                    .iter()
-                    .map(|head| format!("{} of cluster {}", head.id, head.cluster_id))
-                    .collect();
-                let hint = format!(
-                    "several timelines are open: choose one with --timeline; they are {}",
-                    listed.join(", ")
-                );
-                Err(ApiError::new(Reason::WrongCluster, hint))
-            }
-        }
+        warnings
+    }
+
+    pub(super) fn insert(&mut self, head: Head) {
+        self.unreadable.remove(&head.id);
+        self.readable.insert(head.id.clone(), head);
     }
 }

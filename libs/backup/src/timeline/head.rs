@@ -41,7 +41,7 @@ pub struct Head {
 }
 
 /// The settings of a continuous schedule, as [`Schedule`] has them.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ScheduleEntry {
     every_ms: u64,
     full_every_ms: u64,
@@ -91,14 +91,24 @@ impl Head {
     pub fn new(cluster_id: String, timeline: &Timeline, schedule: &Schedule) -> Self {
         let inherited = timeline.fork.as_ref().and_then(|fork| fork.inherited.as_ref());
         Self {
-            format: FORMAT,
-            id: timeline.id.clone(),
-            cluster_id,
             parent: timeline.fork.as_ref().map(|fork| fork.parent.clone()),
-            began_ts: timeline.began.0,
             inherited: inherited.map(|ids| ids.iter().map(|(there, here)| (there.0, here.0)).collect()),
             schedule: schedule.into(),
-            checkpoint_ts: timeline.began.0,
+            ..Self::bare(timeline.id.clone(), cluster_id, timeline.began)
+        }
+    }
+
+    /// One without a parent, a schedule and rounds.
+    pub(super) fn bare(id: String, cluster_id: String, began: Hlc) -> Self {
+        Self {
+            format: FORMAT,
+            id,
+            cluster_id,
+            parent: None,
+            began_ts: began.0,
+            inherited: None,
+            schedule: ScheduleEntry::default(),
+            checkpoint_ts: began.0,
             gaps: Vec::new(),
             ended: false,
             requires_tokens: false,

@@ -6,7 +6,8 @@
 //! | `round.rs` | manifests of rounds |
 //! | `file.rs` | the files with their versions |
 //! | `summary.rs` | which timestamps can be restored |
-//! | `choice.rs` | which timeline a command takes; where two have forked |
+//! | `choice.rs` | all heads at a target; where two timelines have forked |
+//! | `ranking.rs`, `newest.rs` | which backup or timeline a command takes; what a restore of it leaves out |
 //! | `moment.rs` | the backup and the files that make up one timestamp |
 //! | `upkeep.rs` | checks and deletes rounds |
 
@@ -14,6 +15,8 @@ mod choice;
 mod file;
 mod head;
 mod moment;
+mod newest;
+mod ranking;
 mod round;
 mod summary;
 mod upkeep;
@@ -22,6 +25,7 @@ pub use choice::Heads;
 pub use file::{Block, RoundReader, RoundWriter, file_name, since_of};
 pub use head::{GapEntry, Head, ScheduleEntry};
 pub use moment::{Moment, MomentFile, MomentTable, table_entry};
+pub use newest::{Found, Wanted};
 pub use summary::Summary;
 pub use upkeep::Checked;
 

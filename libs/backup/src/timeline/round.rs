@@ -235,16 +235,16 @@ impl Repository {
         Ok(listed.iter().filter_map(|listed| start(&listed.name)).collect())
     }
 
-    /// Fails if the round at `since` is missing although later ones were stored.
+    /// Whether the target lists the round at `since`. Fails if that is missing although later ones were stored.
     ///
     /// # Errors
     /// `Damaged`, and as the target says.
-    pub async fn check_no_hole(&self, head: &super::Head, since: Hlc) -> Result<(), BackupError> {
+    pub async fn check_no_hole(&self, head: &super::Head, since: Hlc) -> Result<bool, BackupError> {
         // The head proves that there are later rounds, so they need not be listed.
         let until = (head.checkpoint_ts > since.0).then(|| since.next());
         let next = self.round_starts(&head.id, Some(since), until).await?.first().copied();
         let has_hole = next.map_or(head.checkpoint_ts > since.0, |next| next > since);
-        if has_hole { Err(missing(&head.id, since)) } else { Ok(()) }
+        if has_hole { Err(missing(&head.id, since)) } else { Ok(next.is_some()) }
     }
 
     /// The rounds that begin at `starts`, in order. It fetches several at once.

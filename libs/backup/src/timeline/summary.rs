@@ -36,6 +36,12 @@ impl Inventory {
     }
 }
 
+/// The error for a timeline whose round after `whole` has this `damage`.
+pub(super) fn broken_after(id: &str, whole: Hlc, damage: &ApiError) -> ApiError {
+    let hint = format!("timeline {id} is whole up to --at {}, but {}", whole.0, damage.message);
+    ApiError::new(damage.reason, hint).with("before", whole.0)
+}
+
 impl Summary {
     /// The end of the last readable round.
     #[must_use]
@@ -50,9 +56,7 @@ impl Summary {
     pub fn check(&self, wanted: Option<Hlc>) -> Result<Hlc, ApiError> {
         let (id, until) = (&self.head.id, self.until());
         if let Some(damage) = self.damage.as_ref().filter(|_| wanted.is_none_or(|ts| ts > until)) {
-            let error = ApiError::from(damage);
-            let hint = format!("timeline {id} is whole up to --at {}, but {}", until.0, error.message);
-            return Err(ApiError::new(error.reason, hint).with("before", until.0));
+            return Err(broken_after(id, until, &damage.into()));
         }
         let Some(from) = self.from else {
             let hint =
@@ -121,6 +125,46 @@ impl Repository {
         Ok(None)
     }
 
+    /// As [`Self::catch_up`], but it continues at a backup behind the damage. The time in between becomes a gap.
+    async fn catch_up_across(
+        &self,
+        head: &mut Head,
+        inventory: &Inventory,
+    ) -> Result<Option<BackupError>, BackupError> {
+        let mut damage = self.catch_up(head).await?;
+        for base in inventory.bases(&head.id) {
+            let since = base.timeline.as_ref().map_or(0, |of| of.since_ts);
+            if damage.is_none() || since <= head.checkpoint_ts {
+                continue;
+            }
+            let (mut later, reason) = (head.clone(), "a round is missing or damaged".to_owned());
+            later.gaps.push(GapEntry {
+                from_ts: head.checkpoint_ts + 1,
+                until_ts: base.ts.saturating_sub(1),
+                reason,
+            });
+            later.checkpoint_ts = since;
+            let later_damage = self.catch_up(&mut later).await?;
+            if later.checkpoint_ts >= base.ts {
+                (*head, damage) = (later, later_damage);
+            }
+        }
+        Ok(damage)
+    }
+
+    /// How far the rounds after the last backup before `ts` are whole. It also reads those before the checkpoint.
+    ///
+    /// # Errors
+    /// As the target says.
+    pub async fn whole_until(&self, head: &Head, ts: Hlc, inventory: &Inventory) -> Result<Hlc, BackupError> {
+        let base = inventory.bases(&head.id).into_iter().rfind(|base| base.ts <= ts.0);
+        let mut head = head.clone();
+        head.checkpoint_ts =
+            base.and_then(|base| base.timeline.as_ref()).map_or(head.began_ts, |of| of.since_ts);
+        self.catch_up(&mut head).await?;
+        Ok(Hlc(head.checkpoint_ts).min(ts))
+    }
+
     /// The state of a timeline.
     ///
     /// # Errors
@@ -132,12 +176,12 @@ impl Repository {
         inventory: &Inventory,
     ) -> Result<Summary, BackupError> {
         let mut head = heads.get(id)?.clone();
-        let damage = self.catch_up(&mut head).await?;
+        let damage = self.catch_up_across(&mut head, inventory).await?;
         let (mut from, mut gaps, mut upto) = (None, Vec::new(), head.checkpoint_ts);
         for ancestor in heads.ancestry(id) {
             let mut ancestor = if ancestor.id == id { head.clone() } else { ancestor.clone() };
             if ancestor.checkpoint_ts < upto {
-                self.catch_up(&mut ancestor).await?;
+                self.catch_up_across(&mut ancestor, inventory).await?;
             }
             if ancestor.checkpoint_ts < upto {
                 break;

@@ -7,7 +7,7 @@ use super::limits::{
 use super::{Wait, calls, copies, of_standby, propose, rejoin, replay};
 use crate::service::Shared;
 use ebla_backup::timeline::Head;
-use ebla_backup::{LastTarget, Repository};
+use ebla_backup::{BackupError, LastTarget, Repository};
 use ebla_failpoints::failpoint;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
@@ -96,7 +96,16 @@ impl Follower {
                 "{url} lacks timeline {id}: bring the target back, or see `ebla backup timelines`"
             ))
         };
-        let head = repository.head(id).await?.ok_or_else(missing)?;
+        let head = match repository.head(id).await {
+            Ok(Some(head)) => head,
+            // Its rounds are still worth applying.
+            Ok(None) | Err(BackupError::Damaged(_)) => {
+                let head =
+                    repository.for_restore().await.ok().and_then(|(heads, ..)| heads.get(id).ok().cloned());
+                return Ok(self.head.insert((head.ok_or_else(missing)?, Instant::now())).0.clone());
+            }
+            Err(error) => return Err(error.into()),
+        };
         if head.schedule != (&standby.schedule).into() {
             propose(shared, of_standby(shared, StandbyStep::Inherit(head.schedule.at(url)))).await?;
         }
@@ -192,7 +201,16 @@ impl Follower {
     async fn wait_for_round(&mut self, following: &Following<'_>, began: Instant) -> Result<Duration, Wait> {
         let Following { shared, repository, standby, head } = following;
         let note_drained = || shared.backups.timelines.known().drained = Some(began);
+        let is_awaited = {
+            let known = shared.backups.timelines.known();
+            known.drained < known.asked
+        };
         if standby.end.is_none() {
+            // Before a promotion: the target may have denied the next round by mistake, or have a backup behind a hole.
+            if is_awaited && repository.check_no_hole(head, standby.applied).await? {
+                repository.stored_round(&head.id, standby.applied).await?;
+                return Ok(Duration::ZERO);
+            }
             note_drained();
         }
         let is_overdue = shared.now_ms().saturating_sub(standby.applied.ms()) > OVERDUE_MS;

@@ -10,7 +10,7 @@
 //! | `rebuild.rs`, `rejoin.rs` | a standby restores all its tables; it changes to a related timeline |
 //! | `copies.rs`, `progress.rs` | how many copies its tables get; whether it gets on |
 //! | `replay.rs` | lets servers stage and replay files |
-//! | `requests.rs`, `moment.rs` | the requests of operators; the moment that a restore takes |
+//! | `requests.rs`, `moment.rs` | the requests of operators; the backup or moment that a restore takes |
 //! | `status.rs` | the lag and its cause; the end of the hold |
 //! | `calls.rs` | connections to the servers |
 //! | `limits.rs` | every bound with its reason |
@@ -32,7 +32,7 @@ mod status;
 
 pub(crate) use calls::publication;
 pub(super) use copies::{restored_replicas, to_restore};
-pub(crate) use moment::{WantedMoment, choose_moment};
+pub(crate) use moment::{WantedMoment, choose_restored};
 pub(super) use replay::replay_moment;
 pub(crate) use requests::{create, demote, end_with, note_loss, promote, start};
 pub(crate) use status::{status, warnings};

@@ -1,17 +1,11 @@
-//! Which moment of which timeline a restore takes.
-//!
-//! | The request names | The restore takes |
-//! |---|---|
-//! | a backup | that backup |
-//! | a timestamp or a timeline | that moment; of the cluster's own timeline, or else of the only open one |
-//! | nothing | the end of that timeline, unless the cluster has a better backup of its own at the target |
+//! Which backup or moment a request for a restore means. [`Repository::find`] ranks those at the target.
 
 use super::super::request::one_url;
 use super::super::servers::cluster_id;
 use super::requests::await_round;
 use crate::service::Shared;
-use ebla_backup::timeline::Moment;
-use ebla_backup::{BackupError, Repository};
+use ebla_backup::Repository;
+use ebla_backup::timeline::{Found, Wanted};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::meta::{ClusterVersion, Rejection};
 use ebla_proto::error::{ApiError, Reason};
@@ -26,62 +20,34 @@ pub(crate) struct WantedMoment {
     pub at: Option<Hlc>,
 }
 
-/// The timeline and the moment; none if the restore takes a backup.
-pub(crate) async fn choose_moment(
+/// What the restore takes, with warnings about what that leaves out.
+pub(crate) async fn choose_restored(
     shared: &Shared,
     repository: &Repository,
     request: &RestoreBackupRequest,
-    wanted: Option<WantedMoment>,
-) -> Result<Option<(String, Moment)>, ApiError> {
-    let failed = |error: BackupError| ApiError::from(&error);
+    moment: Option<WantedMoment>,
+) -> Result<(Found, Vec<String>), ApiError> {
     let has_rounds = shared.raft.view().state().cluster_version() >= ClusterVersion::FIFTH;
-    let is_asked = wanted.is_some();
-    match (is_asked, request.backup_id.is_empty(), has_rounds) {
+    let named = moment.as_ref().map(|it| it.timeline.as_str()).filter(|id| !id.is_empty());
+    let at = moment.as_ref().and_then(|it| it.at);
+    let wanted = match (moment.is_some(), request.backup_id.is_empty(), has_rounds) {
         (true, false, _) => {
             return Err(ApiError::new(
                 Reason::BadRequest,
                 "--id names a backup: leave --at and --timeline out",
             ));
         }
-        (true, _, false) => return Err(Rejection::NeedsVersion(ClusterVersion::FIFTH).into()),
-        (false, false, _) | (false, _, false) => return Ok(None),
-        (_, true, true) => {}
-    }
-    let (WantedMoment { timeline, at }, url) = (wanted.unwrap_or_default(), one_url(&request.url)?);
-    let current = shared
-        .raft
-        .view()
-        .state()
-        .archive()
-        .timeline
-        .as_ref()
-        .filter(|it| it.url == url)
-        .map(|it| it.id.clone());
-    let named = Some(timeline).filter(|timeline| !timeline.is_empty()).or_else(|| current.clone());
-    if named.is_some() && named == current {
+        (true, true, false) => return Err(Rejection::NeedsVersion(ClusterVersion::FIFTH).into()),
+        (true, true, true) => Wanted::Moment { timeline: named, at },
+        (false, false, _) => return Ok((Found::Backup(request.backup_id.clone()), Vec::new())),
+        (false, true, false) => Wanted::NewestBackup,
+        (false, true, true) => Wanted::Newest,
+    };
+    let url = one_url(&request.url)?;
+    let own =
+        shared.raft.view().state().archive().timeline.as_ref().map(|it| (it.url.clone(), it.id.clone()));
+    if own.is_some_and(|(at_url, id)| at_url == url && named.is_none_or(|named| named == id)) {
         await_round(shared, at).await;
     }
-    let heads = repository.heads().await.map_err(failed)?;
-    if !is_asked && heads.all().is_empty() && heads.unreadable().is_empty() {
-        return Ok(None);
-    }
-    let (own, inventory) = (cluster_id(shared), repository.inventory().await.map_err(failed)?);
-    let own_backup = inventory.newest_by_cluster().get(own.as_str()).map(|backup| backup.ts);
-    let has_own = heads.all().iter().any(|head| head.cluster_id == own);
-    let head = match &named {
-        Some(id) => heads.get(id).map_err(failed)?,
-        None if !is_asked && own_backup.is_some() && !has_own => return Ok(None),
-        None if !is_asked && own_backup.is_some() => heads.choose(|head| head.cluster_id == own)?,
-        None => heads.choose(|_| true)?,
-    };
-    let summary = repository.summary(&head.id, &heads, &inventory).await.map_err(failed)?;
-    let newest = inventory.newest_by_cluster().get(head.cluster_id.as_str()).map(|backup| backup.ts);
-    let is_superseded =
-        own_backup.max(newest) > Some(summary.until().0) || summary.from.is_none() && newest.is_some();
-    if !is_asked && is_superseded {
-        return Ok(None);
-    }
-    let ts = summary.check(at)?;
-    let moment = repository.moment((&head.id, ts), (&heads, &inventory), |_| true).await.map_err(failed)?;
-    Ok(Some((head.id.clone(), moment)))
+    repository.find(wanted, &cluster_id(shared)).await
 }

@@ -52,8 +52,7 @@ impl Following<'_> {
     /// The last moment of the timeline.
     async fn plan(&self, damage: Option<String>) -> Result<Moment, Wait> {
         let Self { repository, standby, head, .. } = self;
-        let heads = repository.heads().await?;
-        let inventory = repository.inventory().await?;
+        let (heads, inventory, _) = repository.for_restore().await?;
         let is_after = |base: &&ebla_backup::Manifest| {
             base.timeline.as_ref().is_some_and(|of| Hlc(of.since_ts) > standby.applied)
         };
@@ -66,7 +65,8 @@ impl Following<'_> {
             }));
         }
         let summary = repository.summary(&head.id, &heads, &inventory).await?;
-        let ts = summary.check(Some(summary.until()))?;
+        let ts =
+            summary.check(Some(repository.whole_until(&summary.head, summary.until(), &inventory).await?))?;
         if ts < standby.applied {
             return Err(Wait::For(
                 "the target lacks rounds that this standby has applied: bring them back".to_owned(),

@@ -5,7 +5,7 @@ use super::limits::{BATCH_BYTES_MAX, CALL_FILES_MAX, REPLAY_PATIENCE, STAGE_SILE
 use super::progress::SILENT_TARGET;
 use super::{Wait, calls, pause_after};
 use crate::service::Shared;
-use ebla_backup::timeline::{Moment, MomentFile};
+use ebla_backup::timeline::{Moment, MomentFile, since_of};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{JobId, ServerId, TableId};
 use ebla_kernel::meta::{Batch, RestoreJob, StagedFile, Standby};
@@ -171,7 +171,11 @@ async fn replay_portion(
         if matches!(error.reason, Reason::Corrupt | Reason::BackupTarget | Reason::BadRequest)
             || since.elapsed() > REPLAY_PATIENCE
         {
-            return Err(error.message);
+            let mut files = request.files.iter().filter_map(|it| it.file.as_ref());
+            let damaged =
+                files.find(|file| error.message.contains(&file.name)).and_then(|file| since_of(&file.name));
+            let hint = damaged.map(|since| format!("; --at {} restores the time before that round", since.0));
+            return Err(error.message + &hint.unwrap_or_default());
         }
         let so_far = shared.backups.progress(job).map_or((0, 0), |so_far| (so_far.bytes, so_far.bytes_total));
         shared.backups.note(job, so_far, Some(&error.message));

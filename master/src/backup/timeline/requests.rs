@@ -133,7 +133,8 @@ pub(crate) async fn note_loss(shared: &Shared, server: ServerId) -> Result<(), A
 pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Result<(), ApiError> {
     shared.confirm_leading().await?;
     let (url, replicas, own) = (one_url(&request.url)?, replicas(request.replicas)?, cluster_id(shared));
-    let heads = open(&url).await.map_err(failed)?.heads().await.map_err(failed)?;
+    let repository = open(&url).await.map_err(failed)?;
+    let heads = repository.heads().await.map_err(failed)?;
     let Archive { timeline, standby, .. } = archive(shared, Clone::clone);
     let joins = match (&timeline, &standby) {
         (Some(timeline), _) => timeline.demotion.as_ref().and_then(|demotion| demotion.rejoins.clone()),
@@ -149,8 +150,13 @@ pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Re
     // A rejoin never goes back to an ancestor, although the new timeline may not be at the target yet.
     let is_past = |head: &Head| present.is_some_and(|id| heads.ancestry(id).any(|it| it.id == head.id));
     let head = match (request.timeline.as_str(), stays) {
-        ("", None) => heads
-            .choose(|head| head.cluster_id != own && !is_past(head) && Some(&head.id) != joins.as_ref())?,
+        ("", None) => {
+            repository
+                .newest_timeline(&heads, |head| {
+                    head.cluster_id != own && !is_past(head) && Some(&head.id) != joins.as_ref()
+                })
+                .await?
+        }
         ("", Some(id)) => heads.get(id).map_err(failed)?,
         (id, _) => heads.get(id).map_err(failed)?,
     };
