@@ -6,6 +6,7 @@
 //! that entry or a later one. The same bytes are imported on every copy, and again after a crash, until
 //! the ledger of the restore lists the copy.
 
+use super::chains::chain;
 use super::imports::{AtWork, Begun, Imported, Imports};
 use super::merge::{Merge, fetch};
 use super::pace::Transfers;
@@ -138,7 +139,7 @@ impl Filling {
     /// Finds what is to go in, and waits until the copy here may take it.
     async fn prepare(&self) -> Result<(Repository, Selection), Stop> {
         let repository = open_repository(&self.request.target).await?;
-        let chain = repository.chain(&self.request.backup_id).await?;
+        let chain = chain(&self.node, self.handle.table, &repository, &self.request.backup_id).await?;
         let selection = select(&chain, self.request.source_table_id, &self.handle.range)?;
         self.node.clock.observe(selection.ts).map_err(|_| {
             let hint = format!(

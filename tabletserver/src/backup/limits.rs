@@ -1,4 +1,4 @@
-//! The bounds of rounds and their replay, each with its reason.
+//! The bounds of rounds, their replay and imports, each with its reason.
 
 use std::time::Duration;
 
@@ -37,3 +37,6 @@ pub const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Longest message of the service: the orders for very many tablets, or versions with the largest rows.
 pub const MESSAGE_BYTES_MAX: usize = 128 << 20;
+
+/// The manifests of a restore stay in memory for at most so long after its end.
+pub const CHAIN_LOOK_EVERY: Duration = Duration::from_secs(5);

@@ -27,7 +27,7 @@
 //! | `export.rs` | exports a range of a copy as files |
 //! | `walk.rs`, `uploads.rs` | its way through the store; its files on their way to the target |
 //! | `import.rs` | imports files into a copy |
-//! | `imports.rs` | the copies that restores fill here |
+//! | `imports.rs`, `chains.rs` | the copies that restores fill here; the manifests that they share |
 //! | `selection.rs`, `merge.rs`, `taking.rs` | which files of a chain count; their versions in one order; into the store |
 //! | `round.rs` | the part of this server in a round of a continuous backup |
 //! | `round_versions.rs`, `round_files.rs` | its way through log or store; its files on their way to the target |
@@ -38,6 +38,7 @@
 //! | `work.rs` | their answers, errors and targets |
 //! | `pace.rs` | the rate that all of these share |
 
+mod chains;
 mod delivery;
 mod export;
 mod import;
