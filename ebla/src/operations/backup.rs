@@ -130,13 +130,13 @@ pub struct RestoreBackup {
     /// Backup target: s3://BUCKET/PREFIX, or file:///DIRECTORY for a directory shared by all servers
     #[arg(long, alias = "to", value_name = "URL")]
     pub from: String,
-    /// Id of the backup; default: the last moment of a continuous backup, or else this cluster's newest backup
+    /// Id of the backup; default: the newest backup or moment at the target, preferably of this cluster
     #[arg(long, value_parser = parse::name, value_name = "ID")]
     pub id: Option<String>,
     /// Restore a continuous backup as of this timestamp or time, such as 2027-01-02T10:00:00Z or -5m
     #[arg(long, allow_hyphen_values = true, value_parser = parse::at, value_name = "TS")]
     pub at: Option<parse::At>,
-    /// Id of the timeline; default: this cluster's, or else the only open one
+    /// Id of the timeline; default: the one that reaches furthest, preferably of this cluster
     #[arg(long, value_parser = parse::name, value_name = "ID")]
     pub timeline: Option<String>,
     /// Only this table; may be repeated
@@ -191,7 +191,8 @@ pub struct RestoreJob {
     pub tables: Vec<String>,
     /// Encrypted tables that were skipped because the target lacks their keys.
     pub left_out: Vec<String>,
-    pub rows: u64,
+    /// Null for a restore to a moment, which does not count them.
+    pub rows: Option<u64>,
     bytes: u64,
     pub ts: String,
     /// Id of the backup.
@@ -199,20 +200,28 @@ pub struct RestoreJob {
     /// The state of the job.
     pub state: &'static str,
     cluster_id: Option<String>,
-    /// Set for a restore to a moment. `id`, `rows` and `bytes` are then those of the backup that it begins with.
+    /// Set for a restore to a moment. `id` and `bytes` are then those of the backup that it begins with.
     pub timeline: Option<String>,
     pub warnings: Vec<String>,
 }
 
 impl RestoreJob {
     /// The same restore at a later state of its job. Only the masters' first answer has the fields that stay.
-    pub fn updated(self, job: &v1::Job) -> Self {
+    pub fn updated(mut self, job: &v1::Job) -> Self {
+        let later = Self::from(job);
+        if later.id != self.id {
+            self.warnings.push(format!(
+                "backup {} is damaged, so the restore has begun with the older backup {}: run `ebla backup verify`",
+                self.id, later.id
+            ));
+        }
         Self {
+            rows: later.rows.filter(|_| self.timeline.is_none()),
             left_out: self.left_out,
             cluster_id: self.cluster_id,
             timeline: self.timeline,
             warnings: self.warnings,
-            ..job.into()
+            ..later
         }
     }
 }
@@ -225,7 +234,7 @@ impl From<&v1::Job> for RestoreJob {
             table: work.restored_tables.first().filter(|_| work.restored_tables.len() == 1).cloned(),
             tables: work.restored_tables,
             left_out: work.left_out,
-            rows: work.rows,
+            rows: work.timeline.is_empty().then_some(work.rows),
             bytes: work.bytes,
             ts: work.ts.to_string(),
             id: work.backup_id,
@@ -261,7 +270,8 @@ pub struct BackupAttempt {
     duration_ms: Option<u64>,
     ts: Option<String>,
     tables: u64,
-    rows: u64,
+    /// Null if a restore has counted none. A restore to a moment never does.
+    rows: Option<u64>,
     bytes: u64,
     error: Option<String>,
 }
@@ -285,7 +295,7 @@ impl From<&v1::Job> for BackupAttempt {
                 .map(|ended_ms| ended_ms.saturating_sub(attempt.started_ms)),
             ts: nonzero(work.ts).map(|ts| ts.to_string()),
             tables: work.tables,
-            rows: work.rows,
+            rows: Some(work.rows).filter(|rows| *rows > 0 || attempt.kind() != v1::JobKind::Restore),
             bytes: work.bytes,
             error: nonempty(&attempt.error),
         }

@@ -2,8 +2,8 @@
 
 use super::backup_list::{BackupsAt, check_known, repository};
 use super::{Context, Route};
-use ebla_backup::BackupError;
 use ebla_backup::timeline::{GapEntry, Summary};
+use ebla_backup::{BackupError, Inventory, Repository};
 use ebla_kernel::hlc::Hlc;
 use ebla_proto::convert::time_text;
 use schemars::JsonSchema;
@@ -29,10 +29,13 @@ async fn list(context: &Context, args: &BackupsAt) -> anyhow::Result<Vec<Timelin
 /// When the target or a head cannot be read.
 pub async fn read(url: &str) -> Result<Vec<Timeline>, BackupError> {
     let repository = repository(url).await?;
-    let (heads, inventory) = (repository.heads().await?, repository.inventory().await?);
+    let (heads, mut inventory) = (repository.heads().await?, repository.inventory().await?);
     let mut timelines = Vec::new();
     for head in heads.all() {
-        timelines.push(repository.summary(&head.id, &heads, &inventory).await?.into());
+        let damage = pass_damaged_bases(&repository, &head.id, &mut inventory).await?;
+        let mut timeline = Timeline::from(repository.summary(&head.id, &heads, &inventory).await?);
+        timeline.error = timeline.error.or(damage.filter(|_| timeline.from_ts.is_none()));
+        timelines.push(timeline);
     }
     let unreadable = |(timeline, error): (&String, &String)| Timeline {
         timeline: timeline.clone(),
@@ -41,6 +44,25 @@ pub async fn read(url: &str) -> Result<Vec<Timeline>, BackupError> {
     };
     timelines.extend(heads.unreadable().iter().map(unreadable));
     Ok(timelines)
+}
+
+/// A timeline begins with its oldest backup that has all its files. Gives the damage of the one before that.
+async fn pass_damaged_bases(
+    repository: &Repository,
+    timeline: &str,
+    inventory: &mut Inventory,
+) -> Result<Option<String>, BackupError> {
+    let mut last = None;
+    while let Some(base) = inventory.bases(timeline).first().copied() {
+        match repository.check_presence(base).await {
+            Err(damage @ BackupError::Damaged(_)) => {
+                last = Some(damage.to_string());
+                inventory.note_damage(base.id.clone(), damage);
+            }
+            checked => return checked.map(|()| last),
+        }
+    }
+    Ok(last)
 }
 
 /// The history of one source.
@@ -59,7 +81,7 @@ pub struct Timeline {
     until: Option<String>,
     gaps: Vec<Gap>,
     ended: bool,
-    /// What is wrong with its head, or with the round after `until_ts`.
+    /// What is wrong with its head, with its last backup if `from_ts` is null, or with the round after `until_ts`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }

@@ -22,16 +22,15 @@ pub async fn run(global: &Global, args: RestoreBackup) -> anyhow::Result<()> {
     }
     if !args.no_wait {
         let done = watched::wait(&context.admin(), restored.job, Patience::default()).await?;
+        let shown = restored.warnings.len();
         restored = restored.updated(&done);
-        for warning in relink(&context.client, &args, &restored.tables).await? {
-            note(&format!("warning: {warning}"));
-            restored.warnings.push(warning);
-        }
+        restored.warnings.extend(relink(&context.client, &args, &restored.tables).await?);
+        restored.warnings[shown..].iter().for_each(|warning| note(&format!("warning: {warning}")));
     }
     let names = restored.tables.join(", ");
-    output(global).one(&restored, || match restored.state {
-        "done" if restored.timeline.is_some() => format!("restored {names} as of {}", restored.ts),
-        "done" => format!("restored {names} as of {}: {} rows", restored.ts, restored.rows),
+    output(global).one(&restored, || match (restored.state, restored.rows) {
+        ("done", None) => format!("restored {names} as of {}", restored.ts),
+        ("done", Some(rows)) => format!("restored {names} as of {}: {rows} rows", restored.ts),
         _ => format!(
             "{names} are being restored: follow it with `ebla job wait {}{}`",
             restored.job,
