@@ -12,6 +12,7 @@ use super::cluster_version::ClusterVersion;
 use super::command::Command;
 use super::dead_servers;
 use super::define;
+use super::drill;
 use super::duty::{forget_server, set_duty};
 use super::edit_tables::edit_tables;
 use super::history::begin_reign;
@@ -62,6 +63,9 @@ pub fn apply(state: &mut State, index: u64, mut command: Command) -> (Reply, Cha
     let reply = match command {
         Command::ChangeSource { step, time_ms } => rounds::step(state, *step, time_ms, &mut changes),
         Command::ChangeStandby { step, time_ms } => standby::step(state, *step, time_ms, &mut changes),
+        Command::ChangeDrill { url, step, time_ms } => {
+            drill::step(state, (&url, *step), time_ms, &mut changes)
+        }
         Command::InitCluster { cluster_id, masters } => Ok(init(state, cluster_id, masters)),
         Command::RegisterServer(register) => register_server(state, register, &Runs::default(), &mut changes),
         Command::RegisterRun(register, runs) => register_server(state, register, &runs, &mut changes),
@@ -217,6 +221,9 @@ pub fn apply(state: &mut State, index: u64, mut command: Command) -> (Reply, Cha
             Ok(Reply::Elections(appointments.into_iter().map(appoint).collect()))
         }
     };
+    if state.refuses_writes() {
+        drill::cancel_all(state, &mut changes);
+    }
     if !changes.is_empty() {
         left_journals::record_removed(state, &changes);
         dead_servers::remove_empty(state, &mut changes);

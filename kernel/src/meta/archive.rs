@@ -34,6 +34,9 @@ pub struct Archive {
     pub dated_ms: u64,
     /// The timelines of the running restores to a moment.
     pub restores: BTreeMap<JobId, String>,
+    /// The drills of each target, by its URL. Snapshots have them from version 6 on.
+    #[borsh(skip)]
+    pub drills: BTreeMap<String, super::drill::DrillRecord>,
 }
 
 impl Archive {

@@ -20,13 +20,14 @@
 //! [`crate::backup`] decides which copy exports which range, and which copies still import rows.
 
 use super::cluster_version::ClusterVersion;
+use super::drill::{self, Drill};
 use super::job::{Job, JobKind, JobState};
 use super::keys::{self, WrappedKey};
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
 use super::role::TableRole;
 use super::schedule;
-use super::spec::{TableSpec, check_table_name, is_hidden_mirror};
+use super::spec::{TableSpec, check_table_name, is_hidden_mirror, scratch_name};
 use super::state::{State, Table};
 use super::tables::{Opens, drop_tables, insert_new, new_tables_fit};
 use super::tablet_changes::NewTablet;
@@ -161,7 +162,7 @@ impl BackupWish {
 }
 
 impl RestoreWish {
-    fn check(&self) -> Result<(), Rejection> {
+    pub(super) fn check(&self) -> Result<(), Rejection> {
         check_texts(&[&self.backup, &self.url, &self.by])
     }
 }
@@ -194,7 +195,7 @@ impl RefusedWish {
             }
             Self::Restore(wish) => {
                 let wish = RestoreWish { tables: Vec::new(), ..wish };
-                JobKind::Restore(RestoreJob { wish, tables: Vec::new(), totals })
+                JobKind::Restore(RestoreJob { wish, tables: Vec::new(), totals, drill: None })
             }
         }
     }
@@ -209,6 +210,9 @@ pub struct RestoreJob {
     pub tables: Vec<TableId>,
     /// What was brought back so far; each row counts once, however many copies there are.
     pub totals: Totals,
+    /// Set if it is a drill. Release 0.5.0 does not know it, so snapshots name it beside the rest.
+    #[borsh(skip)]
+    pub drill: Option<Drill>,
 }
 
 /// A step of a restore.
@@ -371,6 +375,7 @@ impl State {
             | JobKind::Reconfigure(_) => return,
         }
         schedule::note(self, &job);
+        drill::note(self, &job);
         self.ledgers.remove(&job.id);
         self.archive.restores.remove(&job.id);
         self.attempts.insert(job.id, job);
@@ -455,14 +460,16 @@ pub(super) fn plan_restore(state: &State, wish: RestoreWish) -> Result<JobKind, 
         }
     }
     let totals = Totals { tables: wish.tables.len() as u64, ..Totals::default() };
-    Ok(JobKind::Restore(RestoreJob { wish, tables: Vec::new(), totals }))
+    Ok(JobKind::Restore(RestoreJob { wish, tables: Vec::new(), totals, drill: None }))
 }
 
 impl State {
     /// The restore under way that is to make a table of this name.
     fn restoring_as(&self, name: &str) -> Option<&Job> {
         self.jobs_running().find(|job| match &job.kind {
-            JobKind::Restore(restore) => restore.wish.tables.iter().any(|(_, wanted)| wanted == name),
+            JobKind::Restore(restore) => {
+                restore.drill.is_none() && restore.wish.tables.iter().any(|(_, wanted)| wanted == name)
+            }
             JobKind::Split(_)
             | JobKind::Merge(_)
             | JobKind::Move(_)
@@ -473,7 +480,7 @@ impl State {
     }
 }
 
-fn check_texts(texts: &[&str]) -> Result<(), Rejection> {
+pub(super) fn check_texts(texts: &[&str]) -> Result<(), Rejection> {
     let is_long = texts.iter().any(|text| text.len() > BACKUP_TEXT_BYTES_MAX);
     if is_long { Err(Rejection::BackupTextTooLong) } else { Ok(()) }
 }
@@ -572,6 +579,7 @@ pub(super) fn step_restore(
                 restore.wish.backup = backup;
             }
         }
+        RestoreStep::Activate { .. } if restore.drill.is_some() => return Err(Rejection::NotRestored(id)),
         RestoreStep::Activate { time_ms } => {
             activate(state, id, restore, time_ms, changes)?;
             return finish(state, job, time_ms, changes);
@@ -582,7 +590,12 @@ pub(super) fn step_restore(
     Ok(Reply::Job(Box::new(job)))
 }
 
-fn finish(state: &mut State, job: Job, time_ms: u64, changes: &mut Changes) -> Result<Reply, Rejection> {
+pub(super) fn finish(
+    state: &mut State,
+    job: Job,
+    time_ms: u64,
+    changes: &mut Changes,
+) -> Result<Reply, Rejection> {
     let id = job.id;
     state.jobs.insert(id, job);
     let job = state.finish_job(id, JobState::Done, None, time_ms, changes).ok_or(Rejection::NoJob(id))?;
@@ -600,9 +613,15 @@ fn create(
     if !restore.tables.is_empty() {
         return Ok(());
     }
+    // A drill compares sealed values, so its tables need no keys that would outlive a destruction.
+    let keys = if restore.drill.is_some() { Vec::new() } else { keys };
     keys.iter().try_for_each(|keys| keys::check(keys, 1))?;
     state.keys.check_room(keys.iter().map(Vec::len).sum())?;
-    let named = restore.wish.tables.iter().map(|(_, name)| name.clone()).zip(tables);
+    let name = |(source, name): &(TableId, String)| match restore.drill {
+        Some(_) => scratch_name(id, *source),
+        None => name.clone(),
+    };
+    let named = restore.wish.tables.iter().map(name).zip(tables);
     restore.tables = create_all(state, id, named.collect(), changes)?;
     for (new, keys) in restore.tables.iter().zip(keys).filter(|(_, keys)| !keys.is_empty()) {
         if let Some(table) = state.table(*new).cloned() {

@@ -34,19 +34,20 @@ impl State {
             Some(BackupHold { ts: backup.wish.safe, tables: are_final.then_some(tables), read_ts })
         });
         let hold = |schedule: &Schedule| {
-            let ts = safe_point(now_ms, schedule.rhythm(), schedule.so_far())?;
-            let named = schedule.tables.iter().filter_map(|name| Some(self.table_named(name)?.id));
-            Some(BackupHold {
-                ts,
-                tables: (!schedule.tables.is_empty()).then(|| named.collect()),
-                read_ts: None,
-            })
+            Some(self.hold_of(schedule, safe_point(now_ms, schedule.rhythm(), schedule.so_far())?))
         };
         running
             .into_iter()
             .chain(self.schedules.values().filter_map(hold))
             .chain(self.holds_of_rounds())
+            .chain(self.holds_of_drills())
             .collect()
+    }
+
+    /// Holds the tables of a schedule at `ts`.
+    pub(super) fn hold_of(&self, schedule: &Schedule, ts: Hlc) -> BackupHold {
+        let named = schedule.tables.iter().filter_map(|name| Some(self.table_named(name)?.id));
+        BackupHold { ts, tables: (!schedule.tables.is_empty()).then(|| named.collect()), read_ts: None }
     }
 
     /// A draft has no history, but the round that publishes it needs its versions (y6).

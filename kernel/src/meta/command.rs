@@ -479,6 +479,15 @@ pub enum Command {
         /// When, milliseconds since 1970.
         time_ms: u64,
     },
+    /// Takes the drills of a target a step further. Since format 17.
+    ChangeDrill {
+        /// The target.
+        url: String,
+        /// The step.
+        step: Box<super::drill::DrillStep>,
+        /// When, milliseconds since 1970.
+        time_ms: u64,
+    },
 }
 
 /// How a server process presents itself.
@@ -569,6 +578,7 @@ impl Command {
         match self {
             // A master that does not know the next version must stop at this command.
             Self::Finalize { version } => (*version).max(ClusterVersion::SECOND),
+            Self::ChangeDrill { .. } => ClusterVersion::SIXTH,
             Self::StartReconfiguration { .. } | Self::AdvanceReconfiguration { .. } => ClusterVersion::THIRD,
             Self::CreateDefinedTable { name, definitions, .. }
                 if super::spec::is_of_version_4(name) || definitions.is_hashed() =>

@@ -180,6 +180,7 @@ impl JobKind {
             Self::Move(_) => "move",
             Self::Merge(_) => "merge",
             Self::Backup(_) => "backup",
+            Self::Restore(RestoreJob { drill: Some(_), .. }) => "drill",
             Self::Restore(_) => "restore",
             Self::Transfer(_) => "transfer",
             Self::Reconfigure(_) => "reconfigure",

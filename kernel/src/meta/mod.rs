@@ -44,6 +44,7 @@
 //! | `copies.rs` | the copies of a standby's tables, and those that their users have declared |
 //! | `succession.rs` | the commit of a split or a merge |
 //! | `backup.rs`, `schedule.rs` | records of backups, restores and schedules |
+//! | `drill.rs` | restores that are compared with the cluster; when they are due, and their results |
 //! | `backup_holds.rs`, `losses.rs` | the old versions that backups need; when a table last lost writes |
 //! | `archive.rs`, `archive_guards.rs` | records of continuous backups and standbys; what these add to every command |
 //! | `rounds.rs`, `standby.rs` | the steps of a source; those of a standby |
@@ -77,6 +78,7 @@ mod control;
 mod copies;
 mod dead_servers;
 mod define;
+mod drill;
 mod duty;
 mod edit_tables;
 mod guarantees;
@@ -140,6 +142,7 @@ pub use control::{
 };
 pub use dead_servers::{Cost, Costs};
 pub use define::check_first as check_first_definitions;
+pub use drill::{Drill, DrillFailure, DrillRecord, DrillStep, Proof, Skip};
 pub use guarantees::{GuaranteeChange, Guarantees, ReconfigureJob};
 pub use history::{HeldReplica, MetaVersion, Seen};
 pub use in_sync::PROGRESS_IN_SYNC;
@@ -172,7 +175,8 @@ pub use snapshot::{
 pub use spec::{
     AutoMerge, BadTable, Eviction, FEEDS_TABLE, LOCKS_TABLE, Policy, REDO_TABLES, SECRETS_TABLE,
     SYSTEM_TABLES, TableChange, TableKind, TableSpec, check_table_name, cut_ranges, draft_name, draft_of,
-    hidden_mirror_name, is_feed_table, is_kept_by_clients, is_of_version_4, is_system_name, retired_of,
+    hidden_mirror_name, is_feed_table, is_kept_by_clients, is_of_version_4, is_scratch_name, is_system_name,
+    retired_of,
 };
 pub use split::{BadSplitPoint, check_split_keys, split_keys};
 pub use state::{

@@ -446,7 +446,7 @@ fn stall(state: &mut State, tables: &BTreeSet<TableId>) -> Result<(), Rejection>
 }
 
 fn demote(state: &mut State, demotion: Demotion, changes: &mut Changes) -> Result<(), Rejection> {
-    let is_restoring = |job: &&job::Job| matches!(job.kind, JobKind::Restore(_));
+    let is_restoring = |job: &&job::Job| matches!(job.kind, JobKind::Restore(_)) && job.drill().is_none();
     if let Some(job) = state.jobs_running().find(is_restoring) {
         return Err(Rejection::JobRuns(Box::new(job.clone())));
     }

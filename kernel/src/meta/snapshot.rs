@@ -6,7 +6,7 @@
 //! format 12, which has all of these and then the records of that version. The definitions of tables and
 //! the issuers of tokens come last. A cluster of version 4 writes format 13, which release 0.3.0 refuses.
 //! Version 5 writes format 14, which adds the freed names and the records of continuous backups.
-//! Version 6 writes format 15, which adds the tables that rounds leave out. Release 0.5.0 refuses it.
+//! Version 6 writes format 15, which adds the tables that rounds leave out, and the drills. Release 0.5.0 refuses it.
 
 use super::access_token::AccessTokens;
 use super::cluster_version::ClusterVersion;
@@ -152,6 +152,8 @@ fn read(mut body: &[u8], format: u8) -> std::io::Result<State> {
         }
         if format > FORMAT_0_5 {
             state.archive.set_stalls(BorshDeserialize::deserialize(&mut body)?);
+            state.archive.drills = BTreeMap::deserialize(&mut body)?;
+            state.set_drills_in_jobs(&BTreeMap::deserialize(&mut body)?);
         }
         while !body.is_empty() && !body.starts_with(&ISSUERS_MARK) {
             let (id, definitions) = BorshDeserialize::deserialize(&mut body)?;
@@ -218,6 +220,8 @@ fn body(state: &State, keys: &Keyring) -> Vec<u8> {
         }
         if state.cluster_version >= ClusterVersion::SIXTH {
             put(&state.archive.stalls(), &mut body);
+            put(&state.archive.drills, &mut body);
+            put(&state.drills_in_jobs(), &mut body);
         }
         for table in state.tables().filter(|table| !table.definitions.is_empty()) {
             put(&(table.id, &table.definitions), &mut body);

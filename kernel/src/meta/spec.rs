@@ -79,6 +79,20 @@ pub(super) fn is_hidden_mirror(name: &str) -> bool {
     name.starts_with(HIDDEN_MIRROR_PREFIX)
 }
 
+/// How the names of the scratch tables of drills begin.
+const SCRATCH_PREFIX: &str = "ebla.drill.";
+
+/// The name under which a drill restores a table.
+pub(super) fn scratch_name(job: crate::ids::JobId, source: TableId) -> String {
+    format!("{SCRATCH_PREFIX}{}.{}", job.0, source.0)
+}
+
+/// Whether a table of this name belongs to a drill.
+#[must_use]
+pub fn is_scratch_name(name: &str) -> bool {
+    name.starts_with(SCRATCH_PREFIX)
+}
+
 /// The name of retired storage whose last name was `table`.
 #[must_use]
 pub fn retired_name(id: TableId, table: &str) -> String {

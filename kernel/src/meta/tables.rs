@@ -36,9 +36,15 @@ pub(super) fn new_tables_fit<'a>(
     tables: impl Iterator<Item = (&'a str, &'a TableSpec, &'a [NewTablet])>,
 ) -> Result<(), Rejection> {
     let (mut count, mut tablet_count) = (state.tables.len(), state.tablets.len());
+    let is_scratch =
+        |name| super::spec::is_scratch_name(name) && state.jobs_running().any(|job| job.drill().is_some());
     let (reserved, tables) = (state.reserved_names(), tables.collect::<Vec<_>>());
     for &(name, spec, tablets) in &tables {
-        let named = if SYSTEM_TABLES.contains(&name) || is_kept_by_clients(name) || is_hidden_mirror(name) {
+        let named = if SYSTEM_TABLES.contains(&name)
+            || is_kept_by_clients(name)
+            || is_hidden_mirror(name)
+            || is_scratch(name)
+        {
             Ok(())
         } else {
             check_table_name(name)

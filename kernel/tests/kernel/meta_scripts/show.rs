@@ -78,6 +78,7 @@ pub fn command_text(command: &Command) -> String {
     match command {
         Command::AdvanceReconfiguration { job, .. } => format!("advance {job}"),
         Command::ChangeSource { step, .. } => format!("source {step:?}"),
+        Command::ChangeDrill { step, .. } => format!("drill {step:?}"),
         Command::ChangeStandby { step, .. } => format!("standby {step:?}"),
         Command::InitCluster { cluster_id, .. } => format!("init {}", cluster_id.0),
         Command::Recover { tablets } => format!("recover {tablets:?}"),

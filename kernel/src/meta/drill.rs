@@ -1,0 +1,391 @@
+//! Drills: restores whose tables are compared with the cluster, and then dropped.
+//!
+//! ```text
+//!   Start ── Create ── Restored* ── (rounds) ── (digests) ── Prove ──▶ done
+//! ```
+//!
+//! - A drill is a restore job. Its *scratch tables* have system names and never open. Every end of the job drops them.
+//! - From `Start` on, it holds the garbage floors of the tables that can still be read at its timestamp.
+//! - A target has one drill at a time, and a record of its last proof and its last failure.
+
+use super::backup::{RestoreJob, RestoreWish, Totals, undo_restore};
+use super::backup_holds::BackupHold;
+use super::job::{self, Job, JobEnd, JobKind, JobState, Origin, shortened};
+use super::limits::{DRILL_FAILURE_SHOWN_MS, DRILL_RETRY_MS, DRILL_SLACK_MS, DRILL_TARGETS_MAX};
+use super::rejection::Rejection;
+use super::reply::{Changes, Reply};
+use super::schedule::Schedule;
+use super::spec::TableKind;
+use super::state::State;
+use crate::hlc::Hlc;
+use crate::ids::{JobId, TableId};
+use borsh::{BorshDeserialize, BorshSerialize};
+use std::collections::BTreeMap;
+
+/// What a restore has if it is a drill.
+#[derive(Clone, PartialEq, Eq, Debug, Default, BorshSerialize, BorshDeserialize)]
+pub struct Drill {
+    /// The tables that the request has named; empty for all.
+    pub scope: Vec<String>,
+    /// The tables that it does not compare, by name.
+    pub skipped: BTreeMap<String, Skip>,
+}
+
+/// Why a drill does not compare a table.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub enum Skip {
+    /// It may lose rows at any time.
+    InMemory,
+    /// Its storage is gone.
+    Purged,
+    /// Its versions of that time may be collected.
+    PastRetention,
+    /// It may have lost writes since.
+    LostWrites,
+    /// Its values cannot be read, here or anywhere.
+    KeysDestroyed,
+    /// No copy of one of its tablets has answered.
+    Unavailable,
+}
+
+impl Skip {
+    /// The reason, for people.
+    #[must_use]
+    pub fn reason(self) -> &'static str {
+        match self {
+            Self::InMemory => "it is an in-memory table",
+            Self::Purged => "it was dropped or rewritten since",
+            Self::PastRetention => "its retention does not reach back to the backup",
+            Self::LostWrites => "it may have lost writes since",
+            Self::KeysDestroyed => "its keys were destroyed",
+            Self::Unavailable => "one of its tablets cannot be read in the cluster",
+        }
+    }
+}
+
+/// The drills of one target. Times are milliseconds since 1970.
+#[derive(Clone, PartialEq, Eq, Debug, Default, BorshSerialize, BorshDeserialize)]
+pub struct DrillRecord {
+    /// The interval of its schedule's drills; 0 for none.
+    pub every_ms: u64,
+    /// When that was set.
+    pub set_ms: u64,
+    /// When the last drill of all tables began.
+    pub started_ms: u64,
+    /// The last drill that has succeeded. One of some tables does not replace one of all.
+    pub proof: Option<Proof>,
+    /// Stays until a drill of all tables, or of the same ones, succeeds.
+    pub failure: Option<DrillFailure>,
+}
+
+/// A drill that has succeeded.
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub struct Proof {
+    /// Its job.
+    pub job: JobId,
+    /// When it ended.
+    pub time_ms: u64,
+    /// The timestamp that it has restored.
+    pub ts: Hlc,
+    /// The tables and rows that were equal.
+    pub totals: Totals,
+    /// What it has left out.
+    pub drill: Drill,
+}
+
+/// A drill that has failed, or could not begin.
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub struct DrillFailure {
+    /// When.
+    pub time_ms: u64,
+    /// Why.
+    pub error: String,
+    /// As [`Drill::scope`].
+    pub scope: Vec<String>,
+}
+
+/// A step of the drills of a target.
+#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
+pub enum DrillStep {
+    /// Sets the interval of the schedule's drills; 0 for none.
+    Schedule(u64),
+    /// Begins a drill. An operator's drill cancels that of the schedule.
+    Start {
+        /// It has the ids that the tables have in this cluster, and their names in the backup.
+        wish: RestoreWish,
+        /// Set for a restore to a moment.
+        timeline: Option<String>,
+        /// What is left out from the start.
+        drill: Drill,
+        /// Who wants it.
+        origin: Origin,
+    },
+    /// A drill could not begin.
+    Refuse {
+        /// Why.
+        error: String,
+        /// As [`Drill::scope`].
+        scope: Vec<String>,
+    },
+    /// All tables that were compared are equal.
+    Prove {
+        /// The drill.
+        job: JobId,
+        /// Their number and their rows.
+        totals: Totals,
+        /// The others.
+        skipped: BTreeMap<String, Skip>,
+    },
+}
+
+impl Job {
+    /// Its records, if it is a drill.
+    #[must_use]
+    pub fn drill(&self) -> Option<(&RestoreJob, &Drill)> {
+        let JobKind::Restore(restore) = &self.kind else { return None };
+        Some((restore, restore.drill.as_ref()?))
+    }
+}
+
+impl State {
+    /// The interval of the drills of the schedule at `url`; 0 for none.
+    #[must_use]
+    pub fn drill_every_ms(&self, url: &str) -> u64 {
+        self.archive.drills.get(url).filter(|_| self.schedules.contains_key(url)).map_or(0, |it| it.every_ms)
+    }
+
+    /// Whether a schedule is to begin a drill. It waits for its next backup if the last one cannot be compared.
+    #[must_use]
+    pub fn is_drill_due(&self, schedule: &Schedule, now_ms: u64) -> bool {
+        let (Some(due_ms), Some((_, ts))) = (self.drill_due_ms(schedule), &schedule.past.last) else {
+            return false;
+        };
+        if now_ms < due_ms || self.refuses_writes() || self.drill_at(&schedule.url).is_some() {
+            return false;
+        }
+        let holds = self.backup_holds(now_ms);
+        let mut tables = self.tables_for_backups().filter(|table| table.created_ms < ts.ms());
+        self.is_continuous(schedule)
+            || holds.iter().any(|hold| hold.ts == *ts)
+            || tables.all(|table| self.keeps_versions(table.id, *ts, (now_ms, &holds)))
+    }
+
+    /// Whether the scheduled drills of a target have proven nothing for two intervals.
+    #[must_use]
+    pub fn is_drill_overdue(&self, schedule: &Schedule, now_ms: u64) -> bool {
+        let Some(record) = self.archive.drills.get(&schedule.url).filter(|it| it.every_ms > 0) else {
+            return false;
+        };
+        let proven_ms =
+            record.proof.as_ref().filter(|it| it.drill.scope.is_empty()).map_or(0, |it| it.time_ms);
+        let waits = schedule.every_ms >= schedule.full_every_ms && !self.is_continuous(schedule);
+        let patience_ms = record.every_ms.saturating_mul(2).saturating_add(DRILL_SLACK_MS);
+        let patience_ms = patience_ms.saturating_add(if waits { schedule.every_ms } else { 0 });
+        !self.refuses_writes() && now_ms.saturating_sub(proven_ms.max(record.set_ms)) > patience_ms
+    }
+
+    /// The failure of a target's drills. One that no schedule will repeat expires.
+    #[must_use]
+    pub fn drill_failure(&self, url: &str, now_ms: u64) -> Option<&DrillFailure> {
+        let is_repeated = self.drill_every_ms(url) > 0 && !self.refuses_writes();
+        let failure = self.archive.drills.get(url)?.failure.as_ref();
+        failure.filter(|it| is_repeated || now_ms.saturating_sub(it.time_ms) < DRILL_FAILURE_SHOWN_MS)
+    }
+
+    /// Why a table cannot be compared with its backup at `ts`, whatever garbage collection has done.
+    #[must_use]
+    pub fn why_not_compared(&self, id: TableId, ts: Hlc) -> Option<Skip> {
+        let Some(table) = self.table(id) else { return Some(Skip::Purged) };
+        if table.spec.kind == TableKind::Memory {
+            return Some(Skip::InMemory);
+        }
+        (!self.continues_history(table, ts)).then_some(Skip::LostWrites)
+    }
+
+    /// The holds of the running drills, and of the backups for which a drill has waited.
+    pub(super) fn holds_of_drills(&self) -> impl Iterator<Item = BackupHold> {
+        let running = self.jobs_running().filter_map(Job::drill).map(|(restore, drill)| {
+            let compared = restore.wish.tables.iter().filter(|(_, name)| !drill.skipped.contains_key(name));
+            let tables = compared.map(|(id, _)| *id).chain(restore.tables.iter().copied());
+            BackupHold { ts: restore.wish.ts, tables: Some(tables.collect()), read_ts: None }
+        });
+        let awaited = self.schedules().filter(|_| !self.refuses_writes()).filter_map(|schedule| {
+            let (_, ts) = schedule.past.last.as_ref()?;
+            (self.drill_due_ms(schedule)? <= ts.ms()).then(|| self.hold_of(schedule, *ts))
+        });
+        running.chain(awaited)
+    }
+
+    fn drill_due_ms(&self, schedule: &Schedule) -> Option<u64> {
+        let record = self.archive.drills.get(&schedule.url).filter(|it| it.every_ms > 0)?;
+        let pause_ms =
+            if record.failure.is_some() { record.every_ms.min(DRILL_RETRY_MS) } else { record.every_ms };
+        Some(if record.started_ms == 0 {
+            record.set_ms
+        } else {
+            record.started_ms.saturating_add(pause_ms).max(record.set_ms)
+        })
+    }
+
+    fn is_continuous(&self, schedule: &Schedule) -> bool {
+        self.archive.timeline.as_ref().is_some_and(|timeline| timeline.url == schedule.url)
+    }
+
+    fn keeps_versions(&self, id: TableId, ts: Hlc, (now_ms, holds): (u64, &[BackupHold])) -> bool {
+        let holds_it =
+            |hold: &BackupHold| hold.ts <= ts && hold.tables.as_ref().is_none_or(|it| it.contains(&id));
+        self.table(id).is_some_and(|table| now_ms.saturating_sub(table.spec.retention_ms) < ts.ms())
+            || holds.iter().any(holds_it)
+    }
+
+    fn drill_at(&self, url: &str) -> Option<&Job> {
+        self.jobs_running().find(|job| job.drill().is_some_and(|(restore, _)| restore.wish.url == url))
+    }
+
+    /// The record of a target. A new one may replace the oldest that has no schedule.
+    fn drill_record(&mut self, url: &str) -> &mut DrillRecord {
+        let drills = &mut self.archive.drills;
+        if drills.len() >= DRILL_TARGETS_MAX && !drills.contains_key(url) {
+            let unscheduled = drills.iter().filter(|(url, _)| !self.schedules.contains_key(*url));
+            if let Some(oldest) = unscheduled.min_by_key(|(_, it)| it.started_ms).map(|(url, _)| url.clone())
+            {
+                drills.remove(&oldest);
+            }
+        }
+        drills.entry(url.to_owned()).or_default()
+    }
+
+    /// Which jobs are drills: their records do not say it when they are stored.
+    pub(super) fn drills_in_jobs(&self) -> BTreeMap<JobId, &Drill> {
+        self.jobs().chain(self.backup_attempts()).filter_map(|job| Some((job.id, job.drill()?.1))).collect()
+    }
+
+    /// Tells the records of jobs which are drills, after decoding.
+    pub(super) fn set_drills_in_jobs(&mut self, drills: &BTreeMap<JobId, Drill>) {
+        for job in self.jobs.values_mut().chain(self.attempts.values_mut()) {
+            if let JobKind::Restore(restore) = &mut job.kind {
+                restore.drill = drills.get(&job.id).cloned();
+            }
+        }
+    }
+}
+
+/// Takes the drills of the target at `url` a step further.
+pub(super) fn step(
+    state: &mut State,
+    (url, step): (&str, DrillStep),
+    time_ms: u64,
+    changes: &mut Changes,
+) -> Result<Reply, Rejection> {
+    if state.refuses_writes() {
+        return Err(Rejection::Standby);
+    }
+    super::backup::check_texts(&[url])?;
+    let reply = match step {
+        DrillStep::Schedule(every_ms) => {
+            let record = state.drill_record(url);
+            (record.every_ms, record.set_ms) = (every_ms, time_ms);
+            Reply::Done
+        }
+        DrillStep::Start { wish, timeline, drill, origin } => {
+            let job = start(state, (wish, drill), origin, time_ms, changes)?;
+            state.archive.restores.extend(timeline.map(|timeline| (job.id, timeline)));
+            Reply::Job(Box::new(job))
+        }
+        DrillStep::Refuse { error, scope } => {
+            let record = state.drill_record(url);
+            if scope.is_empty() {
+                record.started_ms = time_ms;
+            }
+            record.fail(DrillFailure { time_ms, error: shortened(error), scope });
+            Reply::Done
+        }
+        DrillStep::Prove { job, totals, skipped } => {
+            let mut proven = state.job(job).cloned().ok_or(Rejection::NoJob(job))?;
+            let is_running = proven.is_running();
+            let JobKind::Restore(restore @ RestoreJob { drill: Some(_), .. }) = &mut proven.kind else {
+                return Err(Rejection::StaleAttempt(Box::new(proven)));
+            };
+            if !is_running {
+                return Err(Rejection::JobEnded(Box::new(proven)));
+            }
+            restore.totals = totals;
+            restore.drill.get_or_insert_default().skipped = skipped;
+            undo_restore(state, restore, changes);
+            super::backup::finish(state, proven, time_ms, changes)?
+        }
+    };
+    // The holds may have changed.
+    changes.schedules = true;
+    Ok(reply)
+}
+
+fn start(
+    state: &mut State,
+    (wish, mut drill): (RestoreWish, Drill),
+    origin: Origin,
+    time_ms: u64,
+    changes: &mut Changes,
+) -> Result<Job, Rejection> {
+    wish.check()?;
+    let holds = state.backup_holds(time_ms);
+    match state.drill_at(&wish.url).cloned() {
+        Some(job) if origin == Origin::Operator && job.origin == Origin::Automatic => {
+            job::end(state, job.id, None, JobEnd::Cancelled, time_ms, changes)?;
+        }
+        Some(job) => return Err(Rejection::JobRuns(Box::new(job))),
+        None => job::check_capacity(state)?,
+    }
+    for (id, name) in &wish.tables {
+        let is_collected = !state.keeps_versions(*id, wish.ts, (time_ms, &holds));
+        let skip = state.why_not_compared(*id, wish.ts).or(is_collected.then_some(Skip::PastRetention));
+        drill.skipped.extend(skip.map(|skip| (name.clone(), skip)));
+    }
+    if drill.scope.is_empty() {
+        state.drill_record(&wish.url).started_ms = time_ms;
+    }
+    let totals = Totals { tables: wish.tables.len() as u64, ..Totals::default() };
+    let restore = RestoreJob { wish, tables: Vec::new(), totals, drill: Some(drill) };
+    Ok(job::register(state, JobKind::Restore(restore), origin, time_ms, changes))
+}
+
+/// Cancels all drills. A cluster that refuses writes has none.
+pub(super) fn cancel_all(state: &mut State, changes: &mut Changes) {
+    let drills: Vec<JobId> =
+        state.jobs_running().filter(|job| job.drill().is_some()).map(|job| job.id).collect();
+    for id in drills {
+        // A restore can be ended for as long as it runs.
+        let _ = job::end(state, id, None, JobEnd::Cancelled, 0, changes);
+    }
+}
+
+/// A job has ended.
+pub(super) fn note(state: &mut State, job: &Job) {
+    let Some((restore, drill)) = job.drill() else { return };
+    let (record, time_ms) = (state.drill_record(&restore.wish.url), job.ended_ms);
+    match job.state {
+        JobState::Done => {
+            let is_whole = drill.scope.is_empty();
+            record.failure.take_if(|failure| is_whole || failure.scope == drill.scope);
+            if is_whole || record.proof.as_ref().is_none_or(|proof| !proof.drill.scope.is_empty()) {
+                let (ts, totals, drill) = (restore.wish.ts, restore.totals, drill.clone());
+                record.proof = Some(Proof { job: job.id, time_ms, ts, totals, drill });
+            }
+        }
+        JobState::Failed => {
+            let (error, scope) = (job.error.clone().unwrap_or_default(), drill.scope.clone());
+            record.fail(DrillFailure { time_ms, error, scope });
+        }
+        JobState::Running | JobState::Cancelled => {}
+    }
+}
+
+impl DrillRecord {
+    /// After failures of different tables, only a drill of all clears the record.
+    fn fail(&mut self, mut failure: DrillFailure) {
+        if self.failure.as_ref().is_some_and(|earlier| earlier.scope != failure.scope) {
+            failure.scope.clear();
+        }
+        self.failure = Some(failure);
+    }
+}
