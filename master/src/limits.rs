@@ -374,3 +374,12 @@ pub(crate) const BACKUPS_KEPT: u32 = 7;
 
 /// The default interval between the full backups of a new schedule. It bounds the chain that a restore reads.
 pub(crate) const FULL_BACKUP_EVERY_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// Tables that a drill compares at once. A server reads two ranges at a time, and the others wait for their copies.
+pub(crate) const DRILL_TABLES_AT_ONCE: usize = 4;
+
+/// How long a drill waits for a tablet. An election or a restart takes less.
+pub(crate) const DRILL_PATIENCE: Duration = Duration::from_secs(30);
+
+/// The disk space of a drill, as a multiple of its files: a server has the fetched ones beside those of its store.
+pub(crate) const DRILL_SPACE_TIMES: u64 = 2;

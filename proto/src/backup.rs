@@ -2,7 +2,7 @@
 
 use crate::v1;
 use ebla_kernel::ids::{ServerId, TableId};
-use ebla_kernel::meta::{BackupJob, JobKind, MissingServers, RestoreJob, RoundFile};
+use ebla_kernel::meta::{BackupJob, Drill, JobKind, MissingServers, RestoreJob, RoundFile};
 use std::collections::BTreeSet;
 
 /// What a job is about, if it is a backup or a restore.
@@ -51,6 +51,7 @@ fn backup_to_wire(backup: &BackupJob) -> v1::BackupWork {
         cluster_id: String::new(),
         warnings: lack.into_iter().collect(),
         timeline: String::new(),
+        skipped_tables: Vec::new(),
         missing_server_ids: missing.into_iter().map(|server| server.0).collect(),
     }
 }
@@ -73,8 +74,18 @@ fn restore_to_wire(restore: &RestoreJob) -> v1::BackupWork {
         cluster_id: String::new(),
         warnings: Vec::new(),
         timeline: String::new(),
+        skipped_tables: restore.drill.as_ref().map(skipped_tables).unwrap_or_default(),
         missing_server_ids: Vec::new(),
     }
+}
+
+/// The tables that a drill does not compare.
+#[must_use]
+pub fn skipped_tables(drill: &Drill) -> Vec<v1::SkippedTable> {
+    let skipped = drill.skipped.iter();
+    skipped
+        .map(|(name, skip)| v1::SkippedTable { name: name.clone(), reason: skip.reason().to_owned() })
+        .collect()
 }
 
 impl From<RoundFile> for v1::RoundFile {

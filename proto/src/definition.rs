@@ -6,7 +6,7 @@ use ebla_kernel::ddl::{DdlCommit, Outcome};
 use ebla_kernel::definition::{Definition, Definitions, MARK, MIRROR, STALE_ENTRIES, TABLE};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::DdlId;
-use ebla_kernel::meta::is_system_name;
+use ebla_kernel::meta::{is_scratch_name, is_system_name};
 use ebla_kernel::shape::Shape;
 
 /// A definition for the wire.
@@ -52,10 +52,11 @@ pub fn oid(table: &v1::Table) -> u32 {
     definitions(table).oid().map_or(table.id, |oid| oid.0)
 }
 
-/// Whether a table shows that its cluster is a standby. A restore to a moment also fills mirrors, under users' names.
+/// Whether a table shows that its cluster is a standby. A restore to a moment also fills mirrors, under users' names or
+/// those of a drill.
 #[must_use]
 pub fn is_mirror(table: &v1::Table) -> bool {
-    (table.restoring_job_id == 0 || is_system_name(&table.name))
+    (table.restoring_job_id == 0 || is_system_name(&table.name) && !is_scratch_name(&table.name))
         && table.definitions.iter().any(|it| it.kind == TABLE && it.name == MIRROR)
 }
 

@@ -78,6 +78,7 @@ pub fn job_to_wire(job: &Job, copied: Option<Copied>, now_ms: u64) -> v1::Job {
         JobKind::Move(_) => v1::JobKind::Move,
         JobKind::Merge(_) => v1::JobKind::Merge,
         JobKind::Backup(_) => v1::JobKind::Backup,
+        JobKind::Restore(_) if job.drill().is_some() => v1::JobKind::Drill,
         JobKind::Restore(_) => v1::JobKind::Restore,
         JobKind::Transfer(_) => v1::JobKind::Transfer,
         JobKind::Reconfigure(_) => v1::JobKind::Reconfigure,

@@ -45,6 +45,30 @@ impl Admin {
         self.restore_begun(begun.map(|response| response.job), lost, &request.url).await
     }
 
+    /// Begins a drill: a restore into scratch tables that are compared with the cluster, and dropped. Gives the job, which
+    /// is done only if the restore is proven.
+    ///
+    /// # Errors
+    /// `JOB_CONFLICT` while the target has a drill, `WRONG_CLUSTER`, `NOT_FINALIZED`, and as [`Self::restore_backup`].
+    pub async fn drill_backup(&self, request: v1::DrillBackupRequest) -> Result<v1::Job, Error> {
+        let mut lost = false;
+        let call = |mut admin: AdminClient| {
+            let request = request.clone();
+            async move { admin.drill_backup(request).await }
+        };
+        match self.call(Kind::Order(BACKUP_TIMEOUT), &mut lost, call).await {
+            Ok(response) => response.job.ok_or_else(|| incomplete("job")),
+            // The first try may have been the one that did it.
+            Err(error) if lost && error.reason() == Reason::JobConflict => {
+                let is_it = |job: &v1::Job| {
+                    job.kind() == v1::JobKind::Drill && (request.url.is_empty() || is_of(job, &request.url))
+                };
+                self.job_begun(is_it).await?.ok_or(error)
+            }
+            Err(error) => Err(not_begun(error, lost)),
+        }
+    }
+
     /// The job of a restore from `url`, also if the answer to an earlier try was `lost`.
     pub(super) async fn restore_begun(
         &self,

@@ -3,6 +3,7 @@
 use super::{MasterKeys, Wait};
 use crate::operations::backup::{CreateBackup, RestoreBackup};
 use crate::operations::backup_list::BackupsAt;
+use crate::operations::drill::DrillBackup;
 use crate::operations::schedule::{RemoveSchedule, SetSchedule};
 use crate::operations::standby::{CreateStandby, Demote, Promote};
 use crate::parse;
@@ -15,6 +16,8 @@ pub enum Backup {
     Create(CreateBackup),
     /// Restore tables from a backup; existing tables are never changed
     Restore(RestoreBackup),
+    /// Prove a restore: restore the newest moment into scratch tables, compare them with the cluster, and drop them
+    Drill(DrillBackup),
     /// List the backups at a target; needs no cluster
     List(BackupsAt),
     /// List the continuous backups at a target, and the times that they can restore; needs no cluster

@@ -49,7 +49,8 @@ pub async fn unless_interrupted<T>(
     }
 }
 
-async fn look_until(
+/// As [`wait_until`], for a caller that handles Ctrl-C.
+pub async fn look_until(
     admin: &Admin,
     id: u64,
     patience: Patience,

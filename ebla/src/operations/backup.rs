@@ -255,7 +255,7 @@ pub async fn attempts(context: &Context, _: &Wait) -> anyhow::Result<Vec<BackupA
 #[derive(Serialize, JsonSchema)]
 pub struct BackupAttempt {
     job: u64,
-    /// `backup` or `restore`.
+    /// `backup`, `restore` or `drill`.
     kind: &'static str,
     id: String,
     url: String,
@@ -281,7 +281,7 @@ impl From<&v1::Job> for BackupAttempt {
         let work = attempt.backup.clone().unwrap_or_default();
         Self {
             job: attempt.id,
-            kind: if attempt.kind() == v1::JobKind::Restore { "restore" } else { "backup" },
+            kind: job::kind(attempt),
             id: work.backup_id,
             url: work.url,
             parent: nonempty(&work.parent_id),

@@ -1,5 +1,6 @@
 //! The state of the whole cluster: its status, masters and processes.
 
+use super::drill::DrillStatus;
 use super::flags::Wait;
 use super::schedule::Schedule;
 use super::server::Server;
@@ -47,6 +48,8 @@ pub struct Status {
     /// A stable id for each of `warnings`.
     pub warning_ids: Vec<String>,
     pub backup_schedules: Vec<Schedule>,
+    /// When a restore was last proven, for each target that has drills.
+    pub drills: Vec<DrillStatus>,
     /// Null unless the cluster is a standby, or has a continuous schedule.
     pub standby: Option<Standby>,
     members: Vec<Member>,
@@ -95,6 +98,7 @@ impl From<v1::GetStatusResponse> for Status {
                 .iter()
                 .map(|it| Schedule::new(it, continuous))
                 .collect(),
+            drills: status.drills.into_iter().map(DrillStatus::from).collect(),
             standby: status.standby.clone().map(Standby::from),
             members: status.members.iter().map(Member::from).collect(),
             transactions: None,

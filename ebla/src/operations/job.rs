@@ -90,21 +90,26 @@ pub struct Job {
     eta_s: Option<u64>,
 }
 
+/// The word for the kind of a job.
+pub fn kind(job: &v1::Job) -> &'static str {
+    match job.kind() {
+        v1::JobKind::Unspecified => "unknown",
+        v1::JobKind::Split => "split",
+        v1::JobKind::Move => "move",
+        v1::JobKind::Merge => "merge",
+        v1::JobKind::Backup => "backup",
+        v1::JobKind::Restore => "restore",
+        v1::JobKind::Drill => "drill",
+        v1::JobKind::Transfer => "transfer",
+        v1::JobKind::Reconfigure => "reconfigure",
+    }
+}
+
 impl From<&v1::Job> for Job {
     fn from(job: &v1::Job) -> Self {
-        let kind = match job.kind() {
-            v1::JobKind::Unspecified => "unknown",
-            v1::JobKind::Split => "split",
-            v1::JobKind::Move => "move",
-            v1::JobKind::Merge => "merge",
-            v1::JobKind::Backup => "backup",
-            v1::JobKind::Restore => "restore",
-            v1::JobKind::Transfer => "transfer",
-            v1::JobKind::Reconfigure => "reconfigure",
-        };
         Self {
             id: job.id,
-            kind,
+            kind: kind(job),
             state: state(job),
             by: if job.automatic { "cluster" } else { "operator" },
             tablet: nonzero(job.tablet_id),

@@ -24,7 +24,7 @@
 //! | `table.rs`, `table_create.rs`, `table_set.rs` | tables; their creation; changes of their settings |
 //! | `family.rs`, `cells.rs` | the column families of wide tables; their cells |
 //! | `tablet.rs`, `split.rs`, `balancer.rs`, `job.rs` | tablets; splits; the balancer; jobs |
-//! | `backup.rs`, `backup_list.rs`, `schedule.rs` | backups and restores; the backups at a target; schedules |
+//! | `backup.rs`, `backup_list.rs`, `schedule.rs`, `drill.rs` | backups and restores; the backups at a target; schedules; drills |
 //! | `timelines.rs`, `standby.rs` | the continuous backups at a target; standbys |
 //! | `token.rs` | access tokens and browser sessions |
 //! | `rows.rs`, `batch.rs`, `load.rs` | rows and watches; batches; files of rows |
@@ -44,6 +44,7 @@ pub mod cluster;
 pub mod commit;
 pub mod consent;
 pub mod document;
+pub mod drill;
 pub mod family;
 pub mod feed;
 mod fields;
@@ -108,6 +109,7 @@ pub static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         job::routes,
         backup_list::routes,
         backup::routes,
+        drill::routes,
         schedule::routes,
         timelines::routes,
         standby::routes,

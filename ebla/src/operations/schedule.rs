@@ -74,6 +74,12 @@ pub struct SetSchedule {
     /// Stop writing the changes of each second; this ends the timeline
     #[arg(long, conflicts_with = "continuous")]
     pub no_continuous: bool,
+    /// Interval between drills, which prove a restore as `ebla backup drill` does
+    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
+    pub drill_every: Option<Duration>,
+    /// Stop the drills
+    #[arg(long, conflicts_with = "drill_every")]
+    pub no_drill: bool,
     #[command(flatten)]
     pub consent: Consent,
     #[command(flatten)]
@@ -94,16 +100,20 @@ pub async fn loss(context: &Context, args: &SetSchedule) -> anyhow::Result<Optio
 /// `ebla backup schedule set`.
 pub async fn set(context: &Context, args: &SetSchedule) -> anyhow::Result<Schedule> {
     // In the request, 0 stands for the present value.
-    let intervals = [args.every, args.full_every].map(|interval| interval.map(whole_ms));
+    let intervals = [args.every, args.full_every, args.drill_every].map(|interval| interval.map(whole_ms));
     if intervals.contains(&Some(0)) {
-        return Err(Failure::usage("an interval between backups is at least 1s: give a longer one").into());
+        return Err(Failure::usage(
+            "an interval between backups or drills is at least 1s: give a longer one",
+        )
+        .into());
     }
     args.consent.check(loss(context, args)).await?;
-    let [every_ms, full_every_ms] = intervals.map(Option::unwrap_or_default);
+    let [every_ms, full_every_ms, drill_every_ms] = intervals.map(Option::unwrap_or_default);
     let schedule = v1::BackupSchedule {
         url: args.to.clone(),
         every_ms,
         full_every_ms,
+        drill_every_ms,
         keep: args.keep.unwrap_or(0),
         tables: args.tables.clone(),
         rate_bytes: args.rate.unwrap_or(0),
@@ -116,6 +126,7 @@ pub async fn set(context: &Context, args: &SetSchedule) -> anyhow::Result<Schedu
         all_tables: args.all_tables,
         unlimited_rate: args.no_rate,
         unencrypted: args.no_encrypt,
+        no_drill: args.no_drill,
         continuous: (args.continuous || args.no_continuous).then_some(args.continuous),
     };
     let admin = context.admin();
@@ -137,6 +148,8 @@ pub struct Schedule {
     encrypted: bool,
     /// Whether it also writes the changes of each second.
     pub continuous: bool,
+    /// The interval between drills; null for none.
+    drill_every_s: Option<f64>,
     by: String,
     last_id: Option<String>,
     last_ts: Option<String>,
@@ -155,6 +168,7 @@ impl Schedule {
             url: schedule.url.clone(),
             every_s: schedule.every_ms as f64 / 1_000.0,
             full_every_s: schedule.full_every_ms as f64 / 1_000.0,
+            drill_every_s: nonzero(schedule.drill_every_ms).map(|ms| ms as f64 / 1_000.0),
             keep: schedule.keep,
             tables: schedule.tables.clone(),
             rate: nonzero(schedule.rate_bytes),

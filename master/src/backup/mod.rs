@@ -12,6 +12,7 @@
 //! | `create.rs`, `restore.rs` | a backup and a restore, from the record of the job to its end |
 //! | `tables.rs` | which storage a backup reads |
 //! | `contents.rs` | what a restore reads: a backup, or a moment of a timeline |
+//! | `drill/` | restores that are compared with the cluster |
 //! | `timeline/` | continuous backups and standbys |
 //! | `settings.rs` | the settings of restored tables, and what differs from the backup |
 //! | `related.rs` | the sequences and foreign keys of restored tables |
@@ -26,6 +27,7 @@
 
 mod contents;
 mod create;
+pub(crate) mod drill;
 mod history;
 mod journals;
 mod keys;
@@ -51,7 +53,7 @@ use crate::limits::{BACKUP_LOOK_EVERY, BACKUP_STEP_TIMEOUT};
 use crate::service::Shared;
 use ebla_backup::{BackupError, Location, Repository};
 use ebla_kernel::ids::{JobId, Tick};
-use ebla_kernel::meta::{Command, Job, JobEnd, JobKind, JobState, Reply, Revisions};
+use ebla_kernel::meta::{Command, Job, JobEnd, JobKind, JobState, Reply, RestoreJob, Revisions};
 use ebla_proto::split::Copied;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -140,6 +142,8 @@ enum Task {
     Job(JobId),
     /// The schedule with this URL.
     Schedule(String),
+    /// The drills of that schedule.
+    Drills(String),
 }
 
 /// Keeps one task for everything that the leading master drives. Ends with the master.
@@ -160,6 +164,7 @@ pub(crate) async fn run(shared: Shared) {
         for task in wanted {
             driven.entry(task).or_insert_with_key(|task| match task {
                 Task::Job(id) => tasks.spawn(drive(shared.clone(), *id)),
+                Task::Drills(url) => tasks.spawn(drill::run_schedule(shared.clone(), url.clone())),
                 Task::Schedule(url) => tasks.spawn(schedule::run(shared.clone(), url.clone())),
             });
         }
@@ -172,7 +177,8 @@ fn wanted(shared: &Shared) -> BTreeSet<Task> {
     let state = shared.raft.view().state();
     let jobs = state.jobs_running().filter(|job| is_of_backups(job)).map(|job| Task::Job(job.id));
     let schedules = state.schedules().filter(|_| !state.refuses_writes());
-    jobs.chain(schedules.map(|schedule| Task::Schedule(schedule.url.clone()))).collect()
+    jobs.chain(schedules.flat_map(|it| [Task::Schedule(it.url.clone()), Task::Drills(it.url.clone())]))
+        .collect()
 }
 
 /// Whether a job is a backup or a restore.
@@ -188,6 +194,9 @@ async fn drive(shared: Shared, id: JobId) {
     }
     let done = match &job.kind {
         JobKind::Backup(backup) => create::run(&shared, &job, backup).await,
+        JobKind::Restore(restore @ RestoreJob { drill: Some(drill), .. }) => {
+            drill::run(&shared, &job, (restore, drill)).await
+        }
         JobKind::Restore(restore) => {
             shared.backups.timelines.listen(restore::run(&shared, &job, restore)).await
         }

@@ -295,7 +295,7 @@ async fn leave_out_unreadable(
 }
 
 /// The manifest of a backup whose chain is whole.
-async fn manifest_of(repository: &Repository, id: &str) -> Result<Manifest, ApiError> {
+pub(super) async fn manifest_of(repository: &Repository, id: &str) -> Result<Manifest, ApiError> {
     let failed = |error: BackupError| ApiError::from(&error);
     let mut manifest = repository.chain(id).await.map_err(failed)?.pop().ok_or_else(|| no_backup(id))?;
     repository.complete_settings(&mut manifest).await.map_err(failed)?;
@@ -309,7 +309,11 @@ fn foreign(Manifest { id, cluster_id, .. }: &Manifest, own: &str) -> Option<Stri
 }
 
 /// Tables of the backup by id, with the names that they get.
-fn restored(manifest: &Manifest, table: &str, new_name: &str) -> Result<Vec<(TableId, String)>, ApiError> {
+pub(super) fn restored(
+    manifest: &Manifest,
+    table: &str,
+    new_name: &str,
+) -> Result<Vec<(TableId, String)>, ApiError> {
     if manifest.tables.is_empty() {
         let hint = format!("backup {} holds no tables: there is nothing to restore", manifest.id);
         return Err(ApiError::new(Reason::TableNotFound, hint));

@@ -46,6 +46,20 @@ pub(super) async fn run(shared: &Shared, job: &Job, restore: &RestoreJob) -> Res
     let newest = &contents.newest;
     set_leader_zones(shared, &created, newest).await?;
     set_definitions(shared, &created, &contents).await?;
+    fill(shared, job, &created, &contents).await?;
+    failpoint!("restore.activate");
+    change(shared, job, RestoreStep::Activate { time_ms: shared.now_ms() }).await?;
+    failpoint!("restore.done");
+    Ok(())
+}
+
+/// Brings the rows of the backup, and then those of the rounds, into the tables.
+pub(super) async fn fill(
+    shared: &Shared,
+    job: &Job,
+    created: &RestoreJob,
+    contents: &Contents,
+) -> Result<(), Stop> {
     let is_imported = |table: &TableId| {
         shared
             .raft
@@ -56,17 +70,14 @@ pub(super) async fn run(shared: &Shared, job: &Job, restore: &RestoreJob) -> Res
             .is_some_and(|it| it != MirrorState::Importing)
     };
     if !created.tables.iter().any(is_imported) {
-        import_all(shared, job, &created, &contents).await?;
+        import_all(shared, job, created, contents).await?;
     }
     if let Some(moment) = &contents.moment {
         if !created.tables.iter().any(is_imported) {
             change(shared, job, RestoreStep::Imported).await?;
         }
-        timeline::replay_moment(shared, job.id, &created, moment).await.map_err(Stop::Failed)?;
+        timeline::replay_moment(shared, job.id, created, moment).await.map_err(Stop::Failed)?;
     }
-    failpoint!("restore.activate");
-    change(shared, job, RestoreStep::Activate { time_ms: shared.now_ms() }).await?;
-    failpoint!("restore.done");
     Ok(())
 }
 
@@ -100,7 +111,7 @@ async fn change(shared: &Shared, job: &Job, step_to: RestoreStep) -> Result<Job,
 }
 
 /// Finds what is wrong before anything is touched. Gives the timestamp of a damaged backup, and its damage.
-async fn check(
+pub(super) async fn check(
     shared: &Shared,
     job: &Job,
     restore: &RestoreJob,
@@ -183,7 +194,7 @@ impl Pace for Checking<'_> {
 }
 
 /// Creates the tables, cut as they were. Clients can neither read nor write them yet.
-async fn create(
+pub(super) async fn create(
     shared: &Shared,
     job: &Job,
     restore: &RestoreJob,

@@ -8,7 +8,7 @@ use ebla_backup::{BackupError, Repository};
 use ebla_kernel::backup::retention::{Kept, deletable};
 use ebla_kernel::backup::schedule::{Due, due};
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::meta::{Command, JobKind, Schedule, SchedulePast, is_built_in_namespace};
+use ebla_kernel::meta::{Command, JobKind, Schedule, SchedulePast, State, is_built_in_namespace};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{self, CreateBackupRequest};
 use std::collections::BTreeSet;
@@ -173,7 +173,7 @@ fn is_being_restored(shared: &Shared, backup: &str) -> bool {
 }
 
 /// A schedule for the wire, as it stands at wall time `now_ms`.
-pub(crate) fn schedule_to_wire(schedule: &Schedule, now_ms: u64) -> v1::BackupSchedule {
+pub(crate) fn schedule_to_wire(state: &State, schedule: &Schedule, now_ms: u64) -> v1::BackupSchedule {
     let next_ms = match due(now_ms, schedule.rhythm(), schedule.so_far()) {
         Due::Later(at_ms) => at_ms,
         Due::Full | Due::Incremental(_) => now_ms,
@@ -192,6 +192,7 @@ pub(crate) fn schedule_to_wire(schedule: &Schedule, now_ms: u64) -> v1::BackupSc
         last_ts: last_ts.0,
         started_ms: schedule.past.started_ms.unwrap_or(0),
         next_ms,
+        drill_every_ms: state.drill_every_ms(&schedule.url),
         failures: schedule.past.failures,
         error: schedule.past.error.clone().unwrap_or_default(),
     }

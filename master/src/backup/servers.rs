@@ -37,12 +37,16 @@ pub(super) fn cluster_id(shared: &Shared) -> String {
 }
 
 pub(super) async fn client(shared: &Shared, server: ServerId) -> Result<BackupServiceClient<Line>, String> {
+    line(shared, server).await.map(BackupServiceClient::new)
+}
+
+pub(super) async fn line(shared: &Shared, server: ServerId) -> Result<Line, String> {
     let address = shared.raft.view().state().server(server).map(|server| server.address.clone());
     let address = address.ok_or_else(|| format!("server {} is gone", server.0))?;
     let endpoint = endpoint(&address).map_err(|error| error.to_string())?;
     let connected = timeout(BACKUP_CONNECT_TIMEOUT, shared.transport.connect(&endpoint)).await;
     let line = connected.map_err(|_| format!("the server at {address} does not answer"))?;
-    Ok(BackupServiceClient::new(line.map_err(|error| format!("the server at {address}: {error}"))?))
+    line.map_err(|error| format!("the server at {address}: {error}"))
 }
 
 /// The check of a target.

@@ -2,14 +2,16 @@
 
 use super::Shared;
 use super::answers::{no_table, unexpected};
+use crate::backup::drill;
 use crate::backup::timeline::{self, WantedMoment};
 use crate::backup::{
     Restoring, create_backup, is_of_backups, key_of, one_url, restore_backup, schedule_to_wire, wire_schedule,
 };
 use crate::limits::{BACKUPS_KEPT, FULL_BACKUP_EVERY_MS};
 use ebla_kernel::hlc::Hlc;
+use ebla_kernel::limits::BACKUP_EVERY_MS_MIN;
 use ebla_kernel::meta::{
-    BackupWish, Command, Job, RefusedWish, Rejection, Reply, RestoreWish, Schedule, State,
+    BackupWish, ClusterVersion, Command, Job, RefusedWish, Rejection, Reply, RestoreWish, Schedule, State,
     is_built_in_namespace, is_system_name,
 };
 use ebla_proto::error::{ApiError, Reason};
@@ -60,6 +62,17 @@ pub(super) async fn restore(
         }
         Err(error) => Err(noted(shared, wish, started_ms, error).await),
     }
+}
+
+/// Begins a drill.
+pub(super) async fn drill(
+    shared: &Shared,
+    request: v1::DrillBackupRequest,
+) -> Result<v1::DrillBackupResponse, ApiError> {
+    let (job, warnings) = drill::drill_backup(shared, request).await?;
+    let mut job = wire(shared, &job);
+    job.backup.get_or_insert_default().warnings = warnings;
+    Ok(v1::DrillBackupResponse { job: Some(job) })
 }
 
 /// What a request asked for, without what only a look at the target tells.
@@ -129,6 +142,10 @@ pub(super) async fn set_schedule(
     let url = one_url(&named.url)?;
     let present = all(&shared.raft.view().state(), 0).into_iter().find(|schedule| schedule.url == url);
     let wanted = completed(&request, present.as_ref())?;
+    let drill_every_ms = wanted.drill_every_ms;
+    if drill_every_ms > 0 && shared.raft.view().state().cluster_version() < ClusterVersion::SIXTH {
+        return Err(Rejection::NeedsVersion(ClusterVersion::SIXTH).into());
+    }
     let encrypts_by_default =
         present.is_none() && !request.unencrypted && key_of(&wanted.url, true).await.is_ok();
     let key_id = key_of(&wanted.url, wanted.encrypted || encrypts_by_default).await?;
@@ -139,9 +156,9 @@ pub(super) async fn set_schedule(
         Some(false) if has_timeline => end_timeline(shared, schedule).await?,
         Some(false) | None => propose(shared, Command::SetSchedule { schedule: Box::new(schedule) }).await?,
     }
-    let state = shared.raft.view().state();
-    let set = state.schedules().find(|schedule| schedule.url == url);
-    Ok(SetBackupScheduleResponse { schedule: set.map(|it| schedule_to_wire(it, shared.now_ms())) })
+    drill::set_interval(shared, &url, drill_every_ms).await?;
+    let schedules = all(&shared.raft.view().state(), shared.now_ms());
+    Ok(SetBackupScheduleResponse { schedule: schedules.into_iter().find(|schedule| schedule.url == url) })
 }
 
 /// The schedule of a request, with the `present` settings or the defaults for those that it does not name.
@@ -154,6 +171,7 @@ fn completed(
     if request.all_tables && !named.tables.is_empty()
         || request.unlimited_rate && named.rate_bytes > 0
         || request.unencrypted && named.encrypted
+        || request.no_drill && named.drill_every_ms > 0
     {
         return refuse("the request both sets a setting and turns it off: leave one out");
     }
@@ -163,6 +181,9 @@ fn completed(
     }
     if present.is_none() && named.every_ms == 0 {
         return refuse("the target has no schedule yet: give --every");
+    }
+    if (1..BACKUP_EVERY_MS_MIN).contains(&named.drill_every_ms) {
+        return refuse("an interval between drills is at least 1s: give a longer one");
     }
     let defaults =
         v1::BackupSchedule { full_every_ms: FULL_BACKUP_EVERY_MS, keep: BACKUPS_KEPT, ..Default::default() };
@@ -177,6 +198,7 @@ fn completed(
         tables: if keeps_tables { &present.tables } else { &named.tables }.clone(),
         rate_bytes: if request.unlimited_rate { 0 } else { or(named.rate_bytes, present.rate_bytes) },
         encrypted: named.encrypted || present.encrypted && !request.unencrypted,
+        drill_every_ms: if request.no_drill { 0 } else { or(named.drill_every_ms, present.drill_every_ms) },
         ..named
     })
 }
@@ -232,5 +254,5 @@ pub(super) async fn schedules(shared: &Shared) -> Result<ListBackupSchedulesResp
 
 /// Every schedule, as this master knows it.
 pub(super) fn all(state: &State, now_ms: u64) -> Vec<v1::BackupSchedule> {
-    state.schedules().map(|schedule| schedule_to_wire(schedule, now_ms)).collect()
+    state.schedules().map(|schedule| schedule_to_wire(state, schedule, now_ms)).collect()
 }

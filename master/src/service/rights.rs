@@ -434,6 +434,16 @@ impl Named for v1::CreateBackupRequest {
     }
 }
 
+impl Named for v1::DrillBackupRequest {
+    fn object(&self) -> String {
+        backup_of(&self.tables, &self.url)
+    }
+
+    fn needs<'a>(&'a self, _: &'a State) -> Vec<(Action, Object<'a>)> {
+        backup(&self.tables)
+    }
+}
+
 impl Named for v1::SetBackupScheduleRequest {
     fn object(&self) -> String {
         self.schedule.as_ref().map(|it| backup_of(&it.tables, &it.url)).unwrap_or_default()

@@ -5,7 +5,7 @@ use super::dead_servers::{undelivered, way_out};
 use super::leaving_servers::names;
 use super::tablet_faults::{TabletFaults, awaited};
 use super::warning::{Warning, WarningId};
-use crate::backup::timeline;
+use crate::backup::{drill, timeline};
 use crate::liveness::Unfolded;
 use ebla_kernel::ids::{ServerId, TabletId};
 use ebla_kernel::meta::{JobKind, Origin, Server, State, Table, TableRole, Tablet};
@@ -182,6 +182,7 @@ pub(super) fn status(shared: &Shared, state: &State) -> v1::GetStatusResponse {
         warning_ids: warnings.iter().map(|warning| warning.id.as_str().to_owned()).collect(),
         warnings: warnings.into_iter().map(|warning| warning.text).collect(),
         backup_schedules: super::backup::all(state, shared.now_ms()),
+        drills: drill::statuses(state, shared.now_ms()),
         servers: servers(shared, state),
         cluster_version: state.cluster_version().0,
         members: super::upgrade::members(shared, state),
@@ -221,6 +222,7 @@ pub(super) fn warnings(shared: &Shared, state: &State, faults: &TabletFaults) ->
     warnings.extend(super::keys::warnings(shared, state));
     warnings.extend(super::upgrade::warning(shared, state));
     warnings.extend(timeline::warnings(shared, state));
+    warnings.extend(drill::warnings(state, shared.now_ms()));
     if state.balancer_paused() {
         let text = "the balancer is paused: resume it with `ebla balancer resume`";
         warnings.push(WarningId::BalancerPaused.says(text));

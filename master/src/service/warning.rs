@@ -107,6 +107,10 @@ warnings! {
     StandbyLags = "standby-lags";
     /// Another cluster was promoted, and this one still takes writes.
     TimelineForked = "timeline-forked";
+    /// A drill could not prove a restore.
+    DrillFailed = "drill-failed";
+    /// The drills of a schedule have proven nothing for two intervals.
+    DrillOverdue = "drill-overdue";
 }
 
 impl WarningId {

@@ -18,6 +18,7 @@ pub(crate) async fn keep(shared: Shared) {
         let leads = counts.is_some();
         if leads || has_led {
             tell(&counts.unwrap_or_default());
+            crate::backup::drill::set_metric(&shared);
         }
         has_led = leads;
         tokio::time::sleep(WARNINGS_COUNTED_EVERY.max(begun.elapsed() * WARNINGS_REST_TIMES)).await;

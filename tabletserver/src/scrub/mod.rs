@@ -42,7 +42,7 @@ use crate::tablets::TabletHandle;
 use arc_swap::ArcSwap;
 use ebla_backup::background;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::ids::ReplicaId;
+use ebla_kernel::ids::{ReplicaId, TabletId};
 use ebla_kernel::range::KeyRange;
 use ebla_proto::error::{ApiError, Reason};
 use std::sync::Arc;
@@ -83,6 +83,32 @@ impl Scrub {
         at: Hlc,
         bytes_max: u64,
     ) -> Result<Sight, ApiError> {
+        let spec =
+            LookSpec { table: tablet.table, hashed_as: tablet.table, range: range.clone(), at, bytes_max };
+        self.read(tablet, spec, Some(tablet.id).filter(|_| range.start() == tablet.range.start())).await
+    }
+
+    /// As [`Self::look`], for a drill. Its timestamp is old, so an earlier retention may have let versions go.
+    ///
+    /// # Errors
+    /// As [`Self::look`].
+    pub async fn look_back(&self, tablet: &Arc<TabletHandle>, spec: LookSpec) -> Result<Sight, ApiError> {
+        let routes = self.node.routes.now();
+        let live = routes.table_of(tablet.table).filter(|info| info.table.restoring_job_id == 0);
+        if live.is_some_and(|table| spec.at < self.node.complete_from(table)) {
+            return Err(collected());
+        }
+        self.read(tablet, spec, None).await
+    }
+
+    /// Also checks the log of the tablet `checked`.
+    async fn read(
+        &self,
+        tablet: &Arc<TabletHandle>,
+        spec: LookSpec,
+        checked: Option<TabletId>,
+    ) -> Result<Sight, ApiError> {
+        let at = spec.at;
         // First, because garbage collection continues while this waits.
         let _pin = self.node.pins.pin(tablet.table, PinKind::Revocable, at);
         self.check_kept(tablet, at)?;
@@ -90,8 +116,6 @@ impl Scrub {
         let _turn = self.reads.acquire().await.map_err(|error| failed(&error))?;
         let (store, log_check) = (Arc::clone(&self.node.reader.store), Arc::clone(&self.log_check));
         let oplog = Arc::clone(&self.oplog);
-        let checked = Some(tablet.id).filter(|_| range.start() == tablet.range.start());
-        let spec = LookSpec { table: tablet.table, range: range.clone(), at, bytes_max };
         let work = move || {
             if let Some(tablet) = checked {
                 log_check.run(&oplog, tablet);
@@ -106,12 +130,13 @@ impl Scrub {
     }
 
     fn check_kept(&self, tablet: &TabletHandle, at: Hlc) -> Result<(), ApiError> {
-        if self.node.floors.can_read(tablet.table, at) {
-            return Ok(());
-        }
-        let hint = "the rows of that time are no longer kept: compare them at a later one";
-        Err(ApiError::new(Reason::TimestampOutOfRange, hint))
+        if self.node.floors.can_read(tablet.table, at) { Ok(()) } else { Err(collected()) }
     }
+}
+
+fn collected() -> ApiError {
+    let hint = "the rows of that time are no longer kept: compare them at a later one";
+    ApiError::new(Reason::TimestampOutOfRange, hint)
 }
 
 /// Kept for each tablet: the copies for which a person has to decide.

@@ -1,11 +1,13 @@
 //! `VerifyService`: compares the copies of a tablet for people. `DigestService`: digests of a copy here, for
-//! the server that compares. The work is in `scrub/`.
+//! the server or the master that compares. The work is in `scrub/`.
 
 use super::rights::table_name;
 use crate::scrub::{Compared, Comparison, Scrub, limits};
-use crate::store::digest::Sight;
+use crate::store::digest::{LookSpec, Sight};
+use crate::tablets::TabletHandle;
+use bytes::Bytes;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::ids::{ReplicaId, ServerId, TabletId};
+use ebla_kernel::ids::{ReplicaId, ServerId, TableId, TabletId};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::scrub::Finding;
 use ebla_proto::access::{Action, Caller, Keys, Object};
@@ -144,6 +146,19 @@ fn range_to_wire(range: &KeyRange) -> v1::DamagedRange {
     v1::DamagedRange { start: range.start().clone(), end: range.end().cloned().unwrap_or_default() }
 }
 
+/// The range of a request, and the copy that has it.
+fn covered(
+    tablet: Option<Arc<TabletHandle>>,
+    start: Bytes,
+    end: Bytes,
+) -> Result<(KeyRange, Arc<TabletHandle>), ApiError> {
+    let range = KeyRange::new(start, non_empty(end)).ok();
+    let known = range.zip(tablet).filter(|(range, tablet)| tablet.range.covers(range));
+    known.ok_or_else(|| {
+        ApiError::new(Reason::StaleRoute, "its server no longer has this copy with these keys")
+    })
+}
+
 #[ebla_service::service]
 impl DigestService for Digest {
     async fn digest_range(
@@ -155,12 +170,7 @@ impl DigestService for Digest {
         node.peers.check_greeting(&request.greeting.unwrap_or_default())?;
         let tablet = node.directory.load().tablet(TabletId(request.tablet_id)).map(Arc::clone);
         let tablet = tablet.filter(|tablet| tablet.replica == ReplicaId(request.replica_id));
-        let range = KeyRange::new(request.start, non_empty(request.end)).ok();
-        let known =
-            tablet.and_then(|tablet| Some((range.filter(|range| tablet.range.covers(range))?, tablet)));
-        let (range, tablet) = known.ok_or_else(|| {
-            ApiError::new(Reason::StaleRoute, "its server no longer has this copy with these keys")
-        })?;
+        let (range, tablet) = covered(tablet, request.start, request.end)?;
         let response = match self.scrub.look(&tablet, &range, Hlc(request.at_ts), u64::MAX).await? {
             Sight::Rows(seen) => v1::DigestRangeResponse {
                 rows: seen.digest.rows,
@@ -175,6 +185,27 @@ impl DigestService for Digest {
             },
         };
         Ok(Response::new(response))
+    }
+
+    async fn digest_piece(
+        &self,
+        request: Request<v1::DigestPieceRequest>,
+    ) -> Result<Response<v1::DigestPieceResponse>, Status> {
+        let (request, node) = (request.into_inner(), &self.scrub.node);
+        let is_own = node.peers.identity().is_some_and(|own| own.cluster_id == request.cluster_id);
+        let tablet = node.directory.load().tablet(TabletId(request.tablet_id)).map(Arc::clone);
+        let (range, tablet) = covered(tablet.filter(|_| is_own), request.start, request.end)?;
+        let bytes_max = if request.may_end_early { limits::PIECE_BYTES } else { u64::MAX };
+        let (hashed_as, at) = (TableId(request.as_table_id), Hlc(request.at_ts));
+        let spec = LookSpec { table: tablet.table, hashed_as, range, at, bytes_max };
+        match self.scrub.look_back(&tablet, spec).await? {
+            Sight::Rows(seen) => Ok(Response::new(v1::DigestPieceResponse {
+                rows: seen.digest.rows,
+                hash: seen.digest.hash.to_be_bytes().to_vec().into(),
+                next: seen.next.unwrap_or_default(),
+            })),
+            Sight::Damaged { what, .. } => Err(ApiError::new(Reason::Corrupt, what).into()),
+        }
     }
 
     async fn compare_soon(

@@ -24,6 +24,8 @@ use xxhash_rust::xxh3::Xxh3;
 pub struct LookSpec {
     /// The table.
     pub table: TableId,
+    /// The table whose id is hashed in the stored keys, so that the digests of two tables can be equal.
+    pub hashed_as: TableId,
     /// The rows.
     pub range: KeyRange,
     /// The timestamp of the read.
@@ -110,8 +112,9 @@ impl Walk {
             let stored_value = cursor.checked_value()?;
             self.bytes += (stored_key.len() + stored_value.len()) as u64;
             if ts <= spec.at && self.live.take(stored_key, stored_value)? {
-                self.add(stored_key);
-                self.add(stored_value);
+                let table = spec.hashed_as.0.to_be_bytes();
+                self.add(&table, stored_key.get(table.len()..).unwrap_or_default());
+                self.add(&[], stored_value);
             }
             cursor.step();
         }
@@ -123,9 +126,10 @@ impl Walk {
         self.row.strip_prefix(prefix).is_some_and(|ts| ts.len() == key::TS_BYTES)
     }
 
-    fn add(&mut self, bytes: &[u8]) {
-        self.hash.update(&(bytes.len() as u64).to_be_bytes());
-        self.hash.update(bytes);
+    fn add(&mut self, head: &[u8], rest: &[u8]) {
+        self.hash.update(&((head.len() + rest.len()) as u64).to_be_bytes());
+        self.hash.update(head);
+        self.hash.update(rest);
     }
 }
 

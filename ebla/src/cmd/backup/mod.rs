@@ -1,6 +1,6 @@
 //! `ebla backup`: backups of tables in a directory or a bucket.
 //!
-//! One file per command: `create.rs`, `restore.rs`, `list.rs`, `describe.rs`, `verify.rs`, `prune.rs`,
+//! One file per command: `create.rs`, `restore.rs`, `drill.rs`, `list.rs`, `describe.rs`, `verify.rs`, `prune.rs`,
 //! `schedule.rs`, `timelines.rs`, and `attempts.rs` for `ebla backup log`.
 //! `sample.rs` compares rows for `verify --sample`.
 //! `buckets.rs` checks that files have their chunks.
@@ -9,6 +9,7 @@ mod attempts;
 mod buckets;
 mod create;
 mod describe;
+mod drill;
 mod list;
 mod prune;
 mod restore;
@@ -26,6 +27,7 @@ pub async fn run(global: &Global, command: Backup) -> anyhow::Result<ExitCode> {
     match command {
         Backup::Create(args) => create::run(global, args).await?,
         Backup::Restore(args) => restore::run(global, args).await?,
+        Backup::Drill(args) => drill::run(global, args).await?,
         Backup::List(at) => list::run(global, at).await?,
         Backup::Timelines(at) => timelines::run(global, at).await?,
         Backup::Describe(args) => describe::run(global, args).await?,

@@ -4,8 +4,18 @@ use crate::cli::{Global, Schedule};
 use crate::cmd::{consent, context, output};
 use crate::operations::schedule;
 
-const COLUMNS: [&str; 9] =
-    ["url", "every_s", "full_every_s", "keep", "continuous", "last_id", "next", "failures", "error"];
+const COLUMNS: [&str; 10] = [
+    "url",
+    "every_s",
+    "full_every_s",
+    "keep",
+    "continuous",
+    "drill_every_s",
+    "last_id",
+    "next",
+    "failures",
+    "error",
+];
 
 /// Sets, shows or removes schedules.
 pub async fn run(global: &Global, command: Schedule) -> anyhow::Result<()> {

@@ -8,7 +8,7 @@ use crate::store::scan::Order;
 use xxhash_rust::xxh3::xxh3_64;
 
 fn spec(range: KeyRange, time: u64, bytes_max: u64) -> LookSpec {
-    LookSpec { table: TABLE, range, at: at(time), bytes_max }
+    LookSpec { table: TABLE, hashed_as: TABLE, range, at: at(time), bytes_max }
 }
 
 fn seen(store: &dyn Store, range: KeyRange, time: u64, bytes_max: u64) -> Seen {
