@@ -82,6 +82,12 @@ impl Coverage {
         self.missing.first().map(|(table, _)| *table)
     }
 
+    /// All such tables.
+    #[must_use]
+    pub fn missing_tables(&self) -> BTreeSet<TableId> {
+        self.missing.iter().map(|(table, _)| *table).collect()
+    }
+
     /// Takes the missing keys that have a leader. Give the orders back to [`Self::answered`].
     pub fn plan(&mut self, state: &State) -> BTreeMap<ServerId, Orders> {
         let (mut orders, empty) = (BTreeMap::new(), || Orders { version: state.version(), list: Vec::new() });
