@@ -59,11 +59,17 @@ pub(super) async fn check_known(context: &Context, target: &String) -> anyhow::R
 pub async fn read(url: &str, warn: impl Fn(&str)) -> Result<Vec<Backup>, BackupError> {
     let repository = repository(url).await?;
     let mut inventory = repository.inventory().await?;
+    let current = repository.own_key().map(ebla_backup::Key::id).unwrap_or_default();
+    let mut round_keys = repository.heads().await?.round_keys(&inventory, &current);
     let mut listing = Listing::new(repository);
     let mut backups = Vec::new();
     for id in inventory.ids() {
         if let Some(manifest) = inventory.manifest(&id) {
-            let mut backup = Backup { key_ids: Some(listing.note_keys(manifest).clone()), ..manifest.into() };
+            let key_ids = listing.note_keys(manifest) | &round_keys.remove(&id).unwrap_or_default();
+            let mut backup = Backup { key_ids: Some(key_ids), ..manifest.into() };
+            for name in manifest.lacks.values() {
+                warn(&format!("warning: backup {id} lacks table {name}, which was unavailable"));
+            }
             if let Some((state, why)) = listing.fault(&inventory, manifest).await? {
                 // A schedule may have deleted it meanwhile.
                 if matches!(listing.repository.manifest_if_there(&id).await, Ok(None)) {

@@ -1,10 +1,12 @@
 //! Keeps a target open between rounds. They come every second, and a bucket's client takes long to set up.
 
+use crate::key::keys_of_environment;
 use crate::{BackupError, Location, Repository};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
-/// A changed key file takes effect after this time.
+/// Changed settings of a bucket take effect after this time.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
 /// The target that was opened last, with its URL and the time.
@@ -12,7 +14,7 @@ const KEPT_FOR: Duration = Duration::from_secs(10);
 pub struct LastTarget(Mutex<Option<(String, Repository, Instant)>>);
 
 impl LastTarget {
-    /// Opens a target, unless it was opened recently.
+    /// Opens a target, unless it was opened recently. The backup keys are read each time.
     ///
     /// # Errors
     /// As [`Location::parse`] and [`Repository::open`].
@@ -21,7 +23,7 @@ impl LastTarget {
         if let Some((_, repository, _)) =
             last.as_ref().filter(|(known, _, at)| known == url && at.elapsed() < KEPT_FOR)
         {
-            return Ok(repository.clone());
+            return Ok(Repository::new(Arc::clone(repository.target()), keys_of_environment()?));
         }
         let repository = Repository::open(&Location::parse(url)?).await?;
         *last = Some((url.to_owned(), repository.clone(), Instant::now()));

@@ -28,6 +28,7 @@
 //! | `encryption.rs`, `key.rs`, `sealed.rs` | encrypted files and their keys; the encrypted parts of manifests |
 //! | `chain.rs`, `coverage.rs`, `check.rs` | whether backups fit each other, parts make a table, files are intact |
 //! | `prune.rs`, `sign.rs` | what no backup needs; signs of life of a backup that is being made |
+//! | `partial.rs` | backups that lack unavailable tables, and those that still have them |
 //! | `pace.rs`, `rate.rs`, `background.rs`, `moved.rs` | the rate of transfers, or their part of a core; their progress |
 //! | `table_keys.rs`, `metadata.rs` | keys of encrypted tables; the masters' metadata |
 //! | `scratch.rs`, `hex.rs` | directories for temporary files; bytes in JSON |
@@ -51,6 +52,7 @@ mod metadata;
 mod moved;
 mod names;
 mod pace;
+mod partial;
 mod prune;
 mod rate;
 mod repository;

@@ -132,3 +132,6 @@ pub const HEAD_GAPS_MAX: usize = 1_000;
 
 /// A source that has stored no round for so long has stopped. An idle one stores a round every 10 s.
 pub const SOURCE_SILENCE_MS: u64 = 30_000;
+
+/// A source rewrites its head every minute. One that has missed that twice is taken for lost.
+pub const HEAD_SILENCE_MS: u64 = 120_000;

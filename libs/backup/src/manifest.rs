@@ -6,6 +6,7 @@ use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::range::{InvertedRange, KeyRange};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::iter::Sum;
 
 /// Version of manifests and parts. A newer one is refused with its number.
@@ -50,6 +51,9 @@ pub struct Manifest {
     /// Set if a restore to a moment can begin with it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeline: Option<BaseOf>,
+    /// The names of the tables of its schedule that it lacks, by their ids.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lacks: BTreeMap<u32, String>,
 }
 
 /// The place of a backup in a timeline.

@@ -142,11 +142,10 @@ pub(crate) fn table_keys(cluster_id: &str, table: TableId) -> Result<String, Bac
     if is_hex(cluster_id, 32) { Ok(place) } else { Err(BackupError::damaged(&place, "names no cluster")) }
 }
 
-/// The table whose keys have this name, if it is one of the cluster.
-pub(crate) fn table_of_keys(name: &str, cluster_id: &str) -> Option<TableId> {
-    let table =
-        name.strip_prefix(KEYS)?.strip_prefix(cluster_id)?.strip_prefix('-')?.strip_suffix(".json")?;
-    table.parse().ok().map(TableId)
+/// The cluster and the table whose keys have this name.
+pub(crate) fn place_of_keys(name: &str) -> Option<(String, TableId)> {
+    let (cluster_id, table) = name.strip_prefix(KEYS)?.strip_suffix(".json")?.split_once('-')?;
+    is_hex(cluster_id, 32).then_some((cluster_id.to_owned(), TableId(table.parse().ok()?)))
 }
 
 /// How a file is called where it is encrypted, wherever the backups lie.

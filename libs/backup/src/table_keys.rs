@@ -2,7 +2,8 @@
 //! table, `keys/CLUSTER-TABLE.json`, for all backups of the table there.
 //!
 //! They lie beside the backups, not in their manifests. So the keys of a table can be destroyed: without
-//! this file the table's values cannot be read in any backup, while all other tables stay whole.
+//! this file the table's values cannot be read in any backup, while all other tables stay whole. A target that
+//! denies deletes gets an empty file in its place.
 
 use crate::document;
 use crate::error::BackupError;
@@ -10,6 +11,8 @@ use crate::limits::KEYS_BYTES_MAX;
 use crate::manifest::{MANIFEST_FORMAT, Manifest};
 use crate::names;
 use crate::repository::Repository;
+use crate::target::TargetError;
+use bytes::Bytes;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::WrappedKey;
 use serde::{Deserialize, Serialize};
@@ -17,8 +20,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const KEYS: &str = "keys";
 
-/// For each encrypted table, the cluster and the oid that name its keys at the target.
-pub type KeyPlaces = BTreeMap<TableId, (String, TableId)>;
+/// The cluster and the oid that name the keys of a table at the target.
+pub type KeyPlace = (String, TableId);
+
+/// By encrypted table.
+pub type KeyPlaces = BTreeMap<TableId, KeyPlace>;
 
 impl Manifest {
     /// Where the keys of its tables are.
@@ -73,13 +79,30 @@ impl Repository {
     /// As the target says. `NoBackup` when neither backups nor keys lie there: a directory looks so while its
     /// file system is not mounted, and the keys are still there.
     pub async fn remove_table_keys(&self, cluster_id: &str, table: TableId) -> Result<(), BackupError> {
-        let place = names::table_keys(cluster_id, table)?;
         let has_backups = !self.target().list_directories(names::BACKUPS).await?.is_empty();
         if !has_backups && self.target().list(names::KEYS).await?.is_empty() {
             let hint = "there are no backups here: mount the file system of the target, if it has one";
             return Err(BackupError::NoBackup(hint.to_owned()));
         }
-        Ok(self.target().delete(&[place]).await?)
+        self.put_table_keys(cluster_id, table, &[]).await
+    }
+
+    /// Does not take the target's word for a delete.
+    async fn erase(&self, place: &str) -> Result<(), BackupError> {
+        match self.target().delete(&[place.to_owned()]).await {
+            Ok(()) | Err(TargetError::Refused(_)) => {}
+            Err(error) => return Err(error.into()),
+        }
+        if self.get_if_there(place, KEYS_BYTES_MAX).await?.is_some_and(|bytes| !bytes.is_empty()) {
+            self.target().put(place, Bytes::new()).await?;
+        }
+        Ok(())
+    }
+
+    /// The places of all keys that are there.
+    pub(crate) async fn key_files(&self) -> Result<BTreeSet<KeyPlace>, BackupError> {
+        let listed = self.target().list(names::KEYS).await?;
+        Ok(listed.iter().filter(|it| it.bytes > 0).filter_map(|it| names::place_of_keys(&it.name)).collect())
     }
 
     /// Puts the keys of a table in the place of those that are there; without any, these are removed.
@@ -94,7 +117,7 @@ impl Repository {
     ) -> Result<(), BackupError> {
         let place = names::table_keys(cluster_id, table)?;
         if keys.is_empty() {
-            return Ok(self.target().delete(&[place]).await?);
+            return self.erase(&place).await;
         }
         let keys = keys.iter().map(StoredKey::from).collect();
         let stored =
@@ -107,8 +130,13 @@ impl Repository {
     /// # Errors
     /// As the target says.
     pub async fn tables_with_keys(&self, cluster_id: &str) -> Result<BTreeSet<TableId>, BackupError> {
-        let listed = self.target().list(names::KEYS).await?;
-        Ok(listed.iter().filter_map(|listed| names::table_of_keys(&listed.name, cluster_id)).collect())
+        Ok(self
+            .key_files()
+            .await?
+            .into_iter()
+            .filter(|(of, _)| of == cluster_id)
+            .map(|(_, oid)| oid)
+            .collect())
     }
 
     /// Those of the places that have no keys.
@@ -129,7 +157,8 @@ impl Repository {
     /// `Damaged`, `NewerFormat`, and as the target says.
     pub async fn table_keys(&self, cluster_id: &str, table: TableId) -> Result<Vec<WrappedKey>, BackupError> {
         let place = names::table_keys(cluster_id, table)?;
-        let Some(bytes) = self.get_if_there(&place, KEYS_BYTES_MAX).await? else { return Ok(Vec::new()) };
+        let bytes = self.get_if_there(&place, KEYS_BYTES_MAX).await?;
+        let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else { return Ok(Vec::new()) };
         let stored: Stored = document::read(KEYS, &place, &bytes)?;
         if (stored.cluster_id.as_str(), stored.table) != (cluster_id, table.0) {
             return Err(BackupError::damaged(&place, "belongs to another table"));

@@ -5,7 +5,7 @@ use super::journals::deliver;
 use super::orders::{Heard, Orders};
 use super::revisions::{check_no_gap, table_at};
 use super::servers::{Sight, cluster_id, connected, export, probe, release};
-use super::{Stop, keys, open, step};
+use super::{Stop, keys, open, outage, step};
 use crate::limits::{BACKUP_MANIFEST_TRIES, BACKUP_PLAN_EVERY, BACKUP_SIGN_TIMEOUT};
 use crate::liveness::Counted;
 use crate::service::{Shared, clock_warnings};
@@ -384,6 +384,7 @@ fn manifest(
                 tables.iter().filter(|it| it.encrypted).map(|it| it.id).filter(lacks_keys).collect();
             Some(BaseOf { id: timeline.id.clone(), since_ts: timeline.backup_since?.0, without_keys })
         }),
+        lacks: outage::lacks(&state, backup),
         tables,
     })
 }

@@ -7,12 +7,16 @@ use super::{Stop, open};
 use crate::limits::TABLE_KEYS_REMOVE_TIMEOUT;
 use crate::service::Shared;
 use crate::service::keys::{masters_of_all, wrap_all};
-use ebla_backup::{BackupError, Manifest, Repository, TableEntry};
+use ebla_backup::timeline::{DestroyedTable, Head, Relatives};
+use ebla_backup::{BackupError, Manifest, Repository, TableEntry, TargetError};
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{JobKind, RestoreJob, State, WrappedKey};
+use ebla_proto::error::{ApiError, Reason};
+use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::OnceCell;
-use tokio::task::JoinSet;
+use tokio::time::timeout;
 use tracing::warn;
 
 /// Puts the keys of all encrypted tables beside a backup: those of its own tables, and those that its
@@ -44,7 +48,13 @@ pub(super) async fn put_changed(
     for (oid, id) in storage {
         // They may be destroyed meanwhile.
         while let Some(keys) = keys_of(shared, oid, id).filter(|keys| stored.get(&oid) != Some(keys)) {
-            repository.put_table_keys(&cluster_id(shared), oid, &keys).await?;
+            match repository.put_table_keys(&cluster_id(shared), oid, &keys).await {
+                // `destroy-key` reports that. It must not stop the backups of the other tables.
+                Err(BackupError::Target(TargetError::Refused(why))) if keys.is_empty() => {
+                    warn!(table = %oid, why, "a backup target still has the destroyed keys of a table");
+                }
+                put => put?,
+            }
             stored.insert(oid, keys);
         }
     }
@@ -95,43 +105,96 @@ pub(super) async fn bring(
     Ok(all)
 }
 
-/// Removes the keys of the table with this oid from every target that has backups of this cluster. Gives the URLs of those
-/// that did not answer.
-pub(crate) async fn remove_from_targets(shared: &Shared, storage: TableId, table: TableId) -> Vec<String> {
-    let cluster_id = cluster_id(shared);
-    let urls = targets(&shared.raft.view().state());
-    let mut removals = JoinSet::new();
-    for url in urls {
-        let cluster_id = cluster_id.clone();
-        let timeline = shared
-            .raft
-            .view()
-            .state()
-            .archive()
-            .timeline
-            .as_ref()
-            .filter(|it| it.url == url)
-            .map(|it| it.id.clone());
-        removals.spawn(async move {
-            let removing = async {
-                let repository = open(&url).await?;
-                repository.remove_table_keys(&cluster_id, table).await?;
-                let Some(timeline) = timeline else { return Ok(()) };
-                repository.remove_inherited_keys(&timeline, [storage, table]).await
-            };
-            let removed = tokio::time::timeout(TABLE_KEYS_REMOVE_TIMEOUT, removing).await;
-            let why = match removed {
-                Ok(Ok(())) => return None,
-                Ok(Err(error)) => error.to_string(),
-                Err(_) => "it does not answer".to_owned(),
-            };
-            warn!(%table, url, why, "a backup target still has the destroyed keys of a table");
-            Some(url)
-        });
+/// When the first keys of the tables were created that this process has destroyed, by oid. A repeated command needs that.
+#[derive(Default)]
+pub(super) struct Destroyed(Mutex<BTreeMap<TableId, u64>>);
+
+fn destroyed(shared: &Shared) -> MutexGuard<'_, BTreeMap<TableId, u64>> {
+    shared.backups.destroyed.0.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Call it before the keys of the table with this oid are destroyed.
+pub(crate) fn note_destruction(shared: &Shared, oid: TableId) {
+    let created_ms =
+        shared.raft.view().state().keys_by_oid().get(&oid).and_then(|it| Some(it.first()?.created_ms));
+    destroyed(shared).extend(created_ms.map(|created_ms| (oid, created_ms)));
+}
+
+/// Removes the keys of the table with this oid from every target that has backups of this cluster, in all timelines.
+/// Gives the URLs of those that did not answer. Fails if keys remain for another cause.
+pub(crate) async fn remove_from_targets(shared: &Shared, oid: TableId) -> Result<Vec<String>, ApiError> {
+    let (place, created_ms) = ((cluster_id(shared), oid), destroyed(shared).get(&oid).copied());
+    let (urls, table) = {
+        let state = shared.raft.view().state();
+        let others = state.keys_by_oid().into_iter().filter(|(other, _)| *other != oid);
+        let others_created_ms = others.filter_map(|(_, keys)| Some(keys.first()?.created_ms)).collect();
+        let oids = state.tables().map(|table| (table.id, table.oid())).collect();
+        (targets(&state), DestroyedTable { place, created_ms, oids, others_created_ms })
+    };
+    let removals =
+        urls.iter().map(|url| timeout(TABLE_KEYS_REMOVE_TIMEOUT, remove(url, &table, shared.now_ms())));
+    let (mut silent, mut causes) = (Vec::new(), Vec::new());
+    for (removed, url) in join_all(removals).await.into_iter().zip(&urls) {
+        match removed {
+            Ok(Ok(remains)) => causes.extend(remains.into_iter().map(|why| format!("at {url}, {why}"))),
+            Ok(Err(BackupError::Target(TargetError::Refused(why)))) => {
+                causes.push(format!("at {url}, {why}"))
+            }
+            failed => {
+                let why = failed
+                    .ok()
+                    .and_then(Result::err)
+                    .map_or("it does not answer".to_owned(), |it| it.to_string());
+                warn!(table = %oid, url, why, "a backup target still has the destroyed keys of a table");
+                silent.push(url.clone());
+            }
+        }
     }
-    let mut left: Vec<String> = removals.join_all().await.into_iter().flatten().collect();
-    left.sort_unstable();
-    left
+    if causes.is_empty() {
+        return Ok(silent);
+    }
+    causes.extend(silent.iter().map(|url| format!("{url} does not answer")));
+    let hint = format!(
+        "the keys are destroyed in the cluster, but may still be beside the backups: {}; then give the command again",
+        causes.join("; ")
+    );
+    Err(ApiError::new(Reason::BackupTarget, hint))
+}
+
+/// The same for one target. Gives what remains there, each with the next step.
+async fn remove(url: &str, table: &DestroyedTable, now_ms: u64) -> Result<Vec<String>, BackupError> {
+    let (repository, (own, oid)) = (open(url).await?, &table.place);
+    repository.remove_table_keys(own, *oid).await?;
+    let heads = repository.heads().await?;
+    let Relatives { same, unsure } = repository.relatives(table, &heads).await?;
+    let all = heads.all();
+    // The source that this cluster has replaced is taken for lost.
+    let ancestors =
+        all.iter().filter(|head| head.cluster_id == *own).flat_map(|head| heads.ancestry(&head.id));
+    let ancestors: BTreeSet<_> = ancestors.map(|head| &head.id).collect();
+    let mut remains = Vec::new();
+    for (cluster_id, oid) in same {
+        let is_live = |head: &&&Head| {
+            head.cluster_id == cluster_id && !ancestors.contains(&head.id) && head.is_live(now_ms)
+        };
+        match all.iter().find(is_live) {
+            // It would store them again.
+            Some(head) => remains.push(format!(
+                "cluster {cluster_id} has them in its open timeline {}: run destroy-key there, or let it rejoin",
+                head.id
+            )),
+            None => repository.put_table_keys(&cluster_id, oid, &[]).await?,
+        }
+    }
+    let files: Vec<_> =
+        unsure.iter().map(|(cluster_id, oid)| format!("keys/{cluster_id}-{}.json", oid.0)).collect();
+    remains.extend((!files.is_empty()).then(|| {
+        format!(
+            "the timelines do not tell whether {} belong to this table: remove those that do, as `ebla backup describe` shows",
+            files.join(", ")
+        )
+    }));
+    Ok(remains)
 }
 
 /// URLs at which this cluster has made backups, as far as it remembers.

@@ -43,7 +43,8 @@ mod settings;
 mod tables;
 pub(crate) mod timeline;
 
-pub(crate) use keys::remove_from_targets;
+pub(crate) use keys::{note_destruction, remove_from_targets};
+pub(crate) use outage::lacking_tables;
 pub(crate) use request::{Restoring, create_backup, key_of, one_url, restore_backup};
 pub(crate) use revisions::alter_table;
 pub(crate) use schedule::{schedule_to_wire, wire_schedule};
@@ -78,6 +79,7 @@ pub(crate) struct Backups {
     /// The last backup whose caller has accepted that it lacks writes. Another master does not know that, and fails it.
     may_be_partial: tokio::sync::Mutex<Option<JobId>>,
     timelines: timeline::Timelines,
+    destroyed: keys::Destroyed,
 }
 
 /// Why a job comes to nothing here.
@@ -106,6 +108,7 @@ impl Backups {
             begun: Notify::new(),
             may_be_partial: tokio::sync::Mutex::default(),
             timelines: timeline::Timelines::default(),
+            destroyed: keys::Destroyed::default(),
             progress: Mutex::default(),
             revisions: Mutex::default(),
             led_since: Mutex::new((0, Instant::now())),

@@ -42,7 +42,9 @@ pub(crate) async fn create_backup(
         ago_ms => Some(Hlc::new(shared.now_ms().saturating_sub(ago_ms), u16::MAX)),
     };
     check_at(shared, at, parent)?;
-    let Chosen { tables, warnings } = choose(shared, &request, &chain, at)?;
+    let mut chosen = choose(shared, &request, &chain, at)?;
+    let is_partial = (scheduled || request.allow_partial) && outage::leave_out(shared, &mut chosen).await;
+    let Chosen { tables, warnings } = chosen;
     let is_added = tables.iter().any(|(_, since)| *since != Hlc::MIN);
     let base = parent.filter(|_| is_added).map(|parent| Hlc(parent.ts));
     let wish = BackupWish {
@@ -58,8 +60,11 @@ pub(crate) async fn create_backup(
         scheduled,
     };
     let origin = if scheduled { Origin::Automatic } else { Origin::Operator };
-    let kind =
-        if request.tables.is_empty() && can_list_later(shared) { Wish::BackupAll } else { Wish::Backup };
+    let kind = if request.tables.is_empty() && !is_partial && can_list_later(shared) {
+        Wish::BackupAll
+    } else {
+        Wish::Backup
+    };
     let mut may_be_partial = shared.backups.may_be_partial.lock().await;
     let job = begin(shared, kind(Box::new(wish)), origin).await?;
     *may_be_partial = request.allow_partial.then_some(job.id);
@@ -92,7 +97,7 @@ pub(crate) async fn key_of(url: &str, encrypted: bool) -> Result<String, ApiErro
     key_id(&repository, encrypted)
 }
 
-fn key_id(repository: &Repository, encrypted: bool) -> Result<String, ApiError> {
+pub(super) fn key_id(repository: &Repository, encrypted: bool) -> Result<String, ApiError> {
     if !encrypted {
         return Ok(String::new());
     }
@@ -225,6 +230,8 @@ pub(crate) async fn restore_backup(
         Found::Moment(timeline, moment) => (moment.manifest(), Some(timeline), Some(moment)),
         Found::Backup(id) => (manifest_of(&repository, &id).await?, None, None),
     };
+    warnings
+        .extend(outage::restore_warnings(&repository, (&manifest, moment.as_ref()), &request.table).await?);
     // The table may be in what the restore leaves out.
     let mut tables = restored(&manifest, &request.table, &request.new_name).map_err(|error| {
         let message =

@@ -7,7 +7,7 @@ use super::Shared;
 use super::answers::{no_table, unexpected};
 use super::leases::unleased;
 use super::warning::{Warning, WarningId};
-use crate::backup::remove_from_targets;
+use crate::backup::{note_destruction, remove_from_targets};
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{Command, KeyChange, Rejection, Reply, State, Table, WrappedKey};
 use ebla_keys::{Key, KeyError, MasterKeys, Wrapped};
@@ -83,6 +83,8 @@ pub(super) async fn change(
         (KeyAction::Rotate, None) => return Err(Rejection::KeyDestroyed(request.name).into()),
         // A repeated call removes the keys at targets that could not be reached before.
         (KeyAction::Destroy, last) => {
+            let oid = definitions.oid().unwrap_or(table);
+            note_destruction(shared, oid);
             if last.is_some() {
                 // Before cluster version 4, the command has no such guard.
                 if definitions.is_protected() {
@@ -90,7 +92,7 @@ pub(super) async fn change(
                 }
                 propose(shared, table, KeyChange::Destroy).await?;
             }
-            targets_left = remove_from_targets(shared, table, definitions.oid().unwrap_or(table)).await;
+            targets_left = remove_from_targets(shared, oid).await?;
         }
         (KeyAction::Unspecified, _) => {
             let hint = "the request names no action for the keys: give rotate or destroy";

@@ -241,6 +241,15 @@ pub(super) fn warnings(shared: &Shared, state: &State, faults: &TabletFaults) ->
             let text = format!("scheduled backups to {} lack {lack}", schedule.url);
             warnings.push(WarningId::BackupsFail.says(text));
         }
+        for name in
+            last.map(|backup| crate::backup::lacking_tables(shared, state, backup)).unwrap_or_default()
+        {
+            let text = format!(
+                "scheduled backups to {} lack table {name}, which is unavailable: bring its servers back, or drop it",
+                schedule.url
+            );
+            warnings.push(WarningId::BackupsFail.says(text));
+        }
         for name in schedule.tables.iter().filter(|name| state.table_named(name).is_none()) {
             let text = format!(
                 "scheduled backups to {} skip table {name}, which was dropped or renamed: name the present tables with `ebla backup schedule set`",

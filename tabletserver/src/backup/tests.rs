@@ -132,6 +132,7 @@ impl Target {
         let (name, missing_servers) = ("t".to_owned(), Vec::new());
         let table = TableEntry { id: TABLE.0, name, since_ts, encrypted, settings, missing_servers, parts };
         let manifest = Manifest {
+            lacks: std::collections::BTreeMap::new(),
             timeline: None,
             format: MANIFEST_FORMAT,
             id: id.to_owned(),

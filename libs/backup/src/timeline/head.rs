@@ -1,8 +1,10 @@
 //! The head of a timeline. Its source rewrites it about once a minute.
 
+use super::round_keys::KeyUse;
 use super::{FORMAT, SEALED_FORMAT, TIMELINES, directory};
 use crate::document;
 use crate::error::BackupError;
+use crate::limits::HEAD_SILENCE_MS;
 use crate::limits::{HEAD_GAPS_MAX, ROUND_MANIFEST_BYTES_MAX};
 use crate::names;
 use crate::repository::Repository;
@@ -38,6 +40,9 @@ pub struct Head {
     /// Whether its source requires access tokens. Releases before 0.6.0 do not say.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub requires_tokens: bool,
+    /// The backup keys of its rounds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) round_keys: Vec<KeyUse>,
 }
 
 /// The settings of a continuous schedule, as [`Schedule`] has them.
@@ -47,7 +52,7 @@ pub struct ScheduleEntry {
     full_every_ms: u64,
     keep: u32,
     rate_bytes: u64,
-    key_id: String,
+    pub(super) key_id: String,
     by: String,
 }
 
@@ -112,7 +117,14 @@ impl Head {
             gaps: Vec::new(),
             ended: false,
             requires_tokens: false,
+            round_keys: Vec::new(),
         }
+    }
+
+    /// Whether its source still seems to write it.
+    #[must_use]
+    pub fn is_live(&self, now_ms: u64) -> bool {
+        !self.ended && now_ms.saturating_sub(Hlc(self.checkpoint_ts).ms()) < HEAD_SILENCE_MS
     }
 
     /// As `inherited`.

@@ -9,6 +9,8 @@
 //! | `choice.rs` | all heads at a target; where two timelines have forked |
 //! | `ranking.rs`, `newest.rs` | which backup or timeline a command takes; what a restore of it leaves out |
 //! | `moment.rs` | the backup and the files that make up one timestamp |
+//! | `round_keys.rs` | which backup keys the rounds need |
+//! | `relatives.rs` | where other timelines have the keys of an encrypted table |
 //! | `upkeep.rs` | checks and deletes rounds |
 
 mod choice;
@@ -17,7 +19,9 @@ mod head;
 mod moment;
 mod newest;
 mod ranking;
+mod relatives;
 mod round;
+mod round_keys;
 mod summary;
 mod upkeep;
 
@@ -26,6 +30,7 @@ pub use file::{Block, RoundReader, RoundWriter, file_name, since_of};
 pub use head::{GapEntry, Head, ScheduleEntry};
 pub use moment::{Moment, MomentFile, MomentTable, table_entry};
 pub use newest::{Found, Wanted};
+pub use relatives::{DestroyedTable, Relatives};
 pub use summary::Summary;
 pub use upkeep::Checked;
 

@@ -11,7 +11,7 @@ use crate::settings::TableSettings;
 use crate::table_keys::KeyPlaces;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
-use ebla_kernel::meta::{End, Round, RoundFile, TableImage, TableKind};
+use ebla_kernel::meta::{End, Round, RoundFile, Stalls, TableImage, TableKind};
 use std::collections::BTreeMap;
 
 /// Everything that a restore to a timestamp reads.
@@ -27,6 +27,8 @@ pub struct Moment {
     pub since: Hlc,
     /// The tables of that time, by their ids in the timeline.
     pub tables: BTreeMap<TableId, MomentTable>,
+    /// The tables that were unavailable, and so have the rows of an earlier time.
+    pub stalled: Stalls,
     /// Each with its timeline.
     files: Vec<(String, RoundFile)>,
 }
@@ -84,7 +86,7 @@ impl Moment {
             tables.insert(id, MomentTable { image, base, is_whole: true, keys_at, files: Vec::new() });
         }
         let since = Hlc(base.timeline.as_ref().map_or(base.ts, |of| of.since_ts));
-        Ok(Self { ts, end: None, base, since, tables, files: Vec::new() })
+        Ok(Self { ts, end: None, base, since, tables, stalled: Stalls::new(), files: Vec::new() })
     }
 
     fn take(&mut self, cluster_id: &str, round: Round) {
@@ -119,6 +121,7 @@ impl Moment {
             }
             self.files.push((round.timeline.clone(), file));
         }
+        self.stalled = round.stalled;
         self.end = round.end.filter(|_| round.ts == self.ts);
     }
 

@@ -11,7 +11,6 @@ use crate::repository::{Repository, blocking};
 use crate::scratch::Scratch;
 use crate::target::TargetError;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::RoundFile;
 use futures::StreamExt as _;
 use std::collections::BTreeSet;
@@ -140,30 +139,6 @@ impl Repository {
             files.extend(self.target().list(&crate::names::directory(backup)?).await?);
         }
         Ok(Garbage { backups, files, ..Garbage::default() })
-    }
-
-    /// Removes the keys that the ancestors of a timeline have stored of a table, whose storage and oid are `ids`.
-    ///
-    /// # Errors
-    /// As the target says.
-    pub async fn remove_inherited_keys(&self, id: &str, mut ids: [TableId; 2]) -> Result<(), BackupError> {
-        let (heads, inventory) = (self.heads().await?, self.inventory().await?);
-        let ancestry: Vec<_> = heads.ancestry(id).collect();
-        for (child, parent) in ancestry.iter().zip(ancestry.iter().skip(1)) {
-            let inherited = child.inherited_ids().unwrap_or_default();
-            let Some((there, _)) = inherited.into_iter().find(|(_, here)| ids.contains(here)) else { break };
-            let oid =
-                match self.moment((&parent.id, Hlc(child.began_ts)), (&heads, &inventory), |_| true).await {
-                    Err(error @ BackupError::Target(_)) => return Err(error),
-                    moment => moment.ok().and_then(|moment| moment.key_places().remove(&there)),
-                };
-            ids = [
-                there,
-                oid.filter(|(cluster, _)| *cluster == parent.cluster_id).map_or(there, |(_, oid)| oid),
-            ];
-            self.put_table_keys(&parent.cluster_id, ids[1], &[]).await?;
-        }
-        Ok(())
     }
 
     /// Adds the files of failed attempts at rounds. Only a stored manifest proves that no round needs a file.

@@ -83,6 +83,7 @@ pub async fn make(repository: &Repository, wish: &Wish) -> Result<Manifest, ebla
         scheduled: false,
     };
     let manifest = Manifest {
+        lacks: std::collections::BTreeMap::new(),
         timeline: None,
         format: MANIFEST_FORMAT,
         id: wish.id.to_owned(),

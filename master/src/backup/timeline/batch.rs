@@ -24,6 +24,7 @@ impl Following<'_> {
     /// Prepares consecutive rounds. Their files are not staged yet.
     pub(super) async fn batch(&self, rounds: Vec<Round>) -> Result<Batch, Wait> {
         let last = rounds.last().ok_or(Wait::Stale)?;
+        self.shared.backups.timelines.known().stalled.clone_from(&last.stalled);
         let mut batch = Batch {
             since: Some(self.standby.applied),
             ts: last.ts,
@@ -140,7 +141,8 @@ impl Following<'_> {
             return Err(Wait::Stale);
         }
         if keys.is_empty() {
-            remove_from_targets(self.shared, table, oid).await;
+            // The command in the source has reported what remains.
+            let _ = remove_from_targets(self.shared, oid).await;
         }
         propose(self.shared, of_standby(self.shared, StandbyStep::SetKeys { table, keys })).await.map(drop)
     }

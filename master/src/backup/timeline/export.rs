@@ -1,7 +1,7 @@
 //! Asks the leaders for the open round until their answers cover every key (y3).
 
 use super::super::servers::cluster_id;
-use super::{Wait, calls, new_id, of_source, pause_after, propose};
+use super::{Wait, calls, new_id, of_source, pause_after, propose, stalls};
 use crate::service::Shared;
 use ebla_kernel::backup::round::{Coverage, Order, Orders, Roster};
 use ebla_kernel::hlc::Hlc;
@@ -40,13 +40,20 @@ struct Export<'a> {
 }
 
 /// Exports the open round.
-pub(super) async fn export(shared: &Shared, last: &mut Option<SentRoster>) -> Result<Exported, Wait> {
+pub(super) async fn export(
+    shared: &Shared,
+    last: &mut Option<SentRoster>,
+    key_id: &str,
+) -> Result<Exported, Wait> {
     let (request, sent) = plan(shared, last).ok_or(Wait::Stale)?;
-    let (ts, began) = (Hlc(request.ts), Instant::now());
+    let request = ExportRoundRequest { key_id: key_id.to_owned(), ..request };
+    let ts = Hlc(request.ts);
     let exported = Exported { ts, files: Vec::new(), is_quiet: request.is_demoting };
     let mut export = Export { shared, request, coverage: sent.roster.rest.clone(), exported, cause: None };
     sent.keepers = export.ask_all(&sent.roster.orders, &sent.name, &sent.keepers).await?;
+    let began = Instant::now();
     while let Some(table) = export.coverage.missing() {
+        stalls::leave_out(shared, export.coverage.missing_tables(), began.elapsed()).await?;
         let name = shared.raft.view().state().name_of_table(table).to_owned();
         let leaderless = || format!("a tablet of table {name} has no leader: see `ebla status`");
         shared.backups.timelines.note(export.cause.take().unwrap_or_else(leaderless));
@@ -66,7 +73,7 @@ pub(super) async fn export(shared: &Shared, last: &mut Option<SentRoster>) -> Re
     Ok(export.exported)
 }
 
-/// The request without its orders, and the first orders.
+/// The request without its key and its orders, and the first orders.
 fn plan<'a>(
     shared: &Shared,
     last: &'a mut Option<SentRoster>,
@@ -81,7 +88,6 @@ fn plan<'a>(
         timeline: timeline.id.clone(),
         since_ts: timeline.since.0,
         ts: timeline.opened.0,
-        key_id: state.schedules().find(|schedule| schedule.url == timeline.url)?.key_id.clone(),
         full_table_ids: tables.iter().filter(|id| timeline.is_full(**id)).map(|id| id.0).collect(),
         is_demoting: timeline.demotion.is_some(),
         demoted_version: state.demoted_version(),
@@ -108,8 +114,15 @@ impl Export<'_> {
             let begin = |mut client: calls::Client| async move { client.export_round(request).await };
             calls::stream(shared, *server, begin, |said| Ok(said.done))
         }));
-        let answers =
-            shared.backups.timelines.during("the tablet servers export a large round", answers).await;
+        let timelines = &shared.backups.timelines;
+        timelines.known().is_exporting = true;
+        let answers = timelines.during("the tablet servers export a large round", answers).await;
+        timelines.known().is_exporting = false;
+        if answers.iter().all(Result::is_ok)
+            && answers.iter().flatten().any(|answer| !answer.files.is_empty())
+        {
+            timelines.known().progressed = Some(Instant::now());
+        }
         let (mut answered, mut collected) = (BTreeSet::new(), BTreeSet::new());
         for ((server, orders), answer) in orders.iter().zip(answers) {
             answered.extend(answer.is_ok().then_some(*server));

@@ -11,6 +11,7 @@
 //! | `copies.rs`, `progress.rs` | how many copies its tables get; whether it gets on |
 //! | `replay.rs` | lets servers stage and replay files |
 //! | `requests.rs`, `moment.rs` | the requests of operators; the backup or moment that a restore takes |
+//! | `stalls.rs` | the rounds go on without unavailable tables |
 //! | `status.rs` | the lag and its cause; the end of the hold |
 //! | `calls.rs` | connections to the servers |
 //! | `limits.rs` | every bound with its reason |
@@ -28,6 +29,7 @@ mod rejoin;
 mod replay;
 mod requests;
 mod source;
+mod stalls;
 mod status;
 
 pub(crate) use calls::publication;
@@ -40,7 +42,7 @@ pub(crate) use status::{status, warnings};
 use crate::service::Shared;
 use ebla_backup::{BackupError, LastTarget};
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::meta::{Command, Rejection, Reply, SourceStep, StandbyStep};
+use ebla_kernel::meta::{Command, Rejection, Reply, SourceStep, Stalls, StandbyStep};
 use ebla_proto::error::{ApiError, Reason};
 use follower::Follower;
 use limits::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, ROUND_EVERY, SLOW_STEP};
@@ -66,6 +68,12 @@ pub(super) struct Timelines {
 /// What this master has learnt in its term.
 #[derive(Default)]
 struct Known {
+    /// Whether a source waits for servers that export.
+    is_exporting: bool,
+    /// When a turn or an export last succeeded.
+    progressed: Option<Instant>,
+    /// The tables that the last round of a standby's source has left out.
+    stalled: Stalls,
     /// Why the last turn has failed, or what the present one waits for.
     waits_for: Option<String>,
     /// Somebody waits for a round that reaches this timestamp.
@@ -201,6 +209,7 @@ async fn take_turns(shared: &Shared) {
             Ok(period) => {
                 let mut known = timelines.known();
                 (known.waits_for, known.failed) = (follower.cause().filter(|_| is_standby), None);
+                known.progressed = Some(Instant::now());
                 period.saturating_sub(began.elapsed())
             }
             Err(Wait::Stale) => RETRY_PAUSE_MIN,

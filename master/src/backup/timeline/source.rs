@@ -2,10 +2,11 @@
 
 use super::super::journals;
 use super::super::keys::{StoredKeys, put_changed};
+use super::super::request::key_id;
 use super::super::servers::cluster_id;
 use super::export::{Exported, SentRoster, export};
 use super::limits::{CHECKPOINT_EVERY, HEADS_READ_EVERY, RETRY_PAUSE_MIN, ROUND_EVERY};
-use super::{Wait, calls, new_id, of_source, propose};
+use super::{Wait, calls, new_id, of_source, propose, stalls};
 use crate::service::Shared;
 use ebla_backup::timeline::Head;
 use ebla_backup::{BackupError, LastTarget, Repository};
@@ -35,6 +36,7 @@ struct Standing {
     since: Hlc,
     unsent: Option<Round>,
     is_demoting: bool,
+    is_encrypted: bool,
     /// Without its rounds.
     head: Head,
 }
@@ -52,6 +54,7 @@ impl Standing {
             since: timeline.since,
             unsent: state.archive().unsent.clone(),
             is_demoting: timeline.demotion.is_some(),
+            is_encrypted: !schedule.key_id.is_empty(),
             head,
         })
     }
@@ -71,6 +74,11 @@ impl Source {
         let (standing, timelines) = (Standing::of(shared)?, &shared.backups.timelines);
         let repository = &timelines.during(SLOW_TARGET, target.open(&standing.url)).await?;
         timelines.during(SLOW_TARGET, self.check_target(shared, repository, &standing)).await?;
+        let key = key_id(repository, standing.is_encrypted)?;
+        if self.head.as_mut().is_some_and(|(head, _)| head.use_key(&key, standing.stored(), standing.since)) {
+            timelines.during(SLOW_TARGET, self.write_head(shared, repository)).await?;
+        }
+        let lacks_tables = stalls::take_back(shared).await?;
         if standing.unsent.is_none() {
             if standing.is_demoting {
                 fold_journals(shared).await?;
@@ -83,16 +91,24 @@ impl Source {
                 }
                 opened => opened?,
             };
-            let Exported { ts, files, is_quiet } = export(shared, &mut self.roster).await?;
+            let Exported { ts, files, is_quiet } = export(shared, &mut self.roster, &key).await?;
             let wanted = timelines.known().wanted;
             if files.is_empty() && !is_due(&shared.raft.view().state(), wanted) {
                 return Ok(ROUND_EVERY);
             }
+            // A backup with a new key may have begun meanwhile. The rounds that follow it must need no other.
+            if standing.is_encrypted && key_id(&target.open(&standing.url).await?, true)? != key {
+                return Err(Wait::Stale);
+            }
             failpoint!("round.commit");
             propose(shared, of_source(shared, SourceStep::Commit { ts, files, is_quiet })).await?;
         }
-        timelines.during(SLOW_TARGET, self.store(shared, repository)).await?;
-        Ok(if standing.is_demoting || standing.unsent.is_some() { RETRY_PAUSE_MIN } else { ROUND_EVERY })
+        timelines.during(SLOW_TARGET, self.store(shared, repository, &key)).await?;
+        Ok(if standing.is_demoting && !lacks_tables || standing.unsent.is_some() {
+            RETRY_PAUSE_MIN
+        } else {
+            ROUND_EVERY
+        })
     }
 
     /// Makes sure that the target has the timeline, and no more of it than the metadata knows.
@@ -158,19 +174,12 @@ impl Source {
     }
 
     /// Stores the manifest of the committed round, after the keys that its values need.
-    async fn store(&mut self, shared: &Shared, repository: &Repository) -> Result<(), Wait> {
+    async fn store(&mut self, shared: &Shared, repository: &Repository, key_id: &str) -> Result<(), Wait> {
         let round = shared.raft.view().state().archive().unsent.clone().ok_or(Wait::Stale)?;
         put_changed(shared, repository, &mut self.keys).await?;
         failpoint!("round.manifest");
-        let key_id = {
-            let state = shared.raft.view().state();
-            let timeline = state.archive().timeline.as_ref();
-            let schedule =
-                state.schedules().find(|it| timeline.is_some_and(|timeline| timeline.url == it.url));
-            let sealed = schedule.filter(|_| state.cluster_version() >= ClusterVersion::SIXTH);
-            sealed.map(|schedule| schedule.key_id.clone()).unwrap_or_default()
-        };
-        repository.put_round(&round, &key_id).await?;
+        let is_sealed = shared.raft.view().state().cluster_version() >= ClusterVersion::SIXTH;
+        repository.put_round(&round, if is_sealed { key_id } else { "" }).await?;
         if let Some((head, written)) = self.head.as_mut().filter(|(head, _)| head.id == round.timeline) {
             head.advance(round.ts, &round.gaps);
             head.ended = round.end.is_some();
@@ -238,10 +247,7 @@ async fn restart(shared: &Shared, timeline: &str, cause: &str) -> Wait {
 async fn look_at_others(shared: &Shared, repository: &Repository, own: &Head) -> Result<(), BackupError> {
     let heads = repository.heads().await?;
     // A sibling without recent checkpoints is that of a lost cluster.
-    let is_rival = |head: &&Head| {
-        let silent = Duration::from_millis(shared.now_ms().saturating_sub(Hlc(head.checkpoint_ts).ms()));
-        head.cluster_id != own.cluster_id && !head.ended && silent < 2 * CHECKPOINT_EVERY
-    };
+    let is_rival = |head: &&Head| head.cluster_id != own.cluster_id && head.is_live(shared.now_ms());
     let siblings = own.parent.iter().flat_map(|parent| heads.children(parent));
     let child = heads
         .children(&own.id)

@@ -1,13 +1,16 @@
 //! The lag of a source or a standby, and its cause: for the status, warnings and metrics. Also ends the hold.
 
 use super::limits::{FULL_DISK_PART, ROUND_EVERY};
-use super::of_source;
+use super::{of_source, stalls};
 use crate::service::Shared;
 use crate::service::warning::{Warning, WarningId};
-use ebla_kernel::backup::limits::{HOLD_MS_MAX, HOLD_MS_ON_FULL_DISK, LAG_WARNED_MS};
+use ebla_kernel::backup::limits::LAG_WARNED_MS;
+use ebla_kernel::backup::outage::Hold;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::meta::{LostWrites, SourceStep, State};
+use ebla_kernel::meta::{LostWrites, SourceStep, Stalls, State};
+use ebla_proto::clock::whole_ms;
 use ebla_proto::v1::{self, StandbyState, StandbyStatus};
+use std::time::Instant;
 use tracing::warn;
 
 /// The timestamp up to which the target has the rounds of a source.
@@ -16,13 +19,23 @@ pub(super) fn stored(state: &State) -> Option<Hlc> {
     Some(unsent.map_or(timeline.since, |round| round.since))
 }
 
+/// The tables that the rounds leave out.
+fn stalled(shared: &Shared, state: &State) -> Stalls {
+    match (&state.archive().timeline, &state.archive().standby) {
+        (Some(timeline), _) => timeline.stalled.clone(),
+        (None, Some(_)) => shared.backups.timelines.known().stalled.clone(),
+        (None, None) => Stalls::new(),
+    }
+}
+
 /// The role of the cluster. Without a timeline it only has its id and its state.
 pub(crate) fn status(shared: &Shared, state: &State) -> StandbyStatus {
     let cluster_id = state.cluster_id().map(|id| id.to_string()).unwrap_or_default();
     let (waits_for, unannounced) = {
         let known = shared.backups.timelines.known();
-        (known.waits_for.clone().unwrap_or_default(), known.unannounced)
+        (known.waits_for.clone(), known.unannounced)
     };
+    let waits_for = waits_for.or_else(|| stalls::describe(&stalled(shared, state))).unwrap_or_default();
     let (role, timeline, url, applied) = match (&state.archive().timeline, &state.archive().standby) {
         (Some(timeline), _) => {
             let role =
@@ -79,6 +92,13 @@ pub(crate) fn warnings(shared: &Shared, state: &State) -> Vec<Warning> {
     } else if is_standby && applied_ts == 0 && job_id == 0 && !waits_for.is_empty() {
         warnings.push(WarningId::StandbyLags.says(format!("this standby has no tables yet: {cause}")));
     }
+    if let Some(lack) = stalls::describe(&stalled(shared, state)) {
+        warnings.push(if is_standby {
+            WarningId::StandbyLags.says(format!("this standby is incomplete: {lack}"))
+        } else {
+            WarningId::BackupLags.says(format!("the continuous backup to {url} is incomplete: {lack}"))
+        });
+    }
     if let Some((_, child)) =
         shared.backups.timelines.known().forked.as_ref().filter(|(own, _)| *own == timeline && !is_standby)
     {
@@ -111,7 +131,9 @@ pub(super) async fn watch(shared: &Shared) {
         }
         {
             let state = shared.raft.view().state();
-            let lag_ms = status(shared, &state).lag_ms;
+            let stalled = stalled(shared, &state).into_values();
+            let lags_ms = stalled.map(|stall| shared.now_ms().saturating_sub(stall.since.ms()));
+            let lag_ms = lags_ms.fold(status(shared, &state).lag_ms, u64::max);
             if state.archive().standby.is_some() { set_metrics(0, lag_ms) } else { set_metrics(lag_ms, 0) }
         }
         tokio::time::sleep(ROUND_EVERY).await;
@@ -125,6 +147,11 @@ fn is_hold_too_old(shared: &Shared) -> bool {
     };
     let mut disks =
         state.servers().map(|server| shared.liveness.health(server.id)).filter(|health| health.connected);
-    let is_full = disks.any(|disk| disk.disk_bytes_free < disk.disk_bytes / FULL_DISK_PART);
-    shared.now_ms().saturating_sub(held.ms()) > if is_full { HOLD_MS_ON_FULL_DISK } else { HOLD_MS_MAX }
+    let is_disk_full = disks.any(|disk| disk.disk_bytes_free < disk.disk_bytes / FULL_DISK_PART);
+    let stuck_ms = {
+        let mut known = shared.backups.timelines.known();
+        let stuck = known.progressed.get_or_insert_with(Instant::now).elapsed();
+        if known.is_exporting { 0 } else { whole_ms(stuck) }
+    };
+    Hold { age_ms: shared.now_ms().saturating_sub(held.ms()), stuck_ms, is_disk_full }.is_too_old()
 }
