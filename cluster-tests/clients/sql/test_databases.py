@@ -117,6 +117,23 @@ def test_a_name_that_was_never_created_is_refused(ebla):
         assert ebla.refusal("sql", sql)["sqlstate"] == "3D000"
 
 
+def test_a_column_reference_names_the_database_of_its_table(ebla):
+    ebla.output("sql", "CREATE TABLE quoted (id int); INSERT INTO quoted VALUES (1); CREATE DATABASE beside")
+    ebla.ebla("sql", "CREATE TABLE beside.public.quoted (id int)")
+    assert ebla.rows("SELECT ebla.public.quoted.id, postgres.public.quoted.* FROM quoted") == [[1, 1]]
+    assert ebla.rows("SELECT beside.public.quoted.id FROM beside.public.quoted") == []
+    for sql, state in [
+        ("SELECT typo.public.quoted.id FROM quoted", "0A000"),
+        ("SELECT beside.public.quoted.* FROM quoted", "0A000"),
+        ("SELECT ebla.public.quoted.id FROM beside.public.quoted", "0A000"),
+        ("DELETE FROM quoted WHERE typo.public.quoted.id = 1", "0A000"),
+        ("SELECT typo.pg_catalog.pg_class.oid FROM pg_class", "0A000"),
+        ("SELECT more.ebla.public.quoted.id FROM quoted", "42601"),
+    ]:
+        assert ebla.refusal("sql", sql)["sqlstate"] == state, sql
+    ebla.ebla("sql", "DROP DATABASE beside")
+
+
 @pytest.mark.parametrize("is_default", [True, False])
 def test_public_has_the_statistics_unless_a_table_has_their_name(ebla, is_default):
     db = owned(ebla.connect(dbname="ebla" if is_default else new_database(ebla)))

@@ -121,6 +121,38 @@ def test_a_writer_waits_for_a_new_constraint(rule, state):
     assert behind(ebla, db, "BEGIN; INSERT INTO child VALUES (2, 1)") == Failure(state)
 
 
+def test_a_statement_that_runs_again_sets_a_sequence_once():
+    ebla = shared(Dev)
+    holder = session(ebla, "CREATE SEQUENCE turns; CREATE TABLE turn (id int PRIMARY KEY, n bigint)")
+    holder.execute("INSERT INTO turn VALUES (1, 0)")
+    holder.execute("BEGIN; SELECT FROM turn FOR UPDATE")
+    wait_for_waiters(ebla, 0)
+    with ThreadPoolExecutor() as pool:
+        update = "UPDATE turn SET n = setval('turns', 10) + nextval('turns') RETURNING n"
+        ended = pool.submit(outcome, session(ebla), update)
+        wait_for_waiters(ebla, 1)
+        drawn = holder.execute("SELECT nextval('turns')").fetchone()
+        holder.execute("COMMIT")
+        assert (ended.result().rows, drawn) == ([["21"]], (12,))
+    assert holder.execute("SELECT nextval('turns')").fetchone() == (13,)
+
+
+def test_a_deferred_check_finds_a_parent_that_commits_while_it_waits():
+    ebla = shared(Dev)
+    holder = session(ebla, "CREATE TABLE early (id int PRIMARY KEY); CREATE TABLE late (id int PRIMARY KEY)")
+    holder.execute("CREATE TABLE pair (b int REFERENCES late INITIALLY DEFERRED, a int REFERENCES early INITIALLY DEFERRED)")
+    holder.execute("INSERT INTO late VALUES (1)")
+    child = session(ebla, "BEGIN; INSERT INTO pair VALUES (1, 1)")
+    holder.execute("BEGIN; SELECT FROM late FOR UPDATE")
+    wait_for_waiters(ebla, 0)
+    with ThreadPoolExecutor() as pool:
+        ended = pool.submit(child.execute, "COMMIT")
+        wait_for_waiters(ebla, 1)
+        holder.execute("INSERT INTO early VALUES (1); COMMIT")
+        ended.result()
+    assert ebla.rows("SELECT * FROM pair") == [[1, 1]]
+
+
 def test_draws_wait_for_an_altered_sequence():
     ebla = shared(Dev)
     db = session(ebla, "CREATE TABLE event (id serial PRIMARY KEY)")

@@ -176,6 +176,17 @@ class Search(unittest.TestCase):
         self.ebla.ebla("set", "latin", "a", os.fsdecode(b"caf\xe9 keyboard"))
         self.ebla.ebla("search", "set", "latin")
         self.assertEqual(self.ebla.found("latin", "keyboard"), ["a"])
+        self.assertEqual(self.ebla.rows("SELECT key FROM search('latin', 'keyboard')"), [["a"]])
+        self.assertEqual(self.ebla.refusal("sql", "SELECT * FROM search('latin', 'keyboard')")["sqlstate"], "22021")
+
+    def test_the_end_of_a_long_text_is_found(self):
+        self.ebla.typed("books", "id text, body text", "{id}")
+        body = "red " + "x" * (1 << 20) + " green red sea"
+        self.ebla.load("books", {"a": {"body": body}})
+        self.ebla.ebla("search", "set", "books", "--text", "body")
+        [hit] = self.ebla.search("books", '"red sea"', "--highlight", "body")["hits"]
+        self.assertEqual(hit["highlights"]["body"]["spans"], [[len(body) - 7, len(body)]])
+        self.assertEqual(self.ebla.found("books", "red -green"), [])
 
     def test_tables_in_memory_and_always_writable_ones(self):
         for table, flag in ("memory", "--kind"), ("crdt", "--shape"):

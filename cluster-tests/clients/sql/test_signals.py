@@ -2,9 +2,10 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
+import psycopg
 import pytest
 
-from harness import TIMEOUT_S, wait
+from harness import TIMEOUT_S, Cluster, free_addresses, size, wait
 from harness.oracle import is_live, live
 
 from .oracle import Failure, outcome
@@ -29,6 +30,41 @@ def test_notifications_follow_the_commit(pair):
     sender.execute("BEGIN; NOTIFY jobs, 'a'; NOTIFY jobs, 'a'; SAVEPOINT s; NOTIFY jobs; ROLLBACK TO s; COMMIT")
     sender.execute("SELECT pg_notify('jobs', %s)", ["é"])
     assert [(n.channel, n.payload) for n in listener.notifies(timeout=TIMEOUT_S, stop_after=2)] == [("jobs", "a"), ("jobs", "é")]
+
+
+def test_a_listener_learns_that_a_notification_has_died_with_its_worker():
+    ebla, [port] = Cluster(servers=1, workers=2), free_addresses(1)
+    ebla.kill(ebla.workers[1])
+    ebla.start_worker(ebla.workers[1], "--postgres", port)
+    listener, other = (owned(wait(lambda: psycopg.connect(f"postgresql://{port}/ebla", autocommit=True))) for _ in "ab")
+    listener.execute("LISTEN jobs")
+    other.execute("LISTEN mail")
+    sender = owned(ebla.connect())
+    sender.execute("CREATE TABLE jobs (id int PRIMARY KEY)")
+    sender.execute("INSERT INTO jobs VALUES (1); NOTIFY jobs; NOTIFY mail")
+    assert [len([*db.notifies(timeout=TIMEOUT_S, stop_after=1)]) for db in (listener, other)] == [1, 1]
+    # Notifications are published at the end of the message.
+    sender.pgconn.send_query(b"BEGIN; INSERT INTO jobs VALUES (2); NOTIFY jobs; COMMIT; SELECT pg_sleep(60)")
+    wait(lambda: value(other, "count(*) FROM jobs") == 2)
+    assert [*listener.notifies(timeout=6)] == []
+    ebla.kill(ebla.workers[0])
+    with pytest.raises(psycopg.OperationalError):
+        next(listener.notifies(timeout=TIMEOUT_S))
+    assert value(other, "count(*) FROM jobs") == 2
+
+
+# It waits twice for the 5 s that a listener gives a silent worker.
+test_a_listener_learns_that_a_notification_has_died_with_its_worker.__test__ = size(False, True)  # type: ignore[attr-defined]
+
+
+def test_a_write_notifies_only_if_it_commits(pair):
+    listener, sender = pair
+    listener.execute("LISTEN posts; CREATE TABLE posts (id int PRIMARY KEY)")
+    insert = "INSERT INTO posts VALUES ({}) RETURNING pg_notify('posts', '{}')".format
+    sender.execute(insert(1, "a"))
+    assert outcome(sender, insert(1, "b")) == Failure("23505")
+    sender.execute(f"BEGIN; {insert(2, 'c')}; COMMIT")
+    assert [n.payload for n in listener.notifies(timeout=TIMEOUT_S, stop_after=2)] == ["a", "c"]
 
 
 def test_advisory_locks(pair):

@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import os
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -20,6 +21,38 @@ class Tables(unittest.TestCase):
     def setUp(self):
         self.cluster = shared(small_cluster)
         self.ebla, self.refusal, self.rows = self.cluster.ebla, self.cluster.refusal, self.cluster.rows
+
+    def test_text_that_is_not_utf8_is_an_error_that_names_its_row(self):
+        self.ebla("table", "create", "blobs")
+        for key, value in (b"a", b"text"), (b"b", b"\xff"), (b"c\xff", b"text"):
+            self.ebla("set", "blobs", os.fsdecode(key), os.fsdecode(value))
+        self.ebla("sql", "CREATE INDEX ON blobs (value)")
+        for sql, row in [
+            ("SELECT value FROM blobs WHERE key = 'b'", '"b"'),
+            ("SELECT count(value) FROM blobs", '"b"'),
+            ("SELECT key FROM blobs ORDER BY key", r'"c\xff"'),
+            ("DELETE FROM blobs WHERE value IS NULL", '"b"'),
+            ("UPDATE blobs SET value = value || 'x' WHERE key = 'b'", '"b"'),
+        ]:
+            error = self.refusal("sql", sql)
+            self.assertEqual((error["sqlstate"], row in error["message"]), ("22021", True), (sql, error))
+        self.assertEqual(self.rows("SELECT value FROM blobs WHERE key = 'a'"), [["text"]])
+        self.assertEqual(self.rows("SELECT count(_value), count(_key_bytes) FROM blobs"), [[3, 3]])
+        self.ebla("sql", "CREATE MATERIALIZED VIEW blob_count AS SELECT count(value) FROM blobs")
+        self.assertEqual(self.refusal("sql", "SELECT * FROM blob_count")["sqlstate"], "55000")
+        self.ebla("sql", "UPDATE blobs SET value = 'text' WHERE key = 'b'")
+        self.assertEqual(self.rows("--fresh", "SELECT * FROM blob_count"), [[3]])
+
+    def test_a_request_with_an_id_runs_at_most_once(self):
+        insert = {"sql": "INSERT INTO clicks VALUES (1)", "request_id": "first"}
+        self.ebla("sql", "CREATE TABLE clicks (n int CONSTRAINT closed CHECK (n < 0))")
+        self.assertEqual(self.cluster.http("sql", insert)["sqlstate"], "23514")
+        self.ebla("sql", "ALTER TABLE clicks DROP CONSTRAINT closed")
+        self.assertEqual(self.cluster.http("sql", insert)["changed"], 1)
+        repeat = self.cluster.http("sql", insert)
+        self.assertEqual((repeat["sqlstate"], repeat["definite"]), ("40003", False))
+        self.assertEqual(self.cluster.http("sql", {**insert, "request_id": "second"})["changed"], 1)
+        self.assertEqual(self.rows("SELECT count(*) FROM clicks"), [[2]])
 
     def test_existing_rows_are_checked_and_misfits_read_as_null(self):
         self.ebla("table", "create", "old")

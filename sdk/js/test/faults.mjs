@@ -50,6 +50,17 @@ export default {
     deepEqual([(await db.get('t', 'raced'))?.value, link.lose], ['bc', undefined])
   },
 
+  async 'a SQL write that a browser resends runs once'() {
+    const { connect } = await import(new URL('../dist/index.js', import.meta.url).href)
+    const db = connect([dev.url], { token: dev.token })
+    await db.sql('CREATE TABLE clicks (n integer)')
+    const original = fetch
+    const twice = stub.method(globalThis, 'fetch', async (url, init) => original(url, init).then(() => original(url, init)))
+    cleanups.push(() => twice.mock.restore(), () => db.close())
+    await rejects(db.sql('INSERT INTO clicks VALUES (1)'), { reason: 'CONDITION_FAILED', definite: false })
+    deepEqual((await db.sql('SELECT count(*) FROM clicks')).values, [[1n]])
+  },
+
   async 'SQL writes and publishes skip a dead server, and are never repeated'() {
     const [dead, link] = [await proxy(), await proxy()]
     dead.cut()
