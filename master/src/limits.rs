@@ -316,6 +316,9 @@ pub const BACKUP_SIGN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a manifest is put before its backup fails.
 pub const BACKUP_MANIFEST_TRIES: u32 = 5;
 
+/// After a longer restore, a standby holds its backup until it has caught up. A shorter one is cheap to repeat.
+pub const STANDBY_LONG_RESTORE: Duration = Duration::from_secs(5);
+
 /// Directory below a master's own for files of backups that are checked.
 pub const BACKUP_SCRATCH: &str = "backup-check";
 

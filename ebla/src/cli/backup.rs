@@ -77,6 +77,9 @@ pub struct PruneBackups {
     /// Remove this old timeline instead, with its backups
     #[arg(long, value_parser = parse::name, value_name = "ID")]
     pub timeline: Option<String>,
+    /// Remove the timeline although it may have the last copy of some writes
+    #[arg(long, requires = "timeline")]
+    pub accept_loss: bool,
     /// Remove the files; without this flag they are only listed
     #[arg(long)]
     pub yes: bool,

@@ -40,10 +40,21 @@ pub async fn run(global: &Global, command: Command) -> anyhow::Result<ExitCode> 
 }
 
 async fn create(context: &Context, args: &CreateStandby) -> anyhow::Result<Standby> {
-    let status = standby::create(context, args).await?;
-    if args.no_wait {
-        return Ok(status);
+    let left = if args.rejoin { standby::status(context, &args.wait).await?.timeline } else { None };
+    loop {
+        let begun = standby::create(context, args).await?;
+        if args.no_wait || begun.state == "following" {
+            return Ok(begun);
+        }
+        let status = await_following(context, args).await?;
+        // Otherwise the cluster has given the rejoin up, and the next request tells why.
+        if status.timeline != left {
+            return Ok(status);
+        }
     }
+}
+
+async fn await_following(context: &Context, args: &CreateStandby) -> anyhow::Result<Standby> {
     let look = async || {
         let status = standby::status(context, &args.wait).await?;
         let Some(job) = status.job.filter(|_| status.state == "restoring") else { return Ok(status) };

@@ -11,7 +11,7 @@ use crate::pace::{Pace, Worker};
 use crate::repository::{Repository, blocking};
 use crate::scratch::Scratch;
 use crate::sst::{FileReader, Written, split_key};
-use crate::target::TargetError;
+use crate::target::{Listed, TargetError};
 use ebla_kernel::range::KeyRange;
 use ebla_keys::Key;
 use futures::StreamExt as _;
@@ -122,22 +122,24 @@ impl Repository {
     /// # Errors
     /// `Damaged` with the first file that is missing or of another size.
     pub async fn check_presence(&self, manifest: &Manifest) -> Result<(), BackupError> {
-        let listed = self.target().list(&names::directory(&manifest.id)?).await?;
-        for file in manifest.files() {
-            let place = names::file(&manifest.id, &file.name)?;
-            let Ok(at) = listed.binary_search_by(|listed| listed.name.as_str().cmp(&place)) else {
-                return Err(BackupError::damaged(&place, "is missing"));
-            };
-            if listed[at].bytes != file.stored_bytes {
-                let what = format!(
-                    "has {} bytes, but had {} when it was written",
-                    listed[at].bytes, file.stored_bytes
-                );
-                return Err(BackupError::damaged(&place, what));
-            }
-        }
-        Ok(())
+        check_listed(manifest, &self.target().list(&names::directory(&manifest.id)?).await?)
     }
+}
+
+/// Checks that a listing has the files of a manifest, with their sizes.
+pub(crate) fn check_listed(manifest: &Manifest, listed: &[Listed]) -> Result<(), BackupError> {
+    for file in manifest.files() {
+        let place = names::file(&manifest.id, &file.name)?;
+        let Ok(at) = listed.binary_search_by(|listed| listed.name.as_str().cmp(&place)) else {
+            return Err(BackupError::damaged(&place, "is missing"));
+        };
+        if listed[at].bytes != file.stored_bytes {
+            let what =
+                format!("has {} bytes, but had {} when it was written", listed[at].bytes, file.stored_bytes);
+            return Err(BackupError::damaged(&place, what));
+        }
+    }
+    Ok(())
 }
 
 /// Checks what a manifest says against itself.

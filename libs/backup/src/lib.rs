@@ -3,13 +3,14 @@
 //! ```text
 //!   URL/backups/ID/manifest.json          put last: without it there is no backup
 //!   URL/backups/ID/metadata               the masters' metadata
-//!   URL/backups/ID/sign.json              while it is being made: who does that
+//!   URL/backups/ID/sign.json              while it is being made or deleted: who does that
 //!   URL/backups/ID/parts/PART.json        a range that is done; a job resumes from these
 //!   URL/backups/ID/data/PART-NNNN.sst     versions in the order of keys
 //!   URL/timelines/ID/timeline.json        the head of a continuous backup
 //!   URL/timelines/ID/rounds/S.json        the manifest of the round that begins at S
 //!   URL/timelines/ID/data/S-NAME.rnd      its versions, from one server
 //!   URL/keys/CLUSTER-TABLE.json           wrapped keys of an encrypted table, for all its backups
+//!   URL/holds/BACKUP.TIMELINE.READER      while a cluster restores a backup
 //!   URL/probes/...                        small files that show whether all servers see the same target
 //! ```
 //!
@@ -27,7 +28,7 @@
 //! | `sst.rs` | files of versions |
 //! | `encryption.rs`, `key.rs`, `sealed.rs` | encrypted files and their keys; the encrypted parts of manifests |
 //! | `chain.rs`, `coverage.rs`, `check.rs` | whether backups fit each other, parts make a table, files are intact |
-//! | `prune.rs`, `sign.rs` | what no backup needs; signs of life of a backup that is being made |
+//! | `safety/`, `sign.rs` | proofs that data may be deleted; signs of a backup that is being made or deleted |
 //! | `partial.rs` | backups that lack unavailable tables, and those that still have them |
 //! | `pace.rs`, `rate.rs`, `background.rs`, `moved.rs` | the rate of transfers, or their part of a core; their progress |
 //! | `table_keys.rs`, `metadata.rs` | keys of encrypted tables; the masters' metadata |
@@ -53,9 +54,9 @@ mod moved;
 mod names;
 mod pace;
 mod partial;
-mod prune;
 mod rate;
 mod repository;
+mod safety;
 mod scratch;
 mod sealed;
 mod settings;
@@ -82,9 +83,11 @@ pub use manifest::{
 pub use moved::Moved;
 pub use names::{PROBES, check_id, new_id};
 pub use pace::{Crew, Held, Pace, Unpaced, Worker};
-pub use prune::{Garbage, Kept, KeptWhy, PruneWish, Spared};
 pub use rate::Rate;
 pub use repository::Repository;
+pub use safety::{
+    Deletion, Garbage, Hold, Kept, KeptWhy, Loss, PruneWish, Rejoin, RejoinWish, Retention, Spared,
+};
 pub use scratch::Scratch;
 pub use settings::{DefinitionEntry, ShapeSettings, TableSettings, UnknownWord};
 pub use sign::Sign;

@@ -12,6 +12,9 @@ pub(crate) const BACKUPS: &str = "backups/";
 /// Where servers and masters look whether they see the same target; nothing here is of use later.
 pub const PROBES: &str = "probes/";
 
+/// Where restores say what they are reading.
+pub(crate) const HOLDS: &str = "holds/";
+
 /// Where the keys of encrypted tables lie.
 pub(crate) const KEYS: &str = "keys/";
 
@@ -82,7 +85,7 @@ pub(crate) fn second_of(id: &str) -> &str {
 }
 
 /// Whether an id looks like those of [`new_id`]: 20261121T182203Z-1a2b3c4d.
-fn is_generated(id: &str) -> bool {
+pub(crate) fn is_generated(id: &str) -> bool {
     let Some((time, number)) = id.split_once('-') else { return false };
     let is_digit = |at: usize| time.as_bytes().get(at).is_some_and(u8::is_ascii_digit);
     let is_time = time.len() == 16 && (0..15).all(|at| at == 8 || is_digit(at));

@@ -288,19 +288,6 @@ impl Repository {
         }
         Ok(found)
     }
-
-    /// Removes a backup, its manifest first; also one that was never finished.
-    ///
-    /// # Errors
-    /// As the target says.
-    pub async fn remove(&self, backup: &str) -> Result<(), BackupError> {
-        self.target.delete(&[names::manifest(backup)?]).await?;
-        let directory = names::directory(backup)?;
-        self.target.remove_unfinished(&self.target.list_unfinished(&directory).await?).await?;
-        let left: Vec<_> =
-            self.target.list(&directory).await?.into_iter().map(|listed| listed.name).collect();
-        Ok(self.target.delete(&left).await?)
-    }
 }
 
 /// Names at the target of everything that belongs to a backup that is done.

@@ -41,7 +41,8 @@ pub(super) async fn run(shared: &Shared, job: &Job, backup: &BackupJob) -> Resul
 
 /// Removes what a backup that came to nothing has left.
 pub(super) async fn clear(repository: &Repository, backup: &str) {
-    if let Err(error) = repository.remove(backup).await {
+    let cleared = async { repository.delete(&repository.prove_unfinished(backup).await?).await };
+    if let Err(error) = cleared.await {
         info!(backup, %error, "cannot remove the files of a failed backup: use `ebla backup prune`");
     }
 }

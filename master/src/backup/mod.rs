@@ -23,12 +23,14 @@
 //! | `orders.rs` | the orders to servers that are under way for a job |
 //! | `servers.rs` | calls to tablet servers |
 //! | `outage.rs` | a stuck backup gives way to the next one; which tables are unavailable |
-//! | `schedule.rs` | starts scheduled backups and deletes old ones |
+//! | `schedule.rs` | starts scheduled backups |
+//! | `retention.rs`, `holds.rs` | deletes old backups; keeps other clusters from deleting what a restore reads |
 
 mod contents;
 mod create;
 pub(crate) mod drill;
 mod history;
+mod holds;
 mod journals;
 mod keys;
 mod orders;
@@ -36,6 +38,7 @@ mod outage;
 mod related;
 mod request;
 mod restore;
+pub(crate) mod retention;
 mod revisions;
 mod schedule;
 mod servers;
@@ -79,6 +82,7 @@ pub(crate) struct Backups {
     /// The last backup whose caller has accepted that it lacks writes. Another master does not know that, and fails it.
     may_be_partial: tokio::sync::Mutex<Option<JobId>>,
     timelines: timeline::Timelines,
+    retention: retention::Faults,
     destroyed: keys::Destroyed,
 }
 
@@ -108,6 +112,7 @@ impl Backups {
             begun: Notify::new(),
             may_be_partial: tokio::sync::Mutex::default(),
             timelines: timeline::Timelines::default(),
+            retention: retention::Faults::default(),
             destroyed: keys::Destroyed::default(),
             progress: Mutex::default(),
             revisions: Mutex::default(),

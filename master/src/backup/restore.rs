@@ -2,6 +2,7 @@
 
 use super::contents::{Contents, older_base};
 use super::history::history_ts;
+use super::holds::Holding;
 use super::orders::{Heard, Orders};
 use super::servers::{Sight, cluster_id, connected, import, probe};
 use super::settings::{has_leader_zones, leader_zone, reserve_names, spec};
@@ -42,11 +43,13 @@ use tracing::{info, warn};
 /// Takes a restore from where it stands to its end.
 pub(super) async fn run(shared: &Shared, job: &Job, restore: &RestoreJob) -> Result<(), Stop> {
     let repository = open(&restore.wish.url).await?;
+    let holding = Holding::take(shared, &repository, job).await;
     let (created, contents) = prepare(shared, job, restore.clone(), &repository).await?;
     let newest = &contents.newest;
     set_leader_zones(shared, &created, newest).await?;
     set_definitions(shared, &created, &contents).await?;
     fill(shared, job, &created, &contents).await?;
+    holding.release().await;
     failpoint!("restore.activate");
     change(shared, job, RestoreStep::Activate { time_ms: shared.now_ms() }).await?;
     failpoint!("restore.done");

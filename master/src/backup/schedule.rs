@@ -1,17 +1,12 @@
-//! Automatic backups, and the deletion of old ones.
+//! Automatic backups.
 
-use super::servers::cluster_id;
-use super::{create_backup, open, outage};
+use super::{create_backup, open, outage, retention};
 use crate::limits::{BACKUP_SCHEDULE_EVERY, BACKUP_STEP_TIMEOUT};
 use crate::service::Shared;
-use ebla_backup::{BackupError, Repository};
-use ebla_kernel::backup::retention::{Kept, deletable};
 use ebla_kernel::backup::schedule::{Due, due};
-use ebla_kernel::hlc::Hlc;
-use ebla_kernel::meta::{Command, JobKind, Schedule, SchedulePast, State, is_built_in_namespace};
+use ebla_kernel::meta::{Command, Schedule, SchedulePast, State, is_built_in_namespace};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{self, CreateBackupRequest};
-use std::collections::BTreeSet;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
@@ -41,10 +36,7 @@ async fn look(shared: &Shared, url: &str) -> Result<(), ApiError> {
         return Ok(());
     }
     if schedule.past.last.is_some() {
-        let deleted = in_time(url, delete_old(shared, &schedule)).await;
-        if let Err(error) = deleted.unwrap_or_else(|late| Err(late.message)) {
-            warn!(url, error, "cannot delete old backups of a schedule");
-        }
+        retention::enforce(shared, &schedule).await;
     }
     // It may have changed meanwhile.
     let Some((schedule, parent)) = due_now(shared, url) else { return Ok(()) };
@@ -110,66 +102,6 @@ async fn not_begun(shared: &Shared, url: &str, error: &ApiError) {
     let (url, error, time_ms) = (url.to_owned(), error.message.clone(), shared.now_ms());
     // The next leading master looks again.
     let _ = shared.raft.propose(Command::FailSchedule { url, error, time_ms }).await;
-}
-
-/// Deletes the backups that the schedule keeps no longer. Those of other clusters at the same target stay,
-/// and so do those that operators made or restore, and those that an unreadable backup may build on.
-async fn delete_old(shared: &Shared, schedule: &Schedule) -> Result<(), String> {
-    let own = cluster_id(shared);
-    let repository = open(&schedule.url).await.map_err(|error| error.to_string())?;
-    let inventory = repository.inventory().await.map_err(|error| error.to_string())?;
-    let ids = inventory.ids();
-    let manifests = ids.iter().filter_map(|id| inventory.manifest(id));
-    let kept: Vec<Kept> = manifests
-        .map(|it| Kept {
-            id: it.id.clone(),
-            ts: Hlc(it.ts),
-            parent: it.parent.as_ref().map(|parent| parent.id.clone()),
-            scheduled: it.created.scheduled && it.cluster_id == own && !is_being_restored(shared, &it.id),
-        })
-        .collect();
-    let keep = usize::try_from(schedule.keep).unwrap_or(usize::MAX);
-    let (mut needed, mut timelines, mut outcome) = (BTreeSet::new(), BTreeSet::new(), Ok(()));
-    // A child comes before its parent. If it cannot be deleted, its parent stays too.
-    for id in deletable(&kept, keep) {
-        if let Some((unreadable, error)) = inventory.unreadable_since(id) {
-            return Err(format!("backup {unreadable} may build on {id} or an older one: {error}"));
-        }
-        if needed.contains(id) {
-            continue;
-        }
-        match repository.remove(id).await {
-            Ok(()) => {
-                info!(backup = id, url = schedule.url, "deleted an old backup of a schedule");
-                timelines
-                    .extend(inventory.manifest(id).and_then(|it| Some(it.timeline.as_ref()?.id.clone())));
-            }
-            Err(error) => {
-                needed.extend(inventory.chain(id).unwrap_or_default());
-                outcome = Err(error.to_string());
-            }
-        }
-    }
-    outcome?;
-    trim_timelines(&repository, timelines).await.map_err(|error| error.to_string())
-}
-
-/// Deletes the rounds that only the deleted backups of these timelines have needed.
-async fn trim_timelines(repository: &Repository, timelines: BTreeSet<String>) -> Result<(), BackupError> {
-    if timelines.is_empty() {
-        return Ok(());
-    }
-    let inventory = repository.inventory().await?;
-    for timeline in timelines {
-        repository.trim_timeline(&timeline, &inventory).await?;
-    }
-    Ok(())
-}
-
-fn is_being_restored(shared: &Shared, backup: &str) -> bool {
-    let state = shared.raft.view().state();
-    let mut jobs = state.jobs_running();
-    jobs.any(|job| matches!(&job.kind, JobKind::Restore(restore) if restore.wish.backup == backup))
 }
 
 /// A schedule for the wire, as it stands at wall time `now_ms`.

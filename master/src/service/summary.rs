@@ -222,6 +222,7 @@ pub(super) fn warnings(shared: &Shared, state: &State, faults: &TabletFaults) ->
     warnings.extend(super::keys::warnings(shared, state));
     warnings.extend(super::upgrade::warning(shared, state));
     warnings.extend(timeline::warnings(shared, state));
+    warnings.extend(crate::backup::retention::warnings(shared, state));
     warnings.extend(drill::warnings(state, shared.now_ms()));
     if state.balancer_paused() {
         let text = "the balancer is paused: resume it with `ebla balancer resume`";

@@ -7,8 +7,8 @@
 use crate::cli::{Global, PruneBackups, Wait};
 use crate::cmd::{connect, note, output};
 use crate::operations::backup_list::repository;
-use ebla_backup::{Garbage, Kept, KeptWhy, PruneWish, Repository, Spared, limits};
-use ebla_client::{Error, Reason, v1};
+use ebla_backup::{Garbage, Kept, KeptWhy, Loss, PruneWish, Spared, limits};
+use ebla_client::{Error, v1};
 use ebla_proto::convert::time_text;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
@@ -23,77 +23,46 @@ const NAMES_SHOWN: usize = 20;
 /// Shows what no backup needs, and with `--yes` removes it.
 pub async fn run(global: &Global, args: PruneBackups) -> anyhow::Result<()> {
     let repository = repository(&args.at.url).await?;
-    let (running, over) = known(global).await.unwrap_or_default();
-    let spared = match args.min_age {
-        Some(min_age) => Spared::Written { within: min_age },
-        None => Spared::Alive { within: limits::SIGN_DEAD_AFTER },
-    };
-    let garbage = if let Some(timeline) = &args.timeline {
-        old_timeline(&repository, timeline, args.min_age).await?
+    let quiet = args.min_age.unwrap_or(limits::SIGN_DEAD_AFTER);
+    let deletion = if let Some(timeline) = &args.timeline {
+        let loss = if args.accept_loss { Loss::Accepted } else { Loss::Refused };
+        repository
+            .prove_old_timeline(timeline, quiet, loss)
+            .await
+            .map_err(|it| Error::new(it.reason, it.message))?
     } else {
-        let mut garbage = repository.garbage(&PruneWish { running, over, spared }).await?;
-        let heads = repository.heads().await?;
-        repository.add_round_garbage(&heads, &mut garbage).await?;
-        heads.unreadable().iter().for_each(|(id, why)| note(&format!("timeline {id} is kept: {why}")));
-        garbage
+        let (running, over) = known(global).await.unwrap_or_default();
+        let spared = match args.min_age {
+            Some(_) => Spared::Written { within: quiet },
+            None => Spared::Alive { within: quiet },
+        };
+        repository.prove_garbage(&PruneWish { running, over, spared }).await?
     };
+    let garbage = deletion.garbage();
+    garbage.notes.iter().for_each(|line| note(line));
     garbage.kept.iter().for_each(|kept| note(&kept_line(kept)));
     let (mut out, is_timeline) = (output(global), args.timeline.is_some());
     if garbage.is_empty() {
-        return out.one(&garbage_json(&garbage, "clean"), || "nothing to remove".to_owned());
+        return out.one(&garbage_json(garbage, "clean"), || "nothing to remove".to_owned());
     }
     if !args.yes {
         let shown = || {
             format!(
                 "{}{}",
                 described(
-                    &garbage,
+                    garbage,
                     if is_timeline { "the timeline has" } else { "no backup needs" },
                     is_timeline
                 ),
-                names(&garbage)
+                names(garbage)
             )
         };
-        out.one(&garbage_json(&garbage, "found"), shown)?;
+        out.one(&garbage_json(garbage, "found"), shown)?;
         note("nothing was removed: give --yes to remove these files");
         return Ok(());
     }
-    if let Some(timeline) = &args.timeline {
-        for backup in &garbage.backups {
-            repository.remove(backup).await?;
-        }
-        repository.remove_timeline(timeline).await?;
-    } else {
-        repository.remove_garbage(&garbage).await?;
-    }
-    out.one(&garbage_json(&garbage, "removed"), || described(&garbage, "removed", is_timeline))
-}
-
-/// All of a timeline, unless its source may still write it, or another timeline begins with its backups.
-async fn old_timeline(
-    repository: &Repository,
-    id: &str,
-    min_age: Option<Duration>,
-) -> anyhow::Result<Garbage> {
-    let (heads, inventory) = (repository.heads().await?, repository.inventory().await?);
-    let mut writer = None;
-    if !heads.unreadable().contains_key(id) {
-        let summary = repository.summary(id, &heads, &inventory).await?;
-        let silent =
-            Duration::from_millis(repository.target().now_ms().await?.saturating_sub(summary.until().ms()));
-        let is_written = !summary.head.ended && silent < min_age.unwrap_or(limits::SIGN_DEAD_AFTER);
-        writer = is_written.then_some(summary.head.cluster_id);
-    }
-    let depends =
-        heads.children(id).find(|child| child.inherited.is_some() && inventory.bases(&child.id).is_empty());
-    let hint = if let Some(writer) = writer {
-        format!("cluster {writer} still writes timeline {id}: end it with `ebla backup schedule remove`")
-    } else if let Some(child) = depends {
-        format!("timeline {} has no backup yet, and begins with those of {id}: try again later", child.id)
-    } else {
-        return Ok(repository.timeline_garbage(id, &inventory).await?);
-    };
-    Err(Error::new(Reason::BadRequest, hint).into())
+    repository.delete(&deletion).await?;
+    out.one(&garbage_json(garbage, "removed"), || described(garbage, "removed", is_timeline))
 }
 
 /// Backups that the cluster is making, and those that it remembers and does not make; none when

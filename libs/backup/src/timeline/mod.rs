@@ -11,7 +11,7 @@
 //! | `moment.rs` | the backup and the files that make up one timestamp |
 //! | `round_keys.rs` | which backup keys the rounds need |
 //! | `relatives.rs` | where other timelines have the keys of an encrypted table |
-//! | `upkeep.rs` | checks and deletes rounds |
+//! | `upkeep.rs` | checks rounds, and lists their objects |
 
 mod choice;
 mod file;
@@ -50,7 +50,7 @@ const ROUNDS: &str = "rounds/";
 const DATA: &str = "data/";
 
 /// The directory of a timeline, with a slash at its end.
-fn directory(id: &str) -> Result<String, BackupError> {
+pub(crate) fn directory(id: &str) -> Result<String, BackupError> {
     names::check_id(id).map_err(|_| no_timeline(id))?;
     Ok(format!("{TIMELINES}{id}/"))
 }

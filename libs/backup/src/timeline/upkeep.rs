@@ -1,15 +1,14 @@
-//! Checks rounds, and finds what of a timeline can be deleted.
+//! Checks rounds, and lists the objects of a timeline.
 
 use super::file::{self, RoundReader, since_of};
 use super::round::missing;
-use super::{DATA, Head, Heads, ROUNDS, between, directory, head};
+use super::{DATA, Head, ROUNDS, between, directory, head};
 use crate::error::BackupError;
 use crate::inventory::Inventory;
 use crate::pace::Pace;
-use crate::prune::Garbage;
 use crate::repository::{Repository, blocking};
 use crate::scratch::Scratch;
-use crate::target::TargetError;
+use crate::target::{Listed, TargetError, Unfinished};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::meta::RoundFile;
 use futures::StreamExt as _;
@@ -65,7 +64,7 @@ impl Repository {
         Ok(checked)
     }
 
-    async fn read_whole(
+    pub(crate) async fn read_whole(
         &self,
         id: &str,
         file: RoundFile,
@@ -85,88 +84,49 @@ impl Repository {
         .await
     }
 
-    /// Deletes the rounds of a timeline that precede all its backups. An ended one without backups goes as a whole.
-    ///
-    /// # Errors
-    /// As the target says.
-    pub async fn trim_timeline(&self, id: &str, inventory: &Inventory) -> Result<(), BackupError> {
-        match first_needed(inventory, id) {
-            Some(first) => self.remove_rounds(id, Some(first)).await,
-            None if self.head(id).await?.is_some_and(|head| head.ended) => self.remove_timeline(id).await,
-            None => Ok(()),
-        }
-    }
-
-    /// Manifests go first, so that none outlives its files.
-    async fn remove_rounds(&self, id: &str, before: Option<Hlc>) -> Result<(), BackupError> {
+    /// The names of the rounds `before` one, or else of all the timeline. Each group must go before the next, so that
+    /// no manifest outlives its files.
+    pub(crate) async fn objects_before(
+        &self,
+        id: &str,
+        before: Option<Hlc>,
+    ) -> Result<Vec<Vec<String>>, BackupError> {
+        let mut groups = Vec::new();
         for folder in [ROUNDS, DATA] {
             let folder = directory(id)? + folder;
             let listed = self.target().list_between(&folder, &between(&folder, None, before)).await?;
-            self.target().delete(&listed.into_iter().map(|listed| listed.name).collect::<Vec<_>>()).await?;
+            groups.push(listed.into_iter().map(|listed| listed.name).collect());
         }
-        Ok(())
-    }
-
-    /// Deletes all rounds of a timeline, and then its head.
-    ///
-    /// # Errors
-    /// As the target says.
-    pub async fn remove_timeline(&self, id: &str) -> Result<(), BackupError> {
-        self.remove_rounds(id, None).await?;
-        self.target().remove_unfinished(&self.target().list_unfinished(&directory(id)?).await?).await?;
-        Ok(self.target().delete(&[head::place(id)?]).await?)
-    }
-
-    /// What the removal of a timeline deletes: its files, and its scheduled backups on which no other backup depends.
-    /// Children come before their parents.
-    ///
-    /// # Errors
-    /// As the target says.
-    pub async fn timeline_garbage(&self, id: &str, inventory: &Inventory) -> Result<Garbage, BackupError> {
-        let own: Vec<_> = inventory
-            .bases(id)
-            .iter()
-            .rev()
-            .filter(|it| it.created.scheduled)
-            .map(|it| it.id.clone())
-            .collect();
-        let others = inventory.ids().into_iter().filter(|other| !own.contains(other));
-        let needed: BTreeSet<_> =
-            others.flat_map(|other| inventory.chain(&other).unwrap_or_default()).collect();
-        let backups: Vec<_> = own.into_iter().filter(|backup| !needed.contains(backup)).collect();
-        let mut files = self.target().list(&directory(id)?).await?;
-        for backup in &backups {
-            files.extend(self.target().list(&crate::names::directory(backup)?).await?);
+        if before.is_none() {
+            groups.push(vec![head::place(id)?]);
         }
-        Ok(Garbage { backups, files, ..Garbage::default() })
+        Ok(groups)
     }
 
-    /// Adds the files of failed attempts at rounds. Only a stored manifest proves that no round needs a file.
-    ///
-    /// # Errors
-    /// As the target says.
-    pub async fn add_round_garbage(&self, heads: &Heads, garbage: &mut Garbage) -> Result<(), BackupError> {
-        for head in heads.all() {
-            let folder = directory(&head.id)? + DATA;
-            let (files, uploads) =
-                (self.target().list(&folder).await?, self.target().list_unfinished(&folder).await?);
-            let start = |name: &str| since_of(name.strip_prefix(&folder)?);
-            let names = files.iter().map(|file| &file.name).chain(uploads.iter().map(|upload| &upload.name));
-            let starts: BTreeSet<_> = names.filter_map(|name| start(name)).collect();
-            let (mut stored, mut named) = (BTreeSet::new(), BTreeSet::new());
-            let mut rounds = self.rounds_at(&head.id, starts.into_iter().collect());
-            while let Some((since, round)) = rounds.next().await {
-                let Some(round) = Checked::default().note(round)? else { continue };
-                stored.insert(since);
-                named.extend(round.files.iter().filter_map(|it| file::place(&head.id, &it.name).ok()));
+    /// What failed attempts at rounds have left. Only a stored manifest proves that no round needs a file.
+    pub(crate) async fn round_leftovers(
+        &self,
+        id: &str,
+    ) -> Result<(Vec<Listed>, Vec<Unfinished>), BackupError> {
+        let folder = directory(id)? + DATA;
+        let (mut files, mut uploads) =
+            (self.target().list(&folder).await?, self.target().list_unfinished(&folder).await?);
+        let start = |name: &str| since_of(name.strip_prefix(&folder)?);
+        let names = files.iter().map(|file| &file.name).chain(uploads.iter().map(|upload| &upload.name));
+        let starts: BTreeSet<_> = names.filter_map(|name| start(name)).collect();
+        let (mut stored, mut named) = (BTreeSet::new(), BTreeSet::new());
+        let mut rounds = self.rounds_at(id, starts.into_iter().collect());
+        while let Some((since, round)) = rounds.next().await {
+            let Some(round) = Checked::default().note(round)? else { continue };
+            stored.insert(since);
+            for it in &round.files {
+                named.insert(file::place(id, &it.name)?);
             }
-            let is_stored = |name: &str| start(name).is_some_and(|since| stored.contains(&since));
-            garbage
-                .files
-                .extend(files.into_iter().filter(|it| is_stored(&it.name) && !named.contains(&it.name)));
-            garbage.uploads.extend(uploads.into_iter().filter(|upload| is_stored(&upload.name)));
         }
-        Ok(())
+        let is_stored = |name: &str| start(name).is_some_and(|since| stored.contains(&since));
+        files.retain(|it| is_stored(&it.name) && !named.contains(&it.name));
+        uploads.retain(|upload| is_stored(&upload.name));
+        Ok((files, uploads))
     }
 }
 

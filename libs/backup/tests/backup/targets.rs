@@ -164,7 +164,13 @@ async fn backups_are_made_listed_and_checked() {
         let all = repository(Arc::clone(&place.target), None).list().await.unwrap();
         assert_eq!(all.iter().map(|one| one.id.as_str()).collect::<Vec<_>>(), ["b1", "c1", "b2", "c2"]);
         assert!(
-            repository(Arc::clone(&place.target), None).garbage(&nothing_known()).await.unwrap().is_empty()
+            repository(Arc::clone(&place.target), None)
+                .prove_garbage(&nothing_known())
+                .await
+                .unwrap()
+                .garbage()
+                .clone()
+                .is_empty()
         );
     }
 }
@@ -191,12 +197,13 @@ async fn a_bucket_that_fails_every_third_request_works() {
     bucket.fail_every(3);
     let repository = repository(Arc::clone(&place.target), Some(1));
     // Two files in three parts each.
-    let wish = Wish { rows: 20_000, value_bytes: 700, ..Wish::full("b", 100) };
+    let wish = Wish { rows: 20_000, value_bytes: 700, ..Wish::full("20260101T000000Z-00000001", 100) };
     let manifest = make(&repository, &wish).await.unwrap();
     assert!(manifest.totals().stored_bytes > 40 << 20, "{:?}", manifest.totals());
     check_all(&repository).await.unwrap();
-    repository.remove("b").await.unwrap();
-    assert_eq!(repository.list().await.unwrap(), []);
+    place.target.delete(&[format!("backups/{}/manifest.json", wish.id)]).await.unwrap();
+    repository.delete(&repository.prove_unfinished(wish.id).await.unwrap()).await.unwrap();
+    assert_eq!(place.target.list("backups/").await.unwrap(), []);
     assert!(bucket.requests() > 40);
 }
 
@@ -293,10 +300,16 @@ async fn garbage_is_what_no_backup_needs() {
         }
         // Young, but for what lies in a backup that is done.
         let spared = Spared::Written { within: Duration::MAX };
-        let young = repository.garbage(&PruneWish { spared, ..nothing_known() }).await.unwrap();
+        let young = repository
+            .prove_garbage(&PruneWish { spared, ..nothing_known() })
+            .await
+            .unwrap()
+            .garbage()
+            .clone();
         assert_eq!(names(&young.files), [(expected[0], 1), (expected[1], 1)]);
         let running = ["20260101T000000Z-00000003".to_owned()].into();
-        let garbage = repository.garbage(&PruneWish { running, ..nothing_known() }).await.unwrap();
+        let deletion = repository.prove_garbage(&PruneWish { running, ..nothing_known() }).await.unwrap();
+        let garbage = deletion.garbage();
         assert_eq!(
             garbage.kept.iter().map(|kept| kept.id.as_str()).collect::<Vec<_>>(),
             ["20260101T000000Z-00000003"]
@@ -306,7 +319,7 @@ async fn garbage_is_what_no_backup_needs() {
         assert_eq!(garbage.backups, ["20260101T000000Z-00000002"]);
         let uploads: Vec<_> = garbage.uploads.iter().map(|upload| upload.bytes).collect();
         assert_eq!(uploads, if place.bucket.is_none() { vec![3, 2] } else { Vec::new() });
-        repository.remove_garbage(&garbage).await.unwrap();
+        repository.delete(&deletion).await.unwrap();
         expected.clear();
         assert!(
             !place.path("backups/20260101T000000Z-00000002").join("data").exists() || place.bucket.is_some()
@@ -337,7 +350,12 @@ async fn a_sign_of_life_keeps_a_backup_until_it_is_known_to_be_over() {
         let now = Spared::Alive { within: Duration::MAX };
         let garbage = async |over: &[&str], spared| {
             let over = over.iter().map(|&id| id.to_owned()).collect();
-            let found = repository.garbage(&PruneWish { over, spared, ..nothing_known() }).await.unwrap();
+            let found = repository
+                .prove_garbage(&PruneWish { over, spared, ..nothing_known() })
+                .await
+                .unwrap()
+                .garbage()
+                .clone();
             (found.backups, found.kept)
         };
         let (found, kept) = garbage(&[], now).await;
@@ -528,7 +546,7 @@ async fn ages_go_by_the_clock_of_the_target() {
     }
     let garbage = async || {
         let spared = Spared::Alive { within: Duration::from_secs(120) };
-        repository.garbage(&PruneWish { spared, ..nothing_known() }).await.unwrap()
+        repository.prove_garbage(&PruneWish { spared, ..nothing_known() }).await.unwrap().garbage().clone()
     };
     place.bucket.as_ref().unwrap().set_clock_behind(behind);
     assert_eq!(garbage().await.backups, [""; 0], "somebody makes it");

@@ -236,7 +236,7 @@ impl Follower {
         }
         note_drained();
         repository.check_no_hole(head, standby.applied).await?;
-        let cause = match (heads.successors(&head.id).next(), successor) {
+        let cause = match (heads.heirs(&head.id).next(), successor) {
             (Some(next), _) => left_for(next),
             (None, Some(successor)) => {
                 format!("the source is demoted: run `ebla standby promote` in cluster {successor}")

@@ -62,6 +62,10 @@ pub const SLOW_STEP: Duration = Duration::from_secs(2);
 /// How long a call waits for its result before it returns the status.
 pub const CALL_PATIENCE: Duration = Duration::from_secs(12);
 
+/// How long the request of a rejoin waits for a first backup, and then for its proof. A large cluster needs longer, and
+/// so is proven only after its demotion.
+pub const EARLY_PROOF_PATIENCE: Duration = Duration::from_secs(10);
+
 /// How long a restore or the end of a schedule waits for a round with the latest writes.
 pub const FRESH_ROUND_PATIENCE: Duration = Duration::from_secs(3);
 

@@ -9,6 +9,7 @@
 //! | `follower.rs`, `batch.rs` | the turn of a standby; what a batch of rounds needs before it is applied |
 //! | `rebuild.rs`, `rejoin.rs` | a standby restores all its tables; it changes to a related timeline |
 //! | `copies.rs`, `progress.rs` | how many copies its tables get; whether it gets on |
+//! | `fork.rs` | what a source tells its operator about a fork |
 //! | `replay.rs` | lets servers stage and replay files |
 //! | `requests.rs`, `moment.rs` | the requests of operators; the backup or moment that a restore takes |
 //! | `stalls.rs` | the rounds go on without unavailable tables |
@@ -21,6 +22,7 @@ mod calls;
 mod copies;
 mod export;
 mod follower;
+mod fork;
 mod limits;
 mod moment;
 mod progress;
@@ -78,8 +80,9 @@ struct Known {
     waits_for: Option<String>,
     /// Somebody waits for a round that reaches this timestamp.
     wanted: Hlc,
-    /// A timeline and its child or sibling, which another cluster writes.
+    /// A timeline, and the warning about another cluster that has forked from it.
     forked: Option<(String, String)>,
+    rejoin: rejoin::Attempt,
     /// What a standby has shown before a publication that the servers do not know yet.
     unannounced: Option<Hlc>,
     /// When the last turn of a standby began that has found no further round.

@@ -57,7 +57,7 @@ impl Following<'_> {
             base.timeline.as_ref().is_some_and(|of| Hlc(of.since_ts) > standby.applied)
         };
         if let Some(damage) = damage.filter(|_| !inventory.bases(&head.id).iter().any(is_after)) {
-            return Err(Wait::For(match heads.successors(&head.id).next() {
+            return Err(Wait::For(match heads.heirs(&head.id).next() {
                 Some(next) => format!("{damage}; {}", left_for(next)),
                 None => {
                     format!("the standby continues after the next backup of its source, because {damage}")

@@ -4,10 +4,10 @@ use super::super::open;
 use super::super::request::{one_url, replicas};
 use super::super::servers::cluster_id;
 use super::limits::{CALL_PATIENCE, FRESH_ROUND_PATIENCE, RETRY_PAUSE_MIN, TARGET_PATIENCE};
-use super::{calls, new_id, of_source, of_standby, progress, status};
+use super::{calls, new_id, of_source, of_standby, progress, rejoin, status};
 use crate::service::Shared;
-use ebla_backup::BackupError;
 use ebla_backup::timeline::{Head, Heads};
+use ebla_backup::{BackupError, Loss};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::ServerId;
 use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
@@ -142,10 +142,10 @@ pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Re
             standby.as_ref().map(|it| it.rejoins.clone().unwrap_or_else(|| it.timeline.clone()))
         }
     };
-    // A standby only leaves a timeline that has a successor.
+    // A standby only leaves a timeline that has an heir.
     let stays = joins
         .as_ref()
-        .filter(|id| heads.get(id).is_ok() && (!request.rejoin || heads.successors(id).next().is_none()));
+        .filter(|id| heads.get(id).is_ok() && (!request.rejoin || heads.heirs(id).next().is_none()));
     let present = timeline.as_ref().map(|it| &it.id).or(standby.as_ref().map(|it| &it.timeline));
     // A rejoin never goes back to an ancestor, although the new timeline may not be at the target yet.
     let is_past = |head: &Head| present.is_some_and(|id| heads.ancestry(id).any(|it| it.id == head.id));
@@ -182,6 +182,12 @@ pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Re
             of_source(shared, SourceStep::Demote(Demotion { successor: None, rejoins: Some(id), replicas }))
         }
     };
+    if request.rejoin && present.is_some_and(|present| *present != head.id) {
+        rejoin::await_first_backup(shared).await;
+        await_round(shared, None).await;
+        let loss = if request.accept_loss { Loss::Accepted } else { Loss::Refused };
+        rejoin::check(shared, &repository, &head.id, loss).await?;
+    }
     let began = Instant::now();
     match try_step(shared, command).await {
         Ok(true) => {}
@@ -195,7 +201,7 @@ pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Re
     info!(timeline = head.id, url, "this cluster becomes a standby");
     let has_joined = |state: &State| state.archive().standby.as_ref().is_some_and(|it| it.rejoins.is_none());
     until(shared, CALL_PATIENCE.saturating_sub(began.elapsed()), has_joined).await;
-    Ok(())
+    rejoin::refusal(shared, &head.id)
 }
 
 /// The rows of a source that requires tokens go to an open cluster only if its operator has chosen that mode.

@@ -6,7 +6,7 @@ use super::super::request::key_id;
 use super::super::servers::cluster_id;
 use super::export::{Exported, SentRoster, export};
 use super::limits::{CHECKPOINT_EVERY, HEADS_READ_EVERY, RETRY_PAUSE_MIN, ROUND_EVERY};
-use super::{Wait, calls, new_id, of_source, propose, stalls};
+use super::{Wait, calls, fork, new_id, of_source, propose, stalls};
 use crate::service::Shared;
 use ebla_backup::timeline::Head;
 use ebla_backup::{BackupError, LastTarget, Repository};
@@ -220,10 +220,11 @@ async fn adopt(
     let unsent = standing.unsent.as_ref().filter(|round| round.timeline == head.id);
     let beyond = repository.round_starts(&head.id, Some(standing.since), None).await?;
     let is_other = match unsent {
-        Some(unsent) => repository
-            .round(&head.id, unsent.since)
-            .await
-            .is_ok_and(|it| it.is_some_and(|it| it.ts != unsent.ts)),
+        Some(unsent) => match repository.stored_round(&head.id, unsent.since).await {
+            // It is stored again.
+            Err(BackupError::Damaged(_)) => false,
+            round => round?.ts != unsent.ts,
+        },
         None => false,
     };
     let has_ended = head.ended && unsent.is_none_or(|round| round.end.is_none());
@@ -246,15 +247,8 @@ async fn restart(shared: &Shared, timeline: &str, cause: &str) -> Wait {
 /// Notes a fork, and marks the earlier timelines of this cluster as ended.
 async fn look_at_others(shared: &Shared, repository: &Repository, own: &Head) -> Result<(), BackupError> {
     let heads = repository.heads().await?;
-    // A sibling without recent checkpoints is that of a lost cluster.
-    let is_rival = |head: &&Head| head.cluster_id != own.cluster_id && head.is_live(shared.now_ms());
-    let siblings = own.parent.iter().flat_map(|parent| heads.children(parent));
-    let child = heads
-        .children(&own.id)
-        .chain(siblings.filter(is_rival))
-        .next()
-        .map(|child| (own.id.clone(), format!("{} of cluster {}", child.id, child.cluster_id)));
-    shared.backups.timelines.known().forked = child;
+    let forked = fork::warning(&heads, own, shared.now_ms());
+    shared.backups.timelines.known().forked = forked.map(|text| (own.id.clone(), text));
     let is_left =
         |head: &&Head| head.cluster_id == own.cluster_id && !head.ended && head.began_ts < own.began_ts;
     for mut head in heads.all().into_iter().filter(is_left).cloned().collect::<Vec<_>>() {

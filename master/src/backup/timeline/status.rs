@@ -99,12 +99,10 @@ pub(crate) fn warnings(shared: &Shared, state: &State) -> Vec<Warning> {
             WarningId::BackupLags.says(format!("the continuous backup to {url} is incomplete: {lack}"))
         });
     }
-    if let Some((_, child)) =
+    if let Some((_, text)) =
         shared.backups.timelines.known().forked.as_ref().filter(|(own, _)| *own == timeline && !is_standby)
     {
-        warnings.push(WarningId::TimelineForked.says(format!(
-            "timeline {child} has forked from this cluster's, so both take writes: move the clients, and run `ebla standby create --rejoin` here"
-        )));
+        warnings.push(WarningId::TimelineForked.says(text));
     }
     warnings
 }

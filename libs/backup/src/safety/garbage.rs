@@ -3,6 +3,7 @@
 //! ```text
 //!   a backup with a manifest        what the manifest does not name goes
 //!   ... that cannot be read         nothing goes
+//!   without, but with a child       nothing goes
 //!   without, of a running job       nothing goes
 //!   without, of a job that is over  everything goes
 //!   without, of an unknown job      everything goes, unless there is a sign of life
@@ -10,10 +11,11 @@
 //!
 //! Files with names that Ebla does not give are not Ebla's: they stay.
 
+use super::deletion::{Deletion, Garbage, Kept, KeptWhy};
 use crate::error::BackupError;
+use crate::limits::SIGN_DEAD_AFTER;
 use crate::names;
 use crate::repository::{Repository, named_files};
-use crate::sign::Sign;
 use crate::target::{Listed, Unfinished};
 use ebla_proto::clock::whole_ms;
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,62 +58,12 @@ impl Spared {
     }
 }
 
-/// Files that no backup needs.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Garbage {
-    /// Backups that were never finished.
-    pub backups: Vec<String>,
-    /// Files of these, files that no manifest names, and what was left of probes.
-    pub files: Vec<Listed>,
-    /// What uploads that broke off have left.
-    pub uploads: Vec<Unfinished>,
-    /// What is no whole backup and was spared.
-    pub kept: Vec<Kept>,
-}
-
-/// A backup without a manifest that can be read, which was spared.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Kept {
-    /// Its id.
-    pub id: String,
-    /// When anything of it was written last, milliseconds since 1970.
-    pub written_ms: u64,
-    /// Why.
-    pub why: KeptWhy,
-}
-
-/// Why a backup was spared.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum KeptWhy {
-    /// A cluster says that it makes it.
-    Running,
-    /// A cluster may still be making it: its sign, if that can be read.
-    Alive(Option<Sign>),
-    /// Its manifest cannot be read, so it is unknown which files it needs.
-    Damaged(String),
-}
-
-impl Garbage {
-    /// Whether there is none.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.files.is_empty() && self.uploads.is_empty()
-    }
-
-    /// How many bytes it takes.
-    #[must_use]
-    pub fn bytes(&self) -> u64 {
-        let files = self.files.iter().map(|file| file.bytes);
-        files.chain(self.uploads.iter().map(|upload| upload.bytes)).sum()
-    }
-}
-
 impl Repository {
-    /// The files that no backup needs.
+    /// Finds the files that no backup and no round needs.
     ///
     /// # Errors
     /// As the target says.
-    pub async fn garbage(&self, wish: &PruneWish) -> Result<Garbage, BackupError> {
+    pub async fn prove_garbage(&self, wish: &PruneWish) -> Result<Deletion, BackupError> {
         // Before the first look: files that are young now stay young.
         let since_ms = wish.spared.since_ms(self.target().now_ms().await?);
         // Manifests after files: a backup that is finished meanwhile is seen as finished.
@@ -122,12 +74,55 @@ impl Repository {
         listed.extend(probes);
         listed.retain(|file| names::is_own(&file.name));
         uploads.retain(|upload| names::is_own(&upload.name));
+        let all = listed.iter().map(|file| &file.name).chain(uploads.iter().map(|upload| &upload.name));
+        let ids = all.filter_map(|name| Some(names::split(name)?.0.to_owned())).collect();
+        let at = self.read_manifests(ids, &listed).await?;
+        let mut garbage = find(wish, since_ms, listed, uploads, &at);
+        for kept in &mut garbage.kept {
+            if let KeptWhy::Alive(sign) = &mut kept.why {
+                // It only names the writer in the report.
+                *sign = self.sign(&kept.id).await.unwrap_or_default();
+            }
+        }
+        let heads = self.heads().await?;
+        for head in heads.all() {
+            let (files, uploads) = self.round_leftovers(&head.id).await?;
+            garbage.files.extend(files);
+            garbage.uploads.extend(uploads);
+        }
+        garbage
+            .notes
+            .extend(heads.unreadable().iter().map(|(id, why)| format!("timeline {id} is kept: {why}")));
+        garbage.files.extend(self.holds(SIGN_DEAD_AFTER).await?.1);
+        Ok(Deletion::of(garbage))
+    }
+
+    /// Finds the files of a backup whose job has failed. If it has stored its manifest, it is complete, and stays:
+    /// retention may have counted it.
+    ///
+    /// # Errors
+    /// As the target says.
+    pub async fn prove_unfinished(&self, backup: &str) -> Result<Deletion, BackupError> {
+        let mut deletion = Deletion::of(Garbage::default());
+        if self.manifest_if_there(backup).await?.is_none() {
+            deletion.unfinished.push(backup.to_owned());
+        }
+        Ok(deletion)
+    }
+
+    async fn read_manifests(&self, ids: BTreeSet<String>, listed: &[Listed]) -> Result<At, BackupError> {
         let mut at = At { named: BTreeSet::new(), finished: BTreeSet::new(), damaged: BTreeMap::new() };
-        for (id, manifest) in self.survey().await? {
-            match manifest {
+        let listed: BTreeSet<&String> = listed.iter().map(|file| &file.name).collect();
+        let mut children = BTreeMap::new();
+        for id in ids {
+            match self.manifest_if_there(&id).await {
+                Ok(None) if listed.contains(&names::manifest(&id)?) => {
+                    at.damaged.insert(id, "its manifest was there a moment ago".to_owned());
+                }
                 Ok(None) => {}
                 Ok(Some(manifest)) => {
                     at.named.extend(named_files(&manifest)?);
+                    children.extend(manifest.parent.map(|parent| (parent.id, id.clone())));
                     at.finished.insert(id);
                 }
                 Err(error @ (BackupError::Damaged(_) | BackupError::NewerFormat(_))) => {
@@ -136,23 +131,12 @@ impl Repository {
                 Err(error) => return Err(error),
             }
         }
-        let mut garbage = find(wish, since_ms, listed, uploads, &at);
-        for kept in &mut garbage.kept {
-            if let KeptWhy::Alive(sign) = &mut kept.why {
-                *sign = self.sign(&kept.id).await;
-            }
+        for (parent, child) in children.into_iter().filter(|(parent, _)| !at.finished.contains(parent)) {
+            at.damaged
+                .entry(parent)
+                .or_insert_with(|| format!("its manifest is missing, and {child} builds on it"));
         }
-        Ok(garbage)
-    }
-
-    /// Removes what [`Self::garbage`] found.
-    ///
-    /// # Errors
-    /// As the target says.
-    pub async fn remove_garbage(&self, garbage: &Garbage) -> Result<(), BackupError> {
-        self.target().remove_unfinished(&garbage.uploads).await?;
-        let names: Vec<_> = garbage.files.iter().map(|file| file.name.clone()).collect();
-        Ok(self.target().delete(&names).await?)
+        Ok(at)
     }
 }
 
@@ -201,7 +185,7 @@ fn find(wish: &PruneWish, since_ms: u64, listed: Vec<Listed>, uploads: Vec<Unfin
     };
     // The report leaves probes out.
     let kept = spared.into_iter().filter(|(id, _)| names::check_id(id).is_ok()).map(kept).collect();
-    Garbage { backups: unfinished.into_iter().collect(), files, uploads, kept }
+    Garbage { backups: unfinished.into_iter().collect(), files, uploads, kept, notes: Vec::new() }
 }
 
 /// Why nothing of a backup is garbage; none when it is.

@@ -1,0 +1,109 @@
+//! The writes that only one timeline has: those after its fork.
+
+use super::stock::Stock;
+use crate::error::BackupError;
+use crate::repository::Repository;
+use crate::timeline::{Head, Heads};
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::TableId;
+use ebla_kernel::meta::{End, Round};
+use ebla_proto::convert::time_text;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What an operator has said about writes that a command would destroy.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Loss {
+    /// Nothing, so the command fails.
+    Refused,
+    /// `--accept-loss`.
+    Accepted,
+}
+
+/// The last timestamp up to which two timelines have the same rows; none if that is unknown.
+pub(super) fn shared_until(heads: &Heads, one: &str, other: &str) -> Option<Hlc> {
+    let way = |id: &str| -> BTreeMap<String, u64> {
+        let continuing = heads.ancestry(id).take_while(|head| head.inherited.is_some());
+        let left = continuing.filter_map(|head| Some((head.parent.clone()?, head.began_ts)));
+        left.chain([(id.to_owned(), u64::MAX)]).collect()
+    };
+    let (one, other) = (way(one), way(other));
+    one.iter().filter_map(|(id, left)| Some(Hlc(*left.min(other.get(id)?)))).max()
+}
+
+/// Names some writes for people.
+pub(super) fn describe(tables: &[String], after: Option<Hlc>) -> String {
+    let tables = if tables.is_empty() { "its tables".to_owned() } else { tables.join(", ") };
+    let after = after.map(|ts| format!(" after {}", time_text(ts.ms()))).unwrap_or_default();
+    format!("the writes to {tables}{after}")
+}
+
+impl Repository {
+    /// The names of the tables that have changed in (`from`, `until`]; none if a round is damaged or gone.
+    pub(super) async fn changed_tables(
+        &self,
+        timeline: &str,
+        (from, until): (Hlc, Hlc),
+        mut names: BTreeMap<TableId, String>,
+    ) -> Result<Option<Vec<String>>, BackupError> {
+        let mut changed = BTreeSet::<TableId>::new();
+        let note = |round: Round| {
+            changed.extend(round.files.iter().flat_map(|file| &file.tables));
+            changed.extend(round.changes.iter().map(|change| change.table));
+            names.extend(
+                round.changes.into_iter().filter_map(|change| Some((change.table, change.image?.name))),
+            );
+            Ok(())
+        };
+        match self.each_round(timeline, (from, until), note).await {
+            Err(BackupError::Damaged(_)) => return Ok(None),
+            read => read?,
+        }
+        let name = |id: TableId| names.remove(&id).unwrap_or_else(|| format!("table {}", id.0));
+        Ok(Some(changed.into_iter().map(name).collect::<BTreeSet<_>>().into_iter().collect()))
+    }
+
+    /// The last round of a timeline that has no child and has ended; none if it is damaged or gone.
+    pub(super) async fn final_round(&self, heads: &Heads, head: &Head) -> Result<Option<Round>, BackupError> {
+        if !head.ended || heads.children(&head.id).next().is_some() {
+            return Ok(None);
+        }
+        let Some(since) = self.round_starts(&head.id, None, None).await?.pop() else { return Ok(None) };
+        match self.stored_round(&head.id, since).await {
+            Err(BackupError::Damaged(_)) => Ok(None),
+            round => Ok(Some(round?).filter(|round| round.ts.0 >= head.checkpoint_ts)),
+        }
+    }
+
+    /// Names the writes that may exist nowhere but in this timeline; none if there are none.
+    pub(super) async fn last_copy(&self, stock: &Stock, head: &Head) -> Result<Option<String>, BackupError> {
+        let (heads, id) = (&stock.heads, &head.id);
+        let Some(base) = stock.needs(id).backups.first().and_then(|base| stock.inventory.manifest(base))
+        else {
+            // Nothing can be restored from it.
+            return Ok(None);
+        };
+        let is_continued = |round: Round| match round.end {
+            // Its schedule was removed, and its cluster has kept the tables.
+            None => true,
+            Some(End { successor }) => {
+                successor.is_some_and(|it| stock.has_backup_after(&it.to_string(), round.ts.0))
+            }
+        };
+        if self.final_round(heads, head).await?.is_some_and(is_continued) {
+            return Ok(None);
+        }
+        let others =
+            heads.all().into_iter().filter(|other| other.id != *id && stock.has_whole_base(&other.id));
+        let Some(fork) = others.filter_map(|other| shared_until(heads, id, &other.id)).max() else {
+            return Ok(Some(describe(&[], None)));
+        };
+        let last = self.round_starts(id, Some(Hlc(head.checkpoint_ts)), None).await?.pop();
+        let until = last.map_or(Hlc(head.checkpoint_ts), Hlc::next);
+        let names = base.tables.iter().filter(|_| base.cluster_id == head.cluster_id);
+        let names = names.map(|table| (TableId(table.id), table.name.clone())).collect();
+        Ok(match self.changed_tables(id, (fork, until), names).await? {
+            Some(tables) if tables.is_empty() => None,
+            tables => Some(describe(&tables.unwrap_or_default(), Some(fork))),
+        })
+    }
+}
