@@ -215,6 +215,16 @@ groups:
         for: 1h
         labels: {severity: info}
         annotations: {summary: "A backup schedule names a table that was dropped or renamed."}
+      - alert: EblaDrillFailed
+        expr: max by (id) (ebla_status_warnings_count{id="drill-failed"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "A drill could not prove a restore: see `ebla status`."}
+      - alert: EblaDrillOverdue
+        expr: max by (id) (ebla_status_warnings_count{id="drill-overdue"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "Scheduled drills have proven no restore for two intervals."}
       - alert: EblaBackupLags
         expr: max by (id) (ebla_status_warnings_count{id="backup-lags"}) > 0
         for: 2m

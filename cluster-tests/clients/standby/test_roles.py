@@ -18,11 +18,11 @@ from harness import EBLA, ROOT, Dev, directory, end, meanwhile, wait
 from .sites import Target, now, status, tables, values, waits_for
 
 
-def test_the_drill_of_the_manual():
+def test_the_rehearsal_of_the_manual():
     # The directories outlive the clusters that write to them.
     place, empty, east, west = directory(), directory(), Dev(), Dev()
     manual = (ROOT / "docs/standby.md").read_text()
-    script = re.search(r"## Drill\n.*?```sh\n(.*?)```", manual, re.DOTALL)[1]
+    script = re.search(r"## Rehearsal\n.*?```sh\n(.*?)```", manual, re.DOTALL)[1]
     os.symlink(EBLA, f"{place}/ebla")
     environment = {**os.environ, "EAST": east.master, "WEST": west.master, "PATH": f"{place}:{os.environ['PATH']}"}
     done = subprocess.run(
