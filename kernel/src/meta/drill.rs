@@ -389,3 +389,113 @@ impl DrillRecord {
         self.failure = Some(failure);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::ServerId;
+    use crate::limits::RETENTION_MS_DEFAULT;
+    use crate::meta::{
+        ClusterId, ClusterVersion, Command, NewTable, NewTablet, RegisterServer, RestoreStep, SchedulePast,
+        TableSpec, apply, decode_snapshot, encode_snapshot,
+    };
+    use crate::range::KeyRange;
+
+    const URL: &str = "file:///b";
+    const TABLE: TableId = TableId(1);
+    const TS: Hlc = Hlc::new(1_000, 0);
+
+    fn run(state: &mut State, command: Command) -> Reply {
+        let reply = apply(state, state.applied + 1, command).0;
+        assert_eq!(decode_snapshot(&encode_snapshot(state)).as_ref(), Ok(&*state));
+        reply
+    }
+
+    fn change(state: &mut State, step: DrillStep, time_ms: u64) -> Reply {
+        run(state, Command::ChangeDrill { url: URL.to_owned(), step: Box::new(step), time_ms })
+    }
+
+    fn tablets() -> Vec<NewTablet> {
+        vec![NewTablet { range: KeyRange::all(), servers: vec![ServerId(1)] }]
+    }
+
+    fn cluster() -> State {
+        let mut state = State::default();
+        run(&mut state, Command::InitCluster { cluster_id: ClusterId(1), masters: BTreeMap::new() });
+        run(&mut state, Command::Finalize { version: ClusterVersion::SIXTH });
+        run(&mut state, Command::RegisterServer(RegisterServer::first(1, "a:1")));
+        run(&mut state, Command::create_table(("t".to_owned(), 1), TableSpec::default(), tablets(), None));
+        state
+    }
+
+    /// Starts a drill, and creates its table.
+    fn begin(state: &mut State, scope: &[&str], origin: Origin, time_ms: u64) -> Job {
+        let (backup, url, by) = ("b".to_owned(), URL.to_owned(), "me".to_owned());
+        let tables = vec![(TABLE, "t".to_owned())];
+        let wish = RestoreWish { backup, url, ts: TS, tables, replicas: None, rate_bytes: 0, by };
+        let drill = Drill { scope: scope.iter().map(|&name| name.to_owned()).collect(), ..Drill::default() };
+        let reply = change(state, DrillStep::Start { wish, timeline: None, drill, origin }, time_ms);
+        let Reply::Job(job) = reply else { panic!("{reply:?}") };
+        let step =
+            RestoreStep::Create { tables: vec![NewTable { spec: TableSpec::default(), tablets: tablets() }] };
+        run(state, Command::ChangeRestore { job: job.id, attempt: job.attempt, step });
+        assert_eq!((state.tables().count(), state.tables_for_backups().count()), (2, 1));
+        *job
+    }
+
+    fn prove(state: &mut State, job: &Job, time_ms: u64) {
+        change(
+            state,
+            DrillStep::Prove { job: job.id, totals: Totals::default(), skipped: BTreeMap::new() },
+            time_ms,
+        );
+    }
+
+    #[test]
+    fn every_end_drops_the_scratch_tables_and_the_hold() {
+        let mut state = cluster();
+        let scheduled = begin(&mut state, &[], Origin::Automatic, 2_000);
+        assert_eq!(state.backup_holds(2_000)[0].tables, Some(vec![TABLE, TableId(2)]));
+        let failing = begin(&mut state, &[], Origin::Operator, 2_001);
+        assert_eq!(state.job(scheduled.id).unwrap().state, JobState::Cancelled);
+        let end = JobEnd::Failed { error: "damaged".to_owned() };
+        run(&mut state, Command::EndJob { job: failing.id, attempt: None, end, time_ms: 2_002 });
+        // One table does not make up for all.
+        for (scope, has_failure) in [(&["t"][..], true), (&[], false), (&["t"], false)] {
+            let job = begin(&mut state, scope, Origin::Operator, 2_003);
+            prove(&mut state, &job, 2_004);
+            assert_eq!(state.drill_failure(URL, 2_004).is_some(), has_failure);
+            assert_eq!((state.tables().count(), state.safe_ts(2_004)), (1, None));
+        }
+        assert!(state.archive.drills[URL].proof.as_ref().unwrap().drill.scope.is_empty());
+    }
+
+    #[test]
+    fn a_schedule_of_full_backups_drills_the_next_one_and_holds_it() {
+        let (mut state, late_ms) = (cluster(), TS.ms() + 2 * RETENTION_MS_DEFAULT);
+        let mut schedule = Schedule {
+            url: URL.to_owned(),
+            every_ms: late_ms,
+            full_every_ms: late_ms,
+            keep: 1,
+            tables: Vec::new(),
+            rate_bytes: 0,
+            key_id: String::new(),
+            by: String::new(),
+            past: SchedulePast { last: Some(("b".to_owned(), TS)), ..SchedulePast::default() },
+        };
+        state.schedules.insert(URL.to_owned(), schedule.clone());
+        change(&mut state, DrillStep::Schedule(5_000), 2_000);
+        assert!(state.is_drill_due(&schedule, 2_000) && !state.is_drill_due(&schedule, late_ms));
+        assert!(
+            !state.is_drill_overdue(&schedule, late_ms) && state.is_drill_overdue(&schedule, 2 * late_ms)
+        );
+        let job = begin(&mut state, &["t"], Origin::Operator, late_ms);
+        assert_eq!(job.drill().unwrap().1.skipped["t"], Skip::PastRetention);
+        prove(&mut state, &job, late_ms);
+        schedule.past.last = Some(("c".to_owned(), Hlc::new(3_000, 0)));
+        state.schedules.insert(URL.to_owned(), schedule.clone());
+        assert!(state.is_drill_due(&schedule, late_ms));
+        assert_eq!(state.safe_ts(late_ms), Some(Hlc::new(3_000, 0)));
+    }
+}
