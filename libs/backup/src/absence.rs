@@ -28,7 +28,7 @@ impl Repository {
         Err(TargetError::Unavailable(hint).into())
     }
 
-    async fn is_listed(&self, place: &str) -> Result<bool, TargetError> {
+    pub(crate) async fn is_listed(&self, place: &str) -> Result<bool, TargetError> {
         let folder = &place[..place.rfind('/').map_or(0, |slash| slash + 1)];
         let mut after = place.to_owned();
         after.pop();

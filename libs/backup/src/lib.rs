@@ -21,8 +21,8 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `repository.rs`, `names.rs`, `inventory.rs` | backups by name; names at a target; all backups there |
-//! | `absence.rs` | when an object counts as absent |
-//! | `location.rs`, `target/`, `last_target.rs` | URLs of targets; directories and buckets behind one trait; keeps one open |
+//! | `absence.rs`, `revisions.rs` | when an object counts as absent; documents that change, also at a write-once bucket |
+//! | `location.rs`, `target/` | URLs of targets; directories and buckets behind one trait |
 //! | `manifest.rs`, `settings.rs`, `document.rs` | what is written down; a table's settings in words; JSON with a digest |
 //! | `timeline/` | continuous backups: their rounds, and what can be restored from them |
 //! | `sst.rs` | files of versions |
@@ -45,7 +45,6 @@ mod error;
 mod hex;
 mod inventory;
 mod key;
-mod last_target;
 pub mod limits;
 mod location;
 mod manifest;
@@ -56,6 +55,7 @@ mod pace;
 mod partial;
 mod rate;
 mod repository;
+mod revisions;
 mod safety;
 mod scratch;
 mod sealed;
@@ -74,7 +74,6 @@ pub use encryption::ALGORITHM;
 pub use error::BackupError;
 pub use inventory::{Fault, Inventory};
 pub use key::{KEY_FILE_VARIABLE, KEY_VARIABLE};
-pub use last_target::LastTarget;
 pub use location::{BadLocation, Bucket, Location};
 pub use manifest::{
     BaseOf, CreatedBy, Encryption, FileEntry, MANIFEST_FORMAT, Manifest, Parent, Part, SEALED_FORMAT,

@@ -117,12 +117,15 @@ impl Repository {
     ) -> Result<(), BackupError> {
         let place = names::table_keys(cluster_id, table)?;
         if keys.is_empty() {
-            return self.erase(&place).await;
+            for revision in self.revisions(&place).await? {
+                self.erase(&revision).await?;
+            }
+            return Ok(());
         }
         let keys = keys.iter().map(StoredKey::from).collect();
         let stored =
             Stored { format: MANIFEST_FORMAT, cluster_id: cluster_id.to_owned(), table: table.0, keys };
-        Ok(self.target().put(&place, document::write(KEYS, &stored).into()).await?)
+        self.put_revision(&place, document::write(KEYS, &stored).into()).await
     }
 
     /// The tables of a cluster whose keys are there.
@@ -156,7 +159,7 @@ impl Repository {
     /// # Errors
     /// `Damaged`, `NewerFormat`, and as the target says.
     pub async fn table_keys(&self, cluster_id: &str, table: TableId) -> Result<Vec<WrappedKey>, BackupError> {
-        let place = names::table_keys(cluster_id, table)?;
+        let place = self.newest_revision(&names::table_keys(cluster_id, table)?).await?;
         let bytes = self.get_if_there(&place, KEYS_BYTES_MAX).await?;
         let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else { return Ok(Vec::new()) };
         let stored: Stored = document::read(KEYS, &place, &bytes)?;

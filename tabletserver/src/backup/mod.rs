@@ -68,7 +68,6 @@ use crate::oplog::Oplog;
 use crate::replica_records::ReplicaRecords;
 use crate::request::Node;
 use delivery::Delivery;
-use ebla_backup::LastTarget;
 use ebla_backup::limits::{BACKUP_CORE_PARTS, RESTORE_CORE_PARTS};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{TableId, TabletId};
@@ -102,7 +101,6 @@ pub struct Backups {
     budget: Budget,
     replicas: Arc<ReplicaRecords>,
     oplog: Arc<Oplog>,
-    targets: Arc<LastTarget>,
     roster: KeptRoster,
     delivery: Arc<Delivery>,
 }
@@ -126,10 +124,9 @@ impl BackupService for Backups {
         self.check_caller(&request.cluster_id).await?;
         let orders = self.roster.orders(&mut request)?;
         let (replicas, dir) = (Arc::clone(&self.replicas), self.scratch("export"));
-        let (node, oplog, targets) =
-            (Arc::clone(&self.node), Arc::clone(&self.oplog), Arc::clone(&self.targets));
+        let (node, oplog) = (Arc::clone(&self.node), Arc::clone(&self.oplog));
         let (answers, out) = mpsc::channel(crate::limits::BACKUP_ANSWERS_WAITING);
-        self.node.spawn(RoundExport { node, oplog, replicas, targets, request, orders, dir }.run(answers));
+        self.node.spawn(RoundExport { node, oplog, replicas, request, orders, dir }.run(answers));
         Ok(Response::new(ReceiverStream::new(out)))
     }
 
@@ -139,10 +136,10 @@ impl BackupService for Backups {
     ) -> Result<Response<Self::ReplayStream>, Status> {
         let request = request.into_inner();
         self.check_caller(&request.cluster_id).await?;
-        let (targets, delivery) = (Arc::clone(&self.targets), Arc::clone(&self.delivery));
+        let delivery = Arc::clone(&self.delivery);
         let (dir, staged) = (self.scratch("import"), self.dir.join(STAGED));
         let (answers, out) = mpsc::channel(crate::limits::BACKUP_ANSWERS_WAITING);
-        self.node.spawn(Replay { targets, delivery, request, dir, staged }.run(answers));
+        self.node.spawn(Replay { delivery, request, dir, staged }.run(answers));
         Ok(Response::new(ReceiverStream::new(out)))
     }
 
@@ -256,7 +253,6 @@ impl Backups {
     pub fn new(node: Arc<Node>, (replicas, oplog): (Arc<ReplicaRecords>, Arc<Oplog>), dir: PathBuf) -> Self {
         Self {
             oplog,
-            targets: Arc::default(),
             roster: KeptRoster::default(),
             delivery: Arc::new(Delivery::new(Arc::clone(&node))),
             node,

@@ -4,11 +4,11 @@
 
 use super::delivery::{Delivery, Versions};
 use super::limits::{FETCHES_MAX, REPLAY_BYTES, VERSION_BYTES};
-use super::work::{Answers, Stop};
+use super::work::{Answers, Stop, open_repository};
 use crate::request::Node;
 use async_trait::async_trait;
 use ebla_backup::timeline::{Block, RoundReader, since_of};
-use ebla_backup::{BackupError, LastTarget, Moved, Pace, Scratch};
+use ebla_backup::{BackupError, Moved, Pace, Scratch};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::RoundFile;
@@ -25,7 +25,6 @@ use tokio::task::spawn_blocking;
 
 /// A request of the leading master.
 pub(super) struct Replay {
-    pub targets: Arc<LastTarget>,
     pub delivery: Arc<Delivery>,
     pub request: ReplayRequest,
     pub dir: PathBuf,
@@ -102,8 +101,7 @@ impl Replay {
         if !path.exists() {
             self.delivery.node.disk.check(true)?;
             path = dir.0.join(&file.name);
-            self.targets
-                .open(&self.request.target)
+            open_repository(&self.request.target)
                 .await?
                 .get_round_file(&wanted.timeline, &file, &path, pace)
                 .await?;

@@ -5,14 +5,14 @@
 use super::limits::{ROUND_PATIENCE, SAFE_LOOK_EVERY};
 use super::round_files::RoundFiles;
 use super::round_versions::{Wanted, Window};
-use super::work::{Answers, Stop};
+use super::work::{Answers, Stop, open_repository};
 use crate::oplog::Oplog;
 use crate::replica_records::ReplicaRecords;
 use crate::request::Node;
 use crate::resume::map::outdate_stored;
 use crate::routes::Routes;
 use crate::tablets::{Directory, TabletHandle};
-use ebla_backup::{LastTarget, Moved};
+use ebla_backup::Moved;
 use ebla_kernel::backup::round::{DemotedLeader, LeaderView};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Epoch, TableId, TabletId};
@@ -52,7 +52,6 @@ pub(super) struct RoundExport {
     pub node: Arc<Node>,
     pub oplog: Arc<Oplog>,
     pub replicas: Arc<ReplicaRecords>,
-    pub targets: Arc<LastTarget>,
     pub request: ExportRoundRequest,
     pub orders: Arc<[RoundOrder]>,
     pub dir: PathBuf,
@@ -87,7 +86,7 @@ impl RoundExport {
             return Ok(answer);
         }
         let (repository, runtime, answers) =
-            (self.targets.open(&self.request.target).await?, Handle::current(), answers.clone());
+            (open_repository(&self.request.target).await?, Handle::current(), answers.clone());
         let write = move || {
             let Self { node, oplog, replicas, request, dir, .. } = self;
             let window = Window {

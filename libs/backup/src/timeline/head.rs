@@ -158,7 +158,7 @@ impl Repository {
     /// # Errors
     /// As the target says.
     pub async fn put_head(&self, head: &Head) -> Result<(), BackupError> {
-        Ok(self.target().put(&place(&head.id)?, document::write(KIND, head).into()).await?)
+        self.put_revision(&place(&head.id)?, document::write(KIND, head).into()).await
     }
 
     /// The head of a timeline; none if it is not there.
@@ -166,7 +166,18 @@ impl Repository {
     /// # Errors
     /// `Damaged`, `NewerFormat`, and as the target says.
     pub async fn head(&self, id: &str) -> Result<Option<Head>, BackupError> {
-        let place = place(id)?;
+        self.head_at(id, self.newest_revision(&place(id)?).await?).await
+    }
+
+    /// The same without a listing. At a write-once bucket it is the head as it was first written.
+    ///
+    /// # Errors
+    /// As [`Self::head`].
+    pub async fn any_head(&self, id: &str) -> Result<Option<Head>, BackupError> {
+        self.head_at(id, place(id)?).await
+    }
+
+    async fn head_at(&self, id: &str, place: String) -> Result<Option<Head>, BackupError> {
         let bytes = self.get_if_there(&place, ROUND_MANIFEST_BYTES_MAX).await?;
         match bytes
             .map(|bytes| document::read_upto::<Head>(SEALED_FORMAT, KIND, &place, &bytes))

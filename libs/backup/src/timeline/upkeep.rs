@@ -98,7 +98,7 @@ impl Repository {
             groups.push(listed.into_iter().map(|listed| listed.name).collect());
         }
         if before.is_none() {
-            groups.push(vec![head::place(id)?]);
+            groups.push(self.revisions(&head::place(id)?).await?);
         }
         Ok(groups)
     }

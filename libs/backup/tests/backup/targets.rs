@@ -7,6 +7,8 @@ use ebla_backup::{
     Target, TargetError, Unpaced, open_target,
 };
 use ebla_bucket::Bucket;
+use ebla_kernel::ids::TableId;
+use ebla_kernel::meta::WrappedKey;
 use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
 use std::collections::BTreeSet;
 use std::fs;
@@ -474,6 +476,29 @@ async fn every_request_is_repeated_for_its_timeout_whatever_becomes_of_others() 
     assert!(began.elapsed() >= Duration::from_secs(2));
     assert!(failed.iter().all(|put| matches!(put, Err(TargetError::Unavailable(_)))), "{failed:?}");
     assert!((600..3_000).contains(&bucket.requests()), "{}", bucket.requests());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_keys_of_a_table_change_at_a_bucket_that_replaces_no_object() {
+    let place = Place::bucket().await;
+    let mut written = BTreeSet::new();
+    place.bucket.as_ref().unwrap().intercept(move |method, uri| {
+        let is_denied = method == "DELETE" || method == "PUT" && !written.insert(uri.to_owned());
+        is_denied.then(|| (403, s3_error("AccessDenied")))
+    });
+    let (repository, table, mut keys) = (repository(Arc::clone(&place.target), None), TableId(7), Vec::new());
+    for number in 1..=3 {
+        keys.push(WrappedKey { number, master: "m".to_owned(), bytes: vec![1], created_ms: 1 });
+        for _ in 0..2 {
+            repository.put_table_keys(CLUSTER, table, &keys).await.unwrap();
+        }
+        assert_eq!(repository.table_keys(CLUSTER, table).await.unwrap(), keys);
+    }
+    assert_eq!(place.target.list("keys/").await.unwrap().len(), 3);
+    repository.put_table_keys(CLUSTER, table, &[]).await.unwrap_err();
+    place.bucket.as_ref().unwrap().intercept(|_, _| None);
+    repository.put_table_keys(CLUSTER, table, &[]).await.unwrap();
+    assert_eq!(place.target.list("keys/").await.unwrap(), []);
 }
 
 fn s3_error(code: &str) -> String {

@@ -1,5 +1,6 @@
 //! The turn of a standby: it reads the next rounds, stages their files, applies them, and publishes them.
 
+use super::super::open;
 use super::batch::Following;
 use super::limits::{
     BATCH_BYTES_MAX, BATCH_ROUNDS_MAX, HEADS_READ_EVERY, OVERDUE_LOOK_EVERY, OVERDUE_MS, POLL_EVERY,
@@ -7,7 +8,7 @@ use super::limits::{
 use super::{Wait, calls, copies, of_standby, propose, rejoin, replay};
 use crate::service::Shared;
 use ebla_backup::timeline::Head;
-use ebla_backup::{BackupError, LastTarget, Repository};
+use ebla_backup::{BackupError, Repository};
 use ebla_failpoints::failpoint;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
@@ -40,7 +41,7 @@ impl Follower {
     }
 
     /// Gives the time from the start of this turn to that of the next.
-    pub(super) async fn turn(&mut self, shared: &Shared, target: &LastTarget) -> Result<Duration, Wait> {
+    pub(super) async fn turn(&mut self, shared: &Shared) -> Result<Duration, Wait> {
         shared.settle().await;
         let (standby, needs_rebuild) = {
             let state = shared.raft.view().state();
@@ -61,7 +62,7 @@ impl Follower {
                 finished => return finished.map(|()| Duration::ZERO),
             }
         }
-        let repository = &target.open(&standby.schedule.url).await?;
+        let repository = &open(&standby.schedule.url).await?;
         if let Some(timeline) = &standby.rejoins {
             return rejoin::join(shared, repository, &standby, timeline).await.map(|()| Duration::ZERO);
         }

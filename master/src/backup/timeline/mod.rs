@@ -42,7 +42,7 @@ pub(crate) use requests::{create, demote, end_with, note_loss, promote, start};
 pub(crate) use status::{status, warnings};
 
 use crate::service::Shared;
-use ebla_backup::{BackupError, LastTarget};
+use ebla_backup::BackupError;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::meta::{Command, Rejection, Reply, SourceStep, Stalls, StandbyStep};
 use ebla_proto::error::{ApiError, Reason};
@@ -192,7 +192,7 @@ pub(crate) async fn run(shared: Shared) {
 
 async fn take_turns(shared: &Shared) {
     let timelines = &shared.backups.timelines;
-    let (mut source, mut follower, target) = (Source::default(), Follower::default(), LastTarget::default());
+    let (mut source, mut follower) = (Source::default(), Follower::default());
     // The state must have all commands of earlier terms.
     while shared.raft.read().await.is_err() {
         sleep(RETRY_PAUSE_MIN).await;
@@ -204,8 +204,8 @@ async fn take_turns(shared: &Shared) {
             (state.archive().timeline.is_some(), state.archive().standby.is_some())
         };
         let turn = match (is_source, is_standby) {
-            (true, _) => Box::pin(source.turn(shared, &target)).await,
-            (false, true) => progress::watch(shared, Box::pin(follower.turn(shared, &target))).await,
+            (true, _) => Box::pin(source.turn(shared)).await,
+            (false, true) => progress::watch(shared, Box::pin(follower.turn(shared))).await,
             (false, false) => Ok(ROUND_EVERY),
         };
         let pause = match turn {

@@ -2,6 +2,7 @@
 
 use super::super::journals;
 use super::super::keys::{StoredKeys, put_changed};
+use super::super::open;
 use super::super::request::key_id;
 use super::super::servers::cluster_id;
 use super::export::{Exported, SentRoster, export};
@@ -9,7 +10,7 @@ use super::limits::{CHECKPOINT_EVERY, HEADS_READ_EVERY, RETRY_PAUSE_MIN, ROUND_E
 use super::{Wait, calls, fork, new_id, of_source, propose, stalls};
 use crate::service::Shared;
 use ebla_backup::timeline::Head;
-use ebla_backup::{BackupError, LastTarget, Repository};
+use ebla_backup::{BackupError, Repository};
 use ebla_failpoints::failpoint;
 use ebla_kernel::backup::limits::IDLE_ROUND_MS;
 use ebla_kernel::hlc::Hlc;
@@ -70,9 +71,9 @@ impl Standing {
 
 impl Source {
     /// Gives the time from the start of this turn to that of the next.
-    pub(super) async fn turn(&mut self, shared: &Shared, target: &LastTarget) -> Result<Duration, Wait> {
+    pub(super) async fn turn(&mut self, shared: &Shared) -> Result<Duration, Wait> {
         let (standing, timelines) = (Standing::of(shared)?, &shared.backups.timelines);
-        let repository = &timelines.during(SLOW_TARGET, target.open(&standing.url)).await?;
+        let repository = &timelines.during(SLOW_TARGET, open(&standing.url)).await?;
         timelines.during(SLOW_TARGET, self.check_target(shared, repository, &standing)).await?;
         let key = key_id(repository, standing.is_encrypted)?;
         if self.head.as_mut().is_some_and(|(head, _)| head.use_key(&key, standing.stored(), standing.since)) {
@@ -97,7 +98,7 @@ impl Source {
                 return Ok(ROUND_EVERY);
             }
             // A backup with a new key may have begun meanwhile. The rounds that follow it must need no other.
-            if standing.is_encrypted && key_id(&target.open(&standing.url).await?, true)? != key {
+            if standing.is_encrypted && key_id(&open(&standing.url).await?, true)? != key {
                 return Err(Wait::Stale);
             }
             failpoint!("round.commit");
@@ -120,13 +121,13 @@ impl Source {
     ) -> Result<(), Wait> {
         let id = &standing.head.id;
         // Every turn, because a directory that is not mounted would take writes.
-        let found = match (repository.head(id).await, &self.head) {
-            (Err(BackupError::Damaged(_)), Some((known, _))) if known.id == *id => {
-                return self.write_head(shared, repository).await;
-            }
+        let is_adopted = self.head.as_ref().is_some_and(|(head, _)| head.id == *id);
+        let read = if is_adopted { repository.any_head(id).await } else { repository.head(id).await };
+        let found = match read {
+            Err(BackupError::Damaged(_)) if is_adopted => return self.write_head(shared, repository).await,
             // Only the head knew the gaps.
-            (Err(BackupError::Damaged(why)), _) => return Err(restart(shared, id, &why).await),
-            (found, _) => found?,
+            Err(BackupError::Damaged(why)) => return Err(restart(shared, id, &why).await),
+            found => found?,
         };
         if found.is_none() && standing.stored().0 > standing.head.began_ts {
             return Err(Wait::For(format!(
@@ -134,7 +135,7 @@ impl Source {
                 standing.url
             )));
         }
-        if self.head.as_ref().is_none_or(|(head, _)| head.id != *id) || found.is_none() {
+        if !is_adopted || found.is_none() {
             let head = adopt(shared, repository, standing, found).await?;
             *self = Self { head: Some((head, Instant::now())), ..Self::default() };
             self.write_head(shared, repository).await?;

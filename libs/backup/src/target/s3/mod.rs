@@ -154,6 +154,7 @@ impl S3 {
         prefix: &str,
         delimiter: Option<&str>,
         names: &Between,
+        is_enough: impl Fn(&Page) -> bool,
     ) -> Result<Page, TargetError> {
         let request = self.client.list_objects_v2().bucket(&self.bucket).prefix(self.key(prefix));
         let request = request.set_start_after(names.after.as_ref().map(|after| self.key(after)));
@@ -178,9 +179,7 @@ impl S3 {
             all.folders.extend(
                 folders.filter_map(|name| Some(name.strip_prefix(prefix)?.trim_end_matches('/').to_owned())),
             );
-            if page.is_truncated() != Some(true)
-                || all.listed.last().is_some_and(|last| names.is_past(&last.name))
-            {
+            if page.is_truncated() != Some(true) || is_enough(&all) {
                 break;
             }
             // A part of a listing must never pass for the whole.
@@ -261,11 +260,17 @@ impl Target for S3 {
     }
 
     async fn list_between(&self, prefix: &str, names: &Between) -> Result<Vec<Listed>, TargetError> {
-        Ok(self.pages(prefix, None, names).await?.listed)
+        let is_past = |page: &Page| page.listed.last().is_some_and(|last| names.is_past(&last.name));
+        Ok(self.pages(prefix, None, names, is_past).await?.listed)
+    }
+
+    async fn list_first(&self, prefix: &str) -> Result<Option<String>, TargetError> {
+        let page = self.pages(prefix, None, &Between::default(), |page| !page.listed.is_empty()).await?;
+        Ok(page.listed.into_iter().next().map(|listed| listed.name))
     }
 
     async fn list_directories(&self, prefix: &str) -> Result<Vec<String>, TargetError> {
-        Ok(self.pages(prefix, Some("/"), &Between::default()).await?.folders)
+        Ok(self.pages(prefix, Some("/"), &Between::default(), |_| false).await?.folders)
     }
 
     async fn delete(&self, names: &[String]) -> Result<(), TargetError> {
