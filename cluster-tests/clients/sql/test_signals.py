@@ -5,11 +5,12 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import pytest
 
-from harness import TIMEOUT_S, Cluster, free_addresses, size, wait
+from harness import TIMEOUT_S, Cluster, free_addresses, wait
 from harness.oracle import is_live, live
 
 from .oracle import Failure, outcome
 from .test_isolation import owned
+from .test_operators import slow
 from .test_sessions import connect_both
 
 
@@ -32,6 +33,7 @@ def test_notifications_follow_the_commit(pair):
     assert [(n.channel, n.payload) for n in listener.notifies(timeout=TIMEOUT_S, stop_after=2)] == [("jobs", "a"), ("jobs", "é")]
 
 
+@slow
 def test_a_listener_learns_that_a_notification_has_died_with_its_worker():
     ebla, [port] = Cluster(servers=1, workers=2), free_addresses(1)
     ebla.kill(ebla.workers[1])
@@ -51,10 +53,6 @@ def test_a_listener_learns_that_a_notification_has_died_with_its_worker():
     with pytest.raises(psycopg.OperationalError):
         next(listener.notifies(timeout=TIMEOUT_S))
     assert value(other, "count(*) FROM jobs") == 2
-
-
-# It waits twice for the 5 s that a listener gives a silent worker.
-test_a_listener_learns_that_a_notification_has_died_with_its_worker.__test__ = size(False, True)  # type: ignore[attr-defined]
 
 
 def test_a_write_notifies_only_if_it_commits(pair):
