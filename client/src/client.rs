@@ -183,8 +183,6 @@ pub(crate) struct Shared {
     /// When each table's routes were last asked for; its lock lets one ask for many.
     refreshes: Mutex<HashMap<String, Arc<tokio::sync::Mutex<Option<Instant>>>>>,
     pub(crate) watched: Mutex<HashSet<String>>,
-    /// The servers that have failed to tell their time, and since when.
-    pub(crate) silent_clocks: Mutex<HashMap<String, Instant>>,
     /// The highest version of the cluster that a master has told.
     pub(crate) cluster_version: AtomicU32,
     client_id: u128,
@@ -214,7 +212,6 @@ impl Shared {
             last_source: Mutex::default(),
             refreshes: Mutex::default(),
             watched: Mutex::default(),
-            silent_clocks: Mutex::default(),
             cluster_version: AtomicU32::new(0),
             client_id: rand::random(),
             next_seq: AtomicU64::new(1),

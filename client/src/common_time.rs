@@ -71,7 +71,7 @@ impl Client {
     }
 
     fn silent_clocks(&self) -> MutexGuard<'_, HashMap<String, Instant>> {
-        self.shared.silent_clocks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.distances.silent_clocks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The timestamp for a read of `range`, if several servers lead it: the first one may be behind what another has

@@ -60,6 +60,8 @@ pub(crate) struct Distances {
     servers: Mutex<HashMap<String, Seen>>,
     /// Told when a server was found, or not.
     changed: Notify,
+    /// The servers that have failed to tell their time, and since when.
+    pub(crate) silent_clocks: Mutex<HashMap<String, Instant>>,
 }
 
 impl Distances {
