@@ -152,7 +152,7 @@ pub fn read_line(line: &str) -> Result<SeriesPoints, String> {
     let time = time.get();
     let time_us = parse::time_us(serde_json::from_str::<String>(time).as_deref().unwrap_or(time))
         .map_err(|why| format!("the field \"time\": {why}"))?;
-    let values = if value.get().starts_with('[') {
+    let values: Vec<f64> = if value.get().starts_with('[') {
         let list: Vec<&RawValue> = serde_json::from_str(value.get()).map_err(|error| error.to_string())?;
         list.iter()
             .enumerate()
@@ -161,6 +161,9 @@ pub fn read_line(line: &str) -> Result<SeriesPoints, String> {
     } else {
         vec![read_value(value, &nan_bits)?]
     };
+    if values.is_empty() {
+        return Err("the field \"value\" is an empty list: give a number, or null for a NaN".to_owned());
+    }
     Ok(SeriesPoints { series: Bytes::from(series), points: Points::one(time_us, &values) })
 }
 
@@ -252,6 +255,7 @@ mod tests {
             (r#"{"series":"cpu","time":"2026-12-01T10:00:00Z","value":"1"}"#, "value"),
             (r#"{"series":"cpu","time":"2026-12-01T10:00:00Z","valeu":1}"#, "unknown field `valeu`"),
             (r#"{"series":"cpu","time":1796119200}"#, "missing field `value`"),
+            (r#"{"series":"cpu","time":1796119200,"value":[]}"#, "empty list"),
             (r#"{"series":"cpu","time":1796119200,"value":1,"host":"a"}"#, "unknown field `host`"),
             (r#"{"series":"cpu","time":1796119200,"value":1,"value":2}"#, "duplicate field `value`"),
             (r#"{"series":"cpu","time":86400,"value":1}"#, "1971"),
