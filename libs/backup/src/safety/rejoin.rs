@@ -19,6 +19,8 @@ use std::path::Path;
 pub struct RejoinWish {
     /// The timeline that it writes or follows.
     pub present: String,
+    /// Its head, if the next timeline is at another target.
+    pub elsewhere: Option<Head>,
     /// How far its tables have that.
     pub until: Hlc,
     /// Their names, by their ids there.
@@ -57,7 +59,8 @@ impl Repository {
     /// decide nothing.
     pub async fn prove_rejoin(&self, wish: &RejoinWish, scratch: &Path) -> Result<Rejoin, ApiError> {
         let RejoinWish { present, until, .. } = wish;
-        let heads = self.heads().await.map_err(failed)?;
+        let mut heads = self.heads().await.map_err(failed)?;
+        heads.remember(wish.elsewhere.clone());
         let next = heads.get(&wish.next).map_err(failed)?.clone();
         self.refuse_abandoned(&heads, &next).await?;
         let lost = self.lost_writes(&heads, wish, &next).await.map_err(failed)?;

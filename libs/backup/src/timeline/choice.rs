@@ -68,6 +68,13 @@ impl Heads {
         self.readable.get(id).ok_or_else(error)
     }
 
+    /// Adds a head that this target lacks, so that its relatives are known.
+    pub fn remember(&mut self, head: Option<Head>) {
+        if let Some(head) = head {
+            self.readable.entry(head.id.clone()).or_insert(head);
+        }
+    }
+
     /// The timelines whose heads cannot be read, each with the cause.
     #[must_use]
     pub fn unreadable(&self) -> &BTreeMap<String, String> {

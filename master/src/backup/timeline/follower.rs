@@ -62,10 +62,10 @@ impl Follower {
                 finished => return finished.map(|()| Duration::ZERO),
             }
         }
-        let repository = &open(&standby.schedule.url).await?;
         if let Some(timeline) = &standby.rejoins {
-            return rejoin::join(shared, repository, &standby, timeline).await.map(|()| Duration::ZERO);
+            return rejoin::join(shared, &standby, timeline).await.map(|()| Duration::ZERO);
         }
+        let repository = &open(&standby.schedule.url).await?;
         let head = &self.head(shared, repository, &standby).await?;
         let following = Following { shared, repository, standby: &standby, head };
         if !needs_rebuild && damage.is_none() {
@@ -107,6 +107,7 @@ impl Follower {
             }
             Err(error) => return Err(error.into()),
         };
+        shared.backups.timelines.known().followed = Some(head.clone());
         if head.schedule != (&standby.schedule).into() {
             propose(shared, of_standby(shared, StandbyStep::Inherit(head.schedule.at(url)))).await?;
         }

@@ -91,6 +91,8 @@ struct Known {
     failed: Option<(Instant, Instant)>,
     /// The count of [`Timelines::progress`], and since when it has stood there.
     progressed: Option<(u64, Instant)>,
+    /// The head that a standby has read last. It names the source, even when the target is gone.
+    followed: Option<ebla_backup::timeline::Head>,
     /// When the last promotion was asked for.
     asked: Option<Instant>,
     /// A promotion whose call has returned without a result, and when.

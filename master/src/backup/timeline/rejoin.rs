@@ -3,10 +3,12 @@
 //! The request tries the proof first, so that a source with a damaged timeline keeps taking writes. The proof that
 //! counts follows its last round. If that one fails, the cluster stays a standby of its own timeline.
 
-use super::limits::{EARLY_PROOF_PATIENCE, RETRY_PAUSE_MIN};
+use super::super::open;
+use super::limits::{EARLY_PROOF_PATIENCE, RETRY_PAUSE_MIN, TARGET_PATIENCE};
 use super::{Wait, of_standby, propose, status};
 use crate::limits::BACKUP_SCRATCH;
 use crate::service::Shared;
+use ebla_backup::timeline::Head;
 use ebla_backup::{Loss, Rejoin, RejoinWish, Repository, Scratch};
 use ebla_kernel::meta::{Standby, StandbyStep, State, TableRole};
 use ebla_proto::error::{ApiError, Reason};
@@ -18,8 +20,30 @@ use tracing::warn;
 #[derive(Default)]
 pub(super) struct Attempt {
     accepts_loss: Option<String>,
+    /// The URL that the request has named, and the head of the present timeline if that target lacks it.
+    target: Option<(String, String, Option<Head>)>,
     /// Until a request has reported it.
     refusal: Option<(String, ApiError)>,
+}
+
+/// The head of the timeline that a standby follows, as it was last read or as its own target has it.
+pub(super) async fn followed_head(shared: &Shared, standby: &Standby) -> Option<Head> {
+    let known = shared.backups.timelines.known().followed.clone().filter(|head| head.id == standby.timeline);
+    if known.is_some() {
+        return known;
+    }
+    let read = async { open(&standby.schedule.url).await?.head(&standby.timeline).await };
+    timeout(TARGET_PATIENCE, read).await.ok()?.ok()?
+}
+
+/// Says where `next` is. The cluster keeps its own target until it drops its tables.
+pub(super) fn aim(shared: &Shared, next: &str, url: &str, elsewhere: Option<Head>) {
+    shared.backups.timelines.known().rejoin.target = Some((next.to_owned(), url.to_owned(), elsewhere));
+}
+
+fn target(shared: &Shared, next: &str) -> Option<(String, Option<Head>)> {
+    let (timeline, url, elsewhere) = shared.backups.timelines.known().rejoin.target.clone()?;
+    (timeline == next).then_some((url, elsewhere))
 }
 
 /// Refuses a rejoin to `next` that is known to be unsafe.
@@ -60,18 +84,15 @@ pub(super) fn refusal(shared: &Shared, next: &str) -> Result<(), ApiError> {
 }
 
 /// Drops all tables and follows `next` from scratch, or gives the rejoin up.
-pub(super) async fn join(
-    shared: &Shared,
-    repository: &Repository,
-    standby: &Standby,
-    next: &str,
-) -> Result<(), Wait> {
+pub(super) async fn join(shared: &Shared, standby: &Standby, next: &str) -> Result<(), Wait> {
+    let url = target(shared, next).map_or_else(|| standby.schedule.url.clone(), |(url, _)| url);
+    let repository = &open(&url).await?;
     let timelines = &shared.backups.timelines;
     let is_accepted = timelines.known().rejoin.accepts_loss.as_deref() == Some(next);
     let proof = prove(shared, repository, next, if is_accepted { Loss::Accepted } else { Loss::Refused });
     let step = match timelines.during("the rejoin checks that the target can restore the tables", proof).await
     {
-        Ok(proof) => proof.into_step(&standby.schedule.url, standby.replicas),
+        Ok(proof) => proof.into_step(&url, standby.replicas),
         Err(mut error) if matches!(error.reason, Reason::BadRequest | Reason::WrongCluster) => {
             warn!(timeline = next, error = error.message, "a rejoin is given up");
             error.message += ". The cluster serves reads; `ebla standby promote --force` lets it take writes";
@@ -87,7 +108,8 @@ pub(super) async fn join(
 
 async fn prove(shared: &Shared, repository: &Repository, next: &str, loss: Loss) -> Result<Rejoin, ApiError> {
     let changed = || ApiError::new(Reason::Unavailable, "the role of this cluster has changed: try again");
-    let wish = wish(&shared.raft.view().state(), next, loss).ok_or_else(changed)?;
+    let mut wish = wish(&shared.raft.view().state(), next, loss).ok_or_else(changed)?;
+    wish.elsewhere = target(shared, next).and_then(|(_, elsewhere)| elsewhere);
     let dir = shared.backups.scratch.join(BACKUP_SCRATCH).join(format!("rejoin-{:x}", rand::random::<u64>()));
     let scratch = Scratch::make(dir.clone()).map_err(|error| {
         ApiError::new(Reason::Internal, format!("cannot create {}: {error}", dir.display()))
@@ -103,5 +125,12 @@ fn wish(state: &State, next: &str, loss: Loss) -> Option<RejoinWish> {
     let tables = state.tables().filter(|table| table.role() == TableRole::User);
     let tables =
         tables.map(|it| (it.definitions.mirror().map_or(it.id, |mirror| mirror.source), it.name.clone()));
-    Some(RejoinWish { present, until, tables: tables.collect(), next: next.to_owned(), loss })
+    Some(RejoinWish {
+        present,
+        elsewhere: None,
+        until,
+        tables: tables.collect(),
+        next: next.to_owned(),
+        loss,
+    })
 }

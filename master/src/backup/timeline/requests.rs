@@ -134,7 +134,7 @@ pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Re
     shared.confirm_leading().await?;
     let (url, replicas, own) = (one_url(&request.url)?, replicas(request.replicas)?, cluster_id(shared));
     let repository = open(&url).await.map_err(failed)?;
-    let heads = repository.heads().await.map_err(failed)?;
+    let mut heads = repository.heads().await.map_err(failed)?;
     let Archive { timeline, standby, .. } = archive(shared, Clone::clone);
     let joins = match (&timeline, &standby) {
         (Some(timeline), _) => timeline.demotion.as_ref().and_then(|demotion| demotion.rejoins.clone()),
@@ -160,7 +160,13 @@ pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Re
         ("", Some(id)) => heads.get(id).map_err(failed)?,
         (id, _) => heads.get(id).map_err(failed)?,
     };
+    let head = &head.clone();
     refuse_open(shared, head)?;
+    let stranded = standby.as_ref().filter(|it| heads.get(&it.timeline).is_err());
+    let elsewhere = if let Some(it) = stranded { rejoin::followed_head(shared, it).await } else { None };
+    // Nothing tells whether the timelines are related, so the proof asks for --accept-loss.
+    let is_unknown = stranded.is_some() && elsewhere.is_none();
+    heads.remember(elsewhere.clone());
     let id = head.id.clone();
     if head.cluster_id == own && joins.as_ref() != Some(&id) {
         return Err(ApiError::new(
@@ -174,19 +180,27 @@ pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Re
             shared,
             StandbyStep::Join { schedule: head.schedule.at(&url), timeline: id, replicas, lost: None },
         ),
-        Some(present) if let Some(refusal) = refuse_rejoin(&heads, present, head, timeline.is_some()) => {
+        Some(present)
+            if !is_unknown
+                && let Some(refusal) = refuse_rejoin(&heads, present, head, timeline.is_some()) =>
+        {
             return Err(refusal);
         }
         Some(_) if standby.is_some() => of_standby(shared, StandbyStep::Rejoin { timeline: id, replicas }),
         Some(_) => {
+            let replicas = replicas.or_else(|| shared.raft.view().state().standby_replicas());
             of_source(shared, SourceStep::Demote(Demotion { successor: None, rejoins: Some(id), replicas }))
         }
     };
     if request.rejoin && present.is_some_and(|present| *present != head.id) {
+        rejoin::aim(shared, &head.id, &url, elsewhere);
         rejoin::await_first_backup(shared).await;
         await_round(shared, None).await;
         let loss = if request.accept_loss { Loss::Accepted } else { Loss::Refused };
         rejoin::check(shared, &repository, &head.id, loss).await?;
+    }
+    if standby.is_some_and(|it| it.timeline == head.id && it.schedule.url != url) {
+        move_target(shared, head.schedule.at(&url)).await?;
     }
     let began = Instant::now();
     match try_step(shared, command).await {
@@ -202,6 +216,15 @@ pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Re
     let has_joined = |state: &State| state.archive().standby.as_ref().is_some_and(|it| it.rejoins.is_none());
     until(shared, CALL_PATIENCE.saturating_sub(began.elapsed()), has_joined).await;
     rejoin::refusal(shared, &head.id)
+}
+
+/// Lets a standby read its timeline at another URL. A restore that reads the former one begins again.
+async fn move_target(shared: &Shared, schedule: Schedule) -> Result<(), ApiError> {
+    try_step(shared, of_standby(shared, StandbyStep::Inherit(schedule))).await?;
+    if archive(shared, |it| !it.restores.is_empty()) {
+        try_step(shared, of_standby(shared, StandbyStep::Discard)).await?;
+    }
+    Ok(())
 }
 
 /// The rows of a source that requires tokens go to an open cluster only if its operator has chosen that mode.
