@@ -5,6 +5,7 @@ use super::{confirm, context, note, output};
 use crate::cli::{Global, Patience, Standby as Command};
 use crate::operations::Context;
 use crate::operations::standby::{self, CreateStandby, Demote, Standby};
+use ebla_proto::v1::JobState;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -60,9 +61,11 @@ async fn await_following(context: &Context, args: &CreateStandby) -> anyhow::Res
         let Some(job) = status.job.filter(|_| status.state == "restoring") else { return Ok(status) };
         let next_step =
             "the standby has no tables yet, and retries: remove the cause, and see `ebla standby status`";
-        watched::wait(&context.admin(), job, Patience::default())
-            .await
-            .map_err(|error| error.context(next_step))?;
+        let ended = watched::wait_until(&context.admin(), job, Patience::default(), |_| false).await?;
+        // The standby cancels a restore to begin another, without a server that is down.
+        if ended.state() != JobState::Cancelled {
+            watched::done(ended).map_err(|error| error.context(next_step))?;
+        }
         standby::status(context, &args.wait).await
     };
     until("following", look).await

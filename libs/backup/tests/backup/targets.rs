@@ -437,6 +437,19 @@ async fn a_slow_line_takes_its_time_and_shows_how_far_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn objects_and_listings_count_only_for_the_work_that_asks_for_them() {
+    let dir = crate::scratch();
+    let bucket = Bucket::start(dir.path()).unwrap();
+    let (target, heard) = (impatient(&bucket, "60s").await, Moved::default());
+    target.put("d/small", vec![7; 100].into()).await.unwrap();
+    heard.hear(target.get("d/small", 100)).await.unwrap();
+    target.list("d/").await.unwrap();
+    assert_eq!(heard.get(), 100);
+    heard.hear(target.list("d/")).await.unwrap();
+    assert!(heard.get() > 100);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_dead_line_is_noticed_in_time() {
     let dir = crate::scratch();
     let bucket = Bucket::start(dir.path()).unwrap();
