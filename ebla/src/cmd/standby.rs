@@ -33,7 +33,9 @@ pub async fn run(global: &Global, command: Command) -> anyhow::Result<ExitCode> 
                 "giving up the writes that this standby lacks",
             )?;
             let context = context(global, args.wait).await?;
-            until("source", async || standby::promote(&context, &args).await).await?
+            let status = until("source", async || standby::promote(&context, &args).await).await?;
+            status.waits_for.iter().for_each(|cause| note(&format!("warning: {cause}")));
+            status
         }
     };
     output(global).one(&status, || status.to_string())?;

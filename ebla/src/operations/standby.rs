@@ -36,7 +36,7 @@ pub struct CreateStandby {
     /// Backup target of the source: s3://BUCKET/PREFIX, or file:///DIRECTORY for a directory shared by all servers
     #[arg(long, alias = "to", value_name = "URL")]
     pub from: String,
-    /// Id of the timeline; default: the only open one of another cluster
+    /// Id of the timeline; default: the one of another cluster that reaches furthest
     #[arg(long, value_parser = parse::name, value_name = "ID")]
     pub timeline: Option<String>,
     /// Replication factor (copies of each tablet); default: that of each table in the source
@@ -124,7 +124,7 @@ pub struct Standby {
     applied_ts: Option<String>,
     /// The age of that timestamp.
     pub lag_ms: Option<u64>,
-    /// Why it makes no progress.
+    /// Why it makes no progress. The answer of a promotion tells here why it may have left rounds out.
     pub waits_for: Option<String>,
     /// The job that restores the tables of a standby.
     pub job: Option<u64>,

@@ -93,8 +93,10 @@ impl StandbyService for Standbys {
 
     async fn promote(&self, request: Request<PromoteRequest>) -> Result<Response<PromoteResponse>, Status> {
         let promote = async {
-            timeline::promote(&self.shared, admitted(&self.shared, request).await?).await?;
-            Ok(PromoteResponse { status: Some(self.status()) })
+            let left_out = timeline::promote(&self.shared, admitted(&self.shared, request).await?).await?;
+            let mut status = self.status();
+            status.waits_for = left_out.unwrap_or(status.waits_for);
+            Ok(PromoteResponse { status: Some(status) })
         };
         within(BACKUP_REQUEST_TIMEOUT, promote).await
     }

@@ -344,14 +344,15 @@ async fn follows_successor(standby: &Standby, clusters: [Option<ClusterId>; 2]) 
 }
 
 /// `ebla standby promote`. It first lets the standby apply all rounds that it can reach (y12).
+/// Gives a warning if the target may have further ones.
 pub(crate) async fn promote(
     shared: &Shared,
     PromoteRequest { force, accept_loss }: PromoteRequest,
-) -> Result<(), ApiError> {
+) -> Result<Option<String>, ApiError> {
     shared.confirm_leading().await?;
     let (timelines, called) = (&shared.backups.timelines, Instant::now());
     let asked = timelines.ask(shared.now_ms());
-    let began = asked.at;
+    let (began, mut left_out) = (asked.at, None);
     timelines.wake();
     while called.elapsed() < CALL_PATIENCE {
         let (state, is_complete) = {
@@ -376,7 +377,7 @@ pub(crate) async fn promote(
                 is_stored(state) || timelines.known().failed.is_some()
             })
             .await;
-            return Ok(());
+            return Ok(left_out);
         }
         let (is_drained, is_stuck) = {
             let (is_stalled, known) = (progress::is_stalled(shared, began), timelines.known());
@@ -384,6 +385,8 @@ pub(crate) async fn promote(
             (known.drained >= Some(began), is_stalled || known.failed.is_some_and(is_stuck))
         };
         if is_complete || is_drained || is_stuck {
+            let followed =
+                archive(shared, |it| it.standby.as_ref().map(|it| (it.timeline.clone(), it.applied)));
             let step = StandbyStep::Promote {
                 timeline: new_id(shared),
                 force,
@@ -396,7 +399,14 @@ pub(crate) async fn promote(
                 Reply::Rejected(rejection) => return Err(rejection.into()),
                 _ => {
                     info!(force, "this cluster is promoted, and takes writes");
-                    timelines.known().waits_for = None;
+                    let cause = timelines.known().waits_for.take();
+                    left_out = followed.filter(|_| !is_complete && !is_drained).map(|(id, ts)| {
+                        let cause = cause.as_deref().unwrap_or(progress::SILENT_TARGET);
+                        format!(
+                            "the promotion leaves out any writes of timeline {id} after {}: {cause}",
+                            ts.0
+                        )
+                    });
                     timelines.wake();
                 }
             }
@@ -404,5 +414,5 @@ pub(crate) async fn promote(
         sleep(RETRY_PAUSE_MIN).await;
     }
     timelines.known().unanswered = Some((asked, Instant::now()));
-    Ok(())
+    Ok(None)
 }
