@@ -1,5 +1,6 @@
 """Continuous backups, and restores to a moment."""
 
+import json
 import os
 import shutil
 
@@ -106,11 +107,46 @@ def test_a_damaged_or_missing_round_fails_restores_and_verify(dev):
         for content in (whole[:40] + bytes([whole[40] ^ 1]) + whole[41:], None):
             path.write_bytes(content) if content else path.unlink()
             assert path.name in dev.refusal("backup", "verify", "--from", target.url)["message"]
-            assert path.name in dev.refusal(*restore)["message"]
+            message = dev.refusal(*restore)["message"]
+            assert path.name in message
+            assert f"--at {path.stem.partition('-')[0]}" in message
             wait(lambda: "u" not in tables(dev))
         path.write_bytes(whole)
-    dev.ebla(*restore)
+    assert dev.ebla(*restore)["rows"] is None
     assert len(values(dev, "u")) == 3
+    assert dev.ebla("backup", "log")[-1]["rows"] is None
+
+
+def test_the_last_moment_outlasts_damage_to_its_backup_its_head_and_earlier_rounds(dev):
+    dev.ebla("table", "create", "t")
+    dev.ebla("set", "t", "first", "v")
+    target = Target(dev)
+    dev.ebla("set", "t", "second", "v")
+    target.sync()
+    early = target.objects("rounds")[-1]
+    target.sync()
+    newest = dev.ebla("backup", "create", "--to", target.url, "--wait")["id"]
+    dev.ebla("set", "t", "third", "v")
+    target.sync()
+    dev.process.kill()
+    other, backup = Dev(), target.path / "backups" / newest
+    (file,) = table_files(backup, "t")
+    head = target.path / "timelines" / target.id / "timeline.json"
+    cases = [(file, file.read_bytes()[::-1], newest), (file, None, newest), (backup / "manifest.json", b"{", newest)]
+    for number, (path, content, named) in enumerate([*cases, (head, None, "head"), (early, None, "")]):
+        kept = path.rename(target.path / "kept")
+        if content:
+            path.write_bytes(content)
+        restored = target.restore(other, "--table", "t", "--as", f"t{number}")
+        assert list(values(other, f"t{number}")) == ["first", "second", "third"], path
+        assert any(named in warning for warning in restored["warnings"]), restored
+        kept.rename(path)
+
+
+def table_files(backup, name):
+    manifest = json.loads((backup / "manifest.json").read_text())["manifest"]
+    (table,) = (table for table in manifest["tables"] if table["name"] == name)
+    return [backup / file["name"] for part in table["parts"] for file in part["files"]]
 
 
 def test_retention_deletes_old_rounds_and_prune_an_old_timeline(dev):
@@ -171,6 +207,9 @@ def test_a_restore_without_a_moment_takes_the_later_of_timeline_and_backup(dev):
     dev.ebla("backup", "create", "--to", target.url, "--wait")
     assert target.restore(dev, "--table", "t", "--as", "v")["timeline"] is None
     assert (values(dev, "u"), values(dev, "v")) == ({"k": "in a round"}, {"k": "in a backup"})
+    dev.ebla("backup", "create", "--to", target.url, "--table", "t", "--wait")
+    (warning,) = target.restore(dev, "--table", "t", "--as", "w")["warnings"]
+    assert "lacks the tables beat" in warning
 
 
 def test_a_source_stays_a_primary_while_it_restores_a_moment(dev):
