@@ -42,9 +42,9 @@ def test_every_shape_is_proven_while_it_takes_writes(site):
     shapes = {"bucket": "files", "queue": "log", "cpu": "series", "likes": "crdt", "cells": "wide"}
     for name, shape in shapes.items():
         site.ebla("table", "create", name, "--shape", shape)
-    site.ebla("family", "set", "cells", "f")
+    site.ebla("family", "create", "cells", "f")
     site.ebla("table", "create", "secret", "--encrypt")
-    site.ebla("table", "create", "cache", "--memory", "16MiB")
+    site.ebla("table", "create", "cache", "--kind", "memory")
     site.rows("CREATE TABLE users (id serial PRIMARY KEY, name text UNIQUE)")
     site.rows("CREATE TABLE posts (id serial PRIMARY KEY, author int REFERENCES users)")
     file, numbers, keys = Path(directory(), "file"), itertools.count(1), redis.Redis(*site.redis.split(":"))
@@ -56,7 +56,7 @@ def test_every_shape_is_proven_while_it_takes_writes(site):
         site.ebla("log", "append", "queue", n)
         site.ebla("series", "write", "cpu", "host", n)
         site.ebla("add", "likes", "post", n)
-        site.ebla("cell", "set", "cells", "row", "f:c", n)
+        site.ebla("set", "cells", "row", n, "--column", "f:c")
         site.ebla("delete-range", "secret", "a", "b", "--yes")
         site.ebla("set", "secret", f"a{n}", n)
         site.ebla("set", "secret", f"short{n}", n, "--ttl", "1s")
