@@ -114,7 +114,7 @@ impl Repository {
         }
         let mut first_obstacle = None;
         while let Some((best, lacks)) = rank(&all, heads, own)?.map(|(best, lacks)| (best.clone(), lacks)) {
-            if let Some(obstacle) = self.obstacle(&best, wanted, (heads, inventory)).await? {
+            if let Some(obstacle) = self.passed_over(&best, wanted, (heads, inventory)).await? {
                 warnings.push(format!("the restore leaves out {best}: {}", obstacle.message));
                 first_obstacle.get_or_insert(obstacle);
                 all.retain(|it| *it != best);
@@ -140,7 +140,7 @@ impl Repository {
     }
 
     /// Why a restore passes over a candidate. Other damage fails it, so that the user chooses what to give up.
-    async fn obstacle(
+    async fn passed_over(
         &self,
         Candidate { id, kind, .. }: &Candidate,
         wanted: Wanted<'_>,
