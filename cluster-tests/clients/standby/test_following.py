@@ -200,6 +200,26 @@ def test_a_standby_restores_again_after_its_rounds_were_deleted(dev):
     assert (values(west, "t"), tables(west)) == ({"new": "v"}, ["beat", "t"])
 
 
+def test_a_forced_promotion_continues_behind_a_missing_round_and_without_the_head(dev):
+    dev.ebla("table", "create", "t")
+    target, west = Target(dev), Dev()
+    target.follow(west)
+    end(west.process)
+    dev.ebla("set", "t", "in the hole", "v")
+    target.sync()
+    hole = target.objects("rounds")[-1]
+    target.sync()
+    dev.ebla("backup", "create", "--to", target.url, "--wait")
+    dev.ebla("set", "t", "last", "v")
+    target.sync()
+    end(dev.process)
+    hole.unlink()
+    (target.path / "timelines" / target.id / "timeline.json").unlink()
+    west.start()
+    assert west.ebla("standby", "promote", "--force", "--yes")["waits_for"] is None
+    assert list(values(west, "t")) == ["in the hole", "last"]
+
+
 def test_tokens_for_a_prefix_and_graphql_read_a_standby(dev):
     dev.rows("CREATE TABLE t (id text PRIMARY KEY, n int)")
     dev.rows("INSERT INTO t VALUES ('eu/1', 1), ('us/1', 2)")
