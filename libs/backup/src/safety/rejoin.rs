@@ -68,10 +68,10 @@ impl Repository {
             return Ok(Rejoin { next, lost });
         }
         let left = lost.as_ref().filter(|lost| !lost.tables.is_empty());
-        if left.is_none() && self.obstacle(&heads, (&next.id, None), scratch).await?.is_none() {
+        if left.is_none() && self.unrestorable(&heads, (&next.id, None), scratch).await?.is_none() {
             return Ok(Rejoin { next, lost });
         }
-        let Some(obstacle) = self.obstacle(&heads, (present, Some(*until)), scratch).await? else {
+        let Some(obstacle) = self.unrestorable(&heads, (present, Some(*until)), scratch).await? else {
             return Ok(Rejoin { next, lost });
         };
         let writes = match left {
@@ -133,7 +133,7 @@ impl Repository {
     }
 
     /// Why a moment of a timeline, or else its end, cannot be restored; none if it can.
-    async fn obstacle(
+    async fn unrestorable(
         &self,
         heads: &Heads,
         (timeline, ts): (&str, Option<Hlc>),
