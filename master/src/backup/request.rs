@@ -231,7 +231,7 @@ pub(crate) async fn restore_backup(
         Found::Backup(id) => (manifest_of(&repository, &id).await?, None, None),
     };
     warnings
-        .extend(outage::restore_warnings(&repository, (&manifest, moment.as_ref()), &request.table).await?);
+        .extend(outage::restore_warnings(&repository, (&manifest, moment.as_deref()), &request.table).await?);
     // The table may be in what the restore leaves out.
     let mut tables = restored(&manifest, &request.table, &request.new_name).map_err(|error| {
         let message =
