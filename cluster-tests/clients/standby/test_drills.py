@@ -99,14 +99,15 @@ def test_a_damaged_file_names_its_table_and_warns_until_a_drill_succeeds(site):
     assert not any(url in warning for warning in site.ebla("status")["warnings"])
 
 
-def test_an_interrupted_drill_drops_its_tables(site):
+def test_ctrl_c_cancels_it(site):
     site.ebla("table", "create", "large")
-    site.ebla("set", "large", 1, os.urandom(30_000).hex())
-    line = site.line("backup", "drill", "--from", f"file://{site.back_up('large')}", "--rate", "32KiB")
+    site.ebla("set", "large", 1, os.urandom(60_000).hex())
+    line = site.line("backup", "drill", "--from", f"file://{site.back_up('large')}", "--rate", "1KiB")
     with subprocess.Popen(line) as drill:
-        wait(site.scratch_tables)
+        job = wait(lambda: [job["id"] for job in site.ebla("job", "list", "--running") if job["kind"] == "drill"])[0]
         drill.send_signal(signal.SIGINT)
     assert drill.returncode == 130
+    assert site.ebla("job", "show", job)["state"] == "cancelled"
     assert not site.scratch_tables()
 
 

@@ -5,16 +5,38 @@ use crate::cmd::{context, note, output, watched};
 use crate::exit::Failure;
 use crate::operations::drill::{DrillBackup, DrillJob, start};
 use ebla_client::Admin;
+use std::pin::pin;
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::timeout;
 
-/// Begins a drill, and waits for it unless that is not wanted.
+/// How long Ctrl-C waits for an answer that is under way, to learn which job to cancel.
+const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
+
+/// Begins a drill, and waits for it unless that is not wanted. Ctrl-C cancels it.
 pub async fn run(global: &Global, args: DrillBackup) -> anyhow::Result<()> {
     let context = context(global, args.wait).await?;
-    let mut drill = start(&context, &args).await?;
+    let admin = context.admin();
+    let mut interrupts = signal(SignalKind::interrupt())?;
+    let mut starting = pin!(start(&context, &args));
+    let mut drill = tokio::select! {
+        started = &mut starting => started?,
+        _ = interrupts.recv() => {
+            let Ok(Ok(drill)) = timeout(ANSWER_PATIENCE, starting).await else {
+                return Err(Failure::interrupted("the drill has not started").into());
+            };
+            return Err(cancel(&admin, drill.job).await.into());
+        }
+    };
     for warning in &drill.warnings {
         note(&format!("warning: {warning}"));
     }
     if !args.no_wait {
-        drill = DrillJob { warnings: drill.warnings, ..wait(&context.admin(), drill.job).await? };
+        let ended = tokio::select! {
+            ended = watched::look_until(&admin, drill.job, Patience::default(), |_| false) => watched::done(ended?)?,
+            _ = interrupts.recv() => return Err(cancel(&admin, drill.job).await.into()),
+        };
+        drill = DrillJob { warnings: drill.warnings, ..DrillJob::from(&ended) };
     }
     for skipped in &drill.skipped {
         note(&format!("warning: table {} is not compared, because {}", skipped.table, skipped.reason));
@@ -31,19 +53,11 @@ pub async fn run(global: &Global, args: DrillBackup) -> anyhow::Result<()> {
     })
 }
 
-/// Ctrl-C cancels the job, which drops its scratch tables.
-async fn wait(admin: &Admin, job: u64) -> anyhow::Result<DrillJob> {
-    tokio::select! {
-        biased;
-        Ok(()) = tokio::signal::ctrl_c() => {
-            let outcome = match admin.cancel_job(job).await {
-                Ok(_) => format!("job {job} is cancelled, and its scratch tables are dropped"),
-                Err(error) => format!("job {job} was not cancelled, and drops its scratch tables at its end: {error}"),
-            };
-            Err(Failure::interrupted(&outcome).into())
+async fn cancel(admin: &Admin, job: u64) -> Failure {
+    Failure::interrupted(match admin.cancel_job(job).await {
+        Ok(_) => format!("job {job} is cancelled, and its scratch tables are dropped"),
+        Err(error) => {
+            format!("job {job} was not cancelled, and drops its scratch tables at its end: {error}")
         }
-        ended = watched::look_until(admin, job, Patience::default(), |_| false) => {
-            Ok(DrillJob::from(&watched::done(ended?)?))
-        }
-    }
+    })
 }

@@ -9,6 +9,7 @@ use crate::service::answers::unexpected;
 use ebla_backup::timeline::Found;
 use ebla_backup::{BackupError, Manifest, Repository, TableEntry};
 use ebla_kernel::hlc::Hlc;
+use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{
     ClusterVersion, Command, Drill, DrillStep, Job, Origin, Rejection, Reply, RestoreWish, Skip, is_namespace,
 };
@@ -120,10 +121,13 @@ async fn begin(
     {
         // If the cluster has the keys of a table, the target must have them too.
         let state = shared.raft.view().state();
-        let keys = state.keys_by_oid();
+        let by_oid = state.keys_by_oid();
         let lacks_keys = |id: u32| {
             let entry = manifest.tables.iter().find(|entry| entry.id == id && entry.encrypted);
-            entry.is_some_and(|entry| keys.get(&entry.oid()).is_none_or(|keys| keys.is_empty()))
+            entry.is_some_and(|entry| {
+                let keys = state.keyring().of(TableId(id)).or_else(|| by_oid.get(&entry.oid()).copied());
+                keys.is_none_or(<[_]>::is_empty)
+            })
         };
         for (id, name) in tables.extract_if(.., |(id, _)| lacks_keys(id.0)) {
             drill.skipped.insert(name, state.table(id).map_or(Skip::Purged, |_| Skip::KeysDestroyed));
