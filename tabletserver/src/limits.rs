@@ -759,10 +759,10 @@ pub const REGISTERED_WITHIN: Duration = Duration::from_secs(5);
 /// How often such an order looks whether it has come.
 pub const REGISTERED_LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// Exports for backups that a server runs at once; each holds a thread and two files on disk.
+/// Exports for backups that a server runs at once for one target; each holds a thread and two files on disk.
 pub const BACKUP_EXPORTS_MAX: usize = 2;
 
-/// Imports of restores that a server runs at once; each holds a thread and a batch in memory.
+/// Imports of restores that a server runs at once for one target; each holds a thread and a batch in memory.
 pub const BACKUP_IMPORTS_MAX: usize = 2;
 
 /// Bytes at which a file of a backup ends, with the row that it is at: large enough for targets

@@ -24,6 +24,7 @@
 //!
 //! | File | What it holds |
 //! |---|---|
+//! | `permits.rs` | how many transfers run for each target |
 //! | `export.rs` | exports a range of a copy as files |
 //! | `walk.rs`, `uploads.rs` | its way through the store; its files on their way to the target |
 //! | `import.rs` | imports files into a copy |
@@ -46,6 +47,7 @@ mod imports;
 pub mod limits;
 mod merge;
 mod pace;
+mod permits;
 mod probe;
 mod replay;
 mod round;
@@ -84,7 +86,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
@@ -94,8 +96,8 @@ pub struct Backups {
     node: Arc<Node>,
     /// Where files stand on their way.
     dir: PathBuf,
-    exports: Arc<Semaphore>,
-    imports: Arc<Semaphore>,
+    exports: permits::Permits,
+    imports: permits::Permits,
     next: AtomicU64,
     /// Everything that is sent and fetched here shares it.
     budget: Budget,
@@ -216,7 +218,7 @@ impl BackupService for Backups {
             let hint = "a server was started with --accept-loss after the parent backup: take a full backup";
             return Err(ApiError::new(Reason::TimestampOutOfRange, hint).into());
         }
-        let permits = take_permit(&self.exports)?;
+        let permits = self.exports.take(&request.target)?;
         let pace = self.budget.transfers(request.rate_bytes, BACKUP_CORE_PARTS);
         let export = Export::check(Arc::clone(&self.node), request, pace)?;
         let (answers, out) = mpsc::channel(crate::limits::BACKUP_ANSWERS_WAITING);
@@ -234,7 +236,7 @@ impl BackupService for Backups {
     ) -> Result<Response<Self::ImportStream>, Status> {
         let request = request.into_inner();
         self.check_caller(&request.cluster_id).await?;
-        let permits = take_permit(&self.imports)?;
+        let permits = self.imports.take(&request.target)?;
         let pace = self.budget.transfers(request.rate_bytes, RESTORE_CORE_PARTS);
         let import = Import::check(Arc::clone(&self.node), Arc::clone(&self.replicas), request, pace)?;
         let (answers, out) = mpsc::channel(crate::limits::BACKUP_ANSWERS_WAITING);
@@ -257,8 +259,8 @@ impl Backups {
             delivery: Arc::new(Delivery::new(Arc::clone(&node))),
             node,
             dir,
-            exports: Arc::new(Semaphore::new(crate::limits::BACKUP_EXPORTS_MAX)),
-            imports: Arc::new(Semaphore::new(crate::limits::BACKUP_IMPORTS_MAX)),
+            exports: permits::Permits::new(crate::limits::BACKUP_EXPORTS_MAX),
+            imports: permits::Permits::new(crate::limits::BACKUP_IMPORTS_MAX),
             next: AtomicU64::new(0),
             budget: Budget::default(),
             replicas,
@@ -301,13 +303,4 @@ impl Backups {
 pub fn is_on_its_way(name: &str) -> bool {
     let number = name.strip_prefix("export-").or_else(|| name.strip_prefix("import-"));
     number.is_some_and(|number| !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()))
-}
-
-fn take_permit(permits: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, ApiError> {
-    Arc::clone(permits).try_acquire_owned().map_err(|_| {
-        ApiError::new(
-            Reason::Overloaded,
-            "this server already runs its maximum of backup transfers: try again",
-        )
-    })
 }

@@ -53,6 +53,9 @@ impl Repository {
             return Ok(Deletion::of(Garbage::default()));
         }
         let mut protected = self.needed_by_timelines(&stock, &old).await?;
+        protected
+            .backups
+            .extend(stock.inventory.last_copies(&retention.cluster_id).into_iter().map(str::to_owned));
         // Last, so that a restore has little time to begin unseen.
         let (holds, lapsed) = self.holds(SIGN_DEAD_AFTER).await?;
         holds.iter().chain(&retention.holds).for_each(|hold| protected.add_hold(&stock, hold));
