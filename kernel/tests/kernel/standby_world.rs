@@ -101,6 +101,40 @@ fn a_released_hold_makes_the_first_round_of_a_table_a_gap() {
     }
 }
 
+#[test]
+fn rounds_leave_a_stalled_table_out_and_export_it_in_full_when_it_returns() {
+    let (mut source, _, tablet) = new_source();
+    source.propose(Command::Finalize { version: ClusterVersion::SIXTH });
+    let (id, only) = (tablet.table, BTreeSet::from([tablet.table]));
+    let mut round_after = |step| {
+        source.now_ms += 1_000;
+        assert!(source.change_source(step) && source.change_source(SourceStep::Open));
+        let ts = source.state.archive().timeline.as_ref().unwrap().opened;
+        let exported = source.state.round_tables();
+        assert!(source.change_source(SourceStep::Commit { ts, files: Vec::new(), is_quiet: true }));
+        let decoded = ebla_kernel::meta::decode_snapshot(&ebla_kernel::meta::encode_snapshot(&source.state));
+        let round = decoded.unwrap().archive().unsent.clone().unwrap();
+        assert!(source.change_source(SourceStep::Stored { ts }));
+        assert_eq!(exported.contains(&id), !round.stalled.contains_key(&id));
+        round
+    };
+    let [stall, resume] = [only.clone(), BTreeSet::new()].map(|tables| SourceStep::Stall { tables });
+    // No round has its rows yet, so it does not appear either.
+    let round = round_after(stall.clone());
+    assert!(round.changes.is_empty() && round.full.is_empty() && round.stalled.contains_key(&id));
+    let round = round_after(resume.clone());
+    assert_eq!((round.changes.len(), &round.full, round.stalled.len(), round.gaps.len()), (1, &only, 0, 0));
+    // Leaders check what a released hold has cost, so it causes no full export by itself.
+    let released = round_after(SourceStep::Release);
+    assert!(released.full.is_empty() && released.gaps.is_empty());
+    assert_eq!(round_after(stall).stalled[&id].since, released.ts);
+    // A switchover would lose its writes.
+    let round = round_after(SourceStep::Demote(ebla_kernel::meta::Demotion::default()));
+    assert_eq!((round.end, round.stalled[&id].since), (None, released.ts));
+    let round = round_after(resume);
+    assert!(round.end.is_some() && round.full == only);
+}
+
 /// Whether an answer covers its keys although the epoch has changed since the order.
 ///
 /// No restore shows that in the world. The order follows `Open`, so every later leader starts above the round anyway.
