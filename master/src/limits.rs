@@ -317,7 +317,7 @@ pub const BACKUP_SIGN_TIMEOUT: Duration = Duration::from_secs(5);
 pub const BACKUP_MANIFEST_TRIES: u32 = 5;
 
 /// After a longer restore, a standby holds its backup until it has caught up. A shorter one is cheap to repeat.
-pub const STANDBY_LONG_RESTORE: Duration = Duration::from_secs(5);
+pub const STANDBY_LONG_RESTORE: Duration = Duration::from_secs(10);
 
 /// Directory below a master's own for files of backups that are checked.
 pub const BACKUP_SCRATCH: &str = "backup-check";

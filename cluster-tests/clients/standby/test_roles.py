@@ -106,14 +106,45 @@ def test_the_writes_that_a_forced_promotion_loses_can_be_restored():
             assert post(west, path, add, "order 17")["ts"] == post(west, path, add, "order 17")["ts"]
     wait(lambda: "--rejoin" in east.run("status").stdout)
 
+    target.sync()
+    file = target.objects("data")[-1]
+    whole = file.read_bytes()
+    file.write_bytes(whole[::-1])
+    refusal = east.refusal("standby", "create", "--from", target.url, "--rejoin", "--yes")["message"]
+    assert "orders" in refusal
+    assert "--accept-loss" in refusal
+    assert (status(east)["state"], values(east, "orders")) == ("source", {"kept": "v", "lost": "v"})
+    file.write_bytes(whole)
+
     lost = target.follow(east, "--rejoin", "--yes")["lost"]
-    assert (lost["timeline"], lost["tables"]) == (target.id, ["orders"])
+    assert (lost["timeline"], lost["tables"]) == (target.id, ["beat", "orders"])
     assert values(east, "orders") == {"kept": "v", "new": "v"}
     target.restore(west, "--timeline", target.id, "--table", "orders", "--as", "orders_lost")
     target.source = west
     target.sync(east)
     assert values(east, "orders_lost") == {"kept": "v", "lost": "v"}
     assert tables(east) == tables(west)
+
+    prune = "backup", "prune", "--to", target.url, "--timeline", target.id, "--yes"
+    wait(lambda: "the last copy of the writes to beat, orders" in west.refusal(*prune)["message"])
+    west.ebla(*prune, "--accept-loss")
+    assert len(target.timelines()) == 1
+
+
+def test_a_source_cannot_rejoin_a_rehearsal_and_a_loss_must_be_accepted(dev):
+    target, west = Target(dev), Dev()
+    target.follow(west)
+    west.ebla("standby", "promote", "--force", "--yes")
+    wait(lambda: len(list(target.path.glob("backups/*/manifest.json"))) == 2)
+    catch_up(west, int(west.ebla("set", "beat", "rehearsal", "v")["ts"]))
+    for file in (target.path / "timelines" / status(west)["timeline"] / "data").iterdir():
+        file.unlink()
+    rejoin = "standby", "create", "--from", target.url, "--rejoin", "--yes"
+    assert "--accept-loss" in west.refusal(*rejoin, "--timeline", target.id)["message"]
+    west.ebla(*rejoin, "--timeline", target.id, "--accept-loss")
+    assert values(west, "beat") == {}
+    assert "has given up" in dev.refusal(*rejoin)["message"]
+    assert status(dev)["state"] == "source"
 
 
 def test_a_mistaken_demotion_is_undone_in_the_same_cluster(dev):

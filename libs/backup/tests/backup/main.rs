@@ -2,6 +2,7 @@
 
 mod damage;
 mod made;
+mod safety;
 mod targets;
 
 use ebla_bucket::{ACCESS_KEY, SECRET_KEY};
