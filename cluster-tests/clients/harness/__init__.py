@@ -8,7 +8,7 @@ from .client import DEADLINE, EBLA, Client
 from .clusters import Cluster, Dev, master_key, small_cluster
 from .oracle import postgres
 from .resources import ROOT, directory, end, free_addresses, shared, spawn
-from .tiers import limit, measures_speed, size
+from .tiers import limit, measures_speed, size, slow
 from .waiting import TIMEOUT_S, before_expiry, meanwhile, wait
 
 __all__ = [
@@ -30,6 +30,7 @@ __all__ = [
     "postgres",
     "shared",
     "size",
+    "slow",
     "small_cluster",
     "spawn",
     "wait",

@@ -16,6 +16,12 @@ def size(small: T, full: T) -> T:
     return full if TIER else small
 
 
+def slow(test: T) -> T:
+    """Marks a test that takes seconds, so that only the full tiers collect it."""
+    vars(test)["__test__"] = size(False, True)
+    return test
+
+
 def measures_speed() -> bool:
     """Whether the test has the machine to itself, and may assert a speed."""
     test = os.environ["PYTEST_CURRENT_TEST"]

@@ -9,18 +9,12 @@ from urllib.request import urlopen
 import psycopg
 import pytest
 
-from harness import EBLA, Dev, free_addresses, shared, size, spawn, wait
+from harness import EBLA, Dev, free_addresses, shared, slow, spawn, wait
 from harness.oracle import is_live, live
 
 from .oracle import Failure, outcome
 from .test_isolation import owned
 from .test_sessions import connect_both
-
-
-def slow(test):
-    """It takes seconds, so only the full tiers collect it."""
-    test.__test__ = size(False, True)
-    return test
 
 
 class TwoWorkers(Dev):

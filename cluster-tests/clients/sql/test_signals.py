@@ -5,12 +5,11 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import pytest
 
-from harness import TIMEOUT_S, Cluster, free_addresses, wait
+from harness import TIMEOUT_S, Cluster, free_addresses, slow, wait
 from harness.oracle import is_live, live
 
 from .oracle import Failure, outcome
 from .test_isolation import owned
-from .test_operators import slow
 from .test_sessions import connect_both
 
 
