@@ -121,7 +121,7 @@ impl Export<'_> {
         if answers.iter().all(Result::is_ok)
             && answers.iter().flatten().any(|answer| !answer.files.is_empty())
         {
-            timelines.known().progressed = Some(Instant::now());
+            timelines.known().succeeded = Some(Instant::now());
         }
         let (mut answered, mut collected) = (BTreeSet::new(), BTreeSet::new());
         for ((server, orders), answer) in orders.iter().zip(answers) {

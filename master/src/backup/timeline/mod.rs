@@ -73,7 +73,7 @@ struct Known {
     /// Whether a source waits for servers that export.
     is_exporting: bool,
     /// When a turn or an export last succeeded.
-    progressed: Option<Instant>,
+    succeeded: Option<Instant>,
     /// The tables that the last round of a standby's source has left out.
     stalled: Stalls,
     /// Why the last turn has failed, or what the present one waits for.
@@ -214,7 +214,7 @@ async fn take_turns(shared: &Shared) {
             Ok(period) => {
                 let mut known = timelines.known();
                 (known.waits_for, known.failed) = (follower.cause().filter(|_| is_standby), None);
-                known.progressed = Some(Instant::now());
+                known.succeeded = Some(Instant::now());
                 period.saturating_sub(began.elapsed())
             }
             Err(Wait::Stale) => RETRY_PAUSE_MIN,

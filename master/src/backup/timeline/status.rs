@@ -148,7 +148,7 @@ fn is_hold_too_old(shared: &Shared) -> bool {
     let is_disk_full = disks.any(|disk| disk.disk_bytes_free < disk.disk_bytes / FULL_DISK_PART);
     let stuck_ms = {
         let mut known = shared.backups.timelines.known();
-        let stuck = known.progressed.get_or_insert_with(Instant::now).elapsed();
+        let stuck = known.succeeded.get_or_insert_with(Instant::now).elapsed();
         if known.is_exporting { 0 } else { whole_ms(stuck) }
     };
     Hold { age_ms: shared.now_ms().saturating_sub(held.ms()), stuck_ms, is_disk_full }.is_too_old()
