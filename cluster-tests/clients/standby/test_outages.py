@@ -91,7 +91,7 @@ def test_a_silent_target_stops_no_other_schedule_backup_or_restore(monkeypatch):
         assert values(site, "copy") == {"k": "v"}
         if size(False, True):
             # The command would wait for the timestamp of its backup.
-            site.http("/v1/backups", {"to": silent})
+            assert "status" not in site.http("backups", {"to": silent})
             (stuck,) = (job["id"] for job in site.ebla("job", "list") if job["state"] == "running")
             site.ebla("backup", "create", "--to", other, "--wait")
             assert "gave way" in site.run("job", "show", stuck).stdout

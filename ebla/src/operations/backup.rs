@@ -56,7 +56,8 @@ pub struct CreateBackup {
     /// Do not encrypt, although the servers have a backup key
     #[arg(long, conflicts_with = "encrypt")]
     pub no_encrypt: bool,
-    /// Succeed although the backup lacks tables whose retention does not reach back to --at, or writes to crdt tables
+    /// Succeed although the backup lacks tables that are unavailable or whose retention does not reach back to --at, or
+    /// writes to crdt tables
     /// that only cut-off servers have
     #[arg(long)]
     pub allow_partial: bool,
