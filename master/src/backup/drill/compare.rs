@@ -33,7 +33,7 @@ pub(super) async fn compare(
     let (mut left, mut rows) = (Some(Bytes::new()), 0);
     while let Some(start) = left {
         let tablet = copies(shared, scratch, &start).ok_or("has lost its scratch table")?.1;
-        let range = KeyRange::new(start, tablet.end().cloned()).map_err(|error| error.to_string())?;
+        let range = KeyRange::new(start, tablet.end().cloned()).expect("the tablet contains the key");
         let (piece, live) = match digest(shared, (source, source), &range, ts).await {
             Ok(answer) => answer,
             Err(error) => {
@@ -99,7 +99,10 @@ async fn digest(
                 Ok(answer) => {
                     let end = non_empty(answer.next.clone()).or_else(|| piece.end().cloned());
                     let piece = KeyRange::new(piece.start().clone(), end);
-                    return Ok((piece.map_err(|error| unavailable(&error.to_string()))?, answer));
+                    return Ok((
+                        piece.map_err(|_| unavailable("a server has answered with an invalid range"))?,
+                        answer,
+                    ));
                 }
                 Err(failure) => error = failure,
             }

@@ -18,7 +18,7 @@ pub(crate) use request::{drill_backup, set_interval};
 pub(crate) use status::{set_metric, statuses, warnings};
 
 use super::contents::Contents;
-use super::{Stop, keys, open, restore, step};
+use super::{Stop, keys, open, restore, settings, step};
 use crate::limits::{DRILL_SPACE_TIMES, DRILL_TABLES_AT_ONCE};
 use crate::service::Shared;
 use compare::{Compared, compare};
@@ -42,7 +42,7 @@ pub(super) async fn run(
     let repository = open(&wish.url).await?;
     let mut contents = Contents::read(shared, &repository, job.id, wish).await?;
     for entry in &mut contents.newest.tables {
-        entry.settings.spec()?;
+        settings::spec(entry, None).map_err(Stop::Failed)?;
         // As plain rows with one copy, a table has no feeds, views or other effects.
         entry.settings = TableSettings::of(&TableSpec::default());
     }
