@@ -15,7 +15,7 @@ import psycopg
 
 from harness import EBLA, ROOT, Dev, directory, end, meanwhile, wait
 
-from .sites import Target, now, status, tables, values, waits_for
+from .sites import Target, catch_up, now, status, tables, values, waits_for
 
 
 def test_the_rehearsal_of_the_manual():

@@ -55,7 +55,8 @@ impl Repository {
                 checked.files += 1;
                 let read = self.read_whole(id, file, scratch, pace).await;
                 // Retention may have deleted the round meanwhile.
-                if read.is_err() && !matches!(self.round(id, since).await, Ok(None)) {
+                if read.is_err() && !self.round_starts(id, Some(since), Some(since.next())).await?.is_empty()
+                {
                     checked.note(read)?;
                 }
             }
