@@ -57,8 +57,7 @@ pub struct CreateBackup {
     #[arg(long, conflicts_with = "encrypt")]
     pub no_encrypt: bool,
     /// Succeed although the backup lacks tables that are unavailable or whose retention does not reach back to --at, or
-    /// writes to crdt tables
-    /// that only cut-off servers have
+    /// writes to crdt tables that only cut-off servers have
     #[arg(long)]
     pub allow_partial: bool,
     /// Wait until the backup is done
