@@ -56,7 +56,7 @@ pub struct DrillJob {
     pub state: &'static str,
     pub url: String,
     /// Id of the backup that the restore begins with.
-    id: String,
+    pub id: String,
     /// The timestamp that is restored and compared.
     pub ts: String,
     /// The tables that are compared.
