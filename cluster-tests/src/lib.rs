@@ -12,6 +12,7 @@
 //! | [`load`], [`writers`], [`history`] | clients that know which rows must be there |
 //! | [`migrations`] | a client that knows which migrations must be there |
 //! | [`chaos`] | the crash matrix and the storm: `make matrix`, `make storm` |
+//! | [`operators`] | what operators do with backups and standbys, at a faulty target: `make operators` |
 //! | [`soak`] | ages a cluster and watches its resources: `make soak` |
 //!
 //! | Beside `src/` | |
@@ -34,6 +35,7 @@ pub mod history;
 pub mod load;
 pub mod migrations;
 pub mod observe;
+pub mod operators;
 pub mod preload;
 pub mod privilege;
 pub mod process;

@@ -1,4 +1,4 @@
-//! `chaos`: cases of the crash matrix, the storm, and the soak test.
+//! `chaos`: cases of the crash matrix, the storm, the search over operators' actions, and the soak test.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use ebla_cluster_tests::binary;
@@ -6,7 +6,7 @@ use ebla_cluster_tests::chaos::cases::{self, Case};
 use ebla_cluster_tests::chaos::matrix;
 use ebla_cluster_tests::chaos::rig::Rig;
 use ebla_cluster_tests::chaos::storm::{self, Plan};
-use ebla_cluster_tests::soak;
+use ebla_cluster_tests::{operators, soak};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -15,6 +15,7 @@ const USAGE: &str = "\
 usage: chaos matrix [--cases N] [--seed S] [--only TEXT]   N cases of the crash matrix, all without N
        chaos matrix --case CASE                            one case, as the matrix prints it
        chaos storm [--seconds N] [--seed S] [--clients N]  everything at once for a time
+       chaos operators [--cases N] [--seed S]              backups and standbys at a faulty target, N seeds from S
        chaos soak [--seconds N] [--seed S] [--scale X]     a steady load; no resource may keep rising
                   [--only LOAD,...] [--out DIR]
 The program under test is EBLA_BIN; the matrix needs a chaos build, see `make chaos-bin`.";
@@ -29,6 +30,12 @@ struct Args {
     clients: Option<u64>,
     scale: Option<f64>,
     out: Option<PathBuf>,
+}
+
+impl Args {
+    fn seeds(&self) -> Vec<u64> {
+        (self.seed..).take(self.cases.unwrap_or(1)).collect()
+    }
 }
 
 fn main() -> ExitCode {
@@ -46,6 +53,7 @@ fn begin() -> Result<()> {
     match words.next().as_deref() {
         Some("matrix") => run_matrix(&parse(words)?),
         Some("storm") => run_storm(&parse(words)?),
+        Some("operators") => operators::search(&parse(words)?.seeds()),
         Some("soak") => run_soak(parse(words)?),
         Some(_) | None => bail!("{USAGE}"),
     }
