@@ -60,7 +60,8 @@ def test_every_shape_is_proven_while_it_takes_writes(site):
         site.ebla("delete-range", "secret", "a", "b", "--yes")
         site.ebla("set", "secret", f"a{n}", n)
         site.ebla("set", "secret", f"short{n}", n, "--ttl", "1s")
-        site.rows(f"INSERT INTO users (name) VALUES ('{n}'); INSERT INTO posts (author) SELECT max(id) FROM users")
+        site.rows(f"INSERT INTO users (name) VALUES ('{n}')")
+        site.rows("INSERT INTO posts (author) SELECT max(id) FROM users")
         keys.rpush("list", n)
 
     write()
@@ -92,7 +93,7 @@ def test_a_damaged_file_names_its_table_and_warns_until_a_drill_succeeds(site):
     file.write_bytes(bytes(len(whole)))
     refusal = site.refusal("backup", "drill", "--from", url)
     assert refusal["exit"] == 1
-    assert "table orders" in refusal["error"]
+    assert "table orders" in refusal["message"]
     assert any(url in warning for warning in site.ebla("status")["warnings"])
     file.write_bytes(whole)
     site.ebla("job", "wait", site.http("backups:drill", {"from": url})["job"])
@@ -126,5 +127,5 @@ def test_rows_that_differ_fail_it(site):
     site.start()
     refusal = site.refusal("backup", "drill", "--from", f"file://{path}")
     assert refusal["exit"] == 1
-    assert "table stock differs" in refusal["error"]
+    assert "table stock differs" in refusal["message"]
     assert not site.scratch_tables()
