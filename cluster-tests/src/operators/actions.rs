@@ -100,19 +100,19 @@ impl Operator {
         let is_followed = is_scheduled && self.role == Spare::Standby;
         let weights = [
             (Action::Backup, 1, true),
-            (Action::Schedule, 4, !is_scheduled),
-            (Action::Unschedule, 2, is_scheduled),
+            (Action::Schedule, 8, !is_scheduled),
+            (Action::Unschedule, if self.role == Spare::Stale { 5 } else { 1 }, is_scheduled),
             (Action::Expire, 1, is_scheduled),
             (Action::ChangeKey, 1, true),
             (Action::Prune, 3, true),
             (Action::PruneTimeline, 1, is_scheduled),
             (Action::Drill, 1, true),
-            (Action::Restore, if is_scheduled { 2 } else { 6 }, true),
-            (Action::Follow, 6, is_scheduled && !is_followed),
+            (Action::Restore, if is_scheduled { 2 } else { 8 }, true),
+            (Action::Follow, if self.role == Spare::Empty { 30 } else { 8 }, is_scheduled && !is_followed),
             (Action::KillStandby, 1, is_followed && self.spare.is_running()),
             (Action::Switchover, 2, is_followed),
             (Action::Rehearse, 2, is_followed),
-            (Action::Failover, 6, is_followed),
+            (Action::Failover, 8, is_followed),
             (Action::Damage, 3, self.damages),
         ];
         Ok(weights.choose_weighted(&mut self.chance, |&(_, weight, fits)| if fits { weight } else { 0 })?.0)
