@@ -1,7 +1,8 @@
 """A dead table or a silent target stops only itself."""
 
 import json
-import socket
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
@@ -81,17 +82,41 @@ def test_a_silent_target_stops_no_other_schedule_backup_or_restore(monkeypatch):
     other = f"file://{Path(site.place, 'other')}"
     site.ebla("table", "create", "t")
     site.ebla("set", "t", "k", "v")
-    # It accepts connections, and never answers.
-    with socket.create_server(("127.0.0.1", 0)) as bucket:
-        silent = f"s3://ebb/ebla?endpoint=http://127.0.0.1:{bucket.getsockname()[1]}"
+    site.ebla("backup", "create", "--to", other, "--wait")
+    is_stuck, has_ended = threading.Event(), threading.Event()
+
+    class Bucket(BaseHTTPRequestHandler):
+        """It is empty, and never answers a write."""
+
+        def do_GET(self):
+            body = b"<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>"
+            self.send_response(200)
+            self.send_header("content-length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+        def do_HEAD(self):
+            self.do_GET()
+
+        def do_PUT(self):
+            is_stuck.set()
+            has_ended.wait()
+
+    bucket = ThreadingHTTPServer(("127.0.0.1", 0), Bucket)
+    threading.Thread(target=bucket.serve_forever, daemon=True).start()
+    try:
+        silent = f"s3://ebb/ebla?endpoint=http://127.0.0.1:{bucket.server_port}&timeout=5m"
         site.ebla("backup", "schedule", "set", "--to", silent, "--every", "1s")
-        site.ebla("backup", "schedule", "set", "--to", other, "--every", "1h")
-        wait(lambda: site.ebla("backup", "list", "--to", other))
+        wait(is_stuck.is_set)
         site.ebla("backup", "restore", "--from", other, "--table", "t", "--as", "copy")
         assert values(site, "copy") == {"k": "v"}
+        # Each of these backups waits 5 s for the stuck one.
         if size(False, True):
-            # The command would wait for the timestamp of its backup.
-            assert "status" not in site.http("backups", {"to": silent})
-            (stuck,) = (job["id"] for job in site.ebla("job", "list") if job["state"] == "running")
             site.ebla("backup", "create", "--to", other, "--wait")
-            assert "gave way" in site.run("job", "show", stuck).stdout
+            site.ebla("backup", "schedule", "set", "--to", other, "--every", "1s")
+            wait(lambda: len(site.ebla("backup", "list", "--to", other)) > 3)
+            assert "gave way" in warnings(site)
+    finally:
+        has_ended.set()
+        bucket.shutdown()
+        bucket.server_close()

@@ -10,7 +10,7 @@ use crate::service::keys::{masters_of_all, wrap_all};
 use ebla_backup::timeline::{DestroyedTable, Head, Relatives};
 use ebla_backup::{BackupError, Manifest, Repository, TableEntry, TargetError};
 use ebla_kernel::ids::TableId;
-use ebla_kernel::meta::{JobKind, RestoreJob, State, WrappedKey};
+use ebla_kernel::meta::{JobKind, RestoreJob, State, WrappedKey, is_scratch_name};
 use ebla_proto::error::{ApiError, Reason};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,7 +43,13 @@ pub(super) async fn put_changed(
     repository: &Repository,
     stored: &mut StoredKeys,
 ) -> Result<(), BackupError> {
-    let storage = shared.raft.view().state().keyed_storage_by_oid();
+    let storage = {
+        let state = shared.raft.view().state();
+        let mut storage = state.keyed_storage_by_oid();
+        // The tables of a drill have the keys of real ones, and `destroy-key` would not find their files.
+        storage.retain(|_, id| state.table(*id).is_some_and(|table| !is_scratch_name(&table.name)));
+        storage
+    };
     stored.retain(|oid, _| storage.contains_key(oid));
     for (oid, id) in storage {
         // They may be destroyed meanwhile.
