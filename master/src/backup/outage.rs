@@ -47,10 +47,12 @@ pub(super) fn may_be_free(shared: &Shared) -> bool {
 }
 
 /// Fails the running backup if it is stuck at its target or at a table. Returns at once if its target answers.
-pub(super) async fn make_way(shared: &Shared) {
+pub(super) async fn make_way(shared: &Shared, next_url: &str) {
     let Some(before) = running(shared) else { return };
     let wait = Duration::from_millis(before.patience_left_ms.max(STUCK_PATIENCE_MS));
-    let is_silent = timeout(wait.min(BACKUP_GIVE_WAY_WAIT_MAX), probe(&before.url)).await.is_err();
+    // The next backup would only get stuck at the same target.
+    let is_silent = before.url != next_url
+        && timeout(wait.min(BACKUP_GIVE_WAY_WAIT_MAX), probe(&before.url)).await.is_err();
     let is_overdue = |now: &Running| now.job.id == before.job.id && now.patience_left_ms == 0;
     let Some(Running { job, url, idle_ms, waits_for, .. }) = running(shared).filter(is_overdue) else {
         return;
@@ -63,10 +65,13 @@ pub(super) async fn make_way(shared: &Shared) {
     }
 }
 
-async fn probe(url: &str) -> Result<(), BackupError> {
+/// Whether the target takes a write.
+pub(super) async fn probe(url: &str) -> Result<(), BackupError> {
     let (repository, name) = (open(url).await?, format!("{PROBES}{:016x}", rand::random::<u64>()));
     repository.target().put(&name, Bytes::from_static(b"probe")).await?;
-    Ok(repository.target().delete(&[name]).await?)
+    // A write-once bucket refuses this, and still takes backups.
+    let _ = repository.target().delete(&[name]).await;
+    Ok(())
 }
 
 /// Those of the tables that are unavailable now.

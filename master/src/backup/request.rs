@@ -34,7 +34,7 @@ pub(crate) async fn create_backup(
     let repository = open(&request.url).await.map_err(|error| ApiError::from(&error))?;
     let is_encrypted = request.encrypted || !request.unencrypted && repository.own_key().is_some();
     let key_id = key_id(&repository, is_encrypted)?;
-    outage::make_way(shared).await;
+    outage::make_way(shared, &one_url(&request.url)?).await;
     let chain = parent_chain(shared, &repository, &request.parent_id, &key_id).await?;
     let parent = chain.last();
     let at = match request.ago_ms {

@@ -29,9 +29,14 @@ async fn look(shared: &Shared, url: &str) -> Result<(), ApiError> {
         return Ok(());
     };
     // A backup to a silent target would only be in the way of the others.
-    let answers = async { open(url).await?.timeline_ids().await };
+    let answers = async {
+        match schedule.past.failures {
+            0 => open(url).await?.timeline_ids().await.map(drop),
+            _ => outage::probe(url).await,
+        }
+    };
     in_time(url, answers).await?.map_err(|error| ApiError::from(&error))?;
-    outage::make_way(shared).await;
+    outage::make_way(shared, url).await;
     if shared.raft.view().state().backup_running().is_some() {
         return Ok(());
     }
