@@ -3,6 +3,7 @@
 use super::{create_backup, open, outage, retention};
 use crate::limits::{BACKUP_SCHEDULE_EVERY, BACKUP_STEP_TIMEOUT};
 use crate::service::Shared;
+use ebla_backup::{BackupError, TargetError};
 use ebla_kernel::backup::schedule::{Due, due};
 use ebla_kernel::meta::{Command, Schedule, SchedulePast, State, is_built_in_namespace};
 use ebla_proto::error::{ApiError, Reason};
@@ -35,7 +36,10 @@ async fn look(shared: &Shared, url: &str) -> Result<(), ApiError> {
             _ => outage::probe(url).await,
         }
     };
-    in_time(url, answers).await?.map_err(|error| ApiError::from(&error))?;
+    // After another error it goes on, because the deletion of old backups may make room at a full target.
+    if let Err(error @ BackupError::Target(TargetError::Unavailable(_))) = in_time(url, answers).await? {
+        return Err(ApiError::from(&error));
+    }
     outage::make_way(shared, url).await;
     if shared.raft.view().state().backup_running().is_some() {
         return Ok(());
