@@ -20,6 +20,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "definition",
         "backup",
         "standby",
+        "drill",
         "control",
         "masters",
         "meta_raft",

@@ -10,6 +10,7 @@ use crate::limits::{
 use crate::service::access::Tokens;
 use crate::service::admin::Admin;
 use crate::service::definitions::Definitions;
+use crate::service::drill::Drills;
 use crate::service::meta_raft::MetaRaft;
 use crate::service::route::Route;
 use crate::service::sessions::ServerControl;
@@ -24,6 +25,7 @@ use ebla_proto::v1::admin_service_server::AdminServiceServer;
 use ebla_proto::v1::audit_service_server::AuditServiceServer;
 use ebla_proto::v1::debug_service_server::DebugServiceServer;
 use ebla_proto::v1::definition_service_server::DefinitionServiceServer;
+use ebla_proto::v1::drill_service_server::DrillServiceServer;
 use ebla_proto::v1::meta_raft_service_server::MetaRaftServiceServer;
 use ebla_proto::v1::rights_service_server::RightsServiceServer;
 use ebla_proto::v1::route_service_server::RouteServiceServer;
@@ -99,6 +101,7 @@ pub(crate) async fn serve(
     let tokens = AccessServiceServer::new(Tokens { shared: shared.clone() });
     let upgrade = UpgradeServiceServer::new(Upgrade { shared: shared.clone() });
     let standby = StandbyServiceServer::new(Standbys { shared: shared.clone() });
+    let drill = DrillServiceServer::new(Drills { shared: shared.clone() });
     let audit = AuditServiceServer::new(AuditLog { audit: gate.audit().clone() });
     let route = RouteServiceServer::new(Route::new(shared.clone()));
     let control = ServerControl { shared: shared.clone(), events, sessions: AtomicU64::new(1) };
@@ -127,6 +130,7 @@ pub(crate) async fn serve(
         .add_service(audit)
         .add_service(upgrade)
         .add_service(standby)
+        .add_service(drill)
         .add_service(DebugServiceServer::new(Inspection))
         .add_service(route)
         .add_service(control)

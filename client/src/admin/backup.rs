@@ -5,6 +5,7 @@ use crate::error::Error;
 use crate::limits::BACKUP_TIMEOUT;
 use ebla_proto::error::Reason;
 use ebla_proto::v1;
+use ebla_proto::v1::drill_service_client::DrillServiceClient;
 
 impl Admin {
     /// Begins a backup; gives its job.
@@ -52,11 +53,11 @@ impl Admin {
     /// `JOB_CONFLICT` while the target has a drill, `WRONG_CLUSTER`, `NOT_FINALIZED`, and as [`Self::restore_backup`].
     pub async fn drill_backup(&self, request: v1::DrillBackupRequest) -> Result<v1::Job, Error> {
         let mut lost = false;
-        let call = |mut admin: AdminClient| {
+        let call = |line| {
             let request = request.clone();
-            async move { admin.drill_backup(request).await }
+            async move { DrillServiceClient::new(line).drill_backup(request).await }
         };
-        match self.call(Kind::Order(BACKUP_TIMEOUT), &mut lost, call).await {
+        match self.call_leader(Kind::Order(BACKUP_TIMEOUT), &mut lost, call).await {
             Ok(response) => response.job.ok_or_else(|| incomplete("job")),
             // The first try may have been the one that did it.
             Err(error) if lost && error.reason() == Reason::JobConflict => {

@@ -143,6 +143,7 @@ fn requests_of_admin_service() {
         next_ms: 0_u64,
         failures: 0_u32,
         error: String::new(),
+        ..Default::default()
     });
     check(v1::AckLevel { kind: 0_i32, copies: 0_u32 });
 }

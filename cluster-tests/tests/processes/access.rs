@@ -152,7 +152,7 @@ fn request(call: &str, tablets: &[u64]) -> Vec<u8> {
         "AdminService.ReconfigureTable" => {
             v1::ReconfigureTableRequest { name, retention_ms: Some(1), ..Default::default() }.encode_to_vec()
         }
-        "AdminService.DrillBackup" => {
+        "DrillService.DrillBackup" => {
             v1::DrillBackupRequest { url, tables, ..Default::default() }.encode_to_vec()
         }
         "AdminService.RestoreBackup" => {

@@ -403,7 +403,7 @@ mod tests {
 
     const URL: &str = "file:///b";
     const TABLE: TableId = TableId(1);
-    const TS: Hlc = Hlc::new(1_000, 0);
+    const TS: Hlc = Hlc(1_000 << 16);
 
     fn run(state: &mut State, command: Command) -> Reply {
         let reply = apply(state, state.applied + 1, command).0;

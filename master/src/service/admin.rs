@@ -387,13 +387,6 @@ impl AdminService for Admin {
             .await
     }
 
-    async fn drill_backup(
-        &self,
-        request: Request<v1::DrillBackupRequest>,
-    ) -> Result<Response<v1::DrillBackupResponse>, Status> {
-        self.admitted(BACKUP_REQUEST_TIMEOUT, request, |request| backup::drill(&self.shared, request)).await
-    }
-
     async fn list_backup_attempts(
         &self,
         _: Request<ListBackupAttemptsRequest>,

@@ -141,7 +141,6 @@ pub static CALLS: &[Call] = &[
     Call::new("/ebla.v1.AdminService/DescribeJob", Named(Operate), "the tablets of the job"),
     Call::new("/ebla.v1.AdminService/DescribeTable", Token, "a table that the token has a right to"),
     Call::new("/ebla.v1.AdminService/DescribeTablet", Named(Operate), TABLETS),
-    Call::new("/ebla.v1.AdminService/DrillBackup", Named(Operate), "the cluster; `read` of the tables").act(),
     Call::new("/ebla.v1.AdminService/DropTable", Named(Operate), "the table; `write`, too").act(),
     Call::new("/ebla.v1.AdminService/ExplainTablet", Named(Operate), TABLETS),
     Call::new("/ebla.v1.AdminService/ForgetServer", Cluster(Operate), CLUSTER).act(),
@@ -210,6 +209,7 @@ pub static CALLS: &[Call] = &[
     Call::between_servers("/ebla.v1.DigestService/CompareSoon"),
     Call::between_servers("/ebla.v1.DigestService/DigestPiece"),
     Call::between_servers("/ebla.v1.DigestService/DigestRange"),
+    Call::new("/ebla.v1.DrillService/DrillBackup", Named(Operate), "the cluster; `read` of the tables").act(),
     Call::new(
         "/ebla.v1.EditService/Edit",
         EachNamed(Read),

@@ -165,13 +165,6 @@ impl AdminService for Server {
         Err(Status::unimplemented("not part of the fake"))
     }
 
-    async fn drill_backup(
-        &self,
-        _: Request<v1::DrillBackupRequest>,
-    ) -> Result<Response<v1::DrillBackupResponse>, Status> {
-        Err(Status::unimplemented("not part of the fake"))
-    }
-
     async fn restore_backup(
         &self,
         _: Request<v1::RestoreBackupRequest>,
