@@ -78,4 +78,4 @@ def test_tables_that_lose_writes_are_exported_and_restored_in_full():
         east.ebla("set", "t", "new", "v")
         target.sync(west)
         wait(lambda rows=rows: values(west, "t") == rows)
-    assert "lost" in target.timeline()["gaps"][0]["reason"]
+    assert any("lost" in gap["reason"] for gap in target.timeline()["gaps"])

@@ -79,7 +79,7 @@ impl Target {
         };
         let mut chance = StdRng::from_rng(chance);
         self.bucket.intercept(move |method, uri| {
-            let is_document = method == "GET" && uri.contains(".json");
+            let is_document = method == "GET" && uri.contains(".json") && !uri.contains("list-type");
             lie.filter(|_| is_document && chance.random_ratio(1, 3)).map(|body| (404, body.to_owned()))
         });
     }

@@ -1,6 +1,6 @@
 //! Finds the newest data at a target, and says what a restore of it leaves out.
 
-use super::ranking::{Candidate, Kind, rank};
+use super::ranking::{Candidate, Kind, ambiguous, rank};
 use super::summary::broken_after;
 use super::{Head, Heads, Moment};
 use crate::error::BackupError;
@@ -69,6 +69,16 @@ impl Repository {
         let wanted: Vec<&Head> = heads.all().into_iter().filter(|head| wanted(head)).collect();
         let all = self.last_moments(&wanted).await.map_err(failed)?;
         let (best, _) = rank(&all, heads, "")?.ok_or_else(no_timeline)?;
+        // An idle source looks like a lost one at first. A restore can warn of that, but a standby would follow for good.
+        let may_run = |it: &&Candidate| {
+            it.cluster_id != best.cluster_id
+                && it.kind == Kind::Open
+                && best.ts.ms() <= it.ts.ms() + SOURCE_SILENCE_MS
+        };
+        let rivals: Vec<_> = all.iter().filter(may_run).map(ToString::to_string).collect();
+        if !rivals.is_empty() {
+            return Err(ambiguous(best, &rivals));
+        }
         heads.get(&best.id).map_err(failed)
     }
 

@@ -73,13 +73,17 @@ pub(super) fn rank<'a>(
     let line = Line::of(best, heads);
     let rivals: Vec<_> = others.iter().filter(|it| line.has_rival(it)).map(ToString::to_string).collect();
     if best.cluster_id != own && !rivals.is_empty() {
-        let hint =
-            format!("several clusters write to this target: choose {best}, or {}", rivals.join(", or "));
-        return Err(ApiError::new(Reason::WrongCluster, hint));
+        return Err(ambiguous(best, &rivals));
     }
     let warning =
         |it: &Candidate| format!("the restore takes {best}, and lacks any writes that only {it} has");
     Ok(Some((best, others.into_iter().filter(|it| line.may_lack(it)).map(warning).collect())))
+}
+
+/// The error that lets the user choose.
+pub(super) fn ambiguous(best: &Candidate, rivals: &[String]) -> ApiError {
+    let hint = format!("several clusters write to this target: choose {best}, or {}", rivals.join(", or "));
+    ApiError::new(Reason::WrongCluster, hint)
 }
 
 /// The best candidate, with the history of its cluster.
@@ -102,14 +106,19 @@ impl<'a> Line<'a> {
         self.timelines.iter().find_map(|own| self.heads.fork_of(own, timeline))
     }
 
+    /// The same for any timeline of a cluster.
+    fn shared_with_cluster(&self, cluster_id: &str) -> Option<Hlc> {
+        let theirs = self.heads.all().into_iter().filter(|it| it.cluster_id == cluster_id);
+        theirs.filter_map(|it| self.shared_with(&it.id)).max()
+    }
+
     /// Whether the user may as well mean `other`.
     fn has_rival(&self, other: &Candidate) -> bool {
         if other.cluster_id == self.best.cluster_id {
             return false;
         }
         if other.kind != Kind::Open || self.shared_with(&other.id).is_none() {
-            let mut theirs = self.heads.all().into_iter().filter(|it| it.cluster_id == other.cluster_id);
-            let is_related = theirs.any(|it| self.shared_with(&it.id).is_some());
+            let is_related = self.shared_with_cluster(&other.cluster_id).is_some();
             return other.kind == Kind::Open || self.best.kind == Kind::Backup && !is_related;
         }
         // A standby that was promoted for a drill, and has fallen silent, leaves its source in production.
@@ -124,9 +133,9 @@ impl<'a> Line<'a> {
     /// Whether `other` may have writes that the best candidate lacks.
     fn may_lack(&self, other: &Candidate) -> bool {
         let is_open_elsewhere = other.kind == Kind::Open && other.cluster_id != self.best.cluster_id;
-        let has_forked =
-            other.kind != Kind::Backup && self.shared_with(&other.id).is_some_and(|ts| ts < other.ts);
-        other.ts > self.best.ts || is_open_elsewhere || has_forked
+        // A cluster keeps its rows when it begins a new timeline, or has none.
+        let shared = self.shared_with(&other.id).or_else(|| self.shared_with_cluster(&other.cluster_id));
+        other.ts > self.best.ts || is_open_elsewhere || shared.is_some_and(|ts| ts < other.ts)
     }
 }
 
@@ -180,6 +189,14 @@ mod tests {
         let rejoined =
             [("a", Open, 0, 9, None), ("b", Rejoined, 9, 15, Some(0)), ("b", Backup, 12, 12, None)];
         assert_eq!(taken(&rejoined), Some((0, vec![1, 2])));
+    }
+
+    #[test]
+    fn it_names_all_that_a_source_has_stored_since_a_fork() {
+        let (source, promoted) = (("a", Ended, 0, 12, None), ("b", Open, 9, 60, Some(0)));
+        assert_eq!(taken(&[source, promoted, ("a", Ended, 20, 30, None)]), Some((1, vec![0, 2])));
+        assert_eq!(taken(&[source, promoted, ("a", Backup, 20, 20, None)]), Some((1, vec![0, 2])));
+        assert_eq!(taken(&[source, promoted, ("a", Backup, 5, 5, None)]), Some((1, vec![0])));
     }
 
     #[test]
