@@ -122,6 +122,7 @@ impl Operator {
         let url = self.target.url();
         // An audit needs true answers, so what it must know beforehand is read first.
         let old_timeline = (action == Action::PruneTimeline).then(|| self.old_timeline()).flatten();
+        let complete = if action == Action::Prune { self.audit.backups() } else { Vec::new() };
         self.target.disturb(trouble, &mut self.chance);
         match action {
             Action::Backup => drop(tell(&self.production, &["backup", "create", "--to", &url, "--wait"])),
@@ -133,7 +134,7 @@ impl Operator {
             }
             Action::Expire => return Ok(self.expire()),
             Action::ChangeKey => self.target.change_key(&mut self.chance)?,
-            Action::Prune => drop(tell(&self.production, &["backup", "prune", "--to", &url, "--yes"])),
+            Action::Prune => self.prune(&complete)?,
             Action::PruneTimeline => {
                 if let Some((id, kept)) = old_timeline {
                     let _ = tell(
@@ -213,6 +214,16 @@ impl Operator {
         self.schedule();
         self.production.wait_for_jobs();
         Excused::AllBut(self.production.writes())
+    }
+
+    /// Later backups may have the same rows, but not the moment of one that a prune has deleted.
+    fn prune(&mut self, before: &[String]) -> Result<()> {
+        let _ = tell(&self.production, &["backup", "prune", "--to", &self.target.url(), "--yes"]);
+        self.target.disturb(Trouble::None, &mut self.chance);
+        let after = self.audit.backups();
+        let deleted: Vec<_> = before.iter().filter(|id| !after.contains(id)).collect();
+        ensure!(deleted.is_empty(), "a prune has deleted the complete backups {deleted:?}");
+        Ok(())
     }
 
     /// Any timeline but that of production, and the writes that must outlast it.

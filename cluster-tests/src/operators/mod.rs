@@ -4,6 +4,7 @@
 //! between steps it may lose or damage an object. The search uses only commands, so `EBLA_BIN` can name an earlier release.
 //!
 //! - A write that the target could restore stays restorable, unless a fault has destroyed it there.
+//!   A prune deletes no complete backup.
 //! - No command destroys the last copy of an acknowledged write.
 //! - A restore without options has the newest restorable write, or says where that is.
 //!
