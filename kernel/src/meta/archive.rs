@@ -36,7 +36,7 @@ pub struct Archive {
     pub restores: BTreeMap<JobId, String>,
     /// The drills of each target, by its URL. Snapshots have them from version 6 on.
     #[borsh(skip)]
-    pub drills: BTreeMap<String, super::drill::DrillRecord>,
+    pub drills: BTreeMap<String, super::drill_record::DrillRecord>,
 }
 
 impl Archive {

@@ -20,7 +20,7 @@
 //! [`crate::backup`] decides which copy exports which range, and which copies still import rows.
 
 use super::cluster_version::ClusterVersion;
-use super::drill::{self, Drill};
+use super::drill_record::Drill;
 use super::job::{Job, JobKind, JobState};
 use super::keys::{self, WrappedKey};
 use super::rejection::Rejection;
@@ -31,6 +31,7 @@ use super::spec::{TableSpec, check_table_name, is_hidden_mirror, scratch_name};
 use super::state::{State, Table};
 use super::tables::{Opens, drop_tables, insert_new, new_tables_fit};
 use super::tablet_changes::NewTablet;
+use super::totals::Totals;
 use crate::backup::import::is_whole;
 use crate::backup::site::map_of;
 use crate::definition::{Mirror, MirrorState};
@@ -85,19 +86,6 @@ pub struct BackupJob {
     /// it, so snapshots name it beside the rest.
     #[borsh(skip)]
     pub missing: MissingServers,
-}
-
-/// How much there is in a backup, or was brought back.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, BorshSerialize, BorshDeserialize)]
-pub struct Totals {
-    /// Tables.
-    pub tables: u64,
-    /// Rows that were there at the timestamp; of an incremental one those that had changed.
-    pub rows: u64,
-    /// Bytes of keys and values of all versions.
-    pub bytes: u64,
-    /// Files.
-    pub files: u64,
 }
 
 /// A step of a backup.
@@ -375,7 +363,7 @@ impl State {
             | JobKind::Reconfigure(_) => return,
         }
         schedule::note(self, &job);
-        drill::note(self, &job);
+        self.note_drill(&job);
         self.ledgers.remove(&job.id);
         self.archive.restores.remove(&job.id);
         self.attempts.insert(job.id, job);

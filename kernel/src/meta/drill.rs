@@ -8,8 +8,9 @@
 //! - From `Start` on, it holds the garbage floors of the tables that can still be read at its timestamp.
 //! - A target has one drill at a time, and a record of its last proof and its last failure.
 
-use super::backup::{RestoreJob, RestoreWish, Totals, undo_restore};
+use super::backup::{RestoreJob, RestoreWish, undo_restore};
 use super::backup_holds::BackupHold;
+use super::drill_record::{Drill, DrillFailure, DrillRecord, Proof, Skip};
 use super::job::{self, Job, JobEnd, JobKind, JobState, Origin, shortened};
 use super::limits::{DRILL_FAILURE_SHOWN_MS, DRILL_RETRY_MS, DRILL_SLACK_MS, DRILL_TARGETS_MAX};
 use super::rejection::Rejection;
@@ -17,92 +18,11 @@ use super::reply::{Changes, Reply};
 use super::schedule::Schedule;
 use super::spec::TableKind;
 use super::state::State;
+use super::totals::Totals;
 use crate::hlc::Hlc;
 use crate::ids::{JobId, TableId};
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::collections::BTreeMap;
-
-/// What a restore has if it is a drill.
-#[derive(Clone, PartialEq, Eq, Debug, Default, BorshSerialize, BorshDeserialize)]
-pub struct Drill {
-    /// The tables that the request has named; empty for all.
-    pub scope: Vec<String>,
-    /// The tables that it does not compare, by name.
-    pub skipped: BTreeMap<String, Skip>,
-}
-
-/// Why a drill does not compare a table.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
-pub enum Skip {
-    /// It may lose rows at any time.
-    InMemory,
-    /// Its storage is gone.
-    Purged,
-    /// Its versions of that time may be collected.
-    PastRetention,
-    /// It may have lost writes since.
-    LostWrites,
-    /// Its values cannot be read, here or anywhere.
-    KeysDestroyed,
-    /// No copy of one of its tablets has answered.
-    Unavailable,
-}
-
-impl Skip {
-    /// The reason, for people.
-    #[must_use]
-    pub fn reason(self) -> &'static str {
-        match self {
-            Self::InMemory => "it is an in-memory table",
-            Self::Purged => "it was dropped or rewritten since",
-            Self::PastRetention => "its retention does not reach back to the backup",
-            Self::LostWrites => "it may have lost writes since",
-            Self::KeysDestroyed => "its keys were destroyed",
-            Self::Unavailable => "one of its tablets cannot be read in the cluster",
-        }
-    }
-}
-
-/// The drills of one target. Times are milliseconds since 1970.
-#[derive(Clone, PartialEq, Eq, Debug, Default, BorshSerialize, BorshDeserialize)]
-pub struct DrillRecord {
-    /// The interval of its schedule's drills; 0 for none.
-    pub every_ms: u64,
-    /// When that was set.
-    pub set_ms: u64,
-    /// When the last drill of all tables began.
-    pub started_ms: u64,
-    /// The last drill that has succeeded. One of some tables does not replace one of all.
-    pub proof: Option<Proof>,
-    /// Stays until a drill of all tables, or of the same ones, succeeds.
-    pub failure: Option<DrillFailure>,
-}
-
-/// A drill that has succeeded.
-#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
-pub struct Proof {
-    /// Its job.
-    pub job: JobId,
-    /// When it ended.
-    pub time_ms: u64,
-    /// The timestamp that it has restored.
-    pub ts: Hlc,
-    /// The tables and rows that were equal.
-    pub totals: Totals,
-    /// What it has left out.
-    pub drill: Drill,
-}
-
-/// A drill that has failed, or could not begin.
-#[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
-pub struct DrillFailure {
-    /// When.
-    pub time_ms: u64,
-    /// Why.
-    pub error: String,
-    /// As [`Drill::scope`].
-    pub scope: Vec<String>,
-}
 
 /// A step of the drills of a target.
 #[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
@@ -255,6 +175,27 @@ impl State {
         drills.entry(url.to_owned()).or_default()
     }
 
+    /// Records the result of a job that has ended, if it is a drill.
+    pub(super) fn note_drill(&mut self, job: &Job) {
+        let Some((restore, drill)) = job.drill() else { return };
+        let (record, time_ms) = (self.drill_record(&restore.wish.url), job.ended_ms);
+        match job.state {
+            JobState::Done => {
+                let is_whole = drill.scope.is_empty();
+                record.failure.take_if(|failure| is_whole || failure.scope == drill.scope);
+                if is_whole || record.proof.as_ref().is_none_or(|proof| !proof.drill.scope.is_empty()) {
+                    let (ts, totals, drill) = (restore.wish.ts, restore.totals, drill.clone());
+                    record.proof = Some(Proof { job: job.id, time_ms, ts, totals, drill });
+                }
+            }
+            JobState::Failed => {
+                let (error, scope) = (job.error.clone().unwrap_or_default(), drill.scope.clone());
+                record.fail(DrillFailure { time_ms, error, scope });
+            }
+            JobState::Running | JobState::Cancelled => {}
+        }
+    }
+
     /// Which jobs are drills: their records do not say it when they are stored.
     pub(super) fn drills_in_jobs(&self) -> BTreeMap<JobId, &Drill> {
         self.jobs().chain(self.backup_attempts()).filter_map(|job| Some((job.id, job.drill()?.1))).collect()
@@ -356,37 +297,6 @@ pub(super) fn cancel_all(state: &mut State, changes: &mut Changes) {
     for id in drills {
         // A restore can be ended for as long as it runs.
         let _ = job::end(state, id, None, JobEnd::Cancelled, 0, changes);
-    }
-}
-
-/// A job has ended.
-pub(super) fn note(state: &mut State, job: &Job) {
-    let Some((restore, drill)) = job.drill() else { return };
-    let (record, time_ms) = (state.drill_record(&restore.wish.url), job.ended_ms);
-    match job.state {
-        JobState::Done => {
-            let is_whole = drill.scope.is_empty();
-            record.failure.take_if(|failure| is_whole || failure.scope == drill.scope);
-            if is_whole || record.proof.as_ref().is_none_or(|proof| !proof.drill.scope.is_empty()) {
-                let (ts, totals, drill) = (restore.wish.ts, restore.totals, drill.clone());
-                record.proof = Some(Proof { job: job.id, time_ms, ts, totals, drill });
-            }
-        }
-        JobState::Failed => {
-            let (error, scope) = (job.error.clone().unwrap_or_default(), drill.scope.clone());
-            record.fail(DrillFailure { time_ms, error, scope });
-        }
-        JobState::Running | JobState::Cancelled => {}
-    }
-}
-
-impl DrillRecord {
-    /// After failures of different tables, only a drill of all clears the record.
-    fn fail(&mut self, mut failure: DrillFailure) {
-        if self.failure.as_ref().is_some_and(|earlier| earlier.scope != failure.scope) {
-            failure.scope.clear();
-        }
-        self.failure = Some(failure);
     }
 }
 

@@ -44,7 +44,8 @@
 //! | `copies.rs` | the copies of a standby's tables, and those that their users have declared |
 //! | `succession.rs` | the commit of a split or a merge |
 //! | `backup.rs`, `schedule.rs` | records of backups, restores and schedules |
-//! | `drill.rs` | restores that are compared with the cluster; when they are due, and their results |
+//! | `drill.rs`, `drill_record.rs` | restores that are compared with the cluster, and when they are due; their results |
+//! | `totals.rs` | the size of a backup, a restore or a drill |
 //! | `backup_holds.rs`, `losses.rs` | the old versions that backups need; when a table last lost writes |
 //! | `archive.rs`, `archive_guards.rs` | records of continuous backups and standbys; what these add to every command |
 //! | `rounds.rs`, `standby.rs` | the steps of a source; those of a standby |
@@ -79,6 +80,7 @@ mod copies;
 mod dead_servers;
 mod define;
 mod drill;
+mod drill_record;
 mod duty;
 mod edit_tables;
 mod guarantees;
@@ -120,6 +122,7 @@ mod state;
 mod succession;
 mod tables;
 mod tablet_changes;
+mod totals;
 mod unclean;
 
 pub use access_token::{
@@ -132,7 +135,7 @@ pub use archive::{
 };
 pub use backup::{
     BackupJob, BackupStep, BackupWish, Ledger, MissingServers, NewTable, RefusedWish, RestoreJob,
-    RestoreStep, RestoreWish, RestoredReplica, Totals,
+    RestoreStep, RestoreWish, RestoredReplica,
 };
 pub use backup_holds::BackupHold;
 pub use cluster_version::ClusterVersion;
@@ -142,7 +145,8 @@ pub use control::{
 };
 pub use dead_servers::{Cost, Costs};
 pub use define::check_first as check_first_definitions;
-pub use drill::{Drill, DrillFailure, DrillRecord, DrillStep, Proof, Skip};
+pub use drill::DrillStep;
+pub use drill_record::{Drill, DrillFailure, DrillRecord, Proof, Skip};
 pub use guarantees::{GuaranteeChange, Guarantees, ReconfigureJob};
 pub use history::{HeldReplica, MetaVersion, Seen};
 pub use in_sync::PROGRESS_IN_SYNC;
@@ -184,4 +188,5 @@ pub use state::{
 };
 pub use succession::{Succession, SuccessionCommit};
 pub use tablet_changes::{Appointment, InSyncChange, NewBeginning, NewTablet, ReplicaChange};
+pub use totals::Totals;
 pub use unclean::UncleanRecovery;

@@ -30,7 +30,7 @@ pub(super) async fn chain(
 ) -> Result<Chain, BackupError> {
     let (chains, job) = (node.extensions.get::<Chains>(), restoring(node, table));
     let cell = Arc::clone(chains.lock().entry((job, backup.to_owned())).or_insert_with(|| {
-        tokio::spawn(forget(Arc::downgrade(node), table, job));
+        node.spawn(forget(Arc::downgrade(node), table, job));
         Arc::default()
     }));
     cell.get_or_try_init(|| async { repository.chain(backup).await.map(Arc::new) }).await.cloned()
