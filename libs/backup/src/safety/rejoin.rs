@@ -86,7 +86,7 @@ impl Repository {
         Err(ApiError::new(Reason::BadRequest, hint))
     }
 
-    /// A timeline that has ended without a successor is that of a drill, or of a removed schedule.
+    /// A timeline that has ended without a successor is that of a rehearsal, or of a removed schedule.
     async fn refuse_abandoned(&self, heads: &Heads, next: &Head) -> Result<(), ApiError> {
         let last = self.final_round(heads, next).await.map_err(failed)?;
         if !next.ended

@@ -96,7 +96,7 @@ impl Heads {
         self.readable.values().filter(move |head| head.parent.as_deref() == Some(id) || is_later(head))
     }
 
-    /// The open timelines that descend from its successors. A drill that has ended leaves none.
+    /// The open timelines that descend from its successors. A rehearsal that has ended leaves none.
     pub fn heirs<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a Head> {
         let is_successor = move |head: &Head| self.successors(id).any(|it| it.id == head.id);
         self.readable.values().filter(move |head| !head.ended && self.ancestry(&head.id).any(is_successor))

@@ -121,7 +121,7 @@ impl<'a> Line<'a> {
             let is_related = self.shared_with_cluster(&other.cluster_id).is_some();
             return other.kind == Kind::Open || self.best.kind == Kind::Backup && !is_related;
         }
-        // A standby that was promoted for a drill, and has fallen silent, leaves its source in production.
+        // A standby that was promoted for a rehearsal, and has fallen silent, leaves its source in production.
         let is_silent = other.ts.ms() + SOURCE_SILENCE_MS < self.best.ts.ms();
         if is_silent && self.heads.ancestry(&other.id).any(|it| self.timelines.contains(&it.id.as_str())) {
             return false;
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_drill_yields_to_production() {
+    fn a_rehearsal_yields_to_production() {
         assert_eq!(taken(&[("a", Open, 0, 900, None), ("b", Open, 9, 20, Some(0))]), Some((0, vec![1])));
         let rejoined =
             [("a", Open, 0, 9, None), ("b", Rejoined, 9, 15, Some(0)), ("b", Backup, 12, 12, None)];

@@ -18,7 +18,7 @@ pub(super) fn warning(heads: &Heads, own: &Head, now_ms: u64) -> Option<String> 
     let advice = if is_written(rival) {
         format!(
             "so both take writes: if that cluster takes over, move the clients, and run `ebla standby create --rejoin \
-             --timeline {id}` here; after a drill, let that cluster rejoin instead"
+             --timeline {id}` here; after a rehearsal, let that cluster rejoin instead"
         )
     } else {
         format!(
