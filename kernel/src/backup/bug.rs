@@ -59,4 +59,5 @@ bugs! {
     SharedTimeline, "y12", "A source that is promoted after its last round keeps its timeline.";
     RejoinDropsFirst, "y13", "A source rejoins before its last round is stored.";
     RejoinKeepsRows, "y13", "A cluster keeps its tables when it rejoins.";
+    LastRoundLacksTable, "y14", "A round is the last although it leaves a table out.";
 }

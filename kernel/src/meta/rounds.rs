@@ -411,8 +411,8 @@ fn commit(
         let is_named = timeline.known.contains_key(id) || timeline.history.iter().any(|it| it.table == *id);
         is_named && stalled.contains_key(id)
     });
-    let is_last = is_quiet && timeline.history.is_empty() && timeline.stalled.is_empty()
-        || mutated!(archive LeaderStillWrites);
+    let has_all = timeline.stalled.is_empty() || mutated!(archive LastRoundLacksTable);
+    let is_last = is_quiet && timeline.history.is_empty() && has_all || mutated!(archive LeaderStillWrites);
     let end =
         timeline.demotion.as_ref().filter(|_| is_last).map(|demotion| End { successor: demotion.successor });
     (timeline.since, timeline.is_open) = (ts, false);

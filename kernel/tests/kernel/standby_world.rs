@@ -38,9 +38,10 @@ use ebla_kernel::entry::{Entry, EntryError, LogEnd, Payload, Replayed};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Attempt, Epoch, JobId};
 use ebla_kernel::meta::{
-    ClusterVersion, Command, Origin, Rejection, RestoreStep, RestoreWish, SourceStep, StandbyStep, State,
-    Tablet, Wish,
+    ClusterVersion, Command, JobKind, NewTable, NewTablet, Origin, Rejection, RestoreStep, RestoreWish,
+    SourceStep, StandbyStep, State, TableSpec, Tablet, Wish,
 };
+use ebla_kernel::range::KeyRange;
 use ebla_tiers::size;
 use std::collections::{BTreeMap, BTreeSet};
 use target::Target;
@@ -135,6 +136,63 @@ fn rounds_leave_a_stalled_table_out_and_export_it_in_full_when_it_returns() {
     assert!(round.end.is_some() && round.full == only);
 }
 
+/// Whether a demotion ends the timeline although its round leaves a table out.
+fn ends_without_a_table() -> bool {
+    let (mut source, _, tablet) = new_source();
+    source.propose(Command::Finalize { version: ClusterVersion::SIXTH });
+    let stall = SourceStep::Stall { tables: BTreeSet::from([tablet.table]) };
+    for step in [stall, SourceStep::Demote(ebla_kernel::meta::Demotion::default()), SourceStep::Open] {
+        source.now_ms += 1_000;
+        assert!(source.change_source(step));
+    }
+    let ts = source.state.archive().timeline.as_ref().unwrap().opened;
+    assert!(source.change_source(SourceStep::Commit { ts, files: Vec::new(), is_quiet: true }));
+    source.state.archive().unsent.as_ref().unwrap().end.is_some()
+}
+
+#[test]
+fn a_round_that_lacks_a_new_table_is_not_the_last() {
+    assert!(!ends_without_a_table());
+}
+
+#[test]
+fn a_restore_to_a_moment_falls_back_only_before_its_tables_exist() {
+    let (mut source, _, tablet) = new_source();
+    source.propose(Command::Finalize { version: ClusterVersion::SIXTH });
+    let (url, replicas, rate_bytes, by) = Default::default();
+    let (backup, tables) = ("new".to_owned(), vec![(tablet.table, "restored".to_owned())]);
+    let wish = Box::new(RestoreWish { backup, url, ts: Hlc(1), tables, replicas, rate_bytes, by });
+    let wish = Wish::RestoreMoment(wish, "t0".to_owned());
+    source.propose(Command::StartJob { wish, origin: Origin::Operator, time_ms: 1 });
+    let job = *source.state.archive().restores.keys().next().unwrap();
+    let attempt = source.state.job(job).unwrap().attempt;
+    let mut base_after = |step| {
+        source.propose(Command::ChangeRestore { job, attempt, step });
+        let JobKind::Restore(restore) = &source.state.job(job).unwrap().kind else { panic!("no restore") };
+        restore.wish.backup.clone()
+    };
+    let fall_back = |backup: &str| RestoreStep::FallBack { backup: backup.to_owned() };
+    assert_eq!(base_after(fall_back("old")), "old");
+    let tablets = vec![NewTablet { range: KeyRange::all(), servers: vec![tablet.leader.unwrap().server] }];
+    let table = NewTable { spec: TableSpec::default().with_replicas(1), tablets };
+    base_after(RestoreStep::create(vec![table], vec![Vec::new()]));
+    assert_eq!(base_after(fall_back("older")), "old");
+}
+
+#[test]
+fn version_5_refuses_to_stall_and_to_fall_back() {
+    let step = RestoreStep::FallBack { backup: String::new() };
+    for command in [
+        Command::ChangeSource { step: Box::new(SourceStep::Stall { tables: BTreeSet::new() }), time_ms: 1 },
+        Command::ChangeRestore { job: JobId(1), attempt: Attempt(1), step },
+    ] {
+        let encode = |version| command.encode_for(version, &State::default());
+        assert_eq!(encode(ClusterVersion::FIFTH), Err(Rejection::NeedsVersion(ClusterVersion::SIXTH)));
+        let bytes = encode(ClusterVersion::SIXTH).unwrap();
+        assert_eq!((bytes[0], Command::decode(&bytes)), (17, Ok(command)));
+    }
+}
+
 /// Whether an answer covers its keys although the epoch has changed since the order.
 ///
 /// No restore shows that in the world. The order follows `Open`, so every later leader starts above the round anyway.
@@ -199,7 +257,7 @@ fn every_seeded_bug_is_found() {
             (_, "y6") => "gap",
             (_, "y8" | "y9" | "y10") => "standby",
             (Bug::AnyStandbyPromotes, _) => "successor",
-            (Bug::SharedTimeline, _) | (_, "y11") => "switchover",
+            (Bug::SharedTimeline, _) | (_, "y11" | "y14") => "switchover",
             (Bug::HalfRoundStays, _) => "promotion",
             (_, "y13") => "rejoin",
             _ => "restore",
@@ -209,6 +267,7 @@ fn every_seeded_bug_is_found() {
         let scripted = |scenario: fn() -> target::Checked| breaks(scenario()).then_some(0);
         let found = match bug {
             Bug::StaleLeaderCounts => deposed_leader_counts().then_some(0),
+            Bug::LastRoundLacksTable => ends_without_a_table().then_some(0),
             Bug::DraftsLeftOut => scripted(scenarios::a_leader_misses_the_publication_of_a_draft),
             Bug::FloorUnchecked => scripted(scenarios::garbage_is_collected_during_a_round),
             Bug::EarlierDemotionCounts => scripted(scenarios::a_leader_knows_only_an_earlier_demotion),
