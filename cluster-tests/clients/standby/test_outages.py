@@ -74,6 +74,15 @@ def test_a_dead_table_is_named_keeps_its_last_backup_and_returns():
     assert values(east, "copy") == {"old": "v", "new": "v"}
 
 
+@pytest.mark.skipif(size(True, False), reason="the rounds wait 10 s for a table")
+def test_a_forced_promotion_names_a_dead_table():
+    _, target, _ = lose_scratch()
+    west = Dev()
+    target.follow(west, "--replicas", 1)
+    target.sync(west)
+    assert "table scratch" in west.ebla("standby", "promote", "--force", "--yes")["waits_for"]
+
+
 def test_a_silent_target_stops_no_other_schedule_backup_or_restore(monkeypatch):
     for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"):
         monkeypatch.setenv(name, "test")

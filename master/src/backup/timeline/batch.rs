@@ -24,7 +24,6 @@ impl Following<'_> {
     /// Prepares consecutive rounds. Their files are not staged yet.
     pub(super) async fn batch(&self, rounds: Vec<Round>) -> Result<Batch, Wait> {
         let last = rounds.last().ok_or(Wait::Stale)?;
-        self.shared.backups.timelines.known().stalled.clone_from(&last.stalled);
         let mut batch = Batch {
             since: Some(self.standby.applied),
             ts: last.ts,

@@ -5,7 +5,7 @@ use super::batch::Following;
 use super::limits::{
     BATCH_BYTES_MAX, BATCH_ROUNDS_MAX, HEADS_READ_EVERY, OVERDUE_LOOK_EVERY, OVERDUE_MS, POLL_EVERY,
 };
-use super::{Wait, calls, copies, of_standby, propose, rejoin, replay};
+use super::{Wait, calls, copies, of_standby, propose, rejoin, replay, stalls};
 use crate::service::Shared;
 use ebla_backup::timeline::Head;
 use ebla_backup::{BackupError, Repository};
@@ -30,6 +30,8 @@ pub(super) struct Follower {
     attempts: usize,
     /// A batch up to here has failed. Its rounds are taken one by one, so that the good ones are applied.
     doubtful: Hlc,
+    /// The end of the round whose stalled tables the status shows.
+    stalls_at: Hlc,
     /// The guarantees that tables are to have, until a job has given them.
     guarantees: BTreeMap<TableId, Guarantees>,
 }
@@ -122,7 +124,12 @@ impl Follower {
         self.reconfigure(shared).await;
         let rounds_max = if standby.applied < self.doubtful { 1 } else { BATCH_ROUNDS_MAX };
         let rounds = next_rounds(following, rounds_max).await?;
-        let Some((count, ts)) = rounds.last().map(|last| (rounds.len(), last.ts)) else {
+        let Some((count, ts, stalled)) =
+            rounds.last().map(|last| (rounds.len(), last.ts, last.stalled.clone()))
+        else {
+            if self.stalls_at != standby.applied && stalls::recall(following).await.is_ok() {
+                self.stalls_at = standby.applied;
+            }
             return self.wait_for_round(following, began).await;
         };
         self.overdue = None;
@@ -138,7 +145,10 @@ impl Follower {
             staged => staged?,
         };
         failpoint!("batch.begin");
-        propose(shared, of_standby(shared, StandbyStep::Begin(batch))).await.map(|_| Duration::ZERO)
+        propose(shared, of_standby(shared, StandbyStep::Begin(batch))).await?;
+        self.stalls_at = ts;
+        shared.backups.timelines.known().stalled = stalled;
+        Ok(Duration::ZERO)
     }
 
     /// Applies and publishes the batch that has begun.

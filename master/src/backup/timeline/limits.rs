@@ -20,6 +20,9 @@ pub const OVERDUE_MS: u64 = 13_000;
 /// How often it then looks again.
 pub const OVERDUE_LOOK_EVERY: Duration = Duration::from_secs(2);
 
+/// How far back a standby lists rounds to find its last one. A round waits at most half as long for a table.
+pub const LAST_ROUND_SEARCH_MS: u64 = 600_000;
+
 /// Rounds that a standby publishes together while it catches up.
 pub const BATCH_ROUNDS_MAX: usize = 64;
 

@@ -4,7 +4,7 @@ use super::super::open;
 use super::super::request::{one_url, replicas};
 use super::super::servers::cluster_id;
 use super::limits::{CALL_PATIENCE, FRESH_ROUND_PATIENCE, RETRY_PAUSE_MIN, TARGET_PATIENCE};
-use super::{calls, new_id, of_source, of_standby, progress, rejoin, status};
+use super::{calls, new_id, of_source, of_standby, progress, rejoin, stalls, status};
 use crate::service::Shared;
 use ebla_backup::timeline::{Head, Heads};
 use ebla_backup::{BackupError, Loss};
@@ -344,7 +344,7 @@ async fn follows_successor(standby: &Standby, clusters: [Option<ClusterId>; 2]) 
 }
 
 /// `ebla standby promote`. It first lets the standby apply all rounds that it can reach (y12).
-/// Gives a warning if the target may have further ones.
+/// Gives a warning if the target may have further ones, or if they leave tables out.
 pub(crate) async fn promote(
     shared: &Shared,
     PromoteRequest { force, accept_loss }: PromoteRequest,
@@ -400,13 +400,19 @@ pub(crate) async fn promote(
                 _ => {
                     info!(force, "this cluster is promoted, and takes writes");
                     let cause = timelines.known().waits_for.take();
-                    left_out = followed.filter(|_| !is_complete && !is_drained).map(|(id, ts)| {
+                    let stalled = std::mem::take(&mut timelines.known().stalled);
+                    let tables = stalls::listed(&stalled).filter(|_| followed.is_some()).map(|tables| {
+                        format!("the promotion leaves out the writes to {tables}: the source could not export them")
+                    });
+                    let rounds = followed.filter(|_| !is_complete && !is_drained).map(|(id, ts)| {
                         let cause = cause.as_deref().unwrap_or(progress::SILENT_TARGET);
                         format!(
                             "the promotion leaves out any writes of timeline {id} after {}: {cause}",
                             ts.0
                         )
                     });
+                    left_out =
+                        rounds.into_iter().chain(tables).reduce(|first, second| format!("{first}; {second}"));
                     timelines.wake();
                 }
             }

@@ -1,9 +1,13 @@
 //! Lets the rounds go on without tables that are unavailable, and takes these back when they return (y14).
 
 use super::super::outage::down;
+use super::batch::Following;
+use super::limits::LAST_ROUND_SEARCH_MS;
 use super::{Wait, of_source, propose};
 use crate::service::Shared;
+use ebla_backup::BackupError;
 use ebla_kernel::backup::outage::round_patience_ms;
+use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{ClusterVersion, SourceStep, Stall, Stalls, State};
 use ebla_proto::clock::whole_ms;
@@ -67,14 +71,32 @@ pub(super) async fn take_back(shared: &Shared) -> Result<bool, Wait> {
     Ok(stay_out)
 }
 
+/// Reads which tables a standby lacks, if this master has not applied its last round. Only the target records that.
+pub(super) async fn recall(following: &Following<'_>) -> Result<(), BackupError> {
+    let Following { shared, repository, standby, .. } = following;
+    let from = Hlc::new(standby.applied.ms().saturating_sub(LAST_ROUND_SEARCH_MS), 0);
+    let starts = repository.round_starts(&standby.timeline, Some(from), Some(standby.applied)).await?;
+    let Some(since) = starts.into_iter().filter(|since| *since < standby.applied).max() else {
+        return Ok(());
+    };
+    match repository.stored_round(&standby.timeline, since).await {
+        Ok(round) => shared.backups.timelines.known().stalled = round.stalled,
+        // Another reading would tell no more.
+        Err(BackupError::Damaged(_)) => {}
+        Err(error) => return Err(error),
+    }
+    Ok(())
+}
+
 /// What the rounds lack, for people.
 pub(super) fn describe(stalls: &Stalls) -> Option<String> {
+    let advice = "bring its servers back in the source, or drop it";
+    listed(stalls).map(|tables| format!("the rounds lack the writes to {tables}: {advice}"))
+}
+
+/// The tables with their times, to follow "the writes to". None if there are none.
+pub(super) fn listed(stalls: &Stalls) -> Option<String> {
     let one = |Stall { name, since }: &Stall| format!("table {name} after {}", time_text(since.ms()));
-    let listed: Vec<_> = stalls.values().map(one).collect();
-    (!listed.is_empty()).then(|| {
-        format!(
-            "the rounds lack the writes to {}: bring its servers back in the source, or drop it",
-            listed.join(", and to ")
-        )
-    })
+    let tables: Vec<_> = stalls.values().map(one).collect();
+    (!tables.is_empty()).then(|| tables.join(", and to "))
 }
