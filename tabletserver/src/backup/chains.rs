@@ -12,11 +12,13 @@ use tokio::sync::OnceCell;
 type Chain = Arc<Vec<Manifest>>;
 
 /// By the job of each restore, and its backup.
+type Readings = BTreeMap<(u64, String), Arc<OnceCell<Chain>>>;
+
 #[derive(Default)]
-struct Chains(Mutex<BTreeMap<(u64, String), Arc<OnceCell<Chain>>>>);
+struct Chains(Mutex<Readings>);
 
 impl Chains {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(u64, String), Arc<OnceCell<Chain>>>> {
+    fn lock(&self) -> MutexGuard<'_, Readings> {
         self.0.lock().expect("no holder of this lock panics")
     }
 }

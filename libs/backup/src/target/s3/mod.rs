@@ -35,7 +35,7 @@ use aws_sdk_s3::operation::get_object::GetObjectOutput;
 use aws_sdk_s3::primitives::{ByteStream, ByteStreamError, DateTime};
 use bytes::{Bytes, BytesMut};
 use failure::{Failure, is_unknown_request};
-use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
 use http::Clock;
 use retry::Patience;
 use ring::digest;
@@ -291,11 +291,11 @@ impl Target for S3 {
         loop {
             let request = self.client.list_multipart_uploads().bucket(&self.bucket).prefix(self.key(prefix));
             let request = request.set_key_marker(key_marker).set_upload_id_marker(upload_marker);
-            let list = || {
-                request.clone().send().map(|page| match page {
+            let list = || async {
+                match request.clone().send().await {
                     Err(error) if is_unknown_request(&error) => Ok(None),
                     page => page.map(Some),
-                })
+                }
             };
             let Some(page) = self.send("list uploads of", prefix, list).await? else {
                 debug!(bucket = self.bucket, "the target cannot list unfinished uploads");
