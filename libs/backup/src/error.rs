@@ -67,3 +67,9 @@ impl From<&BackupError> for ApiError {
         Self::new(reason, error.to_string())
     }
 }
+
+impl From<BackupError> for ApiError {
+    fn from(error: BackupError) -> Self {
+        Self::from(&error)
+    }
+}

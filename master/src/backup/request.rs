@@ -303,9 +303,8 @@ async fn leave_out_unreadable(
 
 /// The manifest of a backup whose chain is whole.
 pub(super) async fn manifest_of(repository: &Repository, id: &str) -> Result<Manifest, ApiError> {
-    let failed = |error: BackupError| ApiError::from(&error);
-    let mut manifest = repository.chain(id).await.map_err(failed)?.pop().ok_or_else(|| no_backup(id))?;
-    repository.complete_settings(&mut manifest).await.map_err(failed)?;
+    let mut manifest = repository.chain(id).await?.pop().ok_or_else(|| no_backup(id))?;
+    repository.complete_settings(&mut manifest).await?;
     Ok(manifest)
 }
 

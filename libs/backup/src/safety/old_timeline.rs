@@ -23,12 +23,11 @@ impl Repository {
         quiet: Duration,
         loss: Loss,
     ) -> Result<Deletion, ApiError> {
-        let failed = |error: BackupError| ApiError::from(&error);
-        let stock = self.stock().await.map_err(failed)?;
-        let deletion = self.whole_timeline(&stock, id).await.map_err(failed)?;
-        let mut refusal = self.user_of(&stock, id, quiet).await.map_err(failed)?;
+        let stock = self.stock().await?;
+        let deletion = self.whole_timeline(&stock, id).await?;
+        let mut refusal = self.user_of(&stock, id, quiet).await?;
         if refusal.is_none() && loss == Loss::Refused {
-            let lost = self.lost_with(&stock, id, &deletion).await.map_err(failed)?;
+            let lost = self.lost_with(&stock, id, &deletion).await?;
             refusal = lost.map(|lost| format!("{lost}: restore what you need, and then give --accept-loss"));
         }
         refusal.map_or(Ok(deletion), |hint| Err(ApiError::new(Reason::BadRequest, hint)))

@@ -47,10 +47,6 @@ impl Rejoin {
     }
 }
 
-fn failed(error: BackupError) -> ApiError {
-    ApiError::from(&error)
-}
-
 impl Repository {
     /// `scratch` is an empty directory.
     ///
@@ -59,11 +55,11 @@ impl Repository {
     /// decide nothing.
     pub async fn prove_rejoin(&self, wish: &RejoinWish, scratch: &Path) -> Result<Rejoin, ApiError> {
         let RejoinWish { present, until, .. } = wish;
-        let mut heads = self.heads().await.map_err(failed)?;
+        let mut heads = self.heads().await?;
         heads.remember(wish.elsewhere.clone());
-        let next = heads.get(&wish.next).map_err(failed)?.clone();
+        let next = heads.get(&wish.next)?.clone();
         self.refuse_abandoned(&heads, &next).await?;
-        let lost = self.lost_writes(&heads, wish, &next).await.map_err(failed)?;
+        let lost = self.lost_writes(&heads, wish, &next).await?;
         if wish.loss == Loss::Accepted || wish.tables.is_empty() {
             return Ok(Rejoin { next, lost });
         }
@@ -88,7 +84,7 @@ impl Repository {
 
     /// A timeline that has ended without a successor is that of a rehearsal, or of a removed schedule.
     async fn refuse_abandoned(&self, heads: &Heads, next: &Head) -> Result<(), ApiError> {
-        let last = self.final_round(heads, next).await.map_err(failed)?;
+        let last = self.final_round(heads, next).await?;
         if !next.ended
             || heads.children(&next.id).next().is_some()
             || last.and_then(|round| round.end?.successor).is_some()
@@ -140,10 +136,10 @@ impl Repository {
         scratch: &Path,
     ) -> Result<Option<String>, ApiError> {
         let check = async {
-            let inventory = self.inventory().await.map_err(failed)?;
-            let ts = self.summary(timeline, heads, &inventory).await.map_err(failed)?.check(ts)?;
-            let moment = self.moment((timeline, ts), (heads, &inventory), |_| true).await.map_err(failed)?;
-            self.read_moment(&moment, scratch).await.map_err(failed)
+            let inventory = self.inventory().await?;
+            let ts = self.summary(timeline, heads, &inventory).await?.check(ts)?;
+            let moment = self.moment((timeline, ts), (heads, &inventory), |_| true).await?;
+            self.read_moment(&moment, scratch).await.map_err(ApiError::from)
         };
         match check.await {
             Err(error) if matches!(error.reason, Reason::Unavailable | Reason::Internal) => Err(error),

@@ -38,10 +38,6 @@ pub enum Found {
     Moment(String, Box<Moment>),
 }
 
-fn failed(error: BackupError) -> ApiError {
-    ApiError::from(&error)
-}
-
 fn no_timeline() -> ApiError {
     let hint = "the target has no timeline for this command: run `ebla backup schedule set --continuous` in the source \
                 cluster";
@@ -67,7 +63,7 @@ impl Repository {
     ) -> Result<&'a Head, ApiError> {
         check_heads(heads)?;
         let wanted: Vec<&Head> = heads.all().into_iter().filter(|head| wanted(head)).collect();
-        let all = self.last_moments(&wanted).await.map_err(failed)?;
+        let all = self.last_moments(&wanted).await?;
         let (best, _) = rank(&all, heads, "")?.ok_or_else(no_timeline)?;
         // An idle source looks like a lost one at first. A restore can warn of that, but a standby would follow for good.
         let may_run = |it: &&Candidate| {
@@ -79,7 +75,7 @@ impl Repository {
         if !rivals.is_empty() {
             return Err(ambiguous(best, &rivals));
         }
-        heads.get(&best.id).map_err(failed)
+        heads.get(&best.id).map_err(ApiError::from)
     }
 
     /// What a restore in the cluster `own` takes, with warnings about what it leaves out.
@@ -87,7 +83,7 @@ impl Repository {
     /// # Errors
     /// `BACKUP_NOT_FOUND`, `WRONG_CLUSTER`, `TIMESTAMP_OUT_OF_RANGE`; `CORRUPT` if the newest data is damaged.
     pub async fn find(&self, wanted: Wanted<'_>, own: &str) -> Result<(Found, Vec<String>), ApiError> {
-        let (heads, inventory, mut warnings) = self.for_restore().await.map_err(failed)?;
+        let (heads, inventory, mut warnings) = self.for_restore().await?;
         let (timeline, at) = match wanted {
             Wanted::Moment { timeline, at } => (timeline, at),
             Wanted::Newest | Wanted::NewestBackup => (None, None),
@@ -117,7 +113,7 @@ impl Repository {
         (heads, inventory): (&Heads, &Inventory),
         warnings: &mut Vec<String>,
     ) -> Result<Candidate, ApiError> {
-        let mut all = self.last_moments(&heads.all()).await.map_err(failed)?;
+        let mut all = self.last_moments(&heads.all()).await?;
         let is_moment = matches!(wanted, Wanted::Moment { .. });
         if !is_moment {
             all.extend(inventory.ids().iter().filter_map(|id| inventory.manifest(id)).map(Candidate::from));
@@ -161,7 +157,7 @@ impl Repository {
                 let hint = "this cluster cannot restore a timeline yet: run `ebla upgrade finalize`";
                 return Ok(Some(ApiError::new(Reason::NotFinalized, hint)));
             }
-            let summary = self.summary(id, heads, inventory).await.map_err(failed)?;
+            let summary = self.summary(id, heads, inventory).await?;
             return Ok(summary.check(None).err().filter(|_| summary.from.is_none()));
         }
         // An older backup of its timeline, with the rounds, takes the place of a damaged one.
@@ -178,8 +174,8 @@ impl Repository {
             Ok::<(), BackupError>(())
         };
         match check.await {
-            Err(damage @ BackupError::Damaged(_)) => Ok(Some(failed(damage))),
-            checked => checked.map(|()| None).map_err(failed),
+            Err(damage @ BackupError::Damaged(_)) => Ok(Some(damage.into())),
+            checked => checked.map(|()| None).map_err(ApiError::from),
         }
     }
 
@@ -218,16 +214,16 @@ impl Repository {
         (id, at): (&str, Option<Hlc>),
         (heads, inventory): (&Heads, &Inventory),
     ) -> Result<Moment, ApiError> {
-        let summary = self.summary(id, heads, inventory).await.map_err(failed)?;
+        let summary = self.summary(id, heads, inventory).await?;
         let plan = async {
             let ts = summary.check(at)?;
             match self.moment((id, ts), (heads, inventory), |_| true).await {
                 Err(BackupError::Damaged(why)) => {
-                    let whole = self.whole_until(&summary.head, ts, inventory).await.map_err(failed)?;
+                    let whole = self.whole_until(&summary.head, ts, inventory).await?;
                     let error = ApiError::new(Reason::Corrupt, why);
                     Err(if whole < ts { broken_after(id, whole, &error) } else { error })
                 }
-                moment => moment.map_err(failed),
+                moment => moment.map_err(ApiError::from),
             }
         };
         plan.await.map_err(|mut error: ApiError| {

@@ -7,7 +7,7 @@ use crate::limits::{BACKUP_SCHEDULE_EVERY, BACKUP_STEP_TIMEOUT};
 use crate::service::Shared;
 use crate::service::answers::unexpected;
 use ebla_backup::timeline::Found;
-use ebla_backup::{BackupError, Manifest, Repository, TableEntry};
+use ebla_backup::{Manifest, Repository, TableEntry};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{
@@ -98,16 +98,12 @@ async fn refuse(shared: &Shared, request: DrillBackupRequest, error: &ApiError) 
     }
 }
 
-fn failed(error: BackupError) -> ApiError {
-    ApiError::from(&error)
-}
-
 async fn begin(
     shared: &Shared,
     request: &DrillBackupRequest,
     origin: Origin,
 ) -> Result<(Job, Vec<String>), ApiError> {
-    let repository = open(&request.url).await.map_err(failed)?;
+    let repository = open(&request.url).await?;
     let plain = RestoreBackupRequest { url: request.url.clone(), ..RestoreBackupRequest::default() };
     let (found, warnings) = timeline::choose_restored(shared, &repository, &plain, None).await?;
     let (manifest, timeline) = match found {
@@ -167,16 +163,16 @@ async fn check_choice(
     base: &Manifest,
     timeline: Option<&str>,
 ) -> Result<(), ApiError> {
-    let (own, inventory) = (cluster_id(shared), repository.inventory().await.map_err(failed)?);
+    let (own, inventory) = (cluster_id(shared), repository.inventory().await?);
     if let Some((id, error)) = inventory.unreadable_since(&base.id) {
         return Err(ApiError::new(ApiError::from(error).reason, format!("cannot read backup {id}: {error}")));
     }
     if let Some(newest) =
         inventory.newest_by_cluster().get(own.as_str()).filter(|newest| newest.id != base.id)
     {
-        let chain = repository.chain(&newest.id).await.map_err(failed)?;
+        let chain = repository.chain(&newest.id).await?;
         for manifest in &chain {
-            repository.check_presence(manifest).await.map_err(failed).map_err(|mut error| {
+            repository.check_presence(manifest).await.map_err(ApiError::from).map_err(|mut error| {
                 let table = named_in(&error.message, &chain).next().map(|table| table.name.clone());
                 error.message.insert_str(
                     0,
@@ -187,7 +183,7 @@ async fn check_choice(
         }
     }
     let source = match timeline {
-        Some(id) => repository.heads().await.map_err(failed)?.get(id).map_err(failed)?.cluster_id.clone(),
+        Some(id) => repository.heads().await?.get(id)?.cluster_id.clone(),
         None => base.cluster_id.clone(),
     };
     if source == own {

@@ -6,8 +6,8 @@ use super::super::servers::cluster_id;
 use super::limits::{CALL_PATIENCE, FRESH_ROUND_PATIENCE, RETRY_PAUSE_MIN, TARGET_PATIENCE};
 use super::{calls, new_id, of_source, of_standby, progress, rejoin, stalls, status};
 use crate::service::Shared;
+use ebla_backup::Loss;
 use ebla_backup::timeline::{Head, Heads};
-use ebla_backup::{BackupError, Loss};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::ServerId;
 use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
@@ -22,10 +22,6 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
-
-fn failed(error: BackupError) -> ApiError {
-    ApiError::from(&error)
-}
 
 fn archive<T>(shared: &Shared, look: impl FnOnce(&Archive) -> T) -> T {
     look(shared.raft.view().state().archive())
@@ -133,8 +129,8 @@ pub(crate) async fn note_loss(shared: &Shared, server: ServerId) -> Result<(), A
 pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Result<(), ApiError> {
     shared.confirm_leading().await?;
     let (url, replicas, own) = (one_url(&request.url)?, replicas(request.replicas)?, cluster_id(shared));
-    let repository = open(&url).await.map_err(failed)?;
-    let mut heads = repository.heads().await.map_err(failed)?;
+    let repository = open(&url).await?;
+    let mut heads = repository.heads().await?;
     let Archive { timeline, standby, .. } = archive(shared, Clone::clone);
     let joins = match (&timeline, &standby) {
         (Some(timeline), _) => timeline.demotion.as_ref().and_then(|demotion| demotion.rejoins.clone()),
@@ -157,8 +153,8 @@ pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Re
                 })
                 .await?
         }
-        ("", Some(id)) => heads.get(id).map_err(failed)?,
-        (id, _) => heads.get(id).map_err(failed)?,
+        ("", Some(id)) => heads.get(id)?,
+        (id, _) => heads.get(id)?,
     };
     let head = &head.clone();
     refuse_open(shared, head)?;
@@ -339,7 +335,7 @@ pub(crate) async fn demote(shared: &Shared, successor: &str) -> Result<(), ApiEr
 
 /// Whether a standby follows a timeline of the first cluster, whose parent is of the second.
 async fn follows_successor(standby: &Standby, clusters: [Option<ClusterId>; 2]) -> Result<bool, ApiError> {
-    let heads = open(&standby.schedule.url).await.map_err(failed)?.heads().await.map_err(failed)?;
+    let heads = open(&standby.schedule.url).await?.heads().await?;
     Ok(heads.ancestry(&standby.timeline).take(2).map(|head| ClusterId::parse(&head.cluster_id)).eq(clusters))
 }
 
