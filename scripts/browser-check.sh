@@ -19,7 +19,7 @@ for name in "${CHROMIUM:-chromium}" chromium-browser google-chrome; do
     browser=${browser:-$(command -v "$name" || true)}
 done
 [ -n "$browser" ] || fail "Chromium is missing: run scripts/deps.sh check, or set CHROMIUM"
-command -v npm >/dev/null 2>&1 || fail "npm is missing: run scripts/deps.sh check"
+command -v npm >/dev/null 2>&1 || fail "npm is missing: install Node.js 26 or newer, see https://nodejs.org/en/download"
 
 manifest=cluster-tests/tests/console/package.json
 project="${XDG_CACHE_HOME:-$HOME/.cache}/ebla/console-$(cksum <"$manifest" | tr ' ' '-')"
@@ -45,8 +45,8 @@ console() {
 replicas() {
     tests=cluster-tests/tests/browser_replicas
     tsc --project "$tests"
-    tsc --checkJs --noEmit --strict --noImplicitAny false --skipLibCheck --target es2024 --module preserve \
-        --baseUrl "$project/node_modules" --typeRoots "$project/node_modules/@types" --types node \
+    tsc --checkJs --noEmit --strict --noImplicitAny false --skipLibCheck --target esnext --module preserve \
+        --typeRoots "$project/node_modules/@types,$project/node_modules" --types node \
         "$tests"/*.mjs bench/pouchdb/measure.mjs
     biome lint --error-on-warnings layers/replica/js examples/todo bench/pouchdb "$tests"
     node "$tests/main.mjs" "$1"

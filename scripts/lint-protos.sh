@@ -4,13 +4,13 @@
 set -eu
 cd "$(dirname "$0")/.."
 
-version=1.75.0
+version=1.76.0
 home="${XDG_CACHE_HOME:-$HOME/.cache}/ebla/buf-$version"
 buf="$home/node_modules/.bin/buf"
 
 if [ ! -x "$buf" ]; then
     if ! command -v npm >/dev/null 2>&1; then
-        echo "lint-protos: npm is missing: run scripts/deps.sh check" >&2
+        echo "lint-protos: npm is missing: install Node.js 26 or newer, see https://nodejs.org/en/download" >&2
         exit 1
     fi
     mkdir -p "$home"

@@ -8,7 +8,7 @@
 set -eu
 
 command -v npm >/dev/null 2>&1 || {
-    echo "sdk-js: npm is missing: run scripts/deps.sh check" >&2
+    echo "sdk-js: npm is missing: install Node.js 26 or newer, see https://nodejs.org/en/download" >&2
     exit 1
 }
 root=$(realpath "$(dirname "$0")/..")

@@ -15,7 +15,7 @@ import { equal, eventually, PATIENCE_MS } from './expect.mjs'
 
 const { EBLA_BIN = '', CHROMIUM, NODE_PROJECT } = process.env
 export const library = createRequire(`${NODE_PROJECT}/`)
-/** @type {import('playwright-core')} */
+/** @type {typeof import('playwright-core')} */
 const { chromium } = library('playwright-core')
 
 export const MODULE = '/layers/replica/js/replica.js'

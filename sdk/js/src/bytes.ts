@@ -26,7 +26,7 @@ export const isByteArray = (data: unknown): data is Uint8Array => Object.prototy
 export function toBytes(data: Value): Uint8Array {
   if (isByteArray(data)) return new Uint8Array(data)
   check(typeof data === 'string', `expected a string or a Uint8Array, not ${typeof data}: encode it, for example with JSON.stringify`)
-  check(!/\p{Surrogate}/u.test(data), 'the string has a lone surrogate, which UTF-8 cannot hold: call toWellFormed() first')
+  check(data.isWellFormed(), 'the string has a lone surrogate, which UTF-8 cannot hold: call toWellFormed() first')
   return encoder.encode(data)
 }
 
@@ -49,6 +49,8 @@ export function toBinary(data: Bytes): string {
 export const fromBinary = (binary: string): Uint8Array => new Uint8Array(binary.length).map((_, at) => binary.charCodeAt(at))
 
 const hex = (byte: number) => byte.toString(16).padStart(2, '0')
+
+export const randomBytes = (count: number) => crypto.getRandomValues(new Uint8Array(count))
 
 export const toHex = (bytes: Uint8Array) => Array.from(bytes, hex).join('')
 

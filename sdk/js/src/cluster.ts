@@ -3,7 +3,7 @@
 // - A request whose outcome is unknown is sent again only if that cannot apply it twice.
 // - After such a try, no error of the call is definite.
 
-import { isByteArray, toHex } from './bytes.js'
+import { isByteArray, randomBytes, toHex } from './bytes.js'
 import { Credentials, type Token } from './credentials.js'
 import { check, EblaError, isTransient, toEblaError, withDefinite } from './error.js'
 import * as limits from './limits.js'
@@ -180,7 +180,7 @@ export class Cluster {
 
   /** RFC 9562, section 5.7. */
   #uuid7(): string {
-    const random = this.transport.randomBytes(10)
+    const random = randomBytes(10)
     random[0] = 0x70 | (random[0] & 0x0f)
     random[2] = 0x80 | (random[2] & 0x3f)
     const time = (Date.now() + this.#clockOffsetMs).toString(16).padStart(12, '0')

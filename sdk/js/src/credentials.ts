@@ -59,6 +59,7 @@ export class Credentials {
       if (token !== this.#token || !this.#expiresAt) this.#expiresAt = Date.now() + lifeMs(token, this.#clusterNow())
       this.#token = token
     } catch (cause) {
+      // biome-ignore lint/nursery/noBaseToString: the function may throw anything
       const message = `the token function failed (${String(cause)}): sign in again`
       if (Date.now() >= this.#expiresAt) throw new EblaError('UNAUTHENTICATED', message, { cause, details: { provider: true } })
     }

@@ -1,4 +1,4 @@
-// The transport of Node.js. Its `fetch` takes no CA, and versions before 22 have no `WebSocket`.
+// The transport of Node.js. Its `fetch` and `WebSocket` take no CA, and an idle `WebSocket` keeps the process alive.
 
 import { randomBytes } from 'node:crypto'
 import * as http from 'node:http'
@@ -13,7 +13,6 @@ import { onAbort } from './scope.js'
 import { bearer, type RawSocket, readError, type Request, type Response, type SocketOptions, type Transport } from './transport.js'
 
 export class NodeTransport implements Transport {
-  readonly randomBytes = randomBytes
   readonly #ca?: Buffer
   readonly #plain = new http.Agent({ keepAlive: true, maxSockets: CONNECTIONS_MAX })
   readonly #secure = new https.Agent({ keepAlive: true, maxSockets: CONNECTIONS_MAX })
@@ -28,7 +27,7 @@ export class NodeTransport implements Transport {
       const outgoing = this.#start(url, request, signal, reject).on('response', incoming => resolve(toResponse(incoming)))
       if (body) outgoing.setHeader('content-length', isByteArray(body) ? body.length : body.size)
       if (!body || isByteArray(body)) outgoing.end(body)
-      else pipeline(body.stream() as unknown as AsyncIterable<Uint8Array>, outgoing, error => error && reject(error))
+      else pipeline(body.stream(), outgoing, error => error && reject(error))
     })
   }
 

@@ -22,7 +22,7 @@ export function checkOptions<T extends CallOptions>(options: T, ...known: (keyof
 /** Exponential backoff with jitter. */
 export const backoffMs = (failures: number) => Math.min(10 * 2 ** failures, BACKOFF_MS_MAX) * (0.5 + Math.random() / 2)
 
-// Calls share one listener on a signal, because Node.js warns of a leak above ten.
+// Calls share one listener on a signal, because Node.js searches all of its listeners to add or remove one.
 const listeners = new WeakMap<AbortSignal, Set<() => void>>()
 
 /** Calls `listener` when `signal` aborts, or now if it has. Returns a function that unregisters it. */
@@ -30,7 +30,9 @@ export function onAbort(signal: AbortSignal, listener: () => void): () => void {
   const all = listeners.get(signal) ?? new Set()
   if (!listeners.has(signal)) {
     listeners.set(signal, all)
-    signal.addEventListener('abort', () => all.forEach(each => each()))
+    signal.addEventListener('abort', () => {
+      for (const each of all) each()
+    })
   }
   if (signal.aborted) listener()
   else all.add(listener)

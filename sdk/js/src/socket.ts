@@ -84,7 +84,11 @@ export class Socket<Event = unknown> {
     this.#heardAt = Date.now()
     try {
       const { id, ...message } = parse<WireError & { id?: number; type: string }>(text)
-      if (id === undefined) return message.type === 'error' ? this.scope.abort(fromWire(message)) : this.onEvent(message as Event)
+      if (id === undefined) {
+        if (message.type === 'error') this.scope.abort(fromWire(message))
+        else this.onEvent(message as Event)
+        return
+      }
       if (message.type === 'error') this.#pending.get(id)?.reject(fromWire(message))
       else this.#pending.get(id)?.resolve(message)
       this.#pending.delete(id)

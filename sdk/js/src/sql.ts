@@ -1,6 +1,6 @@
 // SQL statements. The server has no idempotency keys for them, so only harmless ones are repeated.
 
-import { duration, fromBinary, isByteArray, toBinary, toBytes, toHex } from './bytes.js'
+import { duration, fromBinary, isByteArray, randomBytes, toBinary, toBytes, toHex } from './bytes.js'
 import type { Cluster } from './cluster.js'
 import { check, type EblaError } from './error.js'
 import { type Json, stringify } from './json.js'
@@ -54,7 +54,7 @@ export async function run<R>(cluster: Cluster, sql: string, params: readonly Sql
   const sent = isQuery(sql) ? 'read' : idempotent ? 'idempotent' : 'once'
   const newer: Record<string, unknown> = {
     types: params.some(typeOf) ? params.map(typeOf) : undefined,
-    request_id: sent === 'once' && cluster.transport.resends ? toHex(cluster.transport.randomBytes(16)) : undefined,
+    request_id: sent === 'once' && cluster.transport.resends ? toHex(randomBytes(16)) : undefined,
   }
   const encode = () => ({ method: 'POST', path: '/v1/sql', body: toBytes(stringify({ ...fields, ...newer })) })
   let request = encode()
@@ -108,5 +108,5 @@ function decodeValue(value: Json, type: string): SqlValue {
   if (typeof value === 'object') return value
   if (type === 'bigint') return BigInt(value)
   if (type === 'double' || type === 'real') return Number(value)
-  return type === 'bytea' ? fromBinary(atob(String(value))) : value
+  return type === 'bytea' ? fromBinary(atob(value as string)) : value
 }

@@ -40,7 +40,6 @@ export interface Transport {
   /** Rejects with a definite `EblaError` only if nothing was sent. */
   fetch(url: string, request: Request, signal: AbortSignal): Promise<Response>
   openSocket(url: string, options: SocketOptions): Promise<RawSocket>
-  randomBytes(count: number): Uint8Array
   close(): void
 }
 

@@ -31,12 +31,11 @@ export const webTransport: Transport = {
     throw new EblaError('UNAVAILABLE', `cannot open a WebSocket to ${url}: check that proxies forward the header Upgrade`, { details: { upgrade: true } })
   },
 
-  randomBytes: count => crypto.getRandomValues(new Uint8Array(count)),
   close() {},
 }
 
 /** Not every browser can iterate over a stream. */
 async function* chunksOf(body: ReadableStream<Uint8Array> | null) {
   const reader = body?.getReader()
-  for (let next; (next = await reader?.read()) && !next.done; ) yield next.value
+  for (let next = await reader?.read(); next && !next.done; next = await reader?.read()) yield next.value
 }

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict'
 import { buildClientSchema, getIntrospectionQuery, validateSchema } from 'graphql'
 import { auditServer } from 'graphql-http'
 import { createClient } from 'graphql-ws'
-import { WebSocket } from 'ws'
 import { cleanups, dev, jwt, take } from './fixture.mjs'
 
 const url = `${dev.url}/v1/graphql`
@@ -13,7 +12,7 @@ await dev.ebla('sql', 'CREATE TABLE scrolls (id bigint PRIMARY KEY)')
 
 /** @returns {(query: string) => AsyncIterator<any>} */
 function connect(token = dev.token) {
-  const client = createClient({ url: url.replace('http', 'ws'), webSocketImpl: WebSocket, connectionParams: { token }, retryAttempts: 0 })
+  const client = createClient({ url: url.replace('http', 'ws'), connectionParams: { token }, retryAttempts: 0 })
   cleanups.push(() => client.terminate())
   return query => client.iterate({ query })
 }
