@@ -17,12 +17,16 @@ if [ "${1:-}" = image ]; then
 fi
 if [ "${1:-}" = test ] || [ "${1:-}" = check ]; then
     needed="$needed ca-certificates iproute2 jq mount postgresql redis-tools"
-    # Python and Node.js often come from elsewhere.
+    # Python often comes from elsewhere.
     python3 -c 'import ensurepip, venv' 2>/dev/null || needed="$needed python3 python3-venv"
 fi
 if [ "${1:-}" = check ]; then
     needed="$needed shellcheck"
-    command -v npm >/dev/null 2>&1 || needed="$needed npm"
+    # The Node.js of Debian and Ubuntu is too old.
+    if ! command -v npm >/dev/null 2>&1 || ! node -e 'process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)' 2>/dev/null; then
+        echo "deps: Node.js 26 or newer with npm is missing: install it, see https://nodejs.org/en/download" >&2
+        exit 1
+    fi
     # Ubuntu has it only as a snap.
     if grep -qs '^ID=debian' /etc/os-release; then
         needed="$needed chromium"
@@ -70,6 +74,6 @@ if [ -n "$missing" ]; then
 fi
 
 if ! command -v cargo >/dev/null 2>&1; then
-    echo "deps: cargo is missing: install Rust 1.95 or newer, see https://rustup.rs" >&2
+    echo "deps: cargo is missing: install Rust 1.100 or newer, see https://rustup.rs" >&2
     exit 1
 fi

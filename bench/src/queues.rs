@@ -463,7 +463,7 @@ impl Consumer {
                 write.flush().await?;
                 // The name of the stream, then for each message its id, the name of its field, and the field.
                 let texts = redis_answer(read).await?;
-                for message in texts.get(1..).unwrap_or_default().chunks_exact(3) {
+                for message in texts.get(1..).unwrap_or_default().as_chunks::<3>().0 {
                     ids.push(message[0].clone());
                     ready.push_back(message[2].clone());
                 }

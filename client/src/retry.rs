@@ -3,7 +3,7 @@
 use crate::error::Error;
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, COPIES_PATIENCE, OVERLOADED_TRY_MIN, THROTTLED_TIMEOUT_MAX};
 use ebla_proto::error::Reason;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::time::Duration;
 use tokio::time::Instant;
 

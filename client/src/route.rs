@@ -39,7 +39,7 @@ pub struct TabletRoute {
 
 /// The first key of a tablet. A short one stands in the tree itself: with thousands of tablets, each step to another
 /// place would wait for memory.
-type Start = SmallVec<[u8; 32]>;
+type Start = SmallVec<u8, 32>;
 
 /// What a table is made of, in key order.
 #[derive(Clone, Debug)]
@@ -92,8 +92,8 @@ impl TableRoutes {
         if let Some(replaced) = self.by_start.get(&tablet.start[..]) {
             self.start_of.remove(&replaced.id);
         }
-        self.start_of.insert(tablet.id, Start::from_slice(&tablet.start));
-        self.by_start.insert(Start::from_slice(&tablet.start), tablet);
+        self.start_of.insert(tablet.id, Start::from(&tablet.start[..]));
+        self.by_start.insert(Start::from(&tablet.start[..]), tablet);
     }
 
     fn remove(&mut self, tablet_id: u64) {
@@ -286,7 +286,7 @@ impl RouteCache {
         let Some(routes) = map.table(table) else { return Vec::new() };
         let first = routes.find(range.start(), false).map_or_else(Bytes::new, |tablet| tablet.start.clone());
         let mut keys = BTreeMap::new();
-        let tablets = routes.by_start.range(Start::from_slice(&first)..).map(|(_, tablet)| tablet);
+        let tablets = routes.by_start.range(Start::from(&first[..])..).map(|(_, tablet)| tablet);
         let is_inside = |start: &Bytes| range.end().is_none_or(|end| start < end);
         for tablet in tablets.take_while(|tablet| is_inside(&tablet.start)) {
             if tablet.leader_server_id == 0 {

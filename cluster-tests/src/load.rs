@@ -14,7 +14,7 @@ use bytes::Bytes;
 use ebla_client::{Batch, Client, Hlc, Outcome, Scan, Ticket, Value, WriteOptions};
 use futures::TryStreamExt as _;
 use hdrhistogram::Histogram;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicBool, Ordering};

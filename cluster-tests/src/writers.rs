@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ebla_client::{AckLevel, Batch, Client, Outcome, Scan, WriteOptions};
 use ebla_tiers::{DEADLINE, size};
 use futures::TryStreamExt as _;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -64,7 +64,6 @@ use std::time::Duration;
 const CLOSE_WITHIN: Duration = Duration::from_secs(5);
 
 /// Runs the program with the arguments of this process.
-#[must_use]
 pub fn main() -> ExitCode {
     let cli = match cli::parse(std::env::args_os().collect()) {
         Ok(cli) => cli,

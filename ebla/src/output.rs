@@ -7,7 +7,7 @@ use crate::terminal::{self, Printer};
 use anyhow::Context as _;
 use clap::ValueEnum;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
-use comfy_table::{ContentArrangement, Table, TableComponent};
+use comfy_table::{ContentArrangement, Table, TableStyle};
 use ebla_client::{Cell, Hlc, Row, Value, WatchChange, WatchEvent};
 use ebla_kernel::text::{escape, unescape};
 use ebla_proto::hex::{from_hex, to_hex};
@@ -532,24 +532,9 @@ pub fn on_one_line(bytes: &[u8]) -> String {
 
 fn bare_table() -> Table {
     let mut table = Table::new();
-    table.load_preset(UTF8_HORIZONTAL_ONLY).set_content_arrangement(ContentArrangement::Dynamic);
     // One line under the header; rows stand close, so that many fit on a screen.
-    for component in [
-        TableComponent::HorizontalLines,
-        TableComponent::MiddleIntersections,
-        TableComponent::LeftBorderIntersections,
-        TableComponent::RightBorderIntersections,
-        TableComponent::TopBorder,
-        TableComponent::TopBorderIntersections,
-        TableComponent::TopLeftCorner,
-        TableComponent::TopRightCorner,
-        TableComponent::BottomBorder,
-        TableComponent::BottomBorderIntersections,
-        TableComponent::BottomLeftCorner,
-        TableComponent::BottomRightCorner,
-    ] {
-        table.remove_style(component);
-    }
+    let style = TableStyle::new().header_separator(UTF8_HORIZONTAL_ONLY.header_separator);
+    table.load_style(style).set_content_arrangement(ContentArrangement::Dynamic);
     table
 }
 

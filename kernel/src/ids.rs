@@ -38,80 +38,99 @@ macro_rules! newtype {
 
 newtype!(
     /// Names a table for ever. Id 0 is the system's own prefix in the stores, never a table.
-    TableId(u32), "table-"
+    TableId(u32),
+    "table-"
 );
 newtype!(
     /// Names a commit with definitions. Its worker draws it at random.
-    DdlId(u64), "ddl-"
+    DdlId(u64),
+    "ddl-"
 );
 newtype!(
     /// Names one immutable key range of one table for ever.
-    TabletId(u64), "t"
+    TabletId(u64),
+    "t"
 );
 newtype!(
     /// Names one copy of one tablet; a copy that lost its data comes back under a new id.
-    ReplicaId(u64), "r"
+    ReplicaId(u64),
+    "r"
 );
 newtype!(
     /// Names a tablet server; bound to its data directory, not to its address.
-    ServerId(u64), "s"
+    ServerId(u64),
+    "s"
 );
 newtype!(
     /// One run of a server process, raised by metadata at each registration.
-    Incarnation(u64), "i"
+    Incarnation(u64),
+    "i"
 );
 newtype!(
     /// Names the content of a data directory; new when the directory is new or was lost.
-    DiskGeneration(u64), "g"
+    DiskGeneration(u64),
+    "g"
 );
 newtype!(
     /// The time of one leader of one tablet; 0 before the first one. Raft calls it a term.
-    Epoch(u64), "e"
+    Epoch(u64),
+    "e"
 );
 newtype!(
     /// Index of a log entry; without gaps over the life of a lineage. 0: before the first entry.
-    Seq(u64), ""
+    Seq(u64),
+    ""
 );
 newtype!(
     /// Version of a tablet's in-sync set, raised by every change of it.
-    ConfigVersion(u64), "c"
+    ConfigVersion(u64),
+    "c"
 );
 newtype!(
     /// Small integer of a server: its bit in a room.
-    Ordinal(u32), "o"
+    Ordinal(u32),
+    "o"
 );
 newtype!(
     /// Names an ancestry of tablets; new when history was broken (unclean election, lost memory table).
-    Lineage(u64), "l"
+    Lineage(u64),
+    "l"
 );
 newtype!(
     /// Names a job for ever.
-    JobId(u64), "j"
+    JobId(u64),
+    "j"
 );
 newtype!(
     /// One try of a job, never reused: what an old try left behind satisfies nothing (m28, m29).
     /// Attempts rise over the whole cluster. 0: none.
-    Attempt(u64), "a"
+    Attempt(u64),
+    "a"
 );
 newtype!(
     /// Names an access token for ever. 0: none.
-    AccessTokenId(u64), "token-"
+    AccessTokenId(u64),
+    "token-"
 );
 newtype!(
     /// One run of one copy as the author of operations in its journal: random, never used again.
-    Writer(u64), "w"
+    Writer(u64),
+    "w"
 );
 newtype!(
     /// Counts the operations of one writer, from 1. 0: none yet.
-    OpSeq(u64), ""
+    OpSeq(u64),
+    ""
 );
 newtype!(
     /// A request that waits at a core for its answer; unique within one shell.
-    RequestId(u64), "q"
+    RequestId(u64),
+    "q"
 );
 newtype!(
     /// A reading of a process's monotonic clock in milliseconds since an arbitrary start.
-    Tick(u64), "@"
+    Tick(u64),
+    "@"
 );
 
 /// The life of a copy's data: it ends with a disk or a process. Wherever a rule says "disk generation", a

@@ -14,7 +14,6 @@ use hyper_util::rt::TokioExecutor;
 use rustls::{ClientConfig, RootCertStore};
 use std::error::Error;
 use std::net::IpAddr;
-use std::sync::Arc;
 
 pub(crate) async fn fetch(url: &str) -> Result<Vec<IssuerKey>, ApiError> {
     let downloaded = tokio::time::timeout(JWKS_TIMEOUT, download(check(url)?)).await;
@@ -53,7 +52,7 @@ async fn download(uri: Uri) -> Result<Bytes, Box<dyn Error + Send + Sync>> {
             tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await?.certs,
         );
     }
-    let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let tls = ClientConfig::builder_with_provider(ebla_tls::provider())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_no_client_auth();

@@ -1,6 +1,6 @@
 //! The addresses that a process listens on and advertises.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::ops::Range;

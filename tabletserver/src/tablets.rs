@@ -646,7 +646,7 @@ impl TabletHandle {
 #[derive(Clone, Default)]
 pub struct TableTablets {
     /// Short keys stand in the tree itself: with thousands of tablets, each step to another place would wait for memory.
-    by_start: BTreeMap<SmallVec<[u8; 32]>, Arc<TabletHandle>>,
+    by_start: BTreeMap<SmallVec<u8, 32>, Arc<TabletHandle>>,
 }
 
 impl TableTablets {
@@ -716,7 +716,7 @@ impl Directory {
     /// Adds a copy.
     pub fn insert(&mut self, handle: Arc<TabletHandle>) {
         let tablets = self.by_table.entry(handle.table).or_default();
-        tablets.by_start.insert(SmallVec::from_slice(handle.range.start()), Arc::clone(&handle));
+        tablets.by_start.insert(SmallVec::from(&handle.range.start()[..]), Arc::clone(&handle));
         self.by_id.insert(handle.id, handle);
     }
 

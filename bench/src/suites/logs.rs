@@ -18,7 +18,7 @@ use ebla_client::{Batch, Bytes, Client, ReadLog, WriteOptions};
 use ebla_kernel::shape::log::Message;
 use futures::StreamExt as _;
 use hdrhistogram::Histogram;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;

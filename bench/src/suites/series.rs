@@ -15,7 +15,7 @@ use ebla_kernel::limits::SERIES_BLOCK_MS_DEFAULT;
 use ebla_kernel::shape::series::{Blocks, home_slot, route};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::time::timeout;

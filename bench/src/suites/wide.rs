@@ -14,7 +14,7 @@ use ebla_wide::{
 use futures::future::{BoxFuture, try_join_all};
 use futures::{FutureExt as _, TryStreamExt as _};
 use prost::Message as _;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::net::TcpListener;
 use std::ops::Range;
 use std::path::PathBuf;

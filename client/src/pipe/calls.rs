@@ -24,7 +24,7 @@ use ebla_proto::{convert, v1};
 use hashbrown::DefaultHashBuilder;
 use prost::encoding::{self, DecodeContext, WireType, encode_key, encode_varint, encoded_len_varint};
 use prost::{DecodeError, Message};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::hash::BuildHasher as _;
 use std::sync::{Arc, LazyLock};
 
@@ -68,10 +68,10 @@ impl KeyHash {
 /// A call for a frame.
 #[derive(Debug)]
 pub(crate) enum Call {
-    Get(SmallVec<[u8; GET_INLINE_BYTES]>, KeyHash),
+    Get(SmallVec<u8, GET_INLINE_BYTES>, KeyHash),
     Write(WriteCall),
     Scan(Vec<u8>),
-    Edit(SmallVec<[u8; EDIT_INLINE_BYTES]>),
+    Edit(SmallVec<u8, EDIT_INLINE_BYTES>),
     Commit(Vec<u8>),
     Lock(Vec<u8>),
     Spans(Vec<u8>),
@@ -110,7 +110,7 @@ pub(crate) struct EncodedWrite {
     /// How many operations it has.
     pub(crate) count: usize,
     /// The rows that it sets or deletes, if it is plain. Messages get keys of their own.
-    pub(crate) keys: SmallVec<[KeyHash; 2]>,
+    pub(crate) keys: SmallVec<KeyHash, 2>,
     /// It can share the fate of others: it is short, and nothing of it depends on what a row has.
     pub(crate) is_plain: bool,
     pub(crate) has_adds: bool,
@@ -130,7 +130,7 @@ impl EncodedWrite {
         ack: Option<AckLevel>,
         ops: impl IntoIterator<Item = v1::WriteOp>,
     ) -> Result<Self, Error> {
-        let ops: &[v1::WriteOp] = &ops.into_iter().collect::<SmallVec<[_; 1]>>();
+        let ops: &[v1::WriteOp] = &ops.into_iter().collect::<SmallVec<_, 1>>();
         let wire_ack = ack.map(convert::ack_to_wire);
         let ops_at = field_bytes(table.len()) + wire_ack.map_or(0, |ack| field_bytes(ack.encoded_len()));
         let length = ops_at + encoding::message::encoded_len_repeated(OPS, ops);
@@ -229,7 +229,7 @@ impl WriteCall {
 impl Call {
     /// A get of a row. `how` has all fields but table and key.
     pub(crate) fn get((table, key): (&str, &[u8]), how: &v1::GetRequest) -> Self {
-        let mut bytes = smallvec![0; field_bytes(table.len()) + field_bytes(key.len()) + how.encoded_len()];
+        let mut bytes = zeroed(field_bytes(table.len()) + field_bytes(key.len()) + how.encoded_len());
         let mut space = &mut bytes[..];
         put_field(TABLE, table.as_bytes(), &mut space);
         put_field(KEY, key, &mut space);
@@ -241,7 +241,7 @@ impl Call {
     pub(crate) fn edit(first: [&[u8]; 4], reads_only: bool, timeout_ms: u64) -> Self {
         let (last, number) = if reads_only { (READS_ONLY, 1) } else { (TIMEOUT_MS, timeout_ms) };
         let length: usize = first.iter().map(|field| field_bytes(field.len())).sum();
-        let mut bytes = smallvec![0; length + encoding::uint64::encoded_len(last, &number)];
+        let mut bytes = zeroed(length + encoding::uint64::encoded_len(last, &number));
         let mut space = &mut bytes[..];
         (1..).zip(first).for_each(|(number, field)| put_field(number, field, &mut space));
         encoding::uint64::encode(last, &number, &mut space);
@@ -372,6 +372,11 @@ fn put_head(field: u32, content_bytes: usize, out: &mut impl BufMut) {
 fn put_field(field: u32, content: &[u8], out: &mut impl BufMut) {
     put_head(field, content.len(), out);
     out.put_slice(content);
+}
+
+/// A buffer of this length, to be overwritten.
+fn zeroed<const INLINE: usize>(bytes: usize) -> SmallVec<u8, INLINE> {
+    std::iter::repeat_n(0, bytes).collect()
 }
 
 #[cfg(test)]

@@ -2,7 +2,6 @@
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, Error, IsCa, Issuer, KeyPair};
 use rustls::ServerConfig;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::PrivateKeyDer;
 use std::io;
 use std::sync::Arc;
@@ -14,7 +13,11 @@ pub(crate) fn server() -> io::Result<(ServerConfig, String)> {
     let params = CertificateParams::new(["127.0.0.1".to_owned()]).map_err(io::Error::other)?;
     let certificate = params.signed_by(&key, &authority).map_err(io::Error::other)?;
     let key = PrivateKeyDer::try_from(key.serialize_der()).map_err(io::Error::other)?;
-    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()));
+    #[expect(
+        deprecated,
+        reason = "ring lacks post-quantum key exchange, but is the only cryptography that Ebla builds"
+    )]
+    let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let config = config.with_safe_default_protocol_versions().map_err(io::Error::other)?;
     let config = config.with_no_client_auth().with_single_cert(vec![certificate.der().clone()], key);
     Ok((config.map_err(io::Error::other)?, pem))

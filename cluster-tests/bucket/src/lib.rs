@@ -252,7 +252,7 @@ async fn dated(request: Request<Incoming>, shared: Arc<Shared>) -> Result<Respon
     let mut answer = answer(request, &shared).await?;
     let behind = Duration::from_secs(shared.faults.behind_s.load(Ordering::Relaxed));
     let now = httpdate::fmt_http_date(SystemTime::now() - behind);
-    let now = HeaderValue::try_from(now).map_err(|error| HttpError::new(Box::new(error)))?;
+    let now = HeaderValue::try_from(now).map_err(|error| HttpError::from_std_error(Box::new(error)))?;
     answer.headers_mut().insert(DATE, now);
     Ok(answer)
 }
@@ -263,7 +263,7 @@ async fn answer(request: Request<Incoming>, shared: &Shared) -> Result<Response<
     let every = faults.fail_every.load(Ordering::Relaxed);
     if every > 0 && number.is_multiple_of(every) {
         if (number / every).is_multiple_of(2) {
-            return Err(HttpError::new(Box::new(io::Error::other("a fault of the test"))));
+            return Err(HttpError::from_std_error(Box::new(io::Error::other("a fault of the test"))));
         }
         return Ok(refusal(StatusCode::SERVICE_UNAVAILABLE, "SlowDown"));
     }

@@ -342,7 +342,7 @@ impl State {
                 let tablet = &mut self.tablets[usize::from(id)];
                 tablet.is_retired = true;
                 let (rows, end) = (tablet.rows, tablet.end());
-                let lowest = rows & rows.wrapping_neg();
+                let lowest = rows.isolate_lowest_one();
                 let child = |rows| Tablet::new(rows, vec![Parent { tablet: id, closed: 0 }], end);
                 self.tablets.extend([child(lowest), child(rows & !lowest)]);
             }

@@ -154,7 +154,7 @@ mod tests {
     use super::Act::{Read, Refused, Swap, Write};
     use super::*;
     use rand::rngs::StdRng;
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
 
     fn call(begun: u64, ended: u64, act: Act) -> Operation {
         Operation { begun, ended, act, is_optional: false }

@@ -4,7 +4,7 @@ use crate::clients::{BANK, LISTS, REGISTERS, TABLETS};
 use crate::judge::{ACCOUNTS, rows};
 use ebla_client::{Admin, v1};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use std::time::Duration;
 use tokio::time::sleep;
 

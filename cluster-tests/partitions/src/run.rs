@@ -12,7 +12,7 @@ use anyhow::Result;
 use ebla_client::Admin;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -113,7 +113,7 @@ impl Plan<'_> {
         let (begun, mut faults) = (Instant::now(), Vec::new());
         while begun.elapsed() < self.length {
             let count = if rng.random_bool(0.3) { 2 } else { 1 };
-            let kinds: Vec<Kind> = self.kinds.choose_multiple(&mut rng, count).copied().collect();
+            let kinds: Vec<Kind> = self.kinds.sample(&mut rng, count).copied().collect();
             let lengths = kinds.iter().map(|kind| kind.length(&mut rng));
             let length = lengths.fold(0.0, f64::max);
             let (mut under_way, mut in_trouble, at) = (Vec::new(), Vec::new(), now());

@@ -74,7 +74,7 @@ impl World {
         let Some((own, epoch, end)) = known else { return false };
         let look = || -> BTreeMap<ReplicaId, Said> {
             let said = |(replica, server): (&ReplicaId, &usize)| {
-                let server = Some(&self.servers[*server]).filter(|_| route.in_sync.contains(replica));
+                let server = route.in_sync.contains(replica).then_some(&self.servers[*server]);
                 let server = server.filter(|server| server.has_all(id, end.pos.seq));
                 let saw = server.map(|server| Said::Saw(digest(&server.disk.store, &route.range, end.ts)));
                 (*replica, saw.unwrap_or(Said::Nothing))

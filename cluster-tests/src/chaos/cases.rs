@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, bail};
 use ebla_failpoints::ALL;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use std::fmt;
 use std::str::FromStr;
 

@@ -17,7 +17,7 @@ use crate::cluster::{Cluster, Node, eventually};
 use crate::load::{Known, Load, Shape, Summary};
 use crate::observe::servers_in;
 use anyhow::{Context as _, Result, ensure};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -6,7 +6,7 @@ use super::target::{Target, Trouble};
 use crate::cli::{Output, exit};
 use anyhow::{Context as _, Result, ensure};
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Action {

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use ebla_bucket::{BUCKET, Bucket};
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};

@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result};
 use ebla_client::{Batch, Client, Committed, Outcome, Row, Scan, WriteOptions};
 use ebla_tiers::DEADLINE;
 use futures::TryStreamExt as _;
-use rand::{RngCore as _, SeedableRng as _, rngs::SmallRng};
+use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;

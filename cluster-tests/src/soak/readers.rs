@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use ebla_client::{Batch, Client, Scan, Watch};
 use futures::future::try_join_all;
 use futures::{FutureExt as _, TryStreamExt as _};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 pub const ARCHIVE_ROWS: usize = 2_400;
 const VALUE_BYTES: usize = 4_000;

@@ -4,7 +4,7 @@ use super::driver::{Driver, key, noise};
 use anyhow::{Context as _, Result, ensure};
 use ebla_client::{Batch, Client, Consistency, Scan, Value, WriteOptions};
 use futures::future::try_join_all;
-use rand::{Rng as _, rngs::SmallRng};
+use rand::{RngExt as _, rngs::SmallRng};
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 

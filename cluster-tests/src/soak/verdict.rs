@@ -85,7 +85,7 @@ fn floor(points: &[Point]) -> f64 {
 mod tests {
     use super::*;
     use crate::soak::limits::{CPU, DESCRIPTORS, DISK, LOG, MEMORY};
-    use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+    use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
     fn run(minutes: u32, rule: &Rule, mut curve: impl FnMut(f64) -> f64) -> Verdict {
         let points: Vec<Point> = (0..minutes * 60).step_by(3).map(f64::from).map(|s| (s, curve(s))).collect();

@@ -16,7 +16,7 @@ use ebla_cluster_tests::history::{History, Version};
 use ebla_cluster_tests::writers::Progress;
 use ebla_tiers::{DEADLINE, size};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde_json::Value as Json;
 use std::ops::Range;
 use std::sync::Arc;

@@ -6,7 +6,7 @@ use ebla_cluster_tests::backups::fill;
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::Dev;
 use rand::rngs::StdRng;
-use rand::{RngCore as _, SeedableRng as _};
+use rand::{Rng as _, SeedableRng as _};
 use std::fs;
 
 type Environment = Vec<(&'static str, String)>;

@@ -8,7 +8,7 @@ use ebla_cluster_tests::cluster::{Cluster, Dev, eventually};
 use ebla_cluster_tests::load::{Load, Shape};
 use ebla_tiers::{DEADLINE, size};
 use memchr::memmem;
-use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -7,7 +7,7 @@ use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, eventually};
 use ebla_tiers::{DEADLINE, size};
 use futures::future::join_all;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde_json::Value as Json;
 use std::fmt::Write as _;
 use std::sync::Arc;

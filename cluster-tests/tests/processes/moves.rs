@@ -451,8 +451,8 @@ fn a_move_survives_the_death_of_everybody() -> Result<()> {
     pause();
     cluster.servers[free].kill_and_restart()?;
     pause();
-    for master in 0..3 {
-        cluster.masters[master].kill_and_restart()?;
+    for master in &mut cluster.masters {
+        master.kill_and_restart()?;
     }
     pause();
     cluster.servers[source].kill_and_restart()?;

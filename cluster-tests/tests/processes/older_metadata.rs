@@ -127,7 +127,7 @@ fn an_older_directory_of_the_master_takes_no_rows() -> Result<()> {
     eventually("the server answers again", DEADLINE, || {
         let said = cli_of_older.run(&discarding);
         let is_up = said.code != exit::UNAVAILABLE;
-        answer = Some(said).filter(|_| is_up);
+        answer = is_up.then_some(said);
         is_up
     })?;
     let answer = answer.expect("the server has answered").expect(exit::FAILED);

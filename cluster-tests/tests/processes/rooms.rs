@@ -49,9 +49,8 @@ fn subscribers_hear_what_is_published_at_any_server() -> Result<()> {
     runtime.block_on(first.join(["a", "b"]))?;
     runtime.block_on(second.join(["b"]))?;
     assert_eq!(first.address(), Some(&*dev.servers[0]), "the given server is preferred");
-    for server in 0..3 {
-        let published =
-            Cli::new(&dev.servers[server]).json(&["room", "publish", "b", &format!("from {server}")]);
+    for (server, address) in dev.servers.iter().enumerate() {
+        let published = Cli::new(address).json(&["room", "publish", "b", &format!("from {server}")]);
         assert_eq!(published["delivered"], 2);
         for subscriber in [&mut first, &mut second] {
             let heard = runtime.block_on(hear(subscriber))?;

@@ -8,7 +8,7 @@ use ebla_cluster_tests::cluster::{Dev, eventually};
 use ebla_tiers::DEADLINE;
 use futures::TryStreamExt as _;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::Arc;

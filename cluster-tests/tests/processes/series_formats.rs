@@ -6,7 +6,7 @@ use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::Dev;
 use prost::Message;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
 use std::fs;

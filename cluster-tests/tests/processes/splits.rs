@@ -10,7 +10,7 @@ use ebla_cluster_tests::process::kills;
 use ebla_cluster_tests::writers::{Writers, Written, check, longest, mixed_level};
 use ebla_tiers::{DEADLINE, limit, size};
 use futures::TryStreamExt as _;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 

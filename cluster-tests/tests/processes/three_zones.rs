@@ -14,7 +14,7 @@ use ebla_cluster_tests::writers::{Progress, pace};
 use ebla_tiers::{DEADLINE, limit, size};
 use futures::TryStreamExt as _;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::Value;
 use std::collections::BTreeSet;

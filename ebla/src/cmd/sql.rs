@@ -98,7 +98,7 @@ async fn shell(format: Format, client: &Client, args: &Sql) -> anyhow::Result<Ex
                 _ = tokio::signal::ctrl_c() => Err(Failure::interrupted("cancelled; a write may have taken effect").into()),
             };
             if let Err(error) = ended {
-                report(&error, format);
+                let _ = report(&error, format);
                 break;
             }
         }
@@ -176,7 +176,7 @@ async fn print_table(
 ) -> anyhow::Result<()> {
     let mut empty = comfy_table::Table::new();
     empty
-        .load_preset(comfy_table::presets::NOTHING)
+        .load_style(comfy_table::presets::NOTHING)
         .set_header(columns.iter().map(|column| one_line(column.name.clone())));
     for column in empty.column_iter_mut() {
         column.set_padding((0, 2));

@@ -12,7 +12,7 @@ use crate::output::counted;
 use std::io::{self, BufReader, Read as _};
 
 /// Separators of cells that are tried when the user names none.
-const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
+const SEPARATORS: [u8; 4] = *b",;\t|";
 
 /// Rows among which the header is looked for.
 pub const ROWS_LOOKED_AT: usize = 20;

@@ -118,7 +118,7 @@ fn time_from(text: &str, now: SystemTime) -> Result<At, &'static str> {
 fn decimal(text: &str) -> Option<(u64, &str)> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let is_digits = whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
-    Some((whole.parse().ok()?, fraction)).filter(|_| is_digits)
+    is_digits.then_some((whole.parse().ok()?, fraction))
 }
 
 fn since_1970(time: Option<SystemTime>) -> Result<u64, &'static str> {

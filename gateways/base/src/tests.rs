@@ -72,7 +72,11 @@ fn certificates(dir: &Path) -> (Transport, TlsConnector) {
     let settings = TlsSettings::new(dir.join("ca.crt")).certificate(node.certificate, node.key);
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(&settings.ca).unwrap()).unwrap();
-    let client = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let client = ClientConfig::builder_with_provider(ebla_tls::provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
     (Transport::of_server(Some(&settings), "localhost:1").unwrap(), Arc::new(client).into())
 }
 

@@ -14,14 +14,14 @@ pub(crate) fn rewrite(bytes: &[u8]) -> Result<String, StdError> {
     let (mut reader, mut plain) = (Reader::from_str(&text), String::new());
     loop {
         match reader.read_event()? {
-            Event::Start(tag) => plain.extend(["<", str::from_utf8(tag.local_name().as_ref())?, ">"]),
-            Event::End(tag) => plain.extend(["</", str::from_utf8(tag.local_name().as_ref())?, ">"]),
-            Event::Empty(tag) => plain.extend(["<", str::from_utf8(tag.local_name().as_ref())?, "/>"]),
-            Event::Text(text) => plain.push_str(str::from_utf8(&text)?),
-            Event::CData(text) => plain.push_str(&escape(str::from_utf8(&text)?)),
+            Event::Start(tag) => plain.extend(["<", tag.local_name().as_ref(), ">"]),
+            Event::End(tag) => plain.extend(["</", tag.local_name().as_ref(), ">"]),
+            Event::Empty(tag) => plain.extend(["<", tag.local_name().as_ref(), "/>"]),
+            Event::Text(text) => plain.push_str(&text),
+            Event::CData(text) => plain.push_str(&escape(&*text)),
             Event::GeneralRef(name) => plain.push_str(&match name.resolve_char_ref()? {
                 Some(letter) => escape(letter.to_string()),
-                None => escape(resolve_xml_entity(str::from_utf8(&name)?).ok_or("an entity is unknown")?),
+                None => escape(resolve_xml_entity(&name).ok_or("an entity is unknown")?),
             }),
             Event::DocType(_) => return Err("a DOCTYPE is not allowed".into()),
             Event::Comment(_) | Event::Decl(_) | Event::PI(_) => {}
@@ -47,8 +47,8 @@ fn decode_declared(bytes: &[u8]) -> Result<Cow<'_, str>, StdError> {
     };
     match declared.as_deref().filter(|_| !bytes.is_ascii()) {
         // .NET declares the encoding of its strings, and sends UTF-8.
-        None | Some(b"utf-8" | b"utf8" | b"utf-16") => Ok(str::from_utf8(bytes)?.into()),
-        Some(b"iso-8859-1") => Ok(bytes.iter().copied().map(char::from).collect()),
+        None | Some("utf-8" | "utf8" | "utf-16") => Ok(str::from_utf8(bytes)?.into()),
+        Some("iso-8859-1") => Ok(bytes.iter().copied().map(char::from).collect()),
         Some(_) => Err("the encoding is not UTF-8, UTF-16 or ISO-8859-1".into()),
     }
 }

@@ -238,8 +238,8 @@ fn read(head: &Head, rest: &[u8]) -> Option<Points> {
     let Head { count, width, first_us } = *head;
     let (first, bits) = rest.split_at_checked(width * size_of::<f64>())?;
     let mut values = vec![0.0; count * width];
-    for (value, bytes) in values.iter_mut().zip(first.chunks_exact(size_of::<f64>())) {
-        *value = f64::from_be_bytes(bytes.try_into().ok()?);
+    for (value, bytes) in values.iter_mut().zip(first.as_chunks().0) {
+        *value = f64::from_be_bytes(*bytes);
     }
     if count == 1 {
         return Some(Points { times_us: vec![first_us], width, values });

@@ -19,7 +19,7 @@ pub(crate) const INQUIRY: &[u8] = b"\x04ping";
 /// The error for an edit that a leader cannot decode. Ports recognize a leader of 0.4 by this text.
 pub(crate) const MALFORMED: &str = "the command does not fit the table: connect again";
 
-pub(crate) type ArgList<'a> = SmallVec<[&'a [u8]; 8]>;
+pub(crate) type ArgList<'a> = SmallVec<&'a [u8], 8>;
 
 pub(crate) fn arguments(packed: &[u8]) -> ArgList<'_> {
     packed::unpack(packed).take(ARGUMENTS_MAX).collect()

@@ -132,6 +132,10 @@ fn connector(ca_file: Option<&Path>) -> Result<TlsConnector> {
     };
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates);
+    #[expect(
+        deprecated,
+        reason = "ring lacks post-quantum key exchange, but is the only cryptography that Ebla builds"
+    )]
     let builder = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
     let builder = builder.with_safe_default_protocol_versions().expect("ring supports the default versions");
     Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()).into())

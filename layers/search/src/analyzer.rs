@@ -10,7 +10,7 @@ use unicode_normalization::UnicodeNormalization as _;
 pub(crate) const TOKENIZER: &str = "spaces";
 
 /// Most words lie in the hash table itself, which saves two cache misses.
-type Word = smallvec::SmallVec<[u8; 16]>;
+type Word = smallvec::SmallVec<u8, 16>;
 
 /// A stemmer with a cache.
 pub(crate) struct Stems {

@@ -12,7 +12,7 @@ use ebla_keys::Key;
 use ebla_schema::Schema;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::Path;

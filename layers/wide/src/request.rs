@@ -78,7 +78,7 @@ impl Request {
 }
 
 /// A [`Request::Get`] from borrowed parts.
-pub(crate) fn get(row: &[u8], filter: &Filter) -> SmallVec<[u8; GET_INLINE_BYTES]> {
+pub(crate) fn get(row: &[u8], filter: &Filter) -> SmallVec<u8, GET_INLINE_BYTES> {
     let versions = match filter {
         Filter::Pass => u32::MAX,
         Filter::CellsPerColumn(versions) => *versions,
@@ -89,7 +89,7 @@ pub(crate) fn get(row: &[u8], filter: &Filter) -> SmallVec<[u8; GET_INLINE_BYTES
         }
     };
     let mut out = SmallVec::new();
-    [&[PLAIN_GET][..], &versions.to_le_bytes(), row].iter().for_each(|part| out.extend_from_slice(part));
+    [&[PLAIN_GET][..], &versions.to_le_bytes(), row].iter().for_each(|part| out.extend(*part));
     out
 }
 

@@ -17,7 +17,7 @@ pub(crate) fn has_unwritten(bytes: &[u8], offset: usize) -> bool {
         return false;
     };
     let is_unwritten = |part: &[u8]| part.len() >= ZEROS_MIN && part.iter().all(|byte| *byte == 0);
-    is_unwritten(head) || rest.chunks_exact(SECTOR_BYTES).any(is_unwritten)
+    is_unwritten(head) || rest.as_chunks::<SECTOR_BYTES>().0.iter().any(|sector| is_unwritten(sector))
 }
 
 /// A length behind which `bytes` has only zeros. It is less than a sector too long.

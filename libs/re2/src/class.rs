@@ -197,7 +197,7 @@ fn range(first: u32, last: u32) -> Option<ClassUnicodeRange> {
 
 fn ascii(pairs: &[u8]) -> ClassUnicode {
     ClassUnicode::new(
-        pairs.chunks_exact(2).map(|pair| ClassUnicodeRange::new(pair[0].into(), pair[1].into())),
+        pairs.as_chunks().0.iter().map(|&[first, last]| ClassUnicodeRange::new(first.into(), last.into())),
     )
 }
 

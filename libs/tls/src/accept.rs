@@ -65,7 +65,6 @@ impl Transport {
 
     /// Makes connections of accepted streams, for as long as the result is polled. Call it in the runtime
     /// that serves them.
-    #[must_use]
     pub fn welcome(&self, arrivals: impl Stream<Item = io::Result<Arrival>> + Send + 'static) -> Connections {
         let Some(live) = &self.live else { return arrivals.then(welcome_plain).boxed() };
         let (ready, connections) = mpsc::channel(CONNECTIONS_READY_MAX);

@@ -1,4 +1,4 @@
-//! Names of algorithms that other tools use and the TLS library does not support.
+//! The algorithms of connections, and names of those that other tools use and the TLS library does not support.
 
 /// The keys that are supported, for messages.
 pub(crate) const KEYS: &str = "ECDSA on P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits";
@@ -26,4 +26,14 @@ const NAMES: [(&[u8], &str); 12] = [
 pub(crate) fn name(der: &[u8]) -> Option<&'static str> {
     let found = NAMES.iter().find(|(oid, _)| der.windows(oid.len()).any(|bytes| bytes == *oid));
     found.map(|(_, name)| *name)
+}
+
+/// The cryptography of all connections.
+#[must_use]
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but is the only cryptography that Ebla builds"
+)]
+pub fn provider() -> std::sync::Arc<rustls::crypto::CryptoProvider> {
+    rustls::crypto::ring::default_provider().into()
 }

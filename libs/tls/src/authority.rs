@@ -195,7 +195,7 @@ impl Authority {
             return Err(uncopied_subject(&self.dir));
         }
         let roots = trust(std::slice::from_ref(&self.certificate), &Made::at(&self.dir, "ca").certificate)?;
-        let judge = Judge::new(Arc::new(roots), Arc::new(rustls::crypto::ring::default_provider()));
+        let judge = Judge::new(Arc::new(roots), crate::algorithms::provider());
         match judge.check_client(std::slice::from_ref(signed)).err().map(|error| Fault::behind(&error)) {
             // The caller chose the time.
             None | Some(Fault::Ended(_)) => Ok(()),

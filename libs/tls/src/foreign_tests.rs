@@ -84,7 +84,7 @@ fn unsupported_algorithms_have_names() {
     let dir = tempfile::tempdir().unwrap();
     let (root, node) = write(dir.path(), |_| ());
     let roots = Arc::new(trust(std::slice::from_ref(root.der()), dir.path()).unwrap());
-    let judge = Judge::new(roots, Arc::new(rustls::crypto::ring::default_provider()));
+    let judge = Judge::new(roots, crate::algorithms::provider());
     let sha_512 = with_oid(node.der(), b"\x2a\x86\x48\xce\x3d\x04\x03\x02", 4);
     let told = Fault::behind(&judge.check_server(&[sha_512.into()]).unwrap_err()).of_own();
     assert!(told.starts_with("is signed by ECDSA with SHA-512") && told.len() < 200, "{told}");

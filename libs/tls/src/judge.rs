@@ -154,7 +154,7 @@ mod tests {
         let middle = Issuer::new(middle, middle_key);
         let leaf = params("leaf", IsCa::NoCa, vec![Use::ServerAuth, Use::ClientAuth]);
         let leaf = leaf.signed_by(&key, &middle).unwrap();
-        let judge = Judge::new(Arc::new(roots), Arc::new(rustls::crypto::ring::default_provider()));
+        let judge = Judge::new(Arc::new(roots), crate::algorithms::provider());
         let standing = judge.judge(Some(&[leaf.der().clone(), signer.der().clone()]));
         let Standing::Known(identity) = &standing else { panic!("{standing:?}") };
         identity.role

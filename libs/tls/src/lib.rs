@@ -17,7 +17,7 @@
 //! | `judge.rs`, `certificate.rs`, `reading.rs` | judge the certificate of a client; its holder; read it |
 //! | `guard.rs` | which requests may pass |
 //! | `fault.rs`, `said.rs` | messages about faults; log lines that do not repeat |
-//! | `algorithms.rs` | names of algorithms that are not supported |
+//! | `algorithms.rs` | the algorithms of connections, and names of those that are not supported |
 //! | `authority.rs` | makes certificates |
 //!
 //! This crate does not know who may read or write which rows.
@@ -79,6 +79,7 @@ mod reading {
 }
 
 pub use accept::{Arrival, Connections, enter};
+pub use algorithms::provider;
 #[cfg(any(test, feature = "authority"))]
 pub use authority::{Authority, Made};
 pub use certificate::{Identity, Role};

@@ -91,7 +91,7 @@ struct Own {
 impl Material {
     /// Checks the files, and makes the settings.
     pub fn new(files: Files, settings: &TlsSettings, side: &Side) -> Result<Self, Error> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crate::algorithms::provider();
         let cas = certificates(&files.ca, &settings.ca)?;
         let roots = Arc::new(trust(&cas, &settings.ca)?);
         let own = match (&files.own, &settings.own) {

@@ -216,8 +216,8 @@ impl Gate {
     pub fn hear(&self, requires_tokens: bool) -> bool {
         let next = if requires_tokens { CLOSED } else { FOLLOWS };
         let step = |now| matches!(now, FOLLOWS | UNDECIDED).then_some(next);
-        let has_closed = self.0.following.fetch_update(Ordering::SeqCst, Ordering::SeqCst, step).is_ok()
-            && requires_tokens;
+        let has_closed =
+            self.0.following.try_update(Ordering::SeqCst, Ordering::SeqCst, step).is_ok() && requires_tokens;
         if has_closed {
             tracing::warn!("a master requires access tokens, so this server does too: add --auth required");
         }

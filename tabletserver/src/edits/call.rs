@@ -29,7 +29,7 @@ pub struct CheckedEdits {
     table: Arc<TableInfo>,
     tablet: Arc<TabletHandle>,
     key: Bytes,
-    edits: SmallVec<[Box<dyn RowEdit>; 1]>,
+    edits: SmallVec<Box<dyn RowEdit>, 1>,
     bytes: usize,
     /// It only reads, at this timestamp or else the newest rows.
     reads: Option<Option<Hlc>>,
@@ -98,7 +98,7 @@ impl CheckedEdits {
             };
             decoded.unwrap_or_else(|stop| Box::new(Malformed { key: key.clone(), stop }))
         };
-        let mut edits: SmallVec<[_; 1]> = edits.iter().map(decode).collect();
+        let mut edits: SmallVec<_, 1> = edits.iter().map(decode).collect();
         if !caller.is_free() {
             for (action, keys) in edits.iter().flat_map(|edit| edit.needs()) {
                 caller.check(action, Object::Table(&name, keys))?;

@@ -32,7 +32,7 @@ impl Preloader {
     ) -> Preloaded<'a> {
         let skip = |calls: u8| calls.checked_sub(1);
         if keys.len() < MULTI_GET_ROWS_MIN
-            || self.skipped.fetch_update(Ordering::Relaxed, Ordering::Relaxed, skip).is_ok()
+            || self.skipped.try_update(Ordering::Relaxed, Ordering::Relaxed, skip).is_ok()
         {
             return Preloaded::default();
         }

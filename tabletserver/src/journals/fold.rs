@@ -85,7 +85,7 @@ impl Open {
         }
         match rests(leading.asked_on, limits::ASK_EVERY) {
             // Only what waits is worth a timer.
-            Some(rest) => Next::Wait(Some(rest).filter(|_| !leading.folder.is_empty())),
+            Some(rest) => Next::Wait((!leading.folder.is_empty()).then_some(rest)),
             None => Next::Ask,
         }
     }

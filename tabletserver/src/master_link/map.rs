@@ -51,7 +51,7 @@ async fn follow_masters(masters: &Masters, node: &Node, replaced: &Notify) {
 }
 
 async fn ask_while_old(masters: &Masters, node: &Node, replaced: &Notify) {
-    for round in 0.. {
+    for round in 0..=usize::MAX {
         tokio::time::sleep(limits::MAP_ASKED_EVERY).await;
         if node.routes.old_ms() >= OLD_MAP_AFTER_MS && !masters.are_behind() {
             ask_others(masters, node, round, replaced).await;

@@ -6,7 +6,7 @@
 use super::handle::SequencerHandle;
 use super::messages::{Control, Fenced, Request, SubmitError};
 use ebla_kernel::ids::TabletId;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
@@ -75,11 +75,11 @@ impl Sequencers {
 
     /// Divides inputs among their sequencers, in their order. No part is empty.
     #[must_use]
-    pub fn divide<T: ForTablet>(&self, inputs: Vec<T>) -> SmallVec<[(&SequencerHandle, Vec<T>); 1]> {
+    pub fn divide<T: ForTablet>(&self, inputs: Vec<T>) -> SmallVec<(&SequencerHandle, Vec<T>), 1> {
         let index = |input: &T| index_of(input.tablet(), self.0.len());
         let Some(first) = inputs.first().map(index) else { return SmallVec::new() };
         if inputs.iter().all(|input| index(input) == first) {
-            return smallvec![(&self.0[first], inputs)];
+            return SmallVec::from([(&self.0[first], inputs)]);
         }
         let mut parts: Vec<Vec<T>> = self.0.iter().map(|_| Vec::new()).collect();
         inputs.into_iter().for_each(|input| parts[index(&input)].push(input));
@@ -92,7 +92,7 @@ impl Sequencers {
     /// `Full` or `Stopped`; nothing was done.
     pub fn submit(&self, requests: Vec<Request>) -> Result<(), SubmitError> {
         let admitted = self.divide(requests).into_iter().map(|(to, part)| Ok((to, to.admit(part)?)));
-        let mut parts = admitted.collect::<Result<SmallVec<[_; 1]>, SubmitError>>()?.into_iter();
+        let mut parts = admitted.collect::<Result<SmallVec<_, 1>, SubmitError>>()?.into_iter();
         parts.next().map_or(Ok(()), |(to, part)| to.submit(part))?;
         // The first part may take effect now. If another sequencer has ended, the outcome of its part is unknown.
         for (to, part) in parts {

@@ -85,7 +85,7 @@ impl Scrub {
     ) -> Result<Sight, ApiError> {
         let spec =
             LookSpec { table: tablet.table, hashed_as: tablet.table, range: range.clone(), at, bytes_max };
-        self.read(tablet, spec, Some(tablet.id).filter(|_| range.start() == tablet.range.start())).await
+        self.read(tablet, spec, (range.start() == tablet.range.start()).then_some(tablet.id)).await
     }
 
     /// As [`Self::look`], for a drill. Its timestamp is old, so an earlier retention may have let versions go.

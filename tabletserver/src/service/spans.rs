@@ -220,7 +220,7 @@ impl SpansRead {
             && self.node.has_reached(&self.tablet, &KeyRange::only(key), self.at)?;
         if is_easy && let Some(row) = self.row(key, page, files)? {
             page.bytes += wire_bytes(&row);
-            page.rows.extend(Some(row).filter(|_| page.bytes <= self.call.bytes_max));
+            page.rows.extend((page.bytes <= self.call.bytes_max).then_some(row));
         }
         Ok(())
     }

@@ -135,7 +135,7 @@ impl RowCache {
     pub fn prefetch<'k>(&self, rows: impl IntoIterator<Item = (TableId, &'k [u8])>) {
         let mut rows = rows.into_iter().map(|(table, key)| Hash::of(table, key)).peekable();
         while rows.peek().is_some() {
-            let hashes: SmallVec<[Hash; ROWS_PREFETCHED_TOGETHER]> =
+            let hashes: SmallVec<Hash, ROWS_PREFETCHED_TOGETHER> =
                 rows.by_ref().take(ROWS_PREFETCHED_TOGETHER).collect();
             hashes.iter().for_each(|hash| self.shard(*hash).prefetch_slots(hash.inner));
             hashes.iter().for_each(|hash| self.shard(*hash).prefetch_record(hash.inner));

@@ -115,7 +115,7 @@ impl Size {
         if !is_assumed_steady && (rows > 0 || growth != 0) {
             self.rows.fetch_add(rows, Ordering::Relaxed);
             let grow = |all: u64| Some((all + bytes).saturating_add_signed(growth));
-            let _ = self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow);
+            let _ = self.bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, grow);
             self.news.note();
         }
         self.note_replaced(replaced, old_bytes);

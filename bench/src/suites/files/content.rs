@@ -2,7 +2,7 @@
 
 use super::{LARGE_BYTES, SMALL_BYTES};
 use rand::rngs::SmallRng;
-use rand::{RngCore as _, SeedableRng as _};
+use rand::{Rng as _, SeedableRng as _};
 use std::sync::LazyLock;
 
 static RANDOM: LazyLock<Vec<u8>> = LazyLock::new(|| {

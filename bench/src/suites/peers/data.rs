@@ -4,7 +4,7 @@
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use rand::rngs::SmallRng;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 
 /// 2^64 divided by the golden ratio. It is odd, so its multiples all differ, and they spread evenly.
 const KEY_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -82,7 +82,7 @@ fn fill_words(text: &mut [u8], rng: &mut SmallRng) {
     let word = || {
         let bits = rng.random_range(0..VOCABULARY_BITS);
         let letters = rng.random_range(1_u64 << bits..2 << bits).wrapping_mul(KEY_STEP).to_be_bytes();
-        letters.into_iter().take(3 + bits / 2).map(|byte| b'a' + byte % 26).chain([b' '])
+        letters.into_iter().take(3 + bits / 2).map(|byte| b'a' + byte % 26).chain(*b" ")
     };
     text.iter_mut().zip(std::iter::repeat_with(word).flatten()).for_each(|(place, byte)| *place = byte);
 }

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, bail};
 use ebla_client::{Batch, Scan};
 use futures::future::try_join_all;
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use std::path::Path;
 use std::time::Duration;
 use tokio::time::timeout;

@@ -4,7 +4,7 @@ use crate::suites::sql::postgres::output;
 use anyhow::{Context as _, Result, bail, ensure};
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::process::Command;
@@ -92,7 +92,7 @@ pub fn word_pairs(texts: &[Text]) -> Result<Vec<String>> {
     let pair = |text: &Text| {
         let title = text.title.to_lowercase();
         let plain: Vec<_> = title.split(' ').filter(|word| is_plain(word, 3)).collect();
-        let [first, second] = plain.choose_multiple_array(&mut rng)?;
+        let [first, second] = plain.sample_array(&mut rng)?;
         (first != second).then(|| format!("{first} {second}"))
     };
     let pairs: Vec<_> = texts.iter().filter_map(pair).collect();

@@ -5,7 +5,7 @@ use crate::judge::{ACCOUNTS, MONEY};
 use crate::record::{Call, End, What, now};
 use ebla_client::{AckLevel, Batch, Client, Error, Hlc, Scan, WriteOptions};
 use futures::TryStreamExt as _;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::sync::Arc;
 use std::time::Duration;
 

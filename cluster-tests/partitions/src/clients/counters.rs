@@ -6,7 +6,7 @@ use crate::record::{Call, End, What, now};
 use ebla_client::{AckLevel, Batch, Client, Ticket, Token, v1};
 use ebla_proto::convert;
 use futures::future::join_all;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::{sleep, timeout};

@@ -6,7 +6,7 @@ use super::{LISTS, TABLETS, World, ask_early, fails, note_outcome, pause, split,
 use crate::record::{Call, End, List, Step, What, now};
 use ebla_client::{Batch, Client, Error, Hlc, Row, Scan, Transaction, Value};
 use futures::TryStreamExt as _;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use std::ops::RangeInclusive;
 use std::sync::Arc;

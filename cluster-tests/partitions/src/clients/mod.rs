@@ -25,7 +25,7 @@ use ebla_client::v1::kv_service_client::KvServiceClient;
 use ebla_client::{
     AckLevel, Batch, Client, Consistency, Error, Outcome, Reason, SessionToken, Ticket, Value, WriteOptions,
 };
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -89,7 +89,7 @@ impl World {
 
     /// A level above `leader`; none stands for the table's.
     fn strong(&self, rng: &mut StdRng) -> Option<AckLevel> {
-        Some(AckLevel::InSync).filter(|_| rng.random_bool(0.34) && self.names_levels)
+        (rng.random_bool(0.34) && self.names_levels).then_some(AckLevel::InSync)
     }
 
     fn weak(&self) -> Option<AckLevel> {

@@ -5,7 +5,7 @@ use crate::clients::counters;
 use crate::judge::rows;
 use crate::record::{Call, End, Said, What, now};
 use ebla_client::{Batch, Client, v1};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use std::sync::Arc;
 use std::time::Duration;

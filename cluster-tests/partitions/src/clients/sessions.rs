@@ -4,7 +4,7 @@ use super::{World, get, pause, read, swap, tablet, write};
 use crate::judge::rows;
 use crate::record::{Call, What};
 use ebla_client::{Batch, Client, Consistency, SessionToken};
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

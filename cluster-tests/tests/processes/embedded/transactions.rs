@@ -11,7 +11,7 @@ use ebla_kernel::range::KeyRange;
 use ebla_tiers::size;
 use futures::TryStreamExt as _;
 use futures::future::try_join_all;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};

@@ -6,7 +6,7 @@ use crate::exit::Failure;
 use crate::load::Destination;
 use ebla_client::{Action, Batch, Client, Scan, WriteOptions};
 use futures::StreamExt as _;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::SmallRng;
 use std::ops::Range;
 

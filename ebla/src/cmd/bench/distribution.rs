@@ -6,7 +6,7 @@
 
 use crate::cli;
 use crate::cli::{Bench, Workload};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::SmallRng;
 
 /// The exponent that YCSB uses.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use ebla_kernel::splitmix::SplitMix64;
 use rand::distr::Alphanumeric;
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};

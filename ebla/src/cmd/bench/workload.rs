@@ -2,7 +2,7 @@
 //! "Benchmarking Cloud Serving Systems with YCSB", 2010).
 
 use crate::cli::Workload;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::SmallRng;
 
 /// A kind of call.

@@ -113,7 +113,7 @@ impl Cluster {
                 newest: log.stored().iter().map(|it| it.1).max().unwrap_or(Hlc::MIN),
             };
             export.is_quiet &= leader.is_quiet(export.demoted_version, ts);
-            let since = Some(export.timeline.since).filter(|_| !export.timeline.is_full(order.table));
+            let since = (!export.timeline.is_full(order.table)).then_some(export.timeline.since);
             let Some(versions) = log.export(since, ts) else {
                 self.change_source(SourceStep::Lose { tables: vec![order.table] });
                 return None;

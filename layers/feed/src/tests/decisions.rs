@@ -5,7 +5,7 @@ use crate::pure::{Chore, Placement, chores, later, sink_spec};
 use crate::*;
 use ebla_client::{Hlc, v1};
 use ebla_kernel::range::KeyRange;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 const NOW: Hlc = Hlc(1 << 50);
 

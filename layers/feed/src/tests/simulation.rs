@@ -17,7 +17,7 @@ use ebla_proto::definition::{definitions, to_wire};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 

@@ -12,7 +12,7 @@ use ebla_kernel::range::KeyRange;
 use ebla_kernel::watch::{Place, Token};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryFutureExt as _};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::SmallRng;
 use std::collections::BTreeMap;
 use std::ops::Range;

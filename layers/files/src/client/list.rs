@@ -33,8 +33,8 @@ pub struct ListOptions {
 impl ListOptions {
     /// None if no path can be in it.
     pub(crate) fn first_page(&self, kind: u8) -> Option<List> {
-        let paths = Some(KeyRange::prefix(self.prefix.clone().into()))
-            .filter(|_| self.prefix.len() <= PATH_BYTES_MAX)?;
+        let paths =
+            (self.prefix.len() <= PATH_BYTES_MAX).then_some(KeyRange::prefix(self.prefix.clone().into()))?;
         let limit = self.limit.and_then(|limit| limit.try_into().ok()).unwrap_or(u32::MAX);
         let list = List {
             kind,
@@ -54,13 +54,11 @@ impl ListOptions {
 
 impl Bucket {
     /// Lists files. It needs the right to read the prefix.
-    #[must_use]
     pub fn list_files(&self, options: &ListOptions) -> BoxStream<'static, Result<Entry>> {
         self.list(key::FILE, options)
     }
 
     /// Lists open uploads, by path and id. It needs the right to write the prefix.
-    #[must_use]
     pub fn list_uploads(&self, options: &ListOptions) -> BoxStream<'static, Result<Entry<Upload>>> {
         self.list(key::UPLOAD, options)
     }

@@ -14,7 +14,7 @@ use ebla_kernel::op::Action;
 use ebla_kernel::range::KeyRange;
 use futures::FutureExt as _;
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use sha2::Digest as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};

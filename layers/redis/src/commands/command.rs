@@ -75,9 +75,9 @@ impl Command {
     fn named(words: Args<'_>) -> Option<&'static Self> {
         static BY_NAME: LazyLock<HashMap<&[u8], &Command>> =
             LazyLock::new(|| COMMANDS.iter().map(|command| (command.name.as_bytes(), command)).collect());
-        let mut name = SmallVec::<[u8; 32]>::new();
+        let mut name = SmallVec::<u8, 32>::new();
         for word in words {
-            name.extend_from_slice(Some(word).filter(|word| word.len() < QUOTED && !word.contains(&b'|'))?);
+            name.extend(*Some(word).filter(|word| word.len() < QUOTED && !word.contains(&b'|'))?);
             name.push(b'|');
         }
         name.make_ascii_lowercase();

@@ -9,7 +9,7 @@ use super::page::{self, Entry, entries, level};
 use crate::limits::SEPARATOR_BYTES_MAX;
 use crate::protocol::packed;
 use bytes::Bytes;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::ops::Range;
 
 /// What goes when elements are removed.
@@ -39,7 +39,7 @@ impl Head {
     pub(crate) fn seek(&self, cx: Cx, key: &[u8]) -> Result<(u64, Option<Bytes>)> {
         let (mut page, mut rank) = (self.body.clone(), 0_u64);
         while level(&page) > 0 {
-            let children: SmallVec<[Entry<'_>; 32]> = entries(&page).collect();
+            let children: SmallVec<Entry<'_>, 32> = entries(&page).collect();
             let (mut low, mut high) = (0, children.len());
             while high - low > 1 {
                 let middle = low.midpoint(high);
@@ -210,8 +210,8 @@ impl Head {
         parent: &mut Vec<u8>,
     ) -> Result<()> {
         let (id, page_bytes) = (cx.id_of(self)?, cx.table.page_bytes);
-        let pieces: SmallVec<[_; 1]> = if page::fits(&content, page_bytes) {
-            smallvec![content]
+        let pieces: SmallVec<_, 1> = if page::fits(&content, page_bytes) {
+            SmallVec::from([content])
         } else {
             page::split(&content, page_bytes).into()
         };

@@ -11,7 +11,7 @@ use crate::session::{End, Session};
 use crate::{Batch, Keep};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rusqlite::Connection;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,7 +48,7 @@ impl Device {
 
     fn edit(&mut self, dice: &mut SmallRng) {
         let (mut batch, count) = (Batch::new(), dice.random_range(1..3));
-        for &key in KEYS.choose_multiple(dice, count) {
+        for &key in KEYS.sample(dice, count) {
             let value = dice.random_bool(0.7).then(|| vec![dice.random_range(b'x'..=b'z'); LONG_VALUE_BYTES]);
             self.edits.insert(key.into(), value.clone().map(Value::Bytes));
             batch = match value {

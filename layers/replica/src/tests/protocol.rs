@@ -9,7 +9,7 @@ use crate::store::Store;
 use crate::{Batch, Error, Keep, Scan};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rusqlite::Connection;
 use serde_json::json;
 

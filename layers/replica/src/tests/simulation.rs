@@ -6,7 +6,7 @@ use crate::bug::{Bug, SEEDED};
 use crate::protocol::{Base, Blob, Op};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 const STEPS: usize = 60;
 

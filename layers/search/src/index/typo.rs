@@ -114,7 +114,7 @@ impl Automaton for Pattern {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
 
     fn is_near(typed: &[char], stored: &[char], edits: u8, is_prefix: bool) -> bool {
         let rest = |(a, b): (usize, usize), edits| {

@@ -70,7 +70,7 @@ impl Reader {
         match self {
             Self::Join(_, backlog) => backlog[partition].store(0, Relaxed),
             Self::Window(backlog) => {
-                _ = backlog[partition].fetch_update(Relaxed, Relaxed, |held| Some(held.saturating_sub(rows)));
+                _ = backlog[partition].try_update(Relaxed, Relaxed, |held| Some(held.saturating_sub(rows)));
             }
             Self::Subplan | Self::Repartition | Self::Other => {}
         }

@@ -61,7 +61,7 @@ impl Session {
             }
             let is_target = tables.is_empty()
                 && !matches!(statement.command(), Command::Query(_) | Command::Explain { .. });
-            let view = self.view(Some(name).filter(|_| !is_target)?).boxed().await?;
+            let view = self.view((!is_target).then_some(name)?).boxed().await?;
             names = candidates::with_names(names, &table_names(&*view.query().ok()?))?;
             views.push(view);
         }

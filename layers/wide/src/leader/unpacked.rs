@@ -25,7 +25,7 @@ pub(super) struct Unpacked<'a> {
     stored: Packed<'a>,
     tree: BTreeMap<NameRef<'a>, Value<'a>>,
     /// In the order in which they were set.
-    list: SmallVec<[Entry<'a>; LIST_CELLS]>,
+    list: SmallVec<Entry<'a>, LIST_CELLS>,
 }
 
 impl<'a> Unpacked<'a> {
@@ -48,7 +48,7 @@ impl<'a> Unpacked<'a> {
     pub(super) fn sorted(
         &mut self,
         mut keeps: impl FnMut(NameRef<'a>) -> bool,
-    ) -> SmallVec<[(NameRef<'a>, &[u8]); LIST_CELLS]> {
+    ) -> SmallVec<(NameRef<'a>, &[u8]), LIST_CELLS> {
         if !self.list.is_sorted_by(|a, b| a.0 < b.0) {
             // The sort is stable, so the last cell of a name comes first.
             self.list.reverse();

@@ -14,7 +14,7 @@ use ebla_kernel::edit::{Fault, TableDialect as _};
 use ebla_kernel::range::KeyRange;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 fn world() -> World {
     let mut families = Families::default();

@@ -18,7 +18,7 @@ use ebla_kernel::edit::TableDialect as _;
 use ebla_kernel::range::KeyRange;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use std::collections::VecDeque;
 
 const SEEDS: u64 = 60;

@@ -19,7 +19,7 @@ use ebla_kernel::op::{Action, Body, Cause};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::watch::Event;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 

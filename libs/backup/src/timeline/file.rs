@@ -102,7 +102,7 @@ impl RoundWriter {
         if self.block.versions.is_empty() {
             return Ok(());
         }
-        let packed = lz4_flex::compress_prepend_size(&borsh::to_vec(&self.block)?);
+        let packed = lz4_flex::block::compress_prepend_size(&borsh::to_vec(&self.block)?);
         let length = u32::try_from(packed.len()).map_err(io::Error::other)?;
         self.out.write_all(&[length, crc32fast::hash(&packed)].map(u32::to_le_bytes).concat())?;
         self.out.write_all(&packed)?;
@@ -180,7 +180,8 @@ impl RoundReader {
         let packed = self.take(length)?;
         let unpack = || {
             let size = size(&packed).filter(|_| crc32fast::hash(&packed).to_le_bytes() == head[4..])?;
-            let block: Block = borsh::from_slice(&lz4_flex::decompress(&packed[4..], size).ok()?).ok()?;
+            let block: Block =
+                borsh::from_slice(&lz4_flex::block::decompress(&packed[4..], size).ok()?).ok()?;
             Some((self.versions_left.checked_sub(block.versions.len() as u64)?, block))
         };
         let (left, block) = unpack().ok_or_else(|| self.damaged("has a malformed block"))?;

@@ -82,7 +82,7 @@ impl Moment {
             let image =
                 entry.settings.image(entry.name.clone(), entry.encrypted.then_some(has_keys.into()))?;
             let (id, keys_at) = (TableId(entry.id), (base.cluster_id.clone(), entry.oid()));
-            let base = Some(id).filter(|_| image.spec.kind == TableKind::Durable);
+            let base = (image.spec.kind == TableKind::Durable).then_some(id);
             tables.insert(id, MomentTable { image, base, is_whole: true, keys_at, files: Vec::new() });
         }
         let since = Hlc(base.timeline.as_ref().map_or(base.ts, |of| of.since_ts));

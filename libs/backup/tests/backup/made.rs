@@ -8,7 +8,7 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::key;
 use ebla_kernel::meta::TableSpec;
-use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use std::sync::Arc;
 
 /// Cluster that backups are of.

@@ -9,7 +9,7 @@ use ebla_backup::{
 use ebla_bucket::Bucket;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::WrappedKey;
-use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;

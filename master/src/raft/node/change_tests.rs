@@ -7,7 +7,7 @@ use super::*;
 use ebla_kernel::meta::{ClusterId, MasterStep, RegisterServer, Rejection, State, VoterChange};
 use raft::eraftpb::EntryType;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use std::collections::{BTreeMap, BTreeSet};
 use tempfile::TempDir;
 use tokio::sync::mpsc;

@@ -105,7 +105,7 @@ impl Writer {
             return self.begin(number + 1);
         }
         // A crash may have cut the last line off.
-        let mut last = [b'\n'];
+        let mut last = *b"\n";
         if bytes > 0 {
             file.seek(SeekFrom::End(-1))?;
             file.read_exact(&mut last)?;

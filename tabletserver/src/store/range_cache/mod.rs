@@ -26,7 +26,7 @@ use bytes::Bytes;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::range::KeyRange;
 use segments::Segments;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -45,7 +45,7 @@ struct State {
 /// The rows at the start of a range.
 pub(super) struct Found {
     /// At least one. The first holds the start, and each other begins where the one before ends.
-    pub(super) segments: SmallVec<[Arc<Segment>; 1]>,
+    pub(super) segments: SmallVec<Arc<Segment>, 1>,
     /// What a cursor did for them beside taking their rows, in versions that it looked at.
     pub(super) work: usize,
 }
@@ -71,7 +71,7 @@ impl RangeCache {
     ) -> Result<Found, StoreError> {
         if let Some(segment) = self.state().segments.for_scan(table, range.start()) {
             segment.note_read();
-            return Ok(Found { segments: smallvec![Arc::clone(segment)], work: 0 });
+            return Ok(Found { segments: SmallVec::from([Arc::clone(segment)]), work: 0 });
         }
         let (fill, gap) = self.state_mut().begin_fill(table, range);
         let found = open(&gap).and_then(|mut cursor| segment::read(&mut *cursor, &gap, wanted));

@@ -200,7 +200,7 @@ fn leave_row(cursor: &mut dyn Cursor, prefix: &[u8]) -> Result<usize, StoreError
 
 /// Makes segments of rising rows.
 struct Cutter {
-    segments: SmallVec<[Arc<Segment>; 1]>,
+    segments: SmallVec<Arc<Segment>, 1>,
     /// Where the next segment begins, and its rows so far.
     start: Bytes,
     bytes: Vec<u8>,

@@ -14,7 +14,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 /// The segments of a table, by their starts. Short keys lie in the nodes, so a comparison causes no further cache miss.
-type OfTable = BTreeMap<SmallVec<[u8; 64]>, Arc<Segment>>;
+type OfTable = BTreeMap<SmallVec<u8, 64>, Arc<Segment>>;
 
 /// The segments of all tables.
 pub(super) struct Segments {

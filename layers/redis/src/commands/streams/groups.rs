@@ -61,8 +61,7 @@ fn open(cx: Cx, args: Args<'_>) -> Result<(Group, Stream)> {
 
 pub(crate) fn create(cx: Cx, args: Args<'_>) -> Result<Reply> {
     let (entries_read, creates) = options(args, true)?;
-    let mut stream =
-        Some(stream(cx, args, creates)?).filter(|_| args.len() <= 8).ok_or_else(|| bad_form(args))?;
+    let mut stream = (args.len() <= 8).then_some(stream(cx, args, creates)?).ok_or_else(|| bad_form(args))?;
     let last_id = if args[4] == b"$" { stream.last_id } else { ids::strict(args[4])? };
     if stream.group(cx, args[3])?.is_some() {
         return Err(Refusal::of("BUSYGROUP Consumer Group name already exists").into());
@@ -76,7 +75,7 @@ pub(crate) fn create(cx: Cx, args: Args<'_>) -> Result<Reply> {
 pub(crate) fn setid(cx: Cx, args: Args<'_>) -> Result<Reply> {
     let (entries_read, _) = options(args, false)?;
     let (mut group, mut stream) =
-        Some(open(cx, args)?).filter(|_| args.len() <= 7).ok_or_else(|| bad_form(args))?;
+        (args.len() <= 7).then_some(open(cx, args)?).ok_or_else(|| bad_form(args))?;
     group.last_id = if args[4] == b"$" { stream.last_id } else { ids::bound(args[4], 0)? };
     group.entries_read = entries_read;
     stream.set_group(cx, &group)?;

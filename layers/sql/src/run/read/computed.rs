@@ -29,7 +29,7 @@ pub(super) async fn groups(
 ) -> Result<Rows> {
     let (feeds, name) = (&reading.feeds, &table.name);
     // A standby builds its views by its own clock, which is ahead of its tables.
-    let steps_at = Some(reading.at()).filter(|_| !feed.is_mirrored());
+    let steps_at = (!feed.is_mirrored()).then_some(reading.at());
     let parts = async {
         match reading.settings.is_on(FRESH) {
             true => feeds.parts_at(feed, steps_at).await,

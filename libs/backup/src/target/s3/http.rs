@@ -52,6 +52,10 @@ impl Clock {
 
 /// How to speak TLS with all for whom `roots` vouch.
 pub(super) fn tls(roots: RootCertStore) -> Result<Arc<ClientConfig>, rustls::Error> {
+    #[expect(
+        deprecated,
+        reason = "ring lacks post-quantum key exchange, but is the only cryptography that Ebla builds"
+    )]
     let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)

@@ -122,7 +122,7 @@ impl Proxies {
     fn is_exception(&self, to: &Uri) -> bool {
         let entries = self.exceptions.split(',').flat_map(str::split_whitespace);
         let hosts: Vec<String> = entries.filter_map(|entry| hosts_of(entry, port_of(to))).collect();
-        let matcher = Matcher::builder().all("http://proxy").no(hosts.join(",")).build();
+        let matcher = Matcher::builder().all("http://proxy").no(hosts.join(",")).build_lossy();
         let host = format!("http://{}", to.host().unwrap_or_default().trim_matches('.'));
         host.parse().is_ok_and(|host| matcher.intercept(&host).is_none())
     }
