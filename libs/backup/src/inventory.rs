@@ -6,6 +6,7 @@ use crate::limits::CHAIN_MAX;
 use crate::manifest::Manifest;
 use crate::names;
 use crate::repository::Repository;
+use crate::target::TargetError;
 use std::collections::BTreeMap;
 
 /// The backups at a target, by id.
@@ -95,6 +96,12 @@ impl Inventory {
     pub fn unreadable_since(&self, id: &str) -> Option<(&str, &BackupError)> {
         let mut later = self.found.range(names::second_of(id).to_owned()..).rev();
         later.find_map(|(id, manifest)| Some((id.as_str(), manifest.as_ref().err()?)))
+    }
+
+    /// The error of a manifest for which the target was unavailable. That backup may be whole.
+    pub(crate) fn unanswered(&self) -> Option<&BackupError> {
+        let mut errors = self.found.values().filter_map(|manifest| manifest.as_ref().err());
+        errors.find(|error| matches!(error, BackupError::Target(TargetError::Unavailable(_))))
     }
 
     /// A fault of a backup that the listing alone shows: its manifest cannot be read, or it

@@ -79,8 +79,8 @@ impl Repository {
         let (heads, id) = (&stock.heads, &head.id);
         let Some(base) = stock.needs(id).backups.first().and_then(|base| stock.inventory.manifest(base))
         else {
-            // Nothing can be restored from it.
-            return Ok(None);
+            // Nothing can be restored from it, unless a backup that cannot be read is its base.
+            return Ok(stock.inventory.unreadable_since("").map(|_| describe(&[], None)));
         };
         let is_continued = |round: Round| match round.end {
             // Its schedule was removed, and its cluster has kept the tables.
@@ -98,7 +98,8 @@ impl Repository {
             return Ok(Some(describe(&[], None)));
         };
         let last = self.round_starts(id, Some(Hlc(head.checkpoint_ts)), None).await?.pop();
-        let until = last.map_or(Hlc(head.checkpoint_ts), Hlc::next);
+        // A backup that is newer than the last round may have writes to any table.
+        let until = last.map_or(Hlc(head.checkpoint_ts), Hlc::next).max(Hlc(base.ts));
         let names = base.tables.iter().filter(|_| base.cluster_id == head.cluster_id);
         let names = names.map(|table| (TableId(table.id), table.name.clone())).collect();
         Ok(match self.changed_tables(id, (fork, until), names).await? {

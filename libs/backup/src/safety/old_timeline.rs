@@ -109,10 +109,12 @@ impl Repository {
         let writes = match stock.heads.get(id) {
             Ok(head) => self.last_copy(stock, head).await?,
             Err(_) => {
-                let newest = stock.inventory.bases(id).pop();
-                newest
-                    .filter(|it| !stock.has_backup_after(&it.cluster_id, it.ts))
-                    .map(|_| describe(&[], None))
+                let is_last = match stock.inventory.bases(id).pop() {
+                    Some(newest) => !stock.has_backup_after(&newest.cluster_id, newest.ts),
+                    // Its rounds may follow a backup of its parent, or one that cannot be read.
+                    None => !self.round_starts(id, None, None).await?.is_empty(),
+                };
+                is_last.then(|| describe(&[], None))
             }
         };
         Ok(writes.map(|writes| format!("timeline {id} may have the last copy of {writes}")))

@@ -137,9 +137,12 @@ impl Repository {
     ) -> Result<Option<String>, ApiError> {
         let check = async {
             let inventory = self.inventory().await?;
-            let ts = self.summary(timeline, heads, &inventory).await?.check(ts)?;
-            let moment = self.moment((timeline, ts), (heads, &inventory), |_| true).await?;
-            self.read_moment(&moment, scratch).await.map_err(ApiError::from)
+            let read = async {
+                let ts = self.summary(timeline, heads, &inventory).await?.check(ts)?;
+                let moment = self.moment((timeline, ts), (heads, &inventory), |_| true).await?;
+                self.read_moment(&moment, scratch).await.map_err(ApiError::from)
+            };
+            read.await.map_err(|error: ApiError| inventory.unanswered().map_or(error, ApiError::from))
         };
         match check.await {
             Err(error) if matches!(error.reason, Reason::Unavailable | Reason::Internal) => Err(error),

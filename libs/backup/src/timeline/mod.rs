@@ -45,6 +45,9 @@ const FORMAT: u32 = 1;
 /// Version of the manifests of rounds that hide definitions.
 const SEALED_FORMAT: u32 = 2;
 
+/// Version of the other manifests of rounds that leave a table out. Release 0.5.0 would take them for complete.
+const STALLED_FORMAT: u32 = 3;
+
 const TIMELINES: &str = "timelines/";
 const ROUNDS: &str = "rounds/";
 const DATA: &str = "data/";

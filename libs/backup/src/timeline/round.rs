@@ -1,7 +1,7 @@
 //! The manifest of a round: `rounds/S.json`.
 
 use super::head::GapEntry;
-use super::{FORMAT, ROUNDS, SEALED_FORMAT, between, directory};
+use super::{FORMAT, ROUNDS, SEALED_FORMAT, STALLED_FORMAT, between, directory};
 use crate::document;
 use crate::error::BackupError;
 use crate::limits::{ROUND_MANIFEST_BYTES_MAX, ROUND_READS_MAX};
@@ -112,7 +112,7 @@ impl From<&Round> for Stored {
             since_ts: stall.since.0,
         };
         Self {
-            format: FORMAT,
+            format: if round.stalled.is_empty() { FORMAT } else { STALLED_FORMAT },
             timeline: round.timeline.clone(),
             since_ts: round.since.0,
             ts: round.ts.0,
@@ -183,7 +183,7 @@ impl Repository {
         let mut has_definitions = false;
         stored.visit(&mut |_| has_definitions = true);
         let key = if has_definitions { self.key(key_id)? } else { None };
-        stored.format = key.map_or(FORMAT, |_| SEALED_FORMAT);
+        stored.format = key.map_or(stored.format, |_| SEALED_FORMAT);
         Ok(self.target().put(&place, sealed::write((KIND, &place), stored, key)?.into()).await?)
     }
 
@@ -209,8 +209,8 @@ impl Repository {
 
     fn decode_round(&self, timeline: &str, since: Hlc, bytes: &[u8]) -> Result<Round, BackupError> {
         let place = place(timeline, since)?;
-        let mut stored: Stored = document::read_upto(SEALED_FORMAT, KIND, &place, bytes)?;
-        if stored.format >= SEALED_FORMAT {
+        let mut stored: Stored = document::read_upto(STALLED_FORMAT, KIND, &place, bytes)?;
+        if stored.format == SEALED_FORMAT {
             sealed::reveal((KIND, &place), bytes, &mut stored, |id| self.key(id))?;
         }
         if stored.timeline != timeline || stored.since_ts != since.0 || stored.ts <= since.0 {

@@ -416,5 +416,6 @@ pub(crate) async fn promote(
         sleep(RETRY_PAUSE_MIN).await;
     }
     timelines.known().unanswered = Some((asked, Instant::now()));
-    Ok(None)
+    // The last pass may have promoted the cluster.
+    Ok(left_out)
 }

@@ -287,10 +287,10 @@ impl Target for S3 {
 
     async fn list_unfinished(&self, prefix: &str) -> Result<Vec<Unfinished>, TargetError> {
         let mut found = Vec::new();
-        let (mut key_marker, mut upload_marker) = (None, None);
+        let mut markers: (Option<String>, Option<String>) = (None, None);
         loop {
             let request = self.client.list_multipart_uploads().bucket(&self.bucket).prefix(self.key(prefix));
-            let request = request.set_key_marker(key_marker).set_upload_id_marker(upload_marker);
+            let request = request.set_key_marker(markers.0.clone()).set_upload_id_marker(markers.1.clone());
             let list = || async {
                 match request.clone().send().await {
                     Err(error) if is_unknown_request(&error) => Ok(None),
@@ -306,11 +306,12 @@ impl Target for S3 {
                 let started_ms = millis(upload.initiated());
                 Some(Unfinished { name, upload: upload.upload_id()?.to_owned(), bytes: 0, started_ms })
             }));
-            key_marker = page.next_key_marker().map(str::to_owned);
-            upload_marker = page.next_upload_id_marker().map(str::to_owned);
-            if page.is_truncated() != Some(true) || key_marker.is_none() {
+            let next = (page.next_key_marker, page.next_upload_id_marker);
+            // A server that ignores the markers sends the same page again.
+            if page.is_truncated != Some(true) || next.0.is_none() || next == markers {
                 return Ok(found);
             }
+            markers = next;
         }
     }
 
