@@ -1,4 +1,4 @@
-//! Where the program under test is: beside the test's own executable. Cargo first brings it up to date.
+//! Where the program under test is: in the target directory of the test itself. Cargo first brings it up to date.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -49,7 +49,8 @@ pub fn example(name: &str) -> PathBuf {
 /// Builds a program unless it is up to date, and returns `target/PROFILE`.
 fn built(what: &[&str]) -> PathBuf {
     let this = env::current_exe().expect("a running program has a path");
-    let profile = this.ancestors().skip(1).find(|dir| !dir.ends_with("deps")).expect("it is in a folder");
+    let is_profile = |dir: &&Path| dir.ends_with("debug") || dir.ends_with("release");
+    let profile = this.ancestors().skip(1).find(is_profile).expect("Cargo builds into the folder of a profile");
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["build", "--locked", "--quiet", "--workspace"]).args(what);
     cargo.args(["--profile", if profile.ends_with("release") { "release" } else { "test" }]);
