@@ -50,7 +50,8 @@ pub fn example(name: &str) -> PathBuf {
 fn built(what: &[&str]) -> PathBuf {
     let this = env::current_exe().expect("a running program has a path");
     let is_profile = |dir: &&Path| dir.ends_with("debug") || dir.ends_with("release");
-    let profile = this.ancestors().skip(1).find(is_profile).expect("Cargo builds into the folder of a profile");
+    let profile =
+        this.ancestors().skip(1).find(is_profile).expect("Cargo builds into the folder of a profile");
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["build", "--locked", "--quiet", "--workspace"]).args(what);
     cargo.args(["--profile", if profile.ends_with("release") { "release" } else { "test" }]);

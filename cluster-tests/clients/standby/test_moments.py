@@ -43,6 +43,30 @@ def test_a_restore_gives_the_tables_definitions_and_rows_of_any_moment(dev):
     assert other.ebla("backup", "verify", "--from", target.url)["rounds"] > 0
 
 
+def test_a_moment_of_an_earlier_timeline_names_it(dev):
+    target = Target(dev)
+    moment = now()
+    target.sync()
+    dev.ebla("backup", "schedule", "remove", "--to", target.url)
+    target.schedule("--every", "1h")
+    wait(lambda: target.timelines()[1]["from_ts"])
+    flags = "--at", moment, "--table", "beat", "--as", "old"
+    assert f"--timeline {target.id}" in dev.refusal("backup", "restore", "--from", target.url, *flags)["message"]
+    target.restore(dev, *flags, "--timeline", target.id)
+
+
+def test_a_prune_names_the_tables_of_a_timeline_without_a_backup(dev):
+    target, west = Target(dev), Dev()
+    target.follow(west)
+    child = west.ebla("standby", "promote", "--force", "--yes")["timeline"]
+    catch_up(west, int(west.ebla("set", "beat", "only here", "v")["ts"]))
+    own = wait(lambda: west.ebla("backup", "list", "--to", target.url)[1:])
+    end(west.process)
+    shutil.rmtree(target.path / "backups" / own[0]["id"])
+    refusal = dev.refusal("backup", "prune", "--to", target.url, "--timeline", child, "--min-age", "0s")
+    assert "the writes to beat" in refusal["message"]
+
+
 def test_bad_requests_name_their_cause(dev):
     empty = f"file://{directory()}"
     schedule = "backup", "schedule", "set", "--every", "1h", "--continuous", "--to"

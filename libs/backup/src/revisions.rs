@@ -5,7 +5,7 @@
 
 use crate::error::BackupError;
 use crate::repository::Repository;
-use crate::target::TargetError;
+use crate::target::{Between, TargetError};
 use bytes::Bytes;
 
 /// The number of the first revision. All numbers have as many digits.
@@ -38,7 +38,10 @@ impl Repository {
 
     /// The name of the object that has the present state of a document.
     pub(crate) async fn newest_revision(&self, place: &str) -> Result<String, BackupError> {
-        match self.target().list_first(&folder(place)).await {
+        let folder = folder(place);
+        // Other tools add markers of folders and hidden files, whose names sort before all numbers.
+        let numbers = Between { after: Some(format!("{folder}0")), before: Some(format!("{folder}:")) };
+        match self.target().list_first(&folder, &numbers).await {
             // A directory that is not mounted has no revisions.
             Ok(None) | Err(TargetError::NotFound(_)) => Ok(place.to_owned()),
             Ok(Some(newest)) => Ok(newest),

@@ -196,7 +196,7 @@ async fn remove(url: &str, table: &DestroyedTable, now_ms: u64) -> Result<Vec<St
         unsure.iter().map(|(cluster_id, oid)| format!("keys/{cluster_id}-{}.json", oid.0)).collect();
     remains.extend((!files.is_empty()).then(|| {
         format!(
-            "the timelines do not tell whether {} belong to this table: remove those that do, as `ebla backup describe` shows",
+            "the timelines do not tell whether {} belong to this table: remove those that do, as `ebla backup describe` shows, and their folders `.d`",
             files.join(", ")
         )
     }));

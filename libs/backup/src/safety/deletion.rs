@@ -10,7 +10,7 @@ use crate::error::BackupError;
 use crate::names;
 use crate::repository::Repository;
 use crate::sign::Sign;
-use crate::target::{Listed, Unfinished};
+use crate::target::{Listed, TargetError, Unfinished};
 use crate::timeline;
 use ebla_kernel::hlc::Hlc;
 use tracing::info;
@@ -107,7 +107,7 @@ impl Repository {
             if let Err(error) = self.put_sign(id, sign).await {
                 info!(backup = id, %error, "cannot record a deletion: only `ebla backup prune` could finish it");
             }
-            outcome = self.target().delete(&[names::manifest(id)?]).await.map_err(BackupError::from);
+            outcome = self.delete_manifest(id).await;
             if outcome.is_err() {
                 break;
             }
@@ -127,6 +127,17 @@ impl Repository {
         last.extend(deletion.strays.iter().cloned());
         self.target().delete(&last).await?;
         uploads
+    }
+
+    /// Does not take the target's word for it, because the files go next.
+    async fn delete_manifest(&self, backup: &str) -> Result<(), BackupError> {
+        let place = names::manifest(backup)?;
+        self.target().delete(std::slice::from_ref(&place)).await?;
+        if self.is_listed(&place).await? {
+            let hint = format!("the target still lists {place} after its deletion: check it and its proxies");
+            return Err(TargetError::Refused(hint).into());
+        }
+        Ok(())
     }
 
     /// Deletes all of a backup but its sign.

@@ -2,6 +2,7 @@
 
 use super::stock::Stock;
 use crate::error::BackupError;
+use crate::manifest::Manifest;
 use crate::repository::Repository;
 use crate::timeline::{Head, Heads};
 use ebla_kernel::hlc::Hlc;
@@ -35,6 +36,18 @@ pub(super) fn describe(tables: &[String], after: Option<Hlc>) -> String {
     let tables = if tables.is_empty() { "its tables".to_owned() } else { tables.join(", ") };
     let after = after.map(|ts| format!(" after {}", time_text(ts.ms()))).unwrap_or_default();
     format!("the writes to {tables}{after}")
+}
+
+/// The names of the tables of `base`, by their ids in the timeline. The backup may be one of its parent.
+fn table_names(base: &Manifest, head: &Head) -> BTreeMap<TableId, String> {
+    let is_of_parent = base.timeline.as_ref().is_some_and(|of| head.parent.as_ref() == Some(&of.id));
+    let inherited: Option<BTreeMap<TableId, TableId>> =
+        head.inherited_ids().filter(|_| is_of_parent).map(BTreeMap::from_iter);
+    let id_here = |id: TableId| match &inherited {
+        Some(ids) => ids.get(&id).copied(),
+        None => (base.cluster_id == head.cluster_id).then_some(id),
+    };
+    base.tables.iter().filter_map(|table| Some((id_here(TableId(table.id))?, table.name.clone()))).collect()
 }
 
 impl Repository {
@@ -100,9 +113,7 @@ impl Repository {
         let last = self.round_starts(id, Some(Hlc(head.checkpoint_ts)), None).await?.pop();
         // A backup that is newer than the last round may have writes to any table.
         let until = last.map_or(Hlc(head.checkpoint_ts), Hlc::next).max(Hlc(base.ts));
-        let names = base.tables.iter().filter(|_| base.cluster_id == head.cluster_id);
-        let names = names.map(|table| (TableId(table.id), table.name.clone())).collect();
-        Ok(match self.changed_tables(id, (fork, until), names).await? {
+        Ok(match self.changed_tables(id, (fork, until), table_names(base, head)).await? {
             Some(tables) if tables.is_empty() => None,
             tables => Some(describe(&tables.unwrap_or_default(), Some(fork))),
         })

@@ -114,9 +114,9 @@ pub trait Target: Send + Sync {
     /// The same for some of the names. Its cost at a bucket does not depend on the others.
     async fn list_between(&self, prefix: &str, names: &Between) -> Result<Vec<Listed>, TargetError>;
 
-    /// The first name of [`Self::list`]. A bucket needs one request for it.
-    async fn list_first(&self, prefix: &str) -> Result<Option<String>, TargetError> {
-        Ok(self.list(prefix).await?.into_iter().next().map(|listed| listed.name))
+    /// The first name of [`Self::list_between`]. A bucket needs one request for it.
+    async fn list_first(&self, prefix: &str, names: &Between) -> Result<Option<String>, TargetError> {
+        Ok(self.list_between(prefix, names).await?.into_iter().next().map(|listed| listed.name))
     }
 
     /// Names of the directories directly under `prefix`, which ends with a slash.

@@ -98,11 +98,31 @@ impl Repository {
                 Candidate { id, .. } => id,
             },
         };
-        let moment = self.moment_at((&id, at), (&heads, &inventory)).await?;
+        let moment = match self.moment_at((&id, at), (&heads, &inventory)).await {
+            Err(mut error) if at.is_some() && error.reason == Reason::TimestampOutOfRange => {
+                let others = self.timelines_with(at, (&heads, &inventory)).await;
+                if !others.is_empty() {
+                    error.message += &format!("; for that moment itself, give {}", others.join(" or "));
+                }
+                return Err(error);
+            }
+            moment => moment?,
+        };
         if let Some((unreadable, error)) = inventory.unreadable_since(&moment.base.id) {
             warnings.push(format!("the restore cannot use backup {unreadable}: {error}"));
         }
         Ok((Found::Moment(id, Box::new(moment)), warnings))
+    }
+
+    /// The flags that choose the timelines which can restore `at`. It is advice, so it passes over those that fail.
+    async fn timelines_with(&self, at: Option<Hlc>, (heads, inventory): (&Heads, &Inventory)) -> Vec<String> {
+        let mut flags = Vec::new();
+        for Head { id, cluster_id, .. } in heads.all() {
+            if self.summary(id, heads, inventory).await.is_ok_and(|summary| summary.check(at).is_ok()) {
+                flags.push(format!("--timeline {id} (cluster {cluster_id})"));
+            }
+        }
+        flags
     }
 
     /// The best candidate that has no obstacle.

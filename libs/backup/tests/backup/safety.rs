@@ -98,6 +98,21 @@ async fn the_next_deletion_finishes_one_that_has_failed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_manifest_that_outlives_its_deletion_keeps_its_files() {
+    let (repository, bucket, _dir) = scheduled().await;
+    bucket.intercept(|method, uri| {
+        (method == "DELETE" && uri.contains("manifest.json")).then(|| (204, String::new()))
+    });
+    assert!(keep_one(&repository).await.is_err());
+    for id in IDS {
+        repository.check_presence(&repository.manifest(id).await.unwrap()).await.unwrap();
+    }
+    bucket.intercept(|_, _| None);
+    keep_one(&repository).await.unwrap();
+    assert_eq!(left(&repository).await, IDS[2..]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_complete_backup_and_a_parent_without_its_manifest_stay() {
     let (repository, _bucket, _dir) = scheduled().await;
     let child = "20260101T000004Z-00000004";

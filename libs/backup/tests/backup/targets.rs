@@ -514,6 +514,20 @@ async fn the_keys_of_a_table_change_at_a_bucket_that_replaces_no_object() {
     assert_eq!(place.target.list("keys/").await.unwrap(), []);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_of_another_tool_is_no_revision() {
+    for place in Place::both().await {
+        let (repository, table) = (repository(Arc::clone(&place.target), None), TableId(7));
+        let keys = [WrappedKey { number: 1, master: "m".to_owned(), bytes: vec![1], created_ms: 1 }];
+        repository.put_table_keys(CLUSTER, table, &keys).await.unwrap();
+        for name in [".DS_Store", "Thumbs.db"] {
+            let name = format!("keys/{CLUSTER}-7.json.d/{name}");
+            place.target.put(&name, Bytes::from_static(b"x")).await.unwrap();
+        }
+        assert_eq!(repository.table_keys(CLUSTER, table).await.unwrap(), keys);
+    }
+}
+
 fn s3_error(code: &str) -> String {
     format!("<Error><Code>{code}</Code><Message>refused</Message></Error>")
 }

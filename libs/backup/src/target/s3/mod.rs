@@ -264,8 +264,8 @@ impl Target for S3 {
         Ok(self.pages(prefix, None, names, is_past).await?.listed)
     }
 
-    async fn list_first(&self, prefix: &str) -> Result<Option<String>, TargetError> {
-        let page = self.pages(prefix, None, &Between::default(), |page| !page.listed.is_empty()).await?;
+    async fn list_first(&self, prefix: &str, names: &Between) -> Result<Option<String>, TargetError> {
+        let page = self.pages(prefix, None, names, |page| !page.listed.is_empty()).await?;
         Ok(page.listed.into_iter().next().map(|listed| listed.name))
     }
 
