@@ -10,7 +10,7 @@ use ebla_proto::v1::standby_service_server::StandbyService;
 use ebla_proto::v1::{
     CreateStandbyRequest, CreateStandbyResponse, DemoteRequest, DemoteResponse, GetStandbyRequest,
     GetStandbyResponse, PromoteRequest, PromoteResponse, RestoreMomentRequest, RestoreMomentResponse,
-    SetContinuousScheduleRequest, SetContinuousScheduleResponse, StandbyStatus,
+    SetContinuousScheduleRequest, SetContinuousScheduleResponse, StandbyState, StandbyStatus,
 };
 use tonic::{Request, Response, Status};
 
@@ -95,7 +95,10 @@ impl StandbyService for Standbys {
         let promote = async {
             let left_out = timeline::promote(&self.shared, admitted(&self.shared, request).await?).await?;
             let mut status = self.status();
-            status.waits_for = left_out.unwrap_or(status.waits_for);
+            // What the new timeline waits for would be taken for a loss.
+            if left_out.is_some() || status.state() == StandbyState::Source {
+                status.waits_for = left_out.unwrap_or_default();
+            }
             Ok(PromoteResponse { status: Some(status) })
         };
         within(BACKUP_REQUEST_TIMEOUT, promote).await

@@ -215,7 +215,7 @@ impl Follower {
         let note_drained = || shared.backups.timelines.known().drained = Some(began);
         let is_awaited = {
             let known = shared.backups.timelines.known();
-            known.drained < known.asked
+            known.drained < known.asked.map(|asked| asked.at)
         };
         if standby.end.is_none() {
             // Before a promotion: the target may have denied the next round by mistake, or have a backup behind a hole.
@@ -323,6 +323,10 @@ async fn next_rounds(
         (since, has_ended) = (round.ts, round.end.is_some());
         bytes += round.files.iter().map(|file| file.stored_bytes).sum::<u64>();
         rounds.push(round);
+        let asked = shared.backups.timelines.known().asked;
+        if asked.is_some_and(|asked| asked.ends_batch(standby.applied, since)) {
+            break;
+        }
     }
     Ok(rounds)
 }

@@ -94,7 +94,7 @@ struct Known {
     /// The head that a standby has read last. It names the source, even when the target is gone.
     followed: Option<ebla_backup::timeline::Head>,
     /// When the last promotion was asked for.
-    asked: Option<Instant>,
+    asked: Option<progress::Asked>,
     /// A promotion whose call has returned without a result, and when.
     unanswered: Option<(progress::Asked, Instant)>,
 }

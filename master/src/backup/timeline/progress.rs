@@ -5,6 +5,8 @@
 use super::limits::{POLL_EVERY, PROMOTION_RESUMED_WITHIN, STEP_PATIENCE, TARGET_PATIENCE};
 use super::{Timelines, Wait};
 use crate::service::Shared;
+use ebla_kernel::hlc::Hlc;
+use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
 use ebla_kernel::meta::State;
 use std::time::{Duration, Instant};
 
@@ -15,6 +17,18 @@ pub(super) const SILENT_TARGET: &str = "the target does not answer: check the ne
 pub(super) struct Asked {
     pub at: Instant,
     pub at_ms: u64,
+}
+
+impl Asked {
+    /// Whether the rounds up to `ts` have all writes that were acknowledged before.
+    pub(super) fn is_met(self, ts: Hlc) -> bool {
+        ts.ms() > self.at_ms + CLOCK_OFFSET_MS_MAX
+    }
+
+    /// Whether the batch (`since`, `ts`] must end, so that the promotion waits for no later round.
+    pub(super) fn ends_batch(self, since: Hlc, ts: Hlc) -> bool {
+        self.is_met(ts) && !self.is_met(since)
+    }
 }
 
 impl Timelines {
@@ -35,7 +49,7 @@ impl Timelines {
         let mut known = self.known();
         let resumed = known.unanswered.take().filter(|(_, left)| left.elapsed() < PROMOTION_RESUMED_WITHIN);
         let asked = resumed.map_or(Asked { at: Instant::now(), at_ms: now_ms }, |(asked, _)| asked);
-        known.asked = Some(asked.at);
+        known.asked = Some(asked);
         asked
     }
 }
@@ -71,7 +85,7 @@ pub(super) async fn watch<T>(
         let is_silent = timelines.silence() >= TARGET_PATIENCE && !is_at_work(&shared.raft.view().state());
         let (has_changed, mut known) = (followed() != first, timelines.known());
         // A promotion tries a new connection before it gives the target up.
-        if has_changed || is_silent && known.asked.is_some_and(|asked| asked > began) {
+        if has_changed || is_silent && known.asked.is_some_and(|asked| asked.at > began) {
             known.unannounced = None;
             return Err(Wait::Stale);
         }
@@ -80,5 +94,19 @@ pub(super) async fn watch<T>(
         } else {
             known.waits_for.take_if(|cause| cause == SILENT_TARGET);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_promotion_ends_only_the_batch_that_passes_it() {
+        let asked = Asked { at: Instant::now(), at_ms: 50_000 };
+        let ends = |since_ms, ms| asked.ends_batch(Hlc::new(since_ms, 0), Hlc::new(ms, 0));
+        assert!(!ends(10_000, 50_000 + CLOCK_OFFSET_MS_MAX));
+        assert!(ends(10_000, 60_000));
+        assert!(!ends(60_000, 70_000), "a promotion that was refused must not slow the standby down");
     }
 }

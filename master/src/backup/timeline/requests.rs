@@ -355,12 +355,7 @@ pub(crate) async fn promote(
             let state = shared.raft.view().state();
             // With `force`, the timeline may have a child with further rounds, or a source that outruns the standby.
             let is_complete = state.archive().standby.as_ref().is_none_or(|it| {
-                it.begun.is_none()
-                    && if force {
-                        it.applied.ms() > asked.at_ms + CLOCK_OFFSET_MS_MAX
-                    } else {
-                        it.end.is_some()
-                    }
+                it.begun.is_none() && if force { asked.is_met(it.applied) } else { it.end.is_some() }
             });
             (status(shared, &state).state(), is_complete && state.damaged_mirror().is_none())
         };
