@@ -534,7 +534,10 @@ fn bare_table() -> Table {
     let mut table = Table::new();
     // One line under the header; rows stand close, so that many fit on a screen.
     let style = TableStyle::new().header_separator(UTF8_HORIZONTAL_ONLY.header_separator);
-    table.load_style(style).set_content_arrangement(ContentArrangement::Dynamic);
+    // A terminal without a size, as under `script` in CI, would get one character in each line of a cell.
+    let arrangement =
+        if table.width() == Some(0) { ContentArrangement::Disabled } else { ContentArrangement::Dynamic };
+    table.load_style(style).set_content_arrangement(arrangement);
     table
 }
 

@@ -3,6 +3,7 @@
 use super::flags::Wait;
 use super::wire::{nonempty, nonzero, time_text};
 use super::{Context, Route, job};
+use crate::output::counted;
 use crate::parse;
 use clap::Args;
 use ebla_client::v1;
@@ -141,10 +142,8 @@ impl fmt::Display for DrillStatus {
         let (Some(time), Some(ts)) = (&self.proven, &self.ts) else {
             return write!(f, "no drill has proven a restore from {url}");
         };
-        write!(
-            f,
-            "a restore from {url} was last proven at {time}, as of {ts}: {tables} tables, {rows} rows"
-        )?;
+        let (tables, rows) = (counted(*tables, "table", "tables"), counted(*rows, "row", "rows"));
+        write!(f, "a restore from {url} was last proven at {time}, as of {ts}: {tables}, {rows}")?;
         if !self.only_tables.is_empty() {
             write!(f, "; only {}", self.only_tables.join(", "))?;
         }

@@ -149,7 +149,7 @@ pub struct Schedule {
     /// Whether it also writes the changes of each second.
     pub continuous: bool,
     /// The interval between drills; null for none.
-    drill_every_s: Option<f64>,
+    pub drill_every_s: Option<f64>,
     by: String,
     last_id: Option<String>,
     last_ts: Option<String>,

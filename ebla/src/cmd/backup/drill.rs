@@ -4,6 +4,7 @@ use crate::cli::{Global, Patience};
 use crate::cmd::{context, note, output, watched};
 use crate::exit::Failure;
 use crate::operations::drill::{DrillBackup, DrillJob, start};
+use crate::output::counted;
 use ebla_client::Admin;
 use std::pin::pin;
 use std::time::Duration;
@@ -43,11 +44,11 @@ pub async fn run(global: &Global, args: DrillBackup) -> anyhow::Result<()> {
     }
     output(global).one(&drill, || match drill.state {
         "done" => format!(
-            "proved the restore from {} as of {}: {} tables with {} rows equal those of the cluster",
+            "proved the restore from {} as of {}: no difference to the cluster in {} with {}",
             drill.url,
             drill.ts,
-            drill.tables.len(),
-            drill.rows
+            counted(drill.tables.len() as u64, "table", "tables"),
+            counted(drill.rows, "row", "rows")
         ),
         _ => format!("the drill runs: follow it with `ebla job wait {}{}`", drill.job, crate::hints::flags()),
     })

@@ -27,7 +27,9 @@ pub async fn run(global: &Global, command: Schedule) -> anyhow::Result<()> {
             let schedule = schedule::set(&context, &args).await?;
             out.one(&schedule, || {
                 let rounds = if schedule.continuous { ", and its changes every second" } else { "" };
-                format!("a backup to {} every {} s{rounds}", schedule.url, schedule.every_s.floor())
+                let drills = schedule.drill_every_s.map(|s| format!("; a drill every {} s", s.floor()));
+                let (url, drills) = (&schedule.url, drills.unwrap_or_default());
+                format!("a backup to {url} every {} s{rounds}{drills}", schedule.every_s.floor())
             })
         }
         Schedule::List(wait) => {
