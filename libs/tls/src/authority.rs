@@ -20,7 +20,7 @@ use crate::reading::{is_issuer, unsupported_key};
 use ebla_proto::hex::to_hex;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, date_time_ymd,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, date_time_ymd,
 };
 use rustls::pki_types::{CertificateDer, ServerName};
 use std::fs;
@@ -77,7 +77,7 @@ impl Authority {
             return Err(Error::Exists { path: files.key });
         }
         fs::create_dir_all(dir).map_err(|source| Error::Write { path: dir.to_owned(), source })?;
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         // Each CA has a name of its own: while one replaces another, both are trusted.
         let public = key.public_key_raw();
         let number = to_hex(&public[public.len().saturating_sub(4)..]);
@@ -170,7 +170,7 @@ impl Authority {
     }
 
     fn sign(&self, role: Role, name: &str, hosts: Vec<String>, until: SystemTime) -> Result<Made, Error> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut params = params(hosts, name, until)?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         // A node is a server to some and a client to others.

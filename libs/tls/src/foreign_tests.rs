@@ -20,7 +20,7 @@ fn later() -> SystemTime {
 
 /// Writes a CA and the certificate of a node that it signed after `change`. Gives both.
 fn write(dir: &Path, change: impl FnOnce(&mut CertificateParams)) -> (Certificate, Certificate) {
-    let (ca_key, key) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
+    let [ca_key, key] = [(); 2].map(|()| KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
     let mut ca = CertificateParams::default();
     ca.distinguished_name.push(DnType::CommonName, "ca");
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
