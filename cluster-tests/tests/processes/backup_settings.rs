@@ -33,7 +33,7 @@ const TABLES: [(&str, &str, &str); 10] = [
 ];
 
 /// Flags that say how a command runs, beside those of `table describe`.
-const NO_SETTINGS: [&str; 4] = ["--dry-run", "--no-wait", "--wait", "--yes"];
+const NO_SETTINGS: [&str; 5] = ["--dry-run", "--no-wait", "--purge", "--wait", "--yes"];
 
 /// Fields of `table describe` that are no settings.
 const STATE: [&str; 6] = ["id", "oid", "state", "tablets_serving", "rows_estimate", "bytes"];

@@ -1,6 +1,6 @@
 //! `ebla watch` on wide tables.
 
-use crate::wide::{create, run};
+use crate::wide::run;
 use anyhow::Result;
 use ebla_cluster_tests::cluster::Dev;
 use serde_json::{Value as Json, json};
@@ -9,8 +9,7 @@ use serde_json::{Value as Json, json};
 fn the_command_prints_the_cells_that_have_changed() -> Result<()> {
     let dev = Dev::with_servers(1)?;
     let cli = dev.cli();
-    create(&cli, "--split-at ab");
-    run(&cli, "family drop t f --yes");
+    run(&cli, "table create t --shape wide --split-at ab");
     run(&cli, "family create t f --keep versions=1");
     run(&cli, "set t ada old --column f:x --time-us 1000");
     let watch = cli.spawn(&["watch", "t", "--prefix", "a", "--snapshot", "-o", "jsonl"])?;
