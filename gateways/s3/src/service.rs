@@ -11,6 +11,7 @@ use ebla_gateway::{Accounts, Budget};
 use hyper::http::{Extensions, request::Parts};
 use hyper::{HeaderMap, Method, Request, StatusCode, Uri};
 use s3s::auth::{S3Auth, SecretKey};
+use s3s::config::{S3Config, StaticConfigProvider};
 use s3s::route::S3Route;
 use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::validation::NameValidation;
@@ -49,8 +50,15 @@ impl Service {
             page_guard,
             budget,
         };
+        let mut config = S3Config::default();
+        // Every upload passes the custom route, and each call has its own limit.
+        config.custom_route_max_body_size = None;
+        // boto3 signs links with it. `signature::prepare` refuses it elsewhere.
+        config.enable_sig_v2 = true;
+        let config = Arc::new(StaticConfigProvider::new(Arc::new(config)));
         let builder = || {
             let mut builder = S3ServiceBuilder::new(hooks.clone());
+            builder.set_config(config.clone());
             builder.set_auth(hooks.clone());
             builder.set_validation(hooks.clone());
             builder.set_route(hooks.clone());
