@@ -50,7 +50,7 @@ class Provider(ThreadingHTTPServer):
 
     def sign(self, name, **claims):
         usual = {"iss": self.url, "aud": "app", "sub": "ann", "exp": time.time() + 3600}
-        return jwt.encode(usual | claims, KEYS[name], "ES384", {"kid": name})
+        return jwt.encode(usual | claims, jwt.Key.load(KEYS[name], "ES384"), "ES384", {"kid": name})
 
 
 class Keys(BaseHTTPRequestHandler):

@@ -50,7 +50,7 @@ class Access(WithTable):
 
     def signed(self, key=KEY, algorithm="ES256", life=3600, **claims):
         claims = {"iss": ISSUER, "aud": self.table, "sub": "ann", "exp": math.ceil(time.time()) + life, **claims}
-        return jwt.encode(claims, key, algorithm)
+        return jwt.encode(claims, key and jwt.Key.load(key, algorithm), algorithm)
 
     def denied(self, reason="UNAUTHENTICATED"):
         self.assertEqual((self.ann.refused("sync"), self.ann.status()), ((reason, 1), ("denied", 1)))

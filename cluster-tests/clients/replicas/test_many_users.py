@@ -72,7 +72,8 @@ def keep():
 
 
 def signed(audience, user):
-    return jwt.encode({"iss": "id", "aud": audience, "sub": user, "exp": time.time() + 3600}, KEY, "ES256")
+    claims = {"iss": "id", "aud": audience, "sub": user, "exp": time.time() + 3600}
+    return jwt.encode(claims, jwt.Key.load(KEY, "ES256"), "ES256")
 
 
 def receive(socket):

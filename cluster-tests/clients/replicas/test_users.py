@@ -21,7 +21,8 @@ RIGHTS = "--allow=read,write likes", "--allow=read,write log", "--allow=read,wri
 
 
 def signed(user, life=3600):
-    return jwt.encode({"iss": "id", "aud": "app", "sub": user, "exp": time.time() + life}, KEY, "ES256")
+    claims = {"iss": "id", "aud": "app", "sub": user, "exp": time.time() + life}
+    return jwt.encode(claims, jwt.Key.load(KEY, "ES256"), "ES256")
 
 
 def bearer(token):

@@ -180,13 +180,15 @@ def test_a_dump_fails_rather_than_lose_data(ebla):
     ebla.ebla("set", "loose", "a", '{"n": 1, "more": 2}')
     assert outcome(db, "TABLE loose") == Failure("55000")
     ebla.ebla("table", "create", "blobs")
-    for content, is_text in (b"text", True), (b"a\0b", False), (b"\x80", False):
+    dump = [tool("pg_dump"), "--data-only", "--table=blobs", f"postgresql://{ebla.postgres}/ebla"]
+    ebla.ebla("set", "blobs", "key", "text")
+    assert ebla.execute(dump).returncode == 0
+    for content, state, advice in (b"a\0b", "55000", "--exclude-table-data"), (b"\x80", "22021", "_value"):
         value.write_bytes(content)
         ebla.ebla("set", "blobs", "key", "--file", value)
-        assert (outcome(db, "TABLE blobs") != Failure("55000")) == is_text, content
-    done = ebla.execute([tool("pg_dump"), "--data-only", "--table=blobs", f"postgresql://{ebla.postgres}/ebla"])
-    assert done.returncode != 0 and "--exclude-table-data" in done.stderr
-    assert ebla.rows("SELECT value FROM blobs") == [[None]]
+        assert outcome(db, "TABLE blobs") == Failure(state), content
+        done = ebla.execute(dump)
+        assert done.returncode != 0 and advice in done.stderr
 
 
 def test_feeds_block_only_the_fields_that_they_read(ebla):

@@ -5,9 +5,7 @@ import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-import pytest
-
-from harness import Cluster, Dev, size, wait
+from harness import Cluster, Dev, size, slow, wait
 
 from .sites import Target, now, status, values
 
@@ -41,7 +39,7 @@ def test_the_rounds_go_on_when_a_dead_table_is_dropped():
     assert status(east)["waits_for"] is None
 
 
-@pytest.mark.skipif(size(True, False), reason="rounds and backups each wait 10 s for a table")
+@slow
 def test_a_dead_table_is_named_keeps_its_last_backup_and_returns():
     east, target, address = lose_scratch()
     west = Dev()
@@ -74,7 +72,7 @@ def test_a_dead_table_is_named_keeps_its_last_backup_and_returns():
     assert values(east, "copy") == {"old": "v", "new": "v"}
 
 
-@pytest.mark.skipif(size(True, False), reason="the rounds wait 10 s for a table")
+@slow
 def test_a_forced_promotion_names_a_dead_table():
     _, target, _ = lose_scratch()
     west = Dev()

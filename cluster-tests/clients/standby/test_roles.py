@@ -121,6 +121,8 @@ def test_the_writes_that_a_forced_promotion_loses_can_be_restored():
     assert values(east, "orders") == {"kept": "v", "new": "v"}
     target.restore(west, "--timeline", target.id, "--table", "orders", "--as", "orders_lost")
     target.source = west
+    # Its first backup has failed while the target was gone, and would be retried only after a minute.
+    target.schedule("--every", "2s")
     target.sync(east)
     assert values(east, "orders_lost") == {"kept": "v", "lost": "v"}
     assert tables(east) == tables(west)

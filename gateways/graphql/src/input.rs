@@ -78,7 +78,7 @@ impl Input {
         )))
     }
 
-    /// Checks lists and nulls. Of a variable within a value, validation compares only the innermost type.
+    /// Checks lists and nulls. Validation sees the types of variables, but not their values.
     pub(crate) fn fits(&self, expected: &ast::Type, schema: &Schema) -> bool {
         match (self, schema.types.get(expected.inner_named_type())) {
             (Self::Null, _) => !expected.is_non_null(),
