@@ -4,7 +4,9 @@ use super::audit::{Audit, Origin};
 use super::site::{Site, TABLE, Writes, soon};
 use super::target::{Target, Trouble};
 use crate::cli::{Output, exit};
+use crate::cluster::eventually;
 use anyhow::{Context as _, Result, ensure};
+use ebla_tiers::DEADLINE;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
@@ -190,7 +192,8 @@ impl Operator {
                 .flatten()
                 .any(|it| it["timeline"] == timeline && it["from_ts"].is_string())
         };
-        if self.target.is_damaged { has_base() } else { soon(has_base) }
+        // A schedule repeats a backup that has failed after one minute.
+        if self.target.is_damaged { has_base() } else { eventually("a backup", DEADLINE, has_base).is_ok() }
     }
 
     fn set_schedule(&self, flags: &[&str]) {

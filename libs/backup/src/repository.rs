@@ -182,7 +182,8 @@ impl Repository {
     pub async fn parts(&self, backup: &str) -> Result<Vec<Part>, BackupError> {
         let mut parts = Vec::new();
         for listed in self.target.list(&names::parts(backup)?).await? {
-            let bytes = self.target.get(&listed.name, PART_BYTES_MAX).await?;
+            let bytes = self.get_if_there(&listed.name, PART_BYTES_MAX).await?;
+            let bytes = bytes.ok_or_else(|| TargetError::NotFound(listed.name.clone()))?;
             let mut part: Part = document::read(PART, &listed.name, &bytes)?;
             if part.format >= SEALED_FORMAT {
                 sealed::reveal((PART, &listed.name), &bytes, &mut part, |id| self.key(id))?;
