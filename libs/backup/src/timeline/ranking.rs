@@ -77,7 +77,7 @@ pub(super) fn rank<'a>(
     }
     let warning =
         |it: &Candidate| format!("the restore takes {best}, and lacks any writes that only {it} has");
-    Ok(Some((best, others.into_iter().filter(|it| line.may_lack(it)).map(warning).collect())))
+    Ok(Some((best, others.into_iter().filter(|it| line.may_lack(it, own)).map(warning).collect())))
 }
 
 /// The error that lets the user choose.
@@ -131,11 +131,13 @@ impl<'a> Line<'a> {
     }
 
     /// Whether `other` may have writes that the best candidate lacks.
-    fn may_lack(&self, other: &Candidate) -> bool {
+    fn may_lack(&self, other: &Candidate, own: &str) -> bool {
         let is_open_elsewhere = other.kind == Kind::Open && other.cluster_id != self.best.cluster_id;
         // A cluster keeps its rows when it begins a new timeline, or has none.
         let shared = self.shared_with(&other.id).or_else(|| self.shared_with_cluster(&other.cluster_id));
-        other.ts > self.best.ts || is_open_elsewhere || shared.is_some_and(|ts| ts < other.ts)
+        // The timeline that has linked two clusters may be pruned.
+        let is_foreign = ![own, &other.cluster_id].contains(&self.best.cluster_id.as_str());
+        other.ts > self.best.ts || is_open_elsewhere || shared.map_or(is_foreign, |ts| ts < other.ts)
     }
 }
 
@@ -197,6 +199,12 @@ mod tests {
         assert_eq!(taken(&[source, promoted, ("a", Ended, 20, 30, None)]), Some((1, vec![0, 2])));
         assert_eq!(taken(&[source, promoted, ("a", Backup, 20, 20, None)]), Some((1, vec![0, 2])));
         assert_eq!(taken(&[source, promoted, ("a", Backup, 5, 5, None)]), Some((1, vec![0])));
+    }
+
+    #[test]
+    fn only_its_own_data_lets_a_cluster_pass_over_an_unrelated_one_in_silence() {
+        assert_eq!(taken(&[("a", Open, 0, 60, None), ("b", Ended, 20, 30, None)]), Some((0, vec![1])));
+        assert_eq!(taken(&[("own", Open, 0, 60, None), ("b", Ended, 20, 30, None)]), Some((0, vec![])));
     }
 
     #[test]
