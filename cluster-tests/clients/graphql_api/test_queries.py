@@ -322,13 +322,18 @@ def test_limits(api):
         ("{" + "__typename " * 6000 + "}", "fields"),
         (f"{{ ownersByPk(id: 1) {{ ...F0 }} }} {doubling} fragment F9 on owners {{ id }}", "aliases"),
         ("{ itemsCollection(filter: {id: {gt: 1}, id: {lt: 5}}) { totalCount } }", "multiple times"),
-        ("query ($f: [IntFilter] = [{eq: 1}]) { itemsCollection(filter: {id: $f}) { totalCount } }", "IntFilter"),
+        (
+            "query ($f: [IntFilter] = [{eq: 1}]) { itemsCollection(filter: {id: $f}) { totalCount } }",
+            "cannot be used for input field `id`",
+        ),
         ("{ ...F } fragment F on Query { ...F }", "itself"),
         ("{ itemsCollection(first: 1001) { totalCount } }", "rows in a page"),
         ("{ itemsCollection(first: -1) { totalCount } }", "negative"),
         ('{ itemsCollection(after: "x") { edges { cursor } } }', "cursor"),
     ]:
         assert message in api.error(query)
+    null_in_list = "query ($n: Int = 1) { itemsCollection(filter: {id: {in: [$n]}}) { totalCount } }"
+    assert "does not fit" in api.error(null_in_list, n=None)
 
 
 def test_the_manual(api, sql):
