@@ -17,7 +17,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("cluster-tests/tiers", &[]),
     ("embedded", &["client", "durable", "kernel", "keys", "master", "proto", "tabletserver", "tls"]),
     ("kernel", &[]),
-    ("libs/backup", &["durable", "kernel", "keys", "proto"]),
+    ("libs/backup", &["durable", "kernel", "keys", "proto", "tls"]),
     ("libs/durable", &[]),
     ("libs/failpoints", &[]),
     ("libs/features", &[]),

@@ -21,7 +21,6 @@ use hyper::{Method, StatusCode};
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use rustls::crypto::ring;
 use rustls::{ClientConfig, RootCertStore};
 use std::error::Error;
 use std::pin::Pin;
@@ -52,11 +51,7 @@ impl Clock {
 
 /// How to speak TLS with all for whom `roots` vouch.
 pub(super) fn tls(roots: RootCertStore) -> Result<Arc<ClientConfig>, rustls::Error> {
-    #[expect(
-        deprecated,
-        reason = "ring lacks post-quantum key exchange, but is the only cryptography that Ebla builds"
-    )]
-    let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let tls = ClientConfig::builder_with_provider(ebla_tls::provider())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_no_client_auth();
