@@ -20,17 +20,6 @@ pub enum Loss {
     Accepted,
 }
 
-/// The last timestamp up to which two timelines have the same rows; none if that is unknown.
-pub(super) fn shared_until(heads: &Heads, one: &str, other: &str) -> Option<Hlc> {
-    let way = |id: &str| -> BTreeMap<String, u64> {
-        let continuing = heads.ancestry(id).take_while(|head| head.inherited.is_some());
-        let left = continuing.filter_map(|head| Some((head.parent.clone()?, head.began_ts)));
-        left.chain([(id.to_owned(), u64::MAX)]).collect()
-    };
-    let (one, other) = (way(one), way(other));
-    one.iter().filter_map(|(id, left)| Some(Hlc(*left.min(other.get(id)?)))).max()
-}
-
 /// Names some writes for people.
 pub(super) fn describe(tables: &[String], after: Option<Hlc>) -> String {
     let tables = if tables.is_empty() { "its tables".to_owned() } else { tables.join(", ") };
@@ -107,7 +96,7 @@ impl Repository {
         }
         let others =
             heads.all().into_iter().filter(|other| other.id != *id && stock.has_whole_base(&other.id));
-        let Some(fork) = others.filter_map(|other| shared_until(heads, id, &other.id)).max() else {
+        let Some(fork) = others.filter_map(|other| heads.shared_until(id, &other.id)).max() else {
             return Ok(Some(describe(&[], None)));
         };
         let last = self.round_starts(id, Some(Hlc(head.checkpoint_ts)), None).await?.pop();

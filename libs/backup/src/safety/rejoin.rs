@@ -2,7 +2,7 @@
 //!
 //! Nothing else may have these rows, so the proof reads every file that the restore would read.
 
-use super::last_copy::{Loss, describe, shared_until};
+use super::last_copy::{Loss, describe};
 use crate::error::BackupError;
 use crate::pace::Unpaced;
 use crate::repository::Repository;
@@ -110,7 +110,7 @@ impl Repository {
             && heads
                 .get(present)
                 .is_ok_and(|it| it.cluster_id == next.cluster_id && it.began_ts < next.began_ts);
-        let fork = shared_until(heads, present, &next.id);
+        let fork = heads.shared_until(present, &next.id);
         if is_renewed || fork.unwrap_or(Hlc::MIN) >= *until {
             return Ok(None);
         }

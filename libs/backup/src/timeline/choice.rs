@@ -112,9 +112,20 @@ impl Heads {
     /// The last timestamp that two timelines share; none if they are unrelated.
     #[must_use]
     pub fn fork_of(&self, one: &str, other: &str) -> Option<Hlc> {
+        self.fork_along(one, other, |_| true)
+    }
+
+    /// The last timestamp up to which two timelines have the same rows; none if that is unknown.
+    pub(crate) fn shared_until(&self, one: &str, other: &str) -> Option<Hlc> {
+        self.fork_along(one, other, |head| head.inherited.is_some())
+    }
+
+    /// Where the ways to two timelines part. A way leads to the parent of each head that is `linked`.
+    fn fork_along(&self, one: &str, other: &str, linked: fn(&Head) -> bool) -> Option<Hlc> {
         // Each ancestor, and where the way to `id` has left it. The head of a parent may be pruned.
         let way = |id: &str| -> BTreeMap<String, u64> {
-            let left = self.ancestry(id).filter_map(|head| Some((head.parent.clone()?, head.began_ts)));
+            let heads = self.ancestry(id).take_while(|head| linked(head));
+            let left = heads.filter_map(|head| Some((head.parent.clone()?, head.began_ts)));
             left.chain([(id.to_owned(), u64::MAX)]).collect()
         };
         let (one, other) = (way(one), way(other));
