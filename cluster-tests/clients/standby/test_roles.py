@@ -133,6 +133,31 @@ def test_the_writes_that_a_forced_promotion_loses_can_be_restored():
     assert len(target.timelines()) == 1
 
 
+def test_a_former_source_rejoins_a_successor_whose_schedule_was_set_anew():
+    east, west = Dev(), Dev()
+    east.ebla("table", "create", "quiet")
+    target = Target(east)
+    target.follow(west)
+    target.sync(west)
+    west.ebla("standby", "promote", "--force", "--yes")
+    east.ebla("set", "beat", "lost", "v")
+    target.source = west
+    target.sync()
+    west.ebla("backup", "schedule", "remove", "--to", target.url)
+    west.ebla("set", "beat", "between", "v")
+    target.schedule("--every", "1h")
+
+    # The successor goes back to the former source only if the operator names that timeline.
+    rejoin = "standby", "create", "--from", target.url, "--rejoin", "--yes"
+    assert west.refusal(*rejoin)["reason"] == "BACKUP_NOT_FOUND"
+    lost = east.ebla(*rejoin)["lost"]
+    assert (lost["timeline"], lost["tables"]) == (target.id, ["beat"])
+    target.restore(west, "--timeline", target.id, "--table", "beat", "--as", "beat_lost")
+    target.sync(east)
+    assert values(east, "beat") == {"between": "v", "n": 3}
+    assert values(east, "beat_lost") == {"lost": "v", "n": 1}
+
+
 def test_a_source_cannot_rejoin_a_rehearsal_and_a_loss_must_be_accepted(dev):
     target, west = Target(dev), Dev()
     target.follow(west)

@@ -105,13 +105,8 @@ impl Repository {
         RejoinWish { present, until, tables, .. }: &RejoinWish,
         next: &Head,
     ) -> Result<Option<LostWrites>, BackupError> {
-        // The source has removed its schedule and set it again.
-        let is_renewed = next.parent.is_none()
-            && heads
-                .get(present)
-                .is_ok_and(|it| it.cluster_id == next.cluster_id && it.began_ts < next.began_ts);
-        let fork = heads.shared_until(present, &next.id);
-        if is_renewed || fork.unwrap_or(Hlc::MIN) >= *until {
+        let fork = heads.kept_until(present, &next.id);
+        if fork.unwrap_or(Hlc::MIN) >= *until {
             return Ok(None);
         }
         let changed = match fork {

@@ -98,8 +98,8 @@ impl Heads {
 
     /// The open timelines that descend from its successors. A rehearsal that has ended leaves none.
     pub fn heirs<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a Head> {
-        let is_successor = move |head: &Head| self.successors(id).any(|it| it.id == head.id);
-        self.readable.values().filter(move |head| !head.ended && self.ancestry(&head.id).any(is_successor))
+        let is_successor = move |earlier: &str| self.successors(id).any(|it| it.id == earlier);
+        self.readable.values().filter(move |head| !head.ended && self.lineage(&head.id).any(is_successor))
     }
 
     /// A timeline and its ancestors, as far as they are here.
@@ -107,6 +107,40 @@ impl Heads {
         // What is read from files may be a circle.
         std::iter::successors(self.readable.get(id), |head| self.readable.get(head.parent.as_ref()?))
             .take(self.readable.len())
+    }
+
+    /// The ids of a timeline and of all that led to it. Unlike [`Self::ancestry`], this goes on where a cluster has
+    /// removed its schedule and set it again. The head of the last one may be pruned.
+    pub fn lineage<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a str> {
+        let before = move |id: &&'a str| {
+            let head = self.readable.get(*id)?;
+            head.parent.as_deref().or_else(|| self.renewed_by(head))
+        };
+        std::iter::successors(Some(id), before).take(self.readable.len() + 1)
+    }
+
+    /// The previous timeline of the cluster, if `head` has no parent: the schedule was removed and set again.
+    fn renewed_by(&self, head: &Head) -> Option<&str> {
+        let is_earlier = |it: &&Head| it.cluster_id == head.cluster_id && it.began_ts < head.began_ts;
+        let previous = self.readable.values().filter(is_earlier).max_by_key(|it| it.began_ts);
+        previous.filter(|_| head.parent.is_none()).map(|it| it.id.as_str())
+    }
+
+    /// Whether a cluster may leave `present` for `next`.
+    #[must_use]
+    pub fn are_related(&self, present: &str, next: &str) -> bool {
+        self.lineage(next).any(|id| {
+            self.lineage(present).any(|it| it == id) || self.successors(present).any(|it| it.id == id)
+        })
+    }
+
+    /// The last timestamp up to which `next` has the rows of `present`; none if that is unknown.
+    /// A cluster keeps its rows when it removes its schedule and sets it again.
+    pub(crate) fn kept_until(&self, present: &str, next: &str) -> Option<Hlc> {
+        let heads = self.lineage(next).map_while(|id| self.readable.get(id));
+        let continuing = heads.take_while(|head| head.parent.is_none() || head.inherited.is_some());
+        let renewed = continuing.filter_map(|head| self.renewed_by(head));
+        renewed.chain([next]).filter_map(|id| self.shared_until(present, id)).max()
     }
 
     /// The last timestamp that two timelines share; none if they are unrelated.
@@ -156,5 +190,54 @@ impl Heads {
     pub(super) fn insert(&mut self, head: Head) {
         self.unreadable.remove(&head.id);
         self.readable.insert(head.id.clone(), head);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each timeline has its id, whose first letter is its cluster, its first timestamp, and its parent.
+    fn heads(timelines: &[(&str, u64, Option<&str>)]) -> Heads {
+        let mut heads = Heads::default();
+        for &(id, began, parent) in timelines {
+            let mut head = Head::bare(id.to_owned(), id[..1].to_owned(), Hlc(began));
+            (head.parent, head.inherited) = (parent.map(str::to_owned), parent.map(|_| Vec::new()));
+            heads.insert(head);
+        }
+        heads
+    }
+
+    #[test]
+    fn a_schedule_that_is_set_again_keeps_the_relatives_and_rows_of_its_cluster() {
+        let heads = heads(&[
+            ("a1", 10, None),
+            ("b1", 20, Some("a1")),
+            ("b2", 30, None),
+            ("c1", 40, Some("b2")),
+            ("a2", 50, None),
+            ("x1", 60, None),
+        ]);
+        assert_eq!(Vec::from_iter(heads.lineage("c1")), ["c1", "b2", "b1", "a1"]);
+        assert!(heads.heirs("a1").any(|head| head.id == "b2"));
+        for (present, next, is_related, kept) in [
+            ("a1", "b2", true, Some(20)),
+            ("a1", "c1", true, Some(20)),
+            ("b1", "c1", true, Some(u64::MAX)),
+            ("b1", "a2", true, Some(20)),
+            // No round has the writes between `a1` and `a2`.
+            ("a2", "b2", true, None),
+            ("a1", "x1", false, None),
+        ] {
+            let found = (heads.are_related(present, next), heads.kept_until(present, next));
+            assert_eq!(found, (is_related, kept.map(Hlc)), "from {present} to {next}");
+        }
+    }
+
+    #[test]
+    fn a_former_source_does_not_bring_back_the_writes_that_it_has_given_up() {
+        let heads =
+            heads(&[("a1", 10, None), ("b1", 20, Some("a1")), ("a2", 30, Some("b1")), ("a3", 40, None)]);
+        assert_eq!(heads.kept_until("a1", "a3"), Some(Hlc(20)));
     }
 }

@@ -144,7 +144,7 @@ pub(crate) async fn create(shared: &Shared, request: CreateStandbyRequest) -> Re
         .filter(|id| heads.get(id).is_ok() && (!request.rejoin || heads.heirs(id).next().is_none()));
     let present = timeline.as_ref().map(|it| &it.id).or(standby.as_ref().map(|it| &it.timeline));
     // A rejoin never goes back to an ancestor, although the new timeline may not be at the target yet.
-    let is_past = |head: &Head| present.is_some_and(|id| heads.ancestry(id).any(|it| it.id == head.id));
+    let is_past = |head: &Head| present.is_some_and(|id| heads.lineage(id).any(|it| it == head.id));
     let head = match (request.timeline.as_str(), stays) {
         ("", None) => {
             repository
@@ -240,7 +240,7 @@ fn refuse_rejoin(
     Head { id, cluster_id, .. }: &Head,
     is_source: bool,
 ) -> Option<ApiError> {
-    let hint = if heads.fork_of(present, id).is_none() && heads.successors(present).all(|it| it.id != *id) {
+    let hint = if !heads.are_related(present, id) {
         format!(
             "timeline {id} of cluster {cluster_id} is not related to timeline {present} of this one: see `ebla backup timelines`"
         )
