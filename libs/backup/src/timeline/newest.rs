@@ -78,11 +78,16 @@ impl Repository {
         heads.get(&best.id).map_err(ApiError::from)
     }
 
-    /// What a restore in the cluster `own` takes, with warnings about what it leaves out.
+    /// What a restore in the cluster `own` takes, with warnings about what it leaves out, and the backups that it
+    /// has chosen from.
     ///
     /// # Errors
     /// `BACKUP_NOT_FOUND`, `WRONG_CLUSTER`, `TIMESTAMP_OUT_OF_RANGE`; `CORRUPT` if the newest data is damaged.
-    pub async fn find(&self, wanted: Wanted<'_>, own: &str) -> Result<(Found, Vec<String>), ApiError> {
+    pub async fn find(
+        &self,
+        wanted: Wanted<'_>,
+        own: &str,
+    ) -> Result<(Found, Vec<String>, Inventory), ApiError> {
         let (heads, inventory, mut warnings) = self.for_restore().await?;
         let (timeline, at) = match wanted {
             Wanted::Moment { timeline, at } => (timeline, at),
@@ -93,7 +98,7 @@ impl Repository {
             None => match self.best(wanted, own, (&heads, &inventory), &mut warnings).await? {
                 Candidate { id, kind: Kind::Backup, .. } => {
                     warnings.extend(leaves_out(&id, &heads, &inventory));
-                    return Ok((Found::Backup(id), warnings));
+                    return Ok((Found::Backup(id), warnings, inventory));
                 }
                 Candidate { id, .. } => id,
             },
@@ -111,7 +116,7 @@ impl Repository {
         if let Some((unreadable, error)) = inventory.unreadable_since(&moment.base.id) {
             warnings.push(format!("the restore cannot use backup {unreadable}: {error}"));
         }
-        Ok((Found::Moment(id, Box::new(moment)), warnings))
+        Ok((Found::Moment(id, Box::new(moment)), warnings, inventory))
     }
 
     /// The flags that choose the timelines which can restore `at`. It is advice, so it passes over those that fail.

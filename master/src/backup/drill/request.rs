@@ -6,15 +6,15 @@ use super::super::{open, timeline};
 use crate::limits::{BACKUP_SCHEDULE_EVERY, BACKUP_STEP_TIMEOUT};
 use crate::service::Shared;
 use crate::service::answers::unexpected;
-use ebla_backup::timeline::Found;
-use ebla_backup::{Manifest, Repository, TableEntry};
+use ebla_backup::timeline::{Found, Wanted};
+use ebla_backup::{Inventory, Manifest, Repository, TableEntry};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::meta::{
     ClusterVersion, Command, Drill, DrillStep, Job, Origin, Rejection, Reply, RestoreWish, Skip, is_namespace,
 };
 use ebla_proto::error::{ApiError, Reason};
-use ebla_proto::v1::{DrillBackupRequest, RestoreBackupRequest};
+use ebla_proto::v1::DrillBackupRequest;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
@@ -104,14 +104,14 @@ async fn begin(
     origin: Origin,
 ) -> Result<(Job, Vec<String>), ApiError> {
     let repository = open(&request.url).await?;
-    let plain = RestoreBackupRequest { url: request.url.clone(), ..RestoreBackupRequest::default() };
-    let (found, warnings) = timeline::choose_restored(shared, &repository, &plain, None).await?;
+    let (found, warnings, inventory) =
+        timeline::find(shared, &repository, &request.url, Wanted::Newest).await?;
     let (manifest, timeline) = match found {
         Found::Moment(timeline, moment) => (moment.manifest(), Some(timeline)),
         Found::Backup(id) => (manifest_of(&repository, &id).await?, None),
     };
 
-    check_choice(shared, &repository, &manifest, timeline.as_deref()).await?;
+    check_choice(shared, (&repository, &inventory), &manifest, timeline.as_deref()).await?;
     let mut tables = restored(&manifest, &request.tables.join(","), "")?;
     let mut drill = Drill { scope: request.tables.clone(), ..Drill::default() };
     {
@@ -159,11 +159,11 @@ pub(super) fn named_in<'a>(why: &'a str, chain: &'a [Manifest]) -> impl Iterator
 /// Only this cluster's tables can be compared. A restore may pass over a damaged backup, but a drill reports it.
 async fn check_choice(
     shared: &Shared,
-    repository: &Repository,
+    (repository, inventory): (&Repository, &Inventory),
     base: &Manifest,
     timeline: Option<&str>,
 ) -> Result<(), ApiError> {
-    let (own, inventory) = (cluster_id(shared), repository.inventory().await?);
+    let own = cluster_id(shared);
     if let Some((id, error)) = inventory.unreadable_since(&base.id) {
         return Err(ApiError::new(ApiError::from(error).reason, format!("cannot read backup {id}: {error}")));
     }

@@ -36,7 +36,7 @@ mod status;
 
 pub(crate) use calls::publication;
 pub(super) use copies::{restored_replicas, to_restore};
-pub(crate) use moment::{WantedMoment, choose_restored};
+pub(crate) use moment::{WantedMoment, choose_restored, find};
 pub(super) use replay::replay_moment;
 pub(crate) use requests::{create, demote, end_with, note_loss, promote, start};
 pub(crate) use status::{status, warnings};

@@ -4,8 +4,8 @@ use super::super::request::one_url;
 use super::super::servers::cluster_id;
 use super::requests::await_round;
 use crate::service::Shared;
-use ebla_backup::Repository;
 use ebla_backup::timeline::{Found, Wanted};
+use ebla_backup::{Inventory, Repository};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::meta::{ClusterVersion, Rejection};
 use ebla_proto::error::{ApiError, Reason};
@@ -43,7 +43,19 @@ pub(crate) async fn choose_restored(
         (false, true, false) => Wanted::NewestBackup,
         (false, true, true) => Wanted::Newest,
     };
-    let url = one_url(&request.url)?;
+    let (found, warnings, _) = find(shared, repository, &one_url(&request.url)?, wanted).await?;
+    Ok((found, warnings))
+}
+
+/// Searches the target at `url`. If this cluster writes the wanted timeline, it first waits for its latest round.
+pub(crate) async fn find(
+    shared: &Shared,
+    repository: &Repository,
+    url: &str,
+    wanted: Wanted<'_>,
+) -> Result<(Found, Vec<String>, Inventory), ApiError> {
+    let (named, at) =
+        if let Wanted::Moment { timeline, at } = wanted { (timeline, at) } else { (None, None) };
     let own =
         shared.raft.view().state().archive().timeline.as_ref().map(|it| (it.url.clone(), it.id.clone()));
     if own.is_some_and(|(at_url, id)| at_url == url && named.is_none_or(|named| named == id)) {
