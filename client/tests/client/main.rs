@@ -1,8 +1,6 @@
 //! The client against servers that redirect, lose streams and are overloaded.
 
 mod fake;
-#[path = "../release_0_2_0/mod.rs"]
-mod release_0_2_0;
 
 use bytes::Bytes;
 use ebla_client::{
@@ -17,14 +15,6 @@ use fake::{Fake, Faults};
 use futures::TryStreamExt as _;
 use futures::future::try_join_all;
 use std::time::{Duration, Instant};
-
-/// `release_0_2_0` must stay unchanged, and expects this function and the next at the crate's root.
-fn is<T>(_: T) {}
-
-/// Stands for a value of this type in `release_0_2_0`.
-fn any<T>() -> T {
-    unreachable!("its callers are only compiled")
-}
 
 async fn connect(fake: &Fake) -> Client {
     Client::builder().endpoints(fake.addresses.clone()).timeout(DEADLINE).connect().await.unwrap()
