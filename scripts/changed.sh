@@ -16,6 +16,7 @@ outer_tests() {
         sdk/* | cluster-tests/clients/sdk/*) echo make check-sdk ;;
         ebla/console/* | layers/replica/js/* | examples/todo/* | cluster-tests/tests/*.mjs) echo make check-browser ;;
         packaging/* | scripts/deb* | scripts/demo*) echo make check-package ;;
+        cluster-tests/released/*/examples.md) echo clients test_examples.py && echo make check-sdk ;;
         docs/tutorial.md) echo clients test_tutorial.py ;;
         *.md) ;;
         *.slt) echo clients sql/test_slt.py ;;
@@ -42,7 +43,8 @@ outer_tests() {
         libs/lua/*) echo tests ebla-redis ;;
         libs/tls/*) echo processes tls:: ;;
         kernel/*) echo tests ebla-sim ;;
-        master/* | tabletserver/* | client/* | proto/*) echo processes copies:: splits:: ;;
+        client/* | proto/*) echo processes copies:: splits:: released::examples released::protos ;;
+        master/* | tabletserver/*) echo processes copies:: splits:: ;;
         ebla/* | cluster-tests/src/* | libs/service/*) echo processes cli:: http:: ;;
         Cargo.toml | Cargo.lock) echo lint check-lint ;;
     esac

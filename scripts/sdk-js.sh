@@ -31,7 +31,8 @@ mkdir -p "$tools"
 copy=$(mktemp -d)
 trap 'rm -rf "$copy"' EXIT
 tar -C "$root" -c --exclude node_modules --exclude dist --exclude '*.tgz' \
-    .gitignore Cargo.toml LICENSE-APACHE LICENSE-MIT package.json docs/typescript.md layers/replica/js sdk/js | tar -C "$copy" -x
+    .gitignore Cargo.toml LICENSE-APACHE LICENSE-MIT package.json docs/typescript.md layers/replica/js sdk/js \
+    cluster-tests/released/0.5.0/examples.md | tar -C "$copy" -x
 package=$copy/sdk/js
 ln -s "$tools/node_modules" "$package/node_modules"
 (cd "$package" && npm pack --loglevel error --foreground-scripts >&2)

@@ -10,6 +10,7 @@ DIRECTORY gets
   expected.json   what must be found, and the flags and keys that `ebla dev` needs
   interface.txt   commands, flags, exit codes, JSON fields and HTTP routes
   proto.tar.gz    the protos of this checkout: it must be that of the binary
+  examples.*      the examples of this checkout's manual: see `manual.py`
   commands.txt    all commands, in their order
 
 With `--small`, the set has one server, one chain of backups, and the contents of `relations.py` instead of all others.
@@ -31,6 +32,7 @@ from collections.abc import Sequence
 sys.dont_write_bytecode = True
 import buckets
 import interface
+import manual
 import models
 import relations
 import tables
@@ -170,6 +172,7 @@ def make(cluster: Cluster, out: str, is_small: bool) -> None:
     here = os.path.dirname(os.path.abspath(__file__))
     shutil.copytree(f"{here}/../../proto/proto", f"{cluster.place}/proto")
     cluster.pack("proto", f"{out}/proto.tar.gz")
+    manual.record(f"{here}/../..", out)
     with open(f"{out}/expected.json", "w") as file:
         file.write(compact(expected) + "\n")
     with open(f"{out}/commands.txt", "w") as file:

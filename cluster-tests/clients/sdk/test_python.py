@@ -15,6 +15,7 @@ import ebla
 import pytest
 
 from harness import ROOT, TIMEOUT_S, Dev, directory, shared, wait
+from harness.examples import EXAMPLES, run_example
 
 
 @pytest.fixture
@@ -51,6 +52,13 @@ def test_the_programs_of_the_manual_run_and_have_types():
         check=False,
     )
     assert re.findall(r"\[([a-z-]+)\]$", checked.stdout, re.MULTILINE) == ["arg-type"], checked.stdout
+
+
+def test_the_examples_of_the_latest_release_run():
+    program = "".join(EXAMPLES[name] for name in sorted(EXAMPLES) if name.startswith(("python_", "readme_")))
+    *lines, changed, readme = run_example(program, {"127.0.0.1:7400": Dev().master})
+    assert lines == ["b'ebla' b'3500 BC'", "CONDITION_FAILED True", "b'mari' b'hello'", f"{2**60 + 1} EBLA"]
+    assert (changed.startswith("b'ugarit' "), "b'6000 BC'" in changed, readme) == (True, True, "b'3500 BC'")
 
 
 def test_rows_and_batches(db, t):

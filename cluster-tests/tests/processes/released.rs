@@ -1,5 +1,5 @@
 //! What earlier releases wrote: this version opens their directories and backups and finds everything in them.
-//! It still has their commands, routes and protos. `released/make.py` writes a folder for each release.
+//! It keeps what the latest one has promised. `released/make.py` writes a folder for each release.
 //!
 //! `make test` opens both directories and a backup of every release. `make chaos` runs every test on every release.
 //!
@@ -11,11 +11,15 @@
 //! | `relations.rs` | constraints, sequences, types, transactions and Redis keys |
 //! | `files.rs` | files and unfinished uploads |
 //! | `interface.rs` | commands, flags, exit codes, JSON fields and HTTP routes |
+//! | `protos.rs` | gRPC calls, and messages on the wire |
+//! | `examples.rs` | the Rust examples of the manual |
 
 mod contents;
+mod examples;
 mod files;
 mod interface;
 mod layers;
+mod protos;
 mod relations;
 mod set;
 
@@ -31,9 +35,6 @@ use ebla_proto::definition::to_wire;
 use ebla_tiers::DEADLINE;
 use prost::Message as _;
 use set::{Opened, Release, releases, sample, text};
-use std::collections::BTreeSet;
-use std::fs;
-use std::path::Path;
 use std::process::Command;
 
 /// Commands, each with the cluster version that it needs.
@@ -309,48 +310,4 @@ fn backups_of_every_release_restore_all_tables_in_another_cluster() -> Result<()
         compare(release, &cluster, "backup")?;
         write(release, &cluster, "backup")
     })
-}
-
-/// Every message, field, value and call of protos, each behind the names of what it stands in.
-fn statements(folder: &Path) -> Result<BTreeSet<String>> {
-    let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let mut found = BTreeSet::new();
-    for file in fs::read_dir(folder)? {
-        let text = fs::read_to_string(file?.path())?;
-        let code: Vec<&str> = text.lines().filter_map(|line| line.split("//").next()).collect();
-        let (mut around, mut statement) = (Vec::new(), String::new());
-        for letter in code.join(" ").chars() {
-            match letter {
-                '{' => {
-                    around.push(words(&std::mem::take(&mut statement)));
-                    found.insert(around.join(" / "));
-                }
-                '}' => drop(around.pop()),
-                ';' => {
-                    let text = std::mem::take(&mut statement);
-                    // Options may change: another version reads the same bytes.
-                    let text = words(text.split('[').next().unwrap_or_default());
-                    if !around.is_empty() {
-                        found.insert(format!("{} / {text}", around.join(" / ")));
-                    }
-                }
-                _ => statement.push(letter),
-            }
-        }
-    }
-    Ok(found)
-}
-
-#[test]
-fn the_protos_have_every_call_and_field_of_every_release() -> Result<()> {
-    let present = statements(&ebla_tiers::crate_dir().join("../proto/proto/ebla/v1"))?;
-    for release in releases()? {
-        let place = tempfile::tempdir()?;
-        release.unpack("proto", place.path())?;
-        let released = statements(&place.path().join("proto/ebla/v1"))?;
-        ensure!(released.len() > 1_000, "the protos are read wrongly: {released:?}");
-        let gone: Vec<&String> = released.difference(&present).collect();
-        ensure!(gone.is_empty(), "the protos lack what {} has: {gone:#?}", release.folder.display());
-    }
-    Ok(())
 }

@@ -10,12 +10,15 @@ import { promisify } from 'node:util'
 const { EBLA_BIN = 'ebla' } = process.env
 export const run = promisify(execFile)
 
-/** @param {string} origin The origin of the pages that may call it. */
-export async function startDev(origin) {
+/**
+ * @param {string} origin The origin of the pages that may call it.
+ * @param {string[]} flags Further flags of `ebla dev`.
+ */
+export async function startDev(origin, ...flags) {
   const directory = mkdtempSync(join(tmpdir(), 'ebla-js-'))
   const data = join(directory, 'data')
   const ports = ['--listen', '--http', '--postgres'].flatMap(flag => [flag, '127.0.0.1:0'])
-  const child = spawn(EBLA_BIN, ['dev', '--secure', '--servers', '1', '--memory', '128MiB', '--data-dir', data, '--http-origins', origin, ...ports])
+  const child = spawn(EBLA_BIN, ['dev', '--secure', '--servers', '1', '--memory', '128MiB', '--data-dir', data, '--http-origins', origin, ...ports, ...flags])
   const exited = once(child, 'exit')
   process.on('exit', () => child.kill('SIGKILL'))
   let log = ''

@@ -1,7 +1,9 @@
 //! What scripts rely on. `interface.txt` has a line for each fact, which `released/interface.py` has read from
-//! the release. This file reads the same facts from this version. It may have more.
+//! the latest release. This file reads the same facts from this version. It may have more.
+//!
+//! That release has a small set. The outputs of commands that need a full one are in `outputs.txt` of 0.3.0.
 
-use super::set::{Opened, Release, borrowed, sample, words};
+use super::set::{LATEST, Opened, Release, borrowed, words};
 use anyhow::{Context as _, Result, ensure};
 use ebla_cluster_tests::cli::Cli;
 use ebla_tiers::DEADLINE;
@@ -140,23 +142,28 @@ fn routes(cluster: &Opened, facts: &mut Facts) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn commands_fields_and_routes_of_every_release_stay() -> Result<()> {
-    // The help does not depend on the release, so each command prints it once.
-    let mut help = Facts::new();
-    for release in sample(&["0.2.0", "0.4.0"])?.into_iter().filter(|release| !release.is_first()) {
-        let recorded = fs::read_to_string(release.folder.join("interface.txt"))?;
-        for command in recorded.lines().filter(|line| line.starts_with("cli ") && !line.contains(" -")) {
-            if !help.contains(command) {
-                flags(command, &mut help);
-            }
-        }
-        let mut facts = help.clone();
-        let cluster = release.open("stopped")?;
-        routes(&cluster, &mut facts)?;
-        outputs(&release, &cluster, &mut facts)?;
-        let gone: Vec<&str> = recorded.lines().filter(|line| !facts.contains(*line)).collect();
-        ensure!(gone.is_empty(), "gone or changed since {}: {gone:#?}", release.folder.display());
-    }
+fn compare(recorded: &str, facts: &Facts) -> Result<()> {
+    let gone: Vec<&str> = recorded.lines().filter(|line| !facts.contains(*line)).collect();
+    ensure!(gone.is_empty(), "gone or changed since the release: {gone:#?}");
     Ok(())
+}
+
+#[test]
+fn commands_fields_and_routes_of_the_latest_release_stay() -> Result<()> {
+    let (release, mut facts) = (Release::named(LATEST)?, Facts::new());
+    let recorded = fs::read_to_string(release.folder.join("interface.txt"))?;
+    for command in recorded.lines().filter(|line| line.starts_with("cli ") && !line.contains(" -")) {
+        flags(command, &mut facts);
+    }
+    let cluster = release.open("stopped")?;
+    routes(&cluster, &mut facts)?;
+    outputs(&release, &cluster, &mut facts)?;
+    compare(&recorded, &facts)
+}
+
+#[test]
+fn exit_codes_and_fields_stay_for_every_kind_of_table() -> Result<()> {
+    let (release, mut facts) = (Release::named("0.3.0")?, Facts::new());
+    outputs(&release, &release.open("stopped")?, &mut facts)?;
+    compare(&fs::read_to_string(release.folder.join("outputs.txt"))?, &facts)
 }

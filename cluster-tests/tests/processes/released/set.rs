@@ -18,6 +18,9 @@ use std::process::Command;
 use std::time::UNIX_EPOCH;
 use tempfile::TempDir;
 
+/// The release whose interface, protos and examples are recorded.
+pub const LATEST: &str = "0.5.0";
+
 /// The time from the first writes of a set to the start of a test, on the shifted clock.
 const AGE_MS: u64 = 3_600_000;
 
@@ -75,7 +78,12 @@ pub fn borrowed(words: &[String]) -> Vec<&str> {
 }
 
 impl Release {
-    /// The first set has only tables of rows: no access token, and no `interface.txt`.
+    pub fn named(version: &str) -> Result<Self> {
+        let release = releases()?.into_iter().find(|it| it.folder.ends_with(version));
+        release.with_context(|| format!("no release {version}"))
+    }
+
+    /// The first set has only tables of rows: no access token.
     pub fn is_first(&self) -> bool {
         self.folder.ends_with("0.1.0")
     }
