@@ -156,6 +156,7 @@ async fn the_examples_of_the_manual_run() -> Result {
     ebla("table create users --shape wide");
     ebla("family create users info");
     let reader = Reader { client: connect().await?, ..reader };
-    assert!(reader.run(recorded::wide_rows_1).await?.contains("Uruk"));
+    let printed = reader.run(recorded::wide_rows_1).await?;
+    assert!(printed.ends_with(&format!(" = {:?}\n", b"Uruk")), "{printed}");
     Ok(())
 }
