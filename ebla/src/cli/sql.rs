@@ -148,7 +148,7 @@ pub struct Queries {
     /// Serve PostgreSQL's protocol on this address; default: off, and 127.0.0.1:7432 for `ebla dev` if that is free
     #[arg(long, value_parser = parse::address, value_name = "HOST:PORT")]
     pub postgres: Option<String>,
-    /// Default for the sessions of the Postgres port, such as `ebla.lenient=on`; may be repeated
+    /// Default for the sessions of the Postgres port, such as `lock_timeout=5s`; may be repeated
     #[arg(long, value_parser = setting, value_name = "NAME=VALUE")]
     pub postgres_setting: Vec<(String, String)>,
     /// Without certificates, let other machines send their access tokens to the Postgres port in plaintext
@@ -161,6 +161,6 @@ pub struct Queries {
 
 /// As in `postgres -c`, a dash in the name stands for an underscore.
 fn setting(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE, such as ebla.lenient=on")?;
+    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE, such as lock_timeout=5s")?;
     Ok((name.replace('-', "_"), value.to_owned()))
 }

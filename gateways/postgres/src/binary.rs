@@ -80,7 +80,6 @@ fn put_value(
 
 fn put_binary(out: &mut Vec<u8>, value: &Datum<'_>, kind: &Type, context: &Context) -> Result<(), Error> {
     let text = || output_in(value, kind, context);
-    let too_wide = || refusal("22003", "integer out of range: cast an operand to bigint");
     match (value, kind) {
         (_, Type::Decimal(..) | Type::Numeric) => numeric::put(out, &text()?),
         (_, Type::Jsonb) => out.extend([JSONB_VERSION].iter().chain(text()?.as_bytes())),
@@ -99,9 +98,6 @@ fn put_binary(out: &mut Vec<u8>, value: &Datum<'_>, kind: &Type, context: &Conte
             );
         }
         (Datum::Boolean(value), _) => out.put_u8((*value).into()),
-        // A lenient statement can outgrow the type that was described.
-        (Datum::Integer(value), Type::Smallint) if i16::try_from(*value).is_err() => return Err(too_wide()),
-        (Datum::Integer(value), Type::Integer) if i32::try_from(*value).is_err() => return Err(too_wide()),
         (Datum::Integer(value), Type::Smallint) => out.put_int(*value, 2),
         (Datum::Integer(value), Type::Bigint) => out.put_i64(*value),
         (Datum::Integer(value), _) => out.put_int(*value, 4),

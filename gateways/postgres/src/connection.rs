@@ -404,7 +404,7 @@ impl Connection<'_> {
         }
         let text = |place: usize, bytes| {
             let oid = parsed.oids[place];
-            if type_of_oid(oid).is_none() && element_oid(oid).is_none() && !self.session.is_lenient() {
+            if type_of_oid(oid).is_none() && element_oid(oid).is_none() {
                 Err(refusal(
                     "0A000",
                     format!("a parameter of type {oid} is not supported: leave its type open"),

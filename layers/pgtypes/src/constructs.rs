@@ -11,16 +11,7 @@ use std::sync::LazyLock;
 type Construct = LazyLock<Function>;
 type Computed = crate::Result<Value>;
 
-/// The `json_array_length` of release 0.3.0, which is NULL for all but an array.
-pub static LENGTH_IF_ARRAY: Construct = LazyLock::new(|| {
-    Function::scalar("length_if_array(text) int4", |call| {
-        let json = call.text(0)?.trim_start();
-        let count = json.starts_with('[').then(|| ebla_schema::elements(json).count());
-        Ok(count.and_then(|count| count.try_into().ok()).map_or(Datum::Null, Datum::Integer))
-    })
-});
-
-/// Reads an array that may be written as JSON, as that release did.
+/// Reads an array that may be written as JSON, as release 0.3.0 did.
 pub static JSON_ARRAY: Construct = LazyLock::new(|| {
     Function::scalar("json_as_array(any) any", |call| match Datum::from_json(call.text(0)?, call.result) {
         Some(array) => Ok(array.into_owned()),

@@ -80,26 +80,6 @@ impl Cause {
     }
 }
 
-/// The kinds of invalid values of which release 0.3.0 took some.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Invalid {
-    Range,
-    Argument,
-    Text,
-}
-
-impl Invalid {
-    pub(crate) fn of(error: &Error) -> Option<Self> {
-        match sqlstate(error) {
-            _ if error.reason() != Reason::QueryFailed => None,
-            "22003" => Some(Self::Range),
-            "2201B" | "22023" | "22025" | "2202E" => Some(Self::Argument),
-            "22P02" => Some(Self::Text),
-            _ => None,
-        }
-    }
-}
-
 pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 
 pub(crate) fn failure(reason: Reason, state: &str, message: impl Display) -> Failure {

@@ -144,11 +144,6 @@ pub(crate) const PLAN_BATCH_BYTES: std::ops::RangeInclusive<usize> = 16 << 20..=
 /// Rows of a batch times the grouping sets. An aggregate adds so many groups before it counts their memory.
 pub(crate) const GROUPED_ROWS_MAX: usize = 16 * PLAN_BATCH_ROWS;
 
-/// A lenient query that may overflow holds back so much of its result. It cannot run again once it has sent a row.
-pub(crate) const HELD_BACK_BYTES: usize = 4 << 20;
-/// A slow query still streams after this time.
-pub(crate) const HELD_BACK_TIME: Duration = Duration::from_secs(1);
-
 /// Comparisons of one of DataFusion's functions between checkpoints, and the most for one row: about half a second.
 pub(crate) const FUNCTION_STEPS: usize = 1_000_000;
 pub(crate) const FUNCTION_STEPS_MAX: usize = 200_000_000;

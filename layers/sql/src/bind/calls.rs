@@ -52,7 +52,7 @@ impl Binder<'_> {
         refuse_if(call.uses_odbc_syntax || call.parameters != FunctionArguments::None, "this form of call")?;
         // Release 0.3.0 ignored the schema.
         let name = match function_name(&call.name) {
-            Err(_) if self.falls_back() => unqualified(&call.name),
+            Err(_) if self.falls_back => unqualified(&call.name),
             name => name?,
         };
         let arguments = match &call.args {
@@ -196,7 +196,6 @@ impl Binder<'_> {
 
     pub(super) fn call(&mut self, name: &str, mut values: Vec<Typed>, names: &[String]) -> Result<Called> {
         let value = match (name, values.len()) {
-            ("set_config", _) if self.is_rerun() => Err(unsupported("a second run of set_config")),
             _ if !names.is_empty() => return self.listed(name, values, names),
             _ if let Some(value) = self.tolerant_call(name, &values) => Ok(value),
             ("coalesce", 1..) => self.coalesce(values),
@@ -207,7 +206,7 @@ impl Binder<'_> {
             }
             ("pg_typeof", 1) => self.construct(&constructs::TYPE_OF, values, Type::Regtype),
             ("current_date", 0) => self.current(&Type::Date, None),
-            ("now", 1) if self.falls_back() => self.current(&Type::Timestamptz, None),
+            ("now", 1) if self.falls_back => self.current(&Type::Timestamptz, None),
             ("current_timestamp", ..2) => self.current(&Type::Timestamptz, values.pop()),
             ("localtimestamp", ..2) => self.current(&Type::Timestamp, values.pop()),
             ("localtime", ..2) => self.current(&Type::Time, values.pop()),
@@ -249,7 +248,7 @@ impl Binder<'_> {
     }
 
     fn listed(&self, name: &str, values: Vec<Typed>, names: &[String]) -> Result<Called> {
-        let values = if names.is_empty() { self.lenient_arguments(name, values) } else { values };
+        let values = if names.is_empty() { self.arguments_with_fallback(name, values) } else { values };
         if let Some(value) = self.extension(name, &values, names)? {
             return Ok(Called::Value(value));
         }

@@ -20,7 +20,9 @@ impl Binder<'_> {
         self.restricted(Allows::Windows, |binder| {
             let conditions = branches.iter().map(|branch| &branch.condition);
             let (operand, tests) = match operand {
-                None => (None, conditions.map(|test| binder.lenient_test(test)).collect::<Result<_>>()?),
+                None => {
+                    (None, conditions.map(|test| binder.test_with_fallback(test)).collect::<Result<_>>()?)
+                }
                 Some(operand) => {
                     let (operand, values) = (binder.expr(operand)?, binder.exprs(conditions)?);
                     binder.case_tests(&binder.typer.known(operand)?, values)?

@@ -2,7 +2,7 @@
 
 use super::scope::{ambiguous, no_column, refuse_call_as_field};
 use super::{Binder, Item, nodes};
-use crate::error::{Failure, Invalid, Result, at_most, bad_query, refuse_if, unsupported};
+use crate::error::{Failure, Result, at_most, bad_query, refuse_if, unsupported};
 use crate::expr::functions::FUNCTIONS;
 use crate::expr::typed::Typed;
 use crate::limits::COLUMNS_MAX;
@@ -121,12 +121,12 @@ impl Binder<'_> {
         let list =
             self.array_of(values, element.map(|kind| with_dimensions(kind.clone(), dimensions)).as_ref())?;
         // Without the keyword it is DataFusion's list, whose lists may differ in length.
-        if dimensions == 0 || !has_keyword || self.is_inherited || self.mends(&[Invalid::Argument]) {
+        if dimensions == 0 || !has_keyword || self.is_inherited {
             self.typer.lists.note(&list);
             return Ok(list);
         }
         // Release 0.3.0 took such a constant for a list of lists.
-        if self.is_tolerant() && list.expr.as_literal().is_some() {
+        if self.is_stored && list.expr.as_literal().is_some() {
             return Ok(list);
         }
         let kind = list.kind.clone();

@@ -86,7 +86,7 @@ impl Binder<'_> {
             Syntax::UnaryOp { op: UnaryOperator::PGPostfixFactorial, .. } => {
                 Err(bad_query("42601", "there are no postfix operators: use factorial()"))
             }
-            Syntax::UnaryOp { op: UnaryOperator::Plus, expr } if self.falls_back() => {
+            Syntax::UnaryOp { op: UnaryOperator::Plus, expr } if self.falls_back => {
                 self.expr(expr).map(|value| self.typer.call("+", vec![value.clone()]).unwrap_or(value))
             }
             Syntax::UnaryOp { op, expr } if *op != UnaryOperator::Not => {
@@ -183,7 +183,7 @@ impl Binder<'_> {
             }
             _ if let Some(value) = self.tolerant_operator(&left, symbol, &right) => Ok(value),
             _ if self.is_stored => self.stored_operator(left, symbol, right),
-            ("%", _) if self.is_lenient() => self.typer.lenient_remainder([left, right]),
+            ("%", _) if self.env.parameters.has_floats() => self.typer.float_remainder([left, right]),
             _ => self.typer.call(symbol, vec![left, right]),
         }
     }

@@ -13,7 +13,6 @@ use crate::catalog::table::{Content, Table};
 use crate::catalog::view::View;
 use crate::error::{Result, at_most, bad_query, refuse_if, unsupported};
 use crate::expr::arrays::data_type;
-use crate::expr::parameters::Fallback;
 use crate::expr::trees;
 use crate::limits::RELATIONS_MAX;
 use crate::parse::{NO_CLAUSES, folded, names, references};
@@ -258,15 +257,13 @@ impl Binder<'_> {
         let inputs = std::mem::replace(&mut self.inputs, view.inputs.clone());
         let clauses = std::mem::replace(&mut self.clauses, &NO_CLAUSES);
         let was_inherited = std::mem::replace(&mut self.is_inherited, view.inputs.is_empty());
-        let fallback = self.fallback;
-        if self.is_inherited || view.is_lenient {
-            self.fallback = fallback.max(Fallback::Forms);
-        }
+        let fell_back = self.falls_back;
+        self.falls_back |= self.is_inherited || view.is_lenient;
         let literal_context = self.typer.literal_context.replace(view.literal_context(&self.typer.context)?);
         let rows = self.typer.lists.hidden_from(|| self.query(&query));
         self.typer.literal_context.replace(literal_context);
-        (self.inputs, self.clauses, self.is_inherited, self.fallback) =
-            (inputs, clauses, was_inherited, fallback);
+        (self.inputs, self.clauses, self.is_inherited, self.falls_back) =
+            (inputs, clauses, was_inherited, fell_back);
         (self.levels, self.common_tables, self.is_stored) = outer;
         let rows = rows?;
         let names: Vec<_> = rows.items.iter().map(|item| item.name.as_str()).collect();
@@ -283,7 +280,6 @@ impl Binder<'_> {
             let value = match column.kind.element() {
                 // A whole row follows the columns of its table, and an enum its labels.
                 Type::Record(_) | Type::Enum(_) => item.value.clone(),
-                Type::Integer if self.is_rerun() => item.value.clone(),
                 _ => self.as_stored(item.value.clone(), &column.kind)?,
             };
             if view.inputs.is_empty() {

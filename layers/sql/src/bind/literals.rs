@@ -48,7 +48,6 @@ fn is_nested(kind: &Type) -> bool {
 impl Binder<'_> {
     pub(super) fn number(&self, digits: &str) -> Result<Typed> {
         match digits.parse::<i64>() {
-            Ok(number) if self.is_rerun() => Ok(Typed::new(lit(number), Type::Bigint)),
             Ok(number) if let Ok(small) = i32::try_from(number) => Ok(nodes::integer(small)),
             Ok(number) => Ok(Typed::new(lit(number), Type::Bigint)),
             Err(_) => self.typer.exact(untyped(digits)),
@@ -147,7 +146,7 @@ impl Binder<'_> {
         }
         let kind = match kind {
             Type::Array(element) => with_dimensions(*element, value.dimensions_as_array()),
-            _ => self.cast_target(kind),
+            _ => kind,
         };
         let is_lookup = value.kind == Type::Unknown && kind == Type::Regtype;
         Ok(self
@@ -188,7 +187,7 @@ impl Binder<'_> {
                     Type::Interval,
                 )?
             }
-            _ => self.lenient_cast(value, to, permitted)?,
+            _ => self.cast_with_fallback(value, to, permitted)?,
         };
         self.typer.modify(value, modifier, permitted == Coercion::Explicit)
     }
@@ -223,7 +222,7 @@ impl Binder<'_> {
     /// Converts values to their common type. They keep a modifier only if all have it.
     pub(super) fn unify(&self, values: Vec<Typed>, construct: &str) -> Result<Vec<Typed>> {
         let are_numbers = crate::expr::json_forms::are_numbers(&values);
-        let mut values = self.lenient_unify(values, construct)?;
+        let mut values = self.unify_with_fallback(values, construct)?;
         if values.windows(2).any(|pair| pair[0].modifier != pair[1].modifier) {
             values.iter_mut().for_each(|value| value.modifier = None);
         }

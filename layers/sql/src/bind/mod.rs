@@ -16,15 +16,16 @@
 //! | `predicates.rs`, `subqueries.rs` | `IN`, `ANY`, `ALL` and comparisons of rows; subqueries in expressions |
 //! | `conditionals.rs`, `containers.rs` | `CASE` and its relatives; arrays, rows, fields and subscripts |
 //! | `calls.rs`, `windows.rs` | calls of functions; aggregate and window calls |
-//! | `extensions.rs`, `pg_proc.txt` | functions that only DataFusion has; the names of PostgreSQL's |
-//! | `released_types.rs`, `released_calls.rs`, `released_clauses.rs`, `released_engine.rs` | what release 0.3.0 accepted beyond PostgreSQL |
+//! | `extensions.rs`, `extension_clauses.rs`, `pg_proc.txt` | functions and clauses that only DataFusion has; the names of PostgreSQL's functions |
+//! | `stored_types.rs`, `stored_calls.rs`, `stored_engine.rs` | what the stored definitions of earlier releases may use beyond PostgreSQL |
 //! | `nodes.rs`, `source.rs` | builds and inspects DataFusion's nodes; the table or the slot of a scan |
-//! | `portable.rs` | the materialized views that release 0.3.0 stores alike |
+//! | `portable.rs` | the materialized views whose stamp has revision 1 |
 
 mod calls;
 mod conditionals;
 mod containers;
 mod expressions;
+mod extension_clauses;
 mod extensions;
 mod from;
 mod grouping;
@@ -39,14 +40,13 @@ mod origins;
 mod portable;
 mod predicates;
 mod query;
-mod released_calls;
-mod released_clauses;
-mod released_engine;
-mod released_types;
 mod scope;
 mod select;
 mod sharing;
 pub(crate) mod source;
+mod stored_calls;
+mod stored_engine;
+mod stored_types;
 mod subqueries;
 mod table_functions;
 mod windows;
@@ -54,14 +54,14 @@ mod with;
 pub(crate) mod write;
 
 use crate::catalog::resolved::{Relation, Resolved};
-use crate::catalog::settings::{LENIENT, Settings};
+use crate::catalog::settings::Settings;
 use crate::catalog::system::SessionObjects;
 use crate::catalog::table::Table;
 use crate::catalog::view::Inputs;
 use crate::error::{Result, at_most, bad_query, refuse_if};
 use crate::expr::aggregates::Order;
 use crate::expr::arrays::Row;
-use crate::expr::parameters::{Fallback, Parameters};
+use crate::expr::parameters::{Parameters, Sender};
 use crate::expr::trees;
 use crate::expr::typed::{Typed, Typer};
 use crate::governor::{scratch, sizes};
@@ -79,7 +79,6 @@ use ebla_schema::{Column, Type};
 use locking::LockingQuery;
 use scope::{Level, Scope};
 use source::Slot;
-use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, LazyLock};
 
@@ -137,7 +136,7 @@ pub(crate) enum Purpose<'a> {
     Stored,
     /// The same for a view that release 0.3.0 created.
     Inherited,
-    /// The same for a view that may use [`Fallback::Forms`].
+    /// The same for a view that release 0.5.0 created with `ebla.lenient`.
     Lenient,
     /// They fill the first of these columns.
     Insert(&'a [Column]),
@@ -146,13 +145,10 @@ pub(crate) enum Purpose<'a> {
 pub(crate) fn bind(env: &Environment<'_>, query: &Query, purpose: Purpose<'_>) -> Result<Analysis<Planned>> {
     analyze(env, &|binder| {
         binder.admit(None, query)?;
-        binder.is_stored |= matches!(purpose, Purpose::Stored | Purpose::Inherited | Purpose::Lenient);
+        binder.is_stored = matches!(purpose, Purpose::Stored | Purpose::Inherited | Purpose::Lenient);
         binder.is_inherited = matches!(purpose, Purpose::Inherited);
-        if matches!(purpose, Purpose::Inherited | Purpose::Lenient) {
-            binder.fallback = Fallback::Forms;
-        }
+        binder.falls_back = matches!(purpose, Purpose::Inherited | Purpose::Lenient);
         let into = if let Purpose::Insert(columns) = purpose { Some(columns) } else { None };
-        binder.validates = into.is_some();
         let rows = binder.query_into(query, into)?;
         let mut planned = binder.finish(rows)?;
         planned.columns.iter_mut().for_each(|it| it.is_rectangular &= matches!(purpose, Purpose::Result));
@@ -176,38 +172,31 @@ type Bind<'a, T> = &'a dyn Fn(&mut Binder<'_>) -> Result<T>;
 
 /// Binds a whole statement with one binder.
 fn analyze<T>(env: &Environment<'_>, bind: Bind<'_, T>) -> Result<Analysis<T>> {
-    let is_stored = env.parameters.fallback > Fallback::Forms;
-    let analysis = match bind_hinted(env, bind, is_stored) {
-        Err(failure) if !is_stored && env.settings.is_on(LENIENT) => {
-            bind_hinted(env, bind, true).or(Err(failure))
-        }
-        analysis => analysis,
-    };
+    let analysis = bind_hinted(env, bind);
     // An interrupt may have failed an overload or a whole attempt. It must not decide a type.
     env.context.interrupt.check()?;
     analysis
 }
 
 /// A hint can suit the first use of its parameter and fail further out, as a float does in `round(n * $1, 2)`.
-/// Then floats count as `numeric`, and at last all hints are dropped.
-fn bind_hinted<T>(env: &Environment<'_>, bind: Bind<'_, T>, is_stored: bool) -> Result<Analysis<T>> {
-    let (hints, attempt) = (&env.parameters.hints, |hints| bind_as(env, bind, is_stored, hints));
-    match attempt(hints.clone()) {
-        Err(failure) if !hints.is_empty() => {
-            let exact = |kind: &Type| if *kind == Type::Double { Type::Numeric } else { kind.clone() };
-            let second = hints.contains(&Type::Double).then(|| hints.iter().map(exact).collect::<Vec<_>>());
-            second.into_iter().chain([Vec::new()]).find_map(|hints| attempt(hints).ok()).ok_or(failure)
-        }
-        analysis => analysis,
-    }
+/// Then floats count as `numeric`, and next all hints are dropped. At last the strings of a request count as `text`,
+/// for a use that implies no type, such as `to_json($1)`.
+fn bind_hinted<T>(env: &Environment<'_>, bind: Bind<'_, T>) -> Result<Analysis<T>> {
+    let Parameters { types, hints, sender, .. } = env.parameters;
+    bind_as(env, bind, hints.clone()).or_else(|failure| {
+        let replaced = |hints: &[Type], from: Type, to: Type| {
+            let replace = |kind: &Type| if *kind == from { to.clone() } else { kind.clone() };
+            hints.contains(&from).then(|| hints.iter().map(replace).collect::<Vec<_>>())
+        };
+        let exact = replaced(hints, Type::Double, Type::Numeric);
+        let dropped = (!hints.is_empty()).then(Vec::new);
+        let texts = replaced(if hints.is_empty() { types } else { hints }, Type::Unknown, Type::Text);
+        let others = [exact, dropped, texts.filter(|_| *sender != Sender::Driver)];
+        others.into_iter().flatten().find_map(|hints| bind_as(env, bind, hints).ok()).ok_or(failure)
+    })
 }
 
-fn bind_as<T>(
-    env: &Environment<'_>,
-    bind: Bind<'_, T>,
-    is_stored: bool,
-    hints: Vec<Type>,
-) -> Result<Analysis<T>> {
+fn bind_as<T>(env: &Environment<'_>, bind: Bind<'_, T>, hints: Vec<Type>) -> Result<Analysis<T>> {
     let typer = Typer { hints, ..Typer::new(Arc::clone(&env.context), env.parameters.types.clone()) };
     if let Some(style) = &env.parameters.literal_style {
         typer.literal_context.borrow_mut().style.clone_from(style);
@@ -222,11 +211,9 @@ fn bind_as<T>(
         mentioned: HashSet::new(),
         qualifiers: HashSet::new(),
         collated: HashSet::new(),
-        is_stored,
+        is_stored: false,
         is_inherited: false,
-        fallback: env.parameters.fallback,
-        is_mended: Cell::new(false),
-        validates: true,
+        falls_back: false,
         inputs: Inputs::new(),
         counts: Counts::default(),
         growth: Growth::default(),
@@ -236,8 +223,6 @@ fn bind_as<T>(
         origins: origins::Origins::default(),
     };
     let bound = bind(&mut binder)?;
-    // The session then reports the first failure.
-    refuse_if(binder.is_rerun() && !binder.is_mended.get(), "this value")?;
     Ok(Analysis { bound, volatility: typer.highest_volatility(), parameters: typer.parameters.take() })
 }
 
@@ -377,17 +362,13 @@ struct Binder<'a> {
     qualifiers: HashSet<String>,
     /// The columns of plans that have the collation "C" or "POSIX".
     collated: HashSet<datafusion::common::Column>,
-    /// Whether the text is a view's or a feed's. It may then use what release 0.3.0 accepted and PostgreSQL does not.
-    /// [`LENIENT`] grants the same to any statement.
+    /// Whether the text is that of a view, a feed, a constraint or a default. An earlier release may have stored it,
+    /// so it may use what release 0.3.0 accepted and PostgreSQL does not.
     is_stored: bool,
     /// Whether that release created the view.
     is_inherited: bool,
-    /// That of the text that is being bound.
-    fallback: Fallback,
-    /// Whether a fallback may avoid the failure of the first run.
-    is_mended: Cell<bool>,
-    /// Whether its values may be stored. No fallback then lets a cast pass an invalid value.
-    validates: bool,
+    /// Whether the view is inherited or lenient. What all other rules refuse may then have DataFusion's meaning.
+    falls_back: bool,
     /// Those of the view whose query is being bound.
     inputs: Inputs,
     counts: Counts,

@@ -59,7 +59,7 @@ impl Targets<'_> {
         if is_other_constant(expr) {
             // Release 0.3.0 took any constant as a value, as in `ORDER BY NULL`.
             let hint = "a constant here must be the number of a column: give an integer";
-            return if binder.falls_back() { Ok(None) } else { Err(bad_query("42601", hint)) };
+            return if binder.falls_back { Ok(None) } else { Err(bad_query("42601", hint)) };
         }
         let clauses = binder.clauses;
         if let Some(Ok(number)) = signed_number(expr).map(|digits| digits.parse::<i32>()) {

@@ -3,6 +3,7 @@
 use super::Binder;
 use super::nodes::{self, boolean};
 use crate::error::{Result, at_most, bad_query, refuse_if};
+use crate::expr::parameters::Sender;
 use crate::expr::trees::connect;
 use crate::expr::typed::Typed;
 use crate::governor::scratch;
@@ -54,7 +55,9 @@ impl Binder<'_> {
         match (left, right) {
             (Operand::Row(left), Operand::Row(right)) => self.compare_rows(left, symbol, right).map(boolean),
             (Operand::Value(left), Operand::Value(right))
-                if is_parameter && right.kind == Type::Integer && self.is_lenient() =>
+                if is_parameter
+                    && right.kind == Type::Integer
+                    && self.env.parameters.sender != Sender::Driver =>
             {
                 self.with_integer_parameter(*left, symbol, *right)
             }
@@ -62,22 +65,23 @@ impl Binder<'_> {
         }
     }
 
-    /// For JSON, such a parameter is an index of an array or, as in release 0.4.0, a key of an object.
+    /// For JSON, such a parameter is an index of an array or a key of an object. The plan suits all its values.
     fn with_integer_parameter(&mut self, left: Typed, symbol: &str, right: Typed) -> Result<Typed> {
-        let Some(Datum::Integer(number)) = right.value() else { return self.operator(left, symbol, right) };
+        let key = self.as_stored(right.clone(), &Type::Text)?;
         let by_path = match (symbol, &left.kind) {
             ("->", Type::Json | Type::Jsonb) => "#>",
             ("->>", Type::Json | Type::Jsonb) => "#>>",
             ("-", Type::Jsonb) => "#-",
             ("->" | "->>", Type::Text | Type::Map(..)) => {
                 let object = self.copy(&left)?;
-                let member = self.operator(object, symbol, nodes::text(&number.to_string()))?;
+                let member = self.operator(object, symbol, key)?;
                 return self.coalesce(vec![member, self.operator(left, symbol, right)?]);
             }
             _ => return self.operator(left, symbol, right),
         };
-        let path = Datum::List(vec![Datum::Text(number.to_string().into())]);
-        self.typer.call(by_path, vec![left, Typed::constant(path, with_dimensions(Type::Text, 1))?])
+        // Unlike `ARRAY[key]`, this is NULL for NULL.
+        let path = self.typer.call("string_to_array", vec![key, nodes::text(",")])?;
+        self.typer.call(by_path, vec![left, path])
     }
 
     pub(super) fn compare_rows(&mut self, left: Vec<Typed>, symbol: &str, right: Vec<Typed>) -> Result<Expr> {
@@ -240,8 +244,11 @@ impl Binder<'_> {
         }
         let dimensions = array.dimensions_as_array();
         let (element, value) = (call.arguments.remove(1).kind, call.arguments.remove(0));
-        let array =
-            self.lenient_cast(array, &with_dimensions(element.clone(), dimensions), Coercion::Explicit)?;
+        let array = self.cast_with_fallback(
+            array,
+            &with_dimensions(element.clone(), dimensions),
+            Coercion::Explicit,
+        )?;
         if let (("=", false) | ("<>", true), Some(Datum::List(items))) = ((symbol, is_all), array.value())
             && dimensions == 1
             && value.expr.any_column_refs()

@@ -1,6 +1,6 @@
 //! Whole queries: set operations, `VALUES` and `LIMIT`.
 
-use super::released_clauses::match_names;
+use super::extension_clauses::match_names;
 use super::scope::Scope;
 use super::{Binder, Item, Rows, filled, nodes};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
@@ -40,7 +40,7 @@ impl Binder<'_> {
                 SetExpr::Select(select) if !query.locks.is_empty() => {
                     binder.locking_query(query, select, order)?
                 }
-                SetExpr::Select(select) => binder.lenient_select(select, order)?,
+                SetExpr::Select(select) => binder.select_with_fallback(select, order)?,
                 SetExpr::Values(values) if order.is_empty() => binder.values(values, into)?,
                 SetExpr::Query(inner) if order.is_empty() => binder.query_into(inner, into)?,
                 // Parentheses do not make a subquery: the clauses of both levels belong together.
@@ -223,7 +223,8 @@ impl Binder<'_> {
 
     /// The keyword `DEFAULT`. It is NULL if the column has none, or gets its value later.
     pub(super) fn default_cell(&mut self, column: &Column) -> Result<Typed> {
-        self.defaults.get(&column.name).cloned().map_or_else(|| Ok(nodes::null()), |expr| self.expr(&expr))
+        let default = self.defaults.get(&column.name).cloned();
+        default.map_or_else(|| Ok(nodes::null()), |expr| self.stored_default(&expr, column))
     }
 
     fn table_of(&mut self, mut items: Vec<Item>, columns: Vec<Vec<Typed>>, height: usize) -> Result<Rows> {

@@ -6,7 +6,6 @@ use super::scope::{Allows, Range};
 use super::{Binder, nodes};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::expr::aggregates::{self, AggregateCall, Edge, Frame, Order, Window};
-use crate::expr::parameters::Fallback;
 use crate::expr::trees;
 use crate::expr::typed::Typed;
 use crate::parse::{Exclusion, folded};
@@ -63,12 +62,10 @@ impl Binder<'_> {
         list: &FunctionArgumentList,
     ) -> Result<Typed> {
         // Within a sum, literals had the type `integer` in release 0.3.0 too.
-        let outer = (self.is_inherited, self.fallback);
-        if name == "sum" {
-            (self.is_inherited, self.fallback) = (false, self.fallback.min(Fallback::Forms));
-        }
+        let was_inherited = self.is_inherited;
+        self.is_inherited &= name != "sum";
         let call = self.restricted(Allows::Windows, |binder| binder.call_parts(name, syntax, list));
-        (self.is_inherited, self.fallback) = outer;
+        self.is_inherited = was_inherited;
         let mut call = call?;
         let (is_window, allows) = (call.over.is_some(), self.level().allows);
         let is_nested =
@@ -82,10 +79,10 @@ impl Binder<'_> {
             Typed::new(grouping_udaf().call(inputs(&call).cloned().collect()), Type::Integer)
         } else {
             let gives_numbers = crate::expr::json_forms::gives_numbers(&call.name, &call.arguments);
-            call.arguments = self.lenient_arguments(&call.name, call.arguments);
+            call.arguments = self.arguments_with_fallback(&call.name, call.arguments);
             let bind = match (&*call.name, &call.arguments[..]) {
                 ("array_agg", [Typed { kind: Type::Array(_), .. }])
-                    if self.is_lenient() && !is_window && !call.is_distinct =>
+                    if self.falls_back && !is_window && !call.is_distinct =>
                 {
                     aggregates::bind_ragged
                 }

@@ -33,7 +33,7 @@ pub(crate) struct View {
     #[serde(default)]
     pub(crate) style: StoredStyle,
     pub(crate) created_us: Option<i64>,
-    /// Whether it may use the forms of release 0.3.0 that 0.4.0 cannot bind. It needs cluster version 5.
+    /// Whether release 0.5.0 created it with `ebla.lenient`. It may then use all forms of release 0.3.0.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_lenient: bool,
     #[serde(skip)]

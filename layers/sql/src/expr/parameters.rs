@@ -3,7 +3,7 @@
 pub(crate) use crate::parse::index_of;
 
 use super::text::{array, output, unquoted};
-use crate::error::{Invalid, Result, bad_query};
+use crate::error::{Result, bad_query};
 use crate::limits::INLINE_TEXT_BYTES;
 use crate::parse::Clauses;
 use datafusion::sql::sqlparser::ast::{Expr, Value};
@@ -27,22 +27,26 @@ pub(crate) struct Parameters {
     /// The settings when the statement was prepared. Its literals are read with them, and the values are not.
     pub(crate) literal_style: Option<Style>,
     pub(crate) clauses: Clauses,
-    pub(crate) fallback: Fallback,
+    pub(crate) sender: Sender,
 }
 
-/// How much it may use of what release 0.3.0 answered and 0.4.0 refused even with `ebla.lenient`.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Fallback {
-    /// For strict sessions, and for definitions that release 0.4.0 may bind.
+/// Who gives the values. The caller of a request cannot learn the types of its parameters, so more values must fit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) enum Sender {
+    /// A driver at the Postgres port, or a gateway that generates its statements.
     #[default]
-    Never,
-    /// Where PostgreSQL refuses its syntax, its types or its constants.
-    Forms,
-    /// It has failed on such a value, and runs again with the literals and functions of release 0.3.0.
-    Values(Invalid),
+    Driver,
+    /// A request over HTTP or gRPC.
+    Request,
+    /// One with a float among its values. JavaScript has no other fractions, so `%` and `mod` take floats.
+    RequestWithFloats,
 }
 
 impl Parameters {
+    pub(crate) fn has_floats(&self) -> bool {
+        self.sender == Sender::RequestWithFloats
+    }
+
     /// A value and its type. None while the statement is only described.
     pub(crate) fn value(&self, index: usize, context: &Context) -> Result<Option<(Datum<'static>, Type)>> {
         let Some((text, kind)) = self.values.get(index).zip(self.types.get(index)) else { return Ok(None) };

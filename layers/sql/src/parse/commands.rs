@@ -65,7 +65,7 @@ pub(super) fn parse(parser: &mut Parser<'_>, grammar: &Grammar) -> Result<Comman
     }
 }
 
-/// The statements that may also have the expressions of release 0.3.0.
+/// The statements that sqlparser's own dialect can read too, as it does for the views of earlier releases.
 pub(super) fn parse_common(parser: &mut Parser<'_>) -> Result<Command> {
     if is_next(parser, 0, "with|insert") {
         query_or_write(parser)

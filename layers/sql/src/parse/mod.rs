@@ -64,7 +64,7 @@ pub(crate) use statement::{ChannelRequest, Control, Grouping, Maintenance, Setti
 pub use statement::{Command, Statement};
 pub(crate) use types::{cast_type, is_lacking_type, no_type, rename_type, type_among, type_of, user_type};
 
-use crate::error::{Cause, Result, at_most, bad_query, sqlstate};
+use crate::error::{Result, at_most, bad_query};
 use crate::governor::memory;
 use crate::governor::memory::Charge;
 use crate::governor::threads::blocking_if;
@@ -100,12 +100,12 @@ pub fn parse(sql: &str) -> Result<Vec<Statement>, Error> {
 
 /// As [`parse`], with these long identifiers truncated.
 pub(crate) fn parse_truncating(sql: &str, names: &HashSet<String>) -> Result<Vec<Statement>, Error> {
-    Ok(blocking_if(sql.len() > INLINE_TEXT_BYTES, || parse_all(sql, START, names))?)
+    Ok(blocking_if(sql.len() > INLINE_TEXT_BYTES, || parse_all(sql, names))?)
 }
 
-fn parse_all(sql: &str, origin: Location, names: &HashSet<String>) -> Result<Vec<Statement>> {
+fn parse_all(sql: &str, names: &HashSet<String>) -> Result<Vec<Statement>> {
     at_most(sql.len(), STATEMENT_BYTES_MAX, "bytes")?;
-    let mut tokens = placed(lexer::tokenize(sql)?, origin);
+    let mut tokens = lexer::tokenize(sql)?;
     for token in tokens.iter_mut().filter(|token| long_name(token).is_some_and(|name| names.contains(&name)))
     {
         if let Token::Word(word) = &mut token.token {
@@ -203,73 +203,30 @@ fn parse_command(tokens: &[TokenWithSpan], clauses: &mut Clauses) -> Result<Comm
     Ok(command)
 }
 
-/// Parses the text of a view. A view of release 0.3.0 may use syntax that only sqlparser accepts.
+/// Parses the text of a view. A view of an earlier release may use syntax that only sqlparser accepts, such as `x'ff'`.
 pub(crate) fn parse_stored(sql: &str) -> Result<Option<Box<Query>>> {
     let mut statements = match parse(sql) {
-        Ok(statements) if !has_released_operator(sql) => statements,
-        _ => parse_released(sql, START)?,
+        Ok(statements) if !has_stored_operator(sql) => statements,
+        _ => parse_stored_syntax(sql)?,
     };
     let command = statements.pop().and_then(|statement| Arc::into_inner(statement.command));
     Ok(if let Some(Command::Query(query)) = command { Some(query) } else { None })
 }
 
-/// As [`parse`], but it also takes the syntax of release 0.3.0, such as `f(x)[1]` and `x'ff'`.
-pub(crate) fn parse_lenient(sql: &str) -> Result<Vec<Statement>, Error> {
-    let parsed = parse(sql);
-    if needs_released_grammar(sql, parsed.as_ref().err()) {
-        return blocking_if(true, || parse_each(sql)).or(parsed);
-    }
-    parsed
-}
-
-/// Chooses the grammar for each statement.
-fn parse_each(sql: &str) -> Result<Vec<Statement>> {
-    let ((ended, last), mut all) = (split(sql), Vec::new());
-    let (mut origin, mut passed) = (START, 0);
-    for text in ended.into_iter().chain(last) {
-        let offset = text.as_ptr().addr() - sql.as_ptr().addr();
-        (origin, passed) = (sql[passed..offset].chars().fold(origin, lexer::advanced), offset);
-        let mut parsed = parse_all(text, origin, &HashSet::new());
-        if needs_released_grammar(text, parsed.as_ref().err().map(|failure| &failure.error)) {
-            parsed = parse_released(text, origin).or(parsed);
-        }
-        all.extend(parsed?);
-    }
-    Ok(all)
-}
-
-fn needs_released_grammar(sql: &str, refusal: Option<&Error>) -> bool {
-    match refusal {
-        None => has_released_operator(sql),
-        // Other refusals are of clauses that sqlparser may misread.
-        Some(error) if error.reason() == ebla_client::Reason::SqlUnsupported => lexer::tokenize(sql).is_err(),
-        Some(error) => Cause::of(sqlstate(error)) == Cause::Syntax,
-    }
-}
-
-/// Gives the tokens of a text that begins at `origin` their places in the message.
-fn placed(mut tokens: Vec<TokenWithSpan>, origin: Location) -> Vec<TokenWithSpan> {
-    for place in tokens.iter_mut().flat_map(|token| [&mut token.span.start, &mut token.span.end]) {
-        place.column += if place.line == 1 { origin.column - 1 } else { 0 };
-        place.line += origin.line - 1;
-    }
-    tokens
-}
-
 /// PostgreSQL has none of these operators. Release 0.3.0 gave them another precedence, or split off their sign.
-fn has_released_operator(sql: &str) -> bool {
+fn has_stored_operator(sql: &str) -> bool {
     const OPERATORS: [&str; 3] = ["==", "<=>", "!=-"];
-    let is_released = |token: &TokenWithSpan| matches!(&token.token, Token::CustomBinaryOperator(symbol) if OPERATORS.contains(&symbol.as_str()));
+    let is_stored = |token: &TokenWithSpan| matches!(&token.token, Token::CustomBinaryOperator(symbol) if OPERATORS.contains(&symbol.as_str()));
     OPERATORS.iter().any(|symbol| sql.contains(symbol))
-        && lexer::tokenize(sql).is_ok_and(|tokens| tokens.iter().any(is_released))
+        && lexer::tokenize(sql).is_ok_and(|tokens| tokens.iter().any(is_stored))
 }
 
-fn parse_released(sql: &str, origin: Location) -> Result<Vec<Statement>> {
+fn parse_stored_syntax(sql: &str) -> Result<Vec<Statement>> {
     let tokens =
         Tokenizer::new(&PostgreSqlDialect {}, sql).tokenize_with_location().map_err(ParserError::from)?;
     let tokens: Vec<_> = tokens.into_iter().filter(|token| !is_blank(token)).flat_map(split_sign).collect();
     check_depth(&tokens)?;
-    statements(sql, &placed(tokens, origin), None, |tokens, _| {
+    statements(sql, &tokens, None, |tokens, _| {
         let parser = Parser::new(&PostgreSqlDialect {}).with_recursion_limit(RECURSION_MAX);
         let mut parser = parser.with_tokens_with_locations(tokens.to_vec());
         let command = commands::parse_common(&mut parser)?;
@@ -364,6 +321,7 @@ fn check_depth(tokens: &[TokenWithSpan]) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::sqlstate;
     use proptest::prelude::*;
     use proptest::sample::select;
 

@@ -5,7 +5,7 @@ use super::prepared::Prepared;
 use super::transaction::in_transaction;
 use crate::bind::write::Target;
 use crate::error::{Cause, Failure, Result, changed};
-use crate::expr::parameters::{Fallback, Parameters};
+use crate::expr::parameters::Parameters;
 use crate::parse::copy::{CopyOptions, scan};
 use crate::parse::definitions::Ddl;
 use crate::parse::{Command, Statement, table_name};
@@ -129,7 +129,6 @@ impl Session {
         if !matches!(ddl, Ddl::CreateAs(_)) {
             run.parameters = Parameters::default();
         }
-        run.parameters.fallback = Fallback::Never;
         let answer = definitions::run_ddl(&mut run, ddl.clone()).await?;
         let kept = self.keep(run, (Changes::default(), answer), locker).await;
         kept.map_err(|failure| match failure.error.reason() {

@@ -5,14 +5,14 @@ use super::prepared::Prepared;
 use crate::catalog::table::{Content, Table};
 use crate::error::{Cause, bad_query, sqlstate};
 use crate::expr::arrays::Row;
-use crate::expr::parameters::{from_json_forms, hint};
+use crate::expr::parameters::{Sender, from_json_forms, hint};
 use crate::parse::Statement;
 use crate::run::answer::Answer;
 use crate::run::read::Confinement;
 use crate::run::transaction::receipt::Receipt;
 use ebla_client::Error;
 use ebla_pgtypes::json::widened;
-use ebla_schema::Column;
+use ebla_schema::{Column, Type};
 use futures::future::BoxFuture;
 use std::sync::Arc;
 
@@ -69,6 +69,7 @@ impl Session {
         values: &mut Vec<Option<String>>,
         types: &[String],
     ) -> Result<Prepared, Error> {
+        self.current.parameters.sender = Sender::Request;
         if types.is_empty() {
             return self.prepare_for(statement, values).await;
         }
@@ -79,6 +80,15 @@ impl Session {
         }
         for (name, value) in types.iter().zip(values.iter()) {
             self.current.parameters.hints.push(hint(name, value.as_deref())?);
+        }
+        if self
+            .current
+            .parameters
+            .hints
+            .iter()
+            .any(|kind| matches!(kind.element(), Type::Real | Type::Double))
+        {
+            self.current.parameters.sender = Sender::RequestWithFloats;
         }
         let given = values.clone();
         let prepared = self.prepare_for(statement.clone(), values).await;

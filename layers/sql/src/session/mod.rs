@@ -34,14 +34,14 @@ pub use generated::TABLE_PARAMETER;
 
 use crate::catalog::long_names;
 use crate::catalog::settings::{
-    AT, BOUNDED, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT, LENIENT, PARTIAL, Settings, TIMEOUT,
+    AT, BOUNDED, FRESH, IDLE_TIMEOUT, IDLE_TRANSACTION_TIMEOUT, PARTIAL, Settings, TIMEOUT,
 };
 use crate::catalog::table::Table;
 use crate::error::{Failure, Result, bad_query, unsupported};
-use crate::expr::parameters::{Fallback, Parameters, are_plainly_valid};
+use crate::expr::parameters::{Parameters, are_plainly_valid};
 use crate::limits::{IDLE_LOCKS_TIMEOUT, INLINE_TEXT_BYTES};
 use crate::parse::definitions::Ddl;
-use crate::parse::{Command, Statement, parse_lenient, parse_truncating};
+use crate::parse::{Command, Statement, parse_truncating};
 use crate::run::Run;
 use crate::run::answer::Answer;
 use crate::run::caller::Status;
@@ -142,7 +142,6 @@ impl Session {
     ) -> Result<Answer, Error> {
         let request = request.unwrap_or_default();
         let activity = self.activity().cloned().inspect(|it| it.begin_request(&request.sql));
-        self.set(LENIENT, "on")?;
         let statement = self.parse_one(&request.sql).await?;
         if let Some(kind) = statement.command.needs_connection() {
             return Err(unsupported(format!("{kind} outside of the Postgres port")).into());
@@ -250,12 +249,6 @@ impl Session {
         self.state.caller.settings.setting(name).ok()
     }
 
-    /// Whether it accepts what only release 0.3.0 did.
-    #[must_use]
-    pub fn is_lenient(&self) -> bool {
-        self.state.settings().is_on(LENIENT)
-    }
-
     /// The settings that drivers track, if they have changed since the last call.
     pub fn changed_settings(&mut self) -> Vec<(&'static str, String)> {
         self.state.caller.settings.set_standby(self.engine.feeds.is_standby());
@@ -287,7 +280,7 @@ impl Session {
     pub async fn parse(&self, sql: &str) -> Result<Vec<Statement>, Error> {
         let statements = self.parse_truncating(sql, HashSet::new()).await?;
         let long: HashSet<_> = statements.iter().flat_map(|it| &it.long_names).cloned().collect();
-        if long.is_empty() || self.is_lenient() {
+        if long.is_empty() {
             return Ok(statements);
         }
         drop(statements);
@@ -296,14 +289,11 @@ impl Session {
     }
 
     async fn parse_truncating(&self, sql: &str, names: HashSet<String>) -> Result<Vec<Statement>, Error> {
-        let is_lenient = self.is_lenient();
-        let parse =
-            move |sql: &str| if is_lenient { parse_lenient(sql) } else { parse_truncating(sql, &names) };
         if sql.len() <= INLINE_TEXT_BYTES {
-            return parse(sql);
+            return parse_truncating(sql, &names);
         }
         let sql = sql.to_owned();
-        Ok(self.govern(async move { parse(&sql).map_err(Failure::from) }.boxed()).await?)
+        Ok(self.govern(async move { parse_truncating(&sql, &names).map_err(Failure::from) }.boxed()).await?)
     }
 
     /// Finds the types of a statement's columns, and of the parameters that `types` leaves open.
@@ -403,10 +393,6 @@ impl Session {
             .filter(|at| *at > 0)
             .or(self.state.snapshot().and_then(|snapshot| snapshot.ts()).map(|ts| ts.0))
             .unwrap_or(0);
-        let mut parameters = self.current.parameters.clone();
-        if settings.is_on(LENIENT) {
-            parameters.fallback = parameters.fallback.max(Fallback::Forms);
-        }
         let uncommitted = Arc::clone(self.state.changes());
         let summary = v1::QuerySummary { ts, ..Default::default() }.into();
         let read_set = self.state.transaction.as_ref().map(|open| Arc::clone(&open.reads));
@@ -423,7 +409,7 @@ impl Session {
         Run {
             ago_ms: self.current.ago_ms,
             caller: Some(self.state.caller.clone()),
-            parameters,
+            parameters: self.current.parameters.clone(),
             snapshot: self.state.snapshot().cloned(),
             ..Run::of(&self.engine, Arc::new(reading))
         }

@@ -1,11 +1,9 @@
 //! The types of a statement's parameters and columns, before it runs.
 
-use super::Session;
 use super::names::Resolved;
 use crate::bind::Purpose;
-use crate::catalog::settings::LENIENT;
 use crate::error::{Result, failed, unsupported};
-use crate::expr::parameters::{Fallback, Parameters};
+use crate::expr::parameters::{Parameters, Sender};
 use crate::parse::definitions::Ddl;
 use crate::parse::{Command, Setting, Statement};
 use crate::run::Run;
@@ -32,6 +30,7 @@ pub struct Prepared {
     pub(crate) lookup: Option<Arc<Lookup>>,
     /// The settings with which it was described.
     pub(crate) style: Option<Style>,
+    pub(crate) sender: Sender,
 }
 
 impl Prepared {
@@ -47,6 +46,7 @@ impl Prepared {
             resolved: None,
             lookup: None,
             style: None,
+            sender: Sender::Driver,
         })
     }
 
@@ -68,26 +68,12 @@ impl Prepared {
             values: values.into(),
             literal_style: self.style.clone(),
             clauses: self.statement.clauses.clone(),
-            fallback: Fallback::Never,
+            sender: self.sender,
         }
     }
 
     /// A driver decodes rows by the types that it was told. Drivers know this message or routine, and prepare again.
-    pub(crate) fn check_columns(&self, mut answer: Answer, session: &Session) -> Result<Answer> {
-        // An `integer` that a lenient statement has widened keeps its described type. Its text has all digits.
-        let is_widened = |told: &Column, found: &Column| {
-            matches!(
-                (told.kind.element(), found.kind.element()),
-                (Type::Smallint | Type::Integer, Type::Integer | Type::Bigint)
-            )
-        };
-        if session.current.parameters.fallback > Fallback::Forms {
-            for (told, found) in self.columns.iter().zip(Arc::make_mut(&mut answer.columns)) {
-                if is_widened(told, found) {
-                    found.clone_from(told);
-                }
-            }
-        }
+    pub(crate) fn check_columns(&self, answer: Answer) -> Result<Answer> {
         let oid = ebla_pgtypes::types::column_oid;
         if self.columns.is_empty() || self.columns.iter().map(oid).eq(answer.columns.iter().map(oid)) {
             return Ok(answer);
@@ -104,14 +90,9 @@ impl Prepared {
         run.only_describes = true;
         types.resize(types.len().max(statement.parameter_count()?), None);
         let types = types.iter().map(|kind| kind.as_ref().map_or(Type::Unknown, base)).collect();
-        let Parameters { hints, fallback, .. } = std::mem::take(&mut run.parameters);
-        run.parameters = Parameters {
-            types,
-            hints,
-            fallback,
-            clauses: statement.clauses.clone(),
-            ..Parameters::default()
-        };
+        let Parameters { hints, sender, .. } = std::mem::take(&mut run.parameters);
+        run.parameters =
+            Parameters { types, hints, sender, clauses: statement.clauses.clone(), ..Parameters::default() };
         let columns = match statement.command() {
             Command::Query(query) | Command::Declare(_, query) => {
                 run.describe(query, Purpose::Result).await?.columns
@@ -135,7 +116,7 @@ impl Prepared {
             Command::UnsupportedForm(what) => return Err(unsupported(what)),
             _ => Vec::new(),
         };
-        let takes_json = run.reading.settings.is_on(LENIENT) || run.tables().any(|table| table.has_lists());
+        let takes_json = sender != Sender::Driver || run.tables().any(|table| table.has_lists());
         let described = |kind: &Type| match kind {
             Type::Unknown => Type::Text,
             // Its value decides the dimensions.
@@ -154,6 +135,7 @@ impl Prepared {
             columns: columns.into(),
             statement,
             style: Some(run.reading.settings.style().clone()),
+            sender,
         })
     }
 }

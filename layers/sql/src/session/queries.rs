@@ -5,25 +5,19 @@ use super::prepared::{Prepared, plan_column};
 use crate::bind::write::Kind;
 use crate::bind::{Planned, Purpose};
 use crate::error::Result;
-use crate::expr::trees::{any_node, contains, has_expr, runs_effects};
-use crate::governor::memory;
-use crate::governor::memory::Charge;
-use crate::limits::{FAST_ROWS_MAX, HELD_BACK_BYTES, HELD_BACK_TIME};
+use crate::expr::trees::runs_effects;
+use crate::limits::FAST_ROWS_MAX;
 use crate::parse::{Command, writes};
 use crate::run::Run;
 use crate::run::answer::Answer;
 use crate::run::transaction::locks::Locker;
-use datafusion::arrow::array::RecordBatch;
-use datafusion::common::ScalarValue;
 use datafusion::execution::SendableRecordBatchStream;
-use datafusion::logical_expr::Expr;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::sql::sqlparser::ast::Query;
 use ebla_pgtypes::Volatility;
 use ebla_schema::Datum;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::sync::Arc;
-use tokio::time::{Instant, timeout_at};
 
 impl Session {
     /// A query that chooses its own timestamp starts again if a table is rewritten before its first row.
@@ -51,21 +45,18 @@ impl Session {
             // Constants need no optimizer.
             None if let Some(rows) = planned.constant_rows() => Answer::of("SELECT", planned.columns, rows),
             None if planned.volatility == Volatility::Volatile && runs_effects(&planned.plan) => {
-                return prepared.check_columns(Box::pin(with_effects(run, planned, command)).await?, self);
+                return prepared.check_columns(Box::pin(with_effects(run, planned, command)).await?);
             }
             None => {
-                let may_fall_back = self.may_fall_back() && matches!(command, Command::Query(_));
-                let may_overflow =
-                    may_fall_back && any_node(&planned.plan, |node| has_expr(node, scales_integer));
                 let mut batches = run.stream(planned.plan).await?;
                 let is_repeatable = planned.volatility != Volatility::Volatile && self.may_restart(command);
-                if may_fall_back || is_repeatable && run.tables().next().is_some() {
-                    batches = held_back(batches, if may_overflow { HELD_BACK_BYTES } else { 0 }).await?;
+                if is_repeatable && run.tables().next().is_some() {
+                    batches = held_back(batches).await?;
                 }
                 Answer::streaming(planned.columns, batches)
             }
         };
-        prepared.check_columns(answer.with_context(run.context()).with_statistics(&run.reading), self)
+        prepared.check_columns(answer.with_context(run.context()).with_statistics(&run.reading))
     }
 
     pub(super) async fn explain(&self, query: &Query, analyzes: bool, locker: &Locker) -> Result<Answer> {
@@ -96,32 +87,10 @@ fn explained(run: &Run, text: &str) -> Answer {
     Answer::of("EXPLAIN", [plan_column()], lines).with_statistics(&run.reading)
 }
 
-/// Whether it has a sum, a difference or a product with a literal that was a `bigint` in release 0.3.0.
-fn scales_integer(expr: &Expr) -> bool {
-    contains(expr, |part| {
-        let Expr::ScalarFunction(call) = part else { return false };
-        matches!(call.name(), "add" | "subtract" | "multiply")
-            && call.args.iter().any(|it| matches!(it, Expr::Literal(ScalarValue::Int32(_), _)))
-    })
-}
-
-/// Reads the first batch, and more within `bytes`. After an error among them, the query can still run again.
-async fn held_back(batches: SendableRecordBatchStream, bytes: usize) -> Result<SendableRecordBatchStream> {
+/// Reads the first batch. After an error in it, the query can still run again.
+async fn held_back(batches: SendableRecordBatchStream) -> Result<SendableRecordBatchStream> {
     let (schema, mut rest) = (batches.schema(), batches.fuse());
-    let size = |batch: &RecordBatch| size_of_val(batch) + batch.get_array_memory_size();
-    let mut first = Vec::from_iter(rest.try_next().await?);
-    let (mut charge, deadline) = (Charge::to(&memory()), Instant::now() + HELD_BACK_TIME);
-    while let Some(held) = first.last().map(|last| charge.bytes() + size(last))
-        && held <= bytes
-        && charge.resize(held).is_ok()
-        && let Ok(Some(batch)) = timeout_at(deadline, rest.next()).await
-    {
-        first.push(batch?);
-    }
-    let first = stream::iter(first).map(move |batch| {
-        _ = charge.resize(charge.bytes().saturating_sub(size(&batch)));
-        Ok(batch)
-    });
+    let first = stream::iter(rest.try_next().await?.map(Ok));
     Ok(Box::pin(RecordBatchStreamAdapter::new(schema, first.chain(rest))))
 }
 

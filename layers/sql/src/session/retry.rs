@@ -5,8 +5,7 @@
 use super::Session;
 use super::prepared::Prepared;
 use crate::catalog::settings::PARTIAL;
-use crate::error::{Cause, Failure, Invalid, Result};
-use crate::expr::parameters::Fallback;
+use crate::error::{Cause, Failure, Result};
 use crate::governor::scratch;
 use crate::limits::{DEFINITION_RETRIES, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
 use crate::parse::Command;
@@ -14,7 +13,7 @@ use crate::run::answer::Answer;
 use crate::run::fast_path::gives_up;
 use crate::run::statement::Idle;
 use crate::run::transaction::locks::Start;
-use ebla_client::{Hlc, Reason};
+use ebla_client::Hlc;
 use futures::FutureExt as _;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -29,8 +28,6 @@ enum Retry {
     Altered,
     /// A definition has overtaken a query or another definition.
     Overtaken,
-    /// A lenient statement has failed on a value that release 0.3.0 may have taken.
-    Fallback(Invalid),
 }
 
 #[derive(PartialEq, Debug)]
@@ -69,10 +66,9 @@ impl Attempt {
                 self.pause = (2 * self.pause).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
                 Next::Pause(self.pause)
             }
-            Retry::Fallback(_) if self.is_fast => Next::Plan,
             // From the second time on its locks keep the next table lock out, so that it does not starve.
             Retry::Altered if std::mem::replace(&mut self.was_altered, true) => Next::Repeat,
-            Retry::Deadlock | Retry::Altered | Retry::Fallback(_) => Next::Restart,
+            Retry::Deadlock | Retry::Altered => Next::Restart,
             Retry::Overtaken => {
                 self.overtaken += 1;
                 if self.overtaken > DEFINITION_RETRIES { Next::GiveUp } else { Next::Repeat }
@@ -89,7 +85,6 @@ impl Session {
             || !matches!(command, Command::Write(_) | Command::CopyFrom { .. });
         self.current.attempt =
             Attempt { locks, is_fast: self.current.fast_path.is_some(), ..Attempt::default() };
-        let mut refusal = None;
         let can_restart =
             command.query().is_some() || matches!(command, Command::Write(_) | Command::Compound(_));
         let answer = loop {
@@ -98,16 +93,7 @@ impl Session {
                 Ok(answer) => break Ok(answer),
                 Err(failure) => failure,
             };
-            let Some(reason) = self.reason_to_retry(command, &failure).await else {
-                // What both releases refuse has PostgreSQL's error.
-                let is_refused = failure.is(Cause::InvalidValue)
-                    || matches!(failure.error.reason(), Reason::BadQuery | Reason::SqlUnsupported);
-                break Err(refusal.filter(|_| is_refused).unwrap_or(failure));
-            };
-            if let Retry::Fallback(invalid) = reason {
-                self.current.parameters.fallback = Fallback::Values(invalid);
-                refusal = Some(failure.clone());
-            }
+            let Some(reason) = self.reason_to_retry(command, &failure).await else { break Err(failure) };
             match self.current.attempt.advance(reason) {
                 Next::Repeat => {}
                 Next::Pause(pause) => tokio::time::sleep(pause.mul_f64(rand::random())).await,
@@ -130,14 +116,6 @@ impl Session {
         answer
     }
 
-    pub(super) fn may_fall_back(&self) -> bool {
-        let progress = self.current.progress;
-        self.is_lenient()
-            && self.current.parameters.fallback <= Fallback::Forms
-            && progress.changed + progress.unknown == 0
-            && !self.state.caller.backend.has_acted()
-    }
-
     async fn reason_to_retry(&self, command: &Command, failure: &Failure) -> Option<Retry> {
         let is_alone = self.state.transaction.is_none();
         let is_atomic = is_alone && !self.state.settings().is_on(PARTIAL);
@@ -151,9 +129,6 @@ impl Session {
             (Command::Define(_), Cause::Conflict) => is_alone.then_some(Retry::Overtaken),
             (_, Cause::Conflict | Cause::SnapshotTooOld) => {
                 self.may_restart(command).then_some(Retry::Overtaken)
-            }
-            (Command::Query(_) | Command::Write(_), Cause::InvalidValue) => {
-                Invalid::of(&failure.error).filter(|_| self.may_fall_back()).map(Retry::Fallback)
             }
             (_, Cause::NeedsLocks) => Some(Retry::Conflict),
             (_, Cause::Altered) => Some(Retry::Altered),

@@ -41,7 +41,7 @@ impl Session {
         run.check_writable()?;
         let parts = run.bind_parts(compound).await?;
         let (changes, answer) = run_parts(&mut run, &parts).await?;
-        let answer = prepared.check_columns(answer, self)?.with_context(run.context());
+        let answer = prepared.check_columns(answer)?.with_context(run.context());
         self.keep(run, (changes, answer), locker).await
     }
 
@@ -70,7 +70,7 @@ impl Session {
             return Err(retry(Cause::Altered));
         }
         let (changes, answer) = written?;
-        let answer = prepared.check_columns(answer, self)?.with_context(run.context());
+        let answer = prepared.check_columns(answer)?.with_context(run.context());
         self.keep(run, (changes, answer), locker).await
     }
 

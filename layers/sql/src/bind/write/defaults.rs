@@ -9,7 +9,7 @@ use crate::bind::{Analysis, Binder, Environment, Item, Planned, Rows, analyze};
 use crate::catalog::rules::expressions::{parse_default, sequence_of};
 use crate::catalog::table::Table;
 use crate::error::Result;
-use crate::expr::parameters::Fallback;
+use crate::expr::typed::Typed;
 use crate::parse::walk::has_expression;
 use crate::parse::{is_default, unqualified, writes};
 use datafusion::sql::sqlparser::ast::Expr;
@@ -108,10 +108,7 @@ pub(crate) fn bind(
     given: &[Column],
     needed: &[Needed<'_>],
 ) -> Result<Analysis<Assigned>> {
-    analyze(env, &|binder| {
-        binder.fallback = binder.fallback.min(Fallback::Forms);
-        binder.with_defaults(given.to_vec(), needed)
-    })
+    analyze(env, &|binder| binder.with_defaults(given.to_vec(), needed))
 }
 
 impl Binder<'_> {
@@ -123,8 +120,17 @@ impl Binder<'_> {
     }
 
     pub(super) fn default_value(&mut self, default: &Needed<'_>) -> Result<Item> {
-        let value = self.nested(Scope::default(), |binder| binder.expr(&parse_default(default.text)?))?;
-        Ok(Item { name: default.column.name.clone(), value: self.assign(value, default.column)? })
+        let expr = parse_default(default.text)?;
+        let value = self.nested(Scope::default(), |binder| binder.stored_default(&expr, default.column))?;
+        Ok(Item { name: default.column.name.clone(), value })
+    }
+
+    /// The value of a default for its column. An earlier release may have accepted its text.
+    pub(in crate::bind) fn stored_default(&mut self, expr: &Expr, column: &Column) -> Result<Typed> {
+        let was_stored = std::mem::replace(&mut self.is_stored, true);
+        let value = self.expr(expr).and_then(|value| self.assign(value, column));
+        self.is_stored = was_stored;
+        value
     }
 
     /// Binds the defaults that are not inline.

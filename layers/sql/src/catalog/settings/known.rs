@@ -2,7 +2,7 @@
 
 use super::{
     AT, BOUNDED, BYTEA_OUTPUT, DEFERRABLE, FAST_PATH, FLOAT_DIGITS, FRESH, IDLE_TIMEOUT,
-    IDLE_TRANSACTION_TIMEOUT, INDEX_SCAN, ISOLATION, LENIENT, LOCK_TIMEOUT, PARTIAL, PUSHDOWN, READ_ONLY,
+    IDLE_TRANSACTION_TIMEOUT, INDEX_SCAN, ISOLATION, LOCK_TIMEOUT, PARTIAL, PUSHDOWN, READ_ONLY,
     ROW_SECURITY, SEARCH_PATH, TIMEOUT, numbers,
 };
 use crate::limits::TIMEOUT_DEFAULT;
@@ -39,7 +39,6 @@ pub(super) const KNOWN: &[Setting] = &[
     (BOUNDED, "off", Kind::Switch),
     (FAST_PATH, "on", Kind::Switch),
     (FRESH, "off", Kind::Switch),
-    (LENIENT, "off", Kind::Switch),
     (PARTIAL, "off", Kind::Switch),
     (PUSHDOWN, "on", Kind::Switch),
     (INDEX_SCAN, "on", Kind::Switch),
@@ -134,19 +133,6 @@ pub(crate) fn known(name: &str) -> Option<Setting> {
     KNOWN.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name)).copied()
 }
 
-/// Whether release 0.3.0 accepted this assignment, and gave it no effect.
-pub(super) fn was_ignored(name: &str, value: &str) -> bool {
-    match known(name) {
-        Some((
-            "client_min_messages" | "jit" | FLOAT_DIGITS | IDLE_TRANSACTION_TIMEOUT | LOCK_TIMEOUT,
-            ..,
-        )) => true,
-        Some(("DateStyle", ..)) => value.to_ascii_lowercase().starts_with("iso"),
-        Some((_, default, Kind::ReadOnly)) => value.eq_ignore_ascii_case(default),
-        _ => false,
-    }
-}
-
 fn is_among(names: &str, name: &str) -> bool {
     !name.contains('.') && names.split_ascii_whitespace().any(|other| other.eq_ignore_ascii_case(name))
 }
@@ -172,6 +158,9 @@ pub(super) fn custom(name: &str) -> Result<String> {
         part.starts_with(is_letter) && part.chars().all(|c| is_letter(c) || c.is_ascii_digit() || c == '$')
     };
     let name = name.to_ascii_lowercase();
+    if name == "ebla.lenient" {
+        return Err(Error::new("42704", "ebla.lenient is gone: remove it, and write PostgreSQL's SQL"));
+    }
     if name.starts_with("ebla.") || !name.split('.').all(is_identifier) {
         let hint =
             format!("\"{name:.100}\" cannot name a setting: see SHOW ALL, or use a name such as app.x");

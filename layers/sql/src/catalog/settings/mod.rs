@@ -31,8 +31,6 @@ pub(crate) const PUSHDOWN: &str = "ebla.pushdown";
 pub(crate) const FAST_PATH: &str = "ebla.fast_path";
 pub(crate) const FRESH: &str = "ebla.fresh";
 pub(crate) const BOUNDED: &str = "ebla.bounded";
-/// Accepts the casts and overloads of release 0.3.0 in a statement that PostgreSQL rejects.
-pub(crate) const LENIENT: &str = "ebla.lenient";
 pub(crate) const INDEX_SCAN: &str = "enable_indexscan";
 /// `pg_dump` turns it off, to get an error instead of incomplete rows.
 pub(crate) const ROW_SECURITY: &str = "row_security";

@@ -1,7 +1,7 @@
 //! How long the value of a setting lasts: for the connection, the session or the transaction.
 
-use super::known::{known, was_ignored};
-use super::{DEFERRABLE, Home, ISOLATION, LENIENT, READ_ONLY, Settings};
+use super::known::known;
+use super::{DEFERRABLE, Home, ISOLATION, READ_ONLY, Settings};
 use ebla_pgtypes::objects::names::truncated;
 use ebla_pgtypes::session::{IN_HOT_STANDBY, Login, Session};
 use ebla_pgtypes::{Error, Result};
@@ -198,13 +198,7 @@ impl Session for Shared {
     fn set(&self, name: &str, value: Option<&str>, is_local: bool) -> Result<()> {
         let mut scopes = self.scopes();
         let (current, value) = (&scopes.open.current, value.unwrap_or_else(|| scopes.initial.value(name)));
-        let changed = match current.with(name, value) {
-            Err(_) if current.is_on(LENIENT) && was_ignored(name, value) => return Ok(()),
-            Err(_) if current.is_on(LENIENT) && value.eq_ignore_ascii_case("default") => {
-                current.with(name, scopes.initial.value(name))?
-            }
-            changed => changed?,
-        };
+        let changed = current.with(name, value)?;
         scopes.check_modes(&changed)?;
         if known(name).is_none() && scopes.initial.get(name).is_err() {
             scopes.initial = scopes.initial.with(name, "")?;

@@ -25,8 +25,8 @@ impl Typer {
         self.scalar(self.bind(name, arguments, &[])?)
     }
 
-    /// The operator `%` of release 0.3.0, which also takes floats. JSON shows their remainder as a number.
-    pub(crate) fn lenient_remainder(&self, operands: [Typed; 2]) -> Result<Typed> {
+    /// The operator `%` in a request with floats, which it also takes. JSON shows their remainder as a number.
+    pub(crate) fn float_remainder(&self, operands: [Typed; 2]) -> Result<Typed> {
         if !operands.iter().any(Typed::is_float) {
             return self.call("%", operands.into());
         }

@@ -63,7 +63,6 @@ pub(crate) struct Mark {
 struct Marks {
     last: u64,
     of_statement: Mark,
-    has_acted: bool,
     /// The advisory locks that the transaction has taken since this one are yet to be released.
     undone: Option<u64>,
 }
@@ -127,7 +126,6 @@ impl Backend {
     pub(crate) async fn begin_statement(&self) {
         let mark = self.mark();
         self.marks().of_statement = mark;
-        self.marks().has_acted = false;
         self.advisory.lock().await.of_statement.clear();
         self.drawn.lock().await.begin_statement();
     }
@@ -138,11 +136,6 @@ impl Backend {
         lock(&self.channels.pending).truncate(start.notifications);
         self.advisory.lock().await.rewind(start.number).await;
         self.drawn.lock().await.rewind();
-    }
-
-    /// Whether the statement has had an effect other than drawing values.
-    pub(crate) fn has_acted(&self) -> bool {
-        self.marks().has_acted
     }
 
     pub(crate) fn has_connection(&self) -> bool {
@@ -163,18 +156,19 @@ pub(crate) struct Actor {
 
 impl Actor {
     async fn run(&self, effect: Effect) -> Result<Value> {
-        let can_repeat =
-            matches!(effect, Effect::NextValue(_) | Effect::CurrentValue(_) | Effect::Blockers(_));
-        let needs_connection = !can_repeat
-            && !matches!(
-                effect,
-                Effect::SetValue(..) | Effect::Signal { .. } | Effect::ResetStatements { .. }
-            );
+        let needs_connection = !matches!(
+            effect,
+            Effect::NextValue(_)
+                | Effect::CurrentValue(_)
+                | Effect::Blockers(_)
+                | Effect::SetValue(..)
+                | Effect::Signal { .. }
+                | Effect::ResetStatements { .. }
+        );
         refuse_if(
             needs_connection && !self.backend.has_connection(),
             "this function outside of the Postgres port",
         )?;
-        self.backend.marks().has_acted |= !can_repeat;
         let nothing = |()| Datum::Text("".into());
         match effect {
             Effect::NextValue(name) => self.draw(&name, 1, None).await.map(Datum::Integer),

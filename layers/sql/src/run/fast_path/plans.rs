@@ -7,10 +7,9 @@ use super::{FastPath, gives_up, require};
 use crate::bind::write::defaults::ColumnDefault;
 use crate::bind::write::{Kind, Write};
 use crate::bind::{Analysis, Environment, Planned};
-use crate::catalog::settings::LENIENT;
 use crate::catalog::table::Table;
 use crate::error::Result;
-use crate::expr::parameters::{Parameters, index_of};
+use crate::expr::parameters::{Parameters, Sender, index_of};
 use crate::expr::typed::routine::Routine;
 use crate::expr::typed::{Typed, Typer};
 use crate::governor::sizes;
@@ -46,6 +45,7 @@ struct Entry<T, B> {
     tables: Vec<Arc<Table>>,
     types: Vec<Type>,
     hints: Vec<Type>,
+    sender: Sender,
     style: Style,
     /// It holds no rows, no client and no value of a parameter. None if the statement needs a custom plan.
     generic: Option<Analysis<B>>,
@@ -85,16 +85,17 @@ pub(crate) fn bind<T: Visit + Hash + PartialEq + Clone + Send + Sync + 'static, 
         return bind(&run.environment());
     };
     let (types, hints, style) = (&run.parameters.types, &run.parameters.hints, reading.settings.style());
+    let sender = run.parameters.sender;
     let (hash, known) = {
         let all = &engine.plans.0.read().unwrap_or_else(PoisonError::into_inner).by_hash;
         let kinds: Vec<_> = types.iter().chain(hints).map(discriminant).collect();
         // A statement that is only described has no values, and takes no locks.
-        let hash = all.hasher().hash_one((tree, kinds, run.locker.is_some()));
+        let hash = all.hasher().hash_one((tree, kinds, sender, run.locker.is_some()));
         (hash, all.get(&hash).cloned())
     };
     if let Some(entry) = known.and_then(|it| it.downcast::<Entry<T, B>>().ok())
         && entry.tables.iter().map(Arc::as_ptr).eq(tables.iter().map(|it| Arc::as_ptr(&it.table)))
-        && (&entry.tree, &entry.types, &entry.hints) == (tree, types, hints)
+        && (&entry.tree, &entry.types, &entry.hints, entry.sender) == (tree, types, hints, sender)
     {
         let generic = entry.generic.as_ref().filter(|_| entry.style == *style);
         // The binder decides what the failure of a constant means.
@@ -109,7 +110,7 @@ pub(crate) fn bind<T: Visit + Hash + PartialEq + Clone + Send + Sync + 'static, 
     crate::governor::checkpoint()?;
     let (types, hints, style) = (types.clone(), hints.clone(), style.clone());
     let tables = tables.iter().map(|it| Arc::clone(&it.table)).collect();
-    let mut entry = Entry { tree: tree.clone(), tables, types, hints, style, generic };
+    let mut entry = Entry { tree: tree.clone(), tables, types, hints, sender, style, generic };
     engine.plans.insert(hash, entry.bytes(), Arc::new(entry));
     Ok(custom)
 }
@@ -126,7 +127,6 @@ fn is_reusable(run: &Run, tree: &impl Visit) -> bool {
         && run.listed.is_none()
         && run.reading.fast_path.as_ref().is_some_and(|path| path.views.is_empty())
         && !has_expression(tree, is_subquery)
-        && !settings.is_on(LENIENT)
 }
 
 impl Plans {

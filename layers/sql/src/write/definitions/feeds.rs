@@ -1,7 +1,7 @@
 //! `CREATE` of indexes and materialized views.
 
 use super::tables::has_fifth_version;
-use super::views::{allow_fallback, check_text, rename_columns};
+use super::views::{check_text, rename_columns};
 use super::{free_name, is_finalized, is_taken};
 use crate::bind::Purpose;
 use crate::catalog::derived::index::Index;
@@ -115,7 +115,6 @@ pub(super) async fn redefine(run: &mut Run, mut feed: Feed, index: &Index) -> Re
 
 pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()> {
     refuse_if(create.or_replace || create.temporary, "OR REPLACE or TEMPORARY for a materialized view")?;
-    let is_lenient = Box::pin(allow_fallback(run)).await?;
     let planned = run.describe(&create.query, Purpose::Result).await?;
     let mut view = Materialized {
         sql: create.query.to_string(),
@@ -123,7 +122,7 @@ pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()>
         sources: Some(Vec::new()),
         stamp: None,
         checks_text: true,
-        is_lenient,
+        is_lenient: false,
         style: StoredStyle::of(&run.reading.settings),
     };
     check_text(&view.as_view(), &create)?;

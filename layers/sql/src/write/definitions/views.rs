@@ -3,11 +3,10 @@
 use super::{check_distinct, exists, invalid, is_finalized, is_taken};
 use crate::bind::Purpose;
 use crate::catalog::derived::materialized::Materialized;
-use crate::catalog::settings::{LENIENT, StoredStyle};
+use crate::catalog::settings::StoredStyle;
 use crate::catalog::table::{Table, feed_settings};
 use crate::catalog::view::{Inputs, View};
 use crate::error::{Result, bad_query, refuse_if, unsupported};
-use crate::expr::parameters::Fallback;
 use crate::parse::{folded, table_name};
 use crate::run::{Relation, Run};
 use crate::write::locking::is_denied;
@@ -95,13 +94,6 @@ fn check_clauses(create: &CreateView) -> Result<()> {
     Err(bad_query("22023", format!("a view has no option {option}: remove it")))
 }
 
-/// Lets the view of a lenient session fall back, once no worker of release 0.4.0 can read it. Tells whether it may.
-pub(super) async fn allow_fallback(run: &mut Run) -> Result<bool> {
-    let is_allowed = run.reading.settings.is_on(LENIENT) && super::tables::has_fifth_version(run).await?;
-    run.parameters.fallback = if is_allowed { Fallback::Forms } else { Fallback::Never };
-    Ok(is_allowed)
-}
-
 pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
     check_clauses(&create)?;
     let (name, sql) = (table_name(&create.name)?, create.query.to_string());
@@ -114,7 +106,6 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
         }
         return if create.if_not_exists { Ok(()) } else { Err(exists(&name)) };
     }
-    view.is_lenient = Box::pin(allow_fallback(run)).await?;
     let planned = run.describe(&create.query, Purpose::Result).await?;
     refuse_if(!planned.locking.is_empty(), "a FOR clause in a view")?;
     refuse_if(run.tables().any(|table| table.is_temporary()), "a view of a temporary table")?;

@@ -1,4 +1,4 @@
-//! The clauses of DataFusion's SQL that PostgreSQL lacks, and that release 0.3.0 accepted.
+//! The clauses of DataFusion's SQL that PostgreSQL lacks.
 
 use super::from::Input;
 use super::scope::{Allows, Scope, find, no_column, seen};
@@ -28,8 +28,8 @@ pub(super) fn match_names([left, right]: &mut [Rows; 2]) -> Result<()> {
 }
 
 impl Binder<'_> {
-    /// A `SELECT` with its order. An expression in that order could also read the result columns.
-    pub(super) fn lenient_select(&mut self, select: &Select, order: &[OrderByExpr]) -> Result<Rows> {
+    /// A `SELECT` with its order. In a stored query, an expression in that order can also read the result columns.
+    pub(super) fn select_with_fallback(&mut self, select: &Select, order: &[OrderByExpr]) -> Result<Rows> {
         let may_sort_result =
             self.is_stored && !order.is_empty() && !matches!(select.distinct, Some(Distinct::On(_)));
         match self.select(select, order, &[]) {

@@ -1,24 +1,17 @@
-//! DataFusion's casts, operators and functions, on which release 0.3.0 ran. They are the last resort of a lenient
-//! statement. A leader of any release computes them alike, or leaves them to the worker.
+//! DataFusion's casts, operators and functions, on which release 0.3.0 ran. They are the last resort of a view
+//! that an earlier release has stored. A leader of any release computes them alike, or leaves them to the worker.
 
 use super::{Binder, nodes};
-use crate::error::Invalid;
 use crate::expr::arrays::{DIGITS_MAX, data_type, kind_of};
 use crate::expr::functions::FUNCTIONS;
-use crate::expr::parameters::Fallback;
 use crate::expr::trees::cast_if_needed;
 use crate::expr::typed::Typed;
 use datafusion::arrow::compute::can_cast_types;
 use datafusion::arrow::datatypes::{DECIMAL_DEFAULT_SCALE, DataType};
 use datafusion::logical_expr::binary::BinaryTypeCoercer;
 use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
-use ebla_pgtypes::constructs;
 use ebla_pgtypes::types::category;
 use ebla_schema::{Datum, Type};
-
-/// They take values that PostgreSQL's functions refuse, such as base64 without padding.
-const TOLERANT: [&str; 10] =
-    ["acosh", "atanh", "cos", "decode", "encode", "left", "right", "sin", "substr", "tan"];
 
 /// Whether its Arrow type means the same to DataFusion.
 fn is_native(kind: &Type) -> bool {
@@ -35,21 +28,6 @@ fn converted(expr: Expr, from: &DataType, to: &DataType) -> Option<Expr> {
 }
 
 impl Binder<'_> {
-    /// Whether a form that all other rules refuse may have that release's meaning.
-    pub(super) fn falls_back(&self) -> bool {
-        self.is_stored && self.fallback != Fallback::Never
-    }
-
-    pub(super) fn is_rerun(&self) -> bool {
-        self.fallback > Fallback::Forms
-    }
-
-    /// As [`Self::is_rerun`], for a fallback that takes such values.
-    pub(super) fn mends(&self, taken: &[Invalid]) -> bool {
-        self.is_mended.update(|was| was || taken.iter().any(|it| self.fallback == Fallback::Values(*it)));
-        self.is_rerun()
-    }
-
     pub(super) fn engine_cast(&self, value: &Typed, to: &Type) -> Option<Typed> {
         let kind = match to {
             _ if !is_native(&value.kind) || !is_native(to) => return None,
@@ -82,34 +60,19 @@ impl Binder<'_> {
         Some(Typed::new(converted(binary_expr(left, operator, right), &result, &data_type(&kind))?, kind))
     }
 
-    /// An operator that PostgreSQL has, on values that it refuses.
+    /// An operator that PostgreSQL has, on constants that it refuses.
     pub(super) fn tolerant_operator(&self, left: &Typed, symbol: &str, right: &Typed) -> Option<Typed> {
-        let is_integer = |it: &Typed| matches!(it.kind, Type::Smallint | Type::Integer | Type::Bigint);
         match symbol {
-            _ if self.fallback == Fallback::Never => None,
-            // Its operands are already wider.
-            "+" | "-" | "*" | "/"
-                if is_integer(left) && is_integer(right) && self.mends(&[Invalid::Range]) =>
-            {
-                None
-            }
+            _ if !self.falls_back => None,
             "~" | "~*" | "!~" | "!~*" => {
                 let mut values = vec![left.clone(), right.clone()];
                 values.extend(symbol.ends_with('*').then(|| nodes::text("i")));
                 let matched = self.tolerant_call("regexp_like", &values)?;
                 Some(nodes::boolean(nodes::not_if(symbol.starts_with('!'), matched.expr)))
             }
-            // A backslash at the end stood for itself.
-            "~~" | "~~*" | "!~~" | "!~~*" if self.mends(&[Invalid::Argument]) => {
-                let pattern = right.expr.as_literal()?.try_as_str()??;
-                let is_open = (pattern.len() - pattern.trim_end_matches('\\').len()) % 2 == 1;
-                is_open.then(|| {
-                    self.typer.call(symbol, vec![left.clone(), nodes::text(&format!("{pattern}\\"))]).ok()
-                })?
-            }
-            // Constants overflow before the statement is described, so its driver learns the wider type.
+            // Its integer literals were `bigint`.
             "+" | "-" | "*" if left.kind == Type::Integer && right.kind == Type::Integer => {
-                left.expr.as_literal().and(right.expr.as_literal()).filter(|_| self.tolerates_constants())?;
+                left.expr.as_literal().and(right.expr.as_literal())?;
                 let fold = |left| self.typer.call(symbol, vec![left, right.clone()]).ok();
                 fold(left.clone()).filter(|narrow| narrow.expr.as_literal().is_none())?;
                 fold(self.as_stored(left.clone(), &Type::Bigint).ok()?)
@@ -121,39 +84,23 @@ impl Binder<'_> {
     /// The same for a function.
     pub(super) fn tolerant_call(&self, name: &str, values: &[Typed]) -> Option<Typed> {
         match (name, values) {
-            _ if self.fallback == Fallback::Never => None,
-            ("abs" | "gcd" | "lcm", _) if self.mends(&[Invalid::Range]) => None,
+            _ if !self.falls_back => None,
             ("extract", [unit, day]) if day.kind == Type::Date => {
                 let sample = Typed::constant(Datum::Date(0), Type::Date).ok()?;
                 self.excuses(name, unit, &sample)
                     .then(|| self.typer.call("date_part", values.to_vec()).ok())?
             }
-            ("json_array_length" | "jsonb_array_length", [json]) if self.mends(&[Invalid::Argument]) => {
-                let text = self.as_stored(json.clone(), &Type::Text).ok()?;
-                self.construct(&constructs::LENGTH_IF_ARRAY, vec![text], Type::Integer).ok()
-            }
-            (_, [_, pattern, ..])
-                if name.starts_with("regexp_") && (self.is_rerun() || self.tolerates_constants()) =>
-            {
+            (_, [_, pattern, ..]) if name.starts_with("regexp_") => {
                 let function = FUNCTIONS.get(name)?;
                 // Flags can make a pattern valid, as `q` does.
                 let mut sample = values.to_vec();
                 sample[0] = nodes::text("");
-                let applies = self.mends(&[Invalid::Argument])
-                    || self.excuses("~", &sample[0], pattern)
-                        && self.typer.call(name, sample).ok()?.value().is_none();
+                let applies = self.excuses("~", &sample[0], pattern)
+                    && self.typer.call(name, sample).ok()?.value().is_none();
                 applies.then(|| self.foreign_call(function, values).ok())?
-            }
-            _ if TOLERANT.contains(&name) && self.mends(&[Invalid::Range, Invalid::Argument]) => {
-                self.foreign_call(FUNCTIONS.get(name)?, values).ok()
             }
             _ => None,
         }
-    }
-
-    /// A parameter becomes a constant too, but its value must not change a type that was described. A view has none.
-    fn tolerates_constants(&self) -> bool {
-        self.env.parameters.types.is_empty() || self.is_inherited || !self.inputs.is_empty()
     }
 
     /// Whether PostgreSQL fails on these constants.

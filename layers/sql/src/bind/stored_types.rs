@@ -1,8 +1,9 @@
-//! The casts, operators and common types of release 0.3.0. They apply only where PostgreSQL's rules refuse.
+//! The casts, operators and common types of release 0.3.0. They apply only to a stored definition, and only where
+//! PostgreSQL's rules refuse.
 
 use super::{Binder, nodes};
 use crate::catalog::resolved::tables;
-use crate::error::{Invalid, Result};
+use crate::error::Result;
 use crate::expr::typed::Typed;
 use datafusion::logical_expr::{Expr, Operator, binary_expr, lit};
 use datafusion::sql::sqlparser::ast;
@@ -43,7 +44,12 @@ fn operand_types(left: &Type, symbol: &str, right: &Type) -> Option<[Type; 2]> {
 
 impl Binder<'_> {
     /// Converts a value by PostgreSQL's cast, or else by that release's.
-    pub(super) fn lenient_cast(&self, mut value: Typed, to: &Type, permitted: Coercion) -> Result<Typed> {
+    pub(super) fn cast_with_fallback(
+        &self,
+        mut value: Typed,
+        to: &Type,
+        permitted: Coercion,
+    ) -> Result<Typed> {
         if value.kind == Type::Json && (to.is_number() || *to == Type::Boolean) && self.reads_basic_json() {
             value = self.typer.cast(value, &Type::Jsonb, Coercion::Explicit)?;
         }
@@ -52,7 +58,7 @@ impl Binder<'_> {
         }
         self.typer.cast(value.clone(), to, permitted).or_else(|failure| {
             let (from, is_explicit) = (&value.kind, permitted == Coercion::Explicit);
-            let is_excused = *from == Type::Unknown && is_explicit && self.falls_back() && !self.validates;
+            let is_excused = *from == Type::Unknown && is_explicit && self.falls_back;
             let converted = match to {
                 Type::Array(_) if matches!(from, Type::Unknown | Type::Text | Type::Json | Type::Jsonb) => {
                     self.construct(&constructs::JSON_ARRAY, vec![value], to.clone())?
@@ -71,33 +77,21 @@ impl Binder<'_> {
                 _ if is_explicit && *from == Type::Boolean && to.is_number() => {
                     self.as_stored(value, &Type::Integer)?
                 }
-                _ => self
-                    .engine_cast(&value, to)
-                    .filter(|_| is_explicit && self.falls_back())
-                    .ok_or(failure)?,
+                _ => {
+                    self.engine_cast(&value, to).filter(|_| is_explicit && self.falls_back).ok_or(failure)?
+                }
             };
             self.as_stored(converted, to)
         })
     }
 
-    /// The type that a cast asks for. That release stored some types as wider ones.
-    pub(super) fn cast_target(&self, kind: Type) -> Type {
-        match kind {
-            _ if self.validates => kind,
-            Type::Smallint if self.mends(&[Invalid::Range]) => Type::Integer,
-            Type::Real if self.mends(&[Invalid::Range]) => Type::Double,
-            Type::Uuid if self.mends(&[Invalid::Text]) => Type::Text,
-            _ => kind,
-        }
-    }
-
     /// The condition of a `WHEN`, which that release converted from any type.
-    pub(super) fn lenient_test(&mut self, test: &ast::Expr) -> Result<Expr> {
-        if !self.falls_back() {
+    pub(super) fn test_with_fallback(&mut self, test: &ast::Expr) -> Result<Expr> {
+        if !self.falls_back {
             return self.condition(test);
         }
         let value = self.expr(test)?;
-        Ok(self.lenient_cast(value, &Type::Boolean, Coercion::Explicit)?.expr)
+        Ok(self.cast_with_fallback(value, &Type::Boolean, Coercion::Explicit)?.expr)
     }
 
     /// A number counts days for a date, and microseconds for a timestamp.
@@ -123,7 +117,7 @@ impl Binder<'_> {
 
     /// Converts values to their common type. Text takes the type of the others, but numbers become text in `CASE`
     /// and `UNION`.
-    pub(super) fn lenient_unify(&self, values: Vec<Typed>, construct: &str) -> Result<Vec<Typed>> {
+    pub(super) fn unify_with_fallback(&self, values: Vec<Typed>, construct: &str) -> Result<Vec<Typed>> {
         if !self.is_stored {
             return self.typer.unify(values, construct);
         }
@@ -139,7 +133,10 @@ impl Binder<'_> {
             if !is_array(&common) && values.iter().any(|value| is_array(&value.kind)) {
                 return Err(failure);
             }
-            values.into_iter().map(|value| self.lenient_cast(value, &common, Coercion::Explicit)).collect()
+            values
+                .into_iter()
+                .map(|value| self.cast_with_fallback(value, &common, Coercion::Explicit))
+                .collect()
         })
     }
 
@@ -156,7 +153,7 @@ impl Binder<'_> {
         }
         bind(left.clone(), right.clone()).or_else(|failure| {
             let [of_left, of_right] = operand_types(&left.kind, symbol, &right.kind).ok_or(failure)?;
-            let cast = |value, to| self.lenient_cast(value, to, Coercion::Explicit);
+            let cast = |value, to| self.cast_with_fallback(value, to, Coercion::Explicit);
             bind(cast(left, &of_left)?, cast(right, &of_right)?)
         })
     }
@@ -179,15 +176,12 @@ impl Binder<'_> {
         {
             *factor = self.as_stored(factor.clone(), &Type::Bigint)?;
         }
-        if self.is_rerun() && left.kind == Type::Smallint {
-            left.kind = Type::Integer;
-        }
         let symbol = if symbol == "XOR" { "#" } else { symbol };
         let has_float = left.is_float() || right.is_float();
         let call = |left, right| self.typer.call(symbol, vec![left, right]);
         match self.with_operands(left.clone(), symbol, right.clone(), call) {
             Ok(value) => Ok(value.number_if(has_float)),
-            Err(failure) if !self.falls_back() => Err(failure),
+            Err(failure) if !self.falls_back => Err(failure),
             Err(_)
                 if left.kind == Type::Unknown && right.kind == Type::Unknown && "+-*/".contains(symbol) =>
             {

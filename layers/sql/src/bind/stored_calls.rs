@@ -1,8 +1,7 @@
-//! The calls of PostgreSQL's functions that only release 0.3.0 accepted.
+//! The calls of PostgreSQL's functions that only a stored definition may have. Release 0.3.0 accepted them.
 
-use super::released_types::is_textual;
+use super::stored_types::is_textual;
 use super::{Binder, nodes};
-use crate::catalog::settings::LENIENT;
 use crate::error::Result;
 use crate::expr::typed::{Bound, Typed};
 use datafusion::common::ScalarValue;
@@ -29,22 +28,13 @@ fn parameter_type(name: &str, place: usize, given: &Type) -> Type {
 }
 
 impl Binder<'_> {
-    /// Whether the text was written for that release. This decides where only values, and no types, tell the
-    /// dialects apart. The plan of a feed must not depend on it, because its readers have their own settings.
-    pub(super) fn is_lenient(&self) -> bool {
-        self.is_inherited || self.env.settings.is_on(LENIENT)
-    }
-
-    /// Whether a constant that fails in PostgreSQL may have the meaning that it had in that release.
-    pub(super) fn is_tolerant(&self) -> bool {
-        self.is_stored || self.is_lenient()
-    }
-
     /// Whether a call has arguments that only DataFusion's function of that name understands.
     pub(super) fn means_datafusion(&self, name: &str, values: &[Typed]) -> bool {
         match (name, values) {
-            _ if !self.is_tolerant() => false,
-            ("mod", [left, right]) => left.is_float() || right.is_float(),
+            ("mod", [left, right]) if self.is_stored || self.env.parameters.has_floats() => {
+                left.is_float() || right.is_float()
+            }
+            _ if !self.is_stored => false,
             // As a template of PostgreSQL, `%Y-%m-%d` would give the first of January.
             ("to_date" | "to_timestamp", [_, format]) => {
                 matches!(format.value(), Some(Datum::Text(text)) if YEARS.iter().any(|year| text.contains(year)))
@@ -72,7 +62,7 @@ impl Binder<'_> {
     }
 
     /// Converts the arguments of a listed function, if only that makes the call valid.
-    pub(super) fn lenient_arguments(&self, name: &str, values: Vec<Typed>) -> Vec<Typed> {
+    pub(super) fn arguments_with_fallback(&self, name: &str, values: Vec<Typed>) -> Vec<Typed> {
         let fits = |values: &Vec<Typed>| self.typer.bind(name, values.clone(), &[]).is_ok();
         if !self.is_stored || overloads(name).is_empty() || fits(&values) {
             return values;
@@ -80,8 +70,8 @@ impl Binder<'_> {
         let start = (name == "generate_series" && values.len() == 1).then(|| nodes::integer(0));
         let parameters = self.typer.parameters.borrow().clone();
         let wanted = |place, given: &Type| match (name, given) {
-            ("quote_ident", _) if self.falls_back() => Type::Text,
-            ("avg" | "sum", Type::Unknown) if self.falls_back() => Type::Integer,
+            ("quote_ident", _) if self.falls_back => Type::Text,
+            ("avg" | "sum", Type::Unknown) if self.falls_back => Type::Integer,
             _ => parameter_type(name, place, given),
         };
         let converted = (start.iter().chain(&values).enumerate())
