@@ -326,7 +326,7 @@ def test_parameters_are_described(both):
         ("1::int2", "integer", 1),
         ("1.1::real", "double", 1.1),
         ("'[1]'::jsonb", "json", [1]),
-        ("'a'::varchar(2)", "text", "a"),
+        ("'a'::varchar(2)", "varchar", "a"),
         ("year", "double", 2024),
         ("coalesce(max(year) + 1, 0)", "double", 2025),
         ("array_agg(year)", "double[]", [2024]),

@@ -89,13 +89,19 @@ fn shown_record(fields: &[Column]) -> Type {
     Type::Record(Box::new(shown.collect()))
 }
 
-/// The name of a column's type. It is one that released clients can decode.
+/// The name of a column's type. Clients decode values by it, so all integers, floats and JSON have their basic names,
+/// and an enum is `enum`: its own name could be `json_kind`.
 #[must_use]
 pub fn type_name(column: &Column) -> String {
-    match column.modifier {
-        Some(NUMBER) if column.kind == Type::Regtype => Type::Integer.name(),
-        Some(NUMBER) => with_dimensions(Type::Double, dimension_count(&column.kind)).name(),
-        _ => shown_as(&column.kind).as_ref().unwrap_or(&column.kind).basic().name(),
+    let (kind, dimensions) = (column.kind.element(), dimension_count(&column.kind));
+    let basic = shown_as(&column.kind).as_ref().unwrap_or(&column.kind).basic();
+    match (column.modifier, kind) {
+        (Some(NUMBER), _) if column.kind == Type::Regtype => Type::Integer.name(),
+        (Some(NUMBER), _) => with_dimensions(Type::Double, dimensions).name(),
+        (_, Type::Enum(_)) => format!("enum{}", "[]".repeat(dimensions)),
+        (_, Type::Unknown | Type::Jsonpath) => basic.name(),
+        _ if *basic.element() == Type::Text => column.kind.name(),
+        _ => basic.name(),
     }
 }
 
