@@ -8,7 +8,7 @@ import urllib.request
 
 import pytest
 
-from harness import postgres, shared, size, wait
+from harness import Dev, postgres, shared, size, wait
 from harness.clusters import small_cluster
 
 from .oracle import Answer, Failure, outcome
@@ -22,9 +22,13 @@ def ebla():
     return shared(small_cluster)
 
 
-def fast_statements(ebla):
+def counted(ebla, metric):
     with urllib.request.urlopen(f"http://{ebla.web}/metrics") as response:
-        return sum(map(int, re.findall(r"(?m)^ebla_sql_fast_path_total\S* (\d+)", response.read().decode())))
+        return sum(map(int, re.findall(rf"(?m)^{metric}\S* (\d+)", response.read().decode())))
+
+
+def fast_statements(ebla):
+    return counted(ebla, "ebla_sql_fast_path_total")
 
 
 def statement(rng):
@@ -144,6 +148,34 @@ def test_a_count_of_ties_has_no_generic_plan(ebla):
     db.execute("CREATE TABLE ties (id int PRIMARY KEY, n int); INSERT INTO ties VALUES (1, 5), (2, 5)")
     query = "SELECT id FROM ties WHERE id > 0 ORDER BY n FETCH FIRST $1 ROWS WITH TIES"
     assert [len(outcome(db, query, [count]).rows) for count in "01"] == [0, 2]
+
+
+def test_requests_use_cached_plans():
+    dev = Dev()
+    dev.ebla("sql", "CREATE TABLE cached (id int PRIMARY KEY, n int, doc jsonb)")
+    dev.ebla("sql", """INSERT INTO cached VALUES (1, 10, '{"0": "key"}'), (2, 20, '["index"]')""")
+
+    def over_http(sql, *params):
+        return dev.http("sql", {"sql": sql, "params": params})["rows"]
+
+    def by_command(sql, *params):
+        return dev.ebla("sql", sql, *(f"--param={it}" for it in params))["rows"]
+
+    for ask in over_http, by_command:
+        for sql in "SELECT n + $1 FROM cached WHERE id = $2", "UPDATE cached SET n = n WHERE id = $2 RETURNING n + $1":
+            before = counted(dev, "ebla_sql_plan_cache_hits_total")
+            for more in range(20):
+                row = 1 + more % 2
+                assert ask(sql, more, row) == [[10 * row + more]]
+            # A statement may leave the fast path on a busy machine.
+            assert counted(dev, "ebla_sql_plan_cache_hits_total") >= before + 10, sql
+    # Only in a request is an integer also a key, so the Postgres port needs its own plan.
+    member = "SELECT doc ->> $1 FROM cached WHERE id = $2"
+    with dev.connect() as db:
+        db.execute(f"PREPARE member(int, int) AS {member}")
+        for _ in range(3):
+            assert over_http(member, 0, 1) + over_http(member, 0, 2) == [["key"], ["index"]]
+            assert db.execute("EXECUTE member(0, 1)").fetchall() == [(None,)]
 
 
 def test_a_generic_plan_takes_the_time_and_the_settings_of_its_statement(ebla):

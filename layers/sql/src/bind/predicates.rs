@@ -67,20 +67,21 @@ impl Binder<'_> {
 
     /// For JSON, such a parameter is an index of an array or a key of an object. The plan suits all its values.
     fn with_integer_parameter(&mut self, left: Typed, symbol: &str, right: Typed) -> Result<Typed> {
-        let key = self.as_stored(right.clone(), &Type::Text)?;
         let by_path = match (symbol, &left.kind) {
             ("->", Type::Json | Type::Jsonb) => "#>",
             ("->>", Type::Json | Type::Jsonb) => "#>>",
             ("-", Type::Jsonb) => "#-",
             ("->" | "->>", Type::Text | Type::Map(..)) => {
                 let object = self.copy(&left)?;
-                let member = self.operator(object, symbol, key)?;
+                let member = self.operator(object, symbol, self.as_stored(right.clone(), &Type::Text)?)?;
                 return self.coalesce(vec![member, self.operator(left, symbol, right)?]);
             }
             _ => return self.operator(left, symbol, right),
         };
         // Unlike `ARRAY[key]`, this is NULL for NULL.
-        let path = self.typer.call("string_to_array", vec![key, nodes::text(",")])?;
+        let path = self
+            .typer
+            .call("string_to_array", vec![self.as_stored(right, &Type::Text)?, nodes::text(",")])?;
         self.typer.call(by_path, vec![left, path])
     }
 

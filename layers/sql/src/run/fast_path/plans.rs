@@ -100,6 +100,9 @@ pub(crate) fn bind<T: Visit + Hash + PartialEq + Clone + Send + Sync + 'static, 
         let generic = entry.generic.as_ref().filter(|_| entry.style == *style);
         // The binder decides what the failure of a constant means.
         let instance = generic.and_then(|generic| generic.instance(run).ok());
+        if instance.is_some() && !run.only_describes {
+            metrics::counter!("ebla_sql_plan_cache_hits_total").increment(1);
+        }
         return instance.map_or_else(|| bind(&run.environment()), Ok);
     }
     let mut custom = bind(&run.environment())?;
