@@ -168,12 +168,12 @@ class Definitions(unittest.TestCase):
         stamp = self.ebla.ebla("feed", "describe", "stamps")["settings"]["stamp"]
         self.assertEqual(stamp, {"revision": 2, "plan": "4e9c7bbf8d6e8a88"})
 
-    def test_only_plain_views_stay_readable_for_the_previous_release(self):
+    def test_views_have_the_stamps_of_the_previous_release(self):
         self.create("shared", "n int, d decimal(6,2)")
         for name, total, revision in ("plain", "avg(d)", 1), ("thirds", "sum(d / 3)", 2):
             self.db.execute(f"CREATE MATERIALIZED VIEW {name} AS SELECT n, {total} FROM shared WHERE n > 0 GROUP BY n")
             settings = self.ebla.ebla("feed", "describe", name)["settings"]
-            self.assertEqual((settings["stamp"]["revision"], "columns" in settings), (revision, revision == 1))
+            self.assertEqual((settings["stamp"]["revision"], "columns" in settings), (revision, True))
 
     def test_a_used_field_keeps_its_presence_and_its_oneof(self):
         fields = "int64 a = 1; optional int64 b = 2; oneof o { int64 c = 3; int64 d = 4; } int64 e = 5;"

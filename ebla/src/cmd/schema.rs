@@ -21,9 +21,8 @@ pub async fn run(global: &Global, command: Schema) -> anyhow::Result<ExitCode> {
             } else {
                 format!(", without the columns {dropped_columns:?}")
             };
-            let notes: String = migration.notes.iter().flat_map(|note| ["\n", note]).collect();
             out.one(&migration, || match feed {
-                Some(feed) => format!("feed {feed:?} fills table {target:?}{without}: switch with `ebla schema migrate {table} {target} --finish{}`{notes}", crate::hints::flags()),
+                Some(feed) => format!("feed {feed:?} fills table {target:?}{without}: switch with `ebla schema migrate {table} {target} --finish{}`", crate::hints::flags()),
                 None if args.finish => format!("table {target:?} takes writes now{without}, and table {table:?} is read-only"),
                 None if target.is_empty() => format!("table {table:?} takes writes; no table was dropped"),
                 None => format!("cancelled the migration, and dropped table {target:?}"),

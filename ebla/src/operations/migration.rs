@@ -51,9 +51,6 @@ pub struct Migration {
     pub feed: Option<String>,
     /// At the start and the end: the fields of the present table that the new one lacks.
     pub dropped_columns: Vec<String>,
-    /// At the start: the columns that have another type than the declared one, and why.
-    #[serde(skip_serializing_if = "Vec::is_empty", default)]
-    pub notes: Vec<String>,
 }
 
 /// `ebla schema migrate`.
@@ -61,14 +58,7 @@ pub async fn migrate(context: &Context, args: &Migrate) -> anyhow::Result<Migrat
     let (client, table, target) = (&context.client, args.table.clone(), args.target.as_deref());
     if args.cancel {
         let target = migration::cancel(client, &table, target).await?.unwrap_or_default();
-        return Ok(Migration {
-            table,
-            target,
-            state: "cancelled",
-            feed: None,
-            dropped_columns: Vec::new(),
-            notes: Vec::new(),
-        });
+        return Ok(Migration { table, target, state: "cancelled", feed: None, dropped_columns: Vec::new() });
     }
     let (state, report) = if args.finish {
         (
@@ -80,12 +70,5 @@ pub async fn migrate(context: &Context, args: &Migrate) -> anyhow::Result<Migrat
         ("building", migration::start(client, &table, target, schema, &args.select.join(", ")).await?)
     };
     let feed = (!args.finish).then_some(report.feed);
-    Ok(Migration {
-        table,
-        target: report.target,
-        state,
-        feed,
-        dropped_columns: report.left_out,
-        notes: report.notes,
-    })
+    Ok(Migration { table, target: report.target, state, feed, dropped_columns: report.left_out })
 }

@@ -27,8 +27,6 @@ pub struct SetOptions {
     pub is_dry_run: bool,
     /// The revision that the table must still have, if the new schema was derived from it.
     pub replaces: Option<u64>,
-    /// Whether the caller knows that the cluster has version 4. Otherwise the masters are asked if that matters.
-    pub is_finalized: bool,
 }
 
 /// How a change ended.
@@ -84,12 +82,7 @@ pub async fn set_schema(
     if options.replaces.is_some() && options.replaces != old.as_ref().map(Schema::revision) {
         return Err(overtaken());
     }
-    if old.as_ref().and_then(Schema::key) != schema.key() {
-        schema.check_key_version(client).await?;
-    }
-    let needs_version = schema.has_exact_types();
-    let is_finalized = options.is_finalized || (needs_version && crate::has_exact_types(client).await?);
-    let notes = schema.adapt(old.as_ref(), is_finalized)?;
+    let notes = schema.keep_types(old.as_ref());
     let needs_check = old.as_ref().map_or(Ok(true), |old| evolve(old, &mut schema)).map_err(conflict)?;
     crate::used::check(&table, old.as_ref(), Some(&schema))?;
     let too_deep =

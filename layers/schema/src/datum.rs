@@ -18,7 +18,7 @@ pub(crate) const DAY_US: i64 = 86_400 * SECOND_US;
 pub(crate) const INFINITY: &str = "infinity";
 
 /// The latest time. It is no part of a timestamp.
-pub(crate) const END_OF_DAY: &str = "24:00:00";
+const END_OF_DAY: &str = "24:00:00";
 
 /// The calendar repeats after 400 years, which have this many days.
 const CYCLE_DAYS: i64 = 146_097;

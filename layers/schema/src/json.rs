@@ -6,7 +6,6 @@ use crate::limits::NUMERIC_SCALE_MAX;
 use crate::misfit::{Findings, Misfit};
 use crate::modifier::fitted;
 use crate::numeric::Numeric;
-use crate::upgrade::is_extended_time;
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer as _};
 use serde_json::value::RawValue;
@@ -219,7 +218,6 @@ fn fitting<'a>(
         | Type::Name
         | Type::Byte => {
             let text = string(json)?;
-            findings.has_extended_time |= is_extended_time(&text, kind);
             Datum::parse(&text, kind).map(Datum::into_owned)
         }
         Type::Array(element) => {

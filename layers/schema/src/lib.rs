@@ -18,7 +18,7 @@
 //! | `schema.rs` | a schema: reads, checks and encodes rows |
 //! | `column.rs`, `declare.rs` | columns and their types; the text that declares them |
 //! | `datum.rs`, `decimal.rs`, `numeric.rs` | one value and its text; exact numbers of a fixed scale, and of any |
-//! | `modifier.rs`, `upgrade.rs` | lengths and precisions of types; the types that need cluster version 4 |
+//! | `modifier.rs`, `upgrade.rs` | lengths and precisions of types; the basic types that release 0.3.0 stored |
 //! | `inet.rs`, `enums.rs` | network addresses; enumerated types |
 //! | `key.rs` | columns within the key |
 //! | `json.rs`, `misfit.rs` | JSON values; what does not fit |
@@ -84,5 +84,4 @@ pub use lossless::Casts;
 pub use misfit::Misfit;
 pub use rekey::{Computed, Rekey};
 pub use schema::{CHECK, Schema, State};
-pub use upgrade::has_exact_types;
 pub use used::RULES;

@@ -61,8 +61,6 @@ pub(crate) struct Findings {
     /// Whether undeclared fields are misfits.
     pub(crate) is_closed: bool,
     pub(crate) elements: usize,
-    /// Whether it has met a date or a time that release 0.3.0 cannot read.
-    pub(crate) has_extended_time: bool,
 }
 
 impl Findings {

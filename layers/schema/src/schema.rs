@@ -3,13 +3,11 @@
 use crate::column::Fields;
 use crate::datum::{Datum, object};
 use crate::json::{self, members, no_object};
-use crate::key::{KeyColumn, KeyPattern};
+use crate::key::KeyPattern;
 use crate::misfit::{Findings, Misfit};
 use crate::protobuf::{Given, Protobuf};
-use crate::upgrade::{is_extended_time, needs_version};
 use ebla_client::{Error, Reason, v1};
 use ebla_kernel::definition::Definition;
-use ebla_kernel::meta::ClusterVersion;
 use ebla_proto::definition::{definitions, to_wire};
 use ebla_proto::error::ApiError;
 use ebla_proto::hooks::{OpenCheck, SCHEMA, WriteCheck, schema_of};
@@ -357,22 +355,5 @@ impl Schema {
 impl WriteCheck for Schema {
     fn check(&self, key: Option<&[u8]>, value: &[u8]) -> Result<(), ApiError> {
         Ok(self.check(key, value).map_err(|misfit| misfit.refusal(key))?)
-    }
-
-    fn check_for(&self, version: ClusterVersion, key: Option<&[u8]>, value: &[u8]) -> Result<(), ApiError> {
-        let mut row: Vec<_> = self.fields.iter().map(|_| Datum::Null).collect();
-        let findings = self.examine(key, value, None, &mut row);
-        if let Some(misfit) = findings.first {
-            return Err(misfit.refusal(key).into());
-        }
-        let is_extended = |KeyColumn { place, column, .. }: &KeyColumn| {
-            is_extended_time(&row[*place].text(&column.kind), &column.kind)
-        };
-        let mut parts = self.key.iter().filter(|_| key.is_some()).flat_map(|pattern| &pattern.columns);
-        if version < ClusterVersion::FOURTH && (findings.has_extended_time || parts.any(is_extended)) {
-            let what = "a date outside of the years 1 to 9999, or the time 24:00:00,";
-            return Err(Error::new(Reason::NotFinalized, needs_version(what)).into());
-        }
-        Ok(())
     }
 }

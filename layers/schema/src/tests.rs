@@ -213,16 +213,15 @@ fn equal_values_have_one_key() {
 }
 
 #[test]
-fn columns_have_basic_types_before_finalization_and_keep_them() {
+fn columns_keep_their_basic_types() {
     let declared =
         || json("a uuid, b varchar(2)[], s struct(n numeric, t timestamp(0))").with_key("{a}").unwrap();
     let basic = json("a text, b text[], s struct(n decimal, t timestamp)").with_key("{a}").unwrap();
-    for (old, is_finalized) in [(None, false), (Some(&basic), true)] {
-        let mut new = declared();
-        assert_eq!(new.adapt(old, is_finalized).unwrap().len(), 4);
-        assert_eq!((new.definition(), new.key()), (basic.definition(), basic.key()));
-    }
-    assert!(json("i interval").adapt(None, false).is_err());
+    let mut new = declared();
+    assert!(new.keep_types(None).is_empty());
+    assert_eq!(new.definition(), declared().definition());
+    assert_eq!(new.keep_types(Some(&basic)).len(), 4);
+    assert_eq!((new.definition(), new.key()), (basic.definition(), basic.key()));
     assert_eq!(history([declared(), declared()]), Some(false));
     assert_eq!(history(["a varchar(2)", "a varchar"].map(json)), Some(false));
     assert_eq!(history(["a varchar(2)", "a varchar(1)"].map(json)), Some(true));

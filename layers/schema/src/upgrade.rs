@@ -1,14 +1,10 @@
-//! Types of cluster version 4. Release 0.3.0 took their names for *basic* types: `uuid` for `text`, and so on.
+//! Basic types. Release 0.3.0 stored a `uuid` column as `text`, and so on, and such a column keeps that type.
 //!
-//! A stored column names its basic type too, so that release can read most schemas and all views.
+//! A stored column names its basic type, and its exact type if that differs.
 
 use crate::column::{Column, Fields, Origin, Type};
-use crate::datum::END_OF_DAY;
-use crate::key::KeyPattern;
 use crate::limits::DIGITS_MAX;
 use crate::schema::Schema;
-use ebla_client::{Client, Error, Reason};
-use ebla_kernel::meta::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 /// A `decimal` that is declared without digits.
@@ -112,118 +108,45 @@ impl Fields {
     }
 }
 
-/// Whether the cluster is known to have version 4. Not every access token may ask.
-///
-/// # Errors
-/// What a master reports.
-pub async fn has_exact_types(client: &Client) -> Result<bool, Error> {
-    match client.admin().status().await {
-        Err(error) if error.reason() == Reason::PermissionDenied => Ok(false),
-        status => Ok(status?.cluster_version >= ClusterVersion::FOURTH.0),
-    }
-}
-
 impl Schema {
-    /// Whether it has a type, a modifier or a key of cluster version 4.
-    #[must_use]
-    pub fn has_exact_types(&self) -> bool {
-        self.escapes_bytes()
-            || self.fields.differ_from_basic()
-            || self.fields.iter().any(|column| *column != column.basic())
-    }
-
-    /// Gives its columns the types that they can have, and returns a note for each one that changes.
-    ///
-    /// A column of `old` keeps its type if the basic types agree. A new column gets its basic type unless `is_finalized`.
-    ///
-    /// # Errors
-    /// `NOT_FINALIZED` for what release 0.3.0 refused.
-    pub fn adapt(&mut self, old: Option<&Self>, is_finalized: bool) -> Result<Vec<String>, Error> {
+    /// Gives a column of `old` its stored type if the basic types agree. Returns a note for each one that changes.
+    pub fn keep_types(&mut self, old: Option<&Self>) -> Vec<String> {
         let mut notes = Vec::new();
-        adapt(old.map(Self::fields), &mut self.fields, is_finalized, &mut notes)?;
+        if let Some(old) = old {
+            keep_types(&old.fields, &mut self.fields, &mut notes);
+        }
         for part in self.key.iter_mut().flat_map(|key| &mut key.columns) {
             part.column.clone_from(&self.fields[part.place]);
         }
-        if self.escapes_bytes() && old.is_none() && !is_finalized {
-            return Err(Error::new(Reason::NotFinalized, needs_version("an escaped bytea in a key")));
-        }
-        Ok(notes)
-    }
-
-    /// Refuses a key that release 0.4.0 cannot read, until the cluster has version 5.
-    ///
-    /// # Errors
-    /// `NOT_FINALIZED`, and what a master reports.
-    pub async fn check_key_version(&self, client: &Client) -> Result<(), Error> {
-        let has_float =
-            |key: &KeyPattern| key.columns.iter().any(|it| it.column.kind.basic() == Type::Double);
-        if self.key().is_some_and(has_float) && !client.admin().has_version(ClusterVersion::FIFTH).await? {
-            let hint = "a float in a key needs cluster version 5: run `ebla upgrade finalize`";
-            return Err(Error::new(Reason::NotFinalized, hint));
-        }
-        Ok(())
-    }
-
-    fn escapes_bytes(&self) -> bool {
-        self.key
-            .iter()
-            .flat_map(|key| &key.columns)
-            .any(|part| part.is_escaped && part.column.kind == Type::Bytea)
+        notes
     }
 }
 
-/// Whether a valid text is infinite, has a year outside of 1 to 9999, or is the end of a day.
-pub(crate) fn is_extended_time(text: &str, kind: &Type) -> bool {
-    match kind {
-        Type::Date | Type::Timestamp | Type::Timestamptz => {
-            !text.starts_with(|first: char| first.is_ascii_digit()) || text.starts_with("0000")
-        }
-        Type::Time => text == END_OF_DAY,
-        _ => false,
-    }
-}
-
-pub(crate) fn needs_version(what: &str) -> String {
-    format!("{what} needs cluster version 4: see `ebla upgrade status` and `ebla upgrade finalize`")
-}
-
-fn adapt(
-    old: Option<&Fields>,
-    new: &mut Fields,
-    is_finalized: bool,
-    notes: &mut Vec<String>,
-) -> Result<(), Error> {
+fn keep_types(old: &Fields, new: &mut Fields, notes: &mut Vec<String>) {
     for column in &mut new.columns {
-        let before = old.and_then(|old| Some(&old[old.place(&column.name)?]));
+        let Some(before) = old.place(&column.name).map(|place| &old[place]) else { continue };
         if let Type::Struct(fields) = column.kind.element_mut() {
-            let old = before
-                .and_then(|it| if let Type::Struct(old) = it.kind.element() { Some(&**old) } else { None });
-            adapt(old, fields, is_finalized, notes)?;
+            if let Type::Struct(old) = before.kind.element() {
+                keep_types(old, fields, notes);
+            }
             continue;
         }
-        let declared = column.declared_type();
         let had_name = !matches!(
             (column.kind.element(), column.modifier),
             (Type::Interval, _) | (Type::Numeric, Some(_))
         );
-        let (adapted, why) = match before {
-            // Its length may change.
-            Some(before) if before.kind == column.kind && *column.kind.element() == Type::Varchar => continue,
-            Some(before) if had_name && before.kind.basic() == column.kind.basic() => {
-                (before.clone(), format!("{declared} needs a migration: see `ebla schema migrate`"))
-            }
-            None if !is_finalized && had_name => (column.basic(), needs_version(&declared)),
-            None if !is_finalized => return Err(Error::new(Reason::NotFinalized, needs_version(&declared))),
-            Some(_) | None => continue,
-        };
-        *column = Column { not_null: column.not_null, ..adapted };
+        let may_change_length = before.kind == column.kind && *column.kind.element() == Type::Varchar;
+        if may_change_length || !had_name || before.kind.basic() != column.kind.basic() {
+            continue;
+        }
+        let declared = column.declared_type();
+        *column = Column { not_null: column.not_null, ..before.clone() };
         if column.declared_type() != declared {
             notes.push(format!(
-                "column {:?} has the type {}, because {why}",
+                "column {:?} has the type {}, because {declared} needs a migration: see `ebla schema migrate`",
                 column.name,
                 column.declared_type()
             ));
         }
     }
-    Ok(())
 }

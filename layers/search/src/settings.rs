@@ -202,13 +202,7 @@ pub async fn set(client: &Client, table: &str, choice: &Choice) -> Result<Feed> 
     let table = client.current_table(table).await?;
     control::check_table(&table, Kind::Search)?;
     let schema = Schema::of(&table)?;
-    let (mut settings, columns) = (Settings::new(choice, schema.as_ref())?, columns(schema.as_ref()));
-    // A worker of release 0.3.0 would ignore the revision. Workers upgrade the index once that cannot happen.
-    let is_upgraded =
-        |feed: Feed| feed.spec.sink == Kind::Search && Settings::upgraded(&feed.spec.settings).is_none();
-    if !Feed::all(&table).any(is_upgraded) && !ebla_schema::has_exact_types(client).await? {
-        settings.revision = Revision::First;
-    }
+    let (settings, columns) = (Settings::new(choice, schema.as_ref())?, columns(schema.as_ref()));
     let is_used = |leaf: &Leaf| {
         settings.filters().chain(settings.text.iter().map(|text| &text.field)).any(|name| *name == leaf.name)
     };

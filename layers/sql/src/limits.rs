@@ -286,13 +286,6 @@ pub(crate) const COPY_BUFFERED_BYTES: usize = 16 << 20;
 /// The timeout of a commit that exceeds a batch. Servers remember its token for five minutes.
 pub(crate) const LARGE_COMMIT_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// A row of a redo record.
-pub(crate) const REDO_CHUNK_BYTES: usize = 4 << 20;
-
-/// The rows of the largest one, and their keys. Its commit needs room to delete them.
-pub(crate) const REDO_ROWS_MAX: usize = 128;
-pub(crate) const REDO_KEYS_BYTES_MAX: usize = 64 * REDO_ROWS_MAX;
-
 /// How long workers leave a pending table to the session that has marked it.
 pub(crate) const REDO_PATIENCE: Duration = Duration::from_secs(2);
 

@@ -1,7 +1,7 @@
 //! The materialized views whose groups release 0.3.0 computes and stores as this one does.
 //!
-//! Workers of both releases can continue and read such a view, so it needs no rebuild and survives a rollback. It
-//! groups and aggregates plain columns, and its conditions only compare them with plain constants.
+//! The stored stamp of such a view has revision 1, and a worker of release 0.5.0 neither reads nor continues it under
+//! another one. It groups and aggregates plain columns, and its conditions only compare them with plain constants.
 
 use crate::catalog::derived::totals::Total;
 use crate::expr::trees::contains;

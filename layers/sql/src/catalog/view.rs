@@ -3,12 +3,12 @@
 
 use super::settings::StoredStyle;
 use crate::error::{Result, bad_query};
-use datafusion::sql::sqlparser::ast::{Expr, Ident, Query, SelectItem, SetExpr};
+use datafusion::sql::sqlparser::ast::Query;
 use ebla_client::v1;
 use ebla_pgtypes::Context;
 use ebla_schema::{Column, Type};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 /// The kind of its definition.
 pub(crate) const VIEW: &str = "view";
@@ -96,52 +96,11 @@ impl View {
         }
     }
 
-    /// Lets release 0.3.0 find the sources of a new view. It has other default names, and marks those that repeat.
-    pub(crate) fn name_items(&mut self) -> Result<()> {
-        let mut query = self.query()?;
-        let Some(items) = first_items(&mut query.body) else { return Ok(()) };
-        let is_wildcard =
-            |item: &SelectItem| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..));
-        let wildcards = items.iter().position(is_wildcard).zip(items.iter().rposition(is_wildcard));
-        let (added, mut taken) = (self.sources.len().saturating_sub(items.len()), HashSet::new());
-        for (place, item) in items.iter_mut().enumerate() {
-            let index = match wildcards {
-                Some((_, last)) if place > last => place + added,
-                Some((first, _)) if place >= first => continue,
-                _ => place,
-            };
-            let Some(source) = self.sources.get_mut(index) else { break };
-            if let SelectItem::UnnamedExpr(expr) = item
-                && (wildcards.is_some() || !matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_)))
-            {
-                *item = SelectItem::ExprWithAlias {
-                    expr: expr.clone(),
-                    alias: Ident::with_quote('"', source.clone()),
-                };
-            }
-            if !taken.insert(source.clone()) {
-                *source = format!("{source}{MARK}{place}");
-            }
-        }
-        self.sql = query.to_string();
-        Ok(())
-    }
-
     /// What sets or removes its definition.
     pub(crate) fn request(&self, remove: bool) -> v1::DefineRequest {
         let content = serde_json::json!(self).to_string().into();
         let (kind, name) = (VIEW.to_owned(), self.name.clone());
         let definition = Some(v1::Definition { kind, name, version: self.version, content });
         v1::DefineRequest { table: self.table.clone(), definition, remove }
-    }
-}
-
-/// The select list that names the columns of a query.
-fn first_items(body: &mut SetExpr) -> Option<&mut Vec<SelectItem>> {
-    match body {
-        SetExpr::Select(select) => Some(&mut select.projection),
-        SetExpr::Query(query) => first_items(&mut query.body),
-        SetExpr::SetOperation { left, .. } => first_items(left),
-        _ => None,
     }
 }

@@ -46,8 +46,6 @@ pub struct Engine {
     pub(crate) sequences: Queues,
     pub(crate) activities: Activities,
     pub(crate) statistics: Statistics,
-    /// Set once the cluster is known to have version 4.
-    pub(crate) finalized: OnceLock<()>,
     pub(crate) pool: OnceLock<Handle>,
     /// For serial and for parallel plans. The first statement builds them.
     states: [OnceLock<SessionState>; 2],
@@ -76,7 +74,6 @@ impl Engine {
             sequences: Queues::default(),
             activities: Activities::default(),
             statistics: Statistics::default(),
-            finalized: OnceLock::new(),
             pool: OnceLock::new(),
             states: Default::default(),
         })

@@ -56,7 +56,7 @@ impl Candidate {
 }
 
 impl Reading {
-    /// None if there are no row locks: before `upgrade finalize`, or in this kind of table.
+    /// None if there are no row locks in this kind of table.
     pub(crate) async fn lock(
         &self,
         locker: Option<&Locker>,
@@ -203,9 +203,11 @@ impl Run {
                 chosen.iter().take(asked).map(|candidate| candidate.keys[index].clone()).collect();
             let request =
                 Request { table, keys: &keys, mode, wait, limit, is_explicit: true, delegate: None };
-            let granted = self.reading.lock(self.locker.as_ref(), request).await?.ok_or_else(|| {
-                unsupported("a FOR clause on this kind of table, or before `ebla upgrade finalize`,")
-            })?;
+            let granted = self
+                .reading
+                .lock(self.locker.as_ref(), request)
+                .await?
+                .ok_or_else(|| unsupported("a FOR clause on this kind of table"))?;
             if let Some(last) = granted.get(limit - 1) {
                 chosen.drain(last.place + 1..).rev().for_each(|untried| candidates.push_front(untried));
             }

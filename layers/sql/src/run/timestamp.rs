@@ -3,7 +3,6 @@
 use super::Run;
 use super::read::Reading;
 use crate::catalog::derived::index::Index;
-use crate::catalog::derived::materialized::Materialized;
 use crate::catalog::settings::{BOUNDED, FRESH};
 use crate::error::Result;
 use crate::limits::{BOUNDED_LAG_MS, GETS_AT_ONCE, SNAPSHOT_TIMEOUT};
@@ -117,10 +116,6 @@ impl Run {
     async fn time_of_views(&self) -> Result<Option<Hlc>> {
         let (Reading { client, feeds, settings, .. }, mut latest) = (&*self.reading, None);
         for view in self.views() {
-            if Materialized::is_deferred(view) {
-                latest = latest.max(Some(feeds.client().await?.now(&view.table.name).await?));
-                continue;
-            }
             let (_, read_at) = if settings.is_on(FRESH) {
                 let now = feeds.client().await?.now(&view.table.name).await?;
                 // It ends before the statement does, and says why.

@@ -117,9 +117,6 @@ impl Session {
         let mut run = Run { drafts, ..self.begin_with(locker) };
         if !matches!(ddl, Ddl::SetConstraints { .. }) {
             run.check_writable()?;
-            if run.drafts {
-                definitions::require_finalized(&run).await?;
-            }
         }
         // Deferred checks name tables and constraints, which these may change.
         if ddl.may_change_constraints() {

@@ -141,13 +141,11 @@ impl Session {
         };
         let is_ahead = self.state.changes().touch(&view.table.name) || self.state.snapshot().is_some();
         refuse_if(is_ahead, "before COMMIT, REFRESH after a write to its table or with one snapshot")?;
-        if !Materialized::is_deferred(&view) {
-            let (feeds, patience) = (&self.engine.feeds, run.reading.settings.timeout());
-            let now = feeds.client().await?.now(&view.table.name).await?;
-            let (parts, _) = feeds.reach(&self.client, &view, now, patience).await?;
-            let skipped = Generation::serving(&view, &parts).map_or(0, |it| it.first().skipped.count);
-            Materialized::check_complete(&view, skipped)?;
-        }
+        let (feeds, patience) = (&self.engine.feeds, run.reading.settings.timeout());
+        let now = feeds.client().await?.now(&view.table.name).await?;
+        let (parts, _) = feeds.reach(&self.client, &view, now, patience).await?;
+        let skipped = Generation::serving(&view, &parts).map_or(0, |it| it.first().skipped.count);
+        Materialized::check_complete(&view, skipped)?;
         Ok(Answer::done("REFRESH MATERIALIZED VIEW"))
     }
 

@@ -6,13 +6,10 @@
 use super::Session;
 use super::transaction::Block;
 use crate::catalog::settings::PARTIAL;
-use crate::limits::SCHEMA_PROBE_TIMEOUT;
 use crate::parse::{Command, Grouping};
-use crate::write::definitions::is_finalized;
 use datafusion::sql::sqlparser::ast::ObjectName;
 use ebla_client::{Shape, v1};
 use futures::FutureExt as _;
-use tokio::time::timeout;
 
 impl Session {
     /// Whether the caller must run `COMMIT` at the end of the message or pipeline.
@@ -68,12 +65,7 @@ impl Session {
             Some(name) => Vec::from_iter(self.stored_name(name).await.ok()),
             None => Vec::new(),
         };
-        if self.state.settings().is_on(PARTIAL) || !self.have_transactions(table).await {
-            return false;
-        }
-        // If no master answers, the commit finds out.
-        self.has_implicit_writes()
-            || !matches!(timeout(SCHEMA_PROBE_TIMEOUT, is_finalized(&self.begin())).await, Ok(Ok(false)))
+        !self.state.settings().is_on(PARTIAL) && self.have_transactions(table).await
     }
 
     /// Whether a commit can validate what was read and locked before the first write. It would be refused otherwise.

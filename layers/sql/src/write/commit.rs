@@ -241,7 +241,7 @@ fn with_hint(error: Error) -> Error {
         return error;
     }
     let hint = format!(
-        "the rows lie in several tablets or row groups, which needs a table on disk and `ebla upgrade finalize`, and \
+        "the rows lie in several tablets or row groups, which needs a table on disk, and \
          nothing was written: change fewer rows, {PERMIT_PARTS}"
     );
     Error::new(error.reason(), hint)

@@ -11,7 +11,7 @@ use crate::run::transaction::locks::Held;
 use ebla_client::{Reason, v1};
 use ebla_failpoints::failpoint;
 use ebla_kernel::ddl::Outcome;
-use ebla_kernel::meta::{ClusterVersion, draft_of};
+use ebla_kernel::meta::draft_of;
 use std::sync::Arc;
 
 impl Commit<'_> {
@@ -42,10 +42,7 @@ impl Commit<'_> {
         let mut rest = self.changes.clone();
         rest.flush(&self.reading.client, &mut held).await?;
         let commit = Commit { changes: &rest, ..*self };
-        match self.reading.feeds.client().await?.admin().has_version(ClusterVersion::FIFTH).await? {
-            true => Box::pin(commit.run_with_marks(held, progress)).await?,
-            false => Box::pin(commit.run_with_redo(held, progress)).await?,
-        }
+        Box::pin(commit.run_with_marks(held, progress)).await?;
         rest.draft.complete(self.reading).await;
         Ok(())
     }

@@ -17,12 +17,11 @@ use ebla_client::{Client, Error, Reason, v1};
 use ebla_feed::{Feed, Kind, Layout, Mapped, Spec, control};
 use ebla_kernel::definition::{DECLARED, Definition, GROUPS, GROWS, READ_ONLY, TABLE};
 use ebla_kernel::limits::PRE_SPLIT_TABLETS_MAX;
-use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::range::KeyRange;
 use ebla_pgtypes::strings::quote_ident;
 use ebla_pgtypes::{cast, coercion, input, modify};
 use ebla_proto::definition::{definitions, to_wire};
-use ebla_schema::{Casts, Column, Computed, Conversion, Datum, Rekey, Schema, Type, has_exact_types};
+use ebla_schema::{Casts, Column, Computed, Conversion, Datum, Rekey, Schema, Type};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,7 +48,7 @@ pub(super) struct Migration {
     /// Whether rows get new keys. Then the feed has one part.
     #[serde(default)]
     pub(super) rekeys: bool,
-    /// The [`REVISION`] with which all rows are converted; 0 if workers of release 0.3 may take part.
+    /// The [`REVISION`] with which all rows are converted; 0 if workers of release 0.3 may have taken part.
     #[serde(default)]
     revision: u32,
 }
@@ -64,8 +63,6 @@ pub struct Report {
     pub target: String,
     /// The fields of the old table that the new one lacks. The start finds undeclared ones only in the first rows.
     pub left_out: Vec<String>,
-    /// The columns that have another type than the declared one, and why.
-    pub notes: Vec<String>,
 }
 
 /// Creates the table `target` with the settings of `source` and a new schema, and begins to fill it. `select` computes
@@ -86,14 +83,10 @@ pub async fn start(
         Rules::of(&stored)?.are_enforced(),
         "ALTER TABLE keeps constraints, but a migration of a table that has some",
     )?;
-    let (schema, notes) = adapted(client, Schema::of(&stored)?.unwrap_or_default(), schema).await?;
-    let revision = revision_of_workers(client).await?;
+    let schema = adapted(&Schema::of(&stored)?.unwrap_or_default(), schema)?;
     let migration =
-        Migration { target: target.to_owned(), select: select.to_owned(), rekeys: false, revision };
+        Migration { target: target.to_owned(), select: select.to_owned(), rekeys: false, revision: REVISION };
     let (migration, fields) = migration.plan(Table::of(Arc::clone(&stored))?, schema.clone()).await?;
-    if migration.rekeys {
-        check_version(client).await?;
-    }
     let mut first = vec![schema.definition(), to_wire(&Definition::new(TABLE, READ_ONLY, filled_by(source)))];
     first.push(to_wire(&migration.consent()));
     first.extend(
@@ -124,7 +117,7 @@ pub async fn start(
     let mut spec = Spec::new(Kind::Migration, &migration, fields);
     spec.undivided = migration.rekeys;
     let feed = control::create(client, &stored, SUFFIX, spec).await?.name();
-    Ok(Report { feed, target: migration.target, left_out, notes })
+    Ok(Report { feed, target: migration.target, left_out })
 }
 
 pub(super) fn is_source(table: &Arc<v1::Table>) -> bool {
@@ -137,8 +130,8 @@ pub(super) async fn split_keys(client: &Client, table: &str) -> Result<Vec<Bytes
     Ok(tablets.iter().filter_map(KeyRange::end).take(PRE_SPLIT_TABLETS_MAX - 1).cloned().collect())
 }
 
-/// The new schema as the cluster can store it, and notes on the types that differ.
-async fn adapted(client: &Client, old: Schema, mut new: Schema) -> Result<(Schema, Vec<String>), Error> {
+/// The new schema, with what the columns of the old one say beyond their types.
+fn adapted(old: &Schema, mut new: Schema) -> Result<Schema, Error> {
     if new.message().is_none() {
         // A declaration cannot say that a `json` column holds JSON's null, or that an array is rectangular.
         let columns = new.fields().iter().cloned().map(|mut column| {
@@ -155,36 +148,15 @@ async fn adapted(client: &Client, old: Schema, mut new: Schema) -> Result<(Schem
         let keyed = new.key().into_iter().try_fold(exact, |schema, key| schema.with_key(&key.text));
         new = keyed.map_err(|why| Error::new(Reason::BadRequest, why))?;
     }
-    new.check_key_version(client).await?;
-    let is_finalized = old.has_exact_types() || (new.has_exact_types() && has_exact_types(client).await?);
-    new.adapt(None, is_finalized).map(|notes| (new, notes))
-}
-
-/// Refuses new keys while the cluster can return to release 0.3.0. Not every caller may know the version. Such a
-/// worker would refuse the target, so no row depends on this check.
-async fn check_version(client: &Client) -> Result<(), Error> {
-    if client.admin().status().await.is_ok_and(|status| status.cluster_version < ClusterVersion::FOURTH.0) {
-        let hint = "new keys need cluster version 4: run `ebla upgrade finalize`, or give the old pattern with --key";
-        return Err(Error::new(Reason::NotFinalized, hint));
-    }
-    Ok(())
-}
-
-async fn revision_of_workers(client: &Client) -> Result<u32, Error> {
-    let are_current = !client.workers().await?.iter().any(control::is_outdated);
-    Ok(if are_current { REVISION } else { 0 })
+    Ok(new)
 }
 
 /// Converts all rows again if an earlier release may have converted some.
 async fn renew(client: &Client, name: &str) -> Result<(), Error> {
-    let (feed, revision) = (control::find(client, name).await?, revision_of_workers(client).await?);
+    let feed = control::find(client, name).await?;
     let migration: Migration = feed_settings(&feed.spec.settings)?;
-    if revision == 0 {
-        let hint = "a worker of release 0.3 can lose values: upgrade those of `ebla worker list`, and repeat --finish";
-        return Err(Error::new(Reason::NotFinalized, hint));
-    }
-    if migration.revision < revision {
-        control::rebuild_with(client, feed, &Migration { revision, ..migration }).await?;
+    if migration.revision < REVISION {
+        control::rebuild_with(client, feed, &Migration { revision: REVISION, ..migration }).await?;
     }
     Ok(())
 }
@@ -229,7 +201,7 @@ pub async fn finish(
     let schema = Schema::of(&*client.current_table(&target).await?)?.unwrap_or_default();
     let left_out = ebla_schema::left_out(client, source, &schema, u64::MAX).await?;
     control::remove(client, &feed).await?;
-    Ok(Report { feed, target, left_out, notes: Vec::new() })
+    Ok(Report { feed, target, left_out })
 }
 
 /// Drops the target, and leaves the source as it was. Gives the name of the table that it has dropped. If no migration

@@ -12,7 +12,7 @@
 //! | `copy.rs`, `truncate.rs` | `COPY FROM`; `TRUNCATE` |
 //! | `loading.rs` | the rows of `COPY`, for a client that writes them itself |
 //! | `locking.rs`, `by_key.rs` | locks and reads the newest rows; one row with one call |
-//! | `commit.rs`, `commit_draft.rs`, `commit_redo.rs` | commits changes; the same with definitions; the same before cluster version 5 |
+//! | `commit.rs`, `commit_draft.rs` | commits changes; the same with definitions |
 //! | `enforcer/` | what constraints need for a row; tablet servers run it too |
 //! | `definitions/`, `draft/` | `CREATE`, `ALTER` and `DROP`; changes and commits the draft of a transaction |
 //! | `sinks.rs`, `migration.rs` | opens the sinks of feeds; fills a new table with converted rows |
@@ -20,7 +20,6 @@
 mod by_key;
 pub(crate) mod commit;
 mod commit_draft;
-mod commit_redo;
 pub(crate) mod copy;
 mod defaults;
 pub(crate) mod definitions;

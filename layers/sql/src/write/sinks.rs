@@ -20,10 +20,6 @@ impl Opener for Sinks {
         matches!(sink, Kind::Index | Kind::View | Kind::Migration)
     }
 
-    fn defers(&self, _: &Client, feed: &Feed) -> bool {
-        Materialized::is_deferred(feed)
-    }
-
     fn open<'a: 'f, 'f>(
         &'a self,
         Opening { client, feed, part, key, .. }: Opening,
@@ -73,12 +69,8 @@ async fn check_stamp(
     // Release 0.3.0 stopped within a batch if a row was too large, and has written a part of that row.
     let (fits, was_stuck) = (own.fits(&part.settings), view.stamp.is_none() && !part.error.is_empty());
     if (!fits || was_stuck) && feed.spec.generation == part.id.generation {
-        let asked = control::rebuild_with(
-            client,
-            feed.clone(),
-            &Materialized { stamp: Some(own), ..view }.settings(),
-        )
-        .await;
+        let asked =
+            control::rebuild_with(client, feed.clone(), &Materialized { stamp: Some(own), ..view }).await;
         // A view that can continue does not need the masters.
         asked.or_else(|error| if fits { Ok(()) } else { Err(error) })?;
     }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 /// the plans of views. Views of a lower revision are then rebuilt, and migrations start again before they finish.
 pub(crate) const REVISION: u32 = 2;
 
-/// The revision of release 0.3.0. A view keeps it if that release computes the same groups.
+/// The revision of release 0.3.0. A view whose groups that release computed alike has it in every release.
 pub(crate) const PORTABLE: u32 = 1;
 
 /// The settings of its feed.
@@ -45,14 +45,11 @@ pub(crate) struct Stamp {
 }
 
 impl Stamp {
-    pub(crate) fn is_portable(&self) -> bool {
-        self.revision == PORTABLE
-    }
-
     /// Whether a generation with these settings has such groups. Those of release 0.3.0 have revision 1.
     pub(crate) fn fits(&self, settings: &str) -> bool {
-        feed_settings(settings)
-            .is_ok_and(|view: Materialized| view.stamp.map_or(self.is_portable(), |stored| stored == *self))
+        feed_settings(settings).is_ok_and(|view: Materialized| {
+            view.stamp.map_or(self.revision == PORTABLE, |stored| stored == *self)
+        })
     }
 }
 
@@ -84,16 +81,5 @@ impl Materialized {
 
     pub(crate) fn as_view(&self) -> View {
         View { sql: self.sql.clone(), columns: self.columns.clone(), ..View::default() }
-    }
-
-    /// Its stored form. Release 0.3.0 ignores stamps, so a view that it would misread lacks a field that it needs.
-    pub(crate) fn settings(&self) -> serde_json::Value {
-        let mut settings = serde_json::json!(self);
-        if self.stamp.as_ref().is_some_and(|stamp| !stamp.is_portable())
-            && let Some(columns) = settings.as_object_mut().and_then(|fields| fields.remove("columns"))
-        {
-            settings["outputs"] = columns;
-        }
-        settings
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! Values and keys have their ordered encoding. There are two forms:
 //!
-//! - *Ordered* entries, from cluster version 5 on, exist for every row. Long values keep their first 256 bytes before their
+//! - *Ordered* entries, which every new constraint has, exist for every row. Long values keep their first 256 bytes before their
 //!   SHA-256. So only entries that share 256 bytes can be out of order.
 //! - In the older form, a row with NULL has no entry, and values above 64 bytes are `02` and their SHA-256.
 

@@ -52,7 +52,7 @@ pub(crate) struct Rules {
     pub(crate) sequence: Option<Sequence>,
     /// Whether it stands for the enum of its column, or for the extensions. SQL does not show it as a table.
     pub(crate) is_type: bool,
-    /// The columns of `INCLUDE` in the primary key. This and the next three need cluster version 5.
+    /// The columns of `INCLUDE` in the primary key.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) key_included: Vec<String>,
     /// By column: `C` or `POSIX`.

@@ -155,8 +155,7 @@ impl Actor {
             delegate: None,
         };
         let granted = locker.lock(client, request, None).await?;
-        let granted =
-            granted.ok_or_else(|| unsupported("an advisory lock before `ebla upgrade finalize`"))?;
+        let granted = granted.ok_or_else(|| unsupported("an advisory lock on a table without row locks"))?;
         if !granted.is_empty() {
             held.note_use(lock);
             held.counts.entry(lock).or_insert((0, self.backend.marks().last)).0 += 1;

@@ -1,7 +1,7 @@
 //! The rows of a materialized view, and those of `search()`.
 
 use super::rows::listed;
-use super::{Scan, Top, deferred, scan_of};
+use super::{Scan, Top, scan_of};
 use crate::catalog::derived::materialized::{Materialized, Stamp};
 use crate::catalog::derived::totals::{Total, row_of};
 use crate::catalog::settings::FRESH;
@@ -37,10 +37,6 @@ pub(super) async fn groups(
         }
     };
     let (key, (parts, at)) = tokio::try_join!(feeds.key(feed), parts)?;
-    if deferred::reads_table(stamp, feed, &parts, reading.at()) {
-        reading.note_view(reading.at());
-        return Ok(rows_of(deferred::groups(reading, feed, reading.at()).await?, table, totals));
-    }
     let part = match Generation::serving(feed, &parts) {
         // A broken generation may have a write that was lost, or lack some groups.
         Some(serving) if !serving.is_broken() => serving.first(),

@@ -3,7 +3,7 @@
 //! | File | What it holds |
 //! |---|---|
 //! | `source.rs`, `pushdown.rs` | a table and its scan as DataFusion sees them; moves aggregates and top rows into scans |
-//! | `computed.rs`, `deferred.rs` | materialized views and searches; views of release 0.3.0 until they are rebuilt |
+//! | `computed.rs` | materialized views and searches |
 //! | `indexed.rs`, `ordered.rs` | the rows that a feed names; the first rows in its order |
 //! | `entries.rs` | the rows that the entries of a constraint or an index name |
 //! | `joined.rs` | conditions from the other side of a join |
@@ -11,7 +11,6 @@
 //! | `piece.rs`, `rows.rs` | runs a fragment over one piece; over all of them |
 
 mod computed;
-mod deferred;
 mod entries;
 mod indexed;
 mod joined;

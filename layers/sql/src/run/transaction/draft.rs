@@ -6,8 +6,8 @@
 
 use super::lease::Lease;
 use crate::catalog::resolved::no_relation;
-use crate::error::{Failure, Result, failure};
-use ebla_client::{Client, Reason, v1};
+use crate::error::{Failure, failure};
+use ebla_client::{Reason, v1};
 use ebla_kernel::meta::draft_of;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -75,14 +75,6 @@ impl Draft {
     /// The stored name of each table, and what becomes of it.
     pub(crate) fn outcomes(&self) -> impl Iterator<Item = (&str, Option<&Arc<v1::Table>>)> {
         self.0.values().map(|it| (&*it.stored.name, it.wanted.as_ref()))
-    }
-
-    /// The table that is stored under this name, as it is once the draft is committed.
-    pub(crate) async fn outcome(&self, client: &Client, stored: &str) -> Result<Arc<v1::Table>> {
-        match self.outcomes().find(|(name, _)| *name == stored) {
-            Some((_, wanted)) => wanted.cloned().ok_or_else(|| missing(stored)),
-            None => Ok(client.current_table(stored).await?),
-        }
     }
 
     /// Puts its tables into a master's list.

@@ -94,9 +94,9 @@ pub(crate) struct Granted {
     pub(crate) table: LockedTable,
 }
 
-/// Whether a refusal says that the cluster or the table has no transactions.
+/// Whether a refusal says that the table has no transactions.
 pub(crate) fn lacks_transactions(error: &Error) -> bool {
-    matches!(error.reason(), Reason::NotFinalized | Reason::WrongShape) && error.is_definite()
+    error.reason() == Reason::WrongShape && error.is_definite()
 }
 
 #[derive(Debug, Default)]

@@ -1,8 +1,8 @@
 //! `CREATE TABLE` and `ALTER TABLE`. Their steps change a description of the table, which is then carried out at once.
 
 use super::feeds::build_index;
-use super::tables::{adapt, key_pattern, row_groups, schema};
-use super::{check_name, exists, is_taken, require_finalized};
+use super::tables::{key_pattern, row_groups, schema};
+use super::{check_name, exists, is_taken};
 use crate::catalog::derived::index::Index;
 use crate::catalog::rules::Rules;
 use crate::catalog::table::Table;
@@ -98,11 +98,9 @@ pub(super) async fn create(
     if_not_exists: bool,
 ) -> Result<()> {
     table.apply(run, steps).await?;
-    let (groups, mut schema) = (row_groups(options, table.key.len())?, table.schema(run).await?);
+    let (groups, schema) = (row_groups(options, table.key.len())?, table.schema()?);
     run.drafts |= table.temporary.is_some() || table.encrypts || !table.indexes.is_empty();
-    // Release 0.3.0 ignored the name of a primary key.
-    let needs_rules = !Rules { key_name: None, ..table.rules.clone() }.is_empty();
-    if run.drafts || needs_rules || table.rules.key_name.is_some() && super::is_finalized(run).await? {
+    if run.drafts || !table.rules.is_empty() {
         let indexes = std::mem::take(&mut table.indexes);
         let created = table.create(run, schema, groups).await?;
         for index in indexes {
@@ -110,7 +108,6 @@ pub(super) async fn create(
         }
         return Ok(());
     }
-    adapt(run, &mut schema, None).await?;
     let request = v1::CreateDefinedTableRequest {
         table: Some(v1::CreateTableRequest { name: table.name, ..Default::default() }),
         definitions: [schema.definition()].into_iter().chain(groups).collect(),
@@ -125,7 +122,6 @@ pub(super) async fn create(
 pub(super) async fn table(run: &mut Run, name: &str, steps: Vec<Step>) -> Result<()> {
     let old = run.table(name).await?;
     if run.drafts || !old.rules.is_empty() || !steps.iter().all(is_online) {
-        require_finalized(run).await?;
         run.lock_table(name).await?;
     }
     let mut table = Alteration::of(run.table(name).await?)?;
@@ -134,7 +130,6 @@ pub(super) async fn table(run: &mut Run, name: &str, steps: Vec<Step>) -> Result
         return table.change_online(run).await;
     }
     let dependents = table.dependents(run).await?;
-    require_finalized(run).await?;
     run.drafts = true;
     dependents.remove(run).await?;
     table.change(run).await
@@ -233,7 +228,7 @@ impl Alteration {
     }
 
     /// Its keys keep their pattern, unless their columns change.
-    pub(super) async fn schema(&self, run: &Run) -> Result<Schema> {
+    pub(super) fn schema(&self) -> Result<Schema> {
         let mut pattern = None;
         if let Some(old) = &self.old {
             let names: Vec<_> = old.key_columns().into_iter().map(str::to_owned).collect();
@@ -241,7 +236,7 @@ impl Alteration {
             if names != self.key || names.iter().any(|name| self.sources.contains_key(name)) {
                 let has_groups = definitions(old.record()).iter().any(|it| it.name == GROUPS)
                     && names.len() != self.key.len();
-                let is_custom = pattern.take() != key_pattern(run, &names, &old.columns).await?;
+                let is_custom = pattern.take() != key_pattern(&names, &old.columns)?;
                 refuse_if(
                     has_groups || is_custom,
                     "`ebla schema migrate` makes any keys, but in SQL a change of this primary key",
@@ -249,7 +244,7 @@ impl Alteration {
             }
         }
         if pattern.is_none() {
-            pattern = key_pattern(run, &self.key, &self.columns).await?;
+            pattern = key_pattern(&self.key, &self.columns)?;
         }
         schema(self.columns.clone(), pattern.as_deref())
     }
@@ -258,7 +253,7 @@ impl Alteration {
     async fn change_online(&self, run: &Run) -> Result<()> {
         let (old, mut options) = (self.old_schema(), SetOptions::default());
         let mut new = schema(self.columns.clone(), old.and_then(Schema::key).map(|key| key.text.as_str()))?;
-        options.is_finalized = adapt(run, &mut new, old).await?;
+        new.keep_types(old).into_iter().for_each(|note| run.reading.note(note));
         (new.is_open, options.replaces) = (old.is_some_and(|old| old.is_open), old.map(Schema::revision));
         let report = set_schema(&run.reading.client, &self.name, new, options).await?;
         if let Some((key, first)) = report.examples.first().filter(|_| !report.is_set) {

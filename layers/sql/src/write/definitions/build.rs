@@ -4,7 +4,6 @@
 use super::alter::{Alteration, Source, misfit};
 use super::columns::reference;
 use super::constraints::link;
-use super::require_finalized;
 use crate::bind::Purpose;
 use crate::bind::write::Target;
 use crate::bind::write::defaults::Needed;
@@ -128,7 +127,6 @@ impl Alteration {
         schema: Schema,
         groups: Option<v1::Definition>,
     ) -> Result<Arc<Table>> {
-        require_finalized(run).await?;
         let mut model =
             v1::Table { name: self.name.clone(), definitions: Vec::from_iter(groups), ..Default::default() };
         model.spec = self.encrypts.then(|| v1::TableSpec { encrypted: true, ..Default::default() });
@@ -146,7 +144,7 @@ impl Alteration {
     /// Gives the foreign keys that remain to be validated.
     pub(super) async fn change_table(&self, run: &mut Run) -> Result<Links> {
         let (mut schema, added) =
-            (self.schema(run).await?, self.rules.constraints.iter().filter(|it| self.is_new(it)));
+            (self.schema()?, self.rules.constraints.iter().filter(|it| self.is_new(it)));
         let parents = added.clone().filter_map(Constraint::foreign_key);
         let mut links: Links = parents.map(|key| (self.name.clone(), key.parent.clone())).collect();
         let reads_rows = self.rewrites || self.rechecks || added.clone().any(Constraint::is_enforced);
@@ -311,7 +309,6 @@ pub(super) async fn remove_dropped_columns(run: &mut Run, mut names: Vec<String>
         if let Relation::Table(table) = run.relation(&name).await?
             && table.schema.as_deref().is_some_and(has_dropped)
         {
-            require_finalized(run).await?;
             run.lock_table(&name).await?;
             Alteration { rewrites: true, ..Alteration::of(run.table(&name).await?)? }.change(run).await?;
         }
@@ -324,7 +321,7 @@ pub(crate) async fn replace_empty(run: &mut Run, table: &Arc<Table>) -> Result<O
     let (Ok(alteration), Some(schema)) = (Alteration::of(Arc::clone(table)), &table.schema) else {
         return Ok(None);
     };
-    if check_kind(table, false).is_err() || !super::is_finalized(run).await? || !is_empty(run, table).await? {
+    if check_kind(table, false).is_err() || !is_empty(run, table).await? {
         return Ok(None);
     }
     let frozen = alteration.current(run, true).await?;

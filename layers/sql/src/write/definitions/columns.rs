@@ -4,7 +4,7 @@ use super::alter::{Alteration, Source};
 use super::drop::{Dependents, readers};
 use super::feeds::redefine;
 use super::readers::follow_column;
-use super::tables::{column_type, require_fifth_version, stored_column};
+use super::tables::{column_type, stored_column};
 use super::views::reads_column;
 use super::{check_column_name, check_distinct, free_name, invalid, joined_name, read_by, sequences};
 use crate::bind::Purpose;
@@ -148,9 +148,9 @@ impl Alteration {
             }
             ColumnChange::Type(data_type, using, collation) => {
                 self.retype(run, place, data_type, using).await?;
-                self.collate(run, place, collation).await?;
+                self.collate(place, collation)?;
             }
-            ColumnChange::Collate(collation) => self.collate(run, place, Some(collation)).await?,
+            ColumnChange::Collate(collation) => self.collate(place, Some(collation))?,
             ColumnChange::Generate(is_always, options) => {
                 self.generate(run, place, is_always, options).await?
             }
@@ -171,12 +171,11 @@ impl Alteration {
     }
 
     /// Without a collation, the column gets the default.
-    async fn collate(&mut self, run: &Run, place: usize, collation: Option<&str>) -> Result<()> {
+    fn collate(&mut self, place: usize, collation: Option<&str>) -> Result<()> {
         let column @ Column { name, .. } = &self.columns[place];
         collation.map_or(Ok(()), |_| check_collatable(column))?;
         let (old, new) = (self.rules.collations.remove(name), collation.filter(|it| *it != "default"));
         if let Some(new) = new {
-            require_fifth_version(run, "COLLATE on a column").await?;
             self.rules.collations.insert(name.clone(), new.to_owned());
         }
         // It changes what `lower` and `ILIKE` accept in a check or an index.

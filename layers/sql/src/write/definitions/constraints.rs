@@ -1,8 +1,7 @@
 //! The steps that add, change and drop constraints, and the two sides of a foreign key.
 
 use super::alter::Alteration;
-use super::tables::require_fifth_version;
-use super::{Object, check_distinct, exists, free_name, invalid, object, require_finalized};
+use super::{Object, check_distinct, exists, free_name, invalid, object};
 use crate::catalog::rules::expressions::Printer;
 use crate::catalog::rules::{Constraint, Deferral, ForeignKey, Index, Referrer, Rule, Rules, Target};
 use crate::catalog::settings::StoredStyle;
@@ -97,7 +96,7 @@ impl Alteration {
                 return Ok(());
             }
             NewRule::Index(index) => {
-                check_included(run, &index.included, &self.columns).await?;
+                check_included(&index.included, &self.columns)?;
                 included.clone_from(&index.included);
                 (Rule::Index(index.clone()), if index.is_constraint { "key" } else { "idx" })
             }
@@ -144,7 +143,7 @@ impl Alteration {
         let (style, is_valid) = (StoredStyle::of(&run.reading.settings), is_valid || self.old.is_none());
         self.rules.inactive.retain(|(_, key)| key.name != name);
         let mut constraint = Constraint { name, is_valid, ..Constraint::new(columns, rule, style) };
-        constraint.is_ordered = constraint.has_entries() && super::tables::has_fifth_version(run).await?;
+        constraint.is_ordered = constraint.has_entries();
         self.rules.constraints.push(constraint);
         Ok(())
     }
@@ -158,7 +157,7 @@ impl Alteration {
         if !self.key.is_empty() {
             return Err(invalid("a table has one primary key: write PRIMARY KEY (a, b)"));
         }
-        check_included(run, &included, &self.columns).await?;
+        check_included(&included, &self.columns)?;
         let name = self.name_for(run, name, &[], "pkey").await?;
         self.columns.iter_mut().for_each(|column| column.not_null |= columns.contains(&column.name));
         (self.key, self.rules.key_included, self.rewrites) = (columns, included, true);
@@ -226,7 +225,6 @@ impl Alteration {
             if object(run, parent).await?.ok_or_else(|| no_relation(parent))? != Object::Table {
                 return Err(bad_query("42809", format!("{parent:?} is no table: refer to one")));
             }
-            require_finalized(run).await?;
             super::build::check_kind(&*run.table(parent).await?, true)?;
             run.freeze(parent).await?;
             key = Self::of(run.table(parent).await?)?.key;
@@ -304,15 +302,14 @@ impl Alteration {
 }
 
 /// Checks the columns of `INCLUDE`.
-pub(super) async fn check_included(run: &Run, included: &[String], columns: &[Column]) -> Result<()> {
+pub(super) fn check_included(included: &[String], columns: &[Column]) -> Result<()> {
     if let Some(name) = included.iter().find(|name| columns.iter().all(|column| column.name != **name)) {
         return Err(no_column(name));
     }
     refuse_if(
         included.len() > INDEX_COLUMNS_MAX,
         &format!("INCLUDE of more than {INDEX_COLUMNS_MAX} columns"),
-    )?;
-    if included.is_empty() { Ok(()) } else { require_fifth_version(run, "INCLUDE").await }
+    )
 }
 
 /// `DISABLE TRIGGER ALL`, or `ENABLE`. A table without foreign keys from or to it has no triggers.
@@ -322,7 +319,6 @@ pub(super) async fn defer_keys(run: &mut Run, name: &str, defers: bool) -> Resul
         return Ok(());
     }
     refuse_if(table.is_temporary(), "a deferred foreign key between temporary tables")?;
-    require_fifth_version(run, "DISABLE TRIGGER").await?;
     run.lock_table(name).await?;
     run.edit_rules(name, |rules| rules.defers_keys = defers).await
 }

@@ -2,7 +2,7 @@
 
 use super::alter::Alteration;
 use super::constraints::link;
-use super::{Object, alter, index_table, is_finalized, object, sequences};
+use super::{Object, alter, index_table, object, sequences};
 use crate::catalog::record::editing;
 use crate::catalog::view::View;
 use crate::error::{Result, bad_query};
@@ -95,7 +95,7 @@ pub(super) async fn all(
 ) -> Result<()> {
     let (mut named, cascades) = (BTreeSet::new(), behavior == Some(DropBehavior::Cascade));
     // One edit drops several tables, but feeds and views go one by one.
-    run.drafts = run.drafts || names.len() > 1 && kind != Object::Table && is_finalized(run).await?;
+    run.drafts |= names.len() > 1 && kind != Object::Table;
     for name in names {
         let found = match object(run, &name).await {
             // The rights to a feed are those to its table.
@@ -141,7 +141,7 @@ pub(super) async fn all(
     if matches!(kind, Object::Table | Object::Sequence) {
         // The masters drop a table only together with the views of other tables that read it.
         let is_read = dependents.views.iter().any(|view| !named.contains(&view.table));
-        run.drafts = run.drafts || is_read && is_finalized(run).await?;
+        run.drafts |= is_read;
         tables(run, &named, cascades).await?;
         dependents.names().for_each(|name| run.reading.note(format!("the view {name} is dropped too")));
         dependents.views.retain(|view| !named.contains(&view.table));
@@ -185,7 +185,7 @@ async fn tables(run: &mut Run, names: &BTreeSet<String>, cascades: bool) -> Resu
                 *table = run.table(table.title()).await?;
                 run.discard(table.record(), false);
             }
-            None if is_finalized(run).await? => {
+            None => {
                 // It conflicts if the table has got rules, and so perhaps a child.
                 let has_rules = definitions(table.record()).get(RULES, RULES).is_some();
                 let remove = (!has_rules).then(|| to_wire(&Definition::new(RULES, RULES, "")));
@@ -194,12 +194,6 @@ async fn tables(run: &mut Run, names: &BTreeSet<String>, cascades: bool) -> Resu
                     remove: Vec::from_iter(remove),
                     ..editing(table.record())
                 });
-            }
-            // A cluster of this version keeps no table, and its views go afterwards.
-            None => {
-                let request =
-                    v1::DropTableRequest { name: table.title().to_owned(), purge: true, force: true };
-                run.reading.client.admin().drop_table_with(request).await?;
             }
         }
     }

@@ -4,7 +4,7 @@ use super::alter::{self, Alteration, Source};
 use super::constraints::{link, needed_by};
 use super::drop::{Dependents, readers};
 use super::feeds::redefine;
-use super::{check_name, is_taken, read_by, require_finalized};
+use super::{check_name, is_taken, read_by};
 use crate::catalog::enums::{all, is_type, uses};
 use crate::catalog::rules::Rules;
 use crate::catalog::rules::expressions::{names_type, parse, with_type_names};
@@ -81,7 +81,6 @@ async fn users(run: &mut Run, name: &str) -> Result<BTreeSet<String>> {
         }
         names
     };
-    require_finalized(run).await?;
     let mut all = run.engine.feeds.client().await?.admin().list_tables().await?;
     run.reading.uncommitted.draft.show_in(&mut all);
     let known = among(run.listed().await?);
@@ -242,7 +241,7 @@ impl Alteration {
         if self.rewrites {
             return self.change(run).await;
         }
-        let (mut schema, old) = (self.schema(run).await?, self.current(run, false).await?);
+        let (mut schema, old) = (self.schema()?, self.current(run, false).await?);
         old.schema.iter().for_each(|old| schema.succeed(old, false));
         if self.rules.is_type {
             new.name().clone_into(&mut self.rules.table);

@@ -3,7 +3,6 @@
 use super::alter::{self, Alteration};
 use super::constraints::needed_by;
 use super::drop::Dependents;
-use super::tables::require_fifth_version;
 use super::{exists, is_taken};
 use crate::catalog::derived::index::Index;
 use crate::catalog::derived::materialized::Materialized;
@@ -90,7 +89,6 @@ async fn apply(run: &mut Run, all: &mut Installed, name: &str, change: &Extensio
 
 /// A concurrent change makes the commit conflict.
 async fn store(run: &mut Run, (name, stored): (String, Option<Arc<Table>>), all: Installed) -> Result<()> {
-    require_fifth_version(run, "a change of the extensions").await?;
     let is_usual = all == installed([]);
     let rules = Rules { is_type: true, extensions: Some(all), ..Rules::new(&name) };
     match stored.filter(|table| table.rules.extensions.is_some()) {

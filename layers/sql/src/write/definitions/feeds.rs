@@ -1,8 +1,7 @@
 //! `CREATE` of indexes and materialized views.
 
-use super::tables::has_fifth_version;
 use super::views::{check_text, rename_columns};
-use super::{free_name, is_finalized, is_taken};
+use super::{free_name, is_taken};
 use crate::bind::Purpose;
 use crate::catalog::derived::index::Index;
 use crate::catalog::derived::materialized::Materialized;
@@ -90,9 +89,6 @@ pub(super) async fn build_computed(
     if !has_key_types(table, &index.rule)? || index.rule.columns.is_empty() {
         return Ok(Some("its keys have no order".to_owned()));
     }
-    if !has_fifth_version(run).await? {
-        return Ok(Some("`ebla upgrade finalize` has not run".to_owned()));
-    }
     let (spec, others) = (spec_of(table, &index)?, other_feeds(run, stored, name).await?);
     let feed = match check_form(table, create).and_then(|()| describe(others, stored, name, spec)) {
         Ok(feed) => feed,
@@ -141,10 +137,7 @@ pub(crate) async fn create_view(run: &mut Run, create: CreateView) -> Result<()>
         paths = parts.paths();
         parts.evaluator(&table).map(drop)
     })?;
-    if view.stamp.as_ref().is_some_and(|stamp| !stamp.is_portable()) && !is_finalized(run).await? {
-        view.stamp = None;
-    }
-    let mut spec = Spec::new(Kind::View, &view.settings(), fields);
+    let mut spec = Spec::new(Kind::View, &view, fields);
     // `(address).*` would also name a later field.
     if !view.sql.contains(".*") {
         spec.paths = paths;
@@ -231,7 +224,6 @@ async fn start(run: &mut Run, feed: Feed, if_not_exists: bool) -> Result<()> {
     match control::start(&client, &feed).await {
         Err(error) if if_not_exists && error.reason() == Reason::TableExists => Ok(()),
         Err(error) => Err(error.into()),
-        Ok(()) if Materialized::is_deferred(&feed) => Ok(()),
         Ok(()) => Ok(feeds.wait(&client, &feed.name(), control::FOREVER).await.map(drop)?),
     }
 }

@@ -3,7 +3,6 @@
 
 use super::columns::check_collatable;
 use super::constraints::check_included;
-use super::tables::has_fifth_version;
 use super::{alter, feeds, free_name, is_taken, joined_name};
 use crate::catalog::derived::index::Index as Feed;
 use crate::catalog::rules::expressions::Printer;
@@ -93,7 +92,7 @@ pub(super) async fn create(run: &mut Run, mut create: CreateIndex) -> Result<()>
     let (index, columns) = rule(&table, &create, options, is_plain.then_some(&labels))?;
     let is_btree = matches!(create.using, None | Some(IndexType::BTree));
     refuse_if(!is_btree && !index.included.is_empty(), "INCLUDE with this kind of index")?;
-    check_included(run, &index.included, &table.visible().cloned().collect::<Vec<_>>()).await?;
+    check_included(&index.included, &table.visible().cloned().collect::<Vec<_>>())?;
     labels.extend_from_slice(&index.included);
     add(run, &table, &create, &labels, (index, columns)).await
 }
@@ -108,7 +107,7 @@ async fn add(
 ) -> Result<()> {
     let rule =
         Constraint::new(columns.clone(), Rule::Index(index.clone()), StoredStyle::of(&run.reading.settings));
-    index.is_sync = !index.is_unique && is_sync(run, table, create, &rule).await?;
+    index.is_sync = !index.is_unique && is_sync(table, create, &rule)?;
     let is_feed = !index.is_unique && !index.is_gin && !index.is_sync;
     if is_feed && index.expressions.is_empty() {
         return feeds::build_index(run, table, Feed { rule }, Some(create)).await;
@@ -125,7 +124,7 @@ async fn add(
     if is_feed {
         let built = feeds::build_computed(run, (table, &stored), Feed { rule: rule.clone() }, create);
         let Some(why) = Box::pin(built).await? else { return Ok(()) };
-        index.is_sync = table.rules.are_enforced() && can_be_sync(run, table, &rule).await?;
+        index.is_sync = table.rules.are_enforced() && can_have_entries(table, &rule)?;
         if !index.is_sync {
             run.reading.note(format!("the index {name} speeds up no query, because {why}"));
         }
@@ -161,23 +160,16 @@ fn rule(
 
 /// Whether commits are to maintain an index. Its entries exclude some writes, as constraints do. So a table without
 /// constraints must ask for them.
-async fn is_sync(run: &Run, table: &Table, create: &CreateIndex, index: &Constraint) -> Result<bool> {
+fn is_sync(table: &Table, create: &CreateIndex, index: &Constraint) -> Result<bool> {
     let is_asked = matches!(&create.with[..], [Expr::BinaryOp { left, op: BinaryOperator::Eq, right }]
         if matches!(&**left, Expr::Identifier(name) if folded(name) == "sync")
             && matches!(&**right, Expr::Value(given) if given.value == Value::Boolean(true)));
     // Only a feed is built while writers go on. It also takes what no constraint does.
     let suits_feed = create.concurrently || !create.with.is_empty() || !has_each_column_once(table, index);
     let is_wanted = is_asked || table.rules.are_enforced() && !suits_feed;
-    let is_possible = is_wanted && can_be_sync(run, table, index).await?;
-    refuse_if(
-        is_asked && !is_possible,
-        "WITH (sync) before `ebla upgrade finalize`, on this kind of table, or on keys of this type",
-    )?;
+    let is_possible = is_wanted && can_have_entries(table, index)?;
+    refuse_if(is_asked && !is_possible, "WITH (sync) on this kind of table, or on keys of this type,")?;
     Ok(is_possible)
-}
-
-async fn can_be_sync(run: &Run, table: &Table, index: &Constraint) -> Result<bool> {
-    Ok(has_fifth_version(run).await? && can_have_entries(table, index)?)
 }
 
 /// Whether its columns are visible and distinct, as those of a constraint are.

@@ -1,6 +1,6 @@
 //! `CREATE`, `ALTER` and `DROP`.
 //!
-//! They change the [draft](crate::write::draft). Outside of `BEGIN`, what release 0.3.0 could do goes to the masters at once.
+//! They change the [draft](crate::write::draft). Outside of `BEGIN`, what needs no draft goes to the masters at once.
 //!
 //! | File | What it holds |
 //! |---|---|
@@ -36,7 +36,6 @@ mod views;
 
 pub use rename::rename_table;
 pub use repair::{reindex_table, relink_restored, relink_table};
-pub(crate) use tables::is_finalized;
 pub use undrop::undrop_table;
 
 use crate::catalog::layout::HIDDEN;
@@ -123,7 +122,6 @@ async fn alter_relation(run: &mut Run, kind: Object, name: String, steps: Vec<St
     match (kind, &steps[..]) {
         (_, []) => Ok(()),
         (_, [Step::Rename(new)]) => {
-            require_finalized(run).await?;
             // The name of an index does not tell its schema.
             let table = match kind {
                 Object::Key => index_table(run, &name).await?,
@@ -139,7 +137,6 @@ async fn alter_relation(run: &mut Run, kind: Object, name: String, steps: Vec<St
         }
         (Object::Table, [Step::DeferKeys(defers)]) => constraints::defer_keys(run, &name, *defers).await,
         (Object::View, [Step::Column(old, ColumnChange::Rename(new))]) => {
-            require_finalized(run).await?;
             rename::column_of_view(run, &name, (old, new)).await
         }
         (Object::Table, _) => alter::table(run, &name, steps).await,
@@ -149,7 +146,6 @@ async fn alter_relation(run: &mut Run, kind: Object, name: String, steps: Vec<St
 }
 
 async fn comment(run: &mut Run, table: &str, subject: Subject, text: String) -> Result<()> {
-    require_finalized(run).await?;
     let Relation::Table(found) = run.relation(table).await? else {
         return Err(unsupported("a comment on a view"));
     };
@@ -336,12 +332,6 @@ async fn free_name(
 fn check_name(name: &str) -> Result<()> {
     refuse_if(is_namespace(name), "a name that ends with a colon")?;
     check_table_name(name).map_err(|bad| unsupported(format!("the name {name:?} ({bad})")))
-}
-
-/// Servers of release 0.3.0 know neither drafts nor constraints.
-pub(crate) async fn require_finalized(run: &Run) -> Result<()> {
-    let hint = "this definition, or any within BEGIN, needs cluster version 4: run `ebla upgrade finalize`";
-    if is_finalized(run).await? { Ok(()) } else { Err(failure(Reason::NotFinalized, "0A000", hint)) }
 }
 
 /// The refusal of a change that would break a view or a feed.

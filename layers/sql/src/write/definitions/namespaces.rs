@@ -1,19 +1,18 @@
 //! Creates and drops databases and schemas. Each is [an empty table](ebla_kernel::meta::is_namespace).
 
-use super::tables::has_fifth_version;
 use super::{Object, drop, enums};
 use crate::catalog::record::editing;
 use crate::catalog::rules::Rules;
 use crate::catalog::system::load::oid_of;
 use crate::catalog::view::View;
-use crate::error::{Failure, Result, bad_query, failed, failure, unsupported};
+use crate::error::{Failure, Result, bad_query, failed, unsupported};
 use crate::parse::definitions::{Level, NamespaceChange, Namespaces};
 use crate::parse::names::DEFAULT_NAMES;
 use crate::parse::names::{is_of_users, no_schema, shown};
 use crate::run::Run;
 use crate::write::draft::publish::edit_tables;
 use datafusion::sql::sqlparser::ast::DropBehavior;
-use ebla_client::{Reason, v1};
+use ebla_client::v1;
 use ebla_feed::{Feed, Kind};
 use ebla_kernel::meta::{
     DEFAULT_DATABASE, PUBLIC_SCHEMA, check_table_name, is_built_in_namespace, lies_in, namespace_name,
@@ -61,10 +60,6 @@ pub(super) async fn change(
 
 async fn create(run: &mut Run, name: String) -> Result<()> {
     check_table_name(&name).map_err(|bad| unsupported(format!("the name {name:?} ({bad})")))?;
-    if !has_fifth_version(run).await? {
-        let hint = "databases and schemas need cluster version 5: run `ebla upgrade finalize`";
-        return Err(failure(Reason::NotFinalized, "0A000", hint));
-    }
     run.stage(v1::Table { name, ..Default::default() }, Vec::new()).await.map(|_| ())
 }
 

@@ -129,7 +129,7 @@ async fn reword_materialized(run: &mut Run, names @ (_, new): (&str, &str)) -> R
         let stored: Materialized = feed_settings(&feed.spec.settings)?;
         let mut view = stored.as_view();
         if stored.stamp.is_some() && follow_relation(&mut view, names).is_ok() {
-            feed.spec.settings = Materialized { sql: view.sql, ..stored }.settings().to_string();
+            feed.spec.settings = serde_json::json!(Materialized { sql: view.sql, ..stored }).to_string();
             run.define(feed.request(false)).await?;
         }
     }

@@ -7,7 +7,6 @@ use super::alter::Alteration;
 use super::build::{Links, orphans};
 use super::constraints::link;
 use super::indexes::has_each_column_once;
-use super::tables::has_fifth_version;
 use super::{Object, index_table, object};
 use crate::bind::Purpose;
 use crate::catalog::derived::index::Index;
@@ -175,10 +174,7 @@ async fn rebuild_entries(run: &mut Run, name: &str) -> Result<()> {
     let stored = run.reading.stored(name).await?;
     run.edit(&stored, |table| set_definition(table, (TABLE, STALE_ENTRIES), None));
     let table = run.table(name).await?;
-    let (is_ordered, mut converted) = (has_fifth_version(run).await?, Vec::new());
-    if is_ordered && table.rules.are_enforced() {
-        converted = convert_feeds(run, &table).await?;
-    }
+    let converted = if table.rules.are_enforced() { convert_feeds(run, &table).await? } else { Vec::new() };
     if converted.is_empty()
         && table.rules.constraints.iter().all(|it| it.index().is_none() && !it.has_entries())
     {
@@ -190,9 +186,8 @@ async fn rebuild_entries(run: &mut Run, name: &str) -> Result<()> {
     for constraint in &mut rebuilt.rules.constraints {
         if constraint.has_entries() {
             (constraint.id, constraint.built_at) = (rand::random(), now.0);
-            constraint.is_ordered |= is_ordered;
-        } else if is_ordered
-            && can_have_entries(&table, constraint)?
+            constraint.is_ordered = true;
+        } else if can_have_entries(&table, constraint)?
             && let Rule::Index(index) = &mut constraint.rule
         {
             index.is_sync = true;

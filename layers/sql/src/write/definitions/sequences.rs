@@ -1,7 +1,7 @@
 //! Creates, changes and drops sequences. New settings replace the table of a sequence, so they can be rolled back.
 
 use super::constraints::needed_by;
-use super::{check_name, exists, is_taken, require_finalized};
+use super::{check_name, exists, is_taken};
 use crate::catalog::rules::Rules;
 use crate::catalog::rules::expressions::next_value;
 use crate::catalog::rules::sequence::{KEY, Position, Sequence};
@@ -23,7 +23,6 @@ pub(super) async fn create(
     temporary: Option<OnCommit>,
 ) -> Result<()> {
     check_name(name)?;
-    require_finalized(run).await?;
     let (sequence, position) = Sequence::new(kind, options)?;
     if is_taken(run, name).await? {
         return Err(exists(name));

@@ -2,18 +2,15 @@
 
 use super::{check_column_name, check_distinct, invalid};
 use crate::catalog::table::no_column;
-use crate::error::{Result, bad_query, failure, refuse_if, unsupported};
+use crate::error::{Result, bad_query, refuse_if, unsupported};
 use crate::parse::{folded, type_among};
-use crate::run::Run;
-use crate::run::engine::Engine;
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, SqlOption, Value};
-use ebla_client::{Reason, v1};
-use ebla_kernel::meta::ClusterVersion;
+use ebla_client::v1;
 use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_pgtypes::containers::dimension_count;
 use ebla_pgtypes::types::{array_of, base, sql_name};
 use ebla_proto::definition::to_wire;
-use ebla_schema::{Column, Enum, Fields, Schema, Type, has_exact_types};
+use ebla_schema::{Column, Enum, Fields, Schema, Type};
 
 /// A column has the dimensions that it declares. `named` is the enum that it names, if any.
 pub(super) fn column_type(data_type: &DataType, named: Option<Enum>) -> Result<(Type, Option<i32>)> {
@@ -42,7 +39,7 @@ pub(super) fn stored_column(name: String, kind: Type, modifier: Option<i32>) -> 
 }
 
 /// None without a primary key.
-pub(super) async fn key_pattern(run: &Run, names: &[String], columns: &[Column]) -> Result<Option<String>> {
+pub(super) fn key_pattern(names: &[String], columns: &[Column]) -> Result<Option<String>> {
     let find = |name: &String| {
         columns.iter().find(|column| column.name == *name).cloned().ok_or_else(|| no_column(name))
     };
@@ -60,10 +57,8 @@ pub(super) async fn key_pattern(run: &Run, names: &[String], columns: &[Column])
         let form = match kind.basic() {
             Type::Integer => ":10",
             Type::Bigint => ":19",
-            Type::Double => require_fifth_version(run, "a float in a primary key").await.map(|()| "")?,
             _ if names.last() == Some(name) => "",
-            Type::Text => ":escaped",
-            Type::Bytea if is_finalized(run).await? => ":escaped",
+            Type::Text | Type::Bytea => ":escaped",
             _ => "",
         };
         parts.push(format!("{{{name}{form}}}"));
@@ -81,36 +76,6 @@ pub(super) fn schema(columns: Vec<Column>, key: Option<&str>) -> Result<Schema> 
     let mut schema = Schema::json(fields);
     schema.is_from_sql = true;
     key.into_iter().try_fold(schema, Schema::with_key).map_err(invalid)
-}
-
-/// The worker asks, because its caller may lack the right.
-pub(crate) async fn is_finalized(run: &Run) -> Result<bool> {
-    let Engine { finalized, feeds, .. } = &*run.engine;
-    if finalized.get().is_none() && has_exact_types(feeds.client().await?).await? {
-        finalized.get_or_init(|| ());
-    }
-    Ok(finalized.get().is_some())
-}
-
-/// Whether no worker or server of release 0.4.0 is left.
-pub(super) async fn has_fifth_version(run: &Run) -> Result<bool> {
-    // A session's token may lack the right to ask, and a command has no worker.
-    let feeds = &run.engine.feeds;
-    let client = if feeds.address.is_empty() { &run.reading.client } else { feeds.client().await? };
-    Ok(client.admin().has_version(ClusterVersion::FIFTH).await?)
-}
-
-/// Refuses a definition that release 0.4.0 cannot read, while that may still run.
-pub(super) async fn require_fifth_version(run: &Run, what: &str) -> Result<()> {
-    let hint = format!("{what} needs cluster version 5: run `ebla upgrade finalize`");
-    if has_fifth_version(run).await? { Ok(()) } else { Err(failure(Reason::NotFinalized, "0A000", hint)) }
-}
-
-/// Gives new columns the types that the cluster can store. Tells whether it has found an upgrade to be finalized.
-pub(super) async fn adapt(run: &Run, schema: &mut Schema, old: Option<&Schema>) -> Result<bool> {
-    let is_finalized = schema.has_exact_types() && is_finalized(run).await?;
-    schema.adapt(old, is_finalized)?.into_iter().for_each(|note| run.reading.note(note));
-    Ok(is_finalized)
 }
 
 /// Whether an option concerns PostgreSQL's storage. It cannot change an answer.

@@ -1,6 +1,6 @@
 //! `CREATE VIEW`, and the columns that a view reads.
 
-use super::{check_distinct, exists, invalid, is_finalized, is_taken};
+use super::{check_distinct, exists, invalid, is_taken};
 use crate::bind::Purpose;
 use crate::catalog::derived::materialized::Materialized;
 use crate::catalog::settings::StoredStyle;
@@ -113,12 +113,8 @@ pub(super) async fn create(run: &mut Run, create: CreateView) -> Result<()> {
     view.sources = view.columns.iter().map(|column| column.name.clone()).collect();
     view.inputs = inputs(run);
     (view.style, view.created_us) = (StoredStyle::of(&run.reading.settings), run.context().transaction_us);
-    if is_finalized(run).await? {
-        // Only a commit notices that a table was altered while the statement waited for it.
-        run.drafts = true;
-    } else {
-        view.name_items()?;
-    }
+    // Only a commit notices that a table was altered while the statement waited for it.
+    run.drafts = true;
     rename_columns(&mut view.columns, &create.columns)?;
     if let Some(old) = &old {
         check_replacement(run, old, &view.columns).await?;

@@ -7,7 +7,7 @@
 //! | `marks.rs` | the decision row and the marks of its commit |
 //! | `publish.rs` | the edits for the masters, and what follows them |
 //! | `receipts.rs` | the receipts of offline replicas in a rewrite |
-//! | `redo.rs` | the redo records of cluster version 4, and their recovery |
+//! | `redo.rs` | recovers the redo records of cluster version 4 |
 //! | `temporary.rs` | temporary tables |
 
 mod dependents;

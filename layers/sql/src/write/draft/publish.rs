@@ -117,7 +117,7 @@ impl Draft {
     }
 
     /// The stored name of each table, and its name after the commit.
-    pub(crate) fn renames(&self) -> Vec<(&str, Option<&str>)> {
+    fn renames(&self) -> Vec<(&str, Option<&str>)> {
         self.outcomes().map(|(old, new)| (old, new.map(|it| &*it.name))).collect()
     }
 

@@ -1,17 +1,15 @@
-//! The redo record of a transaction that has both definitions and writes, before cluster version 5.
+//! Recovers the redo record of a transaction that had both definitions and writes, before cluster version 5.
 //!
-//! Such masters take no part in two-phase commit. So the writes are stored first, and the command that commits the
-//! definitions marks their tables as *pending*. That command is the decision. A pending table takes only the commit
+//! Such masters took no part in two-phase commit. So the writes were stored first, and the command that committed the
+//! definitions marked their tables as *pending*. That command was the decision. A pending table takes only the commit
 //! that deletes the record. So the writes apply exactly once, and any worker can complete them.
 //!
-//! All calls here use the worker's own client. The masters check the caller's right to each table that they mark.
+//! All calls here use the worker's own client.
 
 use crate::catalog::record::{editing, pending};
 use crate::error::Result;
-use crate::limits::{
-    LARGE_COMMIT_TIMEOUT, REDO_CHUNK_BYTES, REDO_CHUNK_PATIENCE_MS, REDO_KEPT, REDO_PATIENCE,
-};
-use crate::run::system_tables::{create_redo_table, request};
+use crate::limits::{LARGE_COMMIT_TIMEOUT, REDO_CHUNK_PATIENCE_MS, REDO_KEPT, REDO_PATIENCE};
+use crate::run::system_tables::request;
 use bytes::Bytes;
 use ebla_client::{Action, Cause, Client, Condition, Error, Hlc, Outcome, Reason, Row, Scan, v1};
 use ebla_feed::Feeds;
@@ -28,7 +26,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 /// A stored record.
-pub(crate) struct Redo<'a> {
+struct Redo<'a> {
     client: &'a Client,
     table: &'static str,
     id: Bytes,
@@ -51,57 +49,25 @@ async fn rows(client: &Client, table: &str, scan: Scan) -> Result<Vec<Row>, Erro
     }
 }
 
-impl<'a> Redo<'a> {
-    pub(crate) async fn store(
-        client: &'a Client,
-        writes: &v1::CommitRequest,
-        encrypted: bool,
-    ) -> Result<Self> {
-        let (table, id) = (create_redo_table(client, encrypted).await?, uuid::Uuid::now_v7().to_string());
-        let (encoded, mut chunks) = (Bytes::from(writes.encode_to_vec()), Vec::new());
-        for (number, chunk) in encoded.chunks(REDO_CHUNK_BYTES).enumerate() {
-            let key = Bytes::from(format!("{id}.{number:04}"));
-            let action = Action::Set { key: key.clone(), value: encoded.slice_ref(chunk), ttl_ms: None };
-            let stored = client.commit(request(table, [Op { condition: None, action }])).await?;
-            chunks.push((key, stored.committed()?.ts));
-        }
-        Ok(Self { client, table, id: id.into(), chunks })
-    }
-
-    /// Makes the edits mark these tables.
-    pub(crate) fn mark_in(&self, edits: &mut Vec<v1::TableEdit>, tables: &[Arc<v1::Table>]) {
-        for table in tables {
-            let edit = match edits.iter_mut().find(|edit| edit.table_id == table.id) {
-                Some(edit) => edit,
-                None => edits.push_mut(editing(table)),
-            };
-            edit.set.push(self.mark());
-        }
-    }
-
+impl Redo<'_> {
     fn mark(&self) -> v1::Definition {
         to_wire(&Definition::new(TABLE, PENDING, self.id.clone()))
     }
 
     /// The commit that deletes it, and makes these writes.
-    pub(crate) fn applying(&self, writes: Vec<v1::CommitPart>) -> v1::CommitRequest {
+    fn applying(&self, writes: Vec<v1::CommitPart>) -> v1::CommitRequest {
         let mut all = request(self.table, self.chunks.iter().cloned().map(delete));
         all.parts.extend(writes);
         // The holder of a later lock cannot commit before this does.
         v1::CommitRequest { is_batch: true, ..all }
     }
 
-    /// For a transaction that has certainly failed. A record that stays is swept later.
-    pub(crate) async fn discard(&self) {
-        _ = self.client.commit(self.applying(Vec::new())).await;
-    }
-
-    pub(crate) async fn is_applied(&self) -> bool {
+    async fn is_applied(&self) -> bool {
         let left = self.client.count(self.table, Scan::prefix(prefix(&self.id))).await;
         left.is_ok_and(|left| left.count == 0)
     }
 
-    pub(crate) async fn unmark(&self, tables: &[Arc<v1::Table>]) -> Result<(), Error> {
+    async fn unmark(&self, tables: &[Arc<v1::Table>]) -> Result<(), Error> {
         let edit = |table: &Arc<v1::Table>| v1::TableEdit { remove: vec![self.mark()], ..editing(table) };
         self.client.admin().edit_tables(tables.iter().map(edit).collect()).await
     }
