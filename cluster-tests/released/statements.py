@@ -5,7 +5,6 @@ usage: statements.py record EBLA_BINARY DIRECTORY    writes `statements.jsonl` f
        statements.py replay HOST:PORT DIRECTORY      prints each answer that differs
 
 A record has a statement that succeeded, the OIDs of its columns, and its rows as text.
-`corrected.json` replaces the rows or the types of some records, each with a reason.
 """
 import json
 import socket
@@ -96,12 +95,9 @@ def record(ebla: str, folder: str) -> None:
 
 
 def differences(address: str, folder: str) -> Iterator[str]:
-    listed = Path(folder, "corrected.json")
-    reasons = json.loads(listed.read_text()) if listed.exists() else {}
-    corrected = {answer["sql"]: answer for answers in reasons.values() for answer in answers}
     with closing(Connection(address)) as connection:
-        for recorded in map(json.loads, Path(folder, "statements.jsonl").read_text().splitlines()):
-            wanted, found = recorded | corrected.get(recorded["sql"], {}), connection.ask(recorded["sql"])
+        for wanted in map(json.loads, Path(folder, "statements.jsonl").read_text().splitlines()):
+            found = connection.ask(wanted["sql"])
             if found != wanted:
                 yield f"wanted {wanted}\n found {found}"
 

@@ -22,33 +22,6 @@ INSERT INTO people VALUES (2, 'c', 1) ON CONFLICT (id) DO UPDATE SET name = excl
 BEGIN; DELETE FROM people WHERE id = 2; ROLLBACK; SELECT count(*) FROM people
 SELECT column_name::text FROM information_schema.columns WHERE table_name = 'people' ORDER BY ordinal_position
 
--- Only with `ebla.lenient` after 0.3.0.
-SELECT 86400 * 1000 * 365 FROM t
-SELECT i * 1000000000, i + 2147483647 FROM t
-SELECT abs(-2147483648) FROM t
-SELECT count(*) * (i * 1000000000) FROM t GROUP BY i
-SELECT i::smallint * 20000::smallint FROM t
-SELECT w ~ '\p{L}', w !~* '(?P<x>L)' FROM t
-SELECT w ~ (s || '|\pL') FROM t
-SELECT regexp_replace(w, '(\p{Lu})', '<${1}>', 'g'), regexp_match(w, '(?<a>l|ll)'), regexp_count(w, '\pL') FROM t
-SELECT ts::float8, tz::float8 FROM t
-SELECT y::text, s = 4, round(f, 1) FROM t
-SELECT extract(hour FROM d) FROM t
-SELECT decode('YQ', 'base64') FROM t
-SELECT left(w, 5000000000) FROM t
-SELECT acosh(0) FROM t
-SELECT json_array_length(j) FROM t
-SELECT i FROM t WHERE i * 1000000000 > 0 AND w ~ '\pL'
-SELECT 40000::smallint, w::uuid, w LIKE 'h\' FROM t
-SELECT +d, public.upper(s), CASE WHEN i THEN s END, a ->> id, id = d, NULL + NULL FROM t ORDER BY NULL
-SELECT x * x FROM (VALUES (100000)) v (x)
-CREATE TABLE wide (id bigint PRIMARY KEY, ms bigint); SELECT x'ff'
-INSERT INTO wide VALUES (1, 86400 * 1000 * 365) RETURNING ms
-INSERT INTO wide SELECT id, i * 1000000000 FROM t RETURNING ms
-CREATE VIEW scaled AS SELECT i * 1000000000 AS ns, w ~ '\pL' AS has_letter, ts::float8 AS us FROM t
-SELECT * FROM scaled
-SET extra_float_digits = 9; SET server_encoding = utf8; SET statement_timeout = 'default'
-
 -- Since 0.4.0.
 CREATE TYPE mood AS ENUM ('sad', 'glad')
 CREATE TABLE pets (id serial PRIMARY KEY, owner int REFERENCES people ON DELETE CASCADE, mood mood DEFAULT 'glad', legs smallint CHECK (legs >= 0))

@@ -36,7 +36,7 @@ BY_CONTEXT = [
     ("id FROM hinted WHERE name = ANY($1) AND ids @> $2 AND id <> ALL($3)", [[5], [7], []], 1),
     ("id FROM hinted WHERE name = coalesce($1, $2)", [None, 5], 1),
     ("price * $1 FROM hinted WHERE weight = $2 AND doc @> $3", [3.0, 0.1, {"n": 5}], "0.30"),
-    ("jsonb_build_array($1, round(weight::float8, 1)) FROM hinted WHERE name = $2", [{}, 5], [{}, 0.1]),
+    ("jsonb_build_array($1, round(weight::numeric, 1)) FROM hinted WHERE name = $2", [{}, 5], [{}, 0.1]),
     ("round(7 / $1, 1)", [2.0], "3.5"),
     ("trunc(id * $1, 2) FROM hinted WHERE id = 1", [0.29], "0.29"),
     ("(id + $1) % 2 FROM hinted WHERE id = 1", [1.0], 0),

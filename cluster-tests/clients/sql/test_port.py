@@ -130,36 +130,37 @@ class Port(unittest.TestCase):
         return f"postgresql://{address}/ebla"
 
     def test_sessions_start_with_the_defaults_of_their_port(self):
-        defaults = ["ebla.lenient=on", "lock_timeout=9s", "lock-timeout=1s", "timezone=Asia/Tokyo", "app.x=a=b, c"]
+        defaults = ["ebla.fresh=on", "lock_timeout=9s", "lock-timeout=1s", "timezone=Asia/Tokyo", "app.x=a=b, c"]
         defaults.append("default_transaction_read_only=on")
         url = self.second_port(*(f"--postgres-setting={setting}" for setting in defaults))
-        sql = "SELECT current_setting('lock_timeout'), current_setting('app.x'), round(1.26::float8, 1)::text"
+        sql = "SELECT current_setting('lock_timeout'), current_setting('app.x'), current_setting('ebla.fresh')"
         for options, initial in ("", "1s"), ("-c lock_timeout=0", "0"):
             with psycopg.connect(url, autocommit=True, options=options, prepare_threshold=None) as db:
                 self.assertEqual(db.info.parameter_status("TimeZone"), "Asia/Tokyo")
-                self.assertEqual(db.execute(sql).fetchone(), (initial, "a=b, c", "1.3"))
+                self.assertEqual(db.execute(sql).fetchone(), (initial, "a=b, c", "on"))
                 for reset in "RESET lock_timeout", "SET lock_timeout TO DEFAULT", "RESET ALL", "DISCARD ALL":
                     for step in "SET lock_timeout = '3s'", "BEGIN", "RESET ALL", "ROLLBACK":
                         db.execute(step)
                     self.assertEqual(db.execute("SHOW lock_timeout").fetchone(), ("3s",))
                     db.execute(reset)
-                    self.assertEqual(db.execute(sql).fetchone(), (initial, "a=b, c", "1.3"), reset)
+                    self.assertEqual(db.execute(sql).fetchone(), (initial, "a=b, c", "on"), reset)
                     self.assertEqual(db.execute("SHOW transaction_read_only").fetchone(), ("on",))
                 db.execute("BEGIN READ WRITE; RESET ALL")
                 self.assertEqual(db.execute("SHOW transaction_read_only").fetchone(), ("off",))
         with self.ebla.connect() as db:
-            self.assertEqual(db.execute("SHOW ebla.lenient").fetchone(), ("off",))
+            self.assertEqual(db.execute("SHOW ebla.fresh").fetchone(), ("off",))
 
     def test_a_port_with_an_invalid_default_does_not_start(self):
         worker = ["worker", "--masters", self.ebla.master]
         port = ["--postgres", "127.0.0.1:0"]
         for role, setting, message in [
-            (worker, "ebla.lenient=on", "add --postgres"),
-            (worker + port, "ebla.lenient", "write NAME=VALUE"),
-            (worker + port, "lenient=on", 'no setting "lenient"'),
+            (worker, "ebla.fresh=on", "add --postgres"),
+            (worker + port, "ebla.fresh", "write NAME=VALUE"),
+            (worker + port, "ebla.lenient=on", "remove it"),
+            (worker + port, "fresh=on", 'no setting "fresh"'),
             (worker + port, "transaction_read_only=on", "set default_transaction_read_only"),
             (worker + port, "session_authorization=ebla", "the login decides"),
-            (["dev", *port], "ebla.lenient=maybe", "give on or off"),
+            (["dev", *port], "ebla.fresh=maybe", "give on or off"),
         ]:
             flags = ["--listen", "127.0.0.1:0", "--data-dir", directory(), "--postgres-setting", setting]
             done = self.ebla.execute([EBLA, *role, *flags], timeout=TIMEOUT_S)

@@ -78,12 +78,13 @@ class Tables(unittest.TestCase):
 
     def test_only_new_names_are_truncated(self):
         old, new = "o" * 70, "n" * 63
-        self.ebla("sql", f"CREATE TABLE {old} ({old}a int, {old}b int)")
+        self.cluster.typed(old, f"{old}a int, {old}b int", f"{{{old}a:2}}")
         with self.cluster.connect() as db:
             db.execute(f"INSERT INTO {old} VALUES (1, 2); CREATE TABLE {new}a ({new}b int PRIMARY KEY)")
             db.execute(f"INSERT INTO {new}c ({new}d) SELECT {old}b FROM {old}")
             self.assertEqual(db.execute(f"SELECT to_json(t) FROM {new} t").fetchall(), [({new: 2},)])
             db.execute(f"SELECT '{new[:58]}_pkey'::regclass")
+        self.assertEqual(self.ebla("sql", f"SELECT {old}b, {new}e FROM {old}, {new}f")["rows"], [[2, 2]])
 
     def test_lists_of_lists_are_json_and_multidimensional_arrays_are_not(self):
         self.cluster.typed("ragged", "id int, lists int[][]", "{id:2}")

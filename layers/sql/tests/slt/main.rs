@@ -3,6 +3,7 @@
 //! `records.rs` has their format. `cluster-tests/clients/sql/test_slt.py` checks the same cases against PostgreSQL.
 
 mod records;
+mod stored;
 
 use ebla_client::{Client, Error, v1};
 use ebla_embedded::Database;
@@ -41,14 +42,22 @@ fn every_file_has_a_test() {
 }
 
 fn check(name: &str) {
+    let path = format!("{FOLDER}/{name}.slt");
+    in_session(move |session, _| faults(session, path));
+}
+
+/// Runs a test that returns its faults on a new database.
+fn in_session<F: Future<Output = Vec<String>> + Send + 'static>(
+    test: impl FnOnce(Session, Client) -> F + Send + 'static,
+) {
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     runtime.enable_all().thread_stack_size(limits::STACK_BYTES).max_blocking_threads(limits::THREADS_MAX);
     let runtime = runtime.build().unwrap();
-    let faults = runtime.block_on(runtime.spawn(faults(format!("{FOLDER}/{name}.slt")))).unwrap();
+    let faults = runtime.block_on(runtime.spawn(serve(test))).unwrap();
     assert!(faults.is_empty(), "\n{}", faults.join("\n\n"));
 }
 
-async fn faults(path: String) -> Vec<String> {
+async fn serve<F: Future<Output = Vec<String>>>(test: impl FnOnce(Session, Client) -> F) -> Vec<String> {
     let (place, mut hooks) = (tempfile::tempdir().unwrap(), Hooks::default());
     (hooks.check, hooks.function) = (Some(ebla_schema::CHECK), Some(ebla_sql::FRAGMENTS));
     hooks.constraints = Some(ebla_sql::CONSTRAINTS);
@@ -58,7 +67,7 @@ async fn faults(path: String) -> Vec<String> {
     let engine = Engine::new(1 << 30, 256 << 20, place.path().to_owned(), Arc::clone(&feeds));
     let sinks = Arc::new(Sinks);
     let client = clients.connect().await.unwrap();
-    let mut session = Session::new(engine, client.clone());
+    let (session, own) = (Session::new(engine, client.clone()), client.clone());
     announce(&client).await;
     let following = tokio::spawn(feeds.run(vec![sinks], async move {
         loop {
@@ -67,7 +76,13 @@ async fn faults(path: String) -> Vec<String> {
         }
     }));
     session.register("");
+    let faults = test(session, own).await;
+    following.abort();
+    database.close().await.unwrap();
+    faults
+}
 
+async fn faults(mut session: Session, path: String) -> Vec<String> {
     let (text, mut faults) = (fs::read_to_string(&path).unwrap(), Vec::new());
     let records = records::parse(&text);
     assert!(!records.is_empty(), "{path} has no records");
@@ -85,8 +100,6 @@ async fn faults(path: String) -> Vec<String> {
             faults.push(format!("{path}:{line}: {sql}\n  got {got:?}\n  expected {head} {rows:?}"));
         }
     }
-    following.abort();
-    database.close().await.unwrap();
     faults
 }
 
