@@ -1,33 +1,19 @@
 //! Numbers as varints, and lists of byte strings with a varint length before each.
 
+use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
+
 pub(crate) fn number_bytes(number: u64) -> usize {
-    (number | 1).ilog2() as usize / 7 + 1
+    encoded_len_varint(number)
 }
 
-pub(crate) fn put_number(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
+pub(crate) fn put_number(out: &mut Vec<u8>, number: u64) {
+    encode_varint(number, out);
 }
 
-/// Pages are mostly numbers of one byte.
 #[inline(always)]
 pub(crate) fn take_number(rest: &mut &[u8]) -> Option<u64> {
-    if let [small @ ..0x80, more @ ..] = *rest {
-        *rest = more;
-        return Some((*small).into());
-    }
-    let (mut number, mut shift) = (0, 0);
-    loop {
-        let byte = *rest.split_off_first()?;
-        number |= u64::from(byte & 0x7f).checked_shl(shift)?;
-        if byte < 0x80 {
-            return Some(number);
-        }
-        shift += 7;
-    }
+    // Every list ends here, and an error of `prost` allocates.
+    if rest.is_empty() { None } else { decode_varint(rest).ok() }
 }
 
 /// Numbers, and then any bytes.
