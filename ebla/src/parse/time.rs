@@ -10,6 +10,7 @@
 //! | below 5e17 | the timestamp of a version | 1985 to 2211 |
 //! | from 5e17 | nanoseconds | from 1985 |
 
+use chrono::DateTime;
 use ebla_client::Hlc;
 use std::ops::Range;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -128,33 +129,18 @@ fn since_1970(time: Option<SystemTime>) -> Result<u64, &'static str> {
 
 /// A time of RFC 3339, also with the decimal comma and the short offsets of ISO 8601.
 fn rfc3339_us(text: &str) -> Result<u64, &'static str> {
-    let (seconds, rest) = text.split_at_checked("2026-11-21T10:00:00".len()).ok_or(NO_TIME)?;
-    let zone = rest.trim_start_matches(|letter: char| letter.is_ascii_digit() || ".,".contains(letter));
-    let fraction = rest[..rest.len() - zone.len()].replace(',', ".");
-    let ahead_s = offset_s(zone).ok_or(NO_TIME)?;
-    let local = humantime::parse_rfc3339(&format!("{}{fraction}Z", seconds.replace(['t', ' '], "T")));
-    let is_early = seconds.split('-').next().and_then(decimal).is_some_and(|(year, _)| year < 1970);
-    let local_us = since_1970(Some(local.map_err(|_| if is_early { BEFORE_1970 } else { NO_TIME })?))?;
-    local_us.checked_add_signed(-ahead_s * 1_000_000).ok_or(BEFORE_1970)
-}
-
-/// Seconds by which `Z`, `+01:00`, `+0100` or `+01` is ahead of UTC. A space may come first. It may also stand for
-/// the `+`, which becomes a space in a URL.
-fn offset_s(zone: &str) -> Option<i64> {
-    let (sign, digits) = match zone.trim_start_matches(' ').as_bytes() {
-        b"Z" | b"z" => return Some(0),
-        [b'+', digits @ ..] => (1, digits),
-        [b'-', digits @ ..] => (-1, digits),
-        digits => (1, digits),
+    let (date, time) = text.split_once(['T', 't', ' ']).ok_or(NO_TIME)?;
+    // `chrono` would take a year of six digits after a sign, and an offset that is cut off.
+    if !date.starts_with(|letter: char| letter.is_ascii_digit()) || time.ends_with(':') {
+        return Err(NO_TIME);
+    }
+    let text = match time.rsplit_once(' ') {
+        // The `+` of an offset becomes a space in a URL.
+        Some((time, zone)) if !zone.starts_with(['+', '-', 'Z', 'z']) => format!("{date}T{time}+{zone}"),
+        _ => format!("{date}T{time}"),
     };
-    let digits = match *digits {
-        [a, b] => [a, b, b'0', b'0'],
-        [a, b, c, d] | [a, b, b':', c, d] => [a, b, c, d],
-        _ => return None,
-    };
-    let [a, b, c, d] = digits.map(|digit| char::from(digit).to_digit(10).map(i64::from));
-    let (hours, minutes) = (a? * 10 + b?, c? * 10 + d?);
-    (hours < 24 && minutes < 60).then_some(sign * (hours * 60 + minutes) * 60)
+    let time = DateTime::parse_from_str(&text.replace(',', "."), "%FT%T%.f%#z").map_err(|_| NO_TIME)?;
+    u64::try_from(time.timestamp_micros()).map_err(|_| BEFORE_1970)
 }
 
 #[cfg(test)]
@@ -222,6 +208,7 @@ mod tests {
             "noon",
             "2026-13-01T00:00:00Z",
             "2026-01-01",
+            "+99999-01-01T00:00:00Z",
             "99999999999999999999",
         ];
         for text in others.into_iter().chain(dates.iter().map(String::as_str)) {
