@@ -132,7 +132,7 @@ fn a_row_that_does_not_end_costs_one_line() -> Result<()> {
         ("csv", "key,v\n0,\"pipe\n", "N,bolt\n"),
         ("csv", "key,v\n0,\"pipe\n", "N,\"bolt\"\n"),
         ("tsv", "key\tv\n0\t\"pipe\n", "N\tbolt\n"),
-        ("json", "\n{\"key\":0,\"v\":[1\n", "{\"key\":N,\"v\":1}\n"),
+        ("jsonl", "\n{\"key\":0,\"v\":[1\n", "{\"key\":N,\"v\":1}\n"),
         ("jsonl", "\n{\"key\":0,\"v\":\"pipe\n", "{\"key\":N,\"v\":1}\n"),
     ] {
         let file = (1..1_000).fold(first.to_owned(), |file, key| file + &row.replace('N', &key.to_string()));
@@ -141,6 +141,12 @@ fn a_row_that_does_not_end_costs_one_line() -> Result<()> {
         let summary = cli.run_with_input(&load, file.as_bytes()).expect(exit::FAILED).json();
         ensure!(summary["loaded"] == 999 && summary["rejected_lines"] == json!([2]), "{first}: {summary}");
     }
+    // In JSON of several lines, nothing tells where the next object begins.
+    let load = ["load", "trip_unended", "-", "--format", "json", "-o", "json"];
+    let file = b"{\"key\":\"a\"}\n{\"key\":\"b\",\"v\":[1\n{\"key\":\"c\"}\n";
+    let stopped = cli.run_with_input(&load, file).expect(exit::FAILED);
+    ensure!(stopped.json()["loaded"] == 1 && stopped.json()["complete"] == false, "{stopped}");
+    ensure!(stopped.stderr.contains("in line 2") && stopped.stderr.contains("--format jsonl"), "{stopped}");
     Ok(())
 }
 

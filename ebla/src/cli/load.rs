@@ -21,7 +21,7 @@ pub struct Load {
     /// JSON field or CSV/TSV header column that holds the value; default: the whole record, as a JSON object
     #[arg(long, value_name = "F")]
     pub value_field: Option<String>,
-    /// Character encoding, such as windows-1252, shift_jis or utf-16le; default: UTF-8, or UTF-16 if detected
+    /// Character encoding, such as windows-1252, shift_jis or utf-16le; default: that of the byte order mark, or UTF-8
     #[arg(long, value_parser = parse::encoding, value_name = "NAME")]
     pub encoding: Option<&'static Encoding>,
     /// CSV delimiter: a character or `tab`; default: detected from the header (comma, semicolon, | or TAB)

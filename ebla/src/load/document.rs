@@ -1,253 +1,131 @@
-//! JSON that is not one object per line: an array of objects, or objects one after the other, with line
-//! breaks anywhere. It is cut into its elements, which are read as lines are, so that a
-//! file of any size takes the memory of one element and a wrong one does not hide the others.
+//! JSON that is not one object per line: arrays of objects, or objects one after the other, with line breaks
+//! anywhere. `serde_json` finds the end of each element, so a file of any size takes the memory of one element.
 //!
-//! An element that lacks a closing bracket would swallow the rest of the text. So one that is no valid JSON ends
-//! at the first line that looks like the start of another element, and the text from there is read again, once.
+//! An element that is no row is rejected alone. A syntax error ends the file, because nothing tells where the next
+//! element begins: an object that follows may be nested in the broken one.
 
-use super::json::Fields;
+use super::input::invalid;
+use super::json::{Fields, syntax_error};
 use super::line::LINE_BYTES_MAX;
-use super::row::{BYTE_ORDER_MARK, Line, Parsed};
+use super::row::{BYTE_ORDER_MARK, Line, is_blank};
 use serde::de::IgnoredAny;
-use std::io::{self, BufRead, Cursor};
+use std::io::{self, BufRead};
 
-/// A rejected element of this length is reported with its extent: rows may be lost in it.
-const LONG_ELEMENT_BYTES: usize = 256;
-
-/// The elements of a JSON text as rows.
+/// The elements of a JSON text as rows. After an error, it repeats that error.
 pub struct Elements<R> {
     reader: R,
-    /// The rest of a broken element. It is read before `reader`.
-    again: Cursor<Vec<u8>>,
     fields: Fields,
-    cutter: Cutter,
-    element: Vec<u8>,
-    /// The first line within the element that looks like the start of another one, and its offset.
-    restart: Option<(Position, usize)>,
-    position: Position,
-    is_at_end: bool,
-}
-
-/// A place in the text.
-#[derive(Clone, Copy)]
-struct Position {
-    /// Counted from 1.
+    /// The text that has been read, and how much of it has been used.
+    buffer: Vec<u8>,
+    used: usize,
+    /// The line in which the unused text begins.
     line: u64,
-    /// Blanks at the start of the line, and whether anything else came after them.
-    indent: u64,
-    has_text: bool,
-}
-
-impl Position {
-    fn advance(&mut self, byte: u8) {
-        match byte {
-            b'\n' => *self = Self { line: self.line + 1, indent: 0, has_text: false },
-            b' ' | b'\t' if !self.has_text => self.indent += 1,
-            _ => self.has_text = true,
-        }
-    }
-
-    /// Whether this is the start of a line that is not nested in an element which begins at `begin`. That one
-    /// may stand behind the bracket of its array.
-    fn is_beside(self, begin: Self) -> bool {
-        !self.has_text && self.indent <= begin.indent + u64::from(begin.has_text)
-    }
+    is_in_array: bool,
+    is_at_end: bool,
 }
 
 impl<R: BufRead> Elements<R> {
     pub fn new(reader: R, fields: Fields) -> Self {
-        Self {
-            reader,
-            again: Cursor::default(),
-            fields,
-            cutter: Cutter::default(),
-            element: Vec::new(),
-            restart: None,
-            position: Position { line: 1, indent: 0, has_text: false },
-            is_at_end: false,
-        }
+        Self { reader, fields, buffer: Vec::new(), used: 0, line: 1, is_in_array: false, is_at_end: false }
     }
 
-    /// Reads up to the end of the next element, of which at most [`LINE_BYTES_MAX`] are kept; gives the
-    /// line where it begins, or none at the end of the text.
-    fn read(&mut self) -> io::Result<Option<u64>> {
-        self.element.clear();
-        let (mut begin, mut is_ended) = (None::<Position>, false);
-        while !is_ended {
-            let is_again = !self.again.fill_buf()?.is_empty();
-            let text =
-                if is_again || self.is_at_end { self.again.fill_buf()? } else { self.reader.fill_buf()? };
-            self.is_at_end |= text.is_empty();
-            is_ended = text.is_empty();
-            let mut used = 0;
-            while !is_ended && let Some(&byte) = text.get(used) {
-                let is_full = self.element.len() > LINE_BYTES_MAX;
-                let is_beside = byte == b'{' && begin.is_some_and(|begin| self.position.is_beside(begin));
-                let must_end = (is_beside && (is_again || is_full)) || (is_full && self.restart.is_some());
-                if must_end || self.cutter.is_next_element(byte) {
-                    self.cutter.leave_element();
-                    is_ended = true;
-                    break;
+    fn read(&mut self) -> io::Result<Option<Line>> {
+        loop {
+            let (rest, number) = (&self.buffer[self.used..], self.line);
+            match rest.first() {
+                None if self.is_at_end => {
+                    let parsed = Err("the array does not end: check whether the file is cut off".to_owned());
+                    return Ok(std::mem::take(&mut self.is_in_array).then_some(Line { number, parsed }));
                 }
-                if is_beside {
-                    self.restart.get_or_insert((self.position, self.element.len()));
+                None => self.fill()?,
+                Some(bracket @ (b'[' | b']')) if *bracket == b']' || !self.is_in_array => {
+                    self.is_in_array = *bracket == b'[';
+                    self.skip(1);
                 }
-                let place = self.cutter.step(byte);
-                is_ended = place == Place::Last || (place == Place::Between && begin.is_some());
-                if place != Place::Between {
-                    begin.get_or_insert(self.position);
-                    self.element.extend((!is_full).then_some(byte));
-                } else if is_ended {
-                    break;
+                // A byte order mark stands between files that were joined.
+                Some(byte) if *byte == b',' || is_blank(&[*byte]) || BYTE_ORDER_MARK.contains(byte) => {
+                    self.skip(1)
                 }
-                self.position.advance(byte);
-                used += 1;
+                Some(_) => match self.element_bytes(rest)? {
+                    None => self.fill()?,
+                    Some(bytes) => {
+                        let parsed = self.fields.parse(&rest[..bytes]).transpose();
+                        self.skip(bytes);
+                        if let Some(parsed) = parsed {
+                            return Ok(Some(Line { number, parsed }));
+                        }
+                    }
+                },
             }
-            if is_again { self.again.consume(used) } else { self.reader.consume(used) }
         }
-        // No restart is noted in text that is read again, so that text is used up here.
-        if let Some((position, offset)) = self.restart.take().filter(|_| !is_json(&self.element)) {
-            self.again = Cursor::new(self.element.split_off(offset));
-            self.position = position;
-            self.cutter.leave_element();
-        }
-        Ok(begin.map(|begin| begin.line))
     }
 
-    /// The row of the element that begins in `line`.
-    fn parse(&self, line: u64) -> Result<Option<Parsed>, String> {
-        let bytes = self.element.len();
-        if bytes > LINE_BYTES_MAX {
-            return Err(format!(
-                "longer than {LINE_BYTES_MAX} bytes: if the rows are nested inside, extract them first"
-            ));
+    /// The length of the element with which `text` begins, or none if more of it must be read.
+    fn element_bytes(&self, text: &[u8]) -> io::Result<Option<usize>> {
+        let text = &text[..text.len().min(LINE_BYTES_MAX + 1)];
+        let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
+        let error = values.next().and_then(Result::err);
+        let ran_out = error.as_ref().map_or(values.byte_offset() == text.len(), serde_json::Error::is_eof);
+        // Half a number, such as `1e`, is a syntax error.
+        let may_be_cut = ran_out || matches!(text.last(), Some(b'+' | b'-' | b'.' | b'e' | b'E'));
+        match error {
+            _ if may_be_cut && text.len() <= LINE_BYTES_MAX && !self.is_at_end => Ok(None),
+            _ if ran_out && text.len() > LINE_BYTES_MAX => Err(invalid(format!(
+                "line {}: an element is longer than {LINE_BYTES_MAX} bytes: if the rows are nested inside, \
+                 extract them first",
+                self.line
+            ))),
+            None => Ok(Some(values.byte_offset())),
+            Some(error) => Err(invalid(format!(
+                "line {}: {}, in the element that begins in line {}: correct it, or check whether the file is \
+                 cut off; if each line is one object, --format jsonl loads the valid ones",
+                self.line + error.line() as u64 - 1,
+                syntax_error(&error),
+                self.line
+            ))),
         }
-        self.fields.parse(&self.element).map_err(|why| {
-            if bytes < LONG_ELEMENT_BYTES || is_json(&self.element) {
-                return why;
-            }
-            let last =
-                line + self.element.trim_ascii_end().iter().filter(|byte| **byte == b'\n').count() as u64;
-            format!("{why}; no row is loaded from its {bytes} bytes, which end in line {last}")
-        })
     }
-}
 
-fn is_json(text: &[u8]) -> bool {
-    serde_json::from_slice::<IgnoredAny>(text).is_ok()
+    fn skip(&mut self, bytes: usize) {
+        self.line += memchr::memchr_iter(b'\n', &self.buffer[self.used..][..bytes]).count() as u64;
+        self.used += bytes;
+    }
+
+    /// Reads until the unused text has doubled, so that the tries at a long element take linear time.
+    fn fill(&mut self) -> io::Result<()> {
+        self.buffer.drain(..std::mem::take(&mut self.used));
+        let wanted = LINE_BYTES_MAX.min(2 * self.buffer.len());
+        while self.buffer.len() <= wanted && !self.is_at_end {
+            let text = self.reader.fill_buf()?;
+            let bytes = text.len();
+            self.buffer.extend_from_slice(text);
+            self.reader.consume(bytes);
+            self.is_at_end = bytes == 0;
+        }
+        Ok(())
+    }
 }
 
 impl<R: BufRead> Iterator for Elements<R> {
     type Item = io::Result<Line>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            let number = match self.read() {
-                Ok(Some(number)) => number,
-                Ok(None) => break,
-                Err(error) => return Some(Err(error)),
-            };
-            if let Some(parsed) = self.parse(number).transpose() {
-                return Some(Ok(Line { number, parsed }));
-            }
-        }
-        if std::mem::take(&mut self.cutter.is_in_array) {
-            let parsed = Err("the array does not end: check whether the file is cut off".to_owned());
-            return Some(Ok(Line { number: self.position.line, parsed }));
-        }
-        None
-    }
-}
-
-/// Where a byte stands.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Place {
-    /// Between two elements, or before the first.
-    Between,
-    /// In an element.
-    Inside,
-    /// The last of an element that closes itself.
-    Last,
-}
-
-/// Finds where elements begin and end.
-#[derive(Default)]
-struct Cutter {
-    is_in_array: bool,
-    is_in_element: bool,
-    /// Brackets of the element that are open.
-    depth: u64,
-    is_in_string: bool,
-    is_escaped: bool,
-    /// The byte that opened the element, and the last one outside of strings that is no blank.
-    opening: u8,
-    last: u8,
-}
-
-impl Cutter {
-    fn leave_element(&mut self) {
-        *self = Self { is_in_array: self.is_in_array, ..Self::default() };
-    }
-
-    /// Whether an object begins where the element must have the name of a field: the element lacks its end.
-    fn is_next_element(&self, byte: u8) -> bool {
-        (byte, self.depth, self.opening, self.last) == (b'{', 1, b'{', b',')
-    }
-
-    fn step(&mut self, byte: u8) -> Place {
-        if self.is_in_string && byte == b'\n' {
-            // No string goes over a line: a quote is missing, and what follows is read again.
-            self.leave_element();
-            return Place::Between;
-        }
-        if self.is_in_string {
-            self.is_in_string = byte != b'"' || self.is_escaped;
-            self.is_escaped = byte == b'\\' && !self.is_escaped;
-            return Place::Inside;
-        }
-        if self.depth == 0 {
-            match byte {
-                b'[' if !self.is_in_array && !self.is_in_element => {
-                    self.is_in_array = true;
-                    return Place::Between;
-                }
-                b']' | b',' | b'\n' => {
-                    self.is_in_array &= byte != b']';
-                    self.is_in_element = false;
-                    return Place::Between;
-                }
-                _ if byte.is_ascii_whitespace() && !self.is_in_element => return Place::Between,
-                // It stands between files that were joined; no element begins with one of its bytes.
-                _ if BYTE_ORDER_MARK.contains(&byte) && !self.is_in_element => return Place::Between,
-                _ => (self.is_in_element, self.opening) = (true, byte),
-            }
-        }
-        if !byte.is_ascii_whitespace() {
-            self.last = byte;
-        }
-        match byte {
-            b'"' => self.is_in_string = true,
-            b'{' | b'[' => self.depth += 1,
-            b'}' | b']' => {
-                self.depth = self.depth.saturating_sub(1);
-                self.is_in_element = self.depth > 0;
-                return if self.depth == 0 { Place::Last } else { Place::Inside };
-            }
-            _ => {}
-        }
-        Place::Inside
+        self.read().transpose()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::io::BufReader;
+    use std::io::{BufReader, Read as _};
+
+    fn elements<R: BufRead>(text: R) -> Elements<R> {
+        Elements::new(text, Fields { key: "k".to_owned(), value: Some("v".to_owned()), ..Fields::default() })
+    }
 
     /// Lines and values, or why there is none.
     fn rows(text: &str) -> Vec<(u64, Result<String, String>)> {
-        let fields = Fields { key: "k".to_owned(), value: Some("v".to_owned()), ..Fields::default() };
-        let elements = Elements::new(BufReader::with_capacity(3, text.as_bytes()), fields);
+        let elements = elements(BufReader::with_capacity(3, text.as_bytes()));
         let value = |line: Line| {
             let value = line.parsed.map(|(row, _)| match row.value {
                 ebla_client::Value::Bytes(value) => String::from_utf8_lossy(&value).into_owned(),
@@ -276,44 +154,45 @@ mod tests {
 
     #[test]
     fn what_is_no_object_does_not_hide_others() {
-        let said = rows("[1, {\"k\":1,\"v\":tru},\n\"a,b\", null,\n[1,2],{\"k\":2,\"v\":2},]");
+        let said = rows("[1234567, {\"k\":1},\n\"a,b\", null,\n[1,2],{\"k\":2,\"v\":2},]\u{1a}");
         let lines: Vec<_> = said.iter().map(|(line, value)| (*line, value.is_ok())).collect();
         assert_eq!(lines, [(1, false), (1, false), (2, false), (2, false), (3, false), (3, true)]);
-        let said = rows("// \"made by\n{\"k\":1,\"v\":\"1}\n{\"k\":2,\"v\":2}");
-        assert_eq!(said.iter().map(|(_, value)| value.is_ok()).collect::<Vec<_>>(), [false, false, true]);
+        let other_bytes = elements(&b"{\"k\":\"\xe4\",\"v\":1}{\"k\":2,\"v\":2}"[..]);
+        assert!(other_bytes.map(|line| line.unwrap().parsed.is_ok()).eq([false, true]));
     }
 
     #[test]
-    fn an_element_without_its_end_does_not_hide_others() {
-        let (good, nested) = (r#"{"k":2,"v":2}"#, "{\n \"k\":3,\n \"v\":[\n  {\"k\":9,\"v\":9}\n ]\n}");
-        for broken in [r#"{"k":1,"v":1"#, r#"{"k":1,"v":{"a":[1"#, r#"{"k":1,"v":"#, r#"{"k":1,"v":"1}"#] {
-            for (begin, between, end) in [("", "\n", ""), ("[", ",\n ", "]"), ("[\r\n", ",\r\n", "\r\n]\r\n")]
-            {
-                let text = format!("{begin}{}{end}", [broken, good, broken, nested, good].join(between));
-                let values: Vec<_> = rows(&text).into_iter().map(|(_, value)| value.ok()).collect();
-                let values: Vec<_> = values.iter().map(Option::as_deref).collect();
-                assert_eq!(values, [None, Some("2"), None, Some(r#"[{"k":9,"v":9}]"#), Some("2")], "{text}");
-            }
+    fn a_read_may_end_anywhere_in_an_element() {
+        let text = br#"[{"k":-1.5e+3,"v":[1E-2,true,null,"\ud83d\ude00"]}]"#;
+        for at in 0..text.len() {
+            let lines = elements(text[..at].chain(&text[at..]));
+            assert!(lines.map(|line| line.unwrap().parsed.is_ok()).eq([true]), "{at}");
         }
-        assert_eq!(rows(&format!("[{{\"k\":1,\"v\":1,{good}]"))[1..], [(1, Ok("2".to_owned()))]);
-        // On one line, nothing tells where the next element begins.
-        let lost = rows(&format!("[{{\"k\":1,\"v\":\"1}},{}]", [good; 50].join(",")));
-        assert!(lost[0].1.as_ref().is_err_and(|why| why.contains("no row is loaded from its 7")), "{lost:?}");
-        // An element that is valid stays whole, however it is indented.
-        assert_eq!(rows(&nested.replace(' ', "")).len(), 1);
     }
 
     #[test]
-    fn many_open_elements_take_linear_time() {
-        let lines = rows(&"{\"v\":[\n".repeat(30_000)).into_iter().map(|(line, _)| line);
-        assert!(lines.eq(1..=30_000));
+    fn a_syntax_error_ends_the_file_and_names_its_line() {
+        for (broken, line) in [
+            ("{\"k\":2,\n\"v\":NaN}", 3),
+            ("{\"k\":2,\"v\":\"1}", 2),
+            ("// a comment", 2),
+            // The nested object does not become a row.
+            ("{\"k\":2 \"v\":[\n{\"k\":9,\"v\":9}]}", 2),
+            ("{\"k\":2", 2),
+        ] {
+            let text = format!("[{{\"k\":1,\"v\":1}},\n{broken}");
+            let mut lines = elements(text.as_bytes());
+            assert!(lines.next().unwrap().unwrap().parsed.is_ok());
+            let why = lines.next().unwrap().unwrap_err().to_string();
+            assert!(why.starts_with(&format!("line {line}:")) && why.contains("--format jsonl"), "{why}");
+        }
+        assert!(rows("[{\"k\":1,\"v\":1}\n")[1].1.as_ref().is_err_and(|why| why.contains("cut off")));
     }
 
     #[test]
-    fn a_file_that_was_cut_off_says_so() {
-        let said = rows("[{\"k\":1,\"v\":1},\n{\"k\":2");
-        assert_eq!((said.len(), said[0].1.is_ok()), (3, true));
-        assert!(said[1].1.is_err() && said[2].1.as_ref().is_err_and(|why| why.contains("cut off")));
-        assert!(rows("[{\"k\":1,\"v\":1}\n")[1].1.is_err());
+    fn an_element_without_an_end_takes_bounded_memory() {
+        let mut lines = elements(BufReader::new(b"{\"v\":\"".chain(io::repeat(b'x'))));
+        assert!(lines.next().unwrap().unwrap_err().to_string().contains("longer than"));
+        assert!(lines.buffer.len() < LINE_BYTES_MAX + 100_000);
     }
 }

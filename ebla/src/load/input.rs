@@ -1,13 +1,13 @@
 //! From a file to its text: opened, unpacked, decoded, with lines that end in LF. Readers of rows see
 //! UTF-8, or the bytes as they are where the file says nothing of its encoding.
 
-use super::decode::{Decoded, encoding_of};
 use crate::cli::LoadFormat;
 use anyhow::Context as _;
 use encoding_rs::{Encoding, UTF_8};
-use flate2::bufread::GzDecoder;
+use encoding_rs_rw::{DecodingReader, MalformedError};
+use flate2::read::MultiGzDecoder;
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Cursor, Read};
+use std::io::{self, BufReader, Cursor, Read};
 use std::path::Path;
 
 /// Bytes that readers of rows take at a time.
@@ -19,34 +19,19 @@ pub const HEAD_BYTES: usize = 64 * 1024;
 /// First bytes of a file that gzip wrote.
 const GZIP: &[u8] = b"\x1f\x8b\x08";
 
-/// First bytes of files that hold no text, and what to do with them.
-const NO_TEXT: [(&[u8], &str); 8] = [
-    (b"PK\x03\x04", "a workbook or a zip archive: save it as CSV UTF-8 or unpack it"),
-    (b"\xd0\xcf\x11\xe0", "an Excel workbook: save it as CSV UTF-8"),
-    (
-        b"\x28\xb5\x2f\xfd",
-        "compressed with zstd: decompress it, for example with `zstd -dc FILE | ebla load TABLE - --format \
-         ...`",
-    ),
-    (
-        b"BZh91AY&SY",
-        "compressed with bzip2: decompress it, for example with `bzip2 -dc FILE | ebla load TABLE - \
-         --format ...`",
-    ),
-    (GZIP, "compressed with gzip more than twice: decompress it, for example with `gzip -dc FILE`"),
-    (
-        b"\xfd7zXZ\0",
-        "compressed with xz: decompress it, for example with `xz -dc FILE | ebla load TABLE - --format ...`",
-    ),
-    (b"\xff\xfe\0\0", "UTF-32: convert it, for example with `iconv -f UTF-32 -t UTF-8`"),
-    (b"\0\0\xfe\xff", "UTF-32: convert it, for example with `iconv -f UTF-32 -t UTF-8`"),
+/// Files that hold no text: where their signature stands, and what they are. As TSV, they would load as garbage.
+const NO_TEXT: [(usize, &[u8], &str); 10] = [
+    (0, b"PK\x03\x04", "a workbook or a zip archive: save it as CSV UTF-8 or unpack it"),
+    (0, b"\xd0\xcf\x11\xe0", "an Excel workbook: save it as CSV UTF-8"),
+    (0, b"\x28\xb5\x2f\xfd", "compressed with zstd: decompress it with `zstd -dc FILE`"),
+    (0, b"BZh91AY&SY", "compressed with bzip2: decompress it with `bzip2 -dc FILE`"),
+    (0, GZIP, "compressed with gzip twice: decompress it with `gzip -dc FILE`"),
+    (0, b"\xfd7zXZ\0", "compressed with xz: decompress it with `xz -dc FILE`"),
+    (0, b"\xff\xfe\0\0", "UTF-32: convert it with `iconv -f UTF-32 -t UTF-8`"),
+    (0, b"\0\0\xfe\xff", "UTF-32: convert it with `iconv -f UTF-32 -t UTF-8`"),
+    (257, b"ustar\0", "a tar archive: unpack it with `tar -xf FILE`"),
+    (257, b"ustar  \0", "a tar archive: unpack it with `tar -xf FILE`"),
 ];
-
-/// What stands at this place of a tar archive, as POSIX and GNU write it. Text may have the letters there.
-const TAR: (usize, [&[u8]; 2]) = (257, [b"ustar\0", b"ustar  \0"]);
-
-/// How often a file may be packed with gzip: some programs pack what was packed.
-const GZIP_LAYERS_MAX: usize = 2;
 
 /// What is read from.
 pub type Source = Box<dyn Read + Send>;
@@ -89,24 +74,36 @@ impl Text {
     /// # Errors
     /// When it cannot be read, or is no text.
     pub fn new(file: Source, format: LoadFormat, named: Option<&'static Encoding>) -> io::Result<Self> {
-        let (mut source, mut is_packed) = (file, false);
-        for _ in 0..GZIP_LAYERS_MAX {
-            let (head, same) = peek(source, HEAD_BYTES, |head| head.len() >= GZIP.len())?;
-            source = same;
-            if !head.starts_with(GZIP) {
-                break;
-            }
-            is_packed = true;
-            source = Box::new(Unpacked::new(source));
+        let (head, mut source) = peek(file, HEAD_BYTES, |head| head.len() >= GZIP.len())?;
+        let is_packed = head.starts_with(GZIP);
+        if is_packed {
+            source = Box::new(Unpacked(MultiGzDecoder::new(source)));
         }
         let (head, mut source) = peek(source, HEAD_BYTES, has_line)?;
         if let Some(what) = no_text(&head) {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("the file is {what}")));
+            return Err(invalid(format!("the file is {what}")));
         }
-        let (encoding, mark_bytes) = encoding_of(&head, named);
-        io::copy(&mut source.by_ref().take(mark_bytes), &mut io::sink())?;
+        let (encoding, mark_bytes) = match Encoding::for_bom(&head).or(named.map(|named| (named, 0))) {
+            Some(known) => known,
+            // As TSV, UTF-16 would load as garbage.
+            None if head
+                .trim_ascii_start()
+                .iter()
+                .take_while(|byte| **byte != b'\n')
+                .any(|byte| *byte == 0) =>
+            {
+                return Err(invalid(
+                    "the first line has a zero byte: save the file as UTF-8, or give `ebla load` its encoding: \
+                     --encoding utf-16le or utf-16be, or utf-8 to keep such bytes",
+                ));
+            }
+            None => (UTF_8, 0),
+        };
+        source.read_exact(&mut vec![0; mark_bytes])?;
         if encoding != UTF_8 {
-            source = Box::new(Decoded::new(source, encoding));
+            let decoder = encoding.new_decoder_without_bom_handling();
+            let text = DecodingReader::new(BufReader::with_capacity(READ_BYTES, source), decoder);
+            source = Box::new(Decoded { text, encoding, line: 1 });
         }
         let (head, mut source) = peek(source, HEAD_BYTES, has_line)?;
         if ends_lines_in_cr(&head, format) {
@@ -131,60 +128,49 @@ pub fn misleads(line: &[u8]) -> bool {
 
 /// What a file is that holds no text.
 fn no_text(head: &[u8]) -> Option<&'static str> {
-    let (at, marks) = TAR;
-    if head.get(at..).is_some_and(|rest| marks.iter().any(|mark| rest.starts_with(mark))) {
-        return Some("a tar archive: unpack it, for example with `tar -xf FILE`, and load the files in it");
-    }
-    NO_TEXT.iter().find(|(mark, _)| head.starts_with(mark)).map(|(_, what)| *what)
+    let has = |at: usize, mark| head.get(at..).is_some_and(|rest| rest.starts_with(mark));
+    NO_TEXT.iter().find(|(at, mark, _)| has(*at, mark)).map(|(_, _, what)| *what)
 }
 
-/// The text of a file that gzip wrote: of all its parts, without the zeros that tapes and some programs put
-/// behind them.
-struct Unpacked {
-    /// None at the end.
-    part: Option<GzDecoder<BufReader<Source>>>,
+/// The error of a file that cannot be read any further.
+pub fn invalid(why: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, why.into())
 }
 
-impl Unpacked {
-    fn new(packed: Source) -> Self {
-        Self { part: Some(GzDecoder::new(BufReader::with_capacity(READ_BYTES, packed))) }
-    }
-}
+/// Adds the next step to the errors of gzip.
+struct Unpacked(MultiGzDecoder<Source>);
 
 impl Read for Unpacked {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while let Some(part) = &mut self.part {
-            let read = part.read(out).map_err(damaged)?;
-            if read > 0 || out.is_empty() {
-                return Ok(read);
+        self.0.read(out).map_err(|error| match error.kind() {
+            io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
+                let hint = "the file is cut off, damaged or padded; `gzip -dc FILE` shows what can be read";
+                io::Error::new(error.kind(), format!("{hint} ({error})"))
             }
-            let packed = part.get_mut();
-            let next = loop {
-                match packed.fill_buf()?.first().copied() {
-                    Some(0) => packed.consume(1),
-                    next => break next,
-                }
-            };
-            if next.is_some_and(|byte| byte != GZIP[0]) {
-                let message = "other data follows the compressed stream: the file may be damaged; `gzip -dc \
-                    FILE` shows what can be read";
-                return Err(io::Error::new(io::ErrorKind::InvalidData, message));
-            }
-            let ended = self.part.take().map(GzDecoder::into_inner);
-            self.part = ended.filter(|_| next.is_some()).map(GzDecoder::new);
-        }
-        Ok(0)
+            _ => error,
+        })
     }
 }
 
-/// Says what it means that a text cannot be unpacked. Other errors are those of the file.
-fn damaged(error: io::Error) -> io::Error {
-    match error.kind() {
-        io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
-            let hint = "the file is cut off or damaged; `gzip -dc FILE` shows what can be read";
-            io::Error::new(error.kind(), format!("{hint} ({error})"))
-        }
-        _ => error,
+/// Adds the line and the next step to the error of malformed bytes.
+struct Decoded {
+    text: DecodingReader<BufReader<Source>>,
+    encoding: &'static Encoding,
+    line: usize,
+}
+
+impl Read for Decoded {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let read = self.text.read(out).map_err(|error| match MalformedError::wrapped_in(&error) {
+            Some(_) => invalid(format!(
+                "line {}: some bytes are not valid {}: give the file's encoding, such as --encoding windows-1252",
+                self.line,
+                self.encoding.name()
+            )),
+            None => error,
+        })?;
+        self.line += memchr::memchr_iter(b'\n', &out[..read]).count();
+        Ok(read)
     }
 }
 
@@ -243,15 +229,21 @@ impl Read for CrLines {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use encoding_rs::{ISO_2022_JP, SHIFT_JIS, UTF_16BE, UTF_16LE, WINDOWS_1252};
     use flate2::Compression;
     use flate2::write::GzEncoder;
     use std::io::Write as _;
 
     fn text(file: &[u8], format: LoadFormat) -> io::Result<(String, &'static str)> {
-        let mut text = Text::new(Box::new(Cursor::new(file.to_vec())), format, None)?;
-        let mut read = String::new();
-        text.source.read_to_string(&mut read)?;
-        Ok((read, text.encoding.name()))
+        let text = Text::new(Box::new(Cursor::new(file.to_vec())), format, None)?;
+        Ok((io::read_to_string(text.source)?, text.encoding.name()))
+    }
+
+    /// Decodes a file that arrives in pieces of this size.
+    fn decode(file: &[u8], encoding: &'static Encoding, piece_bytes: usize) -> io::Result<String> {
+        let pieces = file.chunks(piece_bytes).map(|piece| Box::new(Cursor::new(piece.to_vec())) as Source);
+        let file = pieces.reduce(|front, piece| Box::new(front.chain(piece))).unwrap();
+        io::read_to_string(Text::new(file, LoadFormat::Tsv, Some(encoding))?.source)
     }
 
     fn gzip(text: &[u8]) -> Vec<u8> {
@@ -271,17 +263,37 @@ mod tests {
             (plain.as_bytes().to_vec(), "UTF-8"),
             (marked.clone().into_bytes(), "UTF-8"),
             (utf16("\u{feff}"), "UTF-16LE"),
-            (utf16(""), "UTF-16LE"),
             (gzip(marked.as_bytes()), "UTF-8"),
             (gzip(&utf16("\u{feff}")), "UTF-16LE"),
             // Packed files one behind the other are one.
             ([gzip(&marked.as_bytes()[..5]), gzip(&marked.as_bytes()[5..])].concat(), "UTF-8"),
-            ([gzip(&marked.as_bytes()[..5]), vec![0; 700], gzip(&marked.as_bytes()[5..])].concat(), "UTF-8"),
-            ([gzip(marked.as_bytes()), vec![0; 700]].concat(), "UTF-8"),
-            (gzip(&gzip(marked.as_bytes())), "UTF-8"),
             (plain.replace('\n', "\r").into_bytes(), "UTF-8"),
         ] {
             assert_eq!(text(&file, LoadFormat::Tsv).unwrap(), (plain.to_owned(), encoding), "{file:?}");
+        }
+    }
+
+    #[test]
+    fn a_named_encoding_counts_unless_the_file_has_a_mark() {
+        let text = "k\t\u{fffd}\n😀ü\t😀\n";
+        let units: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        let japanese = "a\n値b値\t値\n";
+        for bytes in 1..20 {
+            assert_eq!(decode(&units, UTF_16BE, bytes).unwrap(), text);
+            assert_eq!(decode(&[b"\xfe\xff", &units[..]].concat(), WINDOWS_1252, bytes).unwrap(), text);
+            assert_eq!(decode(&ISO_2022_JP.encode(japanese).0, ISO_2022_JP, bytes).unwrap(), japanese);
+            assert_eq!(decode(b"\xc4\x80", WINDOWS_1252, bytes).unwrap(), "Ä€");
+            assert_eq!(decode(b"k\0\tv", UTF_8, bytes).unwrap(), "k\0\tv");
+        }
+    }
+
+    #[test]
+    fn malformed_bytes_are_an_error_with_their_line() {
+        for (file, encoding) in
+            [(&b"a\nb \x81\x20 c"[..], SHIFT_JIS), (b"a\0\n\0b", UTF_16LE), (b"a\0\n\0\x00\xd8", UTF_16LE)]
+        {
+            let error = decode(file, encoding, 3).unwrap_err().to_string();
+            assert!(error.contains("line 2") && error.contains("--encoding"), "{error}");
         }
     }
 
@@ -298,8 +310,11 @@ mod tests {
         for (file, what) in [
             (&tar[..], "a tar archive"),
             (&gzip(&tar), "a tar archive"),
-            (&gzip(&gzip(&gzip(b"id,v\n"))), "more than twice"),
-            (&[gzip(b"id,v\n"), b"id,v\n".to_vec()].concat(), "other data follows"),
+            (&gzip(&gzip(b"id,v\n")), "gzip twice"),
+            (&[gzip(b"id,v\n"), b"id,v\n".to_vec()].concat(), "gzip -dc"),
+            (&[gzip(b"id,v\n"), vec![0; 700]].concat(), "padded"),
+            (b"a\0\t\0b\0\n\0", "--encoding utf-16le"),
+            (b"\n\0a\0\t\0b\0", "--encoding utf-16le"),
             (b"PK\x03\x04.....", "save it as CSV"),
             (b"\xff\xfe\0\0a\0\0\0", "UTF-32"),
             (b"\x28\xb5\x2f\xfd....", "zstd -dc"),

@@ -163,10 +163,14 @@ pub fn lacks<'a>(field: &str, role: &str, names: impl Iterator<Item = &'a str>) 
     format!("no field {field:?} for the {role}: name one with --{role}-field; there is {has}")
 }
 
-fn no_object(text: &str, error: &serde_json::Error) -> String {
+/// An error without its position, which counts from the beginning of the object and not of the file.
+pub fn syntax_error(error: &serde_json::Error) -> String {
     let message = error.to_string();
-    // Its lines are those of the object.
-    let why = message.rsplit_once(" at line ").map_or(&message[..], |(why, _)| why);
+    message.rsplit_once(" at line ").map_or(&message[..], |(why, _)| why).to_owned()
+}
+
+fn no_object(text: &str, error: &serde_json::Error) -> String {
+    let why = syntax_error(error);
     let line = if error.line() > 1 { format!("line {} of it, ", error.line()) } else { String::new() };
     let hint = if text.contains('\0') { ": if the file is UTF-16, give --encoding utf-16le" } else { "" };
     format!("not a JSON object: {why} at {line}character {}{hint}", error.column())

@@ -10,7 +10,7 @@
 //!
 //! | File | What it does |
 //! |---|---|
-//! | `input.rs`, `decode.rs`, `line.rs` | bytes to text and lines |
+//! | `input.rs`, `line.rs` | bytes to text and lines |
 //! | `shape.rs`, `layout.rs` | finds the format of the file; the separator and the header of a CSV file |
 //! | `headerless.rs`, `dialect.rs` | whether a TSV file has columns and a header; how a file writes NULL and backslashes |
 //! | `tsv.rs`, `json.rs`, `document.rs`, `csv.rs` | text to rows (`row.rs`) |
@@ -31,7 +31,6 @@ mod cell;
 mod chunk;
 mod constrained;
 mod csv;
-mod decode;
 mod defaults;
 mod dialect;
 mod document;

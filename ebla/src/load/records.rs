@@ -1,4 +1,5 @@
-//! The records of a CSV text (RFC 4180), with their line numbers.
+//! The records of a CSV text (RFC 4180), with their line numbers. `csv-core` splits them into cells. It accepts any
+//! text, so this file finds the faults.
 //!
 //! A quote that is not closed costs only its own line: the lines that were read in search of its end are read
 //! again. A second search among those lines would fail at the same place, so it is not made. Each byte is
@@ -7,6 +8,7 @@
 use super::dialect::{Backslash, Dialect};
 use super::line::LINE_BYTES_MAX;
 use super::row::BYTE_ORDER_MARK;
+use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
 use std::fmt;
 use std::io::{self, BufRead};
 use std::ops::Range;
@@ -34,31 +36,10 @@ impl fmt::Display for Fault {
     }
 }
 
-/// Where the parser is within a cell.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
-    Start,
-    Unquoted,
-    Quoted,
-    /// Behind a quote in quoted text: its end, or the first half of a doubled quote.
-    Closed,
-    /// Behind a backslash, outside of quotes and within them.
-    Escaped,
-    QuotedEscaped,
-    /// Behind an escaped line end outside of quotes.
-    Continued,
-}
-
-impl State {
-    /// Whether the record continues in the next line.
-    fn is_open(self) -> bool {
-        matches!(self, Self::Quoted | Self::Continued)
-    }
-}
-
 /// The records of a CSV text, one at a time.
 pub struct Records<R> {
     reader: R,
+    parser: Reader,
     separator: u8,
     /// Whether blanks in front of a cell are dropped.
     is_spaced: bool,
@@ -76,6 +57,8 @@ pub struct Records<R> {
     ends: Vec<usize>,
     /// The indexes of the cells that begin with a quote.
     quoted: Vec<usize>,
+    /// The bytes of the last cell that the parser has dropped, less one for each quote that it has kept.
+    dropped: isize,
     fault: Option<Fault>,
     /// The first line of the record, and the line behind it.
     lines: Range<u64>,
@@ -88,6 +71,7 @@ impl<R: BufRead> Records<R> {
     pub fn new(reader: R, separator: u8, line: u64) -> Self {
         Self {
             reader,
+            parser: ReaderBuilder::new().delimiter(separator).build(),
             separator,
             is_spaced: false,
             keeps_empty_lines: false,
@@ -98,6 +82,7 @@ impl<R: BufRead> Records<R> {
             text: Vec::new(),
             ends: Vec::new(),
             quoted: Vec::new(),
+            dropped: 0,
             fault: None,
             lines: line..line,
             searched_to: 0,
@@ -117,6 +102,7 @@ impl<R: BufRead> Records<R> {
     /// The same with the quotes and backslashes of a dialect.
     pub fn in_dialect(self, dialect: &Dialect) -> Self {
         Self {
+            parser: ReaderBuilder::new().delimiter(self.separator).quoting(!dialect.keeps_quotes).build(),
             keeps_quotes: dialect.keeps_quotes,
             has_escapes: dialect.backslash == Backslash::Escape,
             ..self
@@ -128,21 +114,21 @@ impl<R: BufRead> Records<R> {
         if !self.begin()? {
             return Ok(None);
         }
-        let mut state = self.split(self.record.clone(), State::Start);
+        let mut is_open = self.split(self.record.start);
         if self.record.len() > LINE_BYTES_MAX {
             self.fault = Some(Fault::TooLong);
-        } else if (state.is_open() || state == State::QuotedEscaped) && self.fault.is_none() {
+        } else if is_open && self.fault.is_none() {
             let (bytes, cells) = (self.text.len(), self.ends.len());
             let may_close = self.lines.start >= self.searched_to;
-            while may_close && state.is_open() && self.fault.is_none() {
+            while may_close && is_open && self.fault.is_none() {
                 let line = self.line_at(self.record.end)?;
                 (self.record.end, self.lines.end) = (line.end, self.lines.end + 1);
                 if line.is_empty() || self.record.len() > LINE_BYTES_MAX {
                     break;
                 }
-                state = self.split(line, state);
+                is_open = self.split(line.start);
             }
-            if state.is_open() || state == State::QuotedEscaped || self.fault.is_some() {
+            if is_open || self.fault.is_some() {
                 self.text.truncate(bytes);
                 self.ends.truncate(cells);
                 self.keep_first_line();
@@ -167,6 +153,9 @@ impl<R: BufRead> Records<R> {
         self.ends.clear();
         self.quoted.clear();
         self.fault = None;
+        // After a separator, the parser skips neither an empty line nor a byte order mark.
+        self.parser.reset();
+        self.parser.read_field(&[self.separator], &mut [0]);
         loop {
             // Moving the rest costs no more than reading what is dropped.
             if 2 * self.record.end >= self.buffer.len() {
@@ -198,7 +187,7 @@ impl<R: BufRead> Records<R> {
         }
         loop {
             let text = self.reader.fill_buf()?;
-            let bytes = text.iter().position(|byte| matches!(byte, b'\r' | b'\n')).unwrap_or(text.len());
+            let bytes = memchr::memchr2(b'\r', b'\n', text).unwrap_or(text.len());
             let (room, end) = (start + LINE_BYTES_MAX + 1 - self.buffer.len(), text.get(bytes).copied());
             self.buffer.extend_from_slice(&text[..bytes.min(room)]);
             self.buffer.extend(end);
@@ -213,49 +202,52 @@ impl<R: BufRead> Records<R> {
         }
     }
 
-    /// Adds a line to the cells. Returns the state at its end.
-    fn split(&mut self, line: Range<usize>, mut state: State) -> State {
-        for &byte in &self.buffer[line] {
-            state = match (state, byte) {
-                (State::Start | State::Unquoted | State::Continued | State::Quoted, b'\\')
-                    if self.has_escapes =>
-                {
-                    self.text.push(byte);
-                    if state == State::Quoted { State::QuotedEscaped } else { State::Escaped }
+    /// Adds the record's last line, which begins at `start`, to the cells. Tells whether another must follow.
+    fn split(&mut self, start: usize) -> bool {
+        if !matches!(self.raw().last(), Some(b'\r' | b'\n')) {
+            self.buffer.push(b'\n');
+            self.record.end += 1;
+        }
+        let (mut rest, mut filled) = (&self.buffer[start..self.record.end], self.text.len());
+        self.text.resize(filled + rest.len(), 0);
+        let (mut begins_cell, mut is_open) = (start == self.record.start, true);
+        // The parser knows no escapes outside of quotes, so it gets the line up to each backslash.
+        while is_open && !rest.is_empty() {
+            let escape = self.has_escapes.then(|| memchr::memchr(b'\\', rest)).flatten();
+            let mut piece;
+            (piece, rest) = rest.split_at(escape.map_or(rest.len(), |at| at + 1));
+            while is_open && !piece.is_empty() {
+                if begins_cell {
+                    while self.is_spaced && piece[0] == b' ' {
+                        piece = &piece[1..];
+                    }
+                    self.quoted.extend((piece[0] == b'"' && !self.keeps_quotes).then_some(self.ends.len()));
+                    self.dropped = 0;
                 }
-                (State::Escaped, _) => {
-                    self.text.push(byte);
-                    if matches!(byte, b'\r' | b'\n') { State::Continued } else { State::Unquoted }
-                }
-                (State::Start, b'"') if !self.keeps_quotes => {
-                    self.quoted.push(self.ends.len());
-                    State::Quoted
-                }
-                (State::Quoted, b'"') => State::Closed,
-                (State::Quoted | State::QuotedEscaped, _) | (State::Closed, b'"') => {
-                    self.text.push(byte);
-                    State::Quoted
-                }
-                (State::Start, b' ') if self.is_spaced => State::Start,
-                (State::Start | State::Unquoted | State::Closed | State::Continued, b'\r' | b'\n') => {
-                    return State::Start;
-                }
-                (State::Start | State::Unquoted | State::Closed | State::Continued, _)
-                    if byte == self.separator =>
-                {
-                    self.ends.push(self.text.len());
-                    State::Start
-                }
-                (State::Start | State::Unquoted | State::Closed | State::Continued, _) => {
-                    if state == State::Closed {
+                let (result, read, written) = self.parser.read_field(piece, &mut self.text[filled..]);
+                begins_cell = result != ReadFieldResult::InputEmpty;
+                is_open = result != ReadFieldResult::Field { record_end: true };
+                if self.quoted.last() == Some(&self.ends.len()) {
+                    let kept = memchr::memchr_iter(b'"', &self.text[filled..filled + written]).count();
+                    self.dropped += (read - written).cast_signed() - kept.cast_signed();
+                    // Beside half of each doubled quote, a proper cell loses its opening quote, and then its
+                    // closing quote and its end.
+                    let is_closed = self.dropped == 3 && piece[..read - 1].ends_with(b"\"");
+                    let is_proper = if begins_cell { is_closed } else { self.dropped == 1 };
+                    if !is_proper {
                         self.fault = Some(Fault::TextAfterQuote);
                     }
-                    self.text.push(byte);
-                    State::Unquoted
                 }
-            };
+                (piece, filled) = (&piece[read..], filled + written);
+                self.ends.extend((begins_cell && is_open).then_some(filled));
+            }
+            if let Some(escaped) = rest.split_off_first() {
+                self.text[filled] = *escaped;
+                filled += 1;
+            }
         }
-        state
+        self.text.truncate(filled);
+        is_open
     }
 
     /// The record as it stands in the file.
@@ -343,6 +335,18 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn an_escaped_byte_ends_no_cell_and_no_record() {
+        let mut dialect = Dialect::default();
+        dialect.backslash = Backslash::Escape;
+        let text = b"a\\,\\\\,\"b\\\"\",c\\\nd\n\"e\"\\\nf";
+        let mut records = Records::new(&text[..], b',', 1).in_dialect(&dialect);
+        let cells = |cells: &[&str]| Ok(cells.iter().map(|cell| cell.as_bytes().to_vec()).collect());
+        let all: Vec<_> = std::iter::from_fn(|| next(&mut records)).collect();
+        let first = cells(&["a\\,\\\\", "b\\\"", "c\\\nd"]);
+        assert_eq!(all, [(1, first), (3, Err(Fault::TextAfterQuote)), (4, cells(&["f"]))]);
     }
 
     /// Each line leaves a quote open, whether it begins a record or continues one. A search from each would

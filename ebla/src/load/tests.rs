@@ -69,7 +69,6 @@ fn saved(text: &str) -> Vec<(&'static str, Vec<u8>)> {
         ("byte order mark", marked.clone().into_bytes()),
         ("UTF-16LE", units(&marked).into_iter().flat_map(u16::to_le_bytes).collect()),
         ("UTF-16BE", units(&marked).into_iter().flat_map(u16::to_be_bytes).collect()),
-        ("UTF-16LE without a mark", units(text).into_iter().flat_map(u16::to_le_bytes).collect()),
         ("CR LF", text.replace('\n', "\r\n").into_bytes()),
         ("CR", text.replace('\n', "\r").into_bytes()),
         ("no last line end", text.trim_end_matches('\n').as_bytes().to_vec()),
@@ -99,6 +98,10 @@ fn a_table_is_the_same_however_it_is_saved() {
         for (how, bytes) in saved(text) {
             assert_eq!(read(&[&[file], flags].concat(), &bytes), table(), "{file}: {how}");
         }
+        let unmarked: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let why = read(&[&[file], flags].concat(), &unmarked).unwrap_err();
+        assert!(why.contains("--encoding utf-16le"), "{file}: {why}");
+        assert_eq!(read(&[&[file, "--encoding", "utf-16le"], flags].concat(), &unmarked), table(), "{file}");
     }
 }
 
@@ -115,7 +118,7 @@ fn old_code_pages_are_read_by_name_and_refused_without() {
     assert!(read(&["t.csv"], &header).unwrap_err().contains("--encoding windows-1252"));
     assert_eq!(read(&["t.csv", "--value-field", "key"], &header).unwrap().1, Vec::<u64>::new());
     // Of bytes that may be no text at all nothing is lost.
-    let (rows, rejected) = rows(&["t.tsv"], b"k\xfc\t\0\xff").unwrap();
+    let (rows, rejected) = rows(&["t.tsv", "--encoding", "utf-8"], b"k\xfc\t\0\xff").unwrap();
     assert_eq!((rows, rejected), (vec![LoadedRow::new(&b"k\xfc"[..], &b"\0\xff"[..])], vec![]));
     let japanese = SHIFT_JIS.encode("キー\t値\n").0.into_owned();
     let want = Ok((vec![("キー".to_owned(), "値".to_owned())], vec![]));
