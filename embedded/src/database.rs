@@ -6,6 +6,7 @@ use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::settings::Settings;
 use ebla_client::Client;
+use ebla_kernel::meta::ClusterVersion;
 use ebla_proto::address::is_memory;
 use std::fmt;
 use std::path::PathBuf;
@@ -53,6 +54,12 @@ impl Database {
             error = cluster.failed() => return Err(error),
         }
         let client = cluster.settings().admin_client(cluster.endpoint()).connect().await?;
+        // With a port, the database may have members in other processes, and an operator who finalizes.
+        if is_memory(cluster.endpoint())
+            && let Err(error) = finalize(&client).await
+        {
+            tracing::warn!(%error, "the database keeps the version of an earlier release: the next open tries again");
+        }
         let failure = Arc::new(SetOnce::new());
         let watcher = Watcher::start(cluster, Arc::clone(&failure));
         Ok(Self { running, client, failure, _watcher: watcher })
@@ -104,6 +111,18 @@ impl fmt::Debug for Database {
             .field("endpoint", &self.endpoint())
             .finish_non_exhaustive()
     }
+}
+
+/// Gives the database of an earlier release the newest version, as `ebla upgrade finalize --no-backup` does.
+async fn finalize(client: &Client) -> Result<(), ebla_client::Error> {
+    let admin = client.admin();
+    if admin.status().await?.cluster_version < ClusterVersion::NEWEST.0 {
+        let version = admin.finalize_upgrade(false).await?;
+        tracing::info!(
+            "upgraded the database to version {version}: earlier releases cannot open it any more"
+        );
+    }
+    Ok(())
 }
 
 /// Whether a role found its folder locked.

@@ -67,8 +67,14 @@ impl Forming {
                 self.discard.order();
                 return Err(Error::Refused(answer.refusal));
             }
+            let known = ClusterVersion::said(answer.cluster_version);
+            if known < ClusterVersion::OLDEST {
+                return Err(Error::Refused(format!(
+                    "the master at {address} runs a release before 0.5.0: start all masters with this release"
+                )));
+            }
             self.directories.insert(id, answer.directory_id);
-            self.version = self.version.min(ClusterVersion::said(answer.cluster_version));
+            self.version = self.version.min(known);
         }
         Ok(self.directories.len() == self.peers.len())
     }

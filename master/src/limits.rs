@@ -147,6 +147,10 @@ pub const HEARTBEAT_MS: u64 = 500;
 /// every heartbeat of their leader.
 pub const MASTERS_HEARD_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a master with old metadata waits for silent members before it migrates. A running tablet server finds it
+/// within 2.2 s: one attempt to connect, and a pause.
+pub const MEMBERS_AWAITED: Duration = Duration::from_secs(5);
+
 /// Pause between two looks whether servers have come to a new leader.
 pub const SETTLE_POLL: Duration = Duration::from_millis(20);
 

@@ -39,7 +39,6 @@ struct Seen {
     disk_hangs_ms: u64,
     /// Writes in its loss ledger.
     lost_writes: u64,
-    has_journals: Option<bool>,
 }
 
 impl Seen {
@@ -108,8 +107,6 @@ pub(crate) struct Health {
     pub disk_hangs: bool,
     /// Writes in its loss ledger.
     pub lost_writes: u64,
-    /// Whether it has journals of `crdt` tables; none if it has not reported that.
-    pub has_journals: Option<bool>,
     pub protection: Protection,
 }
 
@@ -320,7 +317,6 @@ impl Liveness {
             // Its first orders may stop it before it speaks.
             disk_hangs_ms: inner.servers.get(&server).map_or(0, |before| before.disk_hangs_ms),
             lost_writes: 0,
-            has_journals: None,
         };
         inner.servers.insert(server, seen);
         // If there still is damage, the next heartbeat names it.
@@ -355,8 +351,6 @@ impl Liveness {
         seen.protection = heartbeat.protection.unwrap_or_default();
         seen.disk_hangs_ms = heartbeat.disk_hangs_ms;
         seen.lost_writes = heartbeat.lost_writes;
-        seen.has_journals =
-            heartbeat.journals.as_ref().map(|held| !held.table_ids.is_empty()).or(seen.has_journals);
         if !heartbeat.damage.is_empty() && !inner.damaged.contains_key(&server) {
             inner.damaged.insert(server, heartbeat.damage.clone());
         }
@@ -618,7 +612,6 @@ impl Inner {
             disk_bytes_free: seen.map_or(0, |seen| seen.disk_bytes_free),
             disk_hangs: seen.is_some_and(|seen| seen.disk_hangs(silent)),
             lost_writes: seen.map_or(0, |seen| seen.lost_writes),
-            has_journals: seen.and_then(|seen| seen.has_journals),
             protection: seen.map(|seen| seen.protection).unwrap_or_default(),
         }
     }

@@ -22,7 +22,7 @@ use crate::service::Shared;
 use crate::service::keys::keep_wrapped;
 use crate::service::peer_reports::PeerProtection;
 use crate::service::warning_counts;
-use ebla_kernel::meta::State;
+use ebla_kernel::meta::{ClusterVersion, State};
 use ebla_proto::access::Gate;
 use ebla_tls::{Listener, Network, Transport};
 use std::collections::BTreeMap;
@@ -190,10 +190,11 @@ impl Master {
         &self.gate
     }
 
-    /// Whether it knows who leads the group.
+    /// Whether it knows who leads the group, and has metadata that needs no migration.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        self.raft.view().role().leader.is_some()
+        let view = self.raft.view();
+        view.role().leader.is_some() && view.state().cluster_version() >= ClusterVersion::OLDEST
     }
 
     /// Whether it leads the group.
@@ -306,6 +307,7 @@ fn start_keepers(tasks: &mut JoinSet<()>, shared: &Shared, directory_id: u64, fa
     tasks.spawn(warning_counts::keep(shared.clone()));
     tasks.spawn(backup::run(shared.clone()));
     tasks.spawn(backup::timeline::run(shared.clone()));
+    tasks.spawn(report(crate::service::migration::migrate(shared.clone()), Arc::clone(failure)));
     tasks.spawn(report(until_removed(shared.clone(), directory_id), Arc::clone(failure)));
 }
 

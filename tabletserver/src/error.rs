@@ -87,6 +87,9 @@ pub enum Error {
         /// What they said.
         message: String,
     },
+    /// Masters of an earlier release run the cluster at a version at which this release does not serve.
+    #[error("the previous program can return here: {}", ebla_kernel::meta::ClusterVersion::TOO_OLD)]
+    OldCluster,
     /// A thread of the pipeline ended. The writes that it had accepted are not acknowledged.
     #[error("the {what} failed; the server stops so that it acknowledges no unsynced write")]
     Fatal {
@@ -143,6 +146,7 @@ impl Error {
             | Self::Discarded
             | Self::Listen { .. }
             | Self::Refused { .. }
+            | Self::OldCluster
             | Self::Fatal { .. }
             | Self::Transport(_) => false,
         }
@@ -169,6 +173,7 @@ impl Error {
             | Self::Discarded
             | Self::Listen { .. }
             | Self::Refused { .. }
+            | Self::OldCluster
             | Self::Fatal { .. }
             | Self::Transport(_) => None,
         }

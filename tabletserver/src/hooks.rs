@@ -2,7 +2,6 @@
 
 use crate::extensions::Extensions;
 use crate::routes::TableInfo;
-use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::op::{Action, Op};
 use ebla_kernel::shape::log::Message;
 use ebla_proto::error::{ApiError, Reason};
@@ -58,21 +57,14 @@ pub fn constraints_of<'a>(
 }
 
 /// Refuses values that do not fit the schema of their table.
-pub fn check_values(
-    extensions: &Extensions,
-    version: ClusterVersion,
-    table: &TableInfo,
-    ops: &[Op],
-) -> Result<(), ApiError> {
+pub fn check_values(extensions: &Extensions, table: &TableInfo, ops: &[Op]) -> Result<(), ApiError> {
     let Some(check) = check_of(extensions, table)? else { return Ok(()) };
     let check_op = |op: &Op| match &op.action {
         Action::Set { key, .. } | Action::Add { key, .. } if table.definitions.hides(key) => Ok(()),
-        Action::Set { key, value, .. } => check.check_for(version, Some(key), value),
-        Action::Append { value, .. } => check.check_for(
-            version,
-            None,
-            &Message::decode(value).map(|message| message.value).unwrap_or_default(),
-        ),
+        Action::Set { key, value, .. } => check.check(Some(key), value),
+        Action::Append { value, .. } => {
+            check.check(None, &Message::decode(value).map(|message| message.value).unwrap_or_default())
+        }
         Action::Add { .. } => Err(ApiError::new(
             Reason::SchemaMismatch,
             "a table with a schema has no counters: use `UPDATE`, or keep counters in another table",

@@ -147,8 +147,12 @@ impl Introduction {
     async fn begin(&self, masters: &Masters, session: &Session) -> Result<(), Error> {
         masters.note_session(&session.master);
         let registered = &session.registered;
+        let version = registered.time.map_or(0, |time| time.cluster_version);
+        if version < ClusterVersion::OLDEST.0 {
+            return Err(Error::OldCluster);
+        }
         self.node.witness.check(Incarnation(registered.incarnation), registered.files)?;
-        note_version(&self.node, registered.time.map_or(0, |time| time.cluster_version));
+        self.node.cluster_version.store(version, Ordering::Relaxed);
         self.node.published().begin();
         self.node.hear_publication(registered.time.and_then(|time| time.publication));
         self.node.clock.begin(session.registered.time.as_ref().map(word)).await;
@@ -161,20 +165,6 @@ impl Introduction {
         }
         Ok(())
     }
-
-    /// A master that does not say how new its metadata is did not compare it with ours.
-    fn check(&self, session: Session) -> Result<Session, tonic::Status> {
-        if session.registered.newest.is_some() || self.replicas.newest().is_none() {
-            return Ok(session);
-        }
-        let hint = "the masters run an older ebla, which cannot tell whether their metadata is as new as this server has seen: start them with this version";
-        Err(ApiError::new(Reason::MetadataBehind, hint).into())
-    }
-}
-
-/// A master that sends no cluster version has one below 3.
-fn note_version(node: &Node, version: u32) {
-    node.cluster_version.store(ClusterVersion::said(version).0, Ordering::Relaxed);
 }
 
 /// Every copy that is here; those that are on their way out have had their word.
@@ -442,7 +432,7 @@ impl Link {
             }
             Some(Down::Time(time)) => {
                 self.node.clock.hear(Some(word(&time)));
-                note_version(&self.node, time.cluster_version);
+                self.node.cluster_version.store(time.cluster_version, Ordering::Relaxed);
                 self.node.hear_publication(time.publication);
                 Ok(())
             }

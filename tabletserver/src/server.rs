@@ -442,7 +442,7 @@ pub(crate) fn make_node(
         stopping: AtomicBool::new(false),
         has_replicas: AtomicBool::new(false),
         resumed_as: AtomicU64::new(0),
-        cluster_version: Arc::default(),
+        cluster_version: 0.into(),
         tokens: TokenMaker::default(),
         meters: Meters::default(),
         slow: Arc::new(SlowLog::new(config.slow_after)),
@@ -475,7 +475,6 @@ fn start_stages(
         group_bytes_max: config.memory.group_bytes(config.sequencers),
         // As much as a quarter of the budget.
         token_bytes: 2 * config.memory.log_index_bytes,
-        cluster_version: Arc::clone(&node.cluster_version),
     });
     let mut threads = vec![
         spawn_thread("log", failed, move || {

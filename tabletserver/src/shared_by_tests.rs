@@ -58,7 +58,6 @@ pub(crate) fn open_sequencing_server(settings: &Config) -> (Opened, Node, Sequen
         peers: Arc::clone(&node.peers),
         tokens: Quota::new(usize::MAX, 1),
         group_bytes_max: settings.memory.group_bytes(1),
-        cluster_version: Arc::clone(&node.cluster_version),
     });
     (opened, node, sequencer, groups)
 }

@@ -15,7 +15,7 @@ use super::server::Server;
 use super::world::{LATE_US, World};
 use crate::invariants::Violation;
 use ebla_kernel::ids::ServerId;
-use ebla_kernel::meta::{ClusterVersion, Command, Duty, State, Tablet, UncleanRefusal};
+use ebla_kernel::meta::{Command, Duty, State, Tablet, UncleanRefusal};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The pause between two rounds of the operator: longer than the masters demand before they give up a server.
@@ -68,11 +68,9 @@ impl World {
     /// From the first start until the cluster is whole again without its dead servers.
     pub(super) fn run_with_deaths(&mut self) -> Result<(), Violation> {
         self.start();
-        // Version 6 adds nothing that the simulator runs, and would change the settings of its table.
-        self.meta.command(&mut self.env, Command::Finalize { version: ClusterVersion::FIFTH });
         self.run_until(self.env.profile.chaos_us, |_| false)?;
         let state = self.meta.replay();
-        if state.tablet_count() == 0 || state.cluster_version() < ClusterVersion::FIFTH {
+        if state.tablet_count() == 0 {
             return self.finish();
         }
         let mut disaster = self.strike(&state);

@@ -185,6 +185,12 @@ impl MetaNode {
         if !self.log.is_empty() && !self.is_older && state_hash(&run.state) != self.hash {
             env.watch.fail("I17 same log, same state", "a replayed metadata log gives another hash");
         }
+        // Version 6 adds nothing that the simulator runs, and would change the settings of its table.
+        if run.state.cluster_version() < ClusterVersion::OLDEST {
+            let finalize = Command::Finalize { version: ClusterVersion::OLDEST };
+            self.log.push(finalize.encode());
+            apply_next(&mut run.state, finalize);
+        }
         // Its own name comes before anything else.
         let reign = Command::BeginReign { reign: Reign(self.runs) };
         self.log.push(reign.encode());
@@ -515,9 +521,6 @@ impl MetaNode {
             NewTablet { range, servers }
         };
         let tablets = ranges.into_iter().enumerate().map(place).collect();
-        if env.profile.has_transactions() {
-            self.command(env, Command::Finalize { version: ClusterVersion::FIFTH });
-        }
         let command = Command::CreateTable { name: "sim".into(), spec, tablets, time_ms: 0 };
         self.propose(env, command, Waits::Nobody);
     }

@@ -166,10 +166,7 @@ pub fn run(plan: Plan) -> Result<()> {
     let load = {
         let _runtime = runtime.enter();
         let mut load = Load::start(&client, shape);
-        // A cluster of two releases is not finalized.
-        if binary::former().is_none() {
-            load.add_transfers(&client);
-        }
+        load.add_transfers(&client);
         load
     };
     let mut script = Script::new(&mut cluster, plan.seed);

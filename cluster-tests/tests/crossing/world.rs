@@ -2,10 +2,9 @@
 
 use crate::is_chosen;
 use crate::kinds::Kind;
-use crate::matrix::{Cell, Event, KINDS, UPGRADE};
+use crate::matrix::{Cell, Event, KINDS};
 use crate::model::Model;
 use crate::rig::Rig;
-use crate::shell::ebla;
 use crate::subject::Subject;
 use anyhow::{Result, bail, ensure};
 use ebla_sim::rng::Rng;
@@ -24,8 +23,6 @@ pub struct World {
     pub rig: Rig,
     pub rng: Rng,
     subjects: Vec<Subject>,
-    /// Those that wait for the end of an upgrade.
-    unreleased: Vec<Subject>,
     event: Event,
     /// The second event of a pair, until it happens.
     second: Option<Event>,
@@ -43,12 +40,8 @@ impl World {
         println!("== {title}");
         let (rig, mut rng) = (Rig::start(&names)?, Rng::new(seed));
         let subjects = KINDS.iter().map(|&kind| subject(kind, &rig, rng.draw()));
-        let version = ebla!(rig, "upgrade status")?["cluster_version"].as_u64();
-        let (subjects, unreleased) =
-            subjects.filter(|subject| is_chosen("KINDS", &subject.table.name)).partition(|subject| {
-                Some(subject.kind.cluster_version()) <= version || event.name != UPGRADE.name
-            });
-        let mut world = Self { rig, rng, subjects, unreleased, event, second, failures: Vec::new(), started };
+        let subjects = subjects.filter(|subject| is_chosen("KINDS", &subject.table.name)).collect();
+        let mut world = Self { rig, rng, subjects, event, second, failures: Vec::new(), started };
         if let Err(error) = world.run(events) {
             world.failures.push(format!("{}: {error:#}", world.event.name));
         }
@@ -71,13 +64,6 @@ impl World {
             self.each("write after the event", Subject::advance)?;
             self.each("verify copies and feeds", Subject::verify)?;
         }
-        Ok(())
-    }
-
-    /// Adds the kinds that the previous release lacks.
-    pub fn add_unreleased(&mut self) -> Result<()> {
-        self.unreleased.iter().try_for_each(|subject| subject.kind.create(&subject.table))?;
-        self.subjects.append(&mut self.unreleased);
         Ok(())
     }
 

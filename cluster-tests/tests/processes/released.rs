@@ -27,8 +27,9 @@ use anyhow::{Context as _, Result, ensure};
 use contents::{compare_answers, compare_crdt, compare_rows, compare_tokens, consume};
 use ebla_client::{Action, Client, v1};
 use ebla_cluster_tests::cli::{Cli, exit};
-use ebla_cluster_tests::cluster::{Dev, eventually, free_addresses};
+use ebla_cluster_tests::cluster::{Dev, free_addresses};
 use ebla_kernel::definition::{Definition, PENDING, TABLE};
+use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::op::Op;
 use ebla_proto::convert::op_to_wire;
 use ebla_proto::definition::to_wire;
@@ -37,11 +38,11 @@ use prost::Message as _;
 use set::{Opened, Release, releases, sample, text};
 use std::process::Command;
 
-/// Commands, each with the cluster version that it needs.
-const FEATURES: [(u64, &[&str]); 3] = [
-    (2, &["token", "create", "new", "--allow", "read"]),
-    (2, &["table", "create", "zoned", "--leader-zone", "default"]),
-    (3, &["table", "set", "loud", "--retention", "2h"]),
+/// Commands that the first releases lacked.
+const FEATURES: [&[&str]; 3] = [
+    &["token", "create", "new", "--allow", "read"],
+    &["table", "create", "zoned", "--leader-zone", "default"],
+    &["table", "set", "loud", "--retention", "2h"],
 ];
 
 /// Writes to what a full set has besides tables of rows.
@@ -53,18 +54,12 @@ const WRITES: [&[&str]; 5] = [
     &["set", "secrets", "new", "row"],
 ];
 
-/// The masters refuse features that the release does not know until the upgrade is finalized.
+/// The masters have migrated the directory as far as they must. The last step is the operator's.
 fn finalize(cli: &Cli) -> Result<()> {
     let status = cli.json(&["upgrade", "status"]);
-    let version = status["cluster_version"].as_u64().context("the cluster has no version")?;
-    for (_, command) in FEATURES.iter().filter(|(needed, _)| *needed > version) {
-        let _ = cli.run(command).expect(exit::FAILED).saying(&["ebla upgrade finalize"]);
-    }
-    let _ = cli.run(&["table", "describe", "zoned"]).expect(exit::NOT_FOUND);
-    if status["cluster_version"] != status["all_know"] {
-        let warnings = cli.json(&["status"])["warnings"].to_string();
-        ensure!(warnings.contains("ebla upgrade finalize"), "{warnings}");
-    }
+    ensure!(status["cluster_version"] == ClusterVersion::OLDEST.0, "{status}");
+    let warnings = cli.json(&["status"])["warnings"].to_string();
+    ensure!(warnings.contains("ebla upgrade finalize"), "{warnings}");
     let done = cli.json(&["upgrade", "finalize"]);
     ensure!(done["cluster_version"] == status["all_know"], "{done} after {status}");
     Ok(())
@@ -155,11 +150,7 @@ fn upgrade(release: &Release, state: &str) -> Result<()> {
     finalize(&cluster.cli)?;
     cluster.restart()?;
     compare(&release.finalized(), &cluster, state).context("after finalize")?;
-    write(release, &cluster, state)?;
-    for (_, command) in FEATURES {
-        let _ = cluster.cli.run(command).expect(exit::OK);
-    }
-    Ok(())
+    write(release, &cluster, state)
 }
 
 #[test]
@@ -177,6 +168,9 @@ fn a_cluster_of_every_release_takes_writes_before_finalize() -> Result<()> {
     for_each(&sample(&["0.1.0", "0.2.0", "0.4.0", "0.5.0"])?, |release| {
         let cluster = release.open("killed")?;
         write(release, &cluster, "killed").context("before finalize")?;
+        for command in FEATURES {
+            let _ = cluster.cli.run(command).expect(exit::OK);
+        }
         finalize(&cluster.cli)?;
         compare_written(release, &cluster.cli).context("after finalize")
     })
@@ -206,7 +200,7 @@ fn a_cluster_of_every_release_restores_its_backup_before_finalize() -> Result<()
 }
 
 #[test]
-fn a_redo_record_commits_a_migration_until_finalize() -> Result<()> {
+fn a_migrated_cluster_commits_definitions_with_writes() -> Result<()> {
     let release =
         releases()?.into_iter().find(|it| it.folder.ends_with("0.4.0")).context("no release 0.4.0")?;
     let (mut cluster, postgres) = (release.open("stopped")?, free_addresses(1).remove(0));
@@ -256,48 +250,17 @@ async fn a_worker_applies_an_abandoned_redo_record() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn sql_keeps_the_formats_of_the_third_release_until_finalize() -> Result<()> {
-    const THIRDS: &str = "SELECT sum(id / 3) AS n FROM sales";
-    const ENDLESS: [&str; 2] = ["sql", "INSERT INTO sales VALUES ('eu', 300, 'Lamp', 1, 'infinity')"];
-    let release =
-        releases()?.into_iter().find(|it| it.folder.ends_with("0.3.0")).context("no release 0.3.0")?;
-    let cluster = release.open("stopped")?;
-    let cli = &cluster.cli;
-    let timeout = format!("--timeout={}s", DEADLINE.as_secs());
-    let check_view = || {
-        let _ = cli.run(&["feed", "wait", "thirds", timeout.as_str()]).expect(exit::OK);
-        assert_eq!(
-            cli.json(&["sql", "--fresh", "SELECT n FROM thirds"])["rows"],
-            cli.json(&["sql", THIRDS])["rows"]
-        );
-        cli.json(&["feed", "describe", "thirds"])
-    };
-    let before = cli.json(&["sql", THIRDS])["ts"].to_string();
-    let _ = cli.run(&["sql", &format!("CREATE MATERIALIZED VIEW thirds AS {THIRDS}")]).expect(exit::OK);
-    let _ = cli
-        .run(&["sql", "--at", before.trim_matches('"'), "SELECT n FROM thirds"])
-        .saying(&["was not built"]);
-    let _ = cli.run(&["sql", "INSERT INTO sales VALUES ('eu', 30, 'Lamp', 1, NULL)"]).expect(exit::OK);
-    let _ = cli.run(&ENDLESS).expect(exit::FAILED).saying(&["ebla upgrade finalize"]);
-    let feed = check_view();
-    ensure!(feed["state"] == "building" && feed["settings"]["columns"].is_array(), "{feed}");
-
-    // Each read scans the table, also for a token that may read little or nothing of it.
-    let rows = cli.json(&["sql", THIRDS])["rows"].clone();
-    for (name, right) in [("whole", "read sales"), ("part", "read sales/eu/"), ("none", "read rows")] {
-        let token = cli.json(&["token", "create", name, "--allow", "read thirds", "--allow", right]);
-        let reader = cli.clone().with_environment(&[("EBLA_TOKEN", text(&token["secret"])?.to_owned())]);
-        assert_eq!(reader.json(&["sql", "SELECT n FROM thirds"])["rows"], rows, "{name}");
-        assert_eq!(reader.run(&["sql", THIRDS]).code == exit::OK, name == "whole", "{name}");
-    }
-
-    finalize(cli)?;
-    eventually("the servers know the version", DEADLINE, || cli.run(&ENDLESS).code == exit::OK)?;
-    eventually("the view is rebuilt", DEADLINE, || check_view()["state"] == "live")?;
-    let feed = check_view();
-    ensure!(feed["generation"] == 2 && feed["settings"]["stamp"]["revision"] == 2, "{feed}");
-    Ok(())
+#[tokio::test]
+async fn an_embedded_database_gets_the_newest_version_when_it_opens() -> Result<()> {
+    let release = releases()?.into_iter().find(Release::is_first).context("no release 0.1.0")?;
+    let place = tempfile::tempdir()?;
+    release.unpack("killed", place.path())?;
+    let db = ebla_embedded::Database::builder(place.path().join("data")).open().await?;
+    let client = db.client();
+    assert_eq!(client.admin().status().await?.cluster_version, ClusterVersion::NEWEST.0);
+    let past = &release.expected["past"];
+    ensure!(client.get(text(&past["table"])?, text(&past["key"])?.to_owned()).await?.is_some());
+    Ok(db.close().await?)
 }
 
 #[test]

@@ -1,18 +1,18 @@
 //! A rolling upgrade under load: `ebla server restart-check` says when each process may stop, and it returns
 //! with the new program. Clients see no error.
 //!
-//! `EBLA_OLD` names the program of the release before. Then the cluster begins with it and returns to it
-//! once. After `ebla upgrade finalize`, the cluster refuses its servers and serves its clients. Without
+//! `EBLA_OLD` names the program of the release before. Then the cluster begins with it, at the version
+//! that a rolling upgrade needs, and returns to it once. After `ebla upgrade finalize`, the cluster refuses its servers and serves its clients. Without
 //! `EBLA_OLD`, the program under test takes its place. `make upgrade-test` sets it, and also runs
 //! `crossing/events/upgrade.rs`, which has workers and every kind of data.
 
 use anyhow::{Result, ensure};
-use ebla_client::{Batch, Client, Reason, WriteOptions, v1};
 use ebla_cluster_tests::binary;
 use ebla_cluster_tests::chaos::renewal::renew;
 use ebla_cluster_tests::cli::{Cli, exit};
 use ebla_cluster_tests::cluster::{Cluster, Node, eventually};
 use ebla_cluster_tests::load::{Load, Shape};
+use ebla_kernel::meta::ClusterVersion;
 use ebla_tiers::{DEADLINE, limit, size};
 use std::path::Path;
 use std::time::Duration;
@@ -41,11 +41,6 @@ fn restart_all(cluster: &mut Cluster, program: Option<&Path>, is_up: bool) -> Re
     .map(drop)
 }
 
-/// A leader zone needs cluster version 2.
-fn create_zoned_table(cli: &Cli, name: &str, code: i32) {
-    let _ = cli.run(&["table", "create", name, "--leader-zone", "default"]).expect(code);
-}
-
 /// Clients of the release before work with the new servers.
 fn use_former_client(cli: &Cli) -> Result<()> {
     let _ = cli.run(&["table", "create", "former"]).expect(exit::OK);
@@ -57,67 +52,19 @@ fn use_former_client(cli: &Cli) -> Result<()> {
     Ok(())
 }
 
-/// Before the upgrade is finalized, servers of both releases refuse transactions and batches across tablets.
-async fn expect_no_transactions(client: &Client) -> Result<()> {
-    let batch = || Batch::new().set("0", "early").set("9", "early");
-    let mut tx = client.begin();
-    tx.write("t", batch());
-    let errors = [
-        tx.commit().await.err(),
-        client.begin().get_for_update("t", "0").await.err(),
-        client.write("t", batch(), WriteOptions::default()).await.err(),
-    ];
-    let reasons = errors.iter().flatten().map(ebla_client::Error::reason);
-    ensure!(
-        reasons.eq([Reason::NotFinalized, Reason::NotFinalized, Reason::BatchSpansTablets]),
-        "{errors:?}"
-    );
-    ensure!(!are_writes_packed(client).await?, "the former release cannot read a packed entry");
-    Ok(())
-}
-
-/// Whether plain writes of one frame share a log entry.
-async fn are_writes_packed(client: &Client) -> Result<bool> {
-    let call = |id| {
-        let op = Some(v1::write_op::Op::Delete(v1::DeleteOp { key: format!("!{id}").into() }));
-        let ops = vec![v1::WriteOp { op, condition: None }];
-        let write = v1::WriteRequest { table: "t".to_owned(), ops, ..Default::default() };
-        v1::PipeCall { id, call: Some(v1::pipe_call::Call::Write(write)) }
-    };
-    let frame = v1::PipeRequest { calls: vec![call(1), call(2)], message_bytes_max: 0 };
-    client.get("t", "!").await?;
-    let leader = client.route("t", &"!".into()).await?.leader.unwrap_or_default();
-    let mut server = v1::kv_service_client::KvServiceClient::new(client.line_to(&leader)?);
-    let (mut frames, mut seqs) =
-        (server.pipe(futures::stream::iter([frame])).await?.into_inner(), Vec::new());
-    while let Some(frame) = frames.message().await? {
-        for answer in frame.answers {
-            if let Some(v1::pipe_answer::Answer::Write(write)) = answer.answer {
-                seqs.push(write.seq);
-            }
-        }
-    }
-    Ok(matches!(seqs[..], [first, second] if first == second && first > 0))
-}
-
-/// The masters refuse features that the old program does not know until the upgrade is finalized. Afterwards
-/// they refuse the old program, if the cluster version has risen above its `first` one.
+/// Finalizes the upgrade. Afterwards the masters refuse the old program, if
+/// the cluster version has risen above its `first` one.
 fn finalize(cluster: &mut Cluster, old: Option<&Path>, first: u64) -> Result<()> {
     let cli = cluster.cli();
     let status = cli.json(&["upgrade", "status"]);
     let newest = status["all_know"].clone();
     let is_current = status["cluster_version"] == newest;
     ensure!(status["cluster_version"] == first && (is_current || old.is_some()), "{status}");
-    if status["cluster_version"] == 1 {
-        create_zoned_table(&cli, "early", exit::FAILED);
-        let _ = cli.run(&["masters", "remove", "3"]).expect(exit::FAILED).saying(&["ebla upgrade finalize"]);
-    }
     let done = cli.json(&["upgrade", "finalize"]);
     ensure!(done["cluster_version"] == newest, "{done}");
     // Every release before cluster version 6 has created the table with the level `leader`.
     ensure!((done["raised"][0]["table"] == "t") == (first < 6), "{done}");
     ensure!(cli.json(&["table", "describe", "t"])["ack"] == "copies=2", "the table has kept its level");
-    create_zoned_table(&cli, "late", exit::OK);
     let Some(old) = old else { return Ok(()) };
     use_former_client(&cli.with_program(old))?;
     if is_current {
@@ -156,22 +103,17 @@ async fn clients_do_not_notice_an_upgrade_and_are_answered_in_time() -> Result<(
     let mut load = Load::start(&client, shape);
     let first = block_in_place(|| cluster.cli().json(&["upgrade", "status"])["cluster_version"].as_u64())
         .expect("the cluster has a version");
-    if first >= 4 {
-        load.add_transfers(&client);
-    }
+    ensure!(first >= ClusterVersion::OLDEST.0.into(), "{}", ClusterVersion::TOO_OLD);
+    load.add_transfers(&client);
     if let Some(old) = old.as_deref() {
         for program in [None, Some(old)] {
             block_in_place(|| restart_all(&mut cluster, program, program.is_none()))?;
-            if first < 4 {
-                expect_no_transactions(&client).await?;
-            }
         }
     }
     block_in_place(|| {
         restart_all(&mut cluster, None, true)?;
         finalize(&mut cluster, old.as_deref(), first)
     })?;
-    load.add_transfers(&client);
     block_in_place(|| load.wait_for_calls(100))?;
     let known = load.stop().await?;
     let summary = known.summary();

@@ -3,11 +3,11 @@
 use super::backup::author;
 use super::{connect, note, output, watched};
 use crate::cli::{FinalizeUpgrade, Global, Patience, Upgrade, Wait};
-use crate::exit::Failure;
 use crate::operations::cluster::Member;
 use crate::operations::table::Table;
 use ebla_client::{Admin, v1};
 use ebla_kernel::definition::{GROWS, TABLE};
+use ebla_kernel::meta::ClusterVersion;
 use ebla_proto::definition::definitions;
 use serde::Serialize;
 use serde_json::json;
@@ -15,9 +15,6 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 const COLUMNS: [&str; 5] = ["kind", "id", "address", "connected", "knows"];
-
-/// The version of the cluster while a master of release 0.1.0 leads, which does not report it.
-const FIRST: u32 = 1;
 
 const RAISED_COLUMNS: [&str; 5] = ["table", "ack", "former_ack", "policy", "former_policy"];
 
@@ -42,9 +39,9 @@ pub async fn run(global: &Global, command: Upgrade) -> anyhow::Result<ExitCode> 
 
 async fn status(global: &Global, wait: Wait) -> anyhow::Result<()> {
     let status = connect(global, wait).await?.admin().status().await?;
-    let version = status.cluster_version.max(FIRST);
+    let version = status.cluster_version;
     let members: Vec<Member> = status.members.iter().map(Member::from).collect();
-    let all_know = status.members.iter().map(|member| member.cluster_version.max(FIRST)).min();
+    let all_know = status.members.iter().map(|member| member.cluster_version).min();
     let object = json!({ "cluster_version": version, "all_know": all_know, "members": members });
     let mut out = output(global);
     out.one(&object, || crate::hints::complete(&next_step(version, &status.members)))?;
@@ -56,14 +53,15 @@ async fn status(global: &Global, wait: Wait) -> anyhow::Result<()> {
 
 /// Where the upgrade stands, and what comes next: nothing that `ebla upgrade finalize` refuses.
 fn next_step(version: u32, members: &[v1::Member]) -> String {
-    let knows = |member: &v1::Member| member.cluster_version.max(FIRST);
+    let knows = |member: &v1::Member| member.cluster_version;
     let (known, newest) = (members.iter().map(knows).min(), members.iter().map(knows).max());
     let offline: Vec<&str> =
         members.iter().filter(|member| !member.connected).map(|member| member.address.as_str()).collect();
     match known {
-        None => format!(
-            "the cluster works with version {version}; a master of release 0.1.0 is the leader and reports no details"
-        ),
+        // Only release 0.5.0 can finalize to the oldest version.
+        _ if version < ClusterVersion::OLDEST.0 && known < Some(ClusterVersion::OLDEST.0) => {
+            ClusterVersion::TOO_OLD.to_owned()
+        }
         Some(known) if known > version && offline.is_empty() => format!(
             "the cluster works with version {version}, and all members know version {known}: run \
              `ebla upgrade finalize` when you no longer need to roll back"
@@ -82,18 +80,15 @@ fn next_step(version: u32, members: &[v1::Member]) -> String {
                 older.join(", ")
             )
         }
-        Some(_) => format!("the cluster works with version {version}, and no member knows a newer one"),
+        Some(_) | None => {
+            format!("the cluster works with version {version}, and no member knows a newer one")
+        }
     }
 }
 
 async fn finalize(global: &Global, args: FinalizeUpgrade) -> anyhow::Result<()> {
     let admin = connect(global, args.wait).await?.admin();
     let status = admin.status().await?;
-    if status.cluster_version == 0 {
-        let hint =
-            "nothing was changed: a master of release 0.1.0 leads: start all masters with the new release";
-        return Err(Failure::refused(hint).into());
-    }
     let mut out = output(global);
     // Before any backup, because the masters may refuse the upgrade.
     let version = admin.check_upgrade(args.ignore_offline).await?;
@@ -183,15 +178,15 @@ mod tests {
             let member = |address: &str, connected| v1::Member {
                 address: address.to_owned(),
                 connected,
-                cluster_version: 2,
+                cluster_version: 6,
                 ..v1::Member::default()
             };
-            next_step(1, &[member("m:1", true), member("s:1", connected)])
+            next_step(5, &[member("m:1", true), member("s:1", connected)])
         };
         assert!(told(true).contains("run `ebla upgrade finalize`"), "{}", told(true));
         let offline = told(false);
         assert!(offline.contains("cannot reach s:1") && offline.contains("--ignore-offline"), "{offline}");
-        assert!(next_step(2, &[]).contains("0.1.0"));
+        assert!(next_step(0, &[]).contains("stop all its processes"));
     }
 
     #[test]
@@ -202,8 +197,8 @@ mod tests {
             cluster_version,
             ..v1::Member::default()
         };
-        let members = [member("m:1", 2), member("s:1", 0), member("s:2", 2)];
-        assert!(next_step(1, &members).contains("start the new release on s:1, one"));
-        assert!(next_step(2, &members).contains("no member knows a newer one"));
+        let members = [member("m:1", 6), member("s:1", 5), member("s:2", 6)];
+        assert!(next_step(5, &members).contains("start the new release on s:1, one"));
+        assert!(next_step(6, &members).contains("no member knows a newer one"));
     }
 }

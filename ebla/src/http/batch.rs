@@ -12,9 +12,6 @@ use ebla_client::{AckLevel, Action, Batch, Condition, Outcome, Reason, Shape, v1
 use ebla_kernel::op::Op;
 use ebla_proto::convert::{ack_to_wire, op_to_wire};
 
-/// The refusals of a commit where a batch must stay in one tablet.
-const NO_TRANSACTIONS: [Reason; 2] = [Reason::NotFinalized, Reason::WrongShape];
-
 /// Writes a batch.
 pub async fn write(mut call: Call, body: Body) -> Result<Outcome, Trouble> {
     let table = call.parameters.next_text()?;
@@ -29,8 +26,7 @@ pub async fn write(mut call: Call, body: Body) -> Result<Outcome, Trouble> {
     if let ([(_, range @ Action::DeleteRange { .. })], Shape::Rows) = (&operations[..], shape) {
         let commit = as_commit(&*client.cached_table(&table).await?, range.clone(), ack);
         match call.commit(commit, &body.bytes).await {
-            Err(trouble)
-                if NO_TRANSACTIONS.iter().any(|reason| trouble.object()["reason"] == reason.as_str()) => {}
+            Err(trouble) if trouble.object()["reason"] == Reason::WrongShape.as_str() => {}
             ended => return ended,
         }
     }

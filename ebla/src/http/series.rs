@@ -334,10 +334,6 @@ async fn write(
     let points = counted(points as u64, "point is", "points are");
     let what = format!("{points} not written; series \"{}\"", told.points.series.escape_ascii());
     let error = told.error.clone().context(what);
-    if error.reason() == Reason::NotFinalized {
-        // Senders may repeat a body for ever unless it gets 400.
-        return Err(in_part(Trouble::new(StatusCode::BAD_REQUEST, error.reason(), error.message())));
-    }
     if is_refused(&error) {
         return Err(in_part(error.into()));
     }

@@ -6,7 +6,7 @@ use super::{Context, Route};
 use clap::Args;
 use ebla_client::{Client, Error, Reason, v1};
 use ebla_files::{is_bucket, keep_uploads};
-use ebla_kernel::meta::{ClusterVersion, retired_of};
+use ebla_kernel::meta::retired_of;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::convert::{self, time_text};
 use ebla_proto::definition::{definitions, oid, shape_name};
@@ -116,19 +116,9 @@ pub struct DropTable {
 
 /// `ebla table drop`.
 pub async fn drop(context: &Context, args: &DropTable) -> anyhow::Result<DroppedTable> {
-    let admin = context.admin();
-    let request = |purge| v1::DropTableRequest { name: args.name.clone(), purge, force: args.force };
-    let mut purge = args.purge && !args.keep;
-    if let Err(error) = admin.drop_table_with(request(purge)).await {
-        // Before version 5, a cluster has no other kind of drop.
-        purge = error.reason() == Reason::NotFinalized
-            && !args.keep
-            && admin.status().await.is_ok_and(|status| status.cluster_version < ClusterVersion::FIFTH.0);
-        if !purge {
-            return Err(error.into());
-        }
-        admin.drop_table_with(request(purge)).await?;
-    }
+    let purge = args.purge && !args.keep;
+    let request = v1::DropTableRequest { name: args.name.clone(), purge, force: args.force };
+    context.admin().drop_table_with(request).await?;
     Ok(DroppedTable { name: args.name.clone(), state: if purge { "purged" } else { "dropped" } })
 }
 

@@ -13,6 +13,7 @@ use anyhow::Context as _;
 use ebla_client::{Error, Reason, TlsSettings, v1};
 use ebla_feed::{Feeds, Opener};
 use ebla_gateway::{Accounts, GrpcPort, Port};
+use ebla_kernel::meta::ClusterVersion;
 use ebla_keys::KeySource;
 use ebla_proto::access::record_tls;
 use ebla_proto::hooks::Hooks;
@@ -43,6 +44,9 @@ const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 
 /// How long statements may take at a stop, and then their connections to hear that the time is up.
 const STOP_TIMEOUT: Duration = ebla_postgres::DRAIN_TIMEOUT.saturating_add(Duration::from_millis(500));
+
+/// How long a start waits for a master to tell the version of the cluster.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a stop waits for a master. Masters also forget a silent worker.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -329,6 +333,21 @@ async fn check_public_ports(args: &cli::Worker, cluster: &Settings, addresses: &
     .into())
 }
 
+/// Refuses to work for masters of an earlier release whose cluster is too old: its other workers could not read what
+/// this one writes. A worker also starts without masters, and those of this release answer only after their migration.
+async fn check_cluster_version(cluster: &Settings, token: Option<String>) -> anyhow::Result<()> {
+    let builder =
+        cluster.tls.clone().into_iter().fold(cluster.endpoints.builder(), ebla_client::Builder::tls);
+    let builder = token.into_iter().fold(builder, ebla_client::Builder::token);
+    let status = async { builder.connect().await?.admin().status().await };
+    match tokio::time::timeout(VERSION_TIMEOUT, status).await {
+        Ok(Ok(status)) if status.cluster_version < ClusterVersion::OLDEST.0 => {
+            Err(Failure::refused(ClusterVersion::TOO_OLD).into())
+        }
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
 /// Refuses flags that contradict each other.
 fn check_flags(args: &cli::Worker) -> anyhow::Result<()> {
     if args.queries.postgres.is_some() && !args.does.contains(&Work::Sql) {
@@ -366,6 +385,7 @@ pub async fn run(global: &Global, args: cli::Worker) -> anyhow::Result<ExitCode>
         warn_if_open(listener.local_addr()?);
     }
     let token = token(global)?;
+    check_cluster_version(&cluster, token.clone()).await?;
     let s3 = S3Port::start(&args.web, &cluster, token.clone()).await?;
     let redis = RedisPorts::start(&args.web, &cluster).await?;
     let worker = Worker::start(Plan {

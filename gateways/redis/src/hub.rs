@@ -182,18 +182,9 @@ impl Rooms {
         loop {
             let (began, names) = (Instant::now(), self.joined_patterns(among));
             let reply = self.ask(patterns.lease.renew(&names)?).await?;
-            match patterns.lease.take(reply)? {
-                Renewal::Lapsed => {
-                    self.lose_patterns(patterns);
-                    continue;
-                }
-                Renewal::Unsupported if !names.is_empty() => {
-                    let request = Request::of([Bytes::from("psubscribe")].iter().chain(&names))?;
-                    if let Reply::Error(refusal) = self.ask(request).await? {
-                        return Err(refusal);
-                    }
-                }
-                Renewal::Held | Renewal::Unsupported => {}
+            if patterns.lease.take(reply)? == Renewal::Lapsed {
+                self.lose_patterns(patterns);
+                continue;
             }
             (patterns.held, patterns.renewed) = (names.into_iter().collect(), began);
             for room in lock(&self.known).values_mut() {

@@ -177,14 +177,6 @@ impl Grant {
         start.map_or_else(|| right.to_owned(), |start| format!("{start}}}"))
     }
 
-    /// Whether servers of release 0.4.0 would misread its table, or one of its placeholders.
-    #[must_use]
-    pub fn needs_version_5(&self) -> bool {
-        let is_qualified =
-            !self.is_about_rooms_alone() && self.table().is_some_and(|(name, _)| name.contains(':'));
-        is_qualified || Template::parse(&self.place).is_some_and(|template| template.needs_version_5())
-    }
-
     fn is_about_rooms_alone(&self) -> bool {
         self.actions.iter().all(|action| *action == Action::Room)
     }
@@ -306,13 +298,6 @@ mod tests {
         for right in ["read t/{sub}/", "read t/{sub}/a}", "read t/{a}{b}", "room {sub}"] {
             assert_eq!(Grant::stored_form(right), right);
         }
-    }
-
-    #[test]
-    fn only_padded_and_exact_placeholders_need_version_5() {
-        let rights = ["read t/{sub}", "read t/{teams:10}/", "read t/{sub}/", "read t/{cognito:groups}/"];
-        let needs = rights.map(|right| grant(&Grant::stored_form(right)).needs_version_5());
-        assert_eq!(needs, [true, true, false, false]);
     }
 
     #[test]

@@ -4,8 +4,7 @@
 //! reach the keys of `anna`.
 //!
 //! `{CLAIM:10}` is an integer with ten digits, as in a key pattern. A place that ends in a placeholder is one key and
-//! no prefix. It is stored with the ending `{CLAIM:exact}/`. Members of release 0.4.0 accept both forms as the names of
-//! claims that no JWT has. So all masters apply the same commands. The leader refuses both before cluster version 5.
+//! no prefix. It is stored with the ending `{CLAIM:exact}/`.
 
 use crate::limits::{CLAIM_BYTES_MAX, CLAIM_DIGITS_MAX};
 use std::collections::BTreeMap;
@@ -63,11 +62,6 @@ impl<'a> Template<'a> {
     /// The name in its last placeholder, if that ends a key.
     pub(crate) fn exact(&self) -> Option<&'a str> {
         self.claims.last()?.1.strip_suffix(":exact").filter(|_| self.end == b"/")
-    }
-
-    /// Whether it has a padded integer, or is one key.
-    pub(crate) fn needs_version_5(&self) -> bool {
-        self.exact().is_some() || self.claims().any(|name| split_digits(name).is_some())
     }
 
     /// A place for each combination of usable values; none if there are more than `most`.

@@ -5,7 +5,6 @@ use super::rows::Rows;
 use crate::access::{Action, Keys};
 use crate::definition::Definitions;
 use crate::hlc::Hlc;
-use crate::meta::ClusterVersion;
 use crate::range::KeyRange;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -209,8 +208,6 @@ pub struct CallEffects<'a> {
     pub messages: &'a [(usize, Message)],
     /// As [`Rows::is_full`].
     pub is_full: bool,
-    /// As [`Rows::cluster_version`].
-    pub cluster_version: ClusterVersion,
 }
 
 /// A row that commits with the changes of a call, and tells its outcome to the next leader.

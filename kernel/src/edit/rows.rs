@@ -8,7 +8,6 @@ use super::usage::{Counter, Tally, Usage};
 use super::waiters::Awaited;
 use crate::hlc::Hlc;
 use crate::limits::RANGE_TOMBSTONES_PER_TABLET_MAX;
-use crate::meta::ClusterVersion;
 use crate::range::KeyRange;
 use crate::shape::row_groups::RowGroups;
 use bytes::Bytes;
@@ -110,11 +109,6 @@ pub trait Stored {
     /// The percentage of its memory limit that the table's live rows would take with more bytes. None if it has no limit.
     fn fill_percent(&self, _more_bytes: u64) -> Option<u64> {
         None
-    }
-
-    /// The finalized version of the cluster. An edit writes no format of a later one.
-    fn cluster_version(&self) -> ClusterVersion {
-        ClusterVersion::NEWEST
     }
 }
 
@@ -249,12 +243,6 @@ impl<'a> Rows<'a> {
     #[must_use]
     pub fn garbage_floor(&self) -> Hlc {
         self.stored.garbage_floor()
-    }
-
-    /// As [`Stored::cluster_version`].
-    #[must_use]
-    pub fn cluster_version(&self) -> ClusterVersion {
-        self.stored.cluster_version()
     }
 
     /// How much of [`EDIT_BYTES_MAX`] this edit has used.

@@ -153,9 +153,4 @@ impl AccessTokens {
     pub(super) fn set_issuers(&mut self, mut issuers: BTreeMap<AccessTokenId, Issuer>) {
         self.tokens.values_mut().for_each(|token| token.issuer = issuers.remove(&token.id));
     }
-
-    /// Whether there never was one.
-    pub(super) fn is_unused(&self) -> bool {
-        self.last == AccessTokenId::default()
-    }
 }

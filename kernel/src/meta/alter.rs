@@ -3,7 +3,6 @@
 //! Stored rows mean nothing without the families or the schema of their time. So each change leaves a [`Revision`],
 //! which stays as long as old versions of the table's rows do. The metadata has revisions from cluster version 4 on.
 
-use super::command::Command;
 use super::define::define;
 use super::rejection::Rejection;
 use super::reply::{Changes, Reply};
@@ -17,20 +16,8 @@ use crate::ids::TableId;
 use crate::shape::Shape;
 
 impl Alteration {
-    /// The command for a cluster before version 4.
-    #[must_use]
-    pub fn undated(self, table: TableId) -> Command {
-        match self {
-            Self::Settings(change) => Command::ChangeTable { table, change },
-            Self::Keep(change) => Command::ChangeKeep { table, change },
-            Self::LeaderZone(zone) => Command::SetLeaderZone { table, zone },
-            Self::Define { definition, removes } => Command::Define { table, definition, removes },
-        }
-    }
-
     /// What undoes this change of `table`; none if no backup needs that.
-    #[must_use]
-    pub fn revision(&self, table: &Table, time_ms: u64) -> Option<Revision> {
+    fn revision(&self, table: &Table, time_ms: u64) -> Option<Revision> {
         let definition = match self {
             Self::Settings(_) | Self::Keep(_) | Self::LeaderZone(_) => None,
             // Workers move holds and leases often, and those say nothing about the rows.

@@ -234,7 +234,8 @@ pub fn apply(state: &mut State, index: u64, mut command: Command) -> (Reply, Cha
 }
 
 fn compare(state: &State, applied: u64, hash: u64) -> Comparison {
-    if state.applied != applied {
+    // The hash of an older version covers a layout that is no longer written. Its masters have compared it.
+    if state.applied != applied || !state.is_of_version_5() {
         Comparison::Overtaken
     } else if state_hash(state) == hash {
         Comparison::Same

@@ -4,6 +4,9 @@
 //! cluster works with the version that was finalized last. Until the next one is finalized, masters write
 //! only what members of the release before can read, so that those can return.
 //!
+//! A release serves only from [`ClusterVersion::OLDEST`] on. The versions before it are kept for the replay of old logs:
+//! masters apply each command by the rules of its time, and then raise the version before they do anything else.
+//!
 //! | Version | Known since | What it adds |
 //! |---|---|---|
 //! | 1 | release 0.1.0 | |
@@ -24,9 +27,6 @@ impl ClusterVersion {
     /// That of release 0.1.0, whose members do not say it.
     pub const FIRST: Self = Self(1);
 
-    /// That of release 0.2.0.
-    pub const SECOND: Self = Self(2);
-
     /// That of release 0.3.0.
     pub const THIRD: Self = Self(3);
 
@@ -38,6 +38,14 @@ impl ClusterVersion {
 
     /// That of release 0.6.0.
     pub const SIXTH: Self = Self(6);
+
+    /// The oldest one at which this program serves: that of the previous release.
+    pub const OLDEST: Self = Self::FIFTH;
+
+    /// What a process tells an operator who starts it beside running ones, in a cluster below [`Self::OLDEST`].
+    pub const TOO_OLD: &str = "a rolling upgrade to this release needs cluster version 5, and this cluster has an older \
+        one: first upgrade it to release 0.5.0 and run `ebla upgrade finalize`, or stop all its processes and start \
+        them all with this release";
 
     /// The newest one that this program knows.
     pub const NEWEST: Self = Self::SIXTH;

@@ -18,7 +18,7 @@ use super::rejection::Rejection;
 use super::revisions::Alteration;
 use super::schedule::Schedule;
 use super::spec::{TableChange, TableSpec};
-use super::state::{ClusterId, Duty, State};
+use super::state::{ClusterId, Duty};
 use super::succession::SuccessionCommit;
 use super::tablet_changes::{Appointment, InSyncChange, NewBeginning, NewTablet, ReplicaChange};
 use super::unclean::UncleanRecovery;
@@ -35,16 +35,10 @@ use std::fmt;
 /// does not know must halt: skipping it would split the group.
 pub const COMMAND_FORMAT: u8 = 17;
 
-/// That of commands that need version 5.
+/// That of all commands that do not need version 6.
 const FORMAT_16: u8 = 16;
 
-/// That of commands that need version 4.
-const FORMAT_15: u8 = 15;
-
-/// That of release 0.3.0.
-const FORMAT_14: u8 = 14;
-
-/// That of release 0.2.0. Later formats only add commands, so all others keep this number.
+/// That of release 0.2.0. Later formats only add commands.
 const FORMAT_13: u8 = 13;
 
 /// One change of the metadata.
@@ -572,132 +566,46 @@ impl Command {
         }
     }
 
-    /// The first version of the cluster whose members can apply the command.
+    /// The first version of the cluster at which masters may propose the command.
     #[must_use]
     pub fn since(&self) -> ClusterVersion {
-        match self {
-            // A master that does not know the next version must stop at this command.
-            Self::Finalize { version } => (*version).max(ClusterVersion::SECOND),
-            Self::ChangeDrill { .. } => ClusterVersion::SIXTH,
-            Self::StartReconfiguration { .. } | Self::AdvanceReconfiguration { .. } => ClusterVersion::THIRD,
-            Self::CreateDefinedTable { name, definitions, .. }
-                if super::spec::is_of_version_4(name) || definitions.is_hashed() =>
-            {
-                ClusterVersion::FOURTH
-            }
-            Self::ChangeSource { step, .. } if matches!(**step, super::archive::SourceStep::Stall { .. }) => {
-                ClusterVersion::SIXTH
-            }
-            Self::ChangeRestore { step: RestoreStep::FallBack { .. }, .. } => ClusterVersion::SIXTH,
-            Self::PrepareTables { .. }
-            | Self::ResolveTables { .. }
-            | Self::ChangeSource { .. }
-            | Self::ChangeStandby { .. }
-            | Self::ChangeRestore { step: RestoreStep::Imported, .. }
-            | Self::StartJob { wish: Wish::RestoreMoment(..), .. } => ClusterVersion::FIFTH,
-            Self::AlterTable { .. }
-            | Self::EditTables { .. }
-            | Self::StartJob { wish: Wish::BackupAll(_), .. }
-            | Self::CreateJwksToken { .. }
-            | Self::SetFetchedKeys { .. } => ClusterVersion::FOURTH,
-            Self::DeclareDead { .. } | Self::ReportJournals(_) => ClusterVersion::THIRD,
-            Self::CreateDefinedTable { .. }
-            | Self::Define { .. }
-            | Self::CreateJwtToken { .. }
-            | Self::SetTokenKeys { .. } => ClusterVersion::THIRD,
-            Self::ChangeRestore { step: RestoreStep::CreateShaped { shapes, .. }, .. }
-                if shapes.contains(&Shape::Dialect) =>
-            {
-                ClusterVersion::THIRD
-            }
-            Self::RecoverUnclean { tablets, .. } if tablets.iter().any(|tablet| tablet.keeps.is_empty()) => {
-                ClusterVersion::THIRD
-            }
-            Self::ChangeRestore {
-                step: RestoreStep::CreateEncrypted { .. } | RestoreStep::CreateShaped { .. },
-                ..
-            }
-            | Self::ChangeBackup { step: BackupStep::ChooseWithout { .. }, .. }
-            | Self::BeginReign { .. }
-            | Self::TakeWord { .. }
-            | Self::RecoverUnclean { .. }
-            | Self::CreateAccessToken { .. }
-            | Self::RevokeAccessToken { .. }
-            | Self::RotateAccessToken { .. }
-            | Self::LimitAccessToken { .. }
-            | Self::CreateEncryptedTable { .. }
-            | Self::ChangeKeys { .. }
-            | Self::ChangeMasters { .. }
-            | Self::CreateShapedTable { .. }
-            | Self::ChangeKeep { .. }
-            | Self::SetLeaderZone { .. } => ClusterVersion::SECOND,
-            Self::InitCluster { .. }
-            | Self::RegisterServer(_)
-            | Self::RegisterRun(..)
-            | Self::Appoint { .. }
-            | Self::CreateTable { .. }
-            | Self::ChangeTable { .. }
-            | Self::DropTable { .. }
-            | Self::Recover { .. }
-            | Self::CompareState { .. }
-            | Self::AlterInSync { .. }
-            | Self::ChangeReplicas { .. }
-            | Self::SetDuty { .. }
-            | Self::ForgetServer { .. }
-            | Self::StartJob { .. }
-            | Self::EndJob { .. }
-            | Self::ChangeMerge { .. }
-            | Self::CommitSuccession { .. }
-            | Self::Empty { .. }
-            | Self::PauseBalancer { .. }
-            | Self::ChangeBackup { .. }
-            | Self::ChangeRestore { .. }
-            | Self::SetSchedule { .. }
-            | Self::FailSchedule { .. }
-            | Self::RemoveSchedule { .. }
-            | Self::RecordTransfer { .. }
-            | Self::RecordRefusal { .. } => ClusterVersion::FIRST,
+        // A master that does not know the next version must stop at this command.
+        if let Self::Finalize { version } = self {
+            return (*version).max(ClusterVersion::OLDEST);
         }
+        let is_new = matches!(
+            self,
+            Self::ChangeDrill { .. } | Self::ChangeRestore { step: RestoreStep::FallBack { .. }, .. }
+        ) || matches!(self, Self::ChangeSource { step, .. } if matches!(**step, super::archive::SourceStep::Stall { .. }));
+        if is_new { ClusterVersion::SIXTH } else { ClusterVersion::OLDEST }
     }
 
     /// The command's bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = vec![match self.since() {
-            ClusterVersion::FIRST | ClusterVersion::SECOND => FORMAT_13,
-            ClusterVersion::THIRD => FORMAT_14,
-            ClusterVersion::FOURTH => FORMAT_15,
-            ClusterVersion::FIFTH => FORMAT_16,
-            _ => COMMAND_FORMAT,
-        }];
+        let mut out = vec![if self.since() > ClusterVersion::FIFTH { COMMAND_FORMAT } else { FORMAT_16 }];
         self.serialize(&mut out).expect("writing to a vector does not fail");
         out
     }
 
-    /// The command's bytes for masters with this state, in a format that all members of a cluster of this
-    /// version read.
+    /// The command's bytes, if all members of a cluster of this version read them. Below [`ClusterVersion::OLDEST`]
+    /// only `Finalize` passes, so the previous program can return until then.
     ///
     /// # Errors
     /// `NeedsVersion` if an older member would not know the command.
-    pub fn encode_for(&self, version: ClusterVersion, state: &State) -> Result<Vec<u8>, Rejection> {
-        if matches!(self, Self::Finalize { .. }) || mutated!(OlderMembersForgotten) {
+    pub fn encode_for(&self, version: ClusterVersion) -> Result<Vec<u8>, Rejection> {
+        let is_allowed = version >= self.since() || matches!(self, Self::Finalize { .. });
+        if is_allowed || mutated!(OlderMembersForgotten) {
             return Ok(self.encode());
         }
-        let bytes = match version {
-            ClusterVersion::FIRST => command_12::encode(self, state),
-            later => (later >= self.since()).then(|| self.encode()),
-        };
-        bytes.ok_or(Rejection::NeedsVersion(self.since()))
+        Err(Rejection::NeedsVersion(self.since()))
     }
 
-    /// The least version of a cluster whose log has a command of this format.
+    /// The version that a cluster has reached if its log has a command of this format. Older formats tell nothing.
     #[must_use]
     pub fn version_of_format(format: u8) -> ClusterVersion {
         match format {
-            ..FORMAT_13 => ClusterVersion::FIRST,
-            FORMAT_13 => ClusterVersion::SECOND,
-            FORMAT_14 => ClusterVersion::THIRD,
-            FORMAT_15 => ClusterVersion::FOURTH,
+            ..FORMAT_16 => ClusterVersion::FIRST,
             FORMAT_16 => ClusterVersion::FIFTH,
             COMMAND_FORMAT.. => ClusterVersion::SIXTH,
         }
@@ -735,10 +643,19 @@ mod tests {
     #[test]
     fn a_command_has_the_format_of_the_version_that_it_needs() {
         let format = |version| Command::Finalize { version }.encode()[0];
-        assert_eq!([2, 3, 4, 5, 6].map(ClusterVersion).map(format), [13, 14, 15, 16, 17]);
-        assert_eq!(Command::PauseBalancer { paused: true }.encode()[0], 13);
-        let versions = [12, 13, 14, 15, 16, 17].map(|format| Command::version_of_format(format).0);
-        assert_eq!(versions, [1, 2, 3, 4, 5, 6]);
+        assert_eq!([5, 6].map(ClusterVersion).map(format), [16, 17]);
+        assert_eq!(Command::PauseBalancer { paused: true }.encode()[0], 16);
+        assert_eq!([15, 16, 17].map(|format| Command::version_of_format(format).0), [1, 5, 6]);
+    }
+
+    #[test]
+    fn below_the_oldest_version_only_the_step_to_it_is_written() {
+        let (pause, oldest) = (Command::PauseBalancer { paused: true }, ClusterVersion::OLDEST);
+        for version in (1..oldest.0).map(ClusterVersion) {
+            assert_eq!(pause.encode_for(version), Err(Rejection::NeedsVersion(oldest)));
+            assert!(Command::Finalize { version: oldest }.encode_for(version).is_ok());
+        }
+        assert_eq!(pause.encode_for(oldest), Ok(pause.encode()));
     }
 
     #[test]

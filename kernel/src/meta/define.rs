@@ -201,7 +201,6 @@ mod tests {
             key: None,
             definitions,
         };
-        assert_eq!(create.since(), ClusterVersion::THIRD);
         assert!(matches!(run(&mut state, create), Reply::Created(..)));
         state
     }

@@ -85,11 +85,6 @@ impl Keyring {
         Self { tables, version: self.version }
     }
 
-    /// Whether there never was one.
-    pub(super) fn is_unused(&self) -> bool {
-        self.version == 0
-    }
-
     pub(super) fn set(&mut self, table: TableId, keys: Vec<WrappedKey>, version: u64) {
         self.tables.insert(table, keys);
         self.version = version;

@@ -38,7 +38,7 @@ impl State {
     }
 
     /// The tables whose every copy takes writes.
-    pub fn crdt_tables(&self) -> impl Iterator<Item = TableId> {
+    fn crdt_tables(&self) -> impl Iterator<Item = TableId> {
         self.tables().filter(|table| table.spec.shape.is_crdt()).map(|table| table.id)
     }
 

@@ -400,7 +400,6 @@ mod tests {
     #[test]
     fn one_master_takes_the_place_of_another() {
         let (mut state, founders) = founded(3);
-        assert_eq!(encode_snapshot(&state)[8], 9, "a group that never changed needs no newer format");
         assert_eq!(take(&mut state, &founders, admit(4, Some(3))), Ok(()));
         let change = VoterChange { comes: Some(4), goes: Some(3) };
         let group = state.master_group().unwrap().clone();

@@ -26,7 +26,7 @@
 //! |---|---|
 //! | `state.rs`, `command.rs` | the records that masters agree on; the commands that change them |
 //! | `tablet_changes.rs` | what commands ask for of tablets, as plain data |
-//! | `cluster_version.rs`, `command_12.rs` | which members may take part; commands of release 0.1.0 |
+//! | `cluster_version.rs`, `command_12.rs` | which members may take part; reads the commands of release 0.1.0 |
 //! | `apply.rs`, `rejection.rs`, `reply.rs` | guards and their application; why a command is refused; what it gave |
 //! | `tables.rs`, `spec.rs` | tables that come and go; what a table may promise |
 //! | `define.rs` | the definitions of tables |

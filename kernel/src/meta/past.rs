@@ -24,13 +24,6 @@ pub(super) struct History {
     pub(super) reigns: Vec<Span>,
 }
 
-impl History {
-    /// Whether no reign was ever named: so it is in the states of the first release.
-    pub fn is_empty(&self) -> bool {
-        self.reigns.is_empty()
-    }
-}
-
 /// A deposed leader of a tablet whose server has not given word yet.
 #[derive(Clone, PartialEq, Eq, Debug, BorshSerialize, BorshDeserialize)]
 pub struct Owed {

@@ -111,17 +111,6 @@ fn known<'a>(state: &'a State, register: &RegisterServer) -> Option<&'a Server> 
     register.server_id.or_else(by_directory).and_then(|id| state.server(id))
 }
 
-/// The same registration for masters of release 0.1.0. They take a run if it is a later start than the newest
-/// one known, so the count of starts says here what the runs say.
-pub(super) fn counted(state: &State, register: &RegisterServer, runs: &Runs) -> RegisterServer {
-    let starts = match known(state, register) {
-        Some(server) if runs.include(server, register) => register.starts.max(server.starts + 1),
-        Some(server) => register.starts.min(server.starts),
-        None => register.starts,
-    };
-    RegisterServer { starts, ..register.clone() }
-}
-
 fn check_registration(state: &State, register: &RegisterServer) -> Result<ClusterId, Rejection> {
     let ours = state.cluster_id.ok_or(Rejection::NotFormed)?;
     match register.cluster_id {

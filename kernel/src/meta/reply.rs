@@ -50,7 +50,7 @@ pub enum Reply {
 pub enum Comparison {
     /// They are equal.
     Same,
-    /// Another command came between: nothing can be said.
+    /// Another command came between, or the hash is that of an old release: nothing can be said.
     Overtaken,
     /// They differ at the same index: this master must halt before it decides anything.
     Diverged,

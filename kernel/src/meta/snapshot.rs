@@ -1,12 +1,8 @@
 //! Snapshots of the state: `magic (8) · format (1) · xxh3 of the body (8, BE) · borsh body`.
 //!
-//! The body begins with the state of the first release (format 9). Records that later releases added follow
-//! it. A master writes format 9 while it has none of these records. Access tokens and keys of tables stand at
-//! the end, since format 11: a cluster that never had one stays at format 10. A cluster of version 3 writes
-//! format 12, which has all of these and then the records of that version. The definitions of tables and
-//! the issuers of tokens come last. A cluster of version 4 writes format 13, which release 0.3.0 refuses.
-//! Version 5 writes format 14, which adds the freed names and the records of continuous backups.
-//! Version 6 writes format 15, which adds the tables that rounds leave out, and the drills. Release 0.5.0 refuses it.
+//! The body begins with the state of the first release (format 9). The records of each later format follow it, and the
+//! definitions of tables and the issuers of tokens come last. Masters read formats 9 to 15. They write format 14,
+//! and from cluster version 6 on format 15, which adds the tables that rounds leave out, and the drills.
 
 use super::access_token::AccessTokens;
 use super::cluster_version::ClusterVersion;
@@ -26,10 +22,8 @@ const FORMAT_0_5: u8 = 14;
 const FORMAT_0_4: u8 = 13;
 /// That of a cluster of version 3.
 const FORMAT_0_3: u8 = 12;
-/// That of a cluster before version 3.
+/// That of a cluster of version 2 with access tokens or keys. Without them it had format 10.
 const FORMAT_0_2: u8 = 11;
-/// That of a state without access tokens and keys.
-const FORMAT_WITHOUT_SECRETS: u8 = 10;
 /// That of the first release, whose state ends before the news.
 const FORMAT_0_1: u8 = 9;
 const HEADER_BYTES: usize = 17;
@@ -84,15 +78,7 @@ fn encode(state: &State, keys: &Keyring) -> Vec<u8> {
     let body = body(state, keys);
     let mut out = Vec::with_capacity(HEADER_BYTES + body.len());
     out.extend_from_slice(MAGIC);
-    out.push(match (state.has_secrets(), state.has_news()) {
-        _ if state.cluster_version >= ClusterVersion::SIXTH => FORMAT,
-        _ if state.is_of_version_5() => FORMAT_0_5,
-        _ if state.is_of_version_4() => FORMAT_0_4,
-        _ if state.is_of_version_3() => FORMAT_0_3,
-        (true, _) => FORMAT_0_2,
-        (false, true) => FORMAT_WITHOUT_SECRETS,
-        (false, false) => FORMAT_0_1,
-    });
+    out.push(if state.cluster_version >= ClusterVersion::SIXTH { FORMAT } else { FORMAT_0_5 });
     out.extend_from_slice(&xxh3_64(&body).to_be_bytes());
     out.extend_from_slice(&body);
     out
@@ -178,8 +164,7 @@ fn read(mut body: &[u8], format: u8) -> std::io::Result<State> {
     }
 }
 
-/// Hash over the whole state: equal on every master after the same command. While there is no news it
-/// is that of the first release, whose logs ask for it.
+/// Hash over the whole state: equal on every master after the same command.
 #[must_use]
 pub fn state_hash(state: &State) -> u64 {
     xxh3_64(&body(state, &state.keys))
@@ -189,51 +174,39 @@ pub fn state_hash(state: &State) -> u64 {
 fn body(state: &State, keys: &Keyring) -> Vec<u8> {
     let mut body = Vec::new();
     put(state, &mut body);
-    if state.has_news() {
-        put(&state.history, &mut body);
-        put(&state.owed, &mut body);
-        put(&state.unclean, &mut body);
-        put(&state.cluster_version, &mut body);
-        put(&state.group, &mut body);
-        put(&state.shapes(), &mut body);
-        put(&state.leader_zones(), &mut body);
-        put(&state.missing_in_backups(), &mut body);
+    put(&state.history, &mut body);
+    put(&state.owed, &mut body);
+    put(&state.unclean, &mut body);
+    put(&state.cluster_version, &mut body);
+    put(&state.group, &mut body);
+    put(&state.shapes(), &mut body);
+    put(&state.leader_zones(), &mut body);
+    put(&state.missing_in_backups(), &mut body);
+    put(&state.access, &mut body);
+    put(keys, &mut body);
+    put(&state.preparing, &mut body);
+    put(&state.first_retentions(), &mut body);
+    put(&state.dead, &mut body);
+    put(&state.left_journals, &mut body);
+    put(&state.revisions, &mut body);
+    put(&state.degraded_ms, &mut body);
+    put(&state.unclean_epochs, &mut body);
+    put(&state.backs_up_all, &mut body);
+    put(&state.freed_names, &mut body);
+    put(&state.archive, &mut body);
+    if state.cluster_version >= ClusterVersion::SIXTH {
+        put(&state.archive.stalls(), &mut body);
+        put(&state.archive.drills, &mut body);
+        put(&state.drills_in_jobs(), &mut body);
     }
-    if state.has_secrets() || state.is_of_version_3() {
-        put(&state.access, &mut body);
-        put(keys, &mut body);
+    for table in state.tables().filter(|table| !table.definitions.is_empty()) {
+        put(&(table.id, &table.definitions), &mut body);
     }
-    if state.is_of_version_3() {
-        put(&state.preparing, &mut body);
-        put(&state.first_retentions(), &mut body);
-        put(&state.dead, &mut body);
-        put(&state.left_journals, &mut body);
-        if state.is_of_version_4() {
-            put(&state.revisions, &mut body);
-            put(&state.degraded_ms, &mut body);
-            put(&state.unclean_epochs, &mut body);
-            put(&state.backs_up_all, &mut body);
-        }
-        if state.is_of_version_5() {
-            put(&state.freed_names, &mut body);
-            put(&state.archive, &mut body);
-        }
-        if state.cluster_version >= ClusterVersion::SIXTH {
-            put(&state.archive.stalls(), &mut body);
-            put(&state.archive.drills, &mut body);
-            put(&state.drills_in_jobs(), &mut body);
-        }
-        for table in state.tables().filter(|table| !table.definitions.is_empty()) {
-            put(&(table.id, &table.definitions), &mut body);
-        }
-        let issuers = state.access.issuers();
-        if !issuers.is_empty() {
-            put(&(ISSUERS_MARK, &issuers), &mut body);
-        }
-        if state.is_of_version_4() {
-            issuers.values().for_each(|issuer| put(&issuer.jwks_url, &mut body));
-        }
+    let issuers = state.access.issuers();
+    if !issuers.is_empty() {
+        put(&(ISSUERS_MARK, &issuers), &mut body);
     }
+    issuers.values().for_each(|issuer| put(&issuer.jwks_url, &mut body));
     body
 }
 
@@ -244,12 +217,12 @@ fn put(part: &impl borsh::BorshSerialize, out: &mut Vec<u8>) {
 #[cfg(test)]
 mod tests {
     use super::super::{
-        ClusterId, Command, Issuer, IssuerKey, NewAccessToken, NewTablet, PublicKey, RegisterServer, Reign,
-        Rejection, Reply, SecretHash, TableSpec, TokenLimits, Unclean, apply,
+        ClusterId, Command, Issuer, IssuerKey, NewAccessToken, NewTablet, PublicKey, RegisterServer,
+        Rejection, Reply, SecretHash, TableSpec, TokenLimits, apply,
     };
     use super::*;
     use crate::access::Grant;
-    use crate::ids::{Epoch, ServerId, TabletId};
+    use crate::ids::ServerId;
     use crate::limits::SERVER_TEXT_BYTES_MAX;
     use crate::range::KeyRange;
     use crate::shape::{KeepChange, Shape};
@@ -271,52 +244,26 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_of_the_first_release_opens_and_its_hash_is_the_same() {
+    fn a_snapshot_of_the_first_release_opens() {
         let mut state = State::default();
         let init = Command::InitCluster { cluster_id: ClusterId(7), masters: BTreeMap::new() };
         let _ = apply(&mut state, 1, init);
-        let old_body = body(&state, &state.keys);
+        let old_body = borsh::to_vec(&state).unwrap();
         let mut old = [&MAGIC[..], &[FORMAT_0_1]].concat();
         old.extend_from_slice(&xxh3_64(&old_body).to_be_bytes());
         old.extend_from_slice(&old_body);
-        assert_eq!(decode_snapshot(&old), Ok(state.clone()));
-        assert_eq!(state_hash(&state), xxh3_64(&old_body));
-        let _ = apply(&mut state, 2, Command::BeginReign { reign: Reign(5) });
-        assert_eq!(encode_snapshot(&state)[8], FORMAT_WITHOUT_SECRETS);
-        assert_eq!(decode_snapshot(&encode_snapshot(&state)), Ok(state));
-    }
-
-    #[test]
-    fn what_release_0_1_does_not_know_raises_the_format() {
-        let mut state = State::default();
-        assert_eq!(encode_snapshot(&state)[8], 9);
-        let mark = Unclean { time_ms: 5, times: 1, epoch: Epoch(3), left_out: [ServerId(2)].into() };
-        state.unclean.insert(TabletId(7), mark);
-        let bytes = encode_snapshot(&state);
-        assert_eq!(bytes[8], 10);
-        assert_eq!(decode_snapshot(&bytes), Ok(state));
+        assert_eq!(decode_snapshot(&old), Ok(state));
     }
 
     #[test]
     fn the_version_of_the_cluster_is_kept_and_never_falls() {
         let mut state = State::default();
-        let _ = apply(&mut state, 1, Command::Finalize { version: ClusterVersion(2) });
-        assert_eq!(encode_snapshot(&state)[8], 10);
-        let _ = apply(&mut state, 2, Command::Finalize { version: ClusterVersion::FIRST });
-        let kept = decode_snapshot(&encode_snapshot(&state)).unwrap();
-        assert_eq!(kept.cluster_version(), ClusterVersion(2));
-        let _ = apply(&mut state, 3, Command::Finalize { version: ClusterVersion::THIRD });
-        assert_eq!(encode_snapshot(&state)[8], 12);
-        assert_eq!(decode_snapshot(&encode_snapshot(&state)).as_ref(), Ok(&state));
-        let _ = apply(&mut state, 4, Command::Finalize { version: ClusterVersion::FOURTH });
-        assert_eq!(encode_snapshot(&state)[8], 13);
-        assert_eq!(decode_snapshot(&encode_snapshot(&state)).as_ref(), Ok(&state));
-        let _ = apply(&mut state, 5, Command::Finalize { version: ClusterVersion::FIFTH });
-        assert_eq!(encode_snapshot(&state)[8], 14);
-        assert_eq!(decode_snapshot(&encode_snapshot(&state)).as_ref(), Ok(&state));
-        let _ = apply(&mut state, 6, Command::Finalize { version: ClusterVersion::SIXTH });
-        assert_eq!(encode_snapshot(&state)[8], 15);
-        assert_eq!(decode_snapshot(&encode_snapshot(&state)), Ok(state));
+        for (index, (asked, version, format)) in (1..).zip([(2, 2, 14), (1, 2, 14), (5, 5, 14), (6, 6, 15)]) {
+            let _ = apply(&mut state, index, Command::Finalize { version: ClusterVersion(asked) });
+            let bytes = encode_snapshot(&state);
+            assert_eq!((state.cluster_version().0, bytes[8]), (version, format));
+            assert_eq!(decode_snapshot(&bytes).as_ref(), Ok(&state));
+        }
     }
 
     #[test]
@@ -331,7 +278,6 @@ mod tests {
             let create = Command::create_table((name.to_owned(), 1), spec, tablets, None);
             let (create, index) = (Command::decode(&create.encode()).unwrap(), index as u64 + 3);
             assert!(matches!(apply(&mut state, index, create).0, Reply::Created(..)));
-            assert_eq!(encode_snapshot(&state)[8], if shape.is_rows() { 9 } else { 10 });
         }
         let log = state.table_named("log").unwrap().id;
         let change = KeepChange { keep_ms: Some(9), ..KeepChange::default() };
@@ -351,22 +297,21 @@ mod tests {
     }
 
     #[test]
-    fn an_issuer_needs_version_3_and_is_in_the_snapshot() {
-        let mut state = State { cluster_version: ClusterVersion::THIRD, ..State::default() };
+    fn an_issuer_is_in_the_snapshot() {
+        let mut state = State { cluster_version: ClusterVersion::OLDEST, ..State::default() };
         let (name, grants) = ("app".to_owned(), vec!["read t/{sub}/".parse().unwrap()]);
         let limits = TokenLimits::default();
         let token = NewAccessToken { name, grants, secret: None, expires_ms: None, time_ms: 5, limits };
         let keys = vec![IssuerKey { id: None, public: PublicKey::Ed25519(vec![7; 32].into()) }];
         let issuer = Issuer { name: "id".to_owned(), audience: "ebla".to_owned(), keys, jwks_url: None };
         let command = Command::CreateJwtToken { token: Box::new(token), issuer };
-        assert!(command.encode_for(ClusterVersion::SECOND, &state).is_err());
         let _ = apply(&mut state, 1, command);
         assert_eq!(state.access.named("app").unwrap().secret, Some(SecretHash::UNMATCHED));
         assert_eq!(decode_snapshot(&encode_snapshot(&state)), Ok(state));
     }
 
     #[test]
-    fn access_tokens_raise_the_format_also_when_they_are_gone() {
+    fn access_tokens_are_kept_and_so_are_the_ids_of_revoked_ones() {
         let mut state = State::default();
         let grants = vec![Grant::everything()];
         let (name, secret) = ("a".to_owned(), Some(SecretHash([7; 32])));
@@ -374,11 +319,8 @@ mod tests {
         let (expires_ms, time_ms) = (Some(9), 5);
         let token = NewAccessToken { name: name.clone(), grants, secret, expires_ms, time_ms, limits };
         let _ = apply(&mut state, 1, Command::CreateAccessToken { token: Box::new(token) });
-        assert_eq!(encode_snapshot(&state)[8], 11);
         assert_eq!(decode_snapshot(&encode_snapshot(&state)), Ok(state.clone()));
-        // Its id stays taken.
         let _ = apply(&mut state, 2, Command::RevokeAccessToken { name });
-        assert_eq!(encode_snapshot(&state)[8], 11);
         assert_eq!(decode_snapshot(&encode_snapshot(&state)), Ok(state));
     }
 }

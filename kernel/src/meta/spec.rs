@@ -106,7 +106,7 @@ pub fn retired_of(name: &str) -> Option<&str> {
     (id.parse::<u32>().is_ok() && check_table_name(table).is_ok()).then_some(table)
 }
 
-/// Whether this is a system table with transactions. Masters of release 0.3.0 would refuse its name.
+/// Whether this is a system table with transactions.
 #[must_use]
 pub fn is_of_version_4(name: &str) -> bool {
     name == LOCKS_TABLE || REDO_TABLES.contains(&name) || draft_of(name).is_some()

@@ -430,15 +430,6 @@ pub(super) struct Indexes {
 }
 
 impl State {
-    /// Whether it holds what the first release did not know.
-    pub(super) fn has_news(&self) -> bool {
-        let is_quiet = self.history.is_empty() && self.owed.is_empty() && self.unclean.is_empty();
-        let is_quiet = is_quiet && self.missing_in_backups().is_empty();
-        let is_as_before = is_quiet && self.cluster_version == ClusterVersion::FIRST && self.group.is_none();
-        let is_old = |table: &Table| table.spec.shape.is_rows() && table.leader_zone.is_empty();
-        !(is_as_before && self.tables.values().all(is_old)) || self.has_secrets()
-    }
-
     /// The shapes of the tables that have other ones than rows: their records do not say it when they are
     /// stored.
     pub(super) fn shapes(&self) -> BTreeMap<TableId, Shape> {
@@ -493,11 +484,6 @@ impl State {
 
     pub(super) fn is_of_version_5(&self) -> bool {
         self.cluster_version >= ClusterVersion::FIFTH
-    }
-
-    /// Whether it holds access tokens or keys of tables, or did.
-    pub(super) fn has_secrets(&self) -> bool {
-        !(self.access.is_unused() && self.keys.is_unused())
     }
 
     /// Index of the last command that was applied.

@@ -101,7 +101,7 @@ pub enum Input {
     },
     /// A client's batch, already checked against the limits.
     Write(WriteRequest),
-    /// Several of them, in order. They may share an entry, which needs cluster version 4.
+    /// Several of them, in order. They may share an entry.
     Writes(Vec<WriteRequest>),
     /// A call of a transaction, already checked against the limits.
     Call(Box<CallRequest>),
@@ -315,7 +315,7 @@ pub struct CallRequest {
     pub deadline: Tick,
     /// Seals what the log gets. The results in the answer are sealed too.
     pub sealer: Option<Sealer>,
-    /// Whether every server understands grants.
+    /// Whether the answer has the grants of its locks.
     pub issues_grants: bool,
 }
 

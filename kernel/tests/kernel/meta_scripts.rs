@@ -67,16 +67,23 @@ fn what_comes_of_lost_tables_in_memory_is_seen() {
 #[test]
 fn a_state_that_differs_at_the_same_index_is_told() {
     let init = |id| Command::InitCluster { cluster_id: ClusterId(id), masters: BTreeMap::new() };
-    let (mut ours, mut theirs) = (State::default(), State::default());
-    let _ = apply(&mut ours, 1, init(1));
-    let _ = apply(&mut theirs, 1, init(2));
-    let compare = |state: &State| Command::CompareState { applied: 1, hash: state_hash(state) };
+    let formed = |id, version| {
+        let mut state = State::default();
+        let _ = apply(&mut state, 1, Command::Finalize { version });
+        let _ = apply(&mut state, 2, init(id));
+        state
+    };
+    let [mut ours, theirs] = [1, 2].map(|id| formed(id, ebla_kernel::meta::ClusterVersion::OLDEST));
+    let compare = |state: &State| Command::CompareState { applied: 2, hash: state_hash(state) };
     let same = compare(&ours);
     let different = compare(&theirs);
-    assert_eq!(apply(&mut ours.clone(), 2, same.clone()).0, Reply::Compared(Comparison::Same));
-    assert_eq!(apply(&mut ours.clone(), 2, different).0, Reply::Compared(Comparison::Diverged));
-    let _ = apply(&mut ours, 2, init(1));
-    assert_eq!(apply(&mut ours, 3, same).0, Reply::Compared(Comparison::Overtaken));
+    assert_eq!(apply(&mut ours.clone(), 3, same.clone()).0, Reply::Compared(Comparison::Same));
+    assert_eq!(apply(&mut ours.clone(), 3, different.clone()).0, Reply::Compared(Comparison::Diverged));
+    let _ = apply(&mut ours, 3, init(1));
+    assert_eq!(apply(&mut ours, 4, same).0, Reply::Compared(Comparison::Overtaken));
+    // The log of an old release has hashes of another layout.
+    let mut old = formed(1, ebla_kernel::meta::ClusterVersion::FOURTH);
+    assert_eq!(apply(&mut old, 3, different).0, Reply::Compared(Comparison::Overtaken));
 }
 
 #[test]

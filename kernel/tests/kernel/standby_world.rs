@@ -39,7 +39,7 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{Attempt, Epoch, JobId};
 use ebla_kernel::meta::{
     ClusterVersion, Command, JobKind, NewTable, NewTablet, Origin, Rejection, RestoreStep, RestoreWish,
-    SourceStep, StandbyStep, State, TableSpec, Tablet, Wish,
+    SourceStep, TableSpec, Tablet, Wish,
 };
 use ebla_kernel::range::KeyRange;
 use ebla_tiers::size;
@@ -186,7 +186,7 @@ fn version_5_refuses_to_stall_and_to_fall_back() {
         Command::ChangeSource { step: Box::new(SourceStep::Stall { tables: BTreeSet::new() }), time_ms: 1 },
         Command::ChangeRestore { job: JobId(1), attempt: Attempt(1), step },
     ] {
-        let encode = |version| command.encode_for(version, &State::default());
+        let encode = |version| command.encode_for(version);
         assert_eq!(encode(ClusterVersion::FIFTH), Err(Rejection::NeedsVersion(ClusterVersion::SIXTH)));
         let bytes = encode(ClusterVersion::SIXTH).unwrap();
         assert_eq!((bytes[0], Command::decode(&bytes)), (17, Ok(command)));
@@ -208,29 +208,6 @@ fn deposed_leader_counts() -> bool {
 #[test]
 fn the_answer_of_a_deposed_leader_covers_nothing() {
     assert!(!deposed_leader_counts());
-}
-
-#[test]
-fn version_4_refuses_the_new_commands() {
-    let (backup, url, tables, replicas, rate_bytes, by) = Default::default();
-    let wish = Box::new(RestoreWish { backup, url, ts: Hlc::MIN, tables, replicas, rate_bytes, by });
-    for command in [
-        Command::ChangeSource { step: Box::new(SourceStep::Open), time_ms: 1 },
-        Command::ChangeStandby { step: Box::new(StandbyStep::Discard), time_ms: 1 },
-        Command::ChangeRestore { job: JobId(1), attempt: Attempt(1), step: RestoreStep::Imported },
-        Command::StartJob {
-            wish: Wish::RestoreMoment(wish, "t".to_owned()),
-            origin: Origin::Operator,
-            time_ms: 1,
-        },
-    ] {
-        let encode = |version| command.encode_for(ClusterVersion(version), &State::default());
-        for version in 1..=4 {
-            assert_eq!(encode(version), Err(Rejection::NeedsVersion(ClusterVersion::FIFTH)), "{command:?}");
-        }
-        let bytes = encode(5).unwrap();
-        assert_eq!((bytes[0], Command::decode(&bytes)), (16, Ok(command)));
-    }
 }
 
 #[test]

@@ -118,9 +118,6 @@ pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// With many parts it waits so long for each, up to a heartbeat.
 pub(crate) const LOOK_MS_PER_PART: u64 = 5;
 
-/// How often a worker asks whether an upgrade has been finalized. The masters compute a whole status for it.
-pub(crate) const VERSION_EVERY: Duration = Duration::from_secs(2);
-
 /// The least time from one step to the next, however many readers wait.
 pub(crate) const STEP_EVERY_MIN: Duration = Duration::from_millis(50);
 

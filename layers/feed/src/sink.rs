@@ -88,7 +88,7 @@ pub trait Opener: Send + Sync {
         false
     }
 
-    /// The settings with which a feed of an earlier release is built again, once the upgrade is finalized.
+    /// The settings with which a feed of an earlier release is built again.
     fn upgraded(&self, _: &Feed) -> Option<String> {
         None
     }

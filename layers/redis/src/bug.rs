@@ -44,6 +44,15 @@ pub(crate) enum Bug {
 #[cfg(test)]
 thread_local! {
     pub(crate) static SEEDED: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
+    pub(crate) static EAGER: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
+/// Whether a test wants removals that leave nothing to the sweep, as the reference for those that do.
+pub(crate) fn removes_eagerly() -> bool {
+    #[cfg(test)]
+    return EAGER.get();
+    #[cfg(not(test))]
+    false
 }
 
 impl Bug {

@@ -22,8 +22,6 @@ pub enum Renewal {
     Held,
     /// The table has lost the former patterns, so their subscribers may have missed messages. The next renewal starts anew.
     Lapsed,
-    /// The leader is of release 0.4.0, and takes `PSUBSCRIBE` instead.
-    Unsupported,
 }
 
 impl PatternLease {
@@ -53,7 +51,6 @@ impl PatternLease {
     /// The leader's refusal. The former patterns stay.
     pub fn take(&mut self, reply: Reply) -> Result<Renewal, Refusal> {
         let renewal = match reply {
-            Reply::Error(Refusal(text)) if text.contains("unknown command") => Renewal::Unsupported,
             Reply::Error(refusal) => return Err(refusal),
             Reply::Integer(1) => Renewal::Held,
             _ => Renewal::Lapsed,

@@ -3,7 +3,6 @@
 use crate::settings::TableSettings;
 use bytes::Bytes;
 use ebla_kernel::ids::TableId;
-use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::range::{InvertedRange, KeyRange};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -223,12 +222,10 @@ impl Sum for Totals {
     }
 }
 
-/// The version of a manifest of these tables, in a cluster of this version.
+/// The version of a manifest of these tables.
 #[must_use]
-pub fn format_of(tables: &[TableEntry], version: ClusterVersion) -> u32 {
-    if version >= ClusterVersion::FIFTH
-        && tables.iter().any(|table| table.is_redis() || table.oid().0 != table.id)
-    {
+pub fn format_of(tables: &[TableEntry]) -> u32 {
+    if tables.iter().any(|table| table.is_redis() || table.oid().0 != table.id) {
         return REDIS_FORMAT;
     }
     if tables.iter().any(|table| !table.settings.definitions.is_empty()) {
@@ -275,13 +272,6 @@ impl Manifest {
 }
 
 impl TableEntry {
-    /// The version that a cluster of `version` lacks to read its rows, if it is in a manifest of this format.
-    #[must_use]
-    pub fn missing_version(&self, format: u32, version: ClusterVersion) -> Option<ClusterVersion> {
-        let needed = ClusterVersion::FIFTH;
-        (format >= REDIS_FORMAT && version < needed && self.is_redis()).then_some(needed)
-    }
-
     /// Names the keys of an encrypted table at the target.
     #[must_use]
     pub fn oid(&self) -> TableId {
@@ -338,19 +328,15 @@ mod tests {
     use ebla_kernel::meta::TableSpec;
 
     #[test]
-    fn only_redis_tables_of_cluster_version_5_need_it() {
-        let (old, new) = (ClusterVersion::FOURTH, ClusterVersion::FIFTH);
+    fn a_redis_table_raises_the_format() {
         let settings = TableSettings::of(&TableSpec::default());
         let (name, missing_servers, parts) = Default::default();
         let rows =
             TableEntry { id: 1, name, since_ts: 0, encrypted: false, settings, missing_servers, parts };
         let mut tables = [rows.clone(), rows];
-        assert_eq!(format_of(&tables, new), MANIFEST_FORMAT);
+        assert_eq!(format_of(&tables), MANIFEST_FORMAT);
         let hashed = DefinitionEntry { kind: TABLE.to_owned(), name: HASHED.to_owned(), content: Vec::new() };
         tables[1].settings.definitions.push(hashed);
-        for (source, target, missing) in [(old, old, None), (new, new, None), (new, old, Some(new))] {
-            let format = format_of(&tables, source);
-            assert_eq!(tables.each_ref().map(|table| table.missing_version(format, target)), [None, missing]);
-        }
+        assert_eq!(format_of(&tables), REDIS_FORMAT);
     }
 }

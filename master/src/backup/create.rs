@@ -209,7 +209,7 @@ async fn check_tables(shared: &Shared, backup: &BackupJob, ts: Hlc) -> Result<()
     let wanted = state.backup_tables(backup, ts);
     check_no_gap(&state, ts, |table| state.backs_up_all() || wanted.iter().any(|(id, _)| *id == table))?;
     let mut tables = wanted.iter().filter_map(|(id, _)| state.table(*id));
-    tables.try_for_each(|table| table_at(shared, &state, table, ts).map(drop))
+    tables.try_for_each(|table| table_at(&state, table, ts).map(drop))
 }
 
 /// Asks servers for part after part until they cover everything; the names of those that do.
@@ -348,7 +348,7 @@ fn manifest(
     let mut tables = Vec::new();
     for (id, since) in &wish.tables {
         let table = state.table(*id).ok_or_else(|| keys::dropped(*id))?;
-        let table = table_at(shared, &state, table, ts).map_err(Stop::Failed)?;
+        let table = table_at(&state, table, ts).map_err(Stop::Failed)?;
         if table.role() != TableRole::User {
             return Err(keys::dropped(*id));
         }
@@ -366,7 +366,7 @@ fn manifest(
         .then(|| Encryption { algorithm: ALGORITHM.to_owned(), key_id: wish.key_id.clone() });
     let is_sealed = encryption.is_some() && state.cluster_version() >= ClusterVersion::SIXTH;
     Ok(Manifest {
-        format: if is_sealed { SEALED_FORMAT } else { format_of(&tables, state.cluster_version()) },
+        format: if is_sealed { SEALED_FORMAT } else { format_of(&tables) },
         id: wish.backup.clone(),
         cluster_id: state.cluster_id().map(|id| id.to_string()).unwrap_or_default(),
         ts: ts.0,

@@ -57,7 +57,7 @@ use crate::limits::{BACKUP_LOOK_EVERY, BACKUP_STEP_TIMEOUT};
 use crate::service::Shared;
 use ebla_backup::{BackupError, Location, Repository};
 use ebla_kernel::ids::{JobId, Tick};
-use ebla_kernel::meta::{Command, Job, JobEnd, JobKind, JobState, Reply, RestoreJob, Revisions};
+use ebla_kernel::meta::{Command, Job, JobEnd, JobKind, JobState, Reply, RestoreJob};
 use ebla_proto::split::Copied;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -71,9 +71,6 @@ use tracing::{info, warn};
 pub(crate) struct Backups {
     /// With the time at which the job last moved bytes.
     progress: Mutex<BTreeMap<JobId, (Copied, Instant)>>,
-    revisions: Mutex<Revisions>,
-    /// The last term that this master led, and since when.
-    led_since: Mutex<(u64, Instant)>,
     /// For files that are checked. The code that uses it clears it.
     scratch: PathBuf,
     start: Instant,
@@ -115,8 +112,6 @@ impl Backups {
             retention: retention::Faults::default(),
             destroyed: keys::Destroyed::default(),
             progress: Mutex::default(),
-            revisions: Mutex::default(),
-            led_since: Mutex::new((0, Instant::now())),
             scratch,
             start: Instant::now(),
         }
@@ -159,7 +154,6 @@ pub(crate) async fn run(shared: Shared) {
     let mut tasks = JoinSet::new();
     let mut driven: BTreeMap<Task, AbortHandle> = BTreeMap::new();
     loop {
-        revisions::led_for_ms(&shared);
         let wanted = if shared.role().leading { wanted(&shared) } else { BTreeSet::new() };
         for (task, handle) in driven.extract_if(.., |task, _| !wanted.contains(task)) {
             handle.abort();

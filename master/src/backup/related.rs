@@ -5,7 +5,7 @@
 use ebla_backup::{Manifest, TableEntry};
 use ebla_kernel::definition::Definitions;
 use ebla_kernel::ids::TableId;
-use ebla_kernel::meta::{ClusterVersion, State, is_namespace, namespaces_of};
+use ebla_kernel::meta::{State, is_namespace, namespaces_of};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -45,11 +45,9 @@ pub(super) fn needs_linking(
     let outside = state.tables().filter(|table| !inside.contains(&table.name));
     let linked_from_outside: BTreeSet<_> =
         outside.flat_map(|table| linked(&table.name, &table.definitions)).collect();
-    let can_link = state.cluster_version() >= ClusterVersion::FIFTH;
     move |name, definitions| {
-        can_link
-            && (linked_from_outside.contains(name)
-                || linked(name, definitions).iter().any(|other| !inside.contains(other)))
+        linked_from_outside.contains(name)
+            || linked(name, definitions).iter().any(|other| !inside.contains(other))
     }
 }
 

@@ -14,8 +14,8 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, REPLICAS_MAX};
 use ebla_kernel::meta::{
-    BackupWish, ClusterVersion, Command, Job, Origin, QualifiedName, Rejection, Reply, RestoreWish, Wish,
-    check_table_name, is_namespace, lies_in,
+    BackupWish, Command, Job, Origin, QualifiedName, Rejection, Reply, RestoreWish, Wish, check_table_name,
+    is_namespace, lies_in,
 };
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{CreateBackupRequest, RestoreBackupRequest};
@@ -75,8 +75,7 @@ pub(crate) async fn create_backup(
 fn can_list_later(shared: &Shared) -> bool {
     let now_ms = shared.now_ms();
     let state = shared.raft.view().state();
-    state.cluster_version() >= ClusterVersion::FOURTH
-        && state.table_dropped_ms() <= now_ms + CLOCK_OFFSET_MS_MAX
+    state.table_dropped_ms() <= now_ms + CLOCK_OFFSET_MS_MAX
 }
 
 pub(super) async fn begin(shared: &Shared, wish: Wish, origin: Origin) -> Result<Job, ApiError> {
@@ -254,9 +253,6 @@ pub(crate) async fn restore_backup(
             return Err(Rejection::TableExists(Box::new(table.clone())).into());
         }
         if let Some(entry) = manifest.tables.iter().find(|entry| entry.id == source.0) {
-            if let Some(version) = entry.missing_version(manifest.format, state.cluster_version()) {
-                return Err(Rejection::NeedsVersion(version).into());
-            }
             warnings.extend(settings::warnings(&state, entry, name, replicas));
         }
     }

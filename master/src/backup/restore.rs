@@ -5,7 +5,7 @@ use super::history::history_ts;
 use super::holds::Holding;
 use super::orders::{Heard, Orders};
 use super::servers::{Sight, cluster_id, connected, import, probe};
-use super::settings::{has_leader_zones, leader_zone, reserve_names, spec};
+use super::settings::{leader_zone, reserve_names, spec};
 use super::{Stop, keys, open, related, step, timeline};
 use crate::limits::{BACKUP_PLAN_EVERY, BACKUP_SCRATCH, RESTORE_SERVERS_PATIENCE};
 use crate::placement::{Candidate, place, too_few_zones};
@@ -27,8 +27,8 @@ use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{JobId, ReplicaId, TableId};
 use ebla_kernel::limits::{CLOCK_OFFSET_MS_MAX, PRE_SPLIT_TABLETS_MAX};
 use ebla_kernel::meta::{
-    ClusterVersion, Command, Duty, Job, JobKind, NewTable, NewTablet, Rejection, Reply, RestoreJob,
-    RestoreStep, RestoredReplica, Table, WrappedKey, cut_ranges,
+    Command, Duty, Job, JobKind, NewTable, NewTablet, Rejection, Reply, RestoreJob, RestoreStep,
+    RestoredReplica, Table, WrappedKey, cut_ranges,
 };
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::cut::{CutRule, cuts};
@@ -208,13 +208,6 @@ pub(super) async fn create(
     for (source, name) in &restore.wish.tables {
         let entry = newest.tables.iter().find(|entry| entry.id == source.0);
         let entry = entry.ok_or_else(|| Stop::Failed(format!("the backup has no table {}", source.0)))?;
-        if entry.settings.definitions().is_hashed()
-            && shared.raft.view().state().cluster_version() < ClusterVersion::FOURTH
-        {
-            return Err(Stop::Failed(format!(
-                "the shape of table {name:?} needs release 0.4.0: run `ebla upgrade finalize`"
-            )));
-        }
         tables.push(placed_table(shared, restore.wish.replicas, entry, name).await.map_err(Stop::Failed)?);
     }
     restore_of(change(shared, job, RestoreStep::create(tables, keys)).await?)
@@ -234,9 +227,6 @@ fn restore_of(job: Job) -> Result<RestoreJob, Stop> {
 
 /// Gives the new tables their leader zones. A master that continues the restore repeats it.
 async fn set_leader_zones(shared: &Shared, restore: &RestoreJob, newest: &Manifest) -> Result<(), Stop> {
-    if !has_leader_zones(&shared.raft.view().state()) {
-        return Ok(());
-    }
     for (table, (source, _)) in restore.tables.iter().zip(&restore.wish.tables) {
         let entry = newest.tables.iter().find(|entry| entry.id == source.0);
         let Some(zone) = entry.and_then(leader_zone) else { continue };
@@ -271,9 +261,7 @@ async fn set_definitions(shared: &Shared, restore: &RestoreJob, contents: &Conte
             .in_backup(*source)
             .and_then(|id| history_ts(chain, id, entry.settings.retention_ms))
             .filter(|ts| *ts > definitions.rewritten_at());
-        if let Some(ts) =
-            history.filter(|_| shared.raft.view().state().cluster_version() >= ClusterVersion::FOURTH)
-        {
+        if let Some(ts) = history {
             definitions.set(Definition::new(TABLE, REWRITTEN, ts.0.to_be_bytes().to_vec()));
         }
         // Such a table is read-only only while it is being dropped, and nobody drops the restored one.

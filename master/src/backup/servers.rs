@@ -11,7 +11,6 @@ use ebla_backup::{PROBES, Repository};
 use ebla_kernel::backup::Ended;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{ServerId, TableId};
-use ebla_kernel::meta::ClusterVersion;
 use ebla_proto::access::Line;
 use ebla_proto::clock::whole_ms;
 use ebla_proto::error::{ApiError, Reason};
@@ -203,13 +202,7 @@ pub(super) async fn export(
     wrote: impl Fn(u64),
 ) -> Result<ExportResponse, Ended> {
     let mut client = client(shared, server).await.map_err(Ended::Refused)?;
-    follow(server, client.export(request), false, wrote).await.map_err(|ended| match ended {
-        // An older master that continues the backup would mix full and incremental parts.
-        Ended::Collected(why) if shared.raft.view().state().cluster_version() < ClusterVersion::FOURTH => {
-            Ended::Unable(why)
-        }
-        other => other,
-    })
+    follow(server, client.export(request), false, wrote).await
 }
 
 /// Lets a server import rows; `took` gets the number of their bytes.

@@ -5,7 +5,7 @@ use crate::names::{Name, reserve};
 use crate::service::Shared;
 use ebla_backup::{Manifest, TableEntry, TableSettings};
 use ebla_kernel::ids::TableId;
-use ebla_kernel::meta::{Command, State, TableSpec};
+use ebla_kernel::meta::{State, TableSpec};
 use ebla_proto::error::ApiError;
 use tokio::sync::MutexGuard;
 
@@ -37,12 +37,6 @@ pub(super) fn leader_zone(entry: &TableEntry) -> Option<&str> {
     entry.settings.leader_zone.as_deref().filter(|zone| !zone.is_empty())
 }
 
-/// Whether the cluster version has leader zones.
-pub(super) fn has_leader_zones(state: &State) -> bool {
-    let command = Command::SetLeaderZone { table: TableId(0), zone: String::new() };
-    command.encode_for(state.cluster_version(), state).is_ok()
-}
-
 /// How the table `name` will differ from the one that was backed up.
 pub(super) fn warnings(state: &State, entry: &TableEntry, name: &str, replicas: Option<u8>) -> Vec<String> {
     let mut warnings = Vec::new();
@@ -51,16 +45,10 @@ pub(super) fn warnings(state: &State, entry: &TableEntry, name: &str, replicas: 
     if !changes.is_empty() {
         warnings.push(format!("because of --replicas, table {name} gets {}", changes.join(", ")));
     }
-    if let Some(zone) = leader_zone(entry) {
-        if !has_leader_zones(state) {
-            warnings.push(format!(
-                "table {name} loses its leader zone {zone:?}: set it with `ebla table set` after `ebla upgrade finalize`"
-            ));
-        } else if state.servers().all(|server| server.zone != zone) {
-            warnings.push(format!(
-                "table {name} keeps its leader zone {zone:?}, which has no server in this cluster: its leaders are in other zones until it has one, or until `ebla table set` changes the zone"
-            ));
-        }
+    if let Some(zone) = leader_zone(entry).filter(|zone| state.servers().all(|server| server.zone != *zone)) {
+        warnings.push(format!(
+            "table {name} keeps its leader zone {zone:?}, which has no server in this cluster: its leaders are in other zones until it has one, or until `ebla table set` changes the zone"
+        ));
     }
     let views = Name::views(&entry.name, &entry.settings.definitions());
     if name != entry.name && !views.is_empty() {

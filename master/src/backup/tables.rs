@@ -73,8 +73,7 @@ pub(super) fn choose(
         check_no_gap(state, at, |id| names.is_empty() || wanted.iter().any(|table| table.id == id))
             .map_err(|hint| ApiError::new(Reason::TimestampOutOfRange, hint))?;
         for table in &wanted {
-            let known =
-                check_no_loss(state, table.id, &KeyRange::all(), at).and(table_at(shared, state, table, at));
+            let known = check_no_loss(state, table.id, &KeyRange::all(), at).and(table_at(state, table, at));
             known.map_err(|hint| ApiError::new(Reason::TimestampOutOfRange, hint))?;
         }
     }

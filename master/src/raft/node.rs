@@ -320,7 +320,9 @@ impl Node {
     }
 
     fn propose(&mut self, command: &Command, reply: ReplySender) {
-        let refused = if self.raw.raft.state != StateRole::Leader {
+        let is_early =
+            self.version() < ClusterVersion::OLDEST && !matches!(command, Command::Finalize { .. });
+        let refused = if self.raw.raft.state != StateRole::Leader || is_early {
             Some(NoAnswer::NotLeader)
         } else if self.proposals.is_full() {
             Some(NoAnswer::Overloaded)
@@ -331,7 +333,7 @@ impl Node {
             let _ = reply.send(Err(why));
             return;
         }
-        let bytes = match command.encode_for(self.version(), &self.view.state()) {
+        let bytes = match command.encode_for(self.version()) {
             Ok(bytes) => bytes,
             Err(rejection) => {
                 let _ = reply.send(Ok(Reply::Rejected(rejection)));
@@ -369,10 +371,10 @@ impl Node {
     }
 
     /// Names this master's reign before anything else that it puts into the log. By that name, tablet servers
-    /// tell this history from that of an older copy that continued. Masters of release 0.1.0 know no reigns.
+    /// tell this history from that of an older copy that continued. Only the migration comes earlier.
     fn begin_reign(&mut self) -> Result<(), raft::Error> {
         let (term, version) = (self.raw.raft.term, self.version());
-        if self.reign_term == Some(term) || version == ClusterVersion::FIRST {
+        if self.reign_term == Some(term) || version < ClusterVersion::OLDEST {
             return Ok(());
         }
         if self.view.state().cluster_version() < version {
@@ -494,13 +496,21 @@ impl Node {
         !self.raw.raft.promotable() && self.raw.raft.pass_election_timeout()
     }
 
+    /// Whether the metadata needs no migration. A new cluster gets its version with its first command.
+    fn may_serve(&self) -> bool {
+        let is_formed = self.view.state().cluster_id().is_some();
+        let version = if is_formed { self.view.state().cluster_version() } else { self.version() };
+        version >= ClusterVersion::OLDEST
+    }
+
     fn publish_role(&mut self) {
         let soft = self.raw.raft.soft_state();
         let leader = (soft.leader_id != 0 && !self.is_cut_off()).then_some(soft.leader_id);
-        let leading = soft.raft_state == StateRole::Leader;
+        let is_elected = soft.raft_state == StateRole::Leader;
+        let leading = is_elected && self.may_serve();
         let before = self.view.role();
         let role = Role { leader, leading, term: self.raw.raft.term, ..Role::default() };
-        if before.leading && !leading {
+        if !is_elected {
             self.proposals.fail_all(NoAnswer::Lost);
             self.reads.fail_all(NoAnswer::NotLeader);
         }
@@ -567,7 +577,9 @@ impl Node {
     fn compact_if_due(&mut self) -> Result<(), Error> {
         let snapshot = self.raw.store().snapshot_index();
         let is_lacking = self.raw.store().lacks_snapshot();
-        let is_due = self.applied >= snapshot + self.snapshot_entries || is_lacking;
+        // Before the migration, the previous program must still open the directory.
+        let is_migrated = self.view.state().cluster_version() >= ClusterVersion::OLDEST;
+        let is_due = self.applied >= snapshot + self.snapshot_entries && is_migrated || is_lacking;
         if !is_due || self.ticks < self.snapshot_at {
             return Ok(());
         }

@@ -190,6 +190,11 @@ impl Outbox {
         }
     }
 
+    /// The last committed entry that a master has reported.
+    pub fn committed_of(&self, id: u64) -> u64 {
+        self.links.peers().get(&id).map_or(0, |peer| peer.committed.load(Ordering::Acquire))
+    }
+
     /// Puts a message into its peer's queue, or drops it when the queue is full.
     pub fn send(&self, message: Message) {
         let peers = self.links.peers();

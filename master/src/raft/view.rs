@@ -14,7 +14,7 @@ use tokio::sync::{broadcast, watch};
 pub(crate) struct Role {
     /// The leader; none during an election.
     pub leader: Option<u64>,
-    /// Whether it is this master.
+    /// Whether it is this master, and the metadata needs no migration.
     pub leading: bool,
     /// The term: it tells one leadership of this master from the next.
     pub term: u64,

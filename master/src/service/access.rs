@@ -8,8 +8,7 @@ use crate::{issuer_keys, jwks};
 use ebla_kernel::access::Grant;
 use ebla_kernel::ids::{AccessTokenId, ServerId};
 use ebla_kernel::meta::{
-    AccessToken, ClusterId, ClusterVersion, Command, Issuer, IssuerKey, NewAccessToken, PublicKey, Rejection,
-    Reply, SecretHash,
+    AccessToken, ClusterId, Command, Issuer, IssuerKey, NewAccessToken, Rejection, Reply, SecretHash,
 };
 use ebla_proto::access::wire::{grants, limits, limits_change, token_to_wire};
 use ebla_proto::access::{Caller, Mode, Secret, random_secret};
@@ -55,14 +54,6 @@ impl Tokens {
             ));
         }
         let token = Box::new(self.prepare(token, None).await?);
-        if token.grants.iter().any(Grant::needs_version_5)
-            && self.shared.raft.view().state().cluster_version() < ClusterVersion::FIFTH
-        {
-            return Err(ApiError::new(
-                Reason::NotFinalized,
-                "a database in a right, or a placeholder with digits or at the end, needs cluster version 5: run `ebla upgrade finalize` first",
-            ));
-        }
         let (keys, url) = self.keys(request.keys).await?;
         let issuer = Issuer { name: request.issuer, audience: request.audience, keys, jwks_url: None };
         let command = match url {
@@ -79,17 +70,7 @@ impl Tokens {
         if Issuer::is_url(&given) {
             return Ok((jwks::fetch(&given).await?, Some(given)));
         }
-        let mut keys = issuer_keys::parse(&given)?;
-        if self.shared.raft.view().state().cluster_version() < ClusterVersion::FOURTH {
-            keys.retain(|key| !matches!(key.public, PublicKey::P384(_)));
-        }
-        if keys.is_empty() {
-            return Err(ApiError::new(
-                Reason::NotFinalized,
-                "ES384 needs cluster version 4: run `ebla upgrade finalize` first",
-            ));
-        }
-        Ok((keys, None))
+        Ok((issuer_keys::parse(&given)?, None))
     }
 
     async fn prepare(

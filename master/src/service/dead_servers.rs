@@ -6,21 +6,15 @@ use super::Shared;
 use super::answers::unexpected;
 use ebla_kernel::ids::{ServerId, TableId};
 use ebla_kernel::limits::UNCLEAN_AWAY_MS_MIN;
-use ebla_kernel::meta::{ClusterVersion, Command, Cost, Costs, JournalReport, Reply, Server, State};
+use ebla_kernel::meta::{Command, Cost, Costs, JournalReport, Reply, Server, State};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use std::collections::BTreeSet;
 
 /// The `crdt` tables of which a server holds no copy, and may hold writes that it has not delivered.
-pub(super) fn undelivered(shared: &Shared, state: &State, server: ServerId) -> BTreeSet<TableId> {
-    let mut tables: BTreeSet<TableId> = if state.cluster_version() >= ClusterVersion::THIRD {
-        state.left_journals(server).collect()
-    } else {
-        // The metadata has no records yet. Servers of release 0.2.0 report nothing, and deliver while they run.
-        let health = shared.liveness.health(server);
-        state.crdt_tables().filter(|_| health.has_journals.unwrap_or(!health.connected)).collect()
-    };
+pub(super) fn undelivered(state: &State, server: ServerId) -> BTreeSet<TableId> {
+    let mut tables: BTreeSet<TableId> = state.left_journals(server).collect();
     if !tables.is_empty() {
         for tablet in state.tablets_on(server) {
             tables.remove(&tablet.table);
@@ -49,7 +43,7 @@ pub(super) async fn forget(
     check_disconnected(shared, server)?;
     let costs = {
         let state = shared.raft.view().state();
-        state.check_forget(server, &undelivered(shared, &state, server))?;
+        state.check_forget(server, &undelivered(&state, server))?;
         costs(shared, &state, &BTreeSet::from([server]))?
     };
     remove(shared, server).await?;
@@ -66,31 +60,19 @@ pub(super) async fn declare(
     if servers.is_empty() {
         return Err(ApiError::new(Reason::BadRequest, "the request names no server: give at least one id"));
     }
-    let (response, has_command) = {
+    let response = {
         let state = shared.raft.view().state();
         let costs = costs(shared, &state, &servers)?;
         for server in servers.iter().filter_map(|id| state.server(*id)) {
             check_gone(shared, &state, server)?;
         }
         let copies = servers.iter().map(|server| state.tablet_count_on(*server) as u64).sum();
-        let has_command = state.cluster_version() >= ClusterVersion::THIRD;
-        if copies > 0 && !has_command {
-            let hint = "this needs cluster version 3: run `ebla upgrade finalize --ignore-offline` first";
-            return Err(ApiError::new(Reason::NotFinalized, hint));
-        }
-        (v1::DeclareDeadResponse { costs, copies }, has_command)
+        v1::DeclareDeadResponse { costs, copies }
     };
     if !request.confirmed {
         return Ok(response);
     }
-    if has_command {
-        shared.propose(Command::DeclareDead { servers: servers.clone(), time_ms: shared.now_ms() }).await?;
-    } else {
-        // Without copies and without records of journals the two commands do the same.
-        for server in &servers {
-            remove(shared, *server).await?;
-        }
-    }
+    shared.propose(Command::DeclareDead { servers: servers.clone(), time_ms: shared.now_ms() }).await?;
     tracing::warn!(?servers, "an operator has declared tablet servers dead");
     Ok(response)
 }
@@ -133,7 +115,7 @@ fn check_gone(shared: &Shared, state: &State, server: &Server) -> Result<(), Api
 /// What is lost with these servers: by the metadata, and by their last reports.
 fn costs(shared: &Shared, state: &State, servers: &BTreeSet<ServerId>) -> Result<Vec<v1::Cost>, ApiError> {
     let mut costs: Costs = state.death_costs(servers, |server| shared.liveness.health(server).connected)?;
-    for table in servers.iter().flat_map(|server| undelivered(shared, state, *server)) {
+    for table in servers.iter().flat_map(|server| undelivered(state, *server)) {
         costs.entry((Cost::Journal, table)).or_default();
     }
     let costs = costs.into_iter().map(|((cost, table), tablets)| v1::Cost {

@@ -8,7 +8,7 @@ use crate::raft::transport::endpoint;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::TableId;
 use ebla_kernel::limits::CLOCK_OFFSET_MS_MAX;
-use ebla_kernel::meta::{ClusterVersion, Table, TableKind};
+use ebla_kernel::meta::{Table, TableKind};
 use ebla_kernel::transaction::limits::{DROP_CALL_MS, DROP_PATIENCE_MS, RECOVERY_EVERY_MS};
 use ebla_proto::access::Line;
 use ebla_proto::v1::transaction_peer_service_client::TransactionPeerServiceClient;
@@ -59,7 +59,7 @@ pub(super) async fn await_dropped(shared: &Shared, table: TableId) {
 fn has_transactions(shared: &Shared, table: TableId) -> bool {
     let state = shared.raft.view().state();
     let drains = |table: &Table| table.spec.kind == TableKind::Durable && !table.definitions.is_protected();
-    state.cluster_version() >= ClusterVersion::FOURTH && state.table(table).is_some_and(drains)
+    state.table(table).is_some_and(drains)
 }
 
 /// A server that does not answer soon is left out.

@@ -21,6 +21,13 @@ pub(super) fn follow(
     shared: Shared,
     request: &FollowMetadataRequest,
 ) -> Result<Answers<FollowMetadataResponse>, ApiError> {
+    // A server of an earlier release could not read the snapshot, and would lose the one that it has.
+    if !shared.is_migrated() {
+        return Err(ApiError::new(
+            Reason::Unavailable,
+            "this master has no current metadata yet: ask another one",
+        ));
+    }
     let has = {
         let state = shared.raft.view().state();
         check(&state, request)?;

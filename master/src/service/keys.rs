@@ -86,10 +86,6 @@ pub(super) async fn change(
             let oid = definitions.oid().unwrap_or(table);
             note_destruction(shared, oid);
             if last.is_some() {
-                // Before cluster version 4, the command has no such guard.
-                if definitions.is_protected() {
-                    return Err(Rejection::TableProtected(request.name).into());
-                }
                 propose(shared, table, KeyChange::Destroy).await?;
             }
             targets_left = remove_from_targets(shared, oid).await?;

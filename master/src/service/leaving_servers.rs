@@ -28,7 +28,7 @@ fn held_offline(shared: &Shared, state: &State, server: &Server) -> Option<Strin
     }
     let tablets = || state.tablets_on(server.id);
     let stopped = tablets().count() - shared.liveness.count_serving(state, tablets());
-    let journals = undelivered(shared, state, server.id);
+    let journals = undelivered(state, server.id);
     let why = if stopped > 0 {
         format!("{stopped} of its tablets do not serve")
     } else if !journals.is_empty() {

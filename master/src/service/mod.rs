@@ -35,6 +35,7 @@
 //! | `warning_counts.rs` | how many warnings there are, as a metric |
 //! | `peer_reports.rs` | what other masters and tablet servers report of themselves |
 //! | `upgrade.rs` | `UpgradeService`: which version of the cluster members know, and the step to the newest |
+//! | `migration.rs` | brings the metadata of an old release to the version from which this one serves |
 //! | `answers.rs` | answers that several of these give |
 //! | `damaged_servers.rs` | whether a server may replace damaged files by empty ones |
 //! | `sessions.rs` | `ServerControlService`: the sessions of tablet servers |
@@ -74,6 +75,7 @@ pub(crate) mod marks;
 mod masters;
 mod merge;
 pub(crate) mod meta_raft;
+pub(crate) mod migration;
 mod moves;
 pub(crate) mod peer_reports;
 mod protection_warnings;
@@ -160,6 +162,11 @@ impl Shared {
     /// The cluster's time, in milliseconds since 1970.
     pub fn now_ms(&self) -> u64 {
         self.liveness.now_ms()
+    }
+
+    /// Whether the cluster has a version at which this release serves.
+    pub fn is_migrated(&self) -> bool {
+        self.raft.view().state().cluster_version() >= ClusterVersion::OLDEST
     }
 
     /// Refuses a process whose release does not know the version of the cluster.

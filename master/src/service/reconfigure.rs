@@ -7,8 +7,7 @@ use crate::placement::too_few_zones;
 use ebla_kernel::definition::{DECLARED, Definition, FORMER_RETENTION, GROWS, TABLE};
 use ebla_kernel::limits::RETENTION_MS_DEFAULT;
 use ebla_kernel::meta::{
-    Alteration, ClusterVersion, Command, Job, PROGRESS_IN_SYNC, ReconfigureJob, Rejection, Replica, Reply,
-    State, Table, TableSpec,
+    Alteration, Command, Job, PROGRESS_IN_SYNC, ReconfigureJob, Replica, Reply, State, Table, TableSpec,
 };
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::reconfigure::{guarantee_change, guarantees_to_wire};
@@ -25,10 +24,6 @@ pub(super) async fn reconfigure(
     shared.settle().await;
     let (table, change, plan, mut response) = {
         let state = shared.raft.view().state();
-        // A dry run proposes nothing, so nothing else would refuse it.
-        if state.cluster_version() < ClusterVersion::THIRD {
-            return Err(Rejection::NeedsVersion(ClusterVersion::THIRD).into());
-        }
         let table = state.table_named(&request.name).cloned().ok_or_else(|| no_table(&request.name))?;
         let change = table.spec.complete(change);
         let plan = state.plan_reconfiguration(table.id, change)?;

@@ -58,16 +58,18 @@ impl ServerControlService for ServerControl {
         &self,
         request: Request<Streaming<SessionRequest>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
+        let mut inbound = request.into_inner();
         if !self.shared.role().leading {
+            if !self.shared.is_migrated() {
+                self.note_release(&first_message(&mut inbound).await?);
+            }
             return Err(self.shared.not_leader().into());
         }
-        let mut inbound = request.into_inner();
         let register = first_message(&mut inbound).await?;
         self.check_seen(&register).await?;
-        self.check_seals(&register)?;
         let known = ClusterVersion::said(register.cluster_version);
         self.shared.check_version(known, "this tablet server")?;
-        let (clock, seals_values) = (register.clock, register.seals_values);
+        let clock = register.clock;
         let held = register.copies.iter().map(held_copy).collect();
         let (accepted_loss, memory_bytes) = (register.accepted_loss, register.memory_bytes);
         let registered = self.register(register).await?;
@@ -115,7 +117,6 @@ impl ServerControlService for ServerControl {
             knows_tokens: false,
             keys,
             knows_keys: false,
-            seals_values,
         };
         tokio::spawn(session.run(inbound));
         Ok(Response::new(Box::pin(ReceiverStream::new(answers))))
@@ -154,15 +155,13 @@ impl ServerControl {
         Err(ApiError::new(Reason::MetadataBehind, hint))
     }
 
-    /// Refuses a server that would store values of encrypted tables in the clear.
-    fn check_seals(&self, register: &v1::Register) -> Result<(), ApiError> {
-        if register.seals_values || self.shared.raft.view().state().keyring().iter().next().is_none() {
-            return Ok(());
+    /// Notes which release a server runs, for [`super::migration`].
+    fn note_release(&self, register: &v1::Register) {
+        let ours = self.shared.raft.view().state().cluster_id();
+        if ours.is_some_and(|ours| ours.to_string() == register.cluster_id) {
+            let known = ClusterVersion::said(register.cluster_version);
+            self.shared.versions.note_server(ServerId(register.server_id), known, register.memory_bytes);
         }
-        let hint = "this cluster has encrypted tables, which the version of this tablet server does not know: \
-                    start it with the version of the masters";
-        tracing::warn!(address = register.address, "refused a tablet server that knows no encrypted tables");
-        Err(ApiError::new(Reason::BadRequest, hint))
     }
 
     /// Whether the metadata has all that a server of this cluster has seen. What one of another
@@ -282,8 +281,6 @@ struct Session {
     /// The same of the keys of encrypted tables.
     keys: watch::Receiver<Option<Arc<KeyList>>>,
     knows_keys: bool,
-    /// Whether the server can seal values of encrypted tables.
-    seals_values: bool,
 }
 
 impl Session {
@@ -292,8 +289,7 @@ impl Session {
         let mut stop = std::pin::pin!(stopped(self.shared.stopping.clone()));
         self.tell_tokens();
         self.tell_keys();
-        // The first encrypted table may have come since the registration.
-        while self.seals_values || !self.has_encrypted_tables() {
+        loop {
             let next = tokio::select! {
                 () = &mut stop => break,
                 _ = &mut self.ended => break,
@@ -342,10 +338,6 @@ impl Session {
     fn tell_keys(&mut self) {
         let list = self.keys.borrow_and_update().clone();
         self.knows_keys = list.is_none_or(|list| self.offer(Down::Keys(KeyList::clone(&list))));
-    }
-
-    fn has_encrypted_tables(&self) -> bool {
-        self.keys.borrow().as_ref().is_some_and(|list| !list.tables.is_empty())
     }
 
     /// Whether a message is on its way. A queue that is full has other news for the server: it is told after

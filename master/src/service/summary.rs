@@ -157,7 +157,7 @@ pub(super) fn server(shared: &Shared, state: &State, server: &Server) -> v1::Ser
         disk_bytes_free: health.disk_bytes_free,
         usage_hidden: false,
         alarm: super::leaving_servers::held(shared, state, server).unwrap_or_default(),
-        undelivered_tables: undelivered(shared, state, server.id).len() as u64,
+        undelivered_tables: undelivered(state, server.id).len() as u64,
         dead: state.is_dead(server.id),
     }
 }
@@ -334,7 +334,7 @@ fn down_warning(shared: &Shared, state: &State, server: ServerId) -> (WarningId,
     if state.tablet_count_on(server) > 0 {
         return (WarningId::ServerDown, format!("is down: {start}"));
     }
-    let mut tables = undelivered(shared, state, server);
+    let mut tables = undelivered(state, server);
     tables.extend(state.owed_by(server, None).iter().map(|(_, owed)| owed.table));
     tables.retain(|table| TableRole::of(state.name_of_table(*table)) == TableRole::User);
     let holds = if !tables.is_empty() {

@@ -13,9 +13,9 @@ use ebla_kernel::definition::{Definition, Definitions, GRACE, GROWS, SET_BY_MAST
 use ebla_kernel::ids::{ServerId, TableId, TabletId};
 use ebla_kernel::limits::{MEMORY_LIMIT_BYTES_MIN, REPLICAS_DEFAULT};
 use ebla_kernel::meta::{
-    Alteration, ClusterVersion, Command, NewTablet, Rejection, Reply, Table, TableChange, TableKind,
-    TableRole, TableSpec, WrappedKey, check_first_definitions, check_table_name, cut_ranges, is_feed_table,
-    is_kept_by_clients, is_system_name,
+    Alteration, Command, NewTablet, Rejection, Reply, Table, TableChange, TableKind, TableRole, TableSpec,
+    WrappedKey, check_first_definitions, check_table_name, cut_ranges, is_feed_table, is_kept_by_clients,
+    is_system_name,
 };
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::cut::{CutRule, cuts};
@@ -58,7 +58,6 @@ pub(super) async fn create_table(
     zone: &str,
     mut definitions: Definitions,
 ) -> Result<v1::Table, ApiError> {
-    // With a definition, the command waits for a finalized upgrade. Older masters refuse these names.
     if !is_kept_by_clients(&request.name) || definitions.is_empty() {
         check_table_name(&request.name)?;
     }
@@ -72,12 +71,9 @@ pub(super) async fn create_table(
         ranges = cut_ranges(&cuts(rule, &KeyRange::all(), &request.split_keys))?;
     }
     shared.confirm_leading().await?;
-    if !zone.is_empty() {
-        check_can_name_zones(shared)?;
-    }
     shared.settle().await;
     let mut spec = table_spec(request.spec.as_ref(), shared.members().len())?;
-    if request.spec.is_none_or(|spec| spec.replicas == 0) && may_grow(shared, &request.name, &spec) {
+    if request.spec.is_none_or(|spec| spec.replicas == 0) && may_grow(&request.name, &spec) {
         definitions.set(Definition::new(TABLE, GROWS, ""));
     }
     // A table of the system has the limit of the table that it serves.
@@ -134,10 +130,9 @@ async fn propose(
 
 /// Whether a table with the default number of copies can get more later. That would undo a lower D, which its user has
 /// named. Workers give the tables of feeds their copies.
-fn may_grow(shared: &Shared, name: &str, spec: &TableSpec) -> bool {
-    let has_definitions = shared.raft.view().state().cluster_version() >= ClusterVersion::THIRD;
+fn may_grow(name: &str, spec: &TableSpec) -> bool {
     let has_default = spec.min_in_sync >= TableSpec::default_min_in_sync(spec.replicas);
-    spec.replicas < REPLICAS_DEFAULT && has_default && has_definitions && !is_feed_table(name)
+    spec.replicas < REPLICAS_DEFAULT && has_default && !is_feed_table(name)
 }
 
 /// The `--memory` of the smallest server. That is a quarter of its machine by default, so one table leaves room.
@@ -241,7 +236,6 @@ pub(super) async fn change(
     }
     if let Shape::Log { keep_bytes, .. } = changed.spec.shape
         && keep.keep_bytes.is_some_and(|new| new > 0 && keep_bytes.is_none_or(|old| new < old))
-        && shared.raft.view().state().cluster_version() >= ClusterVersion::THIRD
     {
         changed = propose_change(shared, &changed, grace(shared, &changed)).await?;
     }
@@ -264,15 +258,6 @@ pub(super) fn grace(shared: &Shared, table: &Table) -> Alteration {
     let content: Vec<u8> = [until_ms].into_iter().chain(former).flat_map(u64::to_be_bytes).collect();
     let definition = Definition { version, ..Definition::new(TABLE, GRACE, content) };
     Alteration::Define { definition, removes: false }
-}
-
-/// Refuses a table with a zone for its leaders while a member may be of a release that does not know the
-/// command for the zone. The command follows the creation, so the refusal would leave a table behind.
-fn check_can_name_zones(shared: &Shared) -> Result<(), ApiError> {
-    let state = shared.raft.view().state();
-    let home = Command::SetLeaderZone { table: TableId(0), zone: String::new() };
-    home.encode_for(state.cluster_version(), &state)?;
-    Ok(())
 }
 
 /// Checks that some tablet server lies in a zone; an empty one stands for all.

@@ -7,7 +7,7 @@ use crate::clock;
 use crate::controller::{Event, Events, UncleanPlan};
 use crate::limits::{CREATE_POLL, RECOVER_TIMEOUT};
 use ebla_kernel::ids::TabletId;
-use ebla_kernel::meta::{Command, Rejection, Replica, Reply, State, Tablet, UncleanRecovery, UncleanRefusal};
+use ebla_kernel::meta::{Command, Replica, Reply, State, Tablet, UncleanRecovery, UncleanRefusal};
 use ebla_proto::clock::whole_ms;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::{MissingCopy, RecoverTabletsRequest, RecoverTabletsResponse, TabletRecovery};
@@ -51,12 +51,7 @@ async fn plan(shared: &Shared, events: &Events, named: &[u64]) -> Result<Vec<Unc
     events.send(Event::Unclean { tablets, answer }).await.map_err(|_| shared.not_leader())?;
     let plans: Vec<UncleanPlan> = answered.await.map_err(|_| shared.not_leader())?;
     let is_waiting = |plan: &UncleanPlan| matches!(plan, Err(UncleanRefusal::BrieflyAway { .. }));
-    let is_beyond_help = |plan: &UncleanPlan| {
-        matches!(
-            plan,
-            Err(UncleanRefusal::NothingLeft(_) | UncleanRefusal::Rejected(Rejection::NeedsVersion(_)))
-        )
-    };
+    let is_beyond_help = |plan: &UncleanPlan| matches!(plan, Err(UncleanRefusal::NothingLeft(_)));
     // A call for all tablets is refused while a server has been offline only briefly: it may return. It is also
     // refused if it can help none of the tablets that need help.
     let helps = plans.iter().any(Result::is_ok);

@@ -76,7 +76,7 @@ fn is_older(member: &Member, version: ClusterVersion) -> bool {
 }
 
 /// The members for people; none if there are none.
-fn names<'a>(members: impl Iterator<Item = &'a Member>) -> Option<String> {
+pub(super) fn names<'a>(members: impl Iterator<Item = &'a Member>) -> Option<String> {
     let name = |member: &Member| match member.master_id {
         0 => format!("tablet server {} at {}", member.server_id, member.address),
         id => format!("master {id} at {}", member.address),

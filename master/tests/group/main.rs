@@ -6,6 +6,7 @@ mod cut_off;
 mod jobs;
 mod lost_logs;
 mod members;
+mod migration;
 mod support;
 
 use ebla_master::{Error, Master};

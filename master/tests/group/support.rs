@@ -211,6 +211,8 @@ pub struct Memory {
     /// Why the last session ended.
     pub ended: Option<Status>,
     pub sessions: u64,
+    /// The newest cluster version of its release, if that is an earlier one.
+    pub knows: Option<u32>,
     /// Whether it ignores the messages of the masters.
     pub deaf: bool,
     /// Runs that it says it has not heard of.
@@ -324,7 +326,7 @@ impl Run {
             copies: memory.copies.clone(),
             clock: None,
             seals_values: true,
-            cluster_version: ebla_kernel::meta::ClusterVersion::NEWEST.0,
+            cluster_version: memory.knows.unwrap_or(ebla_kernel::meta::ClusterVersion::NEWEST.0),
             accepted_loss: false,
             memory_bytes: 0,
         }

@@ -15,12 +15,10 @@ use crate::tablets::TabletHandle;
 use bytes::Bytes;
 use ebla_kernel::edit::{Chunk, Fault, Order, Scope, Stop, Stored, Tally, Usage, sees_newest};
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::op::{Body, Version};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_proto::error::{ApiError, Reason};
-use std::sync::atomic::Ordering;
 
 /// The rows of a tablet at one timestamp. Every version up to it is in the store, or above it in an editor.
 pub(super) struct TabletRows<'a> {
@@ -163,10 +161,6 @@ impl Stored for TabletRows<'_> {
 
     fn fill_percent(&self, more_bytes: u64) -> Option<u64> {
         self.node.memory.tables().get(self.tablet.table)?.fill_percent(more_bytes)
-    }
-
-    fn cluster_version(&self) -> ClusterVersion {
-        ClusterVersion::said(self.node.cluster_version.load(Ordering::Relaxed))
     }
 
     fn changed_at(&mut self, key: &[u8]) -> Result<Hlc, Stop> {

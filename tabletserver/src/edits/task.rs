@@ -352,8 +352,7 @@ impl Task {
                 }
                 if step.changed > 0 {
                     let (answers, is_full) = (&answers[..done + step.changed], call.class.frees_space);
-                    let cluster_version = edit::Stored::cluster_version(&rows);
-                    let effects = CallEffects { answers, messages: &held.messages, is_full, cluster_version };
+                    let effects = CallEffects { answers, messages: &held.messages, is_full };
                     work.editor.add_receipt(&*call.edits[0], effects);
                 }
                 if step.has_woken && answers.len() < call.count && edit::has_room(&answers) {

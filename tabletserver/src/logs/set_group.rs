@@ -9,9 +9,8 @@ use super::known::{newest_row, oldest, place_row};
 use super::listing::Listing;
 use super::read::deleted;
 use crate::checked::Checked;
-use crate::request::{CheckedWrite, Node};
+use crate::request::CheckedWrite;
 use bytes::Bytes;
-use ebla_kernel::meta::{ClusterVersion, Rejection};
 use ebla_kernel::op::{Action, Cause, Op};
 use ebla_kernel::shape::group::Place;
 use ebla_kernel::shape::log::{self, Offset, Part};
@@ -20,7 +19,6 @@ use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
 use ebla_proto::v1::set_group_request::Position;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// Where a group continues.
 #[derive(Clone, Copy)]
@@ -49,9 +47,6 @@ impl Groups {
     ) -> Result<v1::SetGroupResponse, ApiError> {
         let (node, wanted) = (&self.node, Wanted::of(&request)?);
         let table = node.log_table(&request.table)?.table;
-        if wanted.tries_max.is_some() {
-            check_finalized(node)?;
-        }
         let topic = log::topic_range(&request.topic);
         let from = if request.from.is_empty() { topic.start().clone() } else { request.from };
         let plan = move |listing: &Listing, _, next| Ok((listing.tablet.id, wanted.plan(listing)?, next));
@@ -137,18 +132,4 @@ impl Wanted {
         }
         Ok((actions, found))
     }
-}
-
-/// Checks that no server of release 0.2.0 can lead the tablet: it would ignore the number of tries.
-fn check_finalized(node: &Node) -> Result<(), ApiError> {
-    let version = node.cluster_version.load(Ordering::Relaxed);
-    if version == 0 {
-        let hint = "no master has told this server the version of the cluster, on which the number of tries \
-                    depends: see `ebla status`, and try again";
-        return Err(ApiError::new(Reason::Unavailable, hint));
-    }
-    if ClusterVersion::said(version) < ClusterVersion::THIRD {
-        return Err(Rejection::NeedsVersion(ClusterVersion::THIRD).into());
-    }
-    Ok(())
 }

@@ -320,7 +320,7 @@ async fn introduce(
     if opened.is_ok() && held.iter().any(|copy| !named.contains(&copy.replica_id)) {
         return Ok(Err(tonic::Status::unavailable("this server got a copy during its registration")));
     }
-    Ok(opened.and_then(|session| introduction.check(session)))
+    Ok(opened)
 }
 
 type Opening = Pin<Box<dyn Future<Output = Result<Result<Session, tonic::Status>, Error>> + Send>>;

@@ -42,7 +42,6 @@ use ebla_kernel::tablet::{
 };
 use ebla_kernel::transaction::Notice;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
@@ -78,8 +77,6 @@ pub struct SequencerParts {
     pub tokens: Quota,
     /// Bytes of a group past which it takes no more requests.
     pub group_bytes_max: usize,
-    /// The finalized version of the cluster.
-    pub cluster_version: Arc<AtomicU32>,
 }
 
 /// The sequencer.
@@ -161,7 +158,6 @@ impl Sequencer {
             peers,
             tokens,
             group_bytes_max,
-            cluster_version,
         } = parts;
         let leaving = LeavingCopies::new(orders.clone());
         Self {
@@ -172,7 +168,7 @@ impl Sequencer {
                 disk: Lane::new(log, group_bytes_max),
                 memory: Lane::new(memory_log, group_bytes_max),
             },
-            packs: Packs::new(cluster_version),
+            packs: Packs::default(),
             orders: Orders::new(orders),
             cuts,
             outward,

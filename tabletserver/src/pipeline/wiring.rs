@@ -19,7 +19,6 @@ use crate::peers::Peers;
 use crate::store::cache::RowCache;
 use crossbeam::channel::{self, Receiver};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
 use tokio::sync::mpsc;
 
 /// The ways to sequencers that do not exist yet.
@@ -47,8 +46,6 @@ pub struct Surroundings {
     pub group_bytes_max: usize,
     /// Memory for write tokens.
     pub token_bytes: usize,
-    /// The finalized version of the cluster.
-    pub cluster_version: Arc<AtomicU32>,
 }
 
 /// The stages, each for a thread of its own. They end one after the other when the sequencers stop.
@@ -114,7 +111,6 @@ impl Wiring {
                 peers: Arc::clone(&peers),
                 tokens: tokens.clone(),
                 group_bytes_max,
-                cluster_version: Arc::clone(&surroundings.cluster_version),
             });
             let apply = Apply {
                 durable: to_apply,

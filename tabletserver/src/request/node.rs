@@ -27,7 +27,6 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use ebla_kernel::ids::{TabletId, Tick};
 use ebla_kernel::limits::REQUEST_TIMEOUT_MS_DEFAULT;
-use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::op::Token;
 use ebla_kernel::sequence::Evidence;
 use ebla_kernel::shape::Shape;
@@ -80,7 +79,7 @@ pub struct Node {
     /// The id of this server while it serves without having reached a master; else 0.
     pub resumed_as: AtomicU64,
     /// The finalized cluster version; 0 until a master has answered.
-    pub cluster_version: Arc<AtomicU32>,
+    pub cluster_version: AtomicU32,
     /// Makes tokens for writes that come without one.
     pub tokens: TokenMaker,
     /// Counts requests.
@@ -360,15 +359,14 @@ impl Node {
         call: Call,
         deadline: Tick,
     ) -> Result<Answer, ApiError> {
-        let issues_grants = self.has_grants();
-        let call =
-            CoreCall { call, evidence: Evidence::default(), found: Vec::new(), sealer: None, issues_grants };
+        let call = CoreCall {
+            call,
+            evidence: Evidence::default(),
+            found: Vec::new(),
+            sealer: None,
+            issues_grants: true,
+        };
         self.ask(tablet.id, Ask::Call(Box::new(call)), deadline).await
-    }
-
-    /// Whether every server understands the grants of locks.
-    pub(crate) fn has_grants(&self) -> bool {
-        ClusterVersion(self.cluster_version.load(Ordering::Relaxed)) >= ClusterVersion::FIFTH
     }
 
     /// Hands requests to their sequencers. Each takes its part at once.

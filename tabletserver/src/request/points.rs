@@ -8,24 +8,19 @@ use super::node::Node;
 use super::refusal::wrong_shape;
 use crate::routes::TableInfo;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::limits::{
-    BATCH_OPS_MAX, POINT_VALUES_MAX, RUN_POINTS_MAX, SERIES_NAME_BYTES_BEFORE_THIRD_MAX,
-};
-use ebla_kernel::meta::ClusterVersion;
+use ebla_kernel::limits::{BATCH_OPS_MAX, POINT_VALUES_MAX, RUN_POINTS_MAX};
 use ebla_kernel::op::{self, Action, Op};
 use ebla_kernel::shape::run::Points;
 use ebla_kernel::shape::series::{BadPoint, Blocks, check_name, route};
 use ebla_kernel::shape::spread::{Part, Spreads, can_lie, suffices};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
-use std::sync::atomic::Ordering;
 
 impl Node {
     /// The appends that write points, checked against every limit.
     ///
     /// # Errors
-    /// `BAD_REQUEST`, `POINT_TIME` or `SERIES_SPREAD` with the number of the operation; `WRONG_SHAPE`;
-    /// `NOT_FINALIZED` for a long name.
+    /// `BAD_REQUEST`, `POINT_TIME` or `SERIES_SPREAD` with the number of the operation; `WRONG_SHAPE`.
     pub(super) fn point_ops(&self, wire: Vec<v1::WriteOp>, table: &TableInfo) -> Result<Vec<Op>, ApiError> {
         let blocks = Blocks::of(table.shape).ok_or_else(|| wrong_shape(table))?;
         let now = self.clock.now();
@@ -36,9 +31,7 @@ impl Node {
                 return Err(op::BadRequest::ConditionOnAppend.into());
             }
             let known_at = Hlc(points.spreads_ts);
-            let name_bytes = points.points.as_ref().map_or(0, |points| points.series.len());
             let runs = runs(points, blocks, now).map_err(|error| error.with("op", place))?;
-            check_version(name_bytes, self.cluster_version.load(Ordering::Relaxed))?;
             // The points get timestamps above that as of which their place was chosen.
             self.observe(known_at)?;
             ops.extend(runs);
@@ -50,21 +43,6 @@ impl Node {
         op::check_batch(&ops)?;
         Ok(ops)
     }
-}
-
-/// Refuses a name that the release before could not query. `version` is 0 while it is unknown.
-fn check_version(name_bytes: usize, version: u32) -> Result<(), ApiError> {
-    if name_bytes <= SERIES_NAME_BYTES_BEFORE_THIRD_MAX || ClusterVersion(version) >= ClusterVersion::THIRD {
-        return Ok(());
-    }
-    let (reason, step) = match version {
-        0 => (Reason::Unavailable, "no master has told this server the version yet: try again"),
-        _ => (Reason::NotFinalized, "the cluster has an older one: run `ebla upgrade finalize` first"),
-    };
-    let hint = format!(
-        "series names of more than {SERIES_NAME_BYTES_BEFORE_THIRD_MAX} bytes need cluster version 3, and {step}"
-    );
-    Err(ApiError::new(reason, hint))
 }
 
 fn runs(wire: v1::PointsOp, blocks: Blocks, now: Hlc) -> Result<Vec<Op>, ApiError> {
@@ -180,15 +158,6 @@ mod tests {
         expected.push((NOW_MS + 1) * 1_000, &[3.0]);
         assert_eq!(Points::decode(value, NOW_MS * 1_000), Ok(expected));
         assert!(ttl_ms.is_some_and(|ttl_ms| ttl_ms > 90 * 24 * 3_600_000));
-    }
-
-    #[test]
-    fn long_names_wait_for_cluster_version_3() {
-        let reason = |bytes, version| check_version(bytes, version).err().map(|error| error.reason);
-        let short = SERIES_NAME_BYTES_BEFORE_THIRD_MAX;
-        assert_eq!([0, 2, 3].map(|version| reason(short, version)), [None; 3]);
-        let long = [0, 2, 3].map(|version| reason(short + 1, version));
-        assert_eq!(long, [Some(Reason::Unavailable), Some(Reason::NotFinalized), None]);
     }
 
     #[test]

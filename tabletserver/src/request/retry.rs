@@ -9,13 +9,11 @@ use super::write::CheckedWrite;
 use crate::pipeline::Ask;
 use crate::routes::TableInfo;
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::sequence::Evidence;
 use ebla_kernel::tablet::{Answer, Patience, Refusal};
 use ebla_proto::convert::route_key;
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1;
-use std::sync::atomic::Ordering;
 
 /// The refusal of a write before it has reached the sequencer.
 pub struct Refused {
@@ -51,8 +49,7 @@ impl Node {
     /// The refusal if no try has run, or the reason for which this server cannot tell.
     pub async fn answer_refused(&self, refused: Refused) -> Result<v1::WriteResponse, ApiError> {
         let may_be_commit =
-            matches!(refused.error.reason, Reason::BatchSpansTablets | Reason::NeedsTransaction)
-                && ClusterVersion(self.cluster_version.load(Ordering::Relaxed)) >= ClusterVersion::FOURTH;
+            matches!(refused.error.reason, Reason::BatchSpansTablets | Reason::NeedsTransaction);
         let earlier = match &refused.retry {
             Some(write) if write.table.shape.is_crdt() => self.earlier_try_alone(write).await,
             Some(write) if may_be_commit => {

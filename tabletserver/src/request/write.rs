@@ -24,7 +24,7 @@ use crate::tablets::TabletHandle;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Tick;
 use ebla_kernel::limits::TOKEN_CLOCK_SLACK_MS;
-use ebla_kernel::meta::{ClusterVersion, Rejection, TableRole};
+use ebla_kernel::meta::{Rejection, TableRole};
 use ebla_kernel::op::{self, AckLevel, Action, Op, Token};
 use ebla_kernel::sealing::Sealer;
 use ebla_kernel::sequence::{Evidence, Reject};
@@ -152,8 +152,7 @@ impl Node {
     #[inline]
     pub(super) fn check_any_write(&self, request: v1::WriteRequest) -> Result<CheckedWrite, Refused> {
         let write = self.check_request(request)?;
-        let version = ClusterVersion::said(self.cluster_version.load(Ordering::Relaxed));
-        let values = check_values(&self.extensions, version, &write.table, &write.ops);
+        let values = check_values(&self.extensions, &write.table, &write.ops);
         match values.and_then(|()| check_level(write.level, &write.table)) {
             Ok(_) => Ok(write),
             Err(error) => Err(self.refuse(write, error)),

@@ -101,6 +101,12 @@ impl Resumption {
         if record.copies.is_empty() {
             return None;
         }
+        if record.version < Some(ClusterVersion::OLDEST) {
+            warn!(
+                "this directory is from before cluster version 5: the server waits for a master to migrate the cluster"
+            );
+            return None;
+        }
         if record.time_at(wall_ms()) == Time::Unknown {
             warn!("this machine's clock was set back: the server waits for a master to tell the time");
             return None;
@@ -275,7 +281,8 @@ impl Resumption {
         let (record, wall_ms) = (&mut state.record, wall_ms());
         let is_old = record.run != run || record.wall_ms.abs_diff(wall_ms) >= limits::TIME_STORED_EVERY_MS;
         let version = ClusterVersion(self.node.cluster_version.load(Ordering::Relaxed));
-        let version = (version >= ClusterVersion::FOURTH).then_some(version);
+        // Until a master has answered, the record keeps the version of the last run.
+        let version = Some(version).filter(|version| version.0 > 0).or(record.version);
         state.is_dirty |= std::mem::replace(&mut record.version, version) != version;
         if !state.is_dirty && !is_old {
             return Ok(());

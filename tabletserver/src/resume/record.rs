@@ -37,7 +37,7 @@ pub(super) struct Record {
     pub keys: Vec<u8>,
     /// The copies on disk.
     pub copies: BTreeMap<TabletId, CopyRecord>,
-    /// The finalized version, from the fourth on. It ends the file, which earlier releases then cannot read.
+    /// The finalized version. It ends the file, and is missing in those from before the fourth.
     #[borsh(skip)]
     pub version: Option<ClusterVersion>,
 }

@@ -14,7 +14,7 @@ use crate::tablets::TabletHandle;
 use ebla_kernel::definition::{CONSTRAINTS, STALE_ENTRIES, TABLE};
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::Tick;
-use ebla_kernel::meta::{ClusterVersion, TableKind};
+use ebla_kernel::meta::TableKind;
 use ebla_kernel::sequence::Reject;
 use ebla_kernel::tablet::{Answer, Refusal};
 use ebla_kernel::transaction::{Address, AttemptId, Call, Lock, Method, Part, Test};
@@ -90,10 +90,7 @@ impl Transactions {
         let node = &self.node;
         node.meters.write(1);
         check_writable(table)?;
-        // The coordinator may have heard of the version first.
-        let version =
-            ClusterVersion(node.cluster_version.load(Ordering::Relaxed)).max(ClusterVersion::FOURTH);
-        check_values(&node.extensions, version, table, &part.ops)?;
+        check_values(&node.extensions, table, &part.ops)?;
         crate::hidden::check(&table.definitions, &part.ops)?;
         let (table, ops, checked) = (Arc::clone(table), part.ops.clone(), Checked::default());
         let write =

@@ -8,7 +8,7 @@ use ebla_kernel::definition::MARK;
 use ebla_kernel::hlc::Hlc;
 use ebla_kernel::ids::{DdlId, Epoch, TableId, TabletId};
 use ebla_kernel::limits::BATCH_OPS_MAX;
-use ebla_kernel::meta::{ClusterVersion, REDO_TABLES};
+use ebla_kernel::meta::REDO_TABLES;
 use ebla_kernel::op::{self, AckLevel, BadRequest, Condition, Op};
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::Shape;
@@ -34,17 +34,18 @@ pub(super) fn bad_request(hint: impl Into<String>) -> ApiError {
     ApiError::new(Reason::BadRequest, hint)
 }
 
-/// Refuses transactions while the server stops, or while a server of an older release may return.
+/// Refuses transactions while the server stops, or before it has joined its cluster.
 pub(super) fn check_available(node: &Node) -> Result<(), ApiError> {
     if node.stopping.load(Ordering::Relaxed) {
         return Err(stopping());
     }
-    let (reason, step) = match node.cluster_version.load(Ordering::Relaxed) {
-        version if ClusterVersion(version) >= ClusterVersion::FOURTH => return Ok(()),
-        0 => (Reason::Unavailable, "no master has told this server the version yet: try again"),
-        _ => (Reason::NotFinalized, "the cluster has an older one: run `ebla upgrade finalize` first"),
-    };
-    Err(ApiError::new(reason, format!("transactions need cluster version 4, and {step}")))
+    if node.cluster_version.load(Ordering::Relaxed) == 0 {
+        return Err(ApiError::new(
+            Reason::Unavailable,
+            "this server has not reached a master yet: try again",
+        ));
+    }
+    Ok(())
 }
 
 pub(super) fn owner(secret: Option<&v1::Token>) -> Result<Owner, ApiError> {
@@ -216,13 +217,9 @@ fn table_of_part(
     part: &Part,
     writes: bool,
 ) -> Result<Arc<TableInfo>, ApiError> {
-    let (node, found, reads) = (catalog.node, catalog.stored(name), part.reads().count());
+    let (found, reads) = (catalog.stored(name), part.reads().count());
     if reads == part.checks.len() || found.as_ref().is_err_and(|error| error.metadata.contains_key(MARK)) {
         return found;
-    }
-    if !node.has_grants() {
-        let hint = "grants need cluster version 5: try again, or run `ebla upgrade finalize`";
-        return Err(ApiError::new(Reason::Unavailable, hint));
     }
     // A table in memory cannot prepare.
     let is_usable = found.as_ref().is_ok_and(|table| {
@@ -231,7 +228,7 @@ fn table_of_part(
     if is_usable || reads + part.ops.len() > 0 {
         found
     } else {
-        Err(node.refusal_of(TabletId(0), Refusal::Conflict))
+        Err(catalog.node.refusal_of(TabletId(0), Refusal::Conflict))
     }
 }
 

@@ -22,7 +22,7 @@ use crate::tablets::{Directory, TabletHandle};
 use ebla_failpoints::failpoint;
 use ebla_kernel::ids::{ReplicaId, Seq, TabletId};
 use ebla_kernel::limits::TOKEN_WINDOW_MS;
-use ebla_kernel::meta::{ClusterVersion, TableKind};
+use ebla_kernel::meta::TableKind;
 use ebla_proto::v1;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -117,8 +117,9 @@ impl Flusher {
                 last_mark = Instant::now();
             }
         }
-        let version = ClusterVersion(self.node.cluster_version.load(Ordering::Relaxed));
-        if self.flush_with_room(&mut progress)? && version >= ClusterVersion::THIRD {
+        // A server that never had its copies open knows nothing of their garbage.
+        let has_served = self.node.cluster_version.load(Ordering::Relaxed) > 0;
+        if self.flush_with_room(&mut progress)? && has_served {
             GarbageNotes::save(self.node.disk.path(), &self.node.directory.load(), &*self.node.reader.store);
         }
         self.mark();

@@ -59,15 +59,9 @@ impl Release {
 pub fn upgrade(world: &mut World) -> Result<()> {
     let (old, new) = (Release::of(&previous_release()?)?, Release::of(binary::ebla())?);
     ensure!(old.version != new.version, "both programs are {}: start from an earlier release", new.version);
-    if old.version == "0.3.0" && world.snapshot().contains_key("typed") {
-        // Its SQL creates tables whose last writes a failover may drop. The changelog asks for this command.
-        ebla!(world.rig, "table set typed --ack copies=2")?;
-    }
+    let status = ebla!(world.rig, "upgrade status")?;
+    ensure!(status["cluster_version"] == ClusterVersion::OLDEST.0, "{}: {status}", ClusterVersion::TOO_OLD);
     let gateways = Gateways::new(&world.rig)?;
-    if old.version == "0.3.0" {
-        // It has no transactions.
-        return steps(world, &gateways, (&old, &new));
-    }
     let (mut migrations, is_over) = (Migrations::create(gateways.postgres_url())?, AtomicBool::new(false));
     let (upgraded, migrated) = thread::scope(|scope| {
         let migrating = scope.spawn(|| {
@@ -104,7 +98,6 @@ fn steps(world: &mut World, gateways: &Gateways, (old, new): (&Release, &Release
     bigtable = gateways.start_bigtable(&world.rig, &new.program)?;
     under_load(world, gateways, "finalize", |rig| finalize(rig))?;
 
-    world.add_unreleased()?;
     let shell = world.rig.shell.clone();
     world.each("upgrade the clients", |subject| {
         subject.table.shell = shell.clone();

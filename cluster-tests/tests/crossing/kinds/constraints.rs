@@ -38,10 +38,6 @@ impl Kind for Constraints {
         items(&rows).map(|row| entry(&row["key"], &row["row"]["n"])).collect()
     }
 
-    fn cluster_version(&self) -> u64 {
-        4
-    }
-
     fn recover(&self, table: &Table, _: &[Entry]) -> Result<()> {
         sql!(table, r#"REINDEX TABLE "{table}""#).map(drop)
     }

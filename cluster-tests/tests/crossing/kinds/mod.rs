@@ -58,11 +58,6 @@ pub trait Kind: Row + Sync {
         write.key.clone()
     }
 
-    /// The cluster version that it needs. It joins an upgrade from an older one once that is finalized.
-    fn cluster_version(&self) -> u64 {
-        3
-    }
-
     /// The feed that maintains it.
     fn feed(&self) -> Option<&'static str> {
         None

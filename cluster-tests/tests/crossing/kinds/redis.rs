@@ -39,10 +39,6 @@ impl Kind for Redis {
         Ok(entries)
     }
 
-    fn cluster_version(&self) -> u64 {
-        4
-    }
-
     fn export(&self, table: &Table) -> Result<String> {
         Ok(serde_json::to_string(&self.read(table, "")?)?)
     }

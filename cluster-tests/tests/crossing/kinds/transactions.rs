@@ -41,10 +41,6 @@ impl Kind for Transactions {
         ensure!(!prefix.is_empty() || twins == expected, "a transaction is torn\n  {entries:?}\n  {twins:?}");
         Ok(entries)
     }
-
-    fn cluster_version(&self) -> u64 {
-        4
-    }
 }
 
 fn twin(key: &str) -> String {

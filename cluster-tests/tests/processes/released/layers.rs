@@ -75,13 +75,10 @@ pub fn compare_written(cli: &Cli) -> Result<()> {
         let found = cli.json(&["get", "people", row, "--column", column]);
         ensure!(found["cells"][0]["value"] == value, "{column} is not {value} in {found}");
     }
-    if cli.json(&["upgrade", "status"])["cluster_version"].as_u64() >= Some(4) {
-        let is_upgraded =
-            |feed: &&str| cli.json(&["feed", "describe", feed])["settings"]["revision"] == "second";
-        eventually("the search indexes are upgraded", DEADLINE, || {
-            ["sales.search", "notes.search"].iter().all(is_upgraded)
-        })?;
-    }
+    let is_upgraded = |feed: &&str| cli.json(&["feed", "describe", feed])["settings"]["revision"] == "second";
+    eventually("the search indexes are upgraded", DEADLINE, || {
+        ["sales.search", "notes.search"].iter().all(is_upgraded)
+    })?;
     for_each_feed(cli, "wait")?;
     check_each(&IDS, |(source, ids)| {
         let wanted: Vec<Value> = ids.iter().map(|id| json!({"id": id})).collect();

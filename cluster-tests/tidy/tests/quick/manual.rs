@@ -92,7 +92,7 @@ fn every_metric_is_explained() {
 }
 
 /// The row of each limit that an error names by its constant.
-const LIMITS_IN_ERRORS: [(&str, &str); 160] = [
+const LIMITS_IN_ERRORS: [(&str, &str); 159] = [
     ("ACCESS_TOKEN_NAME_BYTES_MAX", "name of an access token"),
     ("ADMIN_SECRET_CHARS_MAX", "secret in `--admin-token-file`"),
     ("ADMIN_SECRET_CHARS_MIN", "secret in `--admin-token-file`"),
@@ -221,7 +221,6 @@ const LIMITS_IN_ERRORS: [(&str, &str); 160] = [
     ("SCRIPTS_MAX", "a Redis table"),
     ("SCRIPT_BYTES_MAX", "a script for `ebla sql`"),
     ("SERIES_BLOCK_MS_MIN", "`block_ms` of a series table"),
-    ("SERIES_NAME_BYTES_BEFORE_THIRD_MAX", "name of a series"),
     ("SERIES_NAME_BYTES_MAX", "name of a series"),
     ("SERVER_TEXT_BYTES_MAX", "address and zone of a server"),
     ("SETTINGS_BYTES_MAX", "all settings of a session"),

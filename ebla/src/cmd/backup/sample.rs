@@ -175,7 +175,6 @@ fn skipped_or(error: Error) -> anyhow::Result<Compared> {
         Reason::TimestampOutOfRange | Reason::WatchTooOld => {
             "its timestamp is no longer within the table's retention"
         }
-        Reason::WrongShape => "servers before release 0.4.0 cannot compare its shape",
         Reason::KeyDestroyed => "its keys were destroyed",
         _ => return Err(error.into()),
     };

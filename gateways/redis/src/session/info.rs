@@ -6,7 +6,6 @@ use crate::limits::{CLIENTS_MAX, INFO_TIMEOUT};
 use crate::table::refusal;
 use crate::{lock, statistics};
 use ebla_client::v1::TableKind;
-use ebla_redis::limits::DATABASES;
 use ebla_redis::protocol::{Args, Refusal, is};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -38,7 +37,7 @@ impl Session {
             .map(|usage| lock(&self.gateway.statistics).update(record.id, &usage, is_in_memory))
             .unwrap_or_default();
         let keyspace = match self.account.as_ref().map(|account| Arc::clone(&account.key_counts)) {
-            _ if is_named("keyspace") => Some(self.keyspace(table.has_slots).await?),
+            _ if is_named("keyspace") => Some(self.keyspace().await?),
             Some(counts) if is_default && !memory.is_empty() => {
                 counts.recent(Arc::clone(&table), record.id, deadline).await
             }
@@ -61,18 +60,8 @@ impl Session {
         Ok(verbatim(&shown.join("\r\n")))
     }
 
-    async fn keyspace(&mut self, has_slots: bool) -> Result<String, Refusal> {
-        match self.ask(0, &[b"keyspace"]).await {
-            // A leader of release 0.4.0 only counts keys.
-            Err(Refusal(text)) if text.contains("unknown command") => {}
-            reply => return Ok(statistics::keyspace(&reply?)),
-        }
-        let mut databases = Vec::new();
-        for db in 0..if has_slots { 1 } else { DATABASES } {
-            let keys = self.ask(db, &[b"dbsize"]).await?.number();
-            databases.extend(keys.filter(|keys| *keys > 0).map(|keys| format!("db{db}:keys={keys}")));
-        }
-        Ok(databases.join(" "))
+    async fn keyspace(&mut self) -> Result<String, Refusal> {
+        Ok(statistics::keyspace(&self.ask(0, &[b"keyspace"]).await?))
     }
 
     fn server_fields(&self, has_slots: bool) -> String {

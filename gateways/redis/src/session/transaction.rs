@@ -98,11 +98,7 @@ impl Session {
         let (name, args) = (request.command.name.replace("sha", ""), request.args());
         if name == request.command.name {
             // The script runs even if it cannot be stored.
-            let kept = self.ask(0, &[b"script", b"keep", args[1]]).await;
-            // A leader of release 0.4 knows only `SCRIPT LOAD`.
-            if kept.is_err_and(|refusal| refusal.0.contains("unknown subcommand")) {
-                self.ask(0, &[b"script", b"load", args[1]]).await.ok();
-            }
+            self.ask(0, &[b"script", b"keep", args[1]]).await.ok();
             return Ok(request.clone());
         }
         let script = self.ask(0, &[b"script", b"show", args[1]]).await?;

@@ -7,7 +7,6 @@ use super::Control;
 use super::election::{may_answer, tablet_quota};
 use crate::ids::{Generation, ReplicaId, ServerId, TabletId, Tick};
 use crate::limits::UNCLEAN_AWAY_MS_MIN;
-use crate::meta::cluster_version::ClusterVersion;
 use crate::meta::rejection::Rejection;
 use crate::meta::spec::Policy;
 use crate::meta::state::{Replica, State, Tablet};
@@ -115,9 +114,6 @@ impl Control {
             let is_on_disk = |replica: &Replica| matches!(replica.generation, Generation::Disk(_));
             if !may_keep_none(state, tablet) || whole().filter(is_there).any(is_on_disk) {
                 return Err(UncleanRefusal::NothingLeft(id));
-            }
-            if !state.is_of_version_3() {
-                return Err(UncleanRefusal::Rejected(Rejection::NeedsVersion(ClusterVersion::THIRD)));
             }
         }
         Ok(UncleanRecovery { tablet: id, epoch: tablet.epoch, keeps })

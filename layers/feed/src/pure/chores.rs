@@ -21,7 +21,7 @@ pub(crate) enum Chore<'a> {
     Create(&'a Feed),
     /// Asks for a new generation.
     Rebuild(&'a Feed),
-    /// The same for another policy. It waits until no worker of release 0.3.0 is left.
+    /// The same for another policy.
     Upgrade(&'a Feed),
     /// Removes the rows of a generation.
     Remove(&'a [Part]),

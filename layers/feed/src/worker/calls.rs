@@ -61,9 +61,8 @@ impl Feeds {
         let is_done = |parts: &[Part], now| {
             let lags =
                 |copy: &Part| copy.is_held(now) && copy.progress.is_live && copy.progress.checkpoint < ts;
-            self.is_suspended(&feed)
-                || Generation::newest(&feed, parts)
-                    .is_some_and(|newest| newest.has_reached(ts) && !newest.copies().iter().any(lags))
+            Generation::newest(&feed, parts)
+                .is_some_and(|newest| newest.has_reached(ts) && !newest.copies().iter().any(lags))
         };
         if !self.create_parts(&feed).await.unwrap_or(false) {
             self.news.notify_waiters();
@@ -225,9 +224,6 @@ impl Feeds {
         caller.check_read(&feed.table.name, &KeyRange::all(), false).await?;
         if !feed.spec.paused {
             self.wait(caller, &request.feed, crate::control::FOREVER).await?;
-        }
-        if self.is_suspended(&feed) {
-            return Ok(v1::VerifyResponse::default());
         }
         let ((parts, now), mut report) = (self.parts_at(&feed, None).await?, v1::VerifyResponse::default());
         let answers = |copy: &&Part| copy.is_held(now) && copy.progress.is_live;

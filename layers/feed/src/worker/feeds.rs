@@ -14,7 +14,7 @@ use ebla_keys::{Key, KeySource, Wrapped};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::{Notify, OnceCell};
 
 /// The feeds of a worker. It reads and writes with the worker's own rights.
@@ -32,8 +32,6 @@ pub struct Feeds {
     pub(super) held: Mutex<BTreeMap<PartId, Arc<Held>>>,
     /// Search indexes whose claims have ended. They answer until the parts can be read and claimed again.
     pub(super) unclaimed: Mutex<BTreeMap<PartId, Arc<dyn Sink>>>,
-    /// The answers of [`crate::Opener::defers`], by the id of the feed.
-    pub(super) deferred: Mutex<HashMap<u64, bool>>,
     /// Wakes the loops that claim parts and do chores.
     pub(super) news: Notify,
     /// The tables whose parts are to be claimed before the next round, and what tells of one.
@@ -55,9 +53,6 @@ pub(super) struct Catalog {
     pub tables: Arc<[v1::TableSummary]>,
     pub feeds: Arc<[Feed]>,
     pub workers: Vec<v1::Worker>,
-    /// Whether the cluster has the newest version. It is not asked while there is no feed.
-    pub is_finalized: bool,
-    pub version_asked: Option<Instant>,
 }
 
 /// A part that has a task here.
@@ -84,7 +79,7 @@ impl Feeds {
     /// It connects at its first use. Without `master_keys` it cannot serve encrypted tables.
     #[must_use]
     pub fn new(address: String, builder: ebla_client::Builder, master_keys: Option<KeySource>) -> Arc<Self> {
-        let (remote, keys, catalog, parts, held, unclaimed, deferred, news, stepped) = Default::default();
+        let (remote, keys, catalog, parts, held, unclaimed, news, stepped) = Default::default();
         Arc::new(Self {
             address,
             builder,
@@ -95,7 +90,6 @@ impl Feeds {
             parts,
             held,
             unclaimed,
-            deferred,
             news,
             changed_tables: Mutex::default(),
             table_news: Notify::new(),
@@ -131,13 +125,6 @@ impl Feeds {
 
     pub(super) fn catalog(&self) -> Arc<Catalog> {
         Arc::clone(&lock(&self.catalog))
-    }
-
-    /// Whether a feed is deferred, and no worker is left that continues or reads its sink.
-    pub(super) fn is_suspended(&self, feed: &Feed) -> bool {
-        !self.catalog().is_finalized
-            && !self.is_mixed()
-            && lock(&self.deferred).get(&feed.spec.id) == Some(&true)
     }
 
     /// The pause of the loops that claim parts and do chores. Each round reads all parts.

@@ -17,7 +17,8 @@ impl Feeds {
     /// # Errors
     /// What masters report.
     pub async fn reload_table(&self, name: &str) -> Result<()> {
-        if !self.catalog().is_finalized {
+        // Without feeds, the catalog lacks the workers.
+        if self.catalog().feeds.is_empty() {
             return self.reload().await;
         }
         let table = self.client().await?.current_table(name).await?;
@@ -37,7 +38,7 @@ impl Feeds {
 
     /// Creates the parts of a feed that has none yet, and tells the workers. Gives whether it has done so.
     pub(super) async fn create_parts(&self, feed: &Feed) -> Result<bool> {
-        if !self.catalog().is_finalized || !feed.is_new_index() {
+        if self.catalog().feeds.is_empty() || !feed.is_new_index() {
             return Ok(false);
         }
         let client = self.client().await?;

@@ -18,7 +18,7 @@ use ebla_proto::clock::whole_ms;
 use futures::future::ready;
 use futures::{FutureExt as _, StreamExt as _};
 use std::collections::{BTreeMap, BTreeSet};
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -78,7 +78,7 @@ impl Feeds {
         claiming.began.get_or_insert(now);
         let (mut unwanted, mut kept, mut lags) = (lock(&self.held).clone(), Vec::new(), BTreeMap::new());
         for feed in catalog.feeds.iter() {
-            let lag_ms = if self.is_suspended(feed) { 0 } else { describe(feed, &parts, now).lag_ms };
+            let lag_ms = describe(feed, &parts, now).lag_ms;
             let worst_ms = lags.entry(feed.table.id).or_insert(lag_ms);
             *worst_ms = lag_ms.max(*worst_ms);
             kept.extend(self.claim_feed(feed, (&parts, now), openers, claiming, &mut unwanted).await?);
@@ -129,9 +129,6 @@ impl Feeds {
         if feed.spec.sink == Kind::Migration && feed.is_mirrored() {
             return Ok(kept);
         }
-        if !catalog.is_finalized && self.is_deferred(&**opener, feed).await? {
-            return Ok(kept);
-        }
         let placement = Placement { me: &self.address, workers: &catalog.workers, sink: feed.spec.sink, now };
         let generations = parts_of(feed, parts).chunk_by(|a, b| a.id.generation == b.id.generation);
         let wanted = generations.filter(|copies| is_wanted(feed, parts, copies[0].id.generation));
@@ -165,13 +162,6 @@ impl Feeds {
             }
         }
         Ok(kept)
-    }
-
-    async fn is_deferred(&self, opener: &dyn Opener, feed: &Feed) -> Result<bool> {
-        let client = self.client().await?;
-        // The opening of the sink reports a panic.
-        let ask = || catch_unwind(AssertUnwindSafe(|| opener.defers(client, feed))).unwrap_or(false);
-        Ok(*lock(&self.deferred).entry(feed.spec.id).or_insert_with(ask))
     }
 
     /// The task of one part.
@@ -231,11 +221,10 @@ impl Feeds {
 
     /// The time between the steps of an idle part, whose table has last `changed` then.
     fn heartbeat_ms(&self, feed: &Feed, changed: Instant) -> u64 {
-        // Only a step finds that a degraded sink has lost writes. Workers of release 0.3.0 ignore an index that rests.
+        // Only a step finds that a degraded sink has lost writes.
         let rests = feed.spec.sink == Kind::Index
             && changed.elapsed() >= REST_AFTER
-            && feed.table_spec().policy() != v1::Policy::Degraded
-            && self.catalog().is_finalized;
+            && feed.table_spec().policy() != v1::Policy::Degraded;
         let factor =
             if rests { lock(&self.held).len().div_ceil(RESTING_PARTS).next_power_of_two() } else { 1 };
         (HEARTBEAT_MS * factor as u64).min(RESTING_MS_MAX)

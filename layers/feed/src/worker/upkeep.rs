@@ -3,16 +3,15 @@
 
 use super::feeds::{Catalog, Feeds};
 use crate::cluster::{self, Cluster as _};
-use crate::control::is_outdated;
 use crate::definition::{Feed, Kind};
-use crate::limits::{RETENTION_MS, VERSION_EVERY};
+use crate::limits::RETENTION_MS;
 use crate::pure::{Chore, Generation, Part, PartId, chores, parts_wanted, sink_spec};
 use crate::sink::Opener;
 use crate::{Result, lock};
 use bytes::Bytes;
 use ebla_client::{Client, Hlc, Reason, Scan, v1};
 use ebla_kernel::definition::{Definition, HOLD, TABLE};
-use ebla_kernel::meta::{ClusterVersion, FEEDS_TABLE};
+use ebla_kernel::meta::FEEDS_TABLE;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::row_groups::RowGroups;
 use ebla_proto::definition::is_mirror;
@@ -21,7 +20,6 @@ use futures::TryStreamExt as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
 
 impl Feeds {
     pub(super) async fn keep_up(&self, openers: &[Arc<dyn Opener>]) {
@@ -60,13 +58,7 @@ impl Feeds {
             (Arc::clone(&known.tables), Arc::clone(&known.feeds))
         };
         let workers = if feeds.is_empty() { Vec::new() } else { client.workers().await? };
-        let (mut is_finalized, mut version_asked) = (known.is_finalized, known.version_asked);
-        if !is_finalized && !feeds.is_empty() && version_asked.is_none_or(|at| at.elapsed() >= VERSION_EVERY)
-        {
-            is_finalized = client.admin().status().await?.cluster_version >= ClusterVersion::FOURTH.0;
-            version_asked = Some(Instant::now());
-        }
-        let catalog = Arc::new(Catalog { version, tables, feeds, workers, is_finalized, version_asked });
+        let catalog = Arc::new(Catalog { version, tables, feeds, workers });
         *lock(&self.catalog) = Arc::clone(&catalog);
         Ok(catalog)
     }
@@ -77,16 +69,10 @@ impl Feeds {
         self.has_mirrors.load(Ordering::Relaxed)
     }
 
-    pub(super) fn is_mixed(&self) -> bool {
-        self.catalog().workers.iter().any(is_outdated)
-    }
-
     /// Asks for a new generation of each outdated feed. The old one must be live, so that it answers meanwhile.
     async fn upgrade(&self, openers: &[Arc<dyn Opener>]) -> Result<()> {
         let (catalog, (parts, _)) = (self.catalog(), self.recent_parts());
-        let is_ready = |feed: &&Feed| {
-            catalog.is_finalized && Generation::newest(feed, &parts).is_some_and(Generation::is_live)
-        };
+        let is_ready = |feed: &&Feed| Generation::newest(feed, &parts).is_some_and(Generation::is_live);
         for feed in catalog.feeds.iter().filter(is_ready) {
             let opener = openers.iter().find(|opener| opener.opens(feed.spec.sink));
             let Some(settings) = opener.and_then(|opener| opener.upgraded(feed)) else { continue };
@@ -102,14 +88,12 @@ impl Feeds {
 
     async fn do_chores(&self) -> Result<()> {
         let (catalog, now) = (self.refresh(false).await?, self.remote().await?.now());
-        let is_due = |chore: &Chore<'_>| !matches!(chore, Chore::Upgrade(_)) || !self.is_mixed();
-        if !chores(&catalog.tables, &catalog.feeds, &self.recent_parts().0, now).iter().any(is_due) {
+        if chores(&catalog.tables, &catalog.feeds, &self.recent_parts().0, now).is_empty() {
             return Ok(());
         }
         let ((parts, now), catalog, mut done) =
             (self.current_parts().await?, self.refresh(true).await?, Ok(()));
-        let mut due = chores(&catalog.tables, &catalog.feeds, &parts, now);
-        due.retain(is_due);
+        let due = chores(&catalog.tables, &catalog.feeds, &parts, now);
         let creates = due.iter().any(|chore| matches!(chore, Chore::Create(_)));
         for chore in due {
             match self.do_chore(chore).await {
@@ -144,7 +128,7 @@ impl Feeds {
             }
             Chore::Create(feed) => {
                 // No step checks the skipped rows of a migration for losses.
-                let is_strict = feed.spec.sink == Kind::Migration || self.is_mixed();
+                let is_strict = feed.spec.sink == Kind::Migration;
                 let policy = if is_strict { v1::Policy::Strict } else { feed.table_spec().policy() };
                 create_tables(&remote.client, feed, policy).await?;
                 let parts = Part::all_new(

@@ -12,7 +12,6 @@ use crate::store::channels::Topic;
 use crate::store::{Cx, Mode, Result};
 use bytes::Bytes;
 use ebla_kernel::edit::{CallEffects, Fault, Message, Receipt};
-use ebla_kernel::meta::ClusterVersion;
 
 /// Gives the answer of `run`, which is the first edit of a call. The call takes effect at most once for a ticket.
 pub(super) fn once(cx: Cx, header: Header, run: impl FnOnce(Cx) -> Result<Bytes>) -> Result<Bytes> {
@@ -54,10 +53,6 @@ pub(super) fn of_call(header: Header, call: CallEffects<'_>, space_bytes: usize)
     let mut items: Vec<&[u8]> = vec![&answer[..], &[]];
     for (_, message) in call.messages.iter().filter(|(edit, _)| *edit < call.answers.len()) {
         items.extend([&message.room[..], &message.body[..]]);
-    }
-    // The format of 0.4 has no place for these messages.
-    if items.len() > 2 && call.cluster_version < ClusterVersion::FIFTH {
-        items.clear();
     }
     let value = encode(ticket, &items, bytes_max(header, call.is_full).min(space_bytes));
     Some(Receipt { key: header.slot.receipt(ticket.connection), value, ttl_ms: RECEIPT_KEPT_MS })

@@ -9,18 +9,17 @@
 //! note   := 00 · 's' · SHA-1 · '.'  → owner · pool · when it was stored
 //! ```
 //!
-//! Notes, weights and eviction need cluster version 5.
+//! Scripts from before cluster version 5 have no notes.
 
 use crate::bug::Bug;
 use crate::limits::{
     EVALUATED_BYTES_MAX, EVALUATED_BYTES_MIN, LOADED_BYTES_MAX, LOADED_BYTES_MIN, ROW_MEMORY_BYTES,
     SCRIPT_BYTES_MAX, SCRIPT_POOL_SHARE, SCRIPTS_MAX,
 };
-use crate::protocol::{Refusal, err, packed};
+use crate::protocol::{Refusal, packed};
 use crate::store::keys::SCRIPTS;
 use crate::store::{Cx, Result};
 use bytes::Bytes;
-use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::range::KeyRange;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -123,9 +122,6 @@ pub(crate) fn stored(cx: Cx, sha: &[u8]) -> Result<Option<Bytes>> {
 /// Tells whether the table has the script now.
 pub(crate) fn store(cx: Cx, sha: &str, text: &[u8], pool: Pool) -> Result<bool> {
     let (key, bytes) = (key(cx, sha.as_bytes())?, text.len() as u64);
-    if cx.rows.cluster_version() < ClusterVersion::FIFTH {
-        return store_without_note(cx, key, text, pool);
-    }
     let note_key = Note::key(&key);
     let old = match cx.get(&note_key)? {
         Some(row) => Some(Note::decode(&row)),
@@ -157,22 +153,6 @@ pub(crate) fn store(cx: Cx, sha: &str, text: &[u8], pool: Pool) -> Result<bool> 
         cx.put(SCRIPTS, totals.encode())?;
     }
     cx.put(note_key, note.encode()).map(|()| true)
-}
-
-/// Writes the format of release 0.4. It names no owners, so nothing is evicted.
-fn store_without_note(cx: Cx, key: Bytes, text: &[u8], pool: Pool) -> Result<bool> {
-    let is_stored = cx.get(&key)?.is_some();
-    if is_stored || cx.rows.is_full() {
-        return Ok(is_stored);
-    }
-    let [count, bytes] =
-        cx.get(&SCRIPTS)?.and_then(|row| Some(packed::read_record::<2>(&row)?.0)).unwrap_or_default();
-    if count >= SCRIPTS_MAX || bytes >= LOADED_BYTES_MAX {
-        let why = "too many scripts: use SCRIPT FLUSH, or run `ebla upgrade finalize`";
-        return if pool == Pool::Evaluated { Ok(false) } else { Err(err(why).into()) };
-    }
-    cx.put(SCRIPTS, packed::record(&[count + 1, bytes + text.len() as u64], &[]))?;
-    cx.put(key, text.to_vec()).map(|()| true)
 }
 
 /// Evicts scripts if the pool has no space for a new one. Gives what remains, and whether the script may enter.

@@ -18,7 +18,6 @@ use crate::bug::Bug;
 use crate::limits::{EAGER_PAGES_MAX, ELEMENT_BYTES_MIN, SWEEP_PAGES};
 use crate::protocol::packed;
 use bytes::Bytes;
-use ebla_kernel::meta::ClusterVersion;
 
 impl Head {
     /// Removes the elements with these rising ranks.
@@ -61,7 +60,7 @@ impl Head {
     /// Whether the edit leaves a page to the sweep. One that it has already changed costs nothing more.
     pub(super) fn defers(&self, cx: Cx, number: u64) -> bool {
         cx.rows.changed_bytes() > EAGER_PAGES_MAX * cx.table.page_bytes
-            && cx.rows.cluster_version() >= ClusterVersion::FIFTH
+            && !crate::bug::removes_eagerly()
             && !cx.rows.has_changed(&cx.slot.page(self.id, number))
     }
 

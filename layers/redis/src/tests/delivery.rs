@@ -112,11 +112,6 @@ fn the_next_leader_sends_the_messages_of_a_pipeline() {
     let mut pipeline = connection(&world, &["publish a 1", "incr n", "publish b 2"]);
     assert_eq!(fail_over(&mut world, &mut pipeline).unwrap(), b":0\r\n:1\r\n:0\r\n");
     assert_eq!(world.messages.len(), 2);
-    world.store.is_unfinalized = true;
-    for (first, is_kept) in [("publish a 1", false), ("incr n", true)] {
-        let mut pipeline = connection(&world, &[first, "incr n"]);
-        assert_eq!(fail_over(&mut world, &mut pipeline).is_ok(), is_kept);
-    }
 }
 
 #[test]

@@ -67,8 +67,9 @@ proptest! {
         }
         world.tidy();
         // Now no page is left to the tidy walk.
-        world.store.is_unfinalized = true;
+        crate::bug::EAGER.set(true);
         world.call("ltrim l 1 0");
+        crate::bug::EAGER.set(false);
         prop_assert!(world.store.rows.len() <= 1, "pages are left");
     }
 }

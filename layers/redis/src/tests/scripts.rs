@@ -198,19 +198,6 @@ fn scripts_leave_a_table_in_memory_to_its_keys() {
 }
 
 #[test]
-fn scripts_keep_their_format_until_the_upgrade_is_finalized() {
-    let world = &mut World::new(PAGE_BYTES);
-    world.store.is_unfinalized = true;
-    let sha = world.call("script load 'return 1'");
-    eval(world, "return 2");
-    assert_eq!(world.store.rows.keys().filter(|key| key.starts_with(&SCRIPTS)).count(), 3);
-    assert_eq!(world.store.rows[&SCRIPTS], packed::record(&[2, 16], &[]));
-    world.store.is_unfinalized = false;
-    store(world, 1, 0..9, (SCRIPT_BYTES_MAX, Pool::Evaluated));
-    assert_eq!(world.call(&format!("evalsha {} 0", text(sha.bytes()))), Reply::Integer(1));
-}
-
-#[test]
 fn scripts_of_an_earlier_release_make_room() {
     let mut world = World::new(PAGE_BYTES);
     let scripts = (0..SCRIPTS_MAX).map(|number| (format!("\0s{number:040}").into(), Bytes::from("return 1")));

@@ -2,7 +2,7 @@
 
 use super::world::{TINY_PAGES, World, request};
 use crate::Request;
-use crate::bug::{Bug, SEEDED};
+use crate::bug::{Bug, EAGER, SEEDED};
 use crate::limits::PAGE_BYTES;
 use crate::protocol::{Refusal, Reply};
 use crate::store::Head;
@@ -13,21 +13,23 @@ fn has_garbage(world: &World) -> bool {
     world.store.rows.get(&key).is_some_and(|value| Head::decode(key, value).unwrap().garbage.is_some())
 }
 
-/// Runs commands on the key `k` with deferred removals, and in a cluster that is not finalized and so defers none. Tells whether
+/// Runs commands on the key `k` with deferred removals, and with eager ones. Tells whether
 /// the replies agree, before and after the sweep, and whether `clear` then leaves no page or member. A semicolon ends a command.
 fn agree(fill: &str, removals: &str, reads: &str, clear: &str) -> bool {
     let run = |world: &mut World, lines: &str| Vec::from_iter(lines.split(';').map(|line| world.call(line)));
     let (mut deferred, mut eager) = (World::new(TINY_PAGES), World::new(TINY_PAGES));
     run(&mut deferred, fill);
-    (eager.store.rows, eager.store.is_unfinalized) = (deferred.store.rows.clone(), true);
-    let [first, second] = [deferred, eager].map(|mut world| {
+    eager.store.rows = deferred.store.rows.clone();
+    let [first, second] = [(deferred, false), (eager, true)].map(|(mut world, is_eager)| {
+        EAGER.set(is_eager);
         let mut replies = [run(&mut world, removals), run(&mut world, reads)].concat();
-        assert_ne!(has_garbage(&world), world.store.is_unfinalized, "{removals}");
+        assert_ne!(has_garbage(&world), is_eager, "{removals}");
         world.tidy();
         assert!(!has_garbage(&world));
-        world.store.is_unfinalized = true;
+        EAGER.set(true);
         replies.extend(run(&mut world, reads));
         run(&mut world, clear);
+        EAGER.set(false);
         // An empty stream keeps its head and its owner.
         (world.store.rows.len() <= 3).then_some(replies)
     });

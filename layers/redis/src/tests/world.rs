@@ -8,7 +8,6 @@ use ebla_kernel::edit::{
     Tidied, Usage,
 };
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::meta::ClusterVersion;
 use ebla_kernel::op::Action;
 use ebla_kernel::range::KeyRange;
 use ebla_kernel::shape::row_groups::RowGroups;
@@ -27,7 +26,6 @@ pub struct Store {
     pub caller: u64,
     /// Set if the table is full.
     pub fill_percent: Option<u64>,
-    pub is_unfinalized: bool,
     pub memory_limit_bytes: Option<u64>,
 }
 
@@ -46,10 +44,6 @@ impl Stored for Store {
 
     fn fill_percent(&self, _: u64) -> Option<u64> {
         self.fill_percent
-    }
-
-    fn cluster_version(&self) -> ClusterVersion {
-        if self.is_unfinalized { ClusterVersion::FOURTH } else { ClusterVersion::NEWEST }
     }
 
     fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Stop> {
@@ -118,10 +112,9 @@ impl World {
         let step = editor.run_or_wait(edits, None, scope, store).unwrap();
         if step.changed > 0 {
             let (answers, messages) = (&step.answers[..step.changed], &step.messages[..]);
-            let cluster_version = store.cluster_version();
             editor.add_receipt(
                 &*edits[0],
-                ebla_kernel::edit::CallEffects { answers, messages, is_full: false, cluster_version },
+                ebla_kernel::edit::CallEffects { answers, messages, is_full: false },
             );
         }
         editor.hold((), Vec::new());

@@ -18,8 +18,6 @@ use std::collections::BTreeSet;
 pub enum Wanted<'a> {
     /// The newest backup or moment.
     Newest,
-    /// The newest backup, because the cluster cannot apply rounds yet.
-    NewestBackup,
     /// A moment.
     Moment {
         /// None for the newest timeline.
@@ -91,7 +89,7 @@ impl Repository {
         let (heads, inventory, mut warnings) = self.for_restore().await?;
         let (timeline, at) = match wanted {
             Wanted::Moment { timeline, at } => (timeline, at),
-            Wanted::Newest | Wanted::NewestBackup => (None, None),
+            Wanted::Newest => (None, None),
         };
         let id = match timeline {
             Some(id) => id.to_owned(),
@@ -145,7 +143,7 @@ impl Repository {
         }
         let mut first_obstacle = None;
         while let Some((best, lacks)) = rank(&all, heads, own)?.map(|(best, lacks)| (best.clone(), lacks)) {
-            if let Some(obstacle) = self.passed_over(&best, wanted, (heads, inventory)).await? {
+            if let Some(obstacle) = self.passed_over(&best, (heads, inventory)).await? {
                 warnings.push(format!("the restore leaves out {best}: {}", obstacle.message));
                 first_obstacle.get_or_insert(obstacle);
                 all.retain(|it| *it != best);
@@ -174,14 +172,9 @@ impl Repository {
     async fn passed_over(
         &self,
         Candidate { id, kind, .. }: &Candidate,
-        wanted: Wanted<'_>,
         (heads, inventory): (&Heads, &Inventory),
     ) -> Result<Option<ApiError>, ApiError> {
         if *kind != Kind::Backup {
-            if wanted == Wanted::NewestBackup {
-                let hint = "this cluster cannot restore a timeline yet: run `ebla upgrade finalize`";
-                return Ok(Some(ApiError::new(Reason::NotFinalized, hint)));
-            }
             let summary = self.summary(id, heads, inventory).await?;
             return Ok(summary.check(None).err().filter(|_| summary.from.is_none()));
         }

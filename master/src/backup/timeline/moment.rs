@@ -7,7 +7,6 @@ use crate::service::Shared;
 use ebla_backup::timeline::{Found, Wanted};
 use ebla_backup::{Inventory, Repository};
 use ebla_kernel::hlc::Hlc;
-use ebla_kernel::meta::{ClusterVersion, Rejection};
 use ebla_proto::error::{ApiError, Reason};
 use ebla_proto::v1::RestoreBackupRequest;
 
@@ -27,21 +26,18 @@ pub(crate) async fn choose_restored(
     request: &RestoreBackupRequest,
     moment: Option<WantedMoment>,
 ) -> Result<(Found, Vec<String>), ApiError> {
-    let has_rounds = shared.raft.view().state().cluster_version() >= ClusterVersion::FIFTH;
     let named = moment.as_ref().map(|it| it.timeline.as_str()).filter(|id| !id.is_empty());
     let at = moment.as_ref().and_then(|it| it.at);
-    let wanted = match (moment.is_some(), request.backup_id.is_empty(), has_rounds) {
-        (true, false, _) => {
+    let wanted = match (moment.is_some(), request.backup_id.is_empty()) {
+        (true, false) => {
             return Err(ApiError::new(
                 Reason::BadRequest,
                 "--id names a backup: leave --at and --timeline out",
             ));
         }
-        (true, true, false) => return Err(Rejection::NeedsVersion(ClusterVersion::FIFTH).into()),
-        (true, true, true) => Wanted::Moment { timeline: named, at },
-        (false, false, _) => return Ok((Found::Backup(request.backup_id.clone()), Vec::new())),
-        (false, true, false) => Wanted::NewestBackup,
-        (false, true, true) => Wanted::Newest,
+        (true, true) => Wanted::Moment { timeline: named, at },
+        (false, false) => return Ok((Found::Backup(request.backup_id.clone()), Vec::new())),
+        (false, true) => Wanted::Newest,
     };
     let (found, warnings, _) = find(shared, repository, &one_url(&request.url)?, wanted).await?;
     Ok((found, warnings))

@@ -4,7 +4,8 @@
 //! With the feature `mutations` the bugs of `Mutation::OF_MASTERS` must be found.
 
 use super::*;
-use ebla_kernel::meta::{ClusterId, MasterStep, RegisterServer, Rejection, State, VoterChange};
+use ebla_kernel::ids::{Attempt, JobId};
+use ebla_kernel::meta::{ClusterId, MasterStep, RegisterServer, Rejection, RestoreStep, State, VoterChange};
 use raft::eraftpb::EntryType;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -49,7 +50,7 @@ struct World {
     rng: StdRng,
     /// The version of the cluster that all masters know when they form it.
     founding: ClusterVersion,
-    /// Masters that run release 0.1.0 now, as far as that concerns what they can read.
+    /// Masters that run release 0.5.0 now, as far as that concerns what they can read.
     older: BTreeSet<u64>,
     running: BTreeMap<u64, Running>,
     /// Who led each term.
@@ -115,8 +116,8 @@ impl World {
             assert_eq!(*self.hashes.entry(state.applied()).or_insert(hash), hash, "master {id} differs");
         }
         for message in messages {
-            let is_read = !self.older.contains(&message.to) || is_read_by_0_1(&message);
-            assert!(is_read, "release 0.1.0 does not know {message:?}");
+            let is_read = !self.older.contains(&message.to) || is_read_by_0_5(&message);
+            assert!(is_read, "release 0.5.0 does not know {message:?}");
             let is_lost = self.rng.random_bool(loss);
             if let Some(to) = self.running.get_mut(&message.to).filter(|_| !is_lost) {
                 // As the transport does: a new master may not know yet which others there are.
@@ -185,7 +186,12 @@ impl World {
     /// What the leading master answers to a command.
     fn answer(&mut self, command: &Command) -> Reply {
         let (reply, mut answer) = oneshot::channel();
-        let leader = self.running.values_mut().find(|running| running.leads()).unwrap();
+        let leader = self
+            .running
+            .values_mut()
+            .filter(|running| running.leads())
+            .max_by_key(|it| it.node.applied)
+            .unwrap();
         leader.node.propose(command, reply);
         for _ in 0..ROUNDS {
             self.round(0.0);
@@ -212,15 +218,14 @@ impl World {
     }
 }
 
-/// Whether a master of release 0.1.0 understands all of a message.
-fn is_read_by_0_1(message: &Message) -> bool {
+/// Whether a master of release 0.5.0 understands all of a message.
+fn is_read_by_0_5(message: &Message) -> bool {
     let is_read = |entry: &Entry| {
         let format = entry.data.first().copied().unwrap_or_default();
-        entry.entry_type == EntryType::EntryNormal as i32
-            && Command::version_of_format(format) == ClusterVersion::FIRST
+        entry.entry_type != EntryType::EntryNormal as i32 || format <= 16
     };
     let snapshot = message.snapshot.as_ref().filter(|snapshot| !is_empty(snapshot));
-    message.entries.iter().all(is_read) && snapshot.is_none_or(|snapshot| snapshot.data.get(8) == Some(&9))
+    message.entries.iter().all(is_read) && snapshot.is_none_or(|snapshot| snapshot.data.get(8) == Some(&14))
 }
 
 fn server(number: u64) -> RegisterServer {
@@ -274,8 +279,10 @@ fn come_and_go(seed: u64) {
 
 /// Masters are replaced by those of the other release, up and down, before the upgrade is finalized.
 fn upgrade(seed: u64) {
-    let mut world = World::new(seed, ClusterVersion::FIRST);
+    let mut world = World::new(seed, ClusterVersion::OLDEST);
     world.older = FOUNDERS.into();
+    let step = RestoreStep::FallBack { backup: String::new() };
+    let new = Command::ChangeRestore { job: JobId(1), attempt: Attempt(1), step };
     world.rage(|world| {
         let id = world.draw();
         if !world.older.remove(&id) {
@@ -283,12 +290,13 @@ fn upgrade(seed: u64) {
         }
         world.start(id);
     });
-    assert_eq!(world.calm().cluster_version(), ClusterVersion::FIRST);
+    assert_eq!(world.calm().cluster_version(), ClusterVersion::OLDEST);
+    assert_eq!(world.answer(&new), Reply::Rejected(Rejection::NeedsVersion(ClusterVersion::NEWEST)));
     for id in std::mem::take(&mut world.older) {
         world.start(id);
     }
-    assert!(world.calm().master_group().is_none());
-    assert_eq!(world.answer(&Command::Finalize { version: ClusterVersion(2) }), Reply::Done);
+    world.calm();
+    assert_eq!(world.answer(&Command::Finalize { version: ClusterVersion::NEWEST }), Reply::Done);
 }
 
 #[test]
@@ -320,10 +328,23 @@ fn every_seeded_bug_is_found() {
     }
 }
 
-/// A master of release 0.1.0 would end at such a command.
 #[test]
-fn masters_change_only_in_a_cluster_whose_members_know_how() {
-    let mut world = World::new(1, ClusterVersion::FIRST);
+fn below_the_oldest_version_a_master_neither_leads_nor_writes_until_it_migrates() {
+    let mut world = World::new(1, ClusterVersion::FOURTH);
+    (0..ROUNDS / 4).for_each(|_| world.round(0.0));
+    let leaders = |world: &World| world.running.values().filter(|it| it.node.view.role().leading).count();
+    let elected = world.running.values_mut().find(|running| running.leads()).unwrap();
+    let (reply, mut answer) = oneshot::channel();
+    elected.node.propose(&Command::PauseBalancer { paused: true }, reply);
+    assert!(matches!(answer.try_recv(), Ok(Err(NoAnswer::NotLeader))));
+    assert_eq!((elected.node.raw.store().command_format(), leaders(&world)), (0, 0));
+    assert_eq!(world.answer(&Command::Finalize { version: ClusterVersion::OLDEST }), Reply::Done);
+    assert_eq!(leaders(&world), 1);
+}
+
+#[test]
+fn a_removed_master_notices_that_it_has_no_leader() {
+    let mut world = World::new(1, ClusterVersion::NEWEST);
     while !world.running.values().any(Running::leads) {
         world.round(0.0);
     }
@@ -333,9 +354,6 @@ fn masters_change_only_in_a_cluster_whose_members_know_how() {
     let step = MasterStep::Switch { change: VoterChange { comes: None, goes: Some(3) } };
     let founders = FOUNDERS.map(|id| (id, format!("h:{id}"))).into();
     let remove = Command::ChangeMasters { founders, step };
-    let needed = Rejection::NeedsVersion(ClusterVersion(2));
-    assert_eq!(world.answer(&remove), Reply::Rejected(needed));
-    assert_eq!(world.answer(&Command::Finalize { version: ClusterVersion(2) }), Reply::Done);
     assert!(matches!(world.answer(&remove), Reply::Masters(_)));
     // The others no longer speak to master 3. It must notice, to ask them why and to end.
     let has_noticed = (0..ROUNDS).any(|_| {
