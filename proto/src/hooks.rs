@@ -8,7 +8,6 @@ use crate::v1;
 use bytes::Bytes;
 use ebla_kernel::constraint::Claim;
 use ebla_kernel::definition::{Definition, Definitions};
-use ebla_kernel::meta::ClusterVersion;
 use std::any::Any;
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -60,14 +59,6 @@ pub trait WriteCheck: Any + Debug + Send + Sync {
     /// # Errors
     /// `SCHEMA_MISMATCH`.
     fn check(&self, key: Option<&[u8]>, value: &[u8]) -> Result<(), ApiError>;
-
-    /// The same for a cluster of some version, whose older releases must be able to read the row.
-    ///
-    /// # Errors
-    /// Also `NOT_FINALIZED`.
-    fn check_for(&self, _: ClusterVersion, key: Option<&[u8]>, value: &[u8]) -> Result<(), ApiError> {
-        self.check(key, value)
-    }
 }
 
 /// Says what the constraints of a table need for its rows.

@@ -144,12 +144,6 @@ pub async fn check_worker(client: &Client, sink: Kind) -> Result<()> {
     }
 }
 
-/// Whether a worker is of release 0.3, whose migrations lose values and whose sinks must be strict.
-#[must_use]
-pub fn is_outdated(worker: &v1::Worker) -> bool {
-    worker.version.starts_with("0.3.") && worker.version != env!("CARGO_PKG_VERSION")
-}
-
 /// The feed of this name.
 ///
 /// # Errors

@@ -82,12 +82,6 @@ pub trait Opener: Send + Sync {
     /// Whether it opens this kind.
     fn opens(&self, sink: Kind) -> bool;
 
-    /// Whether a feed is left to workers of the previous release until the upgrade is finalized. Readers of this
-    /// release must not need its sink meanwhile. It is asked once for each feed.
-    fn defers(&self, _: &Client, _: &Feed) -> bool {
-        false
-    }
-
     /// The settings with which a feed of an earlier release is built again.
     fn upgraded(&self, _: &Feed) -> Option<String> {
         None
