@@ -305,8 +305,10 @@ fn groups_of_writes() {
     let mut server = Server::start(ROW_CACHE_BYTES);
     let groups = all_groups();
     counted_work(|| groups.into_iter().for_each(|group| server.write(group)));
-    // The first entry begins the epoch.
-    assert_eq!(server.tablet.applied_seq(), Seq(u64::from(GROUPS * CALLS) + 1));
+    // The first entry begins the epoch. Writes share the others, unless their deadlines lie far apart.
+    let (entries, writes) = (server.tablet.applied_seq().0 - 1, u64::from(GROUPS * CALLS));
+    assert!(entries < writes / 10, "{entries} entries");
+    server.read_all(&all_gets());
 }
 
 #[test]
