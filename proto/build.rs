@@ -7,48 +7,14 @@ use std::path::PathBuf;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=proto");
-    let names = [
-        "types",
-        "access",
-        "kv",
-        "edit",
-        "transaction",
-        "transaction_peer",
-        "spans",
-        "route",
-        "admin",
-        "definition",
-        "backup",
-        "standby",
-        "drill",
-        "control",
-        "masters",
-        "meta_raft",
-        "metadata",
-        "replication",
-        "bootstrap",
-        "lost",
-        "split",
-        "subscription",
-        "upgrade",
-        "verify",
-        "heat",
-        "room",
-        "room_peer",
-        "series",
-        "watch",
-        "log",
-        "debug",
-        "fragment",
-        "reader",
-        "query",
-        "session",
-        "change",
-        "feed",
-        "search",
-        "file",
-    ];
-    let files = names.map(|name| format!("ebla/v1/{name}.proto"));
+    let mut files = Vec::new();
+    for folder in ["proto/ebla/v1", "proto/ebla/internal"] {
+        for entry in std::fs::read_dir(folder)? {
+            files.push(entry?.path());
+        }
+    }
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "proto"));
+    files.sort();
     let mut descriptors = protox::compile(files, ["proto"])?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("ebla_descriptor.bin"), descriptors.encode_to_vec())?;

@@ -4,7 +4,8 @@
 //!
 //! | File | What it holds |
 //! |---|---|
-//! | `proto/ebla/v1/*.proto` | the contract |
+//! | `proto/ebla/v1/*.proto` | the calls of applications and operators |
+//! | `proto/ebla/internal/*.proto` | the calls that only Ebla's own programs make |
 //! | `convert.rs` | rows, writes and ranges: wire to kernel types and back |
 //! | `meta.rs`, `split.rs`, `backup.rs`, `history.rs`, `clock.rs` | the same of metadata, jobs, backups, versions of metadata, time |
 //! | `replication.rs`, `keys.rs`, `masters.rs`, `shape.rs` | the same of messages between copies, of keys of encrypted tables, of masters, of the shapes of tables |
